@@ -1,6 +1,6 @@
 import { PgBoss } from "pg-boss";
-import { startPostgres } from "../local/postgres.ts";
-import { startService } from "../local/service.ts";
+import { startPostgres } from "../test/support/servers/postgres.ts";
+import { startService } from "../test/support/servers/service.ts";
 import { client } from "./client.ts";
 import { drain, Ledger } from "./drain.ts";
 import { stopOnInterrupt } from "./interrupt.ts";

@@ -1,7 +1,7 @@
 import { mkdtemp, rm } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
-import { startEngines, startService } from "../local/service.ts";
+import { startEngines, startService } from "../test/support/servers/service.ts";
 import { type Client, client } from "./client.ts";
 import { stopOnInterrupt } from "./interrupt.ts";
 import { bodies, newXid } from "./material.ts";

@@ -5,8 +5,8 @@ import { PgBoss } from "pg-boss";
 import { fromPool } from "../client/src/database.ts";
 import { Cairn } from "../client/src/index.ts";
 import { withPostgres } from "../client/src/postgres.ts";
-import { type PostgresServer, startPostgres } from "../local/postgres.ts";
-import { startService } from "../local/service.ts";
+import { type PostgresServer, startPostgres } from "../test/support/servers/postgres.ts";
+import { startService } from "../test/support/servers/service.ts";
 import { stopOnInterrupt } from "./interrupt.ts";
 import { type Rate, rateOf } from "./rate.ts";
 

@@ -1,18 +1,18 @@
 import { consumers, rejoinSchedule, routes, schedules } from "../cdk/routes.ts";
-import { awsEnvironment, setEnvironment } from "./credentials.ts";
-import { type Data, openData } from "./data.ts";
-import { startEventSources } from "./event-source.ts";
-import { startFeeds } from "./feeds.ts";
-import { fileSources } from "./file-source.ts";
 import { type HttpApi, serve } from "./http/serve.ts";
 import { logObjectsAsLines } from "./json-log.ts";
-import { ensureQueues } from "./queues.ts";
-import { startSchedule } from "./schedule.ts";
 import { helpText, readSettings, type Settings } from "./settings.ts";
 import { onShutdown, type Running } from "./shutdown.ts";
-import { sqsSources } from "./sqs-source.ts";
 import { oneLine, StartFailure } from "./start-failure.ts";
-import { ensureTable, mustBePrimary } from "./table.ts";
+import { awsEnvironment, setEnvironment } from "./storage/credentials.ts";
+import { type Data, openData } from "./storage/data.ts";
+import { ensureQueues } from "./storage/queues.ts";
+import { ensureTable, mustBePrimary } from "./storage/table.ts";
+import { startEventSources } from "./triggers/event-source.ts";
+import { startFeeds } from "./triggers/feeds.ts";
+import { fileSources } from "./triggers/file-source.ts";
+import { startSchedule } from "./triggers/schedule.ts";
+import { sqsSources } from "./triggers/sqs-source.ts";
 
 const running: {
   data?: Data | undefined;

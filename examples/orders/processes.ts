@@ -4,10 +4,10 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { fileURLToPath } from "node:url";
 import pg from "pg";
-import { freePort } from "../../local/free-port.ts";
-import { startPostgres } from "../../local/postgres.ts";
-import { endProcesses } from "../../local/processes.ts";
-import { type Service, startService } from "../../local/service.ts";
+import { freePort } from "../../local/storage/free-port.ts";
+import { startPostgres } from "../../test/support/servers/postgres.ts";
+import { endProcesses } from "../../test/support/servers/processes.ts";
+import { type Service, startService } from "../../test/support/servers/service.ts";
 import type { Counts } from "./proof.ts";
 
 export const victims = ["the shop", "Cairn", "PostgreSQL's connections"] as const;

@@ -3,12 +3,12 @@ import { once } from "node:events";
 import { readFile } from "node:fs/promises";
 import { createServer, type IncomingMessage, type Server, type ServerResponse } from "node:http";
 import type { AddressInfo, Socket } from "node:net";
-import { docsPage } from "../docs-page.ts";
 import { StartFailure } from "../start-failure.ts";
-import { foreignPage } from "../web-pages.ts";
 import { drain, readBody } from "./body.ts";
+import { docsPage } from "./docs-page.ts";
 import { type Gateway, type GatewayOptions, openGateway, replyTo } from "./gateway.ts";
 import { problemReply, type Reply, send } from "./reply.ts";
+import { foreignPage } from "./web-pages.ts";
 
 export interface ServeOptions extends GatewayOptions {
   /** Default: 0, any free port. */

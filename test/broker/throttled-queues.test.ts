@@ -1,7 +1,7 @@
 import { createServer } from "node:http";
 import type { AddressInfo } from "node:net";
 import { describe, expect, it } from "vitest";
-import { awsEnvironment, setEnvironment } from "../../local/credentials.ts";
+import { awsEnvironment, setEnvironment } from "../../local/storage/credentials.ts";
 import { QueueGrower } from "../../shared/broker/queues/grow.ts";
 import { getQueue, listQueues } from "../../shared/broker/queues/queues.ts";
 import { partitionsOf, type Queue, type QueueSettings } from "../../shared/domain/queue.ts";

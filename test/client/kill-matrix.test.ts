@@ -4,7 +4,7 @@ import { fileURLToPath } from "node:url";
 import { beforeAll, describe, expect, it } from "vitest";
 import { Cairn } from "../../client/src/index.ts";
 import { withPostgres } from "../../client/src/postgres.ts";
-import { freePort } from "../../local/free-port.ts";
+import { freePort } from "../../local/storage/free-port.ts";
 import { usePostgres } from "../support/postgres.ts";
 import { useService } from "../support/service.ts";
 import type { Scenario } from "./victim.ts";

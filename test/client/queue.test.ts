@@ -3,7 +3,7 @@ import { randomUUID } from "node:crypto";
 import { afterEach, describe, expect, it, vi } from "vitest";
 import * as z from "zod";
 import { Cairn, CairnError, type Message, Reject } from "../../client/src/index.ts";
-import { freePort } from "../../local/free-port.ts";
+import { freePort } from "../../local/storage/free-port.ts";
 import { useService } from "../support/service.ts";
 
 // A restart must come back at the same address.

@@ -2,7 +2,7 @@ import { mkdtemp, rm } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { afterAll, beforeAll, expect, it } from "vitest";
-import { freePort } from "../../local/free-port.ts";
+import { freePort } from "../../local/storage/free-port.ts";
 import { client } from "../support/client.ts";
 import { enqueueBodies, expectOk, expectXa } from "../support/moves.ts";
 import { openTableEndpoint, type TableEndpoint } from "../support/table-endpoint.ts";

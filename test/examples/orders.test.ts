@@ -7,7 +7,7 @@ import { join } from "node:path";
 import { fileURLToPath } from "node:url";
 import { describe, expect, onTestFinished, test } from "vitest";
 import { type Counts, findMistakes } from "../../examples/orders/proof.ts";
-import { isAlive } from "../../local/processes.ts";
+import { isAlive } from "../support/servers/processes.ts";
 
 const fileOf = (name: string) => fileURLToPath(new URL(`../../examples/orders/${name}`, import.meta.url));
 

@@ -2,9 +2,9 @@ import { mkdtemp, rm } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { afterAll, beforeAll, describe, expect, test } from "vitest";
-import { type Service, startService } from "../../local/service.ts";
 import { client } from "../support/client.ts";
 import { drain, expectOk, newQueue, newSession } from "../support/moves.ts";
+import { type Service, startService } from "../support/servers/service.ts";
 
 let dataDir = "";
 let service: Service | undefined;

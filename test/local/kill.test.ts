@@ -4,9 +4,9 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
 import { afterAll, beforeAll, expect, it } from "vitest";
-import { startService } from "../../local/service.ts";
 import { type Client, client } from "../support/client.ts";
 import { expectOk } from "../support/moves.ts";
+import { startService } from "../support/servers/service.ts";
 
 const kills = Number(process.env.KILLS || 3);
 const senders = 8;

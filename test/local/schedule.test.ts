@@ -1,7 +1,7 @@
 import { afterEach, expect, test } from "vitest";
 import type { Context, Handler } from "../../local/handlers.ts";
-import { startSchedule } from "../../local/schedule.ts";
 import type { Running } from "../../local/shutdown.ts";
+import { startSchedule } from "../../local/triggers/schedule.ts";
 
 let schedule: Running | undefined;
 

@@ -1,7 +1,7 @@
 import { expect, test } from "vitest";
-import { awsEnvironment } from "../../local/credentials.ts";
 import { readSettings } from "../../local/settings.ts";
 import { StartFailure } from "../../local/start-failure.ts";
+import { awsEnvironment } from "../../local/storage/credentials.ts";
 
 test("the defaults match the help text", () => {
   expect(readSettings({ PORT: "", DYNAMODB_ENDPOINT: "" })).toEqual({

@@ -5,7 +5,7 @@ import { delimiter, join } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
 import { fileURLToPath } from "node:url";
 import { afterEach, beforeEach, expect, onTestFinished, test } from "vitest";
-import { isAlive } from "../../local/processes.ts";
+import { isAlive } from "../support/servers/processes.ts";
 
 const repository = fileURLToPath(new URL("../..", import.meta.url));
 let clone = "";

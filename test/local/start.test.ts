@@ -15,11 +15,11 @@ import {
 import { afterAll, beforeAll, describe, expect, onTestFinished, test } from "vitest";
 import { table } from "../../cdk/table.ts";
 import { loadLambda } from "../../local/handlers.ts";
-import { isAlive } from "../../local/processes.ts";
-import { type Service, type ServiceWanted, startEngines, startService } from "../../local/service.ts";
 import { StartFailure } from "../../local/start-failure.ts";
-import { ensureTable } from "../../local/table.ts";
-import { startTableEngine } from "../../local/table-engine.ts";
+import { ensureTable } from "../../local/storage/table.ts";
+import { startTableEngine } from "../../local/storage/table-engine.ts";
+import { isAlive } from "../support/servers/processes.ts";
+import { type Service, type ServiceWanted, startEngines, startService } from "../support/servers/service.ts";
 
 /** These tests always use the local engines, even if the rest of the suite runs against another endpoint. */
 const ownEngines = { DYNAMODB_ENDPOINT: undefined, SQS_ENDPOINT: undefined, CAIRN_SCHEDULE_SECONDS: "0" };

@@ -5,18 +5,18 @@ import { DeleteItemCommand, DescribeTableCommand, type DynamoDBClient, PutItemCo
 import { marshall } from "@aws-sdk/util-dynamodb";
 import type { DynamoDBStreamEvent } from "aws-lambda";
 import { afterEach, beforeEach, expect, onTestFinished, test } from "vitest";
-import { awsEnvironment } from "../../local/credentials.ts";
-import { startFeeds } from "../../local/feeds.ts";
-import { startService } from "../../local/service.ts";
 import type { Running } from "../../local/shutdown.ts";
-import { StreamSource } from "../../local/stream-source.ts";
-import { ensureTable } from "../../local/table.ts";
-import { type Engine, startTableEngine } from "../../local/table-engine.ts";
+import { awsEnvironment } from "../../local/storage/credentials.ts";
+import { ensureTable } from "../../local/storage/table.ts";
+import { type Engine, startTableEngine } from "../../local/storage/table-engine.ts";
+import { startFeeds } from "../../local/triggers/feeds.ts";
+import { StreamSource } from "../../local/triggers/stream-source.ts";
 import { tableClient } from "../../shared/store/client.ts";
 import { DynamoStore } from "../../shared/store/dynamodb.ts";
 import { imagesOf } from "../../shared/store/stream.ts";
 import { countedOn, expected, journalsOf, type Life, runLife, settingsLife, shown } from "../broker/replica/feeding.ts";
 import { eventually } from "../support/poll.ts";
+import { startService } from "../support/servers/service.ts";
 
 const until = (isSo: () => boolean | Promise<boolean>): Promise<void> =>
   eventually(async () => expect(await isSo()).toBe(true), { everyMs: 10 });

@@ -5,9 +5,9 @@ import { join } from "node:path";
 import type { DynamoDBClient } from "@aws-sdk/client-dynamodb";
 import fc from "fast-check";
 import { afterAll, beforeAll, describe, expect, it } from "vitest";
-import { awsEnvironment, setEnvironment } from "../../local/credentials.ts";
-import { ensureTable } from "../../local/table.ts";
-import { type Engine, startTableEngine } from "../../local/table-engine.ts";
+import { awsEnvironment, setEnvironment } from "../../local/storage/credentials.ts";
+import { ensureTable } from "../../local/storage/table.ts";
+import { type Engine, startTableEngine } from "../../local/storage/table-engine.ts";
 import { olderThan } from "../../shared/records/replication/metadata.ts";
 import {
   atVersion,

@@ -14,9 +14,9 @@ import {
   TransactWriteItemsCommand,
 } from "@aws-sdk/client-dynamodb";
 import { afterAll, beforeAll, beforeEach, describe, expect, it } from "vitest";
-import { awsEnvironment } from "../../local/credentials.ts";
-import { ensureTable } from "../../local/table.ts";
-import { type Engine, startTableEngine } from "../../local/table-engine.ts";
+import { awsEnvironment } from "../../local/storage/credentials.ts";
+import { ensureTable } from "../../local/storage/table.ts";
+import { type Engine, startTableEngine } from "../../local/storage/table-engine.ts";
 import { AwsTable } from "./aws-table.ts";
 import { type DynamodbProxy, startDynamodbProxy } from "./dynamodb-proxy.ts";
 

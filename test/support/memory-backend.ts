@@ -4,7 +4,7 @@ import { copyFileSync, mkdtempSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { SendMessageBatchCommand } from "@aws-sdk/client-sqs";
-import type { LocalQueues } from "../../local/queues.ts";
+import type { LocalQueues } from "../../local/storage/queues.ts";
 import type { Item, Key } from "../../shared/records/write.ts";
 import type { ScannableStore } from "../../shared/store/port.ts";
 import { SqliteStore, SqliteTable } from "../../shared/store/sqlite.ts";

@@ -2,7 +2,7 @@
 import { randomUUID } from "node:crypto";
 import type { Message, SendMessageBatchRequest } from "@aws-sdk/client-sqs";
 import { type QueueName, queues as settings } from "../../cdk/queue.ts";
-import type { LocalQueue, LocalQueues } from "../../local/queues.ts";
+import type { LocalQueue, LocalQueues } from "../../local/storage/queues.ts";
 import type { Queued, QueuesUnderTest } from "./queues.ts";
 
 export class MemoryQueues implements QueuesUnderTest {

@@ -1,6 +1,6 @@
 import pg from "pg";
 import { afterAll, beforeAll } from "vitest";
-import { type PostgresServer, startPostgres } from "../../local/postgres.ts";
+import { type PostgresServer, startPostgres } from "./servers/postgres.ts";
 
 export interface PostgresUnderTest {
   readonly pool: pg.Pool;

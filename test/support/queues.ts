@@ -8,8 +8,8 @@ import {
   SQSClient,
 } from "@aws-sdk/client-sqs";
 import type { QueueName } from "../../cdk/queue.ts";
-import type { QueueEngine } from "../../local/queue-engine.ts";
-import { ensureQueues, type LocalQueue, type LocalQueues } from "../../local/queues.ts";
+import { ensureQueues, type LocalQueue, type LocalQueues } from "../../local/storage/queues.ts";
+import type { QueueEngine } from "./servers/queue-engine.ts";
 
 /** A message as it lies in the command queue; group and id as the product made them. */
 export interface Queued {

@@ -2,11 +2,11 @@ import { mkdtemp, rm } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { afterAll, beforeAll } from "vitest";
-import { type Service, type SharedEngines, startEngines, startService } from "../../local/service.ts";
-import { type Engine, startTableEngine } from "../../local/table-engine.ts";
+import { type Engine, startTableEngine } from "../../local/storage/table-engine.ts";
 import { awsTableOf } from "./aws-table.ts";
 import { type Client, client } from "./client.ts";
 import { type DynamodbProxy, startDynamodbProxy } from "./dynamodb-proxy.ts";
+import { type Service, type SharedEngines, startEngines, startService } from "./servers/service.ts";
 
 /** The service under test. Its client, and every session made from it, goes on working after a restart. */
 export interface ServiceUnderTest {

@@ -1,4 +1,4 @@
-import { startTableEngine } from "../../local/table-engine.ts";
+import { startTableEngine } from "../../local/storage/table-engine.ts";
 import { startDynamodbProxy } from "./dynamodb-proxy.ts";
 
 /** Whether this run wants its tables in a DynamoDB API, also where a store in memory would do. */

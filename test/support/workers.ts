@@ -1,7 +1,7 @@
 /** Delivers the messages of queues to the functions that consume them, when the test wants it. */
 import { consumers, type QueueConsumer } from "../../cdk/routes.ts";
-import { failedMessages, queueEvent } from "../../local/queue-event.ts";
-import type { LocalQueues } from "../../local/queues.ts";
+import type { LocalQueues } from "../../local/storage/queues.ts";
+import { failedMessages, queueEvent } from "../../local/triggers/queue-event.ts";
 import type { QueuesUnderTest } from "./queues.ts";
 
 /** How often the queue delivers each batch: once, twice in sequence, or twice concurrently. */

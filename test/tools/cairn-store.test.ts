@@ -1,7 +1,6 @@
 import { mkdtemp, readFile } from "node:fs/promises";
 import { join } from "node:path";
 import { describe, expect, it } from "vitest";
-import { startService } from "../../local/service.ts";
 import { commitBranch } from "../../shared/broker/transactions/verbs.ts";
 import type { Member } from "../../shared/domain/store-status.ts";
 import { memberDocument } from "../../shared/domain/store-status.ts";
@@ -15,6 +14,7 @@ import { answered, attachedSession, ended, enlisted, started } from "../support/
 import { client } from "../support/client.ts";
 import { bodiesOn, declared } from "../support/messages.ts";
 import { expectOk } from "../support/moves.ts";
+import { startService } from "../support/servers/service.ts";
 import { runCairn, useCommandLine } from "./cairn.ts";
 
 const line = useCommandLine();

@@ -1,5 +1,5 @@
 /** Schemas of the OpenAPI document as TypeScript: the client package is compiled against them. */
-import type { Schema } from "../../local/docs-page.ts";
+import type { Schema } from "../../local/http/docs-page.ts";
 
 export const typesOf = (schemas: object): string =>
   ["// Made by tools/openapi.ts, with docs/openapi.json.", ...Object.entries(schemas).map(declarationOf)].join("\n\n");

@@ -1,4 +1,4 @@
-import { awsEnvironment, setEnvironment } from "../../local/credentials.ts";
+import { awsEnvironment, setEnvironment } from "../../local/storage/credentials.ts";
 import { CannotChangeCluster } from "../../shared/broker/cluster/membership.ts";
 import { Unreadable } from "../../shared/records/item-reader.ts";
 import { clientFor } from "../../shared/store/client.ts";

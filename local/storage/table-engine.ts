@@ -3,8 +3,8 @@ import { existsSync } from "node:fs";
 import { createRequire } from "node:module";
 import { dirname, join } from "node:path";
 import { DatabaseSync } from "node:sqlite";
+import { StartFailure } from "../start-failure.ts";
 import { freePort } from "./free-port.ts";
-import { StartFailure } from "./start-failure.ts";
 
 export interface Engine {
   readonly endpoint: string;

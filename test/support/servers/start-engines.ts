@@ -1,6 +1,6 @@
+import { readSettings } from "../../../local/settings.ts";
+import { onShutdown } from "../../../local/shutdown.ts";
 import { openEngines } from "./engines.ts";
-import { readSettings } from "./settings.ts";
-import { onShutdown } from "./shutdown.ts";
 
 /** Starts only the engines, with their files in CAIRN_DATA, and prints the variables that a service needs to use them. */
 let stop = async (): Promise<void> => {};

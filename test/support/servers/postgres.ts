@@ -3,7 +3,7 @@ import { once } from "node:events";
 import { chown, mkdtemp } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
-import { freePort } from "./free-port.ts";
+import { freePort } from "../../../local/storage/free-port.ts";
 
 export interface PostgresServer {
   readonly connection: {

@@ -1,14 +1,14 @@
 import { setTimeout as sleep } from "node:timers/promises";
 import type { Message } from "@aws-sdk/client-sqs";
-import { functionSeconds } from "../cdk/functions.ts";
-import type { QueueName } from "../cdk/queue.ts";
-import type { QueueConsumer } from "../cdk/routes.ts";
-import { contextOf, type Handler, type LoadHandler, loadLambda } from "./handlers.ts";
-import { logLine } from "./json-log.ts";
+import { functionSeconds } from "../../cdk/functions.ts";
+import type { QueueName } from "../../cdk/queue.ts";
+import type { QueueConsumer } from "../../cdk/routes.ts";
+import { contextOf, type Handler, type LoadHandler, loadLambda } from "../handlers.ts";
+import { logLine } from "../json-log.ts";
+import { type Running, together } from "../shutdown.ts";
+import { oneLine } from "../start-failure.ts";
+import { withinMs } from "../within.ts";
 import { failedMessages, queueEvent } from "./queue-event.ts";
-import { type Running, together } from "./shutdown.ts";
-import { oneLine } from "./start-failure.ts";
-import { withinMs } from "./within.ts";
 
 export interface MessageSource {
   readonly arn: string;

@@ -1,6 +1,6 @@
 import { DynamoDB, ResourceInUseException, ResourceNotFoundException } from "@aws-sdk/client-dynamodb";
-import { table } from "../cdk/table.ts";
-import { oneLine, StartFailure } from "./start-failure.ts";
+import { table } from "../../cdk/table.ts";
+import { oneLine, StartFailure } from "../start-failure.ts";
 
 export interface TableWanted {
   /** Enables the stream that replicas need. */

@@ -39,7 +39,12 @@ export interface SharedEngines extends Running {
 /** Starts the service like `npm start` and waits until it listens. Rejects with the service's output if that fails. */
 export async function startService(wanted: ServiceWanted = {}): Promise<Service> {
   const env = { PORT: String(wanted.port ?? 0), ...wanted.env };
-  const [running, said] = await launch("start.ts", wanted.dataDir, env, /^Cairn listens on (?<baseUrl>\S+)$/m);
+  const [running, said] = await launch(
+    "../../../local/start.ts",
+    wanted.dataDir,
+    env,
+    /^Cairn listens on (?<baseUrl>\S+)$/m,
+  );
   return { ...running, baseUrl: said.baseUrl ?? "" };
 }
 
@@ -51,7 +56,7 @@ export async function startEngines(wanted: Pick<ServiceWanted, "dataDir" | "env"
 }
 
 /** The compile cache of `npm start`, which makes the many starts of the tests faster. */
-const compileCache = fileURLToPath(new URL("../node_modules/.cache/node", import.meta.url));
+const compileCache = fileURLToPath(new URL("../../../node_modules/.cache/node", import.meta.url));
 
 async function launch(
   script: string,

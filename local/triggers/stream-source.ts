@@ -2,8 +2,8 @@ import { readFileSync, renameSync, writeFileSync } from "node:fs";
 import { setTimeout as sleep } from "node:timers/promises";
 import { DynamoDB } from "@aws-sdk/client-dynamodb";
 import { DynamoDBStreams, type Shard, type _Record as StreamRecord } from "@aws-sdk/client-dynamodb-streams";
-import { contextOf, type Handler } from "./handlers.ts";
-import { oneLine } from "./start-failure.ts";
+import { contextOf, type Handler } from "../handlers.ts";
+import { oneLine } from "../start-failure.ts";
 
 export interface TableStream {
   readonly endpoint: string;

@@ -1,7 +1,7 @@
 import { parentPort, workerData } from "node:worker_threads";
-import { replicaFeed } from "../cdk/routes.ts";
-import { loadLambda } from "./handlers.ts";
-import { logLine } from "./json-log.ts";
+import { replicaFeed } from "../../cdk/routes.ts";
+import { loadLambda } from "../handlers.ts";
+import { logLine } from "../json-log.ts";
 import { StreamSource, type TableStream } from "./stream-source.ts";
 
 /** The thread that updates one replica, with the Lambda function's environment. Any message stops it. */

@@ -1,6 +1,6 @@
 import { SQS } from "@aws-sdk/client-sqs";
+import type { LocalQueue, LocalQueues } from "../storage/queues.ts";
 import type { MessageSource } from "./event-source.ts";
-import type { LocalQueue, LocalQueues } from "./queues.ts";
 
 /**
  * Short, because the engine may continue a poll after its caller has ended. A message received by that poll is lost until its

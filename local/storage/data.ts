@@ -1,9 +1,9 @@
 import { existsSync } from "node:fs";
 import { join } from "node:path";
 import { DatabaseSync } from "node:sqlite";
-import { oneMachine } from "../shared/one-machine.ts";
+import { oneMachine } from "../../shared/one-machine.ts";
+import { oneLine, StartFailure } from "../start-failure.ts";
 import { takeDataFolder } from "./data-folder.ts";
-import { oneLine, StartFailure } from "./start-failure.ts";
 
 /** The file with the service's table and command queue. */
 export interface Data {

@@ -1,9 +1,9 @@
-import type { ScheduledFunction } from "../cdk/routes.ts";
-import { contextOf, type Handler, type LoadHandler, loadLambda } from "./handlers.ts";
-import { logLine } from "./json-log.ts";
-import { type Running, together } from "./shutdown.ts";
-import { oneLine } from "./start-failure.ts";
-import { withinMs } from "./within.ts";
+import type { ScheduledFunction } from "../../cdk/routes.ts";
+import { contextOf, type Handler, type LoadHandler, loadLambda } from "../handlers.ts";
+import { logLine } from "../json-log.ts";
+import { type Running, together } from "../shutdown.ts";
+import { oneLine } from "../start-failure.ts";
+import { withinMs } from "../within.ts";
 
 export interface ScheduleOptions {
   readonly schedules: readonly ScheduledFunction[];

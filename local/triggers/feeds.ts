@@ -3,12 +3,12 @@ import { once } from "node:events";
 import { join } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
 import { Worker } from "node:worker_threads";
-import { regionIn } from "./credentials.ts";
-import { makePrivateFolder } from "./data-folder.ts";
-import { logLine } from "./json-log.ts";
-import type { ReplicaTable } from "./settings.ts";
-import { type Running, together } from "./shutdown.ts";
-import { oneLine } from "./start-failure.ts";
+import { logLine } from "../json-log.ts";
+import type { ReplicaTable } from "../settings.ts";
+import { type Running, together } from "../shutdown.ts";
+import { oneLine } from "../start-failure.ts";
+import { regionIn } from "../storage/credentials.ts";
+import { makePrivateFolder } from "../storage/data-folder.ts";
 import type { TableStream } from "./stream-source.ts";
 
 export interface FeedsWanted {

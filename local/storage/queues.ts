@@ -1,7 +1,7 @@
 import { createHash } from "node:crypto";
 import { SQS } from "@aws-sdk/client-sqs";
-import { type QueueName, queues } from "../cdk/queue.ts";
-import { oneLine, StartFailure } from "./start-failure.ts";
+import { type QueueName, queues } from "../../cdk/queue.ts";
+import { oneLine, StartFailure } from "../start-failure.ts";
 
 export interface LocalQueue {
   readonly url: string;
