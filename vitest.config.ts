@@ -48,6 +48,8 @@ export default defineConfig({
   test: {
     environment: "node",
     globals: false,
+    // Without credentials, the AWS SDK would ask the network for those of the machine.
+    env: { AWS_EC2_METADATA_DISABLED: "true" },
     // Most files start real processes; more than two at a time make each other late on a small machine.
     maxWorkers: 2,
     // Only a failed test takes as long as these. On a busy machine, each process that a test starts may take seconds.

@@ -1,29 +1,19 @@
+import { setMaxListeners } from "node:events";
 import { setTimeout as sleep } from "node:timers/promises";
-import { AwsClient } from "aws4fetch";
 import type { Problem } from "./api.ts";
 import { CairnError } from "./errors.ts";
+import { type Signed, Signer, type SigningOptions } from "./signing.ts";
 
-/** Credentials of AWS, as the AWS SDK has them. */
-export interface AwsCredentials {
-  readonly accessKeyId: string;
-  readonly secretAccessKey: string;
-  readonly sessionToken?: string;
-}
+export type { AwsCredentials } from "./signing.ts";
 
 /** Where the service is, and who calls it. */
-export interface ConnectionOptions {
+export interface ConnectionOptions extends SigningOptions {
   /** Default: the environment's `CAIRN_URL`, or the service that `npm start` runs on this machine. */
   readonly url?: string;
   /**
-   * Signs calls over HTTPS. Default: the environment's `AWS_ACCESS_KEY_ID` and so on, which Lambda sets. Elsewhere give a
-   * provider of the AWS SDK, such as `fromNodeProviderChain()`.
+   * How long a call may take while the service is busy, silent or can't be reached, in ms. An attempt that has begun gets
+   * at least 5 s. Default: 30,000.
    */
-  readonly credentials?: AwsCredentials | (() => Promise<AwsCredentials>);
-  /** A bearer token to send instead of a signature. If tokens expire, give a function: it is called for every request. */
-  readonly token?: string | (() => Promise<string>);
-  /** Default: the region in the URL, or the environment's `AWS_REGION`. */
-  readonly region?: string;
-  /** How long to repeat a call while the service is busy or can't be reached, in ms. Default: 30,000. */
   readonly retryForMs?: number;
 }
 
@@ -33,13 +23,17 @@ export interface CallOptions {
   readonly signal?: AbortSignal | undefined;
   /** Overrides the connection's. */
   readonly retryForMs?: number;
+  /** How long the service may take on purpose, as in a long poll. It is added to the limit of each attempt. */
+  readonly waitMs?: number;
   readonly onAnswer?: (headers: Headers) => void;
   /** Called before a call is repeated: the earlier attempt may have succeeded. */
   readonly onRepeat?: () => void;
 }
 
 /** The gateway answers within 30 s. */
-const ATTEMPT_MS = 35_000;
+const LONGEST_ATTEMPT_MS = 35_000;
+/** Enough for a new connection and a cold start. */
+const SHORTEST_ATTEMPT_MS = 5_000;
 /** A restart of the service takes less time, and needs no warning. */
 const QUIET_MS = 2_000;
 const FIRST_PAUSE_MS = 50;
@@ -53,34 +47,31 @@ interface Attempt<T> {
 
 /** Makes signed calls, and repeats those that may succeed later. */
 export class Connection {
+  readonly retryForMs: number;
   readonly #url: string;
-  readonly #credentials: ConnectionOptions["credentials"];
-  readonly #token: ConnectionOptions["token"];
-  readonly #region: string | undefined;
-  readonly #retryForMs: number;
+  readonly #signer: Signer;
   #hasWarned = false;
 
-  constructor({ url, credentials, token, region, retryForMs = 30_000 }: ConnectionOptions) {
-    this.#url = (url ?? (process.env.CAIRN_URL || "http://127.0.0.1:8080")).replace(/\/+$/, "");
-    if (!/^https?:\/\//.test(this.#url)) {
-      throw new TypeError(`the URL of the service must begin with http:// or https://, not "${this.#url}"`);
-    }
-    this.#credentials = credentials ?? credentialsOfEnvironment();
-    this.#token = token;
-    this.#region = region ?? /\.execute-api\.([a-z0-9-]+)\./.exec(this.#url)?.[1] ?? process.env.AWS_REGION;
-    this.#retryForMs = retryForMs;
+  constructor(options: ConnectionOptions) {
+    const { url, retryForMs = 30_000 } = options;
+    this.retryForMs = Number(retryForMs);
+    if (Number.isNaN(this.retryForMs)) throw new TypeError(`retryForMs must be a number of ms, not ${retryForMs}`);
+    this.#url = serviceUrl(url);
+    this.#signer = new Signer(this.#url, options);
   }
 
   async call<T>(method: string, path: string, options: CallOptions = {}): Promise<T> {
     const startMs = Date.now();
-    const untilMs = startMs + (options.retryForMs ?? this.#retryForMs);
+    const untilMs = startMs + (options.retryForMs ?? this.retryForMs);
     for (let pauseMs = FIRST_PAUSE_MS; ; pauseMs = Math.min(pauseMs * 2, LONGEST_PAUSE_MS)) {
-      const { answer, error, retryAfterMs = 0 } = await this.#attempt<T>(method, path, options);
+      const leftMs = Math.max(untilMs - Date.now(), SHORTEST_ATTEMPT_MS);
+      const limitMs = Math.min(leftMs, LONGEST_ATTEMPT_MS) + (options.waitMs ?? 0);
+      const { answer, error, retryAfterMs = 0 } = await this.#attempt<T>(method, path, options, limitMs);
       if (error === undefined) return answer as T;
-      const waitMs = Math.max(retryAfterMs, pauseMs * (0.5 + Math.random()));
-      if (!error.retryable || Date.now() + waitMs > untilMs) throw error;
-      if (error.status === 0 && Date.now() + waitMs > startMs + QUIET_MS) this.#warn(error);
-      await sleep(waitMs, undefined, { signal: options.signal });
+      const sleepMs = Math.max(retryAfterMs, pauseMs * (0.5 + Math.random()));
+      if (!error.retryable || Date.now() + sleepMs > untilMs) throw error;
+      if (error.status === 0 && Date.now() + sleepMs > startMs + QUIET_MS) this.#warn(error);
+      await sleep(sleepMs, undefined, { signal: options.signal });
       options.onRepeat?.();
     }
   }
@@ -91,59 +82,77 @@ export class Connection {
     this.#hasWarned = true;
   }
 
-  async #attempt<T>(
-    method: string,
-    path: string,
-    { body, headers, signal, onAnswer }: CallOptions,
-  ): Promise<Attempt<T>> {
-    signal?.throwIfAborted();
-    const timeout = AbortSignal.timeout(ATTEMPT_MS);
+  async #attempt<T>(method: string, path: string, options: CallOptions, limitMs: number): Promise<Attempt<T>> {
+    const url = `${this.#url}${path}`;
+    const body = options.body === undefined ? null : JSON.stringify(options.body);
+    const headers = { ...options.headers, ...(body !== null && { "content-type": "application/json" }) };
+    let signed: Signed | undefined;
     try {
-      const response = await this.#fetch(`${this.#url}${path}`, {
-        method,
-        headers: { ...headers, ...(body !== undefined && { "content-type": "application/json" }) },
-        ...(body !== undefined && { body: JSON.stringify(body) }),
-        signal: signal === undefined ? timeout : AbortSignal.any([signal, timeout]),
+      const { response, text } = await within(limitMs, options.signal, async (signal) => {
+        signed = await this.#signer.sign({ url, method, headers, body });
+        const response = await fetch(url, { method, headers: signed.headers, body, signal });
+        return { response, text: await response.text() };
       });
-      const text = await response.text();
-      onAnswer?.(response.headers);
+      options.onAnswer?.(response.headers);
       if (response.ok) return { answer: (text === "" ? undefined : JSON.parse(text)) as T };
+      const isRefused = response.status === 401 || response.status === 403;
+      if (isRefused) this.#signer.forgetSearch();
       // A proxy may send a date, which is NaN here.
       const retryAfterMs = Number(response.headers.get("retry-after")) * 1_000 || 0;
-      return { error: errorOf(this.#url, response.status, text), retryAfterMs };
+      const advice = isRefused ? signed?.ifRefused : undefined;
+      return { error: errorOf(this.#url, response.status, text, advice), retryAfterMs };
     } catch (error) {
-      signal?.throwIfAborted();
+      options.signal?.throwIfAborted();
+      if (signed === undefined) this.#signer.forgetSearch();
       const reason = error instanceof Error ? error.message : String(error);
-      const detail = `no answer from ${this.#url} (${reason}): is the service running, and the URL right?`;
+      const detail =
+        signed === undefined
+          ? `could not get ${this.#signer.needs} for ${this.#url} (${reason}): check the provider, or log in again.`
+          : `no answer from ${this.#url} (${reason}): is the service running, and the URL right?`;
       return { error: new CairnError({ code: "unavailable", detail, retryable: true }, { cause: error }) };
     }
   }
-
-  async #fetch(url: string, request: RequestInit): Promise<Response> {
-    if (this.#token !== undefined) {
-      const token = typeof this.#token === "function" ? await this.#token() : this.#token;
-      return fetch(url, { ...request, headers: { ...request.headers, authorization: `Bearer ${token}` } });
-    }
-    const credentials = typeof this.#credentials === "function" ? await this.#credentials() : this.#credentials;
-    if (credentials === undefined || !url.startsWith("https:")) return fetch(url, request);
-    const signer = new AwsClient({
-      ...credentials,
-      service: "execute-api",
-      ...(this.#region !== undefined && { region: this.#region }),
-      retries: 0,
-    });
-    return signer.fetch(url, request);
-  }
 }
 
-const credentialsOfEnvironment = (): AwsCredentials | undefined => {
-  const {
-    AWS_ACCESS_KEY_ID: accessKeyId,
-    AWS_SECRET_ACCESS_KEY: secretAccessKey,
-    AWS_SESSION_TOKEN: sessionToken,
-  } = process.env;
-  if (accessKeyId === undefined || secretAccessKey === undefined) return undefined;
-  return { accessKeyId, secretAccessKey, ...(sessionToken !== undefined && { sessionToken }) };
+/** The given URL, or `CAIRN_URL`, or the local service's, ready for a path to be appended. Throws a TypeError if it is none. */
+export const serviceUrl = (given?: string): string => {
+  const text = String(given ?? (process.env.CAIRN_URL?.trim() || "http://127.0.0.1:8080")).trim();
+  const wrong = (rule: string): TypeError => {
+    const withoutPassword = JSON.stringify(text.replace(/[^/]*@/, "…@"));
+    const origin = given === undefined ? ": correct CAIRN_URL" : "";
+    return new TypeError(`the URL of the service must ${rule}, not ${withoutPassword}${origin}`);
+  };
+  if (!/^https?:\/\//i.test(text)) throw wrong("begin with http:// or https://");
+  if (!URL.canParse(text)) throw wrong("have a valid host and port");
+  const { href, origin, pathname } = new URL(text);
+  if (href !== origin + pathname) throw wrong("be without a user, a query and a fragment");
+  return href.replace(/\/+$/, "");
+};
+
+/** Rejects at the limit or the caller's signal, even if `work` ignores its own. Leaves no timer or listener behind. */
+const within = async <T>(
+  limitMs: number,
+  signal: AbortSignal | undefined,
+  work: (signal: AbortSignal) => Promise<T>,
+): Promise<T> => {
+  signal?.throwIfAborted();
+  const ending = new AbortController();
+  const ended = new Promise<never>((_, reject) => {
+    ending.signal.onabort = () => reject(ending.signal.reason);
+  });
+  const timeOut = (): void =>
+    ending.abort(new DOMException(`timed out after ${Math.round(limitMs / 1_000)} s`, "TimeoutError"));
+  const abort = (): void => ending.abort(signal?.reason);
+  const timer = setTimeout(timeOut, limitMs);
+  // Many calls may share one signal, which Node would report as a leak.
+  if (signal !== undefined) setMaxListeners(0, signal);
+  signal?.addEventListener("abort", abort);
+  try {
+    return await Promise.race([work(ending.signal), ended]);
+  } finally {
+    clearTimeout(timer);
+    signal?.removeEventListener("abort", abort);
+  }
 };
 
 const CODES: Readonly<Record<number, Problem["code"]>> = {
@@ -154,7 +163,7 @@ const CODES: Readonly<Record<number, Problem["code"]>> = {
 };
 
 /** A response without one of Cairn's problems comes from a gateway or a proxy. */
-const errorOf = (url: string, status: number, text: string): CairnError => {
+const errorOf = (url: string, status: number, text: string, advice: string | undefined): CairnError => {
   try {
     const problem = JSON.parse(text) as Problem;
     if (typeof problem.code === "string") return new CairnError({ ...problem, status });
@@ -163,5 +172,6 @@ const errorOf = (url: string, status: number, text: string): CairnError => {
   }
   const retryable = status === 429 || status >= 500;
   const code = retryable ? "unavailable" : (CODES[status] ?? "invalid-argument");
-  return new CairnError({ code, status, retryable, detail: `HTTP ${status} from ${url}: ${text.slice(0, 200)}` });
+  const detail = `HTTP ${status} from ${url}: ${text.slice(0, 200)}${advice === undefined ? "" : `. ${advice}`}`;
+  return new CairnError({ code, status, retryable, detail });
 };

@@ -1,6 +1,8 @@
+import { getEventListeners, once } from "node:events";
 import { createServer } from "node:http";
 import type { AddressInfo } from "node:net";
-import { expect, it, onTestFinished } from "vitest";
+import { afterEach, describe, expect, it, onTestFinished, vi } from "vitest";
+import { type CallOptions, Connection, type ConnectionOptions } from "../../client/src/connection.ts";
 import { Cairn } from "../../client/src/index.ts";
 import { withPostgres } from "../../client/src/postgres.ts";
 
@@ -46,6 +48,67 @@ it("says where an answer came from that is not one of Cairn", async () => {
   await expect(new Cairn({ url }).queue("q").create()).rejects.toThrow(`HTTP 404 from ${url}: no`);
 });
 
+afterEach(() => {
+  vi.useRealTimers();
+  vi.unstubAllEnvs();
+  vi.unstubAllGlobals();
+});
+
+it("ignores white space around CAIRN_URL, and names the variable if it is wrong", async () => {
+  const { url } = await startProxy([404]);
+  vi.stubEnv("CAIRN_URL", ` ${url}/ \r\n`);
+  await expect(new Cairn().queue("q").create()).rejects.toThrow(`HTTP 404 from ${url}: no`);
+
+  vi.stubEnv("CAIRN_URL", "http://local host");
+  expect(() => new Cairn()).toThrow('a valid host and port, not "http://local host": correct CAIRN_URL');
+});
+
+describe("the time of a call", () => {
+  const url = "https://127.0.0.1";
+  const never = (): Promise<never> => new Promise(() => {});
+
+  it.each<[what: string, ConnectionOptions, CallOptions, endMs: number, says: string]>([
+    ["the service", { token: "t" }, {}, 30_000, "no answer"],
+    ["the service", { token: "t", retryForMs: 8_000 }, {}, 8_000, "timed out after 8 s"],
+    ["the service", { token: "t" }, { retryForMs: 0 }, 5_000, "no answer"],
+    ["a long poll", { token: "t", retryForMs: 0 }, { waitMs: 20_000 }, 25_000, "no answer"],
+    ["the token", { token: never, retryForMs: 6_000 }, {}, 6_000, "could not get a token"],
+    ["the credentials", { credentials: never, retryForMs: 0 }, {}, 5_000, "could not get AWS credentials"],
+  ])("is bounded while it waits for %s, with %j and %j", async (_, options, ofCall, endMs, says) => {
+    vi.stubGlobal("fetch", never);
+    vi.useFakeTimers();
+    const failed = vi.fn();
+    new Connection({ url, ...options }).call("GET", "/", ofCall).catch(failed);
+
+    await vi.advanceTimersByTimeAsync(endMs - 1);
+    expect(failed).not.toHaveBeenCalled();
+    await vi.advanceTimersByTimeAsync(1);
+    expect(failed.mock.calls).toMatchObject([[{ code: "unavailable", message: expect.stringContaining(says) }]]);
+  });
+
+  it("ends with the caller's signal, which closes the socket of an unfinished answer", async () => {
+    const server = createServer((_, response) => response.write("{")).listen(0, "127.0.0.1");
+    onTestFinished(() => void server.close());
+    await once(server, "listening");
+    const stopping = new AbortController();
+    const connection = new Connection({ url: `http://127.0.0.1:${(server.address() as AddressInfo).port}` });
+    const calling = connection.call("GET", "/", { signal: stopping.signal });
+    const [, response] = await once(server, "request");
+    stopping.abort(new Error("stopped"));
+
+    await Promise.all([expect(calling).rejects.toThrow(/^stopped$/), once(response, "close")]);
+  });
+
+  it.each([200, 400])("leaves no timer or listener after a %i", async (status) => {
+    vi.stubGlobal("fetch", async () => Response.json({}, { status }));
+    vi.useFakeTimers();
+    const { signal } = new AbortController();
+    await Promise.allSettled([new Connection({ url, token: "t" }).call("GET", "/", { signal })]);
+
+    expect([vi.getTimerCount(), getEventListeners(signal, "abort")]).toEqual([0, []]);
+  });
+});
+
 const nothing = undefined as never;
 
 it.each<[mistake: string, make: () => unknown, says: string]>([
@@ -55,6 +118,9 @@ it.each<[mistake: string, make: () => unknown, says: string]>([
     () => new Cairn("https://a.example" as never),
     'new Cairn({ url: "https://a.example" })',
   ],
+  ["a URL with a query", () => new Cairn({ url: "http://localhost?a" }), "without a user, a query and a fragment"],
+  ["a URL with a password", () => new Cairn({ url: "http://me:secret@localhost" }), 'not "http://…@localhost"'],
+  ["a time that is no number", () => new Cairn({ retryForMs: "5s" as never }), "a number of ms, not 5s"],
   ["no name of a queue", () => new Cairn().queue(nothing), "a queue needs a name"],
   ["a slash in the name of a queue", () => new Cairn().queue("a/b"), 'not "a/b"'],
   ["no queue to send to", () => new Cairn().transaction((tx) => tx.send(nothing, 1)), "a queue needs a name"],

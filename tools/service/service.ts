@@ -13,6 +13,8 @@ export interface Service {
 const REACHED_MS = 1_500;
 /** Some calls take longer, but not the one that `checkAnswers` makes. */
 const ANSWERED_MS = 10_000;
+/** A purge, a redrive or a search works for as long as the gateway allows. */
+const WORKING_MS = 30_000;
 
 export const connect = async (at: { readonly url?: string; readonly region?: string }): Promise<Service> => {
   const url = at.url ?? (process.env.CAIRN_URL || "http://127.0.0.1:8080");
@@ -35,7 +37,7 @@ export const connect = async (at: { readonly url?: string; readonly region?: str
   };
   return {
     async call<T>(method: string, path: string, body?: object): Promise<T> {
-      const options = { onAnswer, ...(body !== undefined && { body }) };
+      const options = { onAnswer, waitMs: WORKING_MS, ...(body !== undefined && { body }) };
       try {
         return await connection.call<T>(method, path, { ...options, retryForMs: REACHED_MS });
       } catch (error) {
@@ -52,7 +54,7 @@ export const connect = async (at: { readonly url?: string; readonly region?: str
 const checkAnswers = async (connection: Connection, url: string): Promise<void> => {
   const signal = AbortSignal.timeout(ANSWERED_MS);
   try {
-    await connection.call("GET", "/queues?limit=1", { signal, retryForMs: REACHED_MS });
+    await connection.call("GET", "/queues?limit=1", { signal, retryForMs: REACHED_MS, waitMs: ANSWERED_MS });
   } catch (error) {
     if (signal.aborted) {
       throw new Failure([
