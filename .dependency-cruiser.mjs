@@ -124,9 +124,9 @@ export default {
     },
     {
       name: "no-circular",
-      comment: "Modules that need each other can only be read together. In the product, circles of types count too.",
+      comment: "Modules that need each other can only be read together. In these folders, circles of types count too.",
       severity: "error",
-      from: { path: "^(shared|lambdas|cdk|local|tools)/" },
+      from: { path: "^(shared|lambdas|cdk|local|tools|bench)/" },
       to: { circular: true },
     },
     {

@@ -1,7 +1,7 @@
 import { parseArgs } from "node:util";
-import { measureCapacity } from "./capacity.ts";
-import { measureConsumers } from "./consumers.ts";
-import { measureContention } from "./contention.ts";
+import { measureCapacity } from "./capacity/capacity.ts";
+import { measureConsumers } from "./load/consumers.ts";
+import { measureContention } from "./load/contention.ts";
 import { measureSpeed } from "./speed.ts";
 import { measureTransactions } from "./transactions.ts";
 

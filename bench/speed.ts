@@ -2,11 +2,10 @@ import { mkdtemp, rm } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { startEngines, startService } from "../test/support/servers/service.ts";
-import { type Client, client } from "./client.ts";
-import { stopOnInterrupt } from "./interrupt.ts";
-import { bodies, newXid } from "./material.ts";
-import { exactly } from "./message-rows.ts";
-import { type Rate, rateOf } from "./rate.ts";
+import { type Client, client, exactly } from "./support/client.ts";
+import { stopOnInterrupt } from "./support/interrupt.ts";
+import { bodies, newXid } from "./support/material.ts";
+import { type Rate, rateOf } from "./support/rate.ts";
 
 interface Work {
   readonly name: string;

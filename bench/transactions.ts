@@ -7,8 +7,8 @@ import { Cairn } from "../client/src/index.ts";
 import { withPostgres } from "../client/src/postgres.ts";
 import { type PostgresServer, startPostgres } from "../test/support/servers/postgres.ts";
 import { startService } from "../test/support/servers/service.ts";
-import { stopOnInterrupt } from "./interrupt.ts";
-import { type Rate, rateOf } from "./rate.ts";
+import { stopOnInterrupt } from "./support/interrupt.ts";
+import { type Rate, rateOf } from "./support/rate.ts";
 
 /** One way to write a row and send a message together. */
 interface Way {

@@ -1,6 +1,7 @@
 import { afterAll, beforeAll, describe, expect, test } from "vitest";
-import { capacityRows, type Figure, isMet } from "../../bench/capacity-rows.ts";
-import { type CapacityService, startCapacityService } from "../../bench/capacity-service.ts";
+import { capacityRows, isMet } from "../../bench/capacity/capacity-rows.ts";
+import { type CapacityService, startCapacityService } from "../../bench/capacity/capacity-service.ts";
+import type { Figure } from "../../bench/capacity/row.ts";
 import { page, section, tableRows } from "../docs/markdown.ts";
 
 let service: CapacityService | undefined;

@@ -1,6 +1,6 @@
 import { setTimeout as sleep } from "node:timers/promises";
 import { expect, it } from "vitest";
-import { inSimulatedTime } from "../../bench/simulated-time.ts";
+import { inSimulatedTime } from "../../bench/load/simulated-time.ts";
 
 it("an hour passes at once, and its timers run in order", async () => {
   const seen: string[] = [];

@@ -1,12 +1,12 @@
-import { routes } from "../cdk/routes.ts";
-import { contextOf } from "../local/handlers.ts";
-import { openGateway } from "../local/http/gateway.ts";
-import type { Store } from "../shared/store/port.ts";
-import { AwsStore } from "../test/support/aws-store.ts";
-import type { AwsTable } from "../test/support/aws-table.ts";
-import type { Fetch } from "../test/support/fetch.ts";
-import { fetchThrough } from "../test/support/gateway.ts";
-import { MemoryBackend } from "../test/support/memory-backend.ts";
+import { routes } from "../../cdk/routes.ts";
+import { contextOf } from "../../local/handlers.ts";
+import { openGateway } from "../../local/http/gateway.ts";
+import type { Store } from "../../shared/store/port.ts";
+import { AwsStore } from "../../test/support/aws-store.ts";
+import type { AwsTable } from "../../test/support/aws-table.ts";
+import type { Fetch } from "../../test/support/fetch.ts";
+import { fetchThrough } from "../../test/support/gateway.ts";
+import { MemoryBackend } from "../../test/support/memory-backend.ts";
 
 /** A service whose table behaves like AWS's. */
 export interface AwsService {

@@ -1,11 +1,11 @@
 import { PgBoss } from "pg-boss";
-import { startPostgres } from "../test/support/servers/postgres.ts";
-import { startService } from "../test/support/servers/service.ts";
-import { client } from "./client.ts";
+import { startPostgres } from "../../test/support/servers/postgres.ts";
+import { startService } from "../../test/support/servers/service.ts";
+import { client } from "../support/client.ts";
+import { stopOnInterrupt } from "../support/interrupt.ts";
+import { bodies, queueName } from "../support/material.ts";
 import { drain, Ledger } from "./drain.ts";
-import { stopOnInterrupt } from "./interrupt.ts";
 import type { LoadRow } from "./load-row.ts";
-import { bodies, queueName } from "./material.ts";
 
 /** A service with its table in a file, and PostgreSQL beside it. */
 export interface EmbeddedService {

@@ -1,10 +1,9 @@
-import { AwsTable } from "../test/support/aws-table.ts";
+import { AwsTable } from "../../test/support/aws-table.ts";
+import { type Client, client, exactly } from "../support/client.ts";
+import { bodies, newXid } from "../support/material.ts";
+import { percentile } from "../support/rate.ts";
 import { type AwsService, withAwsService } from "./aws-service.ts";
 import { enqueueApart } from "./backlog.ts";
-import { type Client, client } from "./client.ts";
-import { bodies, newXid } from "./material.ts";
-import { exactly } from "./message-rows.ts";
-import { percentile } from "./rate.ts";
 import { inSimulatedTime } from "./simulated-time.ts";
 
 /** Concurrent callers. */

@@ -1,9 +1,9 @@
+import { client } from "../support/client.ts";
+import { bodies } from "../support/material.ts";
 import type { AwsService } from "./aws-service.ts";
 import { enqueueApart } from "./backlog.ts";
-import { client } from "./client.ts";
 import { costOfEach, drain, Ledger } from "./drain.ts";
 import type { Limit, LoadRow } from "./load-row.ts";
-import { bodies } from "./material.ts";
 
 /** More than a crowd can take in the time. */
 const BACKLOG = 6_000;

@@ -1,8 +1,7 @@
 import { setTimeout as sleep } from "node:timers/promises";
-import type { Figure, Row } from "./capacity-rows.ts";
-import { type Client, client, type QueueSettings, type Units } from "./client.ts";
-import { bodies } from "./material.ts";
-import { costOf, exactly } from "./message-rows.ts";
+import { type Client, client, exactly, type QueueSettings, type Units } from "../support/client.ts";
+import { bodies } from "../support/material.ts";
+import { costOf, type Figure, type Row } from "./row.ts";
 
 interface Mode {
   readonly name: string;

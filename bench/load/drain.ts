@@ -1,7 +1,7 @@
 import { setTimeout as sleep } from "node:timers/promises";
-import type { Fetch } from "../test/support/fetch.ts";
+import type { Fetch } from "../../test/support/fetch.ts";
+import { client, type Delivery } from "../support/client.ts";
 import type { AwsService } from "./aws-service.ts";
-import { client, type Delivery } from "./client.ts";
 import type { Limit, Result } from "./load-row.ts";
 
 /** What the consumers of a queue got. */

@@ -1,8 +1,7 @@
-import type { Figure, Row } from "./capacity-rows.ts";
+import { client, type Delivery, exactly } from "../support/client.ts";
+import { bodies, newXid } from "../support/material.ts";
 import type { CapacityService } from "./capacity-service.ts";
-import { client, type Delivery } from "./client.ts";
-import { bodies, newXid } from "./material.ts";
-import { exactly } from "./message-rows.ts";
+import type { Figure, Row } from "./row.ts";
 
 const everywhere = ["alone", "in a session", "in a branch"] as const;
 

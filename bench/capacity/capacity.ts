@@ -1,6 +1,7 @@
-import { capacityRows, type Figure, isMet } from "./capacity-rows.ts";
+import { stopOnInterrupt } from "../support/interrupt.ts";
+import { capacityRows, isMet } from "./capacity-rows.ts";
 import { startCapacityService } from "./capacity-service.ts";
-import { stopOnInterrupt } from "./interrupt.ts";
+import type { Figure } from "./row.ts";
 
 /** Returns whether all ceilings are met. */
 export const measureCapacity = async (print: (line: string) => void): Promise<boolean> => {

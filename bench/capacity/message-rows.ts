@@ -1,6 +1,6 @@
-import type { Figure, Row } from "./capacity-rows.ts";
-import { type Client, client, type QueueSettings, type Units } from "./client.ts";
-import { bodies } from "./material.ts";
+import { type Client, client, exactly, type QueueSettings, type Units } from "../support/client.ts";
+import { bodies } from "../support/material.ts";
+import { costOf, dearest, type Figure, type Row, rounds } from "./row.ts";
 
 const DAY_SECONDS = 86_400;
 
@@ -76,35 +76,3 @@ export const messageRows: readonly Row[] = [
   }),
   behindLeasedBatches,
 ];
-
-/** Throws if there are fewer messages: the measurement would look too good. */
-export const exactly = async (c: Client, queue: string, count: number) => {
-  const all = [];
-  while (all.length < count) {
-    const some = await c.acquire(queue, Math.min(500, count - all.length));
-    if (some.length === 0) throw new Error(`${queue} gave ${all.length} of ${count} messages`);
-    all.push(...some);
-  }
-  return all;
-};
-
-const ROUNDS = 5;
-
-/** The first round may fill caches. */
-export const rounds = async <T>(round: () => Promise<T>): Promise<readonly T[]> => {
-  await round();
-  const results: T[] = [];
-  for (let i = 0; i < ROUNDS; i++) results.push(await round());
-  return results;
-};
-
-/** The most expensive round counts. */
-export const dearest = (costs: readonly Units[], unit: keyof Units): number =>
-  Math.max(...costs.map((cost) => cost[unit]));
-
-export const costOf = async (c: Client, work: () => Promise<unknown>): Promise<Units> => {
-  const before = c.spent();
-  await work();
-  const after = c.spent();
-  return { wru: after.wru - before.wru, rru: after.rru - before.rru };
-};

@@ -1,8 +1,7 @@
-import type { Figure, Row } from "./capacity-rows.ts";
+import { type Client, client, exactly, type Units } from "../support/client.ts";
+import { bodies, newXid } from "../support/material.ts";
 import type { CapacityService } from "./capacity-service.ts";
-import { type Client, client, type Units } from "./client.ts";
-import { bodies, newXid } from "./material.ts";
-import { costOf, dearest, exactly, rounds } from "./message-rows.ts";
+import { costOf, dearest, type Figure, type Row, rounds } from "./row.ts";
 
 interface Scene {
   readonly c: Client;

@@ -1,12 +1,11 @@
 import { setTimeout as sleep } from "node:timers/promises";
+import { client, exactly } from "../support/client.ts";
+import { bodies } from "../support/material.ts";
+import { percentile } from "../support/rate.ts";
 import type { AwsService } from "./aws-service.ts";
 import { enqueueApart } from "./backlog.ts";
-import { client } from "./client.ts";
 import { costOfEach, Ledger } from "./drain.ts";
 import type { LoadRow } from "./load-row.ts";
-import { bodies } from "./material.ts";
-import { exactly } from "./message-rows.ts";
-import { percentile } from "./rate.ts";
 
 const ROUNDS = 40;
 const LEASED_AT_ONCE = 500;

@@ -1,4 +1,4 @@
-import { type Fetch, fetchFrom } from "../test/support/fetch.ts";
+import { type Fetch, fetchFrom } from "../../test/support/fetch.ts";
 import { queueName } from "./material.ts";
 
 /** Consumed table capacity. */
@@ -148,3 +148,14 @@ const headersOf = ({ session, epoch, xid, prefersAsync }: Scope): Record<string,
   ...(xid !== undefined && { xid }),
   ...(prefersAsync === true && { prefer: "respond-async" }),
 });
+
+/** Throws if there are fewer messages: the measurement would look too good. */
+export const exactly = async (c: Client, queue: string, count: number) => {
+  const all = [];
+  while (all.length < count) {
+    const some = await c.acquire(queue, Math.min(500, count - all.length));
+    if (some.length === 0) throw new Error(`${queue} gave ${all.length} of ${count} messages`);
+    all.push(...some);
+  }
+  return all;
+};

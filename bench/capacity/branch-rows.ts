@@ -1,7 +1,6 @@
-import type { Figure, Row } from "./capacity-rows.ts";
-import { type Client, client, type Delivery, type QueueSettings, type Units } from "./client.ts";
-import { bodies, newXid } from "./material.ts";
-import { costOf, dearest, exactly, rounds } from "./message-rows.ts";
+import { type Client, client, type Delivery, exactly, type QueueSettings, type Units } from "../support/client.ts";
+import { bodies, newXid } from "../support/material.ts";
+import { costOf, dearest, type Figure, type Row, rounds } from "./row.ts";
 
 /** A branch that enqueues `count` messages to one queue and accepts `count` messages of another, with one call each. */
 const swapping = (

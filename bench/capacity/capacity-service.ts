@@ -2,18 +2,18 @@ import { mkdtemp, rm } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import type { ConsumedCapacity } from "@aws-sdk/client-dynamodb";
-import { consumers, routes } from "../cdk/routes.ts";
-import type { Handler } from "../local/handlers.ts";
-import { serve } from "../local/http/serve.ts";
-import { readSettings } from "../local/settings.ts";
-import { awsEnvironment, setEnvironment } from "../local/storage/credentials.ts";
-import { ensureQueues } from "../local/storage/queues.ts";
-import { ensureTable } from "../local/storage/table.ts";
-import { startEventSources } from "../local/triggers/event-source.ts";
-import { sqsSources } from "../local/triggers/sqs-source.ts";
-import { Receipt } from "../shared/store/receipt.ts";
-import { openEngines } from "../test/support/servers/engines.ts";
-import type { Units } from "./client.ts";
+import { consumers, routes } from "../../cdk/routes.ts";
+import type { Handler } from "../../local/handlers.ts";
+import { serve } from "../../local/http/serve.ts";
+import { readSettings } from "../../local/settings.ts";
+import { awsEnvironment, setEnvironment } from "../../local/storage/credentials.ts";
+import { ensureQueues } from "../../local/storage/queues.ts";
+import { ensureTable } from "../../local/storage/table.ts";
+import { startEventSources } from "../../local/triggers/event-source.ts";
+import { sqsSources } from "../../local/triggers/sqs-source.ts";
+import { Receipt } from "../../shared/store/receipt.ts";
+import { openEngines } from "../../test/support/servers/engines.ts";
+import type { Units } from "../support/client.ts";
 import { type Lockstep, lockstep } from "./lockstep.ts";
 
 /** The real handlers, in this process so that their table calls can be counted. */
@@ -74,13 +74,13 @@ export const startCapacityService = async (): Promise<CapacityService> => {
 const loadHandler = async (lambda: string): Promise<Handler> => {
   const [folder, file = ""] = lambda.split("/");
   const module =
-    file === "" ? await import(`../lambdas/${folder}.ts`) : await import(`../lambdas/${folder}/${file}.ts`);
+    file === "" ? await import(`../../lambdas/${folder}.ts`) : await import(`../../lambdas/${folder}/${file}.ts`);
   return module.handler as Handler;
 };
 
 /** Loads `shared/config.ts` late, because it reads the environment that is set above. */
 const countTableCalls = async (): Promise<Pick<CapacityService, "steps" | "spent">> => {
-  const { client } = await import("../shared/config.ts");
+  const { client } = await import("../../shared/config.ts");
   const steps = lockstep();
   const receipt = new Receipt();
   client.middlewareStack.add(

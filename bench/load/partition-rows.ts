@@ -1,9 +1,9 @@
 import { setTimeout as sleep } from "node:timers/promises";
+import { client } from "../support/client.ts";
+import { bodies } from "../support/material.ts";
 import type { AwsService } from "./aws-service.ts";
-import { client } from "./client.ts";
 import { costOfEach, Ledger } from "./drain.ts";
 import type { LoadRow } from "./load-row.ts";
-import { bodies } from "./material.ts";
 
 /** The table's limits are so much lower than AWS's, so that a slow machine can exceed them four times. */
 export const LIMITS_DIVISOR = 20;

@@ -1,11 +1,11 @@
-import { createBatch, messageStats, newMessageIdBase } from "../shared/broker/core/batches.ts";
-import { QueueCache } from "../shared/broker/core/context.ts";
-import { RECORDS_PER_COMMIT } from "../shared/domain/limits.ts";
-import { putNewBatch } from "../shared/records/batch.ts";
-import { encodeMessage } from "../shared/records/payload.ts";
-import { countEnqueued, positionFrom } from "../shared/records/queue.ts";
-import type { Store } from "../shared/store/port.ts";
-import { bodies } from "./material.ts";
+import { createBatch, messageStats, newMessageIdBase } from "../../shared/broker/core/batches.ts";
+import { QueueCache } from "../../shared/broker/core/context.ts";
+import { RECORDS_PER_COMMIT } from "../../shared/domain/limits.ts";
+import { putNewBatch } from "../../shared/records/batch.ts";
+import { encodeMessage } from "../../shared/records/payload.ts";
+import { countEnqueued, positionFrom } from "../../shared/records/queue.ts";
+import type { Store } from "../../shared/store/port.ts";
+import { bodies } from "../support/material.ts";
 
 /** Enqueues small messages with one record for each, like one call for each, but in few transactions. */
 export const enqueueApart = async (store: Store, name: string, count: number): Promise<void> => {
