@@ -13,9 +13,9 @@ let clone = "";
 /** A clone with one package in its lockfile, and a fake npm that records its calls and installs that package. PostgreSQL is installed. */
 beforeEach(async () => {
   clone = await mkdtemp(join(tmpdir(), "cairn-setup-"));
-  await mkdir(join(clone, "local"));
+  await mkdir(join(clone, "scripts"));
   await mkdir(join(clone, "bin"));
-  await copyFile(join(repository, "local/setup.mjs"), join(clone, "local/setup.mjs"));
+  await copyFile(join(repository, "scripts/setup.mjs"), join(clone, "scripts/setup.mjs"));
   await writeFile(join(clone, "package-lock.json"), lockfile("1.0.0"));
   await writeFile(
     join(clone, "script.mjs"),
@@ -65,7 +65,7 @@ test("installs again after the lockfile has changed", async () => {
 });
 
 test("installs Node with micromamba if this one is too old, and says where it is from if there is no micromamba", async () => {
-  const file = join(clone, "local/setup.mjs");
+  const file = join(clone, "scripts/setup.mjs");
   await writeFile(file, (await readFile(file, "utf8")).replace("oldestNode = 24", "oldestNode = 99"));
   const PATH = [join(clone, "bin"), "/usr/bin", "/bin"].join(delimiter);
   const without = await end(launch(["script.mjs"], PATH));
@@ -123,7 +123,7 @@ test("ends with the signal that ended the script", async () => {
 test("a service started by npm ends with npm, also after kill -9", async () => {
   await writeFile(join(clone, "script.mjs"), "console.log(process.pid); setInterval(() => {}, 99);");
   await setUpOnce();
-  const npm = spawn("/bin/sh", ["-c", `"$@" & wait`, "sh", process.execPath, "local/setup.mjs", "script.mjs"], {
+  const npm = spawn("/bin/sh", ["-c", `"$@" & wait`, "sh", process.execPath, "scripts/setup.mjs", "script.mjs"], {
     cwd: clone,
     env: { ...environment(), npm_lifecycle_event: "start" },
   });
@@ -144,7 +144,7 @@ const setUp = (args: readonly string[]): Promise<Run> => end(launch(args));
 
 function launch(args: readonly string[], PATH = environment().PATH): ChildProcess {
   const env = { ...environment(), PATH };
-  return spawn(process.execPath, [join(clone, "local/setup.mjs"), ...args], { cwd: clone, env });
+  return spawn(process.execPath, [join(clone, "scripts/setup.mjs"), ...args], { cwd: clone, env });
 }
 
 /** Without the variables of the npm process that runs these tests. */

@@ -45,7 +45,7 @@ interface Run {
 }
 
 function npmStart(args: readonly string[], env: Readonly<Record<string, string | undefined>>): Promise<Run> {
-  const child = spawn(process.execPath, ["local/setup.mjs", "local/start.ts", ...args], {
+  const child = spawn(process.execPath, ["scripts/setup.mjs", "local/start.ts", ...args], {
     cwd: repository,
     env: { ...process.env, ...ownEngines, ...env },
   });
@@ -159,7 +159,7 @@ describe("a start", () => {
   });
 
   test("ends at Ctrl-C", async () => {
-    const terminal = spawn(process.execPath, ["local/setup.mjs", "local/start.ts"], {
+    const terminal = spawn(process.execPath, ["scripts/setup.mjs", "local/start.ts"], {
       cwd: repository,
       env: { ...process.env, ...ownEngines, PORT: "0", CAIRN_DATA: join(folder, "interrupted") },
       detached: true,

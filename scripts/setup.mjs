@@ -1,4 +1,4 @@
-// Installs what is missing, and runs a script: `node local/setup.mjs <script> [arguments]`.
+// Installs what is missing, and runs a script: `node scripts/setup.mjs <script> [arguments]`.
 // It works on Node 18 and newer without any installed package.
 import { spawn } from "node:child_process";
 import {
@@ -33,7 +33,7 @@ const path = [
 const lean = ["local/start.ts", "tools/cairn.ts"];
 
 async function main([script, ...args]) {
-  if (script === undefined) fail("usage: node local/setup.mjs <script> [arguments]");
+  if (script === undefined) fail("usage: node scripts/setup.mjs <script> [arguments]");
   const isLean = lean.includes(script);
   if (!hasNode() && !existsSync(installedNode) && !isOnPath("micromamba")) {
     fail(`Cairn needs Node ${oldestNode} or newer, this is ${process.version}: install it from https://nodejs.org`);
