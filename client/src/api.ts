@@ -372,7 +372,7 @@ export type Redriven = { readonly redriven: number; readonly left: number; reado
 export type Rejected = {
   readonly outcomes: readonly {
     readonly deliveryId: string;
-    readonly status: "rejected" | "lease-lost" | "locked" | "not-found";
+    readonly status: "rejected" | "kept" | "lease-lost" | "locked" | "not-found";
     readonly completed: true;
   }[];
   readonly completed: true;

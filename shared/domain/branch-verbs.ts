@@ -14,6 +14,7 @@ import {
   withNextVersion,
 } from "./branch.ts";
 import { SESSIONS_PER_BRANCH } from "./limits.ts";
+import type { Redelivery } from "./message-batch.ts";
 import { type Refusal, refuse } from "./refusal.ts";
 import type { SessionRef } from "./session.ts";
 import type { Xid } from "./xid.ts";
@@ -47,6 +48,7 @@ export type Effect =
       readonly outcome: BranchOutcome;
       readonly leaves: "none" | "heuristic";
       readonly reason: string;
+      readonly redelivery?: Redelivery;
     }
   /** Delete the branch and remember it as rolled back. Its operations are already undone. */
   | { readonly effect: "drop"; readonly xa: "XA_OK" | "XA_RBROLLBACK" | "XA_RBTIMEOUT"; readonly reason: string }
@@ -223,10 +225,10 @@ export const commit = (branch: Branch, onePhase: boolean): VerbDecision => {
   return repeatOutcome(branch, state, "commit");
 };
 
-export const rollback = (branch: Branch): VerbDecision => {
+export const rollback = (branch: Branch, redelivery?: Redelivery): VerbDecision => {
   const { state } = branch;
-  if (state.name === "open") return stillAssociated(branch) ?? complete("rollback", "rollback");
-  if (state.name === "prepared") return complete("rollback", "rollback");
+  if (state.name === "open") return stillAssociated(branch) ?? complete("rollback", "rollback", redelivery);
+  if (state.name === "prepared") return complete("rollback", "rollback", redelivery);
   return repeatOutcome(branch, state, "rollback");
 };
 
@@ -296,11 +298,12 @@ const alreadyPrepared = ({ xid }: Branch): Refusal =>
 const notPrepared = ({ xid }: Branch): Refusal =>
   refuse("illegal-state", `branch ${xid} is not prepared: call prepare first, or commit with onePhase`);
 
-const complete = (outcome: BranchOutcome, reason: string): Effect => ({
+const complete = (outcome: BranchOutcome, reason: string, redelivery?: Redelivery): Effect => ({
   effect: "complete",
   outcome,
   leaves: "none",
   reason,
+  ...(redelivery !== undefined && { redelivery }),
 });
 
 const isSameSession = (a: SessionRef, b: SessionRef): boolean => a.name === b.name && a.epoch === b.epoch;

@@ -1,5 +1,6 @@
 /** The state machine of a branch; `docs/branch-states.md` has the tables. `branch-verbs.ts` has the verbs. */
 import { BRANCH_TIMEOUT_SECONDS_DEFAULT } from "./limits.ts";
+import type { Redelivery } from "./message-batch.ts";
 import type { Operation } from "./operation.ts";
 import type { SessionRef } from "./session.ts";
 import type { Xid } from "./xid.ts";
@@ -25,6 +26,8 @@ export interface Decision {
   readonly isReserved: boolean;
   /** Messages that could not be enqueued so far. */
   readonly dropped: number;
+  /** Of the messages that a rollback releases. A delay begins at the decision. */
+  readonly redelivery?: Redelivery | undefined;
 }
 
 export type BranchState =

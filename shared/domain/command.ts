@@ -21,6 +21,8 @@ export type Request =
       readonly deliveryIds: readonly string[];
       readonly delaySeconds: number;
       readonly reason?: string;
+      readonly countDelivery?: false;
+      readonly drop?: false;
     }
   | {
       readonly kind: "declare-queue";

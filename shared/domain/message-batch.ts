@@ -119,8 +119,8 @@ export const unsettledCount = (batch: MessageBatch): number =>
 export const sizeOf = (batch: MessageBatch, indexes: readonly number[]): number =>
   indexes.reduce((sum, index) => sum + (batch.sizes[index] ?? 0), 0);
 
-/** The outcome of settling one delivery. The API replaces `ok` by the verb, such as `accepted`. */
-export type SettleOutcome = "ok" | "lease-lost" | "locked" | "not-found";
+/** The outcome of settling one delivery. The API replaces `ok` by the verb, such as `accepted`. `kept`: still leased. */
+export type SettleOutcome = "ok" | "lease-lost" | "locked" | "not-found" | "kept";
 
 /**
  * Whether the delivery can be settled now. `incarnation` is that of the caller's branch: messages that it already holds
@@ -156,9 +156,26 @@ export const deliveriesOf = (message: MessageState): number => (message.state ==
 export const leaseMessages = (batch: MessageBatch, indexes: readonly number[], lease: Lease): MessageBatch =>
   change(batch, indexes, (message) => ({ state: "leased", deliveries: deliveriesOf(message) + 1, lease }));
 
-/** Undoes a lease that was never returned to a caller, so the delivery does not count. */
-export const undoLease = (batch: MessageBatch, indexes: readonly number[]): MessageBatch =>
-  change(batch, indexes, (message) => ({ state: "available", deliveries: deliveriesOf(message) - 1, visibleAtMs: 0 }));
+/**
+ * Undoes a lease, so that the delivery does not count. Without a delay, the version serves as a time long past. It makes the state
+ * differ from the one before the lease: otherwise, a late copy of the write that made the lease could make it again.
+ */
+export const undoLease = (batch: MessageBatch, indexes: readonly number[], visibleAtMs = 0): MessageBatch =>
+  change(batch, indexes, (message) => ({
+    state: "available",
+    deliveries: deliveriesOf(message) - 1,
+    visibleAtMs: visibleAtMs || batch.version,
+  }));
+
+/** How messages return to their queue. By default at once, and their delivery counts. */
+export interface Redelivery {
+  readonly delaySeconds?: number;
+  readonly countDelivery?: boolean;
+}
+
+/** 0 without a delay, so that a process whose clock is behind does not wait. */
+export const visibleAfter = (nowMs: number, delaySeconds = 0): number =>
+  delaySeconds === 0 ? 0 : nowMs + delaySeconds * 1000;
 
 export const settleMessages = (batch: MessageBatch, indexes: readonly number[]): MessageBatch =>
   change(batch, indexes, () => ({ state: "settled" }));

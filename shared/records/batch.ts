@@ -82,6 +82,12 @@ const changeMessages = (before: MessageBatch, after: MessageBatch): Write | unde
 /** The state of one message, if it has changed since the record was last replaced. */
 const ownAttribute = (index: number): string => `m${index}`;
 
+/** How a rollback has released the messages of a hold. */
+interface Released {
+  readonly visibleAtMs?: number;
+  readonly isUncounted?: boolean;
+}
+
 /**
  * Settles or releases the messages that a branch holds, without reading the batch. The condition names the branch's
  * incarnation instead of the batch's version, so that a busy batch cannot starve a commit.
@@ -92,6 +98,7 @@ export const finishHold = (
   held: number,
   outcome: "settle" | "release",
   holdsAllUnsettled: boolean,
+  { visibleAtMs = 0, isUncounted = false }: Released = {},
 ): Write => {
   const undecided = [
     { is: "has", path: ["h", incarnation] },
@@ -101,7 +108,12 @@ export const finishHold = (
   if (isSettle && holdsAllUnsettled) {
     return remove(batchKey(key), ...undecided, hasValue("live", held));
   }
-  const set = [[["h", incarnation, "d"], isSettle ? "s" : "a"]] as const;
+  const end = {
+    d: isSettle ? "s" : "a",
+    ...(visibleAtMs !== 0 && { a: visibleAtMs }),
+    ...(isUncounted && { u: true }),
+  };
+  const set = Object.entries(end).map(([name, value]) => [["h", incarnation, name], value] as const);
   return update(
     batchKey(key),
     { set, add: additions({ v: 1, live: isSettle ? -held : 0 }) },
@@ -243,7 +255,10 @@ const decodeState = (match: RegExpExecArray, leases: readonly Lease[], hold: Sto
   if (hold === undefined) throw new Error("a held message has no hold");
   const deliveries = Number(match[7]);
   if (hold.end === "settle") return { state: "settled" };
-  if (hold.end === "release") return { state: "available", deliveries, visibleAtMs: 0 };
+  if (hold.end === "release") {
+    const { visibleAtMs = 0, isUncounted = false } = hold;
+    return { state: "available", deliveries: isUncounted ? deliveries - 1 : deliveries, visibleAtMs };
+  }
   return { state: "held", deliveries, incarnation: hold.incarnation };
 };
 
@@ -261,7 +276,7 @@ const holdsItem = (batch: MessageBatch): Item => {
  * A hold as it is stored. `end`: the branch has ended, and its messages were settled or released. The next write of the batch
  * merges this into the states.
  */
-export interface StoredHold extends Hold {
+export interface StoredHold extends Hold, Released {
   readonly incarnation: string;
   readonly indexes: readonly number[];
   readonly end?: "settle" | "release";
@@ -270,7 +285,7 @@ export interface StoredHold extends Hold {
 /** Includes those of branches that have ended. */
 export const readAllHolds = (item: Item): readonly StoredHold[] =>
   Object.entries("h" in item ? map(item, "h") : {}).map(([incarnation, entry]) => {
-    const { x, t, n, e, i, d } = isMap(entry) ? entry : {};
+    const { x, t, n, e, i, d, a, u } = isMap(entry) ? entry : {};
     const xid = typeof x === "string" ? parseXid(x) : undefined;
     if (
       xid === undefined ||
@@ -289,6 +304,8 @@ export const readAllHolds = (item: Item): readonly StoredHold[] =>
       deadlineMs: t,
       indexes: decodeRanges(i),
       ...(d !== undefined && { end }),
+      ...(typeof a === "number" && { visibleAtMs: a }),
+      ...(u === true && { isUncounted: true }),
     };
   });
 

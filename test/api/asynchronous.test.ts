@@ -325,3 +325,13 @@ describe("A session's commands", () => {
     expect(await bodiesOf(c, full)).toEqual(["1", "2"]);
   });
 });
+
+test("a stored reject keeps drop: false, and a stored release countDelivery: false", async () => {
+  const { one, c, s } = await stage();
+  const queue = await newQueue(c, ["a"], { maxDeliveries: 1 });
+  const ids = (await take(c, queue, 1, 300)).map(({ deliveryId }) => deliveryId);
+  expectOk(await s.later.reject(ids, "unreadable", false), 202);
+  expectOk(await s.later.release(ids, { countDelivery: false }), 202);
+  await one.runWorker();
+  expect(await bodiesOf(c, queue)).toEqual(["a"]);
+});

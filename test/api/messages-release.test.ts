@@ -1,6 +1,7 @@
 import { describe, expect, it } from "vitest";
 import { useApi } from "../support/api.ts";
-import { bodiesOf, consume, countsOf, drain, newQueue, take } from "../support/moves.ts";
+import { bodiesOf, consume, countsOf, drain, expectOk, expectXa, newQueue, take } from "../support/moves.ts";
+import { newXid } from "../support/names.ts";
 import { expectOutcomes, idsOf } from "../support/outcomes.ts";
 import type { Delivery } from "../support/shapes.ts";
 
@@ -62,7 +63,64 @@ describe("release", () => {
   });
 });
 
+describe.each(["release", "rollback"])("the options of a %s", (verb) => {
+  const giveBack = async (ids: string[], options: { delaySeconds?: number; countDelivery?: boolean }) => {
+    if (verb === "release") return expectOutcomes(await c.release(ids, options), ids, ["released"]);
+    const xid = newXid();
+    expectXa(await c.prepare(xid, { accept: ids }), "XA_OK");
+    expectXa(await c.rollback(xid, options), "XA_OK");
+  };
+
+  it.each([[["a"]], [["a", "b"]]])("leave the last delivery uncounted, and its id stale: %j", async (sent) => {
+    const queue = await newQueue(c, sent, { maxDeliveries: 1 });
+    let ids = idsOf(await take(c, queue));
+    for (let round = 0; round < 3; round++) {
+      await giveBack(ids, { countDelivery: false });
+      const again = await take(c, queue);
+      expect(again).toMatchObject([{ body: "a", deliveryCount: 1, redelivered: false }]);
+      expectOutcomes(await c.release(ids, { countDelivery: false }), ids, ["lease-lost"]);
+      ids = idsOf(again);
+    }
+  });
+
+  it.each([true, false])("delay the message, with countDelivery %s", async (countDelivery) => {
+    const queue = await newQueue(c, ["a", "b"]);
+    await giveBack(idsOf(await take(c, queue)), { delaySeconds: 60, countDelivery });
+    expect(bodies(await drain(c, queue))).toEqual(["b"]);
+    service.wait(60_100);
+    expect(await take(c, queue)).toMatchObject([{ body: "a", deliveryCount: countDelivery ? 2 : 1 }]);
+  });
+});
+
 describe("reject", () => {
+  it("with drop: false keeps the lease if there is no dead-letter queue", async () => {
+    const queue = await newQueue(c, ["a"]);
+    const ids = idsOf(await take(c, queue));
+    expectOutcomes(await c.reject(ids, "unreadable", false), ids, ["kept"]);
+    expect(await c.stats(queue)).toMatchObject({ leased: "1", settled: "0" });
+    expectOutcomes(await c.release(ids), ids, ["released"]);
+    expectOutcomes(await c.reject(ids, "unreadable", false), ids, ["lease-lost"]);
+  });
+
+  it("with drop: false keeps what a full dead-letter queue does not take", async () => {
+    const deadLetterQueue = await newQueue(c, [], { maxMessages: 2 });
+    const queue = await newQueue(c, ["a", "b", "c"], { deadLetterQueue });
+    const ids = idsOf(await take(c, queue, 3));
+    expectOutcomes(await c.reject(ids, "unreadable", false), ids, ["rejected", "rejected", "kept"]);
+    expect(await bodiesOf(c, deadLetterQueue)).toEqual(["a", "b"]);
+    expect(await c.stats(queue)).toMatchObject({ leased: "1", deadLettered: "2", dropped: "0" });
+  });
+
+  it("repairs a reason that was cut inside a character, as a release does", async () => {
+    const deadLetterQueue = await newQueue(c);
+    const queue = await newQueue(c, ["a", "b"], { deadLetterQueue, maxDeliveries: 1 });
+    const [a, b] = idsOf(await take(c, queue, 2)) as [string, string];
+    expectOk(await c.reject([a], "cut \ud83d"));
+    expectOk(await c.release([b], { reason: "cut \ud83d" }));
+    const repaired = { deadLetter: { note: "cut \ufffd" } };
+    expect(await drain(c, deadLetterQueue)).toMatchObject([repaired, repaired]);
+  });
+
   it("drops when there is no dead-letter queue, and counts as settled", async () => {
     const queue = await newQueue(c, ["a", "b"]);
     const ids = idsOf(await take(c, queue));

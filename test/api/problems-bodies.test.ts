@@ -191,7 +191,6 @@ describe("wrong bodies are 400, say where, and write nothing", () => {
     ]);
     await expectRows("POST", "/deliveries/reject", [
       ...each(notStrings, "reason", "reason", (f) => ({ ...ids, ...f })),
-      ["a reason with half of a pair", { ...ids, reason: "\ud800" }, "reason"],
       ["a very long reason", { ...ids, reason: "x".repeat(1_000_000) }, "reason"],
       ["a delay", { ...ids, delaySeconds: 1 }, "delaySeconds"],
     ]);
@@ -249,7 +248,6 @@ describe("wrong bodies are 400, say where, and write nothing", () => {
       ["no outcome", {}, "outcome"],
       ...each(["COMMIT", null, true, ""], "outcome", "outcome", (fields) => fields),
       ...each(notStrings, "reason", "reason", (fields) => ({ outcome: "commit", ...fields })),
-      ["a reason with half of a pair", { outcome: "commit", reason: "\ud800" }, "reason"],
       ["an unknown field", { outcome: "commit", why: "x" }, "why"],
     ]);
     expectRefused(await c.getBranch(xid), "not-found");

@@ -186,10 +186,12 @@ function exchangeCalls(call: Call) {
 function deliveryCalls(call: Call) {
   return {
     accept: (deliveryIds: readonly string[]) => call<Settled>("POST", "/deliveries/accept", { body: { deliveryIds } }),
-    release: (deliveryIds: readonly string[], more: { delaySeconds?: number; reason?: string } = {}) =>
-      call<Settled>("POST", "/deliveries/release", { body: { deliveryIds, ...more } }),
-    reject: (deliveryIds: readonly string[], reason?: string) =>
-      call<Settled>("POST", "/deliveries/reject", { body: given({ deliveryIds, reason }) }),
+    release: (
+      deliveryIds: readonly string[],
+      more: { delaySeconds?: number; countDelivery?: boolean; reason?: string } = {},
+    ) => call<Settled>("POST", "/deliveries/release", { body: { deliveryIds, ...more } }),
+    reject: (deliveryIds: readonly string[], reason?: string, drop?: boolean) =>
+      call<Settled>("POST", "/deliveries/reject", { body: given({ deliveryIds, reason, drop }) }),
     extend: (deliveryIds: readonly string[], leaseSeconds: number) =>
       call<Settled>("POST", "/deliveries/extend", { body: { deliveryIds, leaseSeconds } }),
   };
@@ -226,7 +228,8 @@ function branchCalls(call: Call) {
     end: (xid: string, flags?: { fail?: boolean; suspend?: boolean }) => verb<XaAnswer>(xid, "end", flags),
     prepare: (xid: string, work?: Work) => verb<XaAnswer>(xid, "prepare", work),
     commit: (xid: string, flags?: { onePhase?: boolean } & Work) => verb<XaAnswer>(xid, "commit", flags),
-    rollback: (xid: string) => verb<XaAnswer>(xid, "rollback"),
+    rollback: (xid: string, flags?: { delaySeconds?: number; countDelivery?: boolean }) =>
+      verb<XaAnswer>(xid, "rollback", flags),
     forget: (xid: string) => verb(xid, "forget"),
     heuristic: (xid: string, outcome: "commit" | "rollback", reason = "the operator decided") =>
       verb<XaAnswer>(xid, "heuristic", { outcome, reason }),

@@ -159,6 +159,7 @@ export const deliveryOperations: Operations = {
     summary: "Release deliveries",
     description: [
       "Returns the messages to their original positions. A message that was delivered `maxDeliveries` times is dead-lettered instead, with `reason` as its note.",
+      "With `countDelivery: false` the delivery does not count, and the call neither dead-letters nor drops. Use it for a message that no handler has seen: its next delivery has the same `deliveryCount` and `redelivered`, and a new id.",
       whoSettles,
       outsideBranches,
     ],
@@ -170,6 +171,7 @@ export const deliveryOperations: Operations = {
     summary: "Reject deliveries",
     description: [
       "Moves the messages to the dead-letter queue, or drops them if there is none. A dead letter keeps its `messageId`, has a `deadLetter` field, and loses its `ttlSeconds` and `delaySeconds`.",
+      "With `drop: false`, a message that no dead-letter queue takes, because there is none or it is full, stays as it is. Its status is `kept`, and its lease goes on.",
       whoSettles,
       outsideBranches,
     ],

@@ -217,13 +217,13 @@ export const delivery = z.strictObject({
 
 export const deliveries = z.strictObject({ deliveries: z.array(delivery) });
 
-/** One outcome for each delivery; `done` is the status of a success. */
-const settled = (done: string) =>
+/** One outcome for each delivery; `done` are the statuses of a valid lease. */
+const settled = (...done: string[]) =>
   z.strictObject({
     outcomes: z.array(
       z.strictObject({
         deliveryId: z.string(),
-        status: z.enum([done, "lease-lost", "locked", "not-found"]),
+        status: z.enum([...done, "lease-lost", "locked", "not-found"]),
         completed: z.literal(true),
       }),
     ),
@@ -232,7 +232,7 @@ const settled = (done: string) =>
 
 export const accepted = settled("accepted");
 export const released = settled("released");
-export const rejected = settled("rejected");
+export const rejected = settled("rejected", "kept");
 export const extended = settled("extended");
 
 const enlisted = { queue: z.string(), messageId: z.string() };

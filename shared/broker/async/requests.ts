@@ -50,6 +50,8 @@ interface SettleRoute {
     readonly deliveryIds: readonly Delivery[];
     readonly delaySeconds?: number;
     readonly reason?: string | undefined;
+    readonly countDelivery?: boolean;
+    readonly drop?: boolean;
   };
 }
 
@@ -58,8 +60,14 @@ export const submitSettle = async (
   verb: SettleVerb,
   { session, xid, asyncSession, body }: SettleRoute,
 ): Promise<CommandResult | Submitted> => {
-  const { deliveryIds: deliveries, delaySeconds = 0, reason } = body;
-  const how = { verb, delaySeconds, ...(reason !== undefined && { reason }) };
+  const { deliveryIds: deliveries, delaySeconds = 0, reason, countDelivery, drop } = body;
+  const how = {
+    verb,
+    delaySeconds,
+    ...(reason !== undefined && { reason }),
+    ...(countDelivery === false && { countDelivery }),
+    ...(drop === false && { drop }),
+  };
   if (asyncSession === undefined) {
     return settledResult(verb, deliveries, await settle(context, how, { deliveries, session, xid }));
   }
@@ -69,16 +77,22 @@ export const submitSettle = async (
 
 export const settle = (
   context: Context,
-  { verb, delaySeconds, reason }: Pick<Extract<Request, { kind: "settle" }>, "verb" | "delaySeconds" | "reason">,
+  {
+    verb,
+    delaySeconds,
+    reason,
+    countDelivery,
+    drop,
+  }: Omit<Extract<Request, { kind: "settle" }>, "kind" | "deliveryIds">,
   call: SettleCall,
 ): Promise<readonly SettleOutcome[] | Refusal> => {
   switch (verb) {
     case "accept":
       return accept(context, call);
     case "release":
-      return release(context, call, delaySeconds, reason);
+      return release(context, call, delaySeconds, reason, countDelivery);
     case "reject":
-      return reject(context, call, reason);
+      return reject(context, call, reason, drop);
   }
 };
 

@@ -2,7 +2,7 @@ import { randomBytes } from "node:crypto";
 import type { EnqueuedCopy } from "../../domain/enqueue.ts";
 import { INLINE_RECORD_BYTES, MESSAGES_PER_BATCH } from "../../domain/limits.ts";
 import { groupOf, type Message, type Properties } from "../../domain/message.ts";
-import type { BatchKey, MessageBatch, Payload } from "../../domain/message-batch.ts";
+import { type BatchKey, type MessageBatch, type Payload, visibleAfter } from "../../domain/message-batch.ts";
 import type { Add } from "../../domain/operation.ts";
 import {
   type PartitionRef,
@@ -246,7 +246,7 @@ export const createBatch = (
   states: delaySeconds.map((delay) => ({
     state: "available",
     deliveries: 0,
-    visibleAtMs: delay === 0 ? 0 : nowMs + delay * 1000,
+    visibleAtMs: visibleAfter(nowMs, delay),
   })),
   sizes,
   overheadBytes,

@@ -61,6 +61,7 @@ export const updateBatch = async (
 ): Promise<UpdateResult> => {
   const { deadLetterQueue } = queue.settings;
   const withoutDeadLetters = { ...changing, dropped: (changing.dropped ?? 0) + dead.length };
+  if (changing.mayDrop === false && deadLetterQueue === null) return refuseToDrop(dead);
   if (dead.length === 0 || deadLetterQueue === null) {
     return writeSettled(context, queue, before, after, withoutDeadLetters);
   }
@@ -73,6 +74,10 @@ export const updateBatch = async (
   const changed = await retryOnConflict(context, async (retries) => {
     const target = await findDeadLetterQueue(context, queue, deadLetterQueue, retries > 0);
     const { fitting, evicted } = await fitIntoTarget(context, target, deadLetters);
+    if (changing.mayDrop === false && fitting.length < deadLetters.length) {
+      const isLeftOut = deadLetters.map((message) => !fitting.includes(message));
+      return refuseToDrop(inOrder.filter((_, i) => isLeftOut[i]));
+    }
     if (target === undefined || fitting.length === 0) {
       return writeSettled(context, queue, before, after, { ...withoutDeadLetters, counter });
     }
@@ -86,6 +91,13 @@ export const updateBatch = async (
   if (changing.counter === undefined) await counter.close();
   return changed;
 };
+
+const refuseToDrop = (dead: readonly DeadLetterRef[]): UpdateResult => ({
+  done: false,
+  found: undefined,
+  repeated: false,
+  wouldDrop: dead.map(({ index }) => index),
+});
 
 /** The cached settings may name an old dead-letter queue that was replaced and then deleted. */
 const findDeadLetterQueue = async (

@@ -24,7 +24,13 @@ export type SettledCounts = Omit<MessageTotals, "enqueued">;
 /** `found`: the current record if the write failed. `repeated`: see `CommitResult`. */
 export type UpdateResult =
   | { readonly done: true }
-  | { readonly done: false; readonly found: Item | undefined; readonly repeated: boolean };
+  | {
+      readonly done: false;
+      readonly found: Item | undefined;
+      readonly repeated: boolean;
+      /** Nothing was written, because no dead-letter queue takes the messages with these indexes. */
+      readonly wouldDrop?: readonly number[];
+    };
 
 export const newlySettled = (before: MessageBatch, after: MessageBatch): readonly number[] =>
   before.states.flatMap(({ state }, i) => (state !== "settled" && after.states[i]?.state === "settled" ? [i] : []));
@@ -82,6 +88,8 @@ export interface UpdateOptions {
   readonly extraWrites?: readonly Write[];
   /** Messages that are lost, without dead letters. */
   readonly dropped?: number;
+  /** If false, the change fails unless the dead-letter queue takes all dead letters. */
+  readonly mayDrop?: boolean;
 }
 
 /** Stores a changed batch whose settled messages move nowhere. Counts them first. */

@@ -13,6 +13,8 @@ import {
   releaseMessages,
   type SettleOutcome,
   settleMessages,
+  undoLease,
+  visibleAfter,
 } from "../../domain/message-batch.ts";
 import { missingQueue, type Queue } from "../../domain/queue.ts";
 import { isRefusal, type Refusal, refuse } from "../../domain/refusal.ts";
@@ -51,16 +53,19 @@ export const accept = (context: Context, call: SettleCall): Promise<readonly Set
 
 /**
  * Returns the messages to their original positions, available after `delaySeconds`. Messages that have expired or have
- * reached `maxDeliveries` are dead-lettered or dropped instead.
+ * reached `maxDeliveries` are dead-lettered or dropped instead, but only if the delivery counts.
  */
 export const release = async (
   context: Context,
   call: SettleCall,
   delaySeconds: number,
   note: string | undefined,
+  countDelivery = true,
 ): Promise<readonly SettleOutcome[] | Refusal> => {
   const outcomes = await settleDeliveries(context, call, (batch, indexes, queue, nowMs) => {
-    const released = releaseMessages(batch, indexes, delaySeconds === 0 ? 0 : nowMs + delaySeconds * 1000);
+    const visibleAtMs = visibleAfter(nowMs, delaySeconds);
+    if (!countDelivery) return { after: undoLease(batch, indexes, visibleAtMs), dead: [] };
+    const released = releaseMessages(batch, indexes, visibleAtMs);
     const states = indexes.map((index) => effectiveStateOf(released, index, queue.settings, nowMs, () => true));
     const { settled, dead, dropped } = selectExpired(indexes, states, note);
     return {
@@ -98,13 +103,15 @@ export const endLeases = async (
   return isRefusal(outcomes) ? outcomes : outcomes.filter((outcome) => outcome === "ok").length;
 };
 
-/** Moves the messages to the dead-letter queue, with the caller's note, or drops them if there is none. */
+/** Moves the messages to the dead-letter queue, with the caller's note. Those that it can't take are dropped, or else kept. */
 export const reject = (
   context: Context,
   call: SettleCall,
   note: string | undefined,
+  mayDrop = true,
 ): Promise<readonly SettleOutcome[] | Refusal> =>
   settleDeliveries(context, call, (batch, indexes) => ({
+    mayDrop,
     after: settleMessages(batch, indexes),
     dead: indexes.map((index): DeadLetterRef => ({ index, reason: "rejected", ...(note !== undefined && { note }) })),
   }));
@@ -130,7 +137,12 @@ type UpdateMessages = (
   indexes: readonly number[],
   queue: Queue,
   nowMs: number,
-) => { readonly after: MessageBatch; readonly dead: readonly DeadLetterRef[]; readonly dropped?: number };
+) => {
+  readonly after: MessageBatch;
+  readonly dead: readonly DeadLetterRef[];
+  readonly dropped?: number;
+  readonly mayDrop?: boolean;
+};
 
 /**
  * Settles deliveries outside a branch, each independently; the outcomes are in the order of the deliveries. Only the lease
@@ -206,11 +218,13 @@ const settleBatch = async (
   let batch: MessageBatch | undefined = first;
   // Attempts that may have succeeded although their response was lost, by the delivery's place in the call.
   let uncertain = new Map<number, UncertainAttempt>();
+  const kept: number[] = [];
   return retryOnConflict({ ...context, maxWaitMs: MAX_BATCH_WAIT_MS }, async (retries) => {
     const nowMs = context.now();
-    const checks = deliveries.map(({ index, token }) =>
-      checkSettle(batch?.states[index], token, undefined, nowMs, isAlive),
-    );
+    const checks = deliveries.map(({ index, token }) => {
+      const outcome = checkSettle(batch?.states[index], token, undefined, nowMs, isAlive);
+      return outcome === "ok" && kept.includes(index) ? "kept" : outcome;
+    });
     const outcomes = checks.map((outcome, i) => {
       const attempt = uncertain.get(i);
       if (attempt === undefined || !isLeaseValid(attempt.lease, nowMs, isAlive)) return outcome;
@@ -224,14 +238,19 @@ const settleBatch = async (
     }
     const indexes = deliveries.flatMap(({ index }, i) => (checks[i] === "ok" ? [index] : []));
     if (indexes.length === 0) return outcomes;
-    const { after, dead, dropped = 0 } = update(batch, indexes, queue, nowMs);
+    const { after, dead, dropped = 0, mayDrop = true } = update(batch, indexes, queue, nowMs);
     if (after === batch) return outcomes;
     const result = await updateBatch(context, queue, batch, after, dead, {
       counter,
       extraWrites: extraWrites(key, outcomes),
       dropped,
+      mayDrop,
     });
     if (result.done) return outcomes;
+    if (result.wouldDrop !== undefined) {
+      kept.push(...result.wouldDrop);
+      return "conflict";
+    }
     if (result.repeated) uncertain = new Map([...uncertain, ...attemptsOn(deliveries, batch, after, checks)]);
     batch = result.found && readBatch(result.found, key);
     return "conflict";

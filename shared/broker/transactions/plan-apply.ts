@@ -1,7 +1,14 @@
 /** The writes that apply or undo the operations of a branch. Pure: everything that they depend on is in `ApplyInput`. */
 
 import type { BranchOutcome } from "../../domain/branch.ts";
-import { type BatchKey, type MessageBatch, messageIdOf, type Payload } from "../../domain/message-batch.ts";
+import {
+  type BatchKey,
+  type MessageBatch,
+  messageIdOf,
+  type Payload,
+  type Redelivery,
+  visibleAfter,
+} from "../../domain/message-batch.ts";
 import type { Add, Operation, Remove } from "../../domain/operation.ts";
 import {
   grownTo,
@@ -40,6 +47,7 @@ export interface Redirect {
 export interface ApplyOptions {
   readonly outcome: BranchOutcome;
   readonly decidedAtMs: number;
+  readonly redelivery?: Redelivery | undefined;
   /** Capacity for the adds was reserved earlier. */
   readonly isReserved: boolean;
   /** Other writes of the transaction settle the accepted messages, which no branch holds. */
@@ -117,9 +125,11 @@ export const planApply = (given: ApplyInput): ApplyPlan => {
   const removals = [...input.removals.values()];
   const current = removals.filter(({ isGone }) => !isGone);
   const holds = input.settlesElsewhere === true ? [] : current;
+  const { delaySeconds, countDelivery = true } = input.redelivery ?? {};
+  const released = { visibleAtMs: visibleAfter(input.decidedAtMs, delaySeconds), isUncounted: !countDelivery };
   const writes = [
     ...holds.map(({ key, held, holdsAllUnsettled }) =>
-      finishHold(key, incarnation, held, isCommit ? "settle" : "release", holdsAllUnsettled),
+      finishHold(key, incarnation, held, isCommit ? "settle" : "release", holdsAllUnsettled, released),
     ),
     ...capacityWrites(input, adds, isCommit ? current : []),
   ];

@@ -8,7 +8,7 @@ import type { ListCursor } from "../../domain/recovery.ts";
 import { isRefusal } from "../../domain/refusal.ts";
 import { publishBody } from "./exchanges.ts";
 import { cursorText, flag, integer, nameText, pageLimit, reasonText } from "./fields.ts";
-import { deliveryIds, enqueueBody, messagesOf } from "./messages.ts";
+import { deliveryIds, enqueueBody, messagesOf, redelivery } from "./messages.ts";
 
 const isSet = flag.default(false);
 const timeoutSeconds = integer(0, BRANCH_TIMEOUT_SECONDS_MAX);
@@ -16,6 +16,8 @@ const timeoutSeconds = integer(0, BRANCH_TIMEOUT_SECONDS_MAX);
 export const startBody = z.strictObject({ join: isSet, resume: isSet, timeoutSeconds: timeoutSeconds.default(0) });
 
 export const endBody = z.strictObject({ fail: isSet, suspend: isSet });
+
+export const rollbackBody = z.strictObject(redelivery);
 
 export const timeoutBody = z.strictObject({ timeoutSeconds });
 

@@ -48,8 +48,10 @@ const TEXT_SHAPE = `must have 1 to ${TEXT_LENGTH} characters`;
 /** Ids and other short fields of a message. */
 export const shortText = unicode(text.min(1, { error: TEXT_SHAPE }).max(TEXT_LENGTH, { error: TEXT_SHAPE }));
 
-/** Why a message or a branch is rejected or decided. */
-export const reasonText = textUpTo(1024);
+/** Why a message or a branch is rejected or decided. Often an error text that was cut inside a character. */
+export const reasonText = text
+  .max(1024, { error: "must have at most 1024 characters" })
+  .overwrite((value) => value.toWellFormed());
 
 /** `parse` returns undefined for a wrong text. */
 export const parsedText = <T>(parse: (text: string) => T | undefined, error: string) =>

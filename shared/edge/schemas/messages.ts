@@ -11,7 +11,7 @@ import {
 } from "../../domain/limits.ts";
 import type { Message, Properties, TraceContext } from "../../domain/message.ts";
 import { type Refusal, refuse, refuseFields } from "../../domain/refusal.ts";
-import { integer, listOf, parsedText, reasonText, scalar, scalars, shortText, unicodeText } from "./fields.ts";
+import { flag, integer, listOf, parsedText, reasonText, scalar, scalars, shortText, unicodeText } from "./fields.ts";
 
 const headers = scalars(
   z.union(scalar, { error: "must be a string, a number, true or false" }),
@@ -90,12 +90,11 @@ const reason = reasonText.optional();
 
 export const acceptBody = z.strictObject({ deliveryIds });
 
-export const releaseBody = z.strictObject({
-  deliveryIds,
-  delaySeconds: integer(0, DELAY_SECONDS_MAX).default(0),
-  reason,
-});
+/** How a release or a rollback returns messages. */
+export const redelivery = { delaySeconds: integer(0, DELAY_SECONDS_MAX).default(0), countDelivery: flag.default(true) };
 
-export const rejectBody = z.strictObject({ deliveryIds, reason });
+export const releaseBody = z.strictObject({ deliveryIds, ...redelivery, reason });
+
+export const rejectBody = z.strictObject({ deliveryIds, reason, drop: flag.default(true) });
 
 export const extendBody = z.strictObject({ deliveryIds, leaseSeconds: integer(1, LEASE_SECONDS_MAX) });
