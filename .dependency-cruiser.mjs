@@ -140,7 +140,7 @@ export default {
   ],
   options: {
     doNotFollow: { path: "^node_modules/" },
-    exclude: { path: "/dist/" },
+    exclude: { path: "/dist/|^test/fixtures/" },
     // Types count too: a layer that knows another's types depends on it.
     tsPreCompilationDeps: true,
     enhancedResolveOptions: {

@@ -1,6 +1,6 @@
 /** Tables that an older version wrote: `test/fixtures/README.md` says how they were made. */
 import { inflateRawSync } from "node:zlib";
-import { BatchWriteItemCommand, type DynamoDBClient } from "@aws-sdk/client-dynamodb";
+import { BatchWriteItemCommand, type DynamoDBClient, UpdateTimeToLiveCommand } from "@aws-sdk/client-dynamodb";
 import { marshall } from "@aws-sdk/util-dynamodb";
 import type { InProcess, InProcessService } from "./in-process.ts";
 import type { Queued } from "./queues.ts";
@@ -33,6 +33,9 @@ export const serveOldTable = async (
   { writtenAt, items }: { readonly writtenAt: string; readonly items: readonly StoredItem[] },
 ): Promise<InProcess> => {
   const table = await service.newTable();
+  // The engine would expire the items by the real clock.
+  const TimeToLiveSpecification = { AttributeName: "ttl", Enabled: false };
+  await service.table.send(new UpdateTimeToLiveCommand({ TableName: table, TimeToLiveSpecification }));
   await putItems(service.table, table, items);
   service.wait(Date.parse(writtenAt) - service.now());
   const process = await service.process("new");
