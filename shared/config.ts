@@ -72,11 +72,11 @@ export const openCall = (remainingMs: number, isOver = () => false): CallScope =
     ...call,
     isOver,
     drain: async () => {
-      const { throttled, retries } = call.takeTroubles();
+      const { throttles, throttled, retries } = call.takeTroubles();
       // With a time limit of its own, so that the caller does not wait long for its response.
       if (throttled.length > 0) await grower.grow(openScope(ANSWER_MS), throttled);
       await call.drain();
-      reportUsage(call.receipt, throttled.length, retries);
+      reportUsage(call.receipt, throttles, retries);
     },
   };
 };

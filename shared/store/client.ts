@@ -1,4 +1,10 @@
-import { type AttributeValue, DynamoDBClient, TransactionCanceledException } from "@aws-sdk/client-dynamodb";
+import {
+  type AttributeValue,
+  type BatchGetItemOutput,
+  DynamoDBClient,
+  type ThrottlingReason,
+  TransactionCanceledException,
+} from "@aws-sdk/client-dynamodb";
 import { Retry, StandardRetryStrategy } from "@smithy/core/retry";
 import { isThrottling } from "../aws-errors.ts";
 import type { Key } from "../records/write.ts";
@@ -14,6 +20,12 @@ const ATTEMPTS = 4;
 const ATTEMPTS_MS = 2 * 60_000;
 
 /**
+ * A cancelled transaction and a partly answered BatchGetItem don't say which limit they met. Their keys count as hot, unless another
+ * request has met a limit of the table or the account within this time.
+ */
+const TABLE_LIMIT_MS = 60_000;
+
+/**
  * Reuses connections between calls. A response that takes longer than 5 s counts as lost, and the SDK retries. All
  * other settings come from the AWS environment.
  */
@@ -25,6 +37,16 @@ export const tableClient = (endpoint: string | undefined, region?: string): Dyna
     ...(endpoint !== undefined && { endpoint }),
     ...(region !== undefined && { region }),
   });
+  let tableLimitAtMs = 0;
+  const noteThrottle = ({ keys, reasons }: Throttle): void => {
+    if (keys.length === 0) return;
+    const known = troublesOf(client);
+    known.throttles += 1;
+    const isKeyLimit = reasons.some(({ reason }) => reason?.endsWith("KeyRangeThroughputExceeded"));
+    if (reasons.length > 0 && !isKeyLimit) tableLimitAtMs = Date.now();
+    const isHot = isKeyLimit || Date.now() - tableLimitAtMs > TABLE_LIMIT_MS;
+    if (isHot) known.throttled = [...known.throttled, ...keys].slice(0, THROTTLED_KEYS);
+  };
   client.middlewareStack.add(
     (next) => {
       let firstAtMs: number | undefined;
@@ -36,11 +58,12 @@ export const tableClient = (endpoint: string | undefined, region?: string): Dyna
         if (nowMs - firstAtMs > ATTEMPTS_MS)
           throw new Unavailable("the function was frozen during the call: repeat the call");
         try {
-          return await next(args);
+          const answer = await next(args);
+          const { UnprocessedKeys = {} } = answer.output as BatchGetItemOutput;
+          noteThrottle({ keys: keysOf({ RequestItems: UnprocessedKeys }), reasons: [] });
+          return answer;
         } catch (error) {
-          const known = troublesOf(client);
-          const throttled = throttledKeys(args.input as Request, error);
-          known.throttled = [...known.throttled, ...throttled].slice(0, THROTTLED_KEYS);
+          noteThrottle(throttleOf(args.input as Request, error));
           if (isInDoubt) inDoubt.add(error as object);
           isInDoubt ||= !isRefused(error);
           throw error;
@@ -77,7 +100,9 @@ const newPauses = () => {
 
 /** What the SDK hides from its caller, because it retries. */
 export interface Troubles {
-  /** The keys of requests that were throttled. */
+  /** Requests that were throttled, by any limit. */
+  throttles: number;
+  /** The keys that were throttled by the limit of their partition. */
   throttled: readonly Key[];
   retries: number;
 }
@@ -85,7 +110,7 @@ export interface Troubles {
 const troubles = new WeakMap<DynamoDBClient, Troubles>();
 
 const troublesOf = (client: DynamoDBClient): Troubles => {
-  const known = troubles.get(client) ?? { throttled: [], retries: 0 };
+  const known = troubles.get(client) ?? { throttles: 0, throttled: [], retries: 0 };
   troubles.set(client, known);
   return known;
 };
@@ -109,18 +134,35 @@ interface Request {
   readonly KeyConditionExpression?: string;
   readonly ExpressionAttributeValues?: Attributes;
   readonly TransactItems?: readonly Readonly<Record<string, Request>>[];
+  readonly RequestItems?: Readonly<Record<string, { readonly Keys: readonly Attributes[] | undefined }>>;
 }
 
-const throttledKeys = (request: Request, error: unknown): readonly Key[] => {
+interface Throttle {
+  /** None if the request was not throttled. */
+  readonly keys: readonly Key[];
+  readonly reasons: readonly ThrottlingReason[];
+}
+
+const throttleOf = (request: Request, error: unknown): Throttle => {
   if (error instanceof TransactionCanceledException) {
-    const reasons = error.CancellationReasons ?? [];
-    const writes = (request.TransactItems ?? []).flatMap((item) => Object.values(item));
-    return writes.filter((_, i) => isThrottling(reasons[i]?.Code ?? "")).flatMap(keysOf);
+    const codes = (error.CancellationReasons ?? []).map(({ Code }) => Code);
+    return { keys: keysOf(request).filter((_, i) => isThrottling(codes[i] ?? "")), reasons: [] };
   }
-  return error instanceof Error && isThrottling(error.name) ? keysOf(request) : [];
+  if (!(error instanceof Error && isThrottling(error.name))) return { keys: [], reasons: [] };
+  // The spelling depends on the exception.
+  const { ThrottlingReasons, throttlingReasons } = error as {
+    readonly ThrottlingReasons?: readonly ThrottlingReason[];
+    readonly throttlingReasons?: readonly ThrottlingReason[];
+  };
+  return { keys: keysOf(request), reasons: ThrottlingReasons ?? throttlingReasons ?? [] };
 };
 
-const keysOf = ({ Key, Item, KeyConditionExpression, ExpressionAttributeValues }: Request): readonly Key[] => {
+const keysOf = ({ TransactItems, RequestItems, ...single }: Request): readonly Key[] => {
+  if (TransactItems !== undefined) return TransactItems.flatMap((item) => Object.values(item).flatMap(keysOf));
+  if (RequestItems !== undefined) {
+    return Object.values(RequestItems).flatMap(({ Keys = [] }) => Keys.flatMap((Key) => keysOf({ Key })));
+  }
+  const { Key, Item, KeyConditionExpression, ExpressionAttributeValues } = single;
   const [, pkValue = ""] = /= (:\w+)/.exec(KeyConditionExpression ?? "") ?? [];
   const { pk = ExpressionAttributeValues?.[pkValue], sk } = Key ?? Item ?? {};
   return pk?.S === undefined ? [] : [{ pk: pk.S, sk: sk?.S ?? "" }];

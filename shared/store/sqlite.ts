@@ -129,7 +129,7 @@ export class SqliteStore implements ScannableStore {
 
   /** A file has no limits. */
   takeTroubles(): Troubles {
-    return { throttled: [], retries: 0 };
+    return { throttles: 0, throttled: [], retries: 0 };
   }
 
   async read(key: Key, consistency: Consistency = "strong"): Promise<Item | undefined> {

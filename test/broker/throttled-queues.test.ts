@@ -1,13 +1,13 @@
 import { createServer } from "node:http";
 import type { AddressInfo } from "node:net";
-import { describe, expect, it } from "vitest";
+import { describe, expect, it, onTestFinished, vi } from "vitest";
 import { awsEnvironment, setEnvironment } from "../../local/storage/credentials.ts";
 import { QueueGrower } from "../../shared/broker/queues/grow.ts";
 import { getQueue, listQueues } from "../../shared/broker/queues/queues.ts";
 import { partitionsOf, type Queue, type QueueSettings } from "../../shared/domain/queue.ts";
 import { batchPk, counterKey, settingsKey } from "../../shared/records/keys.ts";
 import { countSettled } from "../../shared/records/queue.ts";
-import type { Key } from "../../shared/records/write.ts";
+import { type Key, update } from "../../shared/records/write.ts";
 import { tableClient, takeTroubles } from "../../shared/store/client.ts";
 import { DynamoStore } from "../../shared/store/dynamodb.ts";
 import { answered } from "../support/branches.ts";
@@ -71,43 +71,65 @@ describe("a queue that is throttled", () => {
 });
 
 describe("a throttled request", () => {
-  it("is noticed with its key, although the SDK repeats it", async () => {
-    let requests = 0;
+  const key = (pk: string): Key => ({ pk, sk: "s" });
+  const put = (pk: string) => ({ kind: "put", key: key(pk), item: {}, require: [] }) as const;
+  const cancelled = {
+    __type: "x#TransactionCanceledException",
+    CancellationReasons: [{ Code: "None" }, { Code: "ThrottlingError" }],
+  };
+
+  /** Each call gets the given response first, and succeeds when it is repeated. Returns the troubles of the call. */
+  const throttlingTable = async () => {
+    const responses: object[] = [];
     const server = createServer(async (request, response) => {
-      const chunks = await request.toArray();
-      const { TransactItems } = JSON.parse(Buffer.concat(chunks).toString());
-      requests += 1;
-      const error =
-        TransactItems === undefined ? "ProvisionedThroughputExceededException" : "TransactionCanceledException";
-      const CancellationReasons = [{ Code: "None" }, { Code: "ThrottlingError" }];
-      response.statusCode = requests % 2 === 1 ? 400 : 200;
-      response.end(JSON.stringify(requests % 2 === 1 ? { __type: `x#${error}`, CancellationReasons } : {}));
+      await request.toArray();
+      const body = responses.pop() ?? {};
+      response.statusCode = "__type" in body ? 400 : 200;
+      response.end(JSON.stringify(body));
     });
     await new Promise<void>((resolve) => server.listen(0, "127.0.0.1", resolve));
     const endpoint = `http://127.0.0.1:${(server.address() as AddressInfo).port}`;
     setEnvironment(awsEnvironment(process.env, [endpoint]));
     const client = tableClient(endpoint);
-    const store = new DynamoStore(client, "t");
-    const put = (pk: string) => ({ kind: "put", key: { pk, sk: "s" }, item: {}, require: [] }) as const;
-    try {
-      await store.read({ pk: "read", sk: "s" });
-      await store.query({ pk: "query", from: "a", to: "b" });
-      await store.commit([put("put")]);
-      await store.commit([put("a"), put("b")]);
-      await store.incrementCounter({
-        kind: "update",
-        key: { pk: "add", sk: "s" },
-        change: { add: [[["n"], 1]] },
-        require: [],
-      });
-      const { throttled, retries } = takeTroubles(client);
-      expect(throttled.map(({ pk, sk }) => `${pk}/${sk}`)).toEqual(["read/s", "query/", "put/s", "b/s", "add/s"]);
-      expect(retries).toBe(4);
-      expect(takeTroubles(client)).toEqual({ throttled: [], retries: 0 });
-    } finally {
+    const noPauses = vi.spyOn(Math, "random").mockReturnValue(0);
+    onTestFinished(() => {
+      noPauses.mockRestore();
       client.destroy();
       server.closeAllConnections();
       server.close();
+    });
+    return async (first: object, call: (store: DynamoStore) => Promise<unknown>) => {
+      responses.push(first);
+      await call(new DynamoStore(client, "t"));
+      return takeTroubles(client);
+    };
+  };
+
+  const calls: readonly (readonly [(store: DynamoStore) => Promise<unknown>, readonly Key[]])[] = [
+    [(store) => store.read(key("a")), [key("a")]],
+    [(store) => store.readAll([key("a"), key("b")]), [key("a"), key("b")]],
+    [(store) => store.query({ pk: "a", from: "a", to: "b" }), [{ pk: "a", sk: "" }]],
+    [(store) => store.commit([put("a")]), [key("a")]],
+    [(store) => store.commit([put("a"), put("b")]), [key("a"), key("b")]],
+    [(store) => store.incrementCounter(update(key("a"), { add: [[["n"], 1]] })), [key("a")]],
+  ];
+
+  it.each([
+    ["ThrottlingException", "throttlingReasons", "TableWriteKeyRangeThroughputExceeded", true],
+    ["ProvisionedThroughputExceededException", "ThrottlingReasons", "TableReadKeyRangeThroughputExceeded", true],
+    ["ThrottlingException", "throttlingReasons", "TableWriteMaxOnDemandThroughputExceeded", false],
+    ["ProvisionedThroughputExceededException", "ThrottlingReasons", "TableWriteProvisionedThroughputExceeded", false],
+    ["RequestLimitExceeded", "ThrottlingReasons", "TableWriteAccountLimitExceeded", false],
+  ])("is counted, although the SDK repeats it: %s, %s %s; hot key: %s", async (type, field, reason, isHot) => {
+    const troublesOf = await throttlingTable();
+    for (const [call, keys] of calls) {
+      const troubles = await troublesOf({ __type: `x#${type}`, [field]: [{ reason }] }, call);
+      expect(troubles).toEqual({ throttles: 1, throttled: isHot ? keys : [], retries: 1 });
     }
+    // These two name no limit, so the last known one applies.
+    const partly = { throttles: 1, throttled: isHot ? [key("b")] : [], retries: 0 };
+    expect(await troublesOf(cancelled, (store) => store.commit([put("a"), put("b")]))).toEqual(partly);
+    const UnprocessedKeys = { t: { Keys: [{ pk: { S: "b" }, sk: { S: "s" } }] } };
+    expect(await troublesOf({ UnprocessedKeys }, (store) => store.readAll([key("a"), key("b")]))).toEqual(partly);
   });
 });

@@ -52,7 +52,7 @@ export class AwsStore implements ProductStore {
 
   takeTroubles(): Troubles {
     const throttled = this.#throttled.splice(0);
-    return { throttled, retries: throttled.length };
+    return { throttles: throttled.length, throttled, retries: throttled.length };
   }
 
   read(key: Key, consistency?: Consistency): Promise<Item | undefined> {
