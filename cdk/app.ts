@@ -14,6 +14,7 @@ const replicas = parseReplicas(app.node.tryGetContext("replicas"));
 const stack = new CairnStack(app, "Cairn", {
   replicas,
   alarmTarget: app.node.tryGetContext("alarmTarget"),
+  deletionProtection: String(app.node.tryGetContext("deletionProtection")) !== "false",
   existingTable: parseExistingTable(app.node.tryGetContext("table"), app.node.tryGetContext("tableStream")),
   reservedConcurrency: parseCount("reservedConcurrency", app.node.tryGetContext("reservedConcurrency")),
   queueMetrics: parseCount("queueMetrics", app.node.tryGetContext("queueMetrics")),

@@ -1,9 +1,10 @@
-import { type RemovalPolicy, Stack, Tags, Validations } from "aws-cdk-lib";
+import { type RemovalPolicy, Tags } from "aws-cdk-lib";
 import type { DomainName } from "aws-cdk-lib/aws-apigatewayv2";
 import { Grant, type IGrantable } from "aws-cdk-lib/aws-iam";
 import type { IKey } from "aws-cdk-lib/aws-kms";
 import { RetentionDays } from "aws-cdk-lib/aws-logs";
 import { Construct } from "constructs";
+import { acknowledgeWildcards } from "./acknowledge-wildcards.ts";
 import { callsOf, roles } from "./authorization.ts";
 import { CommandQueue } from "./constructs/command-queue.ts";
 import { type CustomDomain, type JwtAuthorizer, RestrictedHttpApi } from "./constructs/http-api.ts";
@@ -22,11 +23,16 @@ export interface CairnProps {
    */
   readonly existingTable?: ExistingTable | undefined;
   /**
-   * For a new table. With `DESTROY`, all messages are deleted with the stack. Any other policy also protects the table against
-   * deletion.
+   * For a new table. With `DESTROY`, all messages are deleted with the stack.
    * @default RemovalPolicy.RETAIN
    */
   readonly removalPolicy?: RemovalPolicy;
+  /**
+   * For a new table. CloudFormation can't delete a protected table, not even the empty one of a failed first deployment. With
+   * `false` and no `removalPolicy` it deletes that one, and keeps any other.
+   * @default - true, unless `removalPolicy` is `DESTROY`
+   */
+  readonly deletionProtection?: boolean | undefined;
   /**
    * Encrypts the table, the queues and the logs. The stack needs a region in `env`. An existing table must already be encrypted with
    * this key. The policy of an imported key must allow CloudWatch Logs to use it.
@@ -76,6 +82,8 @@ export interface CairnProps {
 /** The whole service: a table, a command queue, an HTTP API, and a function for each route, schedule and consumer. */
 export class Cairn extends Construct {
   /** The base URL of the HTTP API. The client reads it from `CAIRN_URL`. */
+  readonly baseUrl: string;
+  /** The same with a `/` at its end, like the URLs of the CDK's own APIs. */
   readonly url: string;
   readonly table: AnyTable;
   /** Set with `customDomain`. */
@@ -89,6 +97,7 @@ export class Cairn extends Construct {
     const logs = { logRetention, encryptionKey };
     const { jwtAuthorizer, customDomain } = props;
     this.api = new RestrictedHttpApi(this, "Api", { ...logs, jwtAuthorizer, customDomain });
+    this.baseUrl = this.api.baseUrl;
     this.url = this.api.url;
     this.domain = this.api.domain;
     this.table = createTable(this, props);
@@ -139,31 +148,18 @@ export class Cairn extends Construct {
     }
     const { api } = this.api;
     const resourceArns = callsOf(scopes).map(({ method, path }) => api.arnForExecuteApi(method, path));
-    acknowledgeWildcards(this, grantee, resourceArns);
+    acknowledgeWildcards(grantee, resourceArns);
     return Grant.addToPrincipal({ grantee, actions: ["execute-api:Invoke"], resourceArns });
   }
 }
 
 function createTable(scope: Construct, props: CairnProps): AnyTable {
-  const { existingTable, removalPolicy, encryptionKey, replicas = [] } = props;
+  const { existingTable, removalPolicy, deletionProtection, encryptionKey, replicas = [] } = props;
   const isReplicated = replicas.length > 0;
   if (isReplicated && encryptionKey !== undefined) {
     throw new Error("the tables of replicas can't be encrypted with encryptionKey: omit it, or replicas");
   }
   return existingTable === undefined
-    ? new MessageTable(scope, "Table", { isReplicated, removalPolicy, encryptionKey })
+    ? new MessageTable(scope, "Table", { isReplicated, removalPolicy, deletionProtection, encryptionKey })
     : importTable(scope, "ExistingTable", existingTable, isReplicated);
-}
-
-/** cdk-nag has a finding for each resource with a wildcard, and names references in it as `<Id>`. */
-function acknowledgeWildcards(scope: Construct, { grantPrincipal }: IGrantable, arns: readonly string[]): void {
-  if (!Construct.isConstruct(grantPrincipal)) return;
-  for (const arn of arns) {
-    const { "Fn::Join": join } = Stack.of(scope).resolve(arn) as { "Fn::Join": [string, (string | { Ref: string })[]] };
-    const text = join[1].map((part) => (typeof part === "string" ? part : `<${part.Ref}>`)).join("");
-    Validations.of(grantPrincipal).acknowledge({
-      id: `AwsSolutions-IAM5[Resource::${text}]`,
-      reason: "The wildcards stand for the stage, and for names of queues, exchanges, sessions and transactions.",
-    });
-  }
 }

@@ -8,7 +8,7 @@ export class CairnStack extends Stack {
     super(scope, id, { description: "Cairn: a message service with distributed transactions", ...props });
     // CDK omits this id from the names of the resources.
     const cairn = new Cairn(this, "Default", props);
-    new CfnOutput(this, "ApiUrl", { value: cairn.url, description: "Base URL of the HTTP API" });
+    new CfnOutput(this, "ApiUrl", { value: cairn.baseUrl, description: "Base URL of the HTTP API" });
     new CfnOutput(this, "TableName", { value: cairn.table.tableName, description: "The table that holds all data" });
   }
 }

@@ -49,8 +49,8 @@ export interface RestrictedHttpApiProps extends LogsProps {
   readonly customDomain: CustomDomain | undefined;
 }
 
-/** Half of an account's default burst limit, so that other APIs of the account keep working. */
-const throttle = { rateLimit: 2500, burstLimit: 2500 };
+/** API Gateway refuses limits above the account's. In the smaller regions, these are its defaults. */
+const throttle = { rateLimit: 2500, burstLimit: 1250 };
 
 /** Anyone can call public routes, so they get few of the account's concurrent executions. */
 const publicThrottle = { ThrottlingRateLimit: 10, ThrottlingBurstLimit: 20 };
@@ -76,6 +76,7 @@ export class RestrictedHttpApi extends Construct {
   readonly api: HttpApi;
   readonly domain: DomainName | undefined;
   readonly url: string;
+  readonly baseUrl: string;
   readonly jwtAuthorizer: JwtAuthorizer | undefined;
   private readonly stage: HttpStage;
 
@@ -101,6 +102,7 @@ export class RestrictedHttpApi extends Construct {
       ...(this.domain !== undefined && { domainMapping: { domainName: this.domain } }),
     });
     this.url = this.domain === undefined ? this.stage.url : this.stage.domainUrl;
+    this.baseUrl = this.url.replace(/\/$/, "");
   }
 
   serve(route: Route, handler: IFunction): void {

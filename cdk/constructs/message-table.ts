@@ -11,6 +11,8 @@ export interface MessageTableProps {
   readonly isReplicated?: boolean;
   /** Default: retain. */
   readonly removalPolicy?: RemovalPolicy | undefined;
+  /** Default: unless the policy is to destroy. */
+  readonly deletionProtection?: boolean | undefined;
   /** Default: a key that AWS manages. */
   readonly encryptionKey?: IKey | undefined;
 }
@@ -21,7 +23,10 @@ export interface MessageTableProps {
  */
 export class MessageTable extends TableV2 {
   constructor(scope: Construct, id: string, props: MessageTableProps = {}) {
-    const { tableName, isReplicated = false, removalPolicy = RemovalPolicy.RETAIN, encryptionKey } = props;
+    const { tableName, isReplicated = false, encryptionKey } = props;
+    const deletionProtection = props.deletionProtection ?? props.removalPolicy !== RemovalPolicy.DESTROY;
+    // A rollback that tried to delete a protected table would fail.
+    const retain = deletionProtection ? RemovalPolicy.RETAIN : RemovalPolicy.RETAIN_ON_UPDATE_OR_DELETE;
     super(scope, id, {
       ...(tableName !== undefined && { tableName }),
       ...(isReplicated && { dynamoStream: StreamViewType.NEW_AND_OLD_IMAGES }),
@@ -34,8 +39,8 @@ export class MessageTable extends TableV2 {
           ? TableEncryptionV2.awsManagedKey()
           : TableEncryptionV2.customerManagedKey(encryptionKey),
       pointInTimeRecoverySpecification: { pointInTimeRecoveryEnabled: true },
-      deletionProtection: removalPolicy !== RemovalPolicy.DESTROY,
-      removalPolicy,
+      deletionProtection,
+      removalPolicy: props.removalPolicy ?? retain,
     });
   }
 }

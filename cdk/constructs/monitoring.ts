@@ -2,6 +2,7 @@ import { Duration } from "aws-cdk-lib";
 import type { HttpApi } from "aws-cdk-lib/aws-apigatewayv2";
 import {
   Alarm,
+  type CfnAlarm,
   ComparisonOperator,
   Dashboard,
   GraphWidget,
@@ -23,6 +24,8 @@ export interface MonitoringProps {
 }
 
 const HOUR_SECONDS = 3_600;
+/** A first deployment creates the alarms long before the functions that report to them. */
+const WARM_UP_MINUTES = 30;
 
 interface AlarmWanted {
   /** A heading below "Alarms" in `docs/operating.md`. */
@@ -133,6 +136,9 @@ export class Monitoring extends Construct {
         treatMissingData: missing ?? TreatMissingData.NOT_BREACHING,
       },
     );
+    if (missing === TreatMissingData.BREACHING) {
+      (alarm.node.defaultChild as CfnAlarm).warmUpConfiguration = { warmUpPeriodDurationInMinutes: WARM_UP_MINUTES };
+    }
     if (target === undefined) return;
     const action = { bind: () => ({ alarmActionArn: target }) };
     alarm.addAlarmAction(action);

@@ -36,3 +36,9 @@ test("alarms and dashboard use only metrics that the service reports", () => {
   expect(names.length).toBeGreaterThan(10);
   for (const name of names) expect(reporting).toMatch(new RegExp(`\\b${name}:`));
 });
+
+test("the alarm that missing data sets off waits for the first deployment", () => {
+  expect(alarms.filter(({ TreatMissingData }) => TreatMissingData === "breaching")).toMatchObject([
+    { WarmUpConfiguration: { WarmUpPeriodDurationInMinutes: 30 } },
+  ]);
+});

@@ -20,7 +20,7 @@ const template = synthesized();
 /** What each kind of command must agree with. */
 const checks: readonly (readonly [RegExp, (command: string) => void])[] = [
   [
-    /^(npx cdk (diff|deploy)|npm run synth)\b/,
+    /^npx cdk (diff|deploy)\b/,
     (command) => {
       const context = Object.fromEntries(
         [...command.matchAll(/-c (\w+)=(\S+)/g)].map(([, name = "", value = ""]) => [name, value]),

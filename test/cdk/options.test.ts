@@ -142,3 +142,11 @@ test("several stages fit into one account: of the fixed names, only the domain m
     "AWS::Route53::RecordSet Name: messages.example.com.",
   ]);
 });
+
+test("without deletionProtection, only a failed first deployment deletes the table", () => {
+  Template.fromStack(testApp({ deletionProtection: false }).stack).hasResource("AWS::DynamoDB::GlobalTable", {
+    DeletionPolicy: "RetainExceptOnCreate",
+    UpdateReplacePolicy: "Retain",
+    Properties: { Replicas: [{ DeletionProtectionEnabled: false }] },
+  });
+});

@@ -73,7 +73,9 @@ test("the same app with an existing table, a key, tokens and a domain, too", () 
   const resources = synthesize(1);
 
   expect(resources.get("AWS::DynamoDB::GlobalTable")).toBeUndefined();
-  for (const type of ["AWS::ApiGatewayV2::Authorizer", "AWS::ApiGatewayV2::DomainName", "AWS::KMS::Key"]) {
+  expect(resources.get("AWS::KMS::Key")).toBeUndefined();
+  expect(resources.get("AWS::SQS::Queue")?.[0]?.Properties.KmsMasterKeyId).toMatch(/^arn:aws:kms:/);
+  for (const type of ["AWS::ApiGatewayV2::Authorizer", "AWS::ApiGatewayV2::DomainName"]) {
     expect(resources.get(type), type).toHaveLength(1);
   }
 });

@@ -1,10 +1,12 @@
-import { Validations } from "aws-cdk-lib";
+import { NestedStack, Stack, Validations } from "aws-cdk-lib";
+import { Role, ServicePrincipal } from "aws-cdk-lib/aws-iam";
 import { Queue } from "aws-cdk-lib/aws-sqs";
 import { AwsSolutionsChecks } from "cdk-nag";
 import type { IConstruct } from "constructs";
 import { describe, expect, test } from "vitest";
+import { Cairn } from "../../cdk/cairn.ts";
 import { parseReplicas } from "../../cdk/replicas.ts";
-import { testApp } from "./synthesized.ts";
+import { emptyApp, testApp } from "./synthesized.ts";
 
 /** Violations that are not acknowledged: rule ids with their resources. */
 function findings(root: IConstruct): readonly string[] {
@@ -27,6 +29,21 @@ describe("the AwsSolutions rule pack", () => {
   test("finds only acknowledged violations", () => {
     expect(findings(testApp().app)).toEqual([]);
     expect(findings(testApp({ replicas: parseReplicas("eu-west-1,us-east-1") }).app)).toEqual([]);
+  });
+
+  test.each(["strong", "weak"])("finds nothing in grants to roles of other stacks, with %s references", (strength) => {
+    const app = emptyApp();
+    app.node.setContext("@aws-cdk/core:defaultCrossStackReferences", strength);
+    const stack = new Stack(app, "Messages");
+    const cairn = new Cairn(stack, "Cairn");
+    for (const scope of [new Stack(app, "Shop"), new NestedStack(stack, "Nested")]) {
+      const role = new Role(scope, "Role", { assumedBy: new ServicePrincipal("lambda.amazonaws.com") });
+      cairn.grantProducer(role);
+      cairn.grantOperator(role);
+    }
+    app.synth();
+
+    expect(findings(app)).toEqual([]);
   });
 
   test("finds an unencrypted queue", () => {

@@ -105,7 +105,7 @@ describe("the API", () => {
     template.hasResourceProperties("AWS::ApiGatewayV2::Stage", {
       StageName: "$default",
       AutoDeploy: true,
-      DefaultRouteSettings: { ThrottlingRateLimit: 2500, ThrottlingBurstLimit: 2500 },
+      DefaultRouteSettings: { ThrottlingRateLimit: 2500, ThrottlingBurstLimit: 1250 },
     });
     const [stage] = resourcesOf(template, "AWS::ApiGatewayV2::Stage").map(([, { Properties }]) => Properties);
     const destination = referenced(stage?.AccessLogSettings);
@@ -332,5 +332,6 @@ test("the outputs contain the API's URL and the table's name", () => {
   const outputs = template.toJSON().Outputs as Record<string, { Value: unknown }>;
 
   expect(referenced(outputs.ApiUrl?.Value)).toBe(resourcesOf(template, "AWS::ApiGatewayV2::Api")[0]?.[0]);
+  expect(JSON.stringify(outputs.ApiUrl?.Value)).toMatch(/\{"Ref":"AWS::URLSuffix"\}\]\]\}$/);
   expect(outputs.TableName?.Value).toEqual({ Ref: tableId });
 });
