@@ -4,13 +4,13 @@ import { costOf, dearest, type Figure, type Row, rounds } from "./row.ts";
 
 const DAY_SECONDS = 86_400;
 
-const withRetention: QueueSettings = { retentionSeconds: DAY_SECONDS };
+export const withRetention: QueueSettings = { retentionSeconds: DAY_SECONDS };
 
-const passing = (
+export const passing = (
   name: string,
   sizes: { readonly count: number; readonly bytes: number },
   settings: QueueSettings,
-  ceiling: Units,
+  ceiling?: Units,
 ): Row => ({
   name,
   measure: async ({ baseUrl }) => {
@@ -22,8 +22,8 @@ const passing = (
     };
     const costs = await rounds(() => costOf(c, pass));
     return [
-      { of: "WRU a message", measured: dearest(costs, "wru") / sizes.count, ceiling: ceiling.wru },
-      { of: "RRU a message", measured: dearest(costs, "rru") / sizes.count, ceiling: ceiling.rru },
+      { of: "WRU a message", measured: dearest(costs, "wru") / sizes.count, ceiling: ceiling?.wru },
+      { of: "RRU a message", measured: dearest(costs, "rru") / sizes.count, ceiling: ceiling?.rru },
     ];
   },
 });

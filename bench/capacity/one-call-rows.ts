@@ -44,7 +44,18 @@ const preparing = (
   },
 });
 
-const onePhase: Row = {
+export const preparedSend: Row = preparing("prepare with one enqueue in the call, then commit", false, {
+  prepare: 4,
+  commit: 8,
+});
+
+export const preparedAcceptAndSend: Row = preparing(
+  "prepare with one accept and one enqueue in the call, then commit",
+  true,
+  { prepare: 7, commit: 10 },
+);
+
+export const onePhase: Row = {
   name: "one-phase commit with one accept and one enqueue in the call",
   measure: async ({ baseUrl }) => {
     const { c, newWork } = await newScene(baseUrl);
@@ -83,9 +94,4 @@ const sequence: Row = {
   },
 };
 
-export const oneCallRows: readonly Row[] = [
-  preparing("prepare with one enqueue in the call, then commit", false, { prepare: 4, commit: 8 }),
-  preparing("prepare with one accept and one enqueue in the call, then commit", true, { prepare: 7, commit: 10 }),
-  onePhase,
-  sequence,
-];
+export const oneCallRows: readonly Row[] = [preparedSend, preparedAcceptAndSend, onePhase, sequence];

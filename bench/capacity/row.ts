@@ -5,7 +5,7 @@ import type { CapacityService } from "./capacity-service.ts";
 export interface Figure {
   readonly of: string;
   readonly measured: number;
-  readonly ceiling?: number;
+  readonly ceiling?: number | undefined;
 }
 
 /** A row of the cost table. */

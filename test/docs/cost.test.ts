@@ -20,11 +20,18 @@ const perCall = price(
 );
 const [, ...works] = tableRows(section(cost, "A million messages"));
 
-it.each(works)("%s: the dollars follow from the units and the prices", (_, ...cells) => {
+it.each(works)("%s: the dollars follow from the units and the prices", (_work, _body, _queue, ...cells) => {
   const [calls = 0, wru = 0, rru = 0, ofTable, ofCalls, total] = cells.map(Number);
 
   const table = wru * price("a million WRU") + rru * price("a million RRU");
   expect(ofTable).toBeCloseTo(table, 1);
   expect(ofCalls).toBeCloseTo(calls * perCall, 1);
   expect(total).toBeCloseTo(table + calls * perCall, 1);
+});
+
+it.each([1, 100])("the comparison with other services has the measured total of %i a call", (count) => {
+  const compared = tableRows(cost).find(([service]) => service === `Cairn, ${count} × 300 B a call`);
+  const measured = works.find(([work, body]) => work?.endsWith(`, ${count} a call`) && body === "300 B");
+
+  expect(Number(compared?.[1])).toBeCloseTo(Number(measured?.at(-1)));
 });
