@@ -48,13 +48,12 @@ const matrix = {
     anyPackage,
     anyNodeModule,
   ],
-  // The OpenAPI document is built from the routes and their handlers, which `local/` loads. The command line for operators works on tables,
-  // including those of a local service.
-  tools: [
+  // The command works on tables, including those of a local service.
+  cli: [
     domain,
     records,
     store,
-    "^cdk/(authorization|replicas|routes)\\.ts$",
+    "^cdk/replicas\\.ts$",
     "^shared/(broker/|edge/|version)",
     "^client/src/",
     "^local/",
@@ -110,10 +109,10 @@ export default {
     },
     {
       name: "not-to-tests",
-      comment: "Nothing imports test/, bench/, examples/, tools/ or docs/ but themselves and tests.",
+      comment: "Nothing imports test/, bench/, examples/, cli/, scripts/ or docs/ but themselves and tests.",
       severity: "error",
       from: { path: "^(shared|lambdas|cdk|local)/" },
-      to: { path: "^(test|bench|examples|tools|docs)/" },
+      to: { path: "^(test|bench|examples|cli|scripts|tools|docs)/" },
     },
     {
       name: "not-to-development-packages",
@@ -126,7 +125,7 @@ export default {
       name: "no-circular",
       comment: "Modules that need each other can only be read together. In these folders, circles of types count too.",
       severity: "error",
-      from: { path: "^(shared|lambdas|cdk|local|tools|bench)/" },
+      from: { path: "^(shared|lambdas|cdk|local|cli|scripts|tools|bench)/" },
       to: { circular: true },
     },
     {

@@ -30,7 +30,7 @@ const path = [
 ].filter(Boolean);
 
 /** Scripts that run without development dependencies and without the CDK, which are most of the download. */
-const lean = ["local/start.ts", "tools/cairn.ts"];
+const lean = ["local/start.ts", "cli/cairn.ts"];
 
 async function main([script, ...args]) {
   if (script === undefined) fail("usage: node scripts/setup.mjs <script> [arguments]");

@@ -12,7 +12,7 @@ afterAll(() => rmSync(folder, { recursive: true }));
 const service = useService();
 
 it("cairn-cli installs the command `cairn`, which needs no other package", () => {
-  const packed = execFileSync("npm", ["pack", "./tools", "--json", `--pack-destination=${folder}`], {
+  const packed = execFileSync("npm", ["pack", "./cli", "--json", `--pack-destination=${folder}`], {
     cwd: root,
     encoding: "utf8",
   });

@@ -1,7 +1,7 @@
 import { spawnSync } from "node:child_process";
 import { fileURLToPath } from "node:url";
 import { describe, expect, test } from "vitest";
-import { closingLine } from "../../tools/closing-line.ts";
+import { closingLine } from "../../scripts/closing-line.ts";
 
 const file = (status: string, tests: number) => ({
   status,
@@ -34,7 +34,7 @@ describe("the closing line of .ci/run", () => {
   });
 
   test("without a report it reports a failure", () => {
-    const script = fileURLToPath(new URL("../../tools/closing-line.ts", import.meta.url));
+    const script = fileURLToPath(new URL("../../scripts/closing-line.ts", import.meta.url));
     const { stdout, status } = spawnSync(process.execPath, [script, "absent.json", "1", "0"], { encoding: "utf8" });
 
     expect(stdout).toBe("0 passed, 1 failed\n");

@@ -2,7 +2,7 @@ import { mkdtempSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { afterEach, beforeEach, expect, it, vi } from "vitest";
-import { connect } from "../../tools/service/service.ts";
+import { connect } from "../../cli/service/service.ts";
 
 const folder = mkdtempSync(join(tmpdir(), "cairn-credentials-"));
 const url = "https://abc.execute-api.eu-west-1.amazonaws.com";

@@ -23,7 +23,7 @@ function write(file: string, text: string): void {
 
 /** Runs the layer check in the folder as if it were the repository. */
 function layers(): { readonly exitCode: number | null; readonly output: string } {
-  const run = spawnSync(process.execPath, [join(root, "tools/layers.ts")], { cwd: folder, encoding: "utf8" });
+  const run = spawnSync(process.execPath, [join(root, "scripts/layers.ts")], { cwd: folder, encoding: "utf8" });
   return { exitCode: run.status, output: run.stdout + run.stderr };
 }
 

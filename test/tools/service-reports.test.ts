@@ -1,11 +1,11 @@
 /** What the command line makes of responses that a real service seldom gives. */
 import { expect, it } from "vitest";
+import { showMessages } from "../../cli/service/messages.ts";
+import { changeQueue, showQueue } from "../../cli/service/queue.ts";
+import { showQueues } from "../../cli/service/queues.ts";
+import type { Service } from "../../cli/service/service.ts";
+import { showSession } from "../../cli/service/sessions.ts";
 import { CairnError } from "../../client/src/errors.ts";
-import { showMessages } from "../../tools/service/messages.ts";
-import { changeQueue, showQueue } from "../../tools/service/queue.ts";
-import { showQueues } from "../../tools/service/queues.ts";
-import type { Service } from "../../tools/service/service.ts";
-import { showSession } from "../../tools/service/sessions.ts";
 
 /** Answers GET requests by their path. Every other path does not exist. */
 const serviceWith = (answers: Readonly<Record<string, object>>): Service => ({

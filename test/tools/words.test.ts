@@ -4,7 +4,7 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { fileURLToPath } from "node:url";
 import { describe, expect, test } from "vitest";
-import { findWords } from "../../tools/words.ts";
+import { findWords } from "../../scripts/words.ts";
 
 describe("the word check", () => {
   test("finds unclear words in any case, with their line and a better word", () => {
@@ -29,7 +29,7 @@ describe("the word check", () => {
       mkdirSync(join(folder, "test"));
       writeFileSync(join(folder, "README.md"), "It is read again.\n");
       const run = () =>
-        spawnSync(process.execPath, [fileURLToPath(new URL("../../tools/words.ts", import.meta.url))], {
+        spawnSync(process.execPath, [fileURLToPath(new URL("../../scripts/words.ts", import.meta.url))], {
           cwd: folder,
           encoding: "utf8",
         });

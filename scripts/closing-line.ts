@@ -30,7 +30,7 @@ export function closingLine(
   };
 }
 
-// node tools/closing-line.ts <report> <exit code of the tests> <exit code of the check>
+// node scripts/closing-line.ts <report> <exit code of the tests> <exit code of the check>
 if (import.meta.main) {
   const [file = "", testsExit, checkExit] = process.argv.slice(2);
   const { line, failed } = closingLine(readReport(file), Number(testsExit), Number(checkExit));

@@ -46,14 +46,14 @@ export const findWords = (text: string) =>
     .toSorted((a, b) => a.line - b.line);
 
 const checked = [
-  "{shared,lambdas,cdk,local,tools,bench,docs,examples,client/src,test}/**/*.{ts,mjs,md}",
+  "{shared,lambdas,cdk,local,cli,scripts,tools,bench,docs,examples,client/src,test}/**/*.{ts,mjs,md}",
   "*.md",
   "client/README.md",
 ];
 
 // Lists these words in code and documentation, each with its file, line and replacement.
 if (import.meta.main) {
-  const files = globSync(checked, { exclude: ["tools/words.ts", "test/tools/words.test.ts"] });
+  const files = globSync(checked, { exclude: ["scripts/words.ts", "test/tools/words.test.ts"] });
   if (files.length === 0) throw new Error(`no files match ${checked.join(" ")}`);
   for (const file of files.toSorted()) {
     for (const { line, words, better } of findWords(readFileSync(file, "utf8"))) {

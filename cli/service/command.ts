@@ -1,6 +1,6 @@
 import type { ParseArgsConfig } from "node:util";
 import { CairnError } from "../../client/src/errors.ts";
-import { Failure, misuse, parseOrRefuse } from "../store/failure.ts";
+import { Failure, misuse, parseOrRefuse } from "../failure.ts";
 import { decide, forget, showBranch, showInDoubt } from "./branches.ts";
 import { purge, redrive, showMessages } from "./messages.ts";
 import { changeQueue, endLeases, showQueue } from "./queue.ts";

@@ -1,7 +1,7 @@
 import type { LeasePage, PreparedPage, QueuePage, QueueWithStats } from "../../client/src/api.ts";
 import { ifExists } from "../../client/src/errors.ts";
 import { forEachConcurrently } from "../../shared/broker/core/lists.ts";
-import { textTable } from "../store/text-table.ts";
+import { textTable } from "../text-table.ts";
 import { allOf, firstPage, preparedBranches } from "./pages.ts";
 import { queuePath } from "./paths.ts";
 import {

@@ -1,6 +1,6 @@
 import { isName, NAME_SHAPE } from "../../shared/domain/name.ts";
 import { parseXid, XID_SHAPE } from "../../shared/domain/xid.ts";
-import { Failure } from "../store/failure.ts";
+import { Failure } from "../failure.ts";
 
 // No URL can contain the name `..`: it would lead to another route.
 

@@ -1,5 +1,5 @@
 import type { Message, MessagePage, Purged, QueueWithStats, Redriven } from "../../client/src/api.ts";
-import { textTable } from "../store/text-table.ts";
+import { textTable } from "../text-table.ts";
 import { firstPage } from "./pages.ts";
 import { queuePath } from "./paths.ts";
 import { age, counted, left, oneLine, paragraphs, quoted, type Report, type Steps, typed } from "./report.ts";

@@ -2,7 +2,18 @@ import { existsSync } from "node:fs";
 import { cruise, type ICruiseResult } from "dependency-cruiser";
 import extractDepcruiseOptions from "dependency-cruiser/config-utl/extract-depcruise-options";
 
-export const folders: readonly string[] = ["cdk", "lambdas", "shared", "local", "tools", "test", "bench", "examples"];
+export const folders: readonly string[] = [
+  "cdk",
+  "lambdas",
+  "shared",
+  "local",
+  "cli",
+  "scripts",
+  "tools",
+  "test",
+  "bench",
+  "examples",
+];
 
 /**
  * Every module with its imports, and the violations of `.dependency-cruiser.mjs`. Throws if it finds no module: with an

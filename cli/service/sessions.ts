@@ -1,5 +1,5 @@
 import type { Session, SessionPage } from "../../client/src/api.ts";
-import { textTable } from "../store/text-table.ts";
+import { textTable } from "../text-table.ts";
 import { activeBranches, allOf, preparedBranches } from "./pages.ts";
 import { sessionPath } from "./paths.ts";
 import { counted, facts, left, PAGE, paragraphs, type Report, typed } from "./report.ts";

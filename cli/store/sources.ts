@@ -4,7 +4,7 @@ import { isRefusal } from "../../shared/domain/refusal.ts";
 import type { Candidate } from "../../shared/domain/store-status.ts";
 import { parseWith } from "../../shared/edge/parsing.ts";
 import { storeStatusDocument } from "../../shared/edge/schemas/store.ts";
-import { Failure } from "./failure.ts";
+import { Failure } from "../failure.ts";
 import { locationFrom, type Place, placeOf } from "./place.ts";
 
 export interface Source extends Candidate {

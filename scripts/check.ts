@@ -16,10 +16,10 @@ const steps: readonly Step[] = [
     name: "lint and format",
     script: ["node_modules/@biomejs/biome/bin/biome", "check", "--error-on-warnings", ...useGitignore],
   },
-  { name: "words", script: ["tools/words.ts"] },
-  { name: "layers", script: ["tools/layers.ts"] },
+  { name: "words", script: ["scripts/words.ts"] },
+  { name: "layers", script: ["scripts/layers.ts"] },
   { name: "dead code", script: ["node_modules/knip/bin/knip.js", "--no-config-hints"] },
-  { name: "generated import graph", script: ["tools/import-graph.ts", "--check"] },
+  { name: "generated import graph", script: ["scripts/import-graph.ts", "--check"] },
   { name: "generated OpenAPI document", script: ["tools/openapi.ts", "--check"] },
 ];
 

@@ -1,6 +1,6 @@
 import type { ParseArgsConfig } from "node:util";
 import { REPLICA_TIMEOUT_SECONDS_MAX } from "../../shared/domain/limits.ts";
-import { misuse, parseOrRefuse } from "./failure.ts";
+import { misuse, parseOrRefuse } from "../failure.ts";
 import { helpText } from "./help.ts";
 import { identifyStores } from "./identify.ts";
 

@@ -1,4 +1,4 @@
-import { textTable } from "../store/text-table.ts";
+import { textTable } from "../text-table.ts";
 
 /** The result of a command. */
 export interface Report {

@@ -1,7 +1,7 @@
 import type { EndedLeases, LeasePage, Queue } from "../../client/src/api.ts";
 import { changeBody } from "../../shared/edge/schemas/queues.ts";
-import { Failure } from "../store/failure.ts";
-import { textTable } from "../store/text-table.ts";
+import { Failure } from "../failure.ts";
+import { textTable } from "../text-table.ts";
 import { holdersOf, SEARCHED } from "./branches.ts";
 import { pagesOf } from "./pages.ts";
 import { queuePath } from "./paths.ts";

@@ -1,6 +1,6 @@
 import { type AwsCredentials, Connection } from "../../client/src/connection.ts";
 import { CairnError } from "../../client/src/errors.ts";
-import { Failure } from "../store/failure.ts";
+import { Failure } from "../failure.ts";
 
 /** The HTTP API of a local or deployed service. */
 export interface Service {

@@ -9,7 +9,7 @@ import { type Member, statusDocument } from "../../shared/domain/store-status.ts
 import { storeKey } from "../../shared/records/keys.ts";
 import type { Configuration } from "../../shared/records/store.ts";
 import type { ScannableStore } from "../../shared/store/port.ts";
-import { Failure } from "./failure.ts";
+import { Failure } from "../failure.ts";
 import { locationFrom, type Place, type PlaceWanted, placeBeside, placeOf } from "./place.ts";
 import { openTable, reading, setCredentials } from "./tables.ts";
 

@@ -8,7 +8,7 @@ const begin = "<!-- import-graph:begin -->";
 const end = "<!-- import-graph:end -->";
 
 /** Folders that may import everything. Their arrows would hide the others. */
-const omitted = new Set(["test", "bench", "examples"]);
+const omitted = new Set(["scripts", "tools", "test", "bench", "examples"]);
 
 // Writes the import graph to docs/architecture.md. With --check, only tests whether it is current.
 const current = readFileSync(page, "utf8");
@@ -16,7 +16,7 @@ const fresh = withGraph(current, mermaid((await cruiseRepository()).modules));
 if (!process.argv.includes("--check")) {
   writeFileSync(page, fresh);
 } else if (fresh !== current) {
-  console.error("docs/architecture.md: the import graph is out of date. Run: node tools/import-graph.ts");
+  console.error("docs/architecture.md: the import graph is out of date. Run: node scripts/import-graph.ts");
   process.exitCode = 1;
 }
 

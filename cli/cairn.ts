@@ -1,8 +1,8 @@
 #!/usr/bin/env node
+import { Failure } from "./failure.ts";
 /** The command line for operators: `cairn …`, or `npm run -s cairn -- …` in this repository. */
 import { helpFor, helpText, serviceCommand } from "./service/command.ts";
 import { storeCommand } from "./store/command.ts";
-import { Failure } from "./store/failure.ts";
 import { helpText as storeHelpText } from "./store/help.ts";
 
 const [name, ...args] = process.argv.slice(2);

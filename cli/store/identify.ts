@@ -6,8 +6,8 @@ import {
   identify,
   statusDocument,
 } from "../../shared/domain/store-status.ts";
+import { textTable } from "../text-table.ts";
 import { readSources, type Source } from "./sources.ts";
-import { textTable } from "./text-table.ts";
 
 /** The exit code is 0 if one store is the best or several are equal, and 2 if they can't be compared. */
 export const identifyStores = async (args: readonly string[], isJson: boolean): Promise<void> => {

@@ -6,7 +6,7 @@ import { DynamoStore } from "../../shared/store/dynamodb.ts";
 import { type ScannableStore, Unavailable } from "../../shared/store/port.ts";
 import { SqliteStore, SqliteTable } from "../../shared/store/sqlite.ts";
 import { SqliteFile } from "../../shared/store/sqlite-file.ts";
-import { Failure } from "./failure.ts";
+import { Failure } from "../failure.ts";
 import type { Place } from "./place.ts";
 
 export const openTable = ({ table, at }: Place): ScannableStore =>
