@@ -44,7 +44,7 @@ const matrix = {
   // The local service consumes the command queue, and its gateway makes the events and refusals of the service.
   local: [
     "^cdk/(functions|queue|routes|table)\\.ts$",
-    "^shared/(one-machine|transport/sqlite|edge/(parsing|problem))\\.ts$",
+    "^shared/(one-machine|domain/queue|records/write|store/(requests|sqlite|sqlite-file|stream)|transport/(port|sqlite)|edge/(parsing|problem))\\.ts$",
     anyPackage,
     anyNodeModule,
   ],

@@ -51,8 +51,7 @@ Settings are environment variables:
   CAIRN_SCHEDULE_SECONDS  run the scheduled functions this often;
                           0 = never                                  [60]
   CAIRN_REPLICAS          up to two replica tables, as
-                          name[@endpoint],...;
-                          needs DYNAMODB_ENDPOINT                    [none]
+                          name[@endpoint],...                        [none]
 
 With your own endpoint, AWS_REGION, AWS_ACCESS_KEY_ID,
 AWS_SECRET_ACCESS_KEY and AWS_PROFILE apply.

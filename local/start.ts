@@ -44,21 +44,17 @@ async function main(args: readonly string[]): Promise<void> {
 
 async function start(settings: Settings): Promise<void> {
   const { dynamodbEndpoint, sqsEndpoint, tableName, replicas } = settings;
-  if (replicas.length > 0 && dynamodbEndpoint === undefined) {
-    throw new StartFailure(
-      "CAIRN_REPLICAS needs a table with a stream: set DYNAMODB_ENDPOINT to DynamoDB Local or a real DynamoDB",
-    );
-  }
   setEnvironment({
     ...awsEnvironment(process.env, [dynamodbEndpoint, sqsEndpoint, ...replicas.map(({ endpoint }) => endpoint)]),
     CAIRN_TABLE: tableName,
     CAIRN_REPLICATED: replicas.length > 0 ? "1" : undefined,
-    DYNAMODB_ENDPOINT: dynamodbEndpoint,
     SQS_ENDPOINT: sqsEndpoint,
   });
-  const data = dynamodbEndpoint && sqsEndpoint ? undefined : await openData(settings.dataDir, tableName);
+  const data = dynamodbEndpoint && sqsEndpoint ? undefined : await openData(settings);
   running.data = data;
-  if (dynamodbEndpoint !== undefined) await openTable(settings, dynamodbEndpoint);
+  const endpoint = dynamodbEndpoint ?? data?.endpoint;
+  setEnvironment({ DYNAMODB_ENDPOINT: endpoint });
+  if (endpoint !== undefined) await openTable(settings, endpoint);
   const queues = data !== undefined && !sqsEndpoint ? fileSources(data.queues) : await queuesAt(sqsEndpoint, tableName);
   // Handlers read the environment when they are loaded, so it must be complete before `startSchedule`.
   setEnvironment({ CAIRN_FILE: data?.file });
@@ -91,7 +87,7 @@ async function queuesAt(endpoint = "", tableName: string): Promise<ReturnType<ty
 async function stop(): Promise<void> {
   await Promise.all([running.api?.close(), running.schedule?.stop(), running.eventSources?.stop()]);
   await running.feeds?.stop();
-  running.data?.close();
+  await running.data?.close();
 }
 
 await main(process.argv.slice(2));

@@ -1,7 +1,6 @@
 /** The table and the command queue of a service on one machine, in one SQLite file that only this process serves. */
 import { SqliteStore, SqliteTable } from "./store/sqlite.ts";
 import { SqliteFile } from "./store/sqlite-file.ts";
-import { imagesOf, type StreamRecord } from "./store/stream.ts";
 import { SqliteQueue } from "./transport/sqlite.ts";
 
 /** How often expired records are deleted. */
@@ -17,9 +16,6 @@ const open = (path: string) => {
       commands: new SqliteQueue(file, "commands"),
       "failed-commands": new SqliteQueue(file, "failed-commands"),
     },
-    isEmpty: () => table.isEmpty,
-    /** Imports records of another table, all or none. */
-    fill: (images: readonly StreamRecord[]) => table.fill(imagesOf(images)),
     close: () => {
       clearInterval(expiring);
       file.close();

@@ -36,7 +36,7 @@ export const placeBeside = (own: Place, other: TableLocation): Place => {
     return { table: other.table, at: { endpoint: endpointUrl(other.endpoint), ...regionOf(other.region) } };
   }
   if ("file" in own.at) {
-    throw new Failure([`${own.table} is in a file, which can't have replicas: run the service with DYNAMODB_ENDPOINT`]);
+    throw new Failure([`${own.table} is in a file, which can't have replicas: run the service with CAIRN_REPLICAS`]);
   }
   if (other.region === undefined) return { table: other.table, at: own.at };
   const endpoint = isAws(own.at.endpoint) ? awsEndpoint(other.region) : own.at.endpoint;
@@ -49,7 +49,8 @@ const atOf = (table: string, endpoint: string | undefined, region: string | unde
   if (region !== undefined) return { endpoint: awsEndpoint(region), region };
   if (env.DYNAMODB_ENDPOINT) return { endpoint: endpointUrl(env.DYNAMODB_ENDPOINT) };
   const dataDir = resolve(env.CAIRN_DATA || ".cairn");
-  if (existsSync(fileOf(dataDir, table))) return { file: fileOf(dataDir, table) };
+  if (existsSync(fileOf(dataDir, table)) || existsSync(join(dataDir, "table.db")))
+    return { file: fileOf(dataDir, table) };
   const own = env.CAIRN_DATA ? undefined : env.AWS_REGION || env.AWS_DEFAULT_REGION;
   if (own !== undefined) return { endpoint: awsEndpoint(own), region: own };
   throw new Failure([`there is no table ${table} in ${dataDir} (CAIRN_DATA): add --endpoint or --region`]);

@@ -1,4 +1,9 @@
+import { existsSync } from "node:fs";
+import { dirname } from "node:path";
+import { oneLine } from "../../local/start-failure.ts";
 import { awsEnvironment, setEnvironment } from "../../local/storage/credentials.ts";
+import { isInEngine } from "../../local/storage/engine-files.ts";
+import { reachOwnEngine } from "../../local/storage/own-engine.ts";
 import { CannotChangeCluster } from "../../shared/broker/cluster/membership.ts";
 import { Unreadable } from "../../shared/records/item-reader.ts";
 import { clientFor } from "../../shared/store/client.ts";
@@ -8,6 +13,25 @@ import { SqliteStore, SqliteTable } from "../../shared/store/sqlite.ts";
 import { SqliteFile } from "../../shared/store/sqlite-file.ts";
 import { Failure } from "../failure.ts";
 import type { Place } from "./place.ts";
+
+/** A command has one data folder. */
+let ownEngine: Promise<string> | undefined;
+
+/** The tables of a local service with replicas, and those of the first release, are in the table engine of their folder. */
+export const reach = async ({ table, at }: Place): Promise<Place> => {
+  if (!("file" in at)) return { table, at };
+  const dataDir = dirname(at.file);
+  try {
+    if (isInEngine(dataDir, table)) {
+      ownEngine ??= reachOwnEngine(dataDir);
+      return { table, at: { endpoint: await ownEngine } };
+    }
+  } catch (error) {
+    throw new Failure([oneLine(error)]);
+  }
+  if (existsSync(at.file)) return { table, at };
+  throw new Failure([`there is no table ${table} in ${dataDir} (CAIRN_DATA): add --endpoint or --region`]);
+};
 
 export const openTable = ({ table, at }: Place): ScannableStore =>
   "file" in at

@@ -11,7 +11,7 @@ import type { Configuration } from "../../shared/records/store.ts";
 import type { ScannableStore } from "../../shared/store/port.ts";
 import { Failure } from "../failure.ts";
 import { locationFrom, type Place, type PlaceWanted, placeBeside, placeOf } from "./place.ts";
-import { openTable, reading, setCredentials } from "./tables.ts";
+import { openTable, reach, reading, setCredentials } from "./tables.ts";
 
 export const showStatus = (wanted: PlaceWanted, isJson: boolean): Promise<void> =>
   onTable(wanted, async ({ context }) => {
@@ -85,7 +85,7 @@ interface OpenedTable {
 
 /** Prints the text that `work` returns. */
 const onTable = async (wanted: PlaceWanted, work: (table: OpenedTable) => Promise<string>): Promise<void> => {
-  const place = placeOf(wanted);
+  const place = await reach(placeOf(wanted));
   setCredentials([place]);
   const text = await reading(`table ${place.table}`, async () =>
     work({

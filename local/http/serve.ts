@@ -51,7 +51,7 @@ async function answer(
   const requestId = randomUUID();
   let reply: Reply;
   try {
-    const refused = foreignPage(request.headers, request.socket.localPort ?? 0);
+    const refused = foreignPage(request.headers);
     if (refused !== undefined) reply = problemReply({ refusal: "forbidden", detail: refused });
     else if (request.method === "GET" && request.url === "/docs") reply = await docsReply();
     else if (request.method === "GET" && request.url === "/" && isBrowser(request)) reply = toDocs;

@@ -4,14 +4,15 @@ import type { IncomingHttpHeaders } from "node:http";
  * Returns why a request is refused: a web page of another origin made the browser send it. Any page that a developer opens can
  * send requests to 127.0.0.1, and the local service requires no credentials.
  */
-export function foreignPage(headers: IncomingHttpHeaders, port: number): string | undefined {
-  const hosts = ["127.0.0.1", "localhost", "[::1]"].map((name) => (port === 80 ? name : `${name}:${port}`));
+export function foreignPage(headers: IncomingHttpHeaders): string | undefined {
+  const names = ["127.0.0.1", "localhost", "[::1]"];
   const { host = "", origin, "sec-fetch-site": site } = headers;
+  // Behind a forwarded port, the caller knows another port than the service.
+  const [, name = "", calledPort = ""] = /^(.*?)(:\d+)?$/.exec(host.toLowerCase()) ?? [];
   // DNS rebinding: the page's own host name resolves to 127.0.0.1, so the browser sees a single origin.
-  if (!hosts.includes(host.toLowerCase()))
-    return `the Host header is "${host}"; call the service as ${hosts.join(" or ")}`;
+  if (!names.includes(name)) return `the Host header is "${host}"; call the service as ${names.join(" or ")}`;
   if (origin !== undefined) {
-    const isOwn = hosts.some((own) => origin === `http://${own}`);
+    const isOwn = names.some((own) => origin === `http://${own}${calledPort}`);
     return isOwn ? undefined : `a web page of another origin (${origin}) sent this`;
   }
   // Browsers send no Origin for links, images and scripts. "none": the user typed the address.

@@ -11,9 +11,9 @@ const lockTimeoutMs = 1_500;
  * Creates and locks the folder. SQLite holds a file lock, which the operating system releases when the process ends, also after
  * `kill -9`. The returned function releases it. Throws `StartFailure` if the folder is in use or not writable.
  */
-export async function takeDataFolder(path: string): Promise<() => void> {
+export async function takeDataFolder(path: string, tableName: string): Promise<() => void> {
   try {
-    makePrivateFolder(path);
+    makePrivateFolder(path, tableName);
   } catch (error) {
     throw unwritable(path, error);
   }
@@ -30,21 +30,30 @@ export async function takeDataFolder(path: string): Promise<() => void> {
   }
 }
 
+/** The file with a table and its command queue. */
+export const fileOf = (dataDir: string, tableName: string): string => join(dataDir, `${tableName}.sqlite`);
+
 /**
- * Creates the folder if it is missing. Other users get no access to it and its files, because they contain messages. The umask
+ * Creates the folder if it is missing. Other users get no access to Cairn's files, because they contain messages. The umask
  * does the same for files that this process and its children create later.
  */
-export function makePrivateFolder(path: string): void {
+export function makePrivateFolder(path: string, tableName = "cairn"): void {
   process.umask(0o077);
   makeFolder(path);
-  // The sticky bit marks a folder that all users share, such as /tmp. Its mode must not change.
-  if ((statSync(path).mode & 0o1000) !== 0) return;
-  for (const folder of [path, join(path, "queues")].filter(existsSync)) {
-    removeAccess(folder);
-    for (const entry of readdirSync(folder, { withFileTypes: true })) {
-      if (entry.isFile()) removeAccess(join(folder, entry.name));
-    }
-  }
+  const queues = join(path, "queues");
+  const hasQueues = existsSync(join(queues, "fauxqs.db"));
+  if (hasQueues) protect(queues, (name) => name === "fauxqs.db");
+  protect(path, (name) => name === `${tableName}.sqlite` || ownFile.test(name) || (hasQueues && name === "queues"));
+}
+
+const ownFile = /^(lock\.db|table\.db(\.imported)?|table-engine\.(pid|url)|replica-.+\.json)$/;
+
+/** A folder keeps its mode if it has other files, or the sticky bit of a folder that all users share. */
+function protect(folder: string, isOwn: (name: string) => boolean): void {
+  const names = readdirSync(folder);
+  const own = names.filter((name) => isOwn(name.replace(/-(wal|shm|journal)$/, "")));
+  for (const name of own) removeAccess(join(folder, name));
+  if (own.length === names.length && (statSync(folder).mode & 0o1000) === 0) removeAccess(folder);
 }
 
 function removeAccess(path: string): void {
@@ -69,7 +78,7 @@ function makeFolder(path: string): void {
 }
 
 /** The lock, or undefined if another process holds it. */
-function tryLock(path: string): DatabaseSync | undefined {
+export function tryLock(path: string): DatabaseSync | undefined {
   let database: DatabaseSync | undefined;
   try {
     database = new DatabaseSync(join(path, "lock.db"), { timeout: 0 });

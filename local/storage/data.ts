@@ -1,47 +1,43 @@
-import { existsSync } from "node:fs";
-import { join } from "node:path";
-import { DatabaseSync } from "node:sqlite";
 import { oneMachine } from "../../shared/one-machine.ts";
-import { oneLine, StartFailure } from "../start-failure.ts";
-import { takeDataFolder } from "./data-folder.ts";
+import type { Settings } from "../settings.ts";
+import { fileOf, takeDataFolder } from "./data-folder.ts";
+import { hasReplicas, importCommands, importTables } from "./engine-files.ts";
+import { startOwnEngine } from "./own-engine.ts";
+import { type Engine, findBinary } from "./table-engine.ts";
 
 /** The file with the service's table and command queue. */
 export interface Data {
   readonly file: string;
   readonly queues: ReturnType<typeof oneMachine>["queues"];
-  close(): void;
+  /** Set if the table is in the folder's table engine. */
+  readonly endpoint: string | undefined;
+  close(): Promise<void>;
 }
 
 /** Locks the data folder and opens the table's file. Throws `StartFailure` if that fails. */
-export async function openData(dataDir: string, tableName: string): Promise<Data> {
-  const release = await takeDataFolder(dataDir);
-  const file = join(dataDir, `${tableName}.sqlite`);
+export async function openData(settings: Settings): Promise<Data> {
+  const { dataDir, tableName } = settings;
+  const release = await takeDataFolder(dataDir, tableName);
+  const engine = settings.dynamodbEndpoint === undefined ? await placeTables(settings) : undefined;
+  const file = fileOf(dataDir, tableName);
   const opened = oneMachine(file);
-  const close = () => {
+  if (settings.sqsEndpoint === undefined) await importCommands(dataDir, tableName, opened.queues.commands);
+  const close = async () => {
+    await engine?.stop();
     opened.close();
     release();
   };
-  try {
-    if (opened.isEmpty()) await opened.fill(recordsOfOldEngine(dataDir, tableName));
-  } catch (error) {
-    close();
-    throw new StartFailure(`cannot import the records of ${join(dataDir, oldFile)}: ${oneLine(error)}`);
-  }
-  return { file, queues: opened.queues, close };
+  return { file, queues: opened.queues, endpoint: engine?.endpoint, close };
 }
 
-const oldFile = "table.db";
-
-/** Version 0.1.0 used another table engine, with its own file format. */
-function recordsOfOldEngine(dataDir: string, tableName: string): Parameters<ReturnType<typeof oneMachine>["fill"]>[0] {
-  if (!existsSync(join(dataDir, oldFile))) return [];
-  const database = new DatabaseSync(join(dataDir, oldFile), { readOnly: true });
-  try {
-    const tables = database.prepare("SELECT 1 FROM _tables WHERE table_name = ?").all(tableName);
-    if (tables.length === 0) return [];
-    const rows = database.prepare(`SELECT item_json FROM "${tableName}"`).all();
-    return rows.map((row) => ({ dynamodb: { NewImage: JSON.parse(String(row.item_json)) } }));
-  } finally {
-    database.close();
+/** The tables of a folder are in files until a service has replicas. From then on they are in the table engine. */
+async function placeTables({ dataDir, tableName, replicas }: Settings): Promise<Engine | undefined> {
+  // Without an engine, the start fails before it has changed the folder.
+  if (replicas.length > 0) findBinary();
+  if (!hasReplicas(dataDir)) {
+    await importTables(dataDir);
+    if (replicas.length === 0) return undefined;
   }
+  const ownReplicas = replicas.filter(({ endpoint }) => endpoint === undefined);
+  return startOwnEngine(dataDir, [tableName, ...ownReplicas.map((replica) => replica.tableName)]);
 }

@@ -35,7 +35,7 @@ async function ensureQueue(
   name: QueueName,
   more: Readonly<Record<string, string>>,
 ): Promise<LocalQueue> {
-  const QueueName = `${prefixOf(tableName)}-${name}.fifo`;
+  const QueueName = queueNameOf(tableName, name);
   const found = (await find(client, QueueName)) ?? (await create(client, QueueName, name, more));
   const { pathname } = new URL(found);
   // fauxqs returns a host name that does not resolve.
@@ -76,6 +76,8 @@ async function create(
   if (QueueUrl === undefined) throw new Error("the queue has no URL");
   return QueueUrl;
 }
+
+export const queueNameOf = (tableName: string, name: QueueName): string => `${prefixOf(tableName)}-${name}.fifo`;
 
 /** Names of SQS queues are shorter than those of tables and have no dots. */
 function prefixOf(tableName: string): string {

@@ -1,6 +1,7 @@
 import { type ChildProcessWithoutNullStreams, spawn } from "node:child_process";
 import { existsSync } from "node:fs";
 import { createRequire } from "node:module";
+import type { Socket } from "node:net";
 import { dirname, join } from "node:path";
 import { DatabaseSync } from "node:sqlite";
 import { StartFailure } from "../start-failure.ts";
@@ -10,6 +11,8 @@ export interface Engine {
   readonly endpoint: string;
   /** Resolves when the engine has ended. */
   stop(): Promise<void>;
+  /** Lets this process end while the engine runs. The engine ends with it. */
+  unref?(): void;
 }
 
 /** Another process may take the free port before the engine does. */
@@ -77,12 +80,15 @@ async function launch(binary: string, database: string | undefined, port: number
     child.stdin.end();
     return exited;
   };
-  if (await listening) return { endpoint: `http://127.0.0.1:${port}`, stop };
+  const unref = (): void => {
+    for (const handle of [child, child.stdin as Socket, child.stdout as Socket, child.stderr as Socket]) handle.unref();
+  };
+  if (await listening) return { endpoint: `http://127.0.0.1:${port}`, stop, unref };
   await stop();
   return said.trim().split("\n").at(-1) || "no output";
 }
 
-function findBinary(): string {
+export function findBinary(): string {
   const name = `@dynoxide/${process.platform}-${process.arch}`;
   try {
     const binary = join(dirname(createRequire(import.meta.url).resolve(`${name}/package.json`)), "dynoxide");

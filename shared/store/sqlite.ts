@@ -84,11 +84,6 @@ export class SqliteTable {
     this.#remove.run(pk, sk);
   }
 
-  /** False as soon as a service has used the table. */
-  get isEmpty(): boolean {
-    return this.#all.get("", "") === undefined;
-  }
-
   fill(items: readonly Item[]): Promise<void> {
     return this.write(() => {
       for (const item of items) this.put(keyOf(item), item);

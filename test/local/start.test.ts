@@ -135,13 +135,13 @@ describe("a start", () => {
   test("removes other users' access to the data folder and to the files of earlier starts", async () => {
     const dataDir = join(folder, "open");
     await mkdir(join(dataDir, "queues"), { recursive: true, mode: 0o755 });
-    const old = [join(dataDir, "replica-copy.json"), join(dataDir, "queues", "old.db")];
-    for (const file of old) await writeFile(file, "{}", { mode: 0o644 });
+    const old = [join(dataDir, "replica-copy.json"), join(dataDir, "queues", "fauxqs.db")];
+    for (const file of old) await writeFile(file, "", { mode: 0o644 });
     const service = await started({ dataDir });
     expect((await fetch(`${service.baseUrl}/queues/orders`, { method: "PUT" })).status).toBe(201);
     const names = await readdir(dataDir, { recursive: true });
     const modes = await Promise.all(["", ...names].map(async (name) => (await stat(join(dataDir, name))).mode));
-    expect(names).toEqual(expect.arrayContaining(["cairn.sqlite", "cairn.sqlite-wal", "queues/old.db"]));
+    expect(names).toEqual(expect.arrayContaining(["cairn.sqlite", "cairn.sqlite-wal", "queues/fauxqs.db"]));
     expect(modes.filter((mode) => (mode & 0o077) !== 0)).toEqual([]);
   });
 
@@ -218,7 +218,6 @@ describe("a start", () => {
       npmStart([], { PORT: "0", CAIRN_DATA: inUse.dataDir }),
       npmStart([], { PORT: "http", CAIRN_DATA: join(folder, "never") }),
       npmStart(["--port", "1"], { CAIRN_DATA: join(folder, "never") }),
-      npmStart([], { PORT: "0", CAIRN_DATA: join(folder, "never"), CAIRN_REPLICAS: "copy" }),
     ]);
     expect(failures.map(({ stderr }) => stderr)).toEqual([
       `cairn: port ${port} is in use: set PORT to another one\n`,
@@ -227,7 +226,6 @@ describe("a start", () => {
       expect.stringMatching(/^cairn: Cairn is already running on the data folder .*\/used: stop it, .*\n$/),
       expect.stringMatching(/^cairn: PORT must be .*\n$/),
       expect.stringMatching(/^cairn: unknown argument --port.*\n$/),
-      expect.stringMatching(/^cairn: CAIRN_REPLICAS needs a table with a stream.*DYNAMODB_ENDPOINT.*\n$/),
     ]);
     for (const { code, stdout } of failures) expect([code, stdout]).toEqual([1, ""]);
   });
