@@ -3,7 +3,7 @@
  * resolved paths: folders, `node_modules/<package>/`, or names of Node modules.
  */
 /** Node modules without I/O. */
-const pure = "^(crypto|zlib)$";
+const pure = "^(buffer|crypto|zlib)$";
 const timers = "^timers/promises$";
 /** For the implementations that store everything in one file. */
 const sqlite = "^(node:sqlite|v8)$";

@@ -15,6 +15,7 @@ const slowFiles = [
   "test/api/{consumers-killed,dtx-decided,dtx-heuristic,dtx-large,dtx-restart,durability,many-at-once}.test.ts",
   "test/api/{messages-large-answers,queues-partitions,two-services}.test.ts",
   "test/docs/{operating,stuck}.test.ts",
+  "test/fuzz/wide.test.ts",
   "test/history/soak.test.ts",
   "test/local/{data-folder,event-source,setup,start,stream-source}.test.ts",
   "test/tools/{cairn-identify,cairn-package,cairn-service,cairn-store,layers}.test.ts",

@@ -2,8 +2,8 @@ import { readFileSync } from "node:fs";
 import { readStoreStatus } from "../../shared/broker/cluster/status.ts";
 import { isRefusal } from "../../shared/domain/refusal.ts";
 import type { Candidate } from "../../shared/domain/store-status.ts";
-import { parseWith } from "../../shared/edge/parsing.ts";
 import { storeStatusDocument } from "../../shared/edge/schemas/store.ts";
+import { parseWith } from "../../shared/edge/validation.ts";
 import { Failure } from "../failure.ts";
 import { locationFrom, type Place, placeOf } from "./place.ts";
 

@@ -128,6 +128,7 @@ export type Delivery = {
   readonly ttlSeconds?: number;
   readonly delaySeconds?: number;
   readonly group?: string;
+  /** Stored and delivered with the message. It has no effect on the order of delivery. */
   readonly priority?: number;
   readonly deduplicationId?: string;
   readonly deadLetter?: {
@@ -212,6 +213,7 @@ export type Message = {
   readonly ttlSeconds?: number;
   readonly delaySeconds?: number;
   readonly group?: string;
+  /** Stored and delivered with the message. It has no effect on the order of delivery. */
   readonly priority?: number;
   readonly deduplicationId?: string;
   readonly deadLetter?: {
@@ -469,6 +471,7 @@ export type MessageInput = {
   readonly ttlSeconds?: number;
   readonly delaySeconds?: number;
   readonly group?: string;
+  /** Stored and delivered with the message. It has no effect on the order of delivery. */
   readonly priority?: number;
   readonly deduplicationId?: string;
 };

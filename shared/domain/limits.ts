@@ -4,6 +4,10 @@
  * Messages that one call may enqueue, acquire or settle: a number that a function handles well within its time limit.
  */
 export const MESSAGES_PER_CALL = 500;
+/** Messages in the work of one prepare or commit, also those that reach no queue. More don't fit into `ANSWER_BYTES`. */
+export const MESSAGES_PER_WORK = 50_000;
+/** Invalid fields that one refusal names. */
+export const ERRORS_PER_ANSWER = 20;
 /** The largest message body, decoded. */
 export const MESSAGE_BYTES = 1024 * 1024;
 /** The largest request body, measured as a JSON string in Lambda's event. The whole event may have 6 MB. */

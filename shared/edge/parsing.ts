@@ -1,12 +1,13 @@
 /** Parses requests into domain values. Refusals name the invalid field and say what is allowed. */
 import * as z from "zod";
-import { REQUEST_BYTES } from "../domain/limits.ts";
+import { ERRORS_PER_ANSWER } from "../domain/limits.ts";
 import type { TraceContext } from "../domain/message.ts";
 import { isName, NAME_SHAPE } from "../domain/name.ts";
 import { type FieldError, isRefusal, type Refusal, refuseFields } from "../domain/refusal.ts";
 import type { SessionRef } from "../domain/session.ts";
 import { parseXid, XID_SHAPE, type Xid } from "../domain/xid.ts";
-import { requestTooLarge } from "./problem.ts";
+import { readJson } from "./json.ts";
+import { parseBody, parseWith } from "./validation.ts";
 
 /** The fields that are read of an HTTP API event, payload format 2.0. */
 export interface HttpEvent {
@@ -60,9 +61,9 @@ export const parseCall = <B extends object, Q extends object>(
   if (isRefusal(headers)) return headers;
   const query = parseQuery<unknown>(spec.query ?? nothing, event);
   if (isRefusal(query)) return query;
-  const raw = parseBody(event);
+  const raw = readJson(event);
   if (isRefusal(raw)) return raw;
-  const body = parseWith<unknown>(spec.body ?? nothing, raw);
+  const body = parseBody<unknown>(spec.body ?? nothing, raw.value);
   if (isRefusal(body)) return body;
   const name = (parameter: string): string => {
     const found = names.get(parameter);
@@ -82,71 +83,13 @@ export const parseCall = <B extends object, Q extends object>(
   };
 };
 
-const ERRORS_PER_RESPONSE = 20;
-
-/** `at` is the path of `value` in the request. */
-export const parseWith = <T>(schema: z.ZodType<T>, value: unknown, at = ""): T | Refusal => {
-  const result = schema.safeParse(value, { reportInput: true });
-  if (result.success) return result.data;
-  const errors = result.error.issues.flatMap((issue) => fieldErrorsOf(issue, at)).slice(0, ERRORS_PER_RESPONSE);
-  return refuseFields(...errors);
-};
-
 const parseQuery = <T>(schema: z.ZodType<T>, event: HttpEvent): T | Refusal => {
-  const names = [...new URLSearchParams(event.rawQueryString).keys()];
-  const repeated = new Set(names.filter((name, i) => names.indexOf(name) < i));
+  const names = [...new URLSearchParams(event.rawQueryString).keys()].sort();
+  const repeated = new Set(names.filter((name, i) => name === names[i - 1]));
   const errors = [...repeated].map((name) => ({ path: `query.${name}`, message: "may be given only once" }));
-  if (errors.length > 0) return refuseFields(...errors.slice(0, ERRORS_PER_RESPONSE));
+  if (errors.length > 0) return refuseFields(...errors.slice(0, ERRORS_PER_ANSWER));
   return parseWith(schema, event.queryStringParameters ?? {}, "query");
 };
-
-const fieldErrorsOf = (issue: z.core.$ZodIssue, at: string): readonly FieldError[] => {
-  const path = joinPath(at, issue.path);
-  if (issue.code === "unrecognized_keys") {
-    return issue.keys.map((key) => ({ path: joinPath(path, [key]), message: "is not a known field" }));
-  }
-  if (issue.code === "invalid_union") {
-    // The caller most likely meant the alternative that is right up to the deepest field, with the fewest errors.
-    const [closest = []] = issue.errors.toSorted((a, b) => depthOf(b) - depthOf(a) || a.length - b.length);
-    return closest.flatMap((one) => fieldErrorsOf(one, path));
-  }
-  const isMissing = issue.code === "invalid_type" && issue.input === undefined && issue.path.length > 0;
-  return [{ path, message: isMissing ? "is required" : uncapitalized(issue.message) }];
-};
-
-const depthOf = (issues: readonly z.core.$ZodIssue[]): number => Math.max(...issues.map(({ path }) => path.length));
-
-const joinPath = (at: string, path: readonly PropertyKey[]): string =>
-  path.reduce<string>((text, part) => {
-    if (typeof part === "number") return `${text}[${part}]`;
-    return text === "" ? String(part) : `${text}.${String(part)}`;
-  }, at);
-
-const uncapitalized = (text: string): string => text.charAt(0).toLowerCase() + text.slice(1);
-
-/** The JSON body. A missing body is an empty object. */
-const parseBody = (event: HttpEvent): unknown => {
-  const bytes = Buffer.from(event.body ?? "", event.isBase64Encoded ? "base64" : "utf8");
-  if (escapedBytes(bytes.toString()) > REQUEST_BYTES) return requestTooLarge;
-  if (bytes.length === 0) return {};
-  const contentType = event.headers["content-type"];
-  if (
-    contentType !== undefined &&
-    !/^application\/json\s*(;\s*charset\s*=\s*"?utf-8"?\s*)?$/i.test(contentType.trim())
-  ) {
-    return refuseFields({ path: "headers.Content-Type", message: "must be application/json in UTF-8" });
-  }
-  try {
-    const value = JSON.parse(new TextDecoder("utf-8", { fatal: true }).decode(bytes)) as unknown;
-    const isObject = typeof value === "object" && value !== null && !Array.isArray(value);
-    return isObject ? value : refuseFields({ path: "", message: "the body must be a JSON object" });
-  } catch {
-    return refuseFields({ path: "", message: "the body must be JSON in UTF-8" });
-  }
-};
-
-/** Lambda receives the body as a string in a JSON event, so escapes count towards its limit of 6 MB. */
-const escapedBytes = (text: string): number => Buffer.byteLength(JSON.stringify(text)) - '""'.length;
 
 /** The caller as an audit needs it: with the session of an assumed role, which may name a person. */
 export const callerOf = (event: HttpEvent): string =>

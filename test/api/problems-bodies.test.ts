@@ -13,9 +13,9 @@ type Row = readonly [what: string, body: unknown, path: string];
 const message = (fields: object): object => ({ messages: [{ body: "x" }, { body: "x", ...fields }] });
 const at = (field: string): string => `messages[1].${field}`;
 
-const notStrings: readonly unknown[] = [null, 1, true, {}, [], ["x"]];
-const notIntegers: readonly unknown[] = [null, "1", true, {}, [1], 1.5, -1, 1e300];
-const notFlags: readonly unknown[] = [null, "true", 1, {}];
+const notStrings: readonly unknown[] = [1, true, {}, [], ["x"]];
+const notIntegers: readonly unknown[] = ["1", true, {}, [1], 1.5, -1, 1e300];
+const notFlags: readonly unknown[] = ["true", 1, {}];
 
 /** A row for each wrong value of a field. */
 const each = (values: readonly unknown[], field: string, path: string, of: (fields: object) => object): Row[] =>
@@ -49,14 +49,16 @@ const enqueueRows: Row[] = [
   ]),
   ["a body with half of a pair", message({ body: "\udc00x" }), at("body")],
   ["an unknown encoding", message({ bodyEncoding: "hex" }), at("bodyEncoding")],
-  ["encoding null", message({ bodyEncoding: null }), at("bodyEncoding")],
+  ["body null", message({ body: null }), at("body")],
+  ["an unknown field that is null", message({ ttl: null }), at("ttl")],
+  ["the fields of a refusal", { refusal: "unavailable" }, "refusal"],
   ...["=", "a", "ab", "abc", "AA=A", "AAAA=", "A A A A", "AA_-", "AAAA\n", "éé", "AAA=AAAA", "//=="].map(
     (body): Row => [`base64 ${JSON.stringify(body)}`, message({ body, bodyEncoding: "base64" }), at("body")],
   ),
   ["an unknown delivery mode", message({ deliveryMode: "durable" }), at("deliveryMode")],
   ...each([...notIntegers, 0, 1e12], "ttlSeconds", at("ttlSeconds"), message),
   ...each([...notIntegers, 10], "priority", at("priority"), message),
-  ...each([null, "k=v", 1, [], ["k"]], "headers", at("headers"), message),
+  ...each(["k=v", 1, [], ["k"]], "headers", at("headers"), message),
   ...[null, {}, [], ["v"]].map(
     (value): Row => [`a header ${JSON.stringify(value)}`, message({ headers: { k: value } }), at("headers.k")],
   ),
@@ -72,13 +74,13 @@ const settingsRows: Row[] = [
     each(notIntegers, field, field, (fields) => fields),
   ),
   ...["messageTtlSeconds", "retentionSeconds", "maxMessages", "maxBytes"].flatMap((field) =>
-    each([...notIntegers.slice(1), 0], field, field, (fields) => fields),
+    each([...notIntegers, 0], field, field, (fields) => fields),
   ),
   ["leaseSeconds 0", { leaseSeconds: 0 }, "leaseSeconds"],
   ["leaseSeconds over 12 h", { leaseSeconds: 43_201 }, "leaseSeconds"],
   ["partitions 0", { partitions: 0 }, "partitions"],
-  ...each(["sometimes", null, true], "messageDurability", "messageDurability", (fields) => fields),
-  ...each(["drop", null, false], "overflow", "overflow", (fields) => fields),
+  ...each(["sometimes", true], "messageDurability", "messageDurability", (fields) => fields),
+  ...each(["drop", false], "overflow", "overflow", (fields) => fields),
   ...each(notFlags, "strictOrder", "strictOrder", (fields) => fields),
   ...each(
     [1, {}, [], "", ".", "..", "a b", "a/b", "é", "x".repeat(128)],
@@ -93,7 +95,7 @@ const acquireRows: Row[] = [
   ...each([...notIntegers, 0, 501], "maxMessages", "maxMessages", (fields) => fields),
   ...each([...notIntegers, 21], "waitSeconds", "waitSeconds", (fields) => fields),
   ...each([...notIntegers, 0, 43_201], "leaseSeconds", "leaseSeconds", (fields) => fields),
-  ...each(["all", null, true, ""], "settle", "settle", (fields) => fields),
+  ...each(["all", true, ""], "settle", "settle", (fields) => fields),
 ];
 
 /** Rows for a body that may have no other shape than an object. */

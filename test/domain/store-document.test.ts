@@ -3,8 +3,8 @@ import { describe, expect, it } from "vitest";
 import { isRefusal } from "../../shared/domain/refusal.ts";
 import type { StoreStatus } from "../../shared/domain/store-status.ts";
 import { statusDocument } from "../../shared/domain/store-status.ts";
-import { parseWith } from "../../shared/edge/parsing.ts";
 import { storeStatusDocument } from "../../shared/edge/schemas/store.ts";
+import { parseWith } from "../../shared/edge/validation.ts";
 import { manyCandidates, member, shutDown, status } from "./store-statuses.ts";
 
 const good: StoreStatus = shutDown(

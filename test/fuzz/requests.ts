@@ -123,6 +123,11 @@ const deep = (open: string, close: string) => open.repeat(20_000) + close.repeat
 const rawJson: Readonly<Record<string, string>> = {
   arrays: deep("[", "]"),
   objects: `${'{"a":'.repeat(20_000)}0${"}".repeat(20_000)}`,
+  entries: JSON.stringify(Array(200_000).fill({})),
+  fields: JSON.stringify(Object.fromEntries(Array.from({ length: 200_000 }, (_, i) => [`k${i}`, null]))),
+  targets: JSON.stringify(Array(500).fill({ queue: "a", messages: Array(500).fill({ text: 1 }) })),
+  refusal: '{"refusal":1}',
+  rounded: "9007199254740993",
   infinite: "1e999",
   tiny: "1e-999",
   long: "9".repeat(400),

@@ -3,6 +3,7 @@ import * as z from "zod";
 import { exchangeTypes } from "../../shared/domain/exchange.ts";
 import { PARTITIONS } from "../../shared/domain/limits.ts";
 import { refusalCodes } from "../../shared/domain/refusal.ts";
+import { priority } from "../../shared/edge/schemas/messages.ts";
 
 export const time = z.iso.datetime();
 /** An integer that can exceed 2^53. */
@@ -107,7 +108,7 @@ const messageFields = {
   ttlSeconds: count.optional(),
   delaySeconds: count.optional(),
   group: z.string().optional(),
-  priority: z.int().min(0).max(9).optional(),
+  priority,
   deduplicationId: z.string().optional(),
   deadLetter: z
     .strictObject({

@@ -6,6 +6,8 @@ export const typesOf = (schemas: object): string =>
 
 const declarationOf = ([name, schema]: readonly [string, Schema]): string => `export type ${name} = ${typeOf(schema)};`;
 
+const commentOf = ({ description }: Schema): string => (description === undefined ? "" : `\n/** ${description} */\n`);
+
 const typeOf = (schema: Schema): string => {
   if (schema.$ref !== undefined) return schema.$ref.slice(schema.$ref.lastIndexOf("/") + 1);
   if (schema.const !== undefined) return JSON.stringify(schema.const);
@@ -26,7 +28,7 @@ const typeNamed = (type: string, { items = {}, properties, required = [], additi
     return `Readonly<Record<string, ${value}>>`;
   }
   const fields = Object.entries(properties).map(
-    ([name, schema]) => `readonly ${name}${required.includes(name) ? "" : "?"}: ${typeOf(schema)};`,
+    ([name, schema]) => `${commentOf(schema)}readonly ${name}${required.includes(name) ? "" : "?"}: ${typeOf(schema)};`,
   );
   return fields.length === 0 ? "object" : `{ ${fields.join(" ")} }`;
 };

@@ -2,12 +2,12 @@ import { createHash } from "node:crypto";
 import * as z from "zod";
 import { type Delivery, deliveryId } from "../../domain/delivery.ts";
 import type { Outgoing } from "../../domain/enqueue.ts";
-import { BRANCH_TIMEOUT_SECONDS_MAX, MESSAGES_PER_CALL, SHARDS } from "../../domain/limits.ts";
+import { BRANCH_TIMEOUT_SECONDS_MAX, MESSAGES_PER_CALL, MESSAGES_PER_WORK, SHARDS } from "../../domain/limits.ts";
 import type { TraceContext } from "../../domain/message.ts";
 import type { ListCursor } from "../../domain/recovery.ts";
 import { isRefusal } from "../../domain/refusal.ts";
 import { publishBody } from "./exchanges.ts";
-import { cursorText, flag, integer, nameText, pageLimit, reasonText } from "./fields.ts";
+import { cursorText, flag, integer, isObject, nameText, pageLimit, reasonText } from "./fields.ts";
 import { deliveryIds, enqueueBody, messagesOf, redelivery } from "./messages.ts";
 
 const isSet = flag.default(false);
@@ -19,34 +19,57 @@ export const endBody = z.strictObject({ fail: isSet, suspend: isSet });
 
 export const rollbackBody = z.strictObject(redelivery);
 
-export const timeoutBody = z.strictObject({ timeoutSeconds });
+export const timeoutBody = z.strictObject({ timeoutSeconds }).meta({ examples: [{ timeoutSeconds: 60 }] });
 
-export const heuristicBody = z.strictObject({
-  outcome: z.enum(["commit", "rollback"], { error: 'must be "commit" or "rollback"' }),
-  reason: reasonText.default(""),
-});
+export const heuristicBody = z
+  .strictObject({
+    outcome: z.enum(["commit", "rollback"], { error: 'must be "commit" or "rollback"' }),
+    reason: reasonText.default(""),
+  })
+  .meta({ examples: [{ outcome: "rollback" }] });
 
 const target = z.union([
-  z.strictObject({ queue: nameText, ...enqueueBody.shape }),
-  z.strictObject({ exchange: nameText, ...publishBody.shape }),
+  z.strictObject({ queue: nameText, ...enqueueBody.shape }, { error: "must be an object" }),
+  z.strictObject({ exchange: nameText, ...publishBody.shape }, { error: "must be an object" }),
 ]);
 
 const error = `must be a list with at most ${MESSAGES_PER_CALL} entries`;
 
+/** Zod collects the errors of all entries, and those of 500 lists of 500 messages would fill the heap. */
+const upToFirstInvalid = (targets: unknown, context: z.RefinementCtx): unknown => {
+  if (!Array.isArray(targets) || targets.length > MESSAGES_PER_CALL) return targets;
+  const count = targets.reduce<number>(
+    (sum, one) => sum + (isObject(one) && Array.isArray(one.messages) ? one.messages.length : 0),
+    0,
+  );
+  if (count <= MESSAGES_PER_CALL) return targets;
+  if (count > MESSAGES_PER_WORK) {
+    context.addIssue(
+      `has ${count} messages, more than one transaction holds: send fewer, or start a branch with a session`,
+    );
+    return z.NEVER;
+  }
+  const invalid = targets.findIndex((one) => !z.validate(target, one));
+  return invalid < 0 ? targets : targets.slice(0, invalid + 1);
+};
+
+const example = { enqueue: [{ queue: "orders", messages: [{ body: "hello" }] }] };
+
 /** Prepare and commit may bring the whole work of a branch along. */
 const work = {
   accept: deliveryIds.or(z.tuple([])).optional(),
-  enqueue: z.array(target, { error }).max(MESSAGES_PER_CALL, { error }).optional(),
+  enqueue: z.preprocess(upToFirstInvalid, z.array(target, { error }).max(MESSAGES_PER_CALL, { error })).optional(),
 };
 
-export const prepareBody = z.strictObject(work);
+export const prepareBody = z.strictObject(work).meta({ examples: [example] });
 
 export const commitBody = z
   .strictObject({ onePhase: isSet, ...work })
   .refine(({ onePhase, accept, enqueue }) => onePhase || (accept ?? enqueue) === undefined, {
     error: "must be true with accept or enqueue",
     path: ["onePhase"],
-  });
+  })
+  .meta({ examples: [{ onePhase: true, ...example }] });
 
 /** Undefined when the call brings no work. */
 export const workOf = ({ accept, enqueue }: z.infer<typeof prepareBody>, trace: TraceContext | undefined) => {

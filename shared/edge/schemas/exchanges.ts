@@ -2,20 +2,22 @@ import * as z from "zod";
 import { type ExchangeSettings, exchangeTypes } from "../../domain/exchange.ts";
 import { TEXT_LENGTH } from "../../domain/limits.ts";
 import { isName } from "../../domain/name.ts";
-import { cursorText, flag, nameText, pageLimit, scalar, scalars, textUpTo } from "./fields.ts";
+import { cursorText, flag, isScalar, nameText, pageLimit, scalars, textUpTo } from "./fields.ts";
 import { enqueueBody } from "./messages.ts";
 
-export const exchangeBody = z.strictObject({
-  type: z.enum(exchangeTypes, { error: 'must be "direct", "fanout", "topic" or "headers"' }),
-  alternateExchange: z.nullable(nameText).default(null),
-}) satisfies z.ZodType<ExchangeSettings>;
+export const exchangeBody = z
+  .strictObject({
+    type: z.enum(exchangeTypes, { error: 'must be "direct", "fanout", "topic" or "headers"' }),
+    alternateExchange: z.nullable(nameText).default(null),
+  })
+  .meta({ examples: [{ type: "topic" }] }) satisfies z.ZodType<ExchangeSettings>;
 
 /** A routing or binding key. */
 const keyText = textUpTo(TEXT_LENGTH).default("");
 
 const bindingArguments = scalars(
-  z.union([...scalar, z.null()], { error: "must be a string, a number, true, false or null" }),
-  "strings, numbers, true, false and null",
+  (value) => value === null || isScalar(value),
+  "a string, a number, true, false or null",
 ).superRefine((value, context) => {
   const match = Object.hasOwn(value, "x-match") ? value["x-match"] : "all";
   if (match !== "all" && match !== "any") {
@@ -23,11 +25,13 @@ const bindingArguments = scalars(
   }
 });
 
-export const bindBody = z.strictObject({
-  queue: nameText,
-  bindingKey: keyText,
-  arguments: bindingArguments.default({}),
-});
+export const bindBody = z
+  .strictObject({
+    queue: nameText,
+    bindingKey: keyText,
+    arguments: bindingArguments.default({}),
+  })
+  .meta({ examples: [{ queue: "orders", bindingKey: "order.*" }] });
 
 export const unbindQuery = z.strictObject({ queue: nameText, bindingKey: keyText });
 
@@ -43,8 +47,10 @@ export const bindingsQuery = z.strictObject({
   cursor: cursorText((key) => (isBindingKey(key) ? key : undefined)).optional(),
 });
 
-export const publishBody = z.strictObject({
-  ...enqueueBody.shape,
-  routingKey: keyText,
-  mandatory: flag.default(false),
-});
+export const publishBody = z
+  .strictObject({
+    ...enqueueBody.shape,
+    routingKey: keyText,
+    mandatory: flag.default(false),
+  })
+  .meta({ examples: [{ routingKey: "order.paid", messages: [{ body: "hello" }] }] });

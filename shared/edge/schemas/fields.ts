@@ -1,6 +1,7 @@
 /** Fields that several requests have. */
 import * as z from "zod";
-import { HEADERS_BYTES, MESSAGES_PER_CALL, TEXT_LENGTH } from "../../domain/limits.ts";
+import { ERRORS_PER_ANSWER, HEADERS_BYTES, MESSAGES_PER_CALL, TEXT_LENGTH } from "../../domain/limits.ts";
+import type { HeaderValue } from "../../domain/message.ts";
 import { isName, NAME_SHAPE } from "../../domain/name.ts";
 
 export const integer = (min: number, max: number) => {
@@ -23,10 +24,13 @@ export const pageLimit = integerText(1, 500).default(100);
 
 export const flag = z.boolean({ error: "must be true or false" });
 
-/** `kind` names the entries in errors. */
-export const listOf = <T extends z.ZodType>(entry: T, kind: string) => {
+/** `kind` names the entries in errors. Zod checks the length before it looks at an entry. */
+export const listOf = <T extends z.ZodType>(entry: T, kind: string, advice = "") => {
   const error = `must have 1 to ${MESSAGES_PER_CALL} ${kind}`;
-  return z.array(entry, { error }).min(1, { error }).max(MESSAGES_PER_CALL, { error });
+  return z
+    .array(entry, { error: `must be a list of 1 to ${MESSAGES_PER_CALL} ${kind}${advice}` })
+    .min(1, { error })
+    .max(MESSAGES_PER_CALL, { error });
 };
 
 const text = z.string({ error: "must be a string" });
@@ -36,9 +40,7 @@ export const nameText = text.refine(isName, { error: NAME_SHAPE });
 const LONE_SURROGATE = "must be valid Unicode: it contains half of a surrogate pair";
 
 /** Text that can be encoded in UTF-8. */
-const unicode = (any: z.ZodString) => any.refine((value) => value.isWellFormed(), { error: LONE_SURROGATE });
-
-export const unicodeText = unicode(text);
+export const unicode = (any: z.ZodString) => any.refine((value) => value.isWellFormed(), { error: LONE_SURROGATE });
 
 export const textUpTo = (length: number) =>
   unicode(text.max(length, { error: `must have at most ${length} characters` }));
@@ -72,24 +74,38 @@ export const cursorText = <T>(parse: (position: string) => T | undefined) =>
     "must be a cursor that an earlier response returned",
   );
 
-export const scalar = [unicode(z.string()), z.number(), z.boolean()] as const;
+/** Optional fields for which null is an error. For all others it means that they are absent. */
+export const refusingNull = z.registry();
 
-/** An object of scalars; `kinds` describes them in errors. Not `z.record`, which ignores a field named `__proto__`. */
-export const scalars = <V>(value: z.ZodType<V>, kinds: string) =>
-  z
-    .custom<Readonly<Record<string, V>>>(
-      (object) => typeof object === "object" && object !== null && !Array.isArray(object),
-      { error: `must be an object of ${kinds}` },
-    )
+export const isObject = (value: unknown): value is Record<string, unknown> =>
+  typeof value === "object" && value !== null && !Array.isArray(value);
+
+export const isScalar = (value: unknown): value is HeaderValue =>
+  typeof value === "string" || typeof value === "number" || typeof value === "boolean";
+
+const TOO_LARGE = `must have at most ${HEADERS_BYTES} bytes as JSON`;
+
+/** An object of scalars; `kinds` describes one in errors. Not `z.record`, which ignores a field named `__proto__`. */
+export const scalars = <V>(isAllowed: (value: unknown) => value is V, kinds: string) => {
+  const errorOf = (name: string, value: unknown): string | undefined => {
+    if (!isAllowed(value)) return `must be ${kinds}`;
+    if (!name.isWellFormed() || (typeof value === "string" && !value.isWellFormed())) return LONE_SURROGATE;
+    const isRounded = typeof value === "number" && !Number.isFinite(value);
+    return isRounded ? "is a number that a 64-bit float would change: send it as a string" : undefined;
+  };
+  return z
+    .custom<Readonly<Record<string, V>>>(isObject, { error: `must be an object in which each value is ${kinds}` })
     .superRefine((object, context) => {
-      const wrong = Object.entries(object).flatMap(([name, one]) => {
-        if (!name.isWellFormed()) return { name, message: LONE_SURROGATE };
-        const { error } = value.safeParse(one);
-        return error === undefined ? [] : { name, message: error.issues[0]?.message };
-      });
-      for (const { name, message } of wrong) context.addIssue({ code: "custom", path: [name], message });
+      const names = Object.keys(object);
+      if (names.length > HEADERS_BYTES) return context.addIssue(TOO_LARGE);
+      for (const name of names) {
+        const message = errorOf(name, object[name]);
+        if (message !== undefined) context.addIssue({ code: "custom", path: [name], message });
+        if (context.issues.length === ERRORS_PER_ANSWER) return;
+      }
       // Only scalars are safe to stringify: deep nesting overflows the stack.
-      if (wrong.length === 0 && Buffer.byteLength(JSON.stringify(object)) > HEADERS_BYTES) {
-        context.addIssue({ code: "custom", message: `must have at most ${HEADERS_BYTES} bytes as JSON` });
+      if (context.issues.length === 0 && Buffer.byteLength(JSON.stringify(object)) > HEADERS_BYTES) {
+        context.addIssue(TOO_LARGE);
       }
     });
+};

@@ -11,16 +11,19 @@ import {
 } from "../../domain/limits.ts";
 import type { Message, Properties, TraceContext } from "../../domain/message.ts";
 import { type Refusal, refuse, refuseFields } from "../../domain/refusal.ts";
-import { flag, integer, listOf, parsedText, reasonText, scalar, scalars, shortText, unicodeText } from "./fields.ts";
+import { flag, integer, isScalar, listOf, parsedText, reasonText, scalars, shortText, unicode } from "./fields.ts";
 
-const headers = scalars(
-  z.union(scalar, { error: "must be a string, a number, true or false" }),
-  "strings, numbers, true and false",
-);
+const headers = scalars(isScalar, "a string, a number, true or false");
+
+const BODY_SHAPE = String.raw`must be a string: send JSON as text, as in {"body":"{\"id\":1}","contentType":"application/json"}, and bytes with "bodyEncoding":"base64"`;
+
+export const priority = integer(0, 9)
+  .optional()
+  .describe("Stored and delivered with the message. It has no effect on the order of delivery.");
 
 const messageBody = z.strictObject(
   {
-    body: unicodeText,
+    body: unicode(z.string({ error: BODY_SHAPE })),
     bodyEncoding: z.enum(["utf8", "base64"], { error: 'must be "utf8" or "base64"' }).default("utf8"),
     contentType: shortText.optional(),
     messageId: shortText.optional(),
@@ -33,13 +36,15 @@ const messageBody = z.strictObject(
     ttlSeconds: integer(1, LIFETIME_SECONDS_MAX).optional(),
     delaySeconds: integer(0, LIFETIME_SECONDS_MAX).optional(),
     group: shortText.optional(),
-    priority: integer(0, 9).optional(),
+    priority,
     deduplicationId: shortText.optional(),
   },
   { error: "must be an object" },
 );
 
-export const enqueueBody = z.strictObject({ messages: listOf(messageBody, "messages") });
+export const enqueueBody = z
+  .strictObject({ messages: listOf(messageBody, "messages") })
+  .meta({ examples: [{ messages: [{ body: "hello" }] }] });
 
 type MessageBody = z.infer<typeof messageBody>;
 
@@ -86,15 +91,21 @@ export const deliveryIds = listOf(
   "delivery ids",
 );
 
+const settling = { deliveryIds: ["<deliveryId>"] };
+
 const reason = reasonText.optional();
 
-export const acceptBody = z.strictObject({ deliveryIds });
+export const acceptBody = z.strictObject({ deliveryIds }).meta({ examples: [settling] });
 
 /** How a release or a rollback returns messages. */
 export const redelivery = { delaySeconds: integer(0, DELAY_SECONDS_MAX).default(0), countDelivery: flag.default(true) };
 
-export const releaseBody = z.strictObject({ deliveryIds, ...redelivery, reason });
+export const releaseBody = z.strictObject({ deliveryIds, ...redelivery, reason }).meta({ examples: [settling] });
 
-export const rejectBody = z.strictObject({ deliveryIds, reason, drop: flag.default(true) });
+export const rejectBody = z
+  .strictObject({ deliveryIds, reason, drop: flag.default(true) })
+  .meta({ examples: [settling] });
 
-export const extendBody = z.strictObject({ deliveryIds, leaseSeconds: integer(1, LEASE_SECONDS_MAX) });
+export const extendBody = z
+  .strictObject({ deliveryIds, leaseSeconds: integer(1, LEASE_SECONDS_MAX) })
+  .meta({ examples: [{ ...settling, leaseSeconds: 60 }] });

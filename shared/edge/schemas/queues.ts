@@ -8,7 +8,7 @@ import {
 } from "../../domain/limits.ts";
 import { isName } from "../../domain/name.ts";
 import { defaultDeliveries, defaultSettings, type QueueSettings } from "../../domain/queue.ts";
-import { cursorText, flag, integer, listOf, nameText, pageLimit, shortText } from "./fields.ts";
+import { cursorText, flag, integer, listOf, nameText, pageLimit, refusingNull, shortText } from "./fields.ts";
 
 const fields = {
   messageDurability: z.enum(["default", "always", "never"], { error: 'must be "default", "always" or "never"' }),
@@ -78,12 +78,17 @@ export const nameListQuery = z.strictObject({
 });
 
 const error = `${SEQUENCE_SHAPE}, without leading zeros`;
-const sequences = listOf(z.string({ error }).regex(/^(0|[1-9]\d{0,19})$/, { error }), "sequences");
+const sequence = z.string({ error }).regex(/^(0|[1-9]\d{0,19})$/, { error });
+const sequences = listOf(sequence, "sequences");
 
-export const endLeasesBody = z.strictObject({ sequences });
+export const endLeasesBody = z.strictObject({ sequences }).meta({ examples: [{ sequences: ["1"] }] });
 
-/** Without `sequences`, purge and redrive apply to all messages. */
-export const purgeBody = z.strictObject({ sequences: sequences.optional() });
+/** Without it, purge and redrive apply to all messages. Null must not mean that: Go sends it for an empty list. */
+const chosen = listOf(sequence, "sequences", ": leave the field out for all messages")
+  .optional()
+  .register(refusingNull);
+
+export const purgeBody = z.strictObject({ sequences: chosen });
 
 /** Without `to`, each dead letter returns to the queue that it came from. */
-export const redriveBody = z.strictObject({ to: nameText.optional(), sequences: sequences.optional() });
+export const redriveBody = z.strictObject({ to: nameText.optional(), sequences: chosen });
