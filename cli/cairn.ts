@@ -1,25 +1,68 @@
 #!/usr/bin/env node
+/** The command: `cairn …`, or `npm run -s cairn -- …` in this repository. */
+import { CommanderError } from "commander";
+import { version } from "../shared/version.ts";
+import { CairnCommand } from "./command.ts";
 import { Failure } from "./failure.ts";
-/** The command line for operators: `cairn …`, or `npm run -s cairn -- …` in this repository. */
-import { helpFor, helpText, serviceCommand } from "./service/command.ts";
-import { storeCommand } from "./store/command.ts";
-import { helpText as storeHelpText } from "./store/help.ts";
+import { printable } from "./output.ts";
+import { addOperatorCommands } from "./service/command.ts";
+import { addStoreCommands } from "./store/command.ts";
 
-const [name, ...args] = process.argv.slice(2);
+const program = new CairnCommand("cairn")
+  .usage("COMMAND [options]")
+  .version(version, "-V, --version", "show the version")
+  .helpOption("-h, --help", "show this help")
+  .helpCommand("help [COMMAND]", "Explains a command.")
+  .enablePositionalOptions()
+  .exitOverride()
+  .configureHelp({ subcommandTerm: (command) => command.name() })
+  .configureOutput({ outputError: (text, write) => write(printable(text.replace(/^error:/, "cairn:"))) })
+  .showHelpAfterError()
+  .addHelpText(
+    "after",
+    `
+The service is at --url, or CAIRN_URL, or http://127.0.0.1:8080. Calls to AWS are
+signed with your usual credentials: AWS_PROFILE, SSO and so on. If the service
+wants a JWT instead, set CAIRN_TOKEN.
+The exit code is 0, or 2 if something is left for you to do, or 1 after an error.`,
+  );
+
+program.commandsGroup("Find and fix problems:");
+addOperatorCommands(program);
+addStoreCommands(program);
+
+// A reader such as `head` may leave early. That is no error.
+process.stdout.on("error", ({ code, message }: NodeJS.ErrnoException) => {
+  if (code !== "EPIPE") fail([`cannot write the output: ${message}`]);
+});
+process.stderr.on("error", () => {});
+
+let running: Pick<CairnCommand, "outputHelp"> = program;
+program.hook("preAction", (_, command) => {
+  running = command;
+});
+
 try {
   // npm installs the packed command on older versions, too, with a warning only.
-  if (Number.parseInt(process.versions.node, 10) < 24) throw new Failure([`needs Node 24, not ${process.version}`]);
-  if (name === undefined || ["--help", "-h", "help"].includes(name)) {
-    process.stdout.write(helpText);
-    if (name === undefined) process.exitCode = 1;
-  } else if (name === "store") {
-    await storeCommand(args);
-  } else {
-    await serviceCommand(name, args);
+  if (Number.parseInt(process.versions.node, 10) < 22)
+    throw new Failure([`needs Node 22 or later, not ${process.version}`]);
+  if (process.argv.length > 2) await program.parseAsync();
+  else {
+    program.outputHelp();
+    process.exitCode = 1;
   }
 } catch (error) {
-  if (!(error instanceof Failure)) throw error;
-  process.stderr.write(error.lines.map((line) => `cairn: ${line}\n`).join(""));
-  if (error.withHelp) process.stderr.write(`\n${name === "store" ? storeHelpText : helpFor(name)}`);
+  if (error instanceof CommanderError) process.exitCode = error.exitCode;
+  else if (error instanceof Failure) {
+    fail(error.lines);
+    if (error.withHelp) {
+      process.stderr.write("\n");
+      running.outputHelp({ error: true });
+    }
+  } else throw error;
+}
+
+function fail(lines: readonly string[]): void {
+  process.stderr.write(printable(lines.map((line) => `cairn: ${line}\n`).join("")));
   process.exitCode = 1;
 }

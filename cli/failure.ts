@@ -1,5 +1,3 @@
-import { type ParseArgsConfig, parseArgs } from "node:util";
-
 /** An error whose lines are printed, with exit code 1. Other errors are bugs. */
 export class Failure extends Error {
   readonly lines: readonly string[];
@@ -15,15 +13,3 @@ export class Failure extends Error {
 
 /** Wrong arguments: the error is followed by the command's usage. */
 export const misuse = (line: string): Failure => new Failure([line], { withHelp: true });
-
-type Options = NonNullable<ParseArgsConfig["options"]>;
-
-export const parseOrRefuse = <O extends Options>(options: O, args: readonly string[]) => {
-  try {
-    return parseArgs({ args: [...args], options, allowPositionals: true });
-  } catch (error) {
-    // Node adds advice for rare cases.
-    const [line] = String(error instanceof Error ? error.message : error).split(". ");
-    throw misuse(line ?? "");
-  }
-};

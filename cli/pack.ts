@@ -13,7 +13,7 @@ await build({
   splitting: true,
   minify: true,
   platform: "node",
-  target: "node24",
+  target: "node22",
   format: "esm",
   mainFields: ["module", "main"],
   logLevel: "warning",

@@ -8,6 +8,7 @@ import { activeBranches, preparedBranches } from "./pages.ts";
 import { branchPath } from "./paths.ts";
 import { age, counted, left, type Next, oneLine, paragraphs, type Report, type Steps } from "./report.ts";
 import type { Service } from "./service.ts";
+import { typed } from "./typed.ts";
 
 /** A branch that still exists. */
 type Unfinished = Extract<Branch, { readonly associations: unknown }>;
@@ -36,7 +37,7 @@ export const showInDoubt = async (service: Service, isAll: boolean): Promise<Rep
     ),
     next: [
       ...stepsFor(branches),
-      !isAll && { command: "in-doubt --all", does: "see those that are not prepared, too" },
+      !isAll && { command: typed("in-doubt", [], { all: true }), does: "see those that are not prepared, too" },
     ],
     isOpen: prepared.entries.some(({ state }) => state === "prepared") || unreadable.length > 0,
   };
@@ -151,17 +152,18 @@ const stepsFor = (branches: readonly Unfinished[]): Steps => {
     inDoubt && decideAs(inDoubt, "commit"),
     inDoubt && decideAs(inDoubt, "rollback"),
     decided && forgetLost(decided.xid),
-    active !== decided && active && { command: `session ${active.session}`, does: "see who works in it" },
+    active !== decided &&
+      active?.session !== undefined && { command: typed("session", [active.session]), does: "see who works in it" },
   ];
 };
 
 const decideAs = (branch: Unfinished, outcome: "commit" | "rollback"): Next => ({
-  command: `decide ${branch.xid} ${outcome} --reason "…"`,
+  command: typed("decide", [branch.xid, outcome], { reason: "…" }),
   does: effectOf(branch, outcome),
 });
 
 const forgetLost = (xid: string): Next => ({
-  command: `decide ${xid} forget`,
+  command: typed("decide", [xid, "forget"]),
   does: "only if its transaction manager will never return",
 });
 

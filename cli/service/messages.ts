@@ -2,8 +2,9 @@ import type { Message, MessagePage, Purged, QueueWithStats, Redriven } from "../
 import { textTable } from "../text-table.ts";
 import { firstPage } from "./pages.ts";
 import { queuePath } from "./paths.ts";
-import { age, counted, left, oneLine, paragraphs, quoted, type Report, type Steps, typed } from "./report.ts";
+import { age, counted, left, oneLine, paragraphs, type Report, type Steps } from "./report.ts";
 import type { Service } from "./service.ts";
+import { typed } from "./typed.ts";
 
 export interface Wanted {
   /** Finds messages in any state; without it, only available ones are listed. */
@@ -28,19 +29,14 @@ export const showMessages = async (service: Service, queue: string, wanted: Want
     data: page,
     text: paragraphs(
       textTable(rowsOf(messages, service.nowMs())),
-      cursor !== undefined && `There may be more: ${typed(commandFor(queue, { ...wanted, after: cursor }))}`,
+      cursor !== undefined && `There may be more: ${commandFor(queue, { ...wanted, after: cursor })}`,
     ),
     next: stepsFor(queue, wanted, messages),
   };
 };
 
-const commandFor = (queue: string, { id, after, limit }: Wanted): string =>
-  [
-    `messages ${queue}`,
-    ...(id === undefined ? [] : [`--id ${quoted(id)}`]),
-    ...(after === undefined ? [] : [`--after ${after}`]),
-    ...(limit === undefined ? [] : [`--limit ${limit}`]),
-  ].join(" ");
+const commandFor = (queue: string, { id, after, limit }: Wanted, json?: true): string =>
+  typed("messages", [queue], { id, after, limit, json });
 
 const nothingFound = async (service: Service, queue: string, data: MessagePage, id?: string): Promise<Report> => {
   if (id !== undefined) return { data, text: `${queue} has no message with the messageId ${id}.\n` };
@@ -50,7 +46,7 @@ const nothingFound = async (service: Service, queue: string, data: MessagePage, 
   return {
     data,
     text: `${queue} has no available message${others}.`,
-    next: [!isEmpty && { command: `queue ${queue}`, does: "see who has them" }],
+    next: [!isEmpty && { command: typed("queue", [queue]), does: "see who has them" }],
   };
 };
 
@@ -101,15 +97,15 @@ const whyDead = ({ deadLetter }: Message): readonly [string, string] => {
 const stepsFor = (queue: string, wanted: Wanted, messages: readonly Message[]): Steps => {
   const [{ sequence, deadLetter, state, xid } = { sequence: "" }] = messages;
   if (state === "leased")
-    return [{ command: `queue ${queue} ${sequence} --end-leases`, does: "give it to other consumers" }];
-  if (xid !== undefined) return [{ command: `in-doubt ${xid}`, does: "see this transaction" }];
+    return [{ command: typed("queue", [queue, sequence], { "end-leases": true }), does: "give it to other consumers" }];
+  if (xid !== undefined) return [{ command: typed("in-doubt", [xid]), does: "see this transaction" }];
   return [
-    { command: `${commandFor(queue, wanted)} --json`, does: "see the whole messages" },
+    { command: commandFor(queue, wanted, true), does: "see the whole messages" },
     deadLetter && {
-      command: `redrive ${queue} ${sequence}`,
+      command: typed("redrive", [queue, sequence]),
       does: `once the cause is fixed: back to ${deadLetter.queue}`,
     },
-    deadLetter && { command: `purge ${queue} ${sequence}`, does: `delete message ${sequence}` },
+    deadLetter && { command: typed("purge", [queue, sequence]), does: `delete message ${sequence}` },
   ];
 };
 

@@ -29,6 +29,7 @@ import {
   type Steps,
 } from "./report.ts";
 import type { Service } from "./service.ts";
+import { typed } from "./typed.ts";
 
 /** A longer table would hide the summary. */
 const LEASES_SHOWN = 20;
@@ -119,30 +120,32 @@ const stepsFor = (
     maxMessages !== null && isNearlyFull(maxMessages, freeMessages)
       ? `maxMessages=${2 * maxMessages}`
       : `maxBytes=${2 * (maxBytes ?? 0)}`;
-  const look = { command: `messages ${queue}`, does: "look at the messages" };
+  const look = { command: typed("messages", [queue]), does: "look at the messages" };
   switch (problem) {
     case "full":
-      return [{ command: `queue ${queue} --set ${larger}`, does: "accept more messages for now" }, look];
+      return [{ command: typed("queue", [queue], { set: larger }), does: "accept more messages for now" }, look];
     case "held":
-      return [holder === undefined ? seeInDoubt : { command: `in-doubt ${holder}`, does: "see this transaction" }];
+      return [
+        holder === undefined ? seeInDoubt : { command: typed("in-doubt", [holder]), does: "see this transaction" },
+      ];
     case "leased": {
       const [session] = bySession(leases).flatMap(([name]) => name ?? []);
       return [
         session !== undefined && {
-          command: `queue ${queue} --end-leases --session ${session}`,
+          command: typed("queue", [queue], { "end-leases": true, session }),
           does: "if it hangs: give its messages to other consumers",
         },
         session !== undefined && {
-          command: `session ${session}`,
+          command: typed("session", [session]),
           does: "see its transactions, and end it if its client is gone",
         },
-        { command: `queue ${queue} --end-leases`, does: "take the messages from all consumers" },
+        { command: typed("queue", [queue], { "end-leases": true }), does: "take the messages from all consumers" },
       ];
     }
     case "waiting":
       return [look];
     case "dead-letters":
-      return [{ command: `messages ${queue}`, does: `see why ${sources.join(", ")} gave them up` }];
+      return [{ command: typed("messages", [queue]), does: `see why ${sources.join(", ")} gave them up` }];
     case "throttled":
       return [];
   }

@@ -13,14 +13,15 @@ import {
   type QueueState,
   urgencyOf,
 } from "./problems.ts";
-import { age, counted, duration, type Next, PAGE, paragraphs, type Report, type Steps, typed } from "./report.ts";
+import { age, counted, duration, type Next, PAGE, paragraphs, type Report, type Steps } from "./report.ts";
 import type { Service } from "./service.ts";
+import { typed } from "./typed.ts";
 
 /** With more, the first ones would leave the screen. */
 const ROWS = 20;
 const STEPS = 5;
 
-export const seeInDoubt: Next = { command: "in-doubt", does: "see the transactions in doubt, and decide them" };
+export const seeInDoubt: Next = { command: typed("in-doubt"), does: "see the transactions in doubt, and decide them" };
 
 /** A healthy queue may have messages that have waited for a shorter time. */
 const RECENT_SECONDS = 10;
@@ -54,7 +55,7 @@ export const showQueues = async (service: Service, oldSeconds: number, isAll: bo
         ? "There are no queues."
         : textTable([["queue", "messages", "oldest", "problem"], ...shown.flatMap(rowsOf)]),
       shown.length < checked.length &&
-        `${counted(checked.length - shown.length, "more queue")}, ${Math.max(0, troubled.length - ROWS)} with problems: ${typed(`queues --old ${oldSeconds}s --all`)}`,
+        `${counted(checked.length - shown.length, "more queue")}, ${Math.max(0, troubled.length - ROWS)} with problems: ${typed("queues", [], { old: `${oldSeconds}s`, all: true })}`,
       unreadable.length > 0 && `The settings of these queues can't be read: ${unreadable.join(", ")}`,
       inDoubtLine(inDoubt, service.nowMs()),
       !hasProblem && "No problem found.",
@@ -63,7 +64,7 @@ export const showQueues = async (service: Service, oldSeconds: number, isAll: bo
       ...troubled.slice(0, STEPS).flatMap(stepsFor),
       inDoubt.length > 0 && seeInDoubt,
       oldSeconds > RECENT_SECONDS && {
-        command: `queues --old ${RECENT_SECONDS}s`,
+        command: typed("queues", [], { old: `${RECENT_SECONDS}s` }),
         does: `see messages that have waited for less than ${duration(oldSeconds)}, too`,
       },
     ],
@@ -91,10 +92,10 @@ const stepsFor = ({ listed: { queue }, problems }: CheckedQueue): Steps => {
   const isDeadLetters = problems.some(({ problem }) => problem === "dead-letters");
   return [
     problems.length > (isDeadLetters ? 1 : 0) && {
-      command: `queue ${queue}`,
+      command: typed("queue", [queue]),
       does: onlyWaits(problems) ? "see the details, and start its consumer" : "see the details, and fix it",
     },
-    isDeadLetters && { command: `messages ${queue}`, does: "see why they failed, and send them back" },
+    isDeadLetters && { command: typed("messages", [queue]), does: "see why they failed, and send them back" },
   ];
 };
 

@@ -17,21 +17,6 @@ export interface Next {
   readonly does: string;
 }
 
-/** The way this program was called, so that the commands of its output can be copied. */
-const program = process.env.npm_lifecycle_event === "cairn" ? "npm run -s cairn --" : "cairn";
-
-/** Each of those commands needs the options that locate the service, too. */
-const place = process.argv
-  .filter((argument, i, all) => /^--(url|region)(=|$)/.test(argument) || /^--(url|region)$/.test(all[i - 1] ?? ""))
-  .map((argument) => ` ${argument}`)
-  .join("");
-
-export const typed = (command: string): string => `${program} ${command}${place}`;
-
-/** As one argument in a shell. */
-export const quoted = (text: string): string =>
-  /^[\w.:@%+=,/-]+$/.test(text) ? text : `'${text.replaceAll("'", "'\\''")}'`;
-
 /** Texts with empty lines between them. Leaves out empty texts, and those whose condition is false. */
 export const paragraphs = (...texts: readonly (string | false)[]): string =>
   texts.flatMap((text) => (text ? `${text.trimEnd()}\n` : [])).join("\n");
@@ -43,7 +28,7 @@ export type Steps = readonly (Next | false | undefined)[];
 export const nextSteps = (steps: Steps): string => {
   const met = steps.filter((step) => step !== false && step !== undefined);
   const all = met.filter((step, i) => met.findIndex(({ command }) => command === step.command) === i);
-  return all.length === 0 ? "" : `Next:\n${textTable(all.map(({ command, does }) => [`  ${typed(command)}`, does]))}`;
+  return all.length === 0 ? "" : `Next:\n${textTable(all.map(({ command, does }) => [`  ${command}`, does]))}`;
 };
 
 export type Fact = readonly [name: string, value: string];

@@ -1,4 +1,4 @@
-import { type AwsCredentials, Connection } from "../../client/src/connection.ts";
+import { type AwsCredentials, Connection, serviceUrl } from "../../client/src/connection.ts";
 import { CairnError } from "../../client/src/errors.ts";
 import { Failure } from "../failure.ts";
 
@@ -17,11 +17,8 @@ const ANSWERED_MS = 10_000;
 const WORKING_MS = 30_000;
 
 export const connect = async (at: { readonly url?: string; readonly region?: string }): Promise<Service> => {
-  const url = at.url ?? (process.env.CAIRN_URL || "http://127.0.0.1:8080");
-  if (!/^https?:$/.test(URL.parse(url)?.protocol ?? "")) {
-    throw new Failure([`the URL of the service must begin with http:// or https://, not "${url}"`]);
-  }
-  const token = process.env.CAIRN_TOKEN || undefined;
+  const url = urlOf(at.url);
+  const token = process.env.CAIRN_TOKEN?.trim() || undefined;
   const connection = new Connection({
     url,
     ...(at.region !== undefined && { region: at.region }),
@@ -48,6 +45,14 @@ export const connect = async (at: { readonly url?: string; readonly region?: str
     },
     nowMs: () => Date.now() + aheadMs,
   };
+};
+
+const urlOf = (given: string | undefined): string => {
+  try {
+    return serviceUrl(given);
+  } catch (error) {
+    throw new Failure([(error as TypeError).message]);
+  }
 };
 
 /** Any response will do, even a refusal: the command's own calls explain that better. */

@@ -2,8 +2,9 @@ import type { Session, SessionPage } from "../../client/src/api.ts";
 import { textTable } from "../text-table.ts";
 import { activeBranches, allOf, preparedBranches } from "./pages.ts";
 import { sessionPath } from "./paths.ts";
-import { counted, facts, left, PAGE, paragraphs, type Report, typed } from "./report.ts";
+import { counted, facts, left, PAGE, paragraphs, type Report } from "./report.ts";
 import type { Service } from "./service.ts";
+import { typed } from "./typed.ts";
 
 /** Without `isAll`, a longer table would hide the first ones. */
 const ROWS = 20;
@@ -28,10 +29,10 @@ export const showSessions = async (service: Service, isAll: boolean): Promise<Re
         ? "No session is attached, and none has unfinished transactions or commands."
         : textTable([["session", "state", "transactions", "commands"], ...rows]),
       shown.length < sessions.length &&
-        `${counted(sessions.length - shown.length, "more session")}: ${typed("sessions --all")}`,
+        `${counted(sessions.length - shown.length, "more session")}: ${typed("sessions", [], { all: true })}`,
       unreadable.length > 0 && `These sessions can't be read: ${unreadable.join(", ")}`,
     ),
-    next: [first && { command: `session ${first.session}`, does: "see its transactions, or end it" }],
+    next: [first && { command: typed("session", [first.session]), does: "see its transactions, or end it" }],
   };
 };
 
@@ -54,9 +55,9 @@ export const showSession = async (service: Service, name: string): Promise<Repor
       ...branches.map(({ xid, state }) => ["transaction", `${xid}  ${state}`] as const),
     ]),
     next: [
-      first && { command: `in-doubt ${first.xid}`, does: "see what this transaction does" },
+      first && { command: typed("in-doubt", [first.xid]), does: "see what this transaction does" },
       session.state === "attached" && {
-        command: `session ${name} --end`,
+        command: typed("session", [name], { end: true }),
         does: "only if its client is gone: end its leases on all queues, and roll back what it has not prepared",
       },
     ],

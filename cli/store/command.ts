@@ -1,79 +1,124 @@
-import type { ParseArgsConfig } from "node:util";
+import { Option } from "commander";
 import { REPLICA_TIMEOUT_SECONDS_MAX } from "../../shared/domain/limits.ts";
-import { misuse, parseOrRefuse } from "../failure.ts";
-import { helpText } from "./help.ts";
-import { identifyStores } from "./identify.ts";
+import { type CairnCommand, countUpTo, repeated } from "../command.ts";
+import type { PlaceWanted } from "./place.ts";
 
-/** Runs `cairn store <args>`. Sets the exit code if it is not 0. */
-export const storeCommand = async (args: readonly string[]): Promise<void> => {
-  const { values, positionals } = parseOrRefuse(options, args);
-  const [verb, ...rest] = positionals;
-  if (values.help === true) {
-    process.stdout.write(helpText);
-    return;
-  }
-  const isJson = values.json === true;
-  const [first] = rest;
-  /** Refuses other options, and more arguments than `max`. */
-  const takes = (allowed: readonly OptionName[], max: number): void => {
-    const other = Object.keys(values).find((name) => !allowed.some((known) => known === name));
-    if (other !== undefined) throw misuse(`store ${verb} takes no --${other}`);
-    if (rest.length > max) throw misuse(`unexpected argument ${rest[max]}`);
-  };
-  switch (verb) {
-    case "identify":
-      takes(["json"], Number.POSITIVE_INFINITY);
-      if (first === undefined) throw misuse("store identify needs exported files or tables");
-      return identifyStores(rest, isJson);
-    case "status":
-      takes(["json", ...places], 0);
-      return (await verbsOfTables()).showStatus(values, isJson);
-    case "export":
-      takes(places, 1);
-      return (await verbsOfTables()).exportStatus(values, first);
-    case "shutdown":
-      takes(["json", "without", ...places], 0);
-      return (await verbsOfTables()).shutDownStore(values, isJson, values.without ?? []);
-    case "join":
-      takes(["timeout", ...places], 1);
-      if (first === undefined) throw misuse("store join needs the name of the replica's table");
-      return (await verbsOfTables()).joinReplica(values, first, secondsOf(values.timeout));
-    case "leave":
-      takes(places, 1);
-      if (first === undefined) throw misuse("store leave needs the id of a store in the cluster");
-      return (await verbsOfTables()).leaveAs(values, first);
-    case "promote":
-      takes(["incomplete", ...places], 0);
-      return (await verbsOfTables()).promoteStore(values, values.incomplete === true);
-    case "repair":
-      takes(places, 0);
-      return (await verbsOfTables()).repairStore(values);
-    default:
-      throw misuse(verb === undefined ? "store needs a command" : `unknown command store ${verb}`);
-  }
-};
+interface Options extends PlaceWanted {
+  readonly json?: true;
+  readonly without?: readonly string[];
+  readonly timeout?: number;
+  readonly incomplete?: true;
+}
 
-const options = {
-  json: { type: "boolean" },
-  help: { type: "boolean", short: "h" },
-  table: { type: "string" },
-  endpoint: { type: "string" },
-  region: { type: "string" },
-  timeout: { type: "string" },
-  incomplete: { type: "boolean" },
-  without: { type: "string", multiple: true },
-} as const satisfies ParseArgsConfig["options"];
+/** `cairn store …`: the commands that use tables directly. */
+export function addStoreCommands(program: CairnCommand): void {
+  const store = program
+    .command("store")
+    .explain("Compares, exports, repairs and replicates tables.", "The service does not have to run.")
+    .addHelpText("afterAll", WHERE);
+  const onTable = (nameAndArguments: string): CairnCommand =>
+    store
+      .command(nameAndArguments)
+      .option("--table <NAME>", "the table")
+      .option("--endpoint <URL>", "its DynamoDB API")
+      .option("--region <REGION>", "its AWS region");
 
-type OptionName = keyof typeof options;
+  store
+    .command("identify <STORE...>")
+    .explain(
+      "Finds the most up-to-date of several stores, without writing to them.",
+      `A STORE is an exported file, or table:NAME[@WHERE] with an endpoint's URL or an AWS region. The exit code is 0 if
+      one store is the best or several are equal, 2 if they can't be compared, and 1 if one can't be read.`,
+    )
+    .option("--json", "print JSON")
+    .action(async (stores: string[], { json }: Options) =>
+      (await import("./identify.ts")).identifyStores(stores, json === true),
+    );
 
-const places: readonly OptionName[] = ["table", "endpoint", "region"];
+  onTable("status")
+    .explain("Prints a store's status.")
+    .option("--json", "print JSON")
+    .action(async (options: Options) => (await verbs()).showStatus(options, options.json === true));
 
-const secondsOf = (text: string | undefined): number | undefined => {
-  if (text === undefined) return undefined;
-  const seconds = /^\d{1,5}$/.test(text) ? Number(text) : 0;
-  if (seconds >= 1 && seconds <= REPLICA_TIMEOUT_SECONDS_MAX) return seconds;
-  throw misuse(`--timeout must be a whole number of seconds from 1 to ${REPLICA_TIMEOUT_SECONDS_MAX}, not "${text}"`);
-};
+  onTable("export [FILE]")
+    .explain("Writes the status for identify, to FILE or to the output.")
+    .action(async (file: string | undefined, options: Options) => (await verbs()).exportStatus(options, file));
 
-/** Loaded on demand: loading the AWS SDK takes longer than comparing exported files. */
-const verbsOfTables = () => import("./verbs.ts");
+  onTable("shutdown")
+    .explain(
+      "Marks a store as cleanly shut down, after its service was stopped.",
+      "Marks all in-sync members of its cluster as equal to it. That holds until something changes.",
+    )
+    .option("--without <STORE>", "leave out a member that can't be reached; repeatable", repeated)
+    .option("--json", "print JSON")
+    .action(async (options: Options) =>
+      (await verbs()).shutDownStore(options, options.json === true, options.without ?? []),
+    );
+
+  onTable("join <REPLICA[@WHERE]>")
+    .explain(
+      "Adds a replica's table to the cluster, and copies all records to it.",
+      "From then on calls wait for the replica. The service must run, because it updates the replica.",
+    )
+    .option(
+      "--timeout <SECONDS>",
+      "evict a replica that is silent for so long; default: 10",
+      countUpTo(REPLICA_TIMEOUT_SECONDS_MAX),
+    )
+    .action(async (replica: string, options: Options) =>
+      (await verbs()).joinReplica(options, replica, options.timeout),
+    );
+
+  onTable("leave <STORE>")
+    .explain("Removes a replica from the cluster permanently.", "STORE is its id.")
+    .action(async (storeId: string, options: Options) => (await verbs()).leaveAs(options, storeId));
+
+  onTable("promote")
+    .explain(
+      "Makes a replica the primary after the old primary was lost.",
+      "It first finishes every transaction that the replica has received only in part.",
+    )
+    .option("--incomplete", "even if the replica has not finished joining")
+    .action(async (options: Options) => (await verbs()).promoteStore(options, options.incomplete === true));
+
+  onTable("repair")
+    .explain(
+      "Repairs a table restored from a backup, before a service uses it.",
+      "It finishes transactions that are only partly in the backup, and lists those that it can't finish.",
+    )
+    .action(async (options: Options) => (await verbs()).repairStore(options));
+
+  allowOptionsFirst(store);
+}
+
+/** As in `cairn store --table copy status`. */
+function allowOptionsFirst(store: CairnCommand): void {
+  const parsers = new Map(store.commands.flatMap(({ options }) => options.map((one) => [one.flags, one.parseArg])));
+  for (const [flags, parseArg] of parsers) store.addOption(Object.assign(new Option(flags).hideHelp(), { parseArg }));
+  store.hook("preSubcommand", (_, verb) => {
+    for (const [name, value] of Object.entries(store.opts())) {
+      if (!verb.options.some((option) => option.name() === name)) verb.error(`error: unknown option '--${name}'`);
+      verb.setOptionValue(name, value);
+    }
+  });
+}
+
+/** Loaded on demand: loading the AWS SDK takes longer than most other commands. */
+const verbs = (): Promise<typeof import("./verbs.ts")> => import("./verbs.ts");
+
+const WHERE = `
+The options --table, --endpoint and --region take precedence over these variables:
+
+  CAIRN_TABLE            name of the table                              [cairn]
+  DYNAMODB_ENDPOINT      URL of the DynamoDB API                        [none]
+  CAIRN_DATA             used without an endpoint: the data folder of
+                         a local service, running or stopped            [.cairn/]
+  AWS_REGION             used without an endpoint, and if the data
+                         folder has no such table: DynamoDB in AWS
+
+AWS_ACCESS_KEY_ID, AWS_SECRET_ACCESS_KEY and AWS_PROFILE apply as usual.
+
+  cairn store status                         the service of \`npm start\`, running or not
+  cairn store export before.json --table cairn-prod --region eu-west-1
+  cairn store identify before.json table:cairn-prod@eu-central-1
+`;

@@ -6,6 +6,7 @@ import {
   identify,
   statusDocument,
 } from "../../shared/domain/store-status.ts";
+import { jsonOf, print } from "../output.ts";
 import { textTable } from "../text-table.ts";
 import { readSources, type Source } from "./sources.ts";
 
@@ -13,7 +14,7 @@ import { readSources, type Source } from "./sources.ts";
 export const identifyStores = async (args: readonly string[], isJson: boolean): Promise<void> => {
   const sources = await readSources(args);
   const found = identify(sources);
-  process.stdout.write(isJson ? `${JSON.stringify(documentOf(sources, found), null, 2)}\n` : textOf(sources, found));
+  print(isJson ? jsonOf(documentOf(sources, found)) : textOf(sources, found));
   if (found.outcome === "not-comparable") process.exitCode = 2;
 };
 

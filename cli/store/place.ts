@@ -72,7 +72,7 @@ const regionName = (text: string): string => {
 
 const endpointUrl = (text: string): string => {
   const url = URL.parse(text);
-  if (url !== null && /^https?:$/.test(url.protocol)) return text.replace(/\/+$/, "");
+  if (url !== null && /^https?:$/.test(url.protocol)) return text.trim().replace(/\/+$/, "");
   throw misuse(`the endpoint must be an http or https URL, not "${text}"`);
 };
 

@@ -10,6 +10,7 @@ import { storeKey } from "../../shared/records/keys.ts";
 import type { Configuration } from "../../shared/records/store.ts";
 import type { ScannableStore } from "../../shared/store/port.ts";
 import { Failure } from "../failure.ts";
+import { jsonOf, print } from "../output.ts";
 import { locationFrom, type Place, type PlaceWanted, placeBeside, placeOf } from "./place.ts";
 import { openTable, reach, reading, setCredentials } from "./tables.ts";
 
@@ -94,7 +95,7 @@ const onTable = async (wanted: PlaceWanted, work: (table: OpenedTable) => Promis
       location: locationOf(place),
     }),
   );
-  process.stdout.write(text);
+  print(text);
 };
 
 /** The location for the cluster's configuration. It has no endpoint, because a local engine changes its port at each start. */
@@ -119,8 +120,6 @@ const describe = ({ clusterId, configChange, changeCounter, members }: Configura
   ].join("\n");
 
 const memberLine = ({ storeId, table, role, state }: Member): string => `${storeId}  ${table}  ${role}  ${state}`;
-
-const jsonOf = (document: object): string => `${JSON.stringify(document, null, 2)}\n`;
 
 const FIELD_WIDTH = 28;
 

@@ -216,20 +216,22 @@ describe("unreadable sources are all reported, with exit code 1", () => {
 
 describe("invalid arguments are reported with the help text and exit code 1", () => {
   it.each([
-    [["store"], "store needs a command"],
-    [["store", "choose"], "unknown command store choose"],
-    [["store", "identify"], "store identify needs exported files or tables"],
+    [["store"], "Commands:"],
+    [["store", "choose"], "unknown command 'choose'"],
+    [["store", "identify"], "missing required argument 'STORE'"],
     [["store", "identify", "--all", "x"], "--all"],
-    [["store", "identify", "x", "--table", "cairn"], "store identify takes no --table"],
+    [["store", "identify", "x", "--table", "cairn"], "unknown option '--table'"],
     [["store", "identify", "table:x"], "a table name must have 3 to 255 characters"],
     [["store", "identify", "table:cairn@moon"], '"moon" is neither an http or https URL nor an AWS region'],
-    [["store", "status", "x"], "unexpected argument x"],
+    [["store", "status", "x"], "too many arguments"],
     [["store", "status", "--endpoint", "ftp://x"], "the endpoint must be an http or https URL"],
-    [["store", "export", "--json"], "store export takes no --json"],
+    [["store", "export", "--json"], "unknown option '--json'"],
+    [["store", "--json", "export"], "unknown option '--json'"],
+    [["store", "--table", "x", "status"], 'a table name must have 3 to 255 characters of A-Z a-z 0-9 . _ -, not "x"'],
   ])("%j", async (args, words) => {
     const { code, out, err } = await runCairn(args);
     expect(code).toBe(1);
-    expect(out + err).toContain("Usage: cairn store identify");
+    expect(out + err).toContain("Usage: cairn store ");
     expect(err).toContain(words);
   });
 

@@ -25,5 +25,5 @@ it("cairn-cli installs the command `cairn`, which needs no other package", () =>
       env: { PATH: process.env.PATH, CAIRN_URL: service.baseUrl },
     });
   expect(cairn("queues")).toContain("No problem found.");
-  expect(cairn("store", "--help")).toContain("Usage: cairn store identify");
+  expect(cairn("store", "identify", "--help")).toContain("Usage: cairn store identify");
 });

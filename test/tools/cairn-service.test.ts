@@ -1,8 +1,10 @@
+import { execFileSync } from "node:child_process";
 import { once } from "node:events";
 import { type AddressInfo, createServer } from "node:net";
 import { describe, expect, it } from "vitest";
 import { Cairn } from "../../client/src/index.ts";
 import { callBranch, newGtrid, xidOf } from "../../client/src/transaction.ts";
+import manifest from "../../package.json" with { type: "json" };
 import {
   begin,
   bodiesOf,
@@ -29,7 +31,8 @@ const next = async ({ out }: Ran, purpose: string): Promise<Ran> => {
   const offered = out.split("\n").find((line) => line.startsWith("  cairn ") && line.includes(purpose));
   expect(offered, `"${purpose}" in ${out}`).toBeDefined();
   const [command = ""] = (offered ?? "").trim().split(/ {2,}/);
-  return cairn(...command.replace('"…"', "lost").split(" ").slice(1));
+  const words = execFileSync("bash", ["-c", `printf '%s\\0' ${command}`], { encoding: "utf8" });
+  return cairn(...words.split("\0").slice(1, -1));
 };
 
 /** All messages count as old at once. */
@@ -160,6 +163,35 @@ it.each(["--url URL", "--url=URL"])("suggested commands go to the same service, 
   expect((await runCairn(["queues", ...at.split(" ")])).out).toContain(`cairn queues --old 10s ${at}  see`);
 });
 
+it("suggested commands work with names and ids that look like options or shell code", async () => {
+  expectOk(await c.declare("-dl"), 201);
+  const messageId = "-'$HOME\u009b";
+  expectOk(await c.enqueue("-dl", [{ body: "a", messageId }]), 201);
+  await take(await c.attached("--all"), "-dl", 1, 600);
+  const shown = await cairn("queue", "--url", ` ${service.baseUrl} `, "--", "-dl");
+  expect((await next(shown, "see its transactions")).out).toMatch(/^--all +attached/);
+  expect((await next(shown, "if it hangs")).out).toContain("Ended 1 lease of -dl");
+  const whole = await next(await cairn("messages", `--id=${messageId}`, "--", "-dl"), "whole messages");
+  expect(JSON.parse(whole.out).messages).toMatchObject([{ messageId }]);
+});
+
+it("white space around CAIRN_URL is ignored", async () => {
+  expect(await runCairn(["sessions"], { CAIRN_URL: ` ${service.baseUrl}/ \r` })).toMatchObject({ code: 0, err: "" });
+});
+
+it("--json escapes what a terminal would execute, and keeps the value", async () => {
+  const queue = await declare();
+  const body = "\u001b[2J \u009b2J \u007f \u202e \u2028 \u{e0041} \\\u0085";
+  await enqueueBodies(c, queue, [body]);
+  const { out } = await cairn("messages", queue, "--json");
+  expect(out).toMatch(/^[\n -~]+$/);
+  expect(JSON.parse(out).messages).toMatchObject([{ body }]);
+});
+
+it("--version prints the package's version", async () => {
+  expect(await cairn("--version")).toEqual({ code: 0, out: `${manifest.version}\n`, err: "" });
+});
+
 it("a repeated sequence counts once", async () => {
   const queue = await declare();
   await enqueueBodies(c, queue, ["a"]);
@@ -206,7 +238,7 @@ describe("sessions", () => {
 
 describe("wrong arguments exit with 1, say what is wrong, and change nothing", () => {
   it.each<[readonly string[], string]>([
-    [["queue"], "queue needs a name"],
+    [["queue"], "missing required argument 'QUEUE'"],
     [["queue", "no-such-queue"], "queue no-such-queue does not exist: create it first"],
     [["queue", ".."], '".." is not the name of a queue'],
     [["session", "a/b"], '"a/b" is not the name of a session'],
@@ -217,8 +249,11 @@ describe("wrong arguments exit with 1, say what is wrong, and change nothing", (
     [["queue", "a", "1", "--end-leases", "--session", "s"], "can't be combined"],
     [["queue", "a", "--set", "maxMessages"], '--set needs SETTING=VALUE, not "maxMessages"'],
     [["queue", "a", "--set", "maxDeliveries=007"], "maxDeliveries must be an integer"],
-    [["queues", "--old", "soon"], "--old must be an age"],
-    [["queues", "--reason", "x"], "queues takes no --reason"],
+    [["queues", "--old", "soon"], "It must be a time such as 30s"],
+    [["queues", "--reason", "x"], "unknown option '--reason'"],
+    [["decide", "1.aa.", "commit", "--reason", "--help"], "--reason needs a value"],
+    [["queues", "--url", "http://127.0.0.1: 80"], "cairn: the URL of the service must have a valid host"],
+    [["queue", "\u001b[2J"], '"\\u001b[2J" is not the name'],
     [["purge", "a"], "say which messages"],
     [["purge", "a", "1", "--all"], "can't be combined"],
     [["decide", "1.aa.", "commit"], "commit needs a --reason"],
@@ -233,8 +268,12 @@ describe("wrong arguments exit with 1, say what is wrong, and change nothing", (
     const { code, out, err } = await cairn();
     expect([code, err]).toEqual([1, ""]);
     expect(await cairn("--help")).toEqual({ code: 0, out, err: "" });
-    expect(await cairn("stor")).toEqual({ code: 1, out: "", err: `cairn: unknown command stor\n\n${out}` });
-    expect((await cairn("purge", "--help")).out).toMatch(/^Usage: cairn purge QUEUE SEQUENCE/);
+    expect(await cairn("stor")).toEqual({
+      code: 1,
+      out: "",
+      err: `cairn: unknown command 'stor'\n(Did you mean store?)\n\n${out}`,
+    });
+    expect((await cairn("purge", "--help")).out).toMatch(/^Usage: cairn purge .*QUEUE.*SEQUENCE/);
   });
 
   it("a service that does not run is reported within seconds", async () => {

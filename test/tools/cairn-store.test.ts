@@ -215,6 +215,6 @@ describe("cairn store repair", () => {
     expect(out).toMatch(/^repaired; transactions finished: 1, records to check: 1\n/);
     expect(out).toContain(`\nfinished  ${finished}\ncheck     ${xid}: was committed`);
     expect(await bodiesOn(call, queue)).toEqual(["in half a commit"]);
-    expect((await runCairn(["store", "repair", "--json", ...at])).err).toContain("store repair takes no --json");
+    expect((await runCairn(["store", "repair", "--json", ...at])).err).toContain("unknown option '--json'");
   });
 });

@@ -1,0 +1,39 @@
+import { beforeOperands } from "../command.ts";
+import { printable } from "../output.ts";
+
+/** A command as the user has to type it in a shell, for the service that this one uses. */
+export function typed(
+  command: string,
+  operands: readonly string[] = [],
+  options: Readonly<Record<string, string | true | undefined>> = {},
+): string {
+  const flags = Object.entries(options).flatMap(([name, value]) => {
+    if (typeof value !== "string") return value ? [`--${name}`] : [];
+    return looksLikeOption(value) ? [`--${name}=${value}`] : [`--${name}`, value];
+  });
+  const words = operands.some(looksLikeOption)
+    ? [...flags, ...place, "--", ...operands]
+    : [...operands, ...flags, ...place];
+  return [program(), command, ...words.map(quoted)].join(" ");
+}
+
+const looksLikeOption = (text: string): boolean => text.startsWith("-");
+
+/** The way this program was called. */
+function program(): string {
+  const { npm_lifecycle_event: event, npm_lifecycle_script: script = "" } = process.env;
+  if (event === "cairn") return "npm run -s cairn --";
+  return event === "npx" && /^\W?cairn\b/.test(script) ? "npx cairn" : "cairn";
+}
+
+/** The options that locate the service. */
+const place = beforeOperands(process.argv).filter(
+  (argument, i, all) => /^--(url|region)(=|$)/.test(argument) || /^--(url|region)$/.test(all[i - 1] ?? ""),
+);
+
+/** As one argument in a shell. */
+function quoted(text: string): string {
+  if (/^[\w.:@%+=,/-]+$/.test(text)) return text;
+  if (printable(text) === text) return `'${text.replaceAll("'", "'\\''")}'`;
+  return `$'${Buffer.from(text).toString("hex").replaceAll(/../g, "\\x$&")}'`;
+}
