@@ -1,4 +1,5 @@
 import { defineConfig, type TestProjectConfiguration } from "vitest/config";
+import { filesThatNeedPostgres, hasPostgres } from "./test/support/needs-postgres.ts";
 
 const ci = process.env.CI !== undefined && process.env.CI !== "";
 /** `npm run test:all`. */
@@ -16,10 +17,24 @@ const slowFiles = [
   "test/api/{messages-large-answers,queues-partitions,two-services}.test.ts",
   "test/docs/{operating,stuck}.test.ts",
   "test/fuzz/wide.test.ts",
+  "test/support/needs-postgres.test.ts",
   "test/history/soak.test.ts",
   "test/local/{data-folder,event-source,setup,start,stream-source}.test.ts",
   "test/tools/{cairn-identify,cairn-package,cairn-service,cairn-store,layers}.test.ts",
 ];
+
+/** In CI nothing is left out: a missing PostgreSQL fails these tests. */
+const leftOut = ci || hasPostgres() ? [] : filesThatNeedPostgres();
+
+const sayWhatWasLeftOut = (): void =>
+  console.error(`PostgreSQL is not installed, so these tests were left out:
+  ${leftOut.join("\n  ")}
+To run them, install PostgreSQL (on Debian: apt-get install postgresql), or micromamba, with which npm test installs it.`);
+
+// vitest may load this file once for each project.
+if (leftOut.length > 0 && !process.listeners("exit").some(({ name }) => name === sayWhatWasLeftOut.name)) {
+  process.on("exit", sayWhatWasLeftOut);
+}
 
 /** These share processes. With a process for each file, loading modules took a third of the CPU time. */
 const quick: TestProjectConfiguration = {
@@ -48,6 +63,7 @@ const onDynamodb: TestProjectConfiguration = {
 export default defineConfig({
   test: {
     environment: "node",
+    exclude: [...leftOut],
     globals: false,
     // Without credentials, the AWS SDK would ask the network for those of the machine.
     env: { AWS_EC2_METADATA_DISABLED: "true" },

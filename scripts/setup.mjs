@@ -17,7 +17,10 @@ import { fileURLToPath } from "node:url";
 
 const root = dirname(dirname(fileURLToPath(import.meta.url)));
 const bin = join(root, "node_modules", ".bin");
-const oldestNode = 24;
+/** The first that runs TypeScript without a flag. */
+const oldestNode = "22.18";
+/** What Lambda runs, and so the tests, too. */
+const usualNode = "24";
 const installedNode = join(bin, "node");
 /** Where Debian has a folder for each version of PostgreSQL, which is not on the PATH. */
 const debianPostgres = "/usr/lib/postgresql";
@@ -32,13 +35,18 @@ const path = [
 /** Scripts that run without development dependencies and without the CDK, which are most of the download. */
 const lean = ["local/start.ts", "cli/cairn.ts"];
 
-async function main([script, ...args]) {
+/** Scripts that build packages or templates, and need no PostgreSQL. */
+const building = /^cdk\/|^scripts\/build\/|\/(pack\.ts|cdk)$/;
+
+const [script, ...args] = process.argv.slice(2);
+const isLean = lean.includes(script);
+
+async function main() {
   if (script === undefined) fail("usage: node scripts/setup.mjs <script> [arguments]");
-  const isLean = lean.includes(script);
   if (!hasNode() && !existsSync(installedNode) && !isOnPath("micromamba")) {
     fail(`Cairn needs Node ${oldestNode} or newer, this is ${process.version}: install it from https://nodejs.org`);
   }
-  if (!isInstalled(isLean)) await installAlone(isLean);
+  if (!isInstalled()) await installAlone();
   const env = {
     ...process.env,
     PATH: path.join(delimiter),
@@ -54,14 +62,14 @@ async function main([script, ...args]) {
   follow(child);
 }
 
-const isInstalled = (isLean) => hasPackages(isLean) && missingPrograms(isLean).length === 0;
+const isInstalled = () => hasPackages() && missingPrograms().length === 0;
 
 /** Node, if this one is too old, and PostgreSQL for tests, benchmarks and the example. Without micromamba, nothing can install them. */
-function missingPrograms(isLean) {
+function missingPrograms() {
   const missing = [];
   if (!hasNode() && !existsSync(installedNode))
-    missing.push({ name: "nodejs", version: oldestNode, commands: ["node"] });
-  if (!isLean && !isOnPath("initdb"))
+    missing.push({ name: "nodejs", version: usualNode, commands: ["node"] });
+  if (!isLean && !building.test(script) && !isOnPath("initdb"))
     missing.push({ name: "postgresql", version: 18, commands: ["initdb", "postgres"] });
   return isOnPath("micromamba") ? missing : [];
 }
@@ -69,7 +77,7 @@ function missingPrograms(isLean) {
 const isOnPath = (program) => path.some((folder) => existsSync(join(folder, program)));
 
 /** Compares the lockfile with npm's list of installed packages. */
-function hasPackages(isLean) {
+function hasPackages() {
   const installed = packagesIn(join(root, "node_modules", ".package-lock.json"));
   const wanted = packagesIn(join(root, "package-lock.json"));
   return Object.entries(wanted ?? {}).every(([path, { version, integrity, optional, dev, peer }]) => {
@@ -85,15 +93,15 @@ function hasPackages(isLean) {
 const packagesIn = (lockfile) => orElse(() => JSON.parse(readFileSync(lockfile, "utf8")).packages);
 
 /** Concurrent installations would delete each other's files, so the second waits for the first. */
-async function installAlone(isLean) {
+async function installAlone() {
   const folder = join(root, ".cairn");
   const lock = join(folder, "setup.lock");
   while (!(await take(lock))) {
     await sleep(200);
-    if (isInstalled(isLean)) return;
+    if (isInstalled()) return;
   }
   try {
-    if (!isInstalled(isLean)) await install(isLean);
+    if (!isInstalled()) await install();
   } finally {
     rmSync(lock, { force: true });
     // It may contain a service's data.
@@ -131,10 +139,10 @@ function isAbandoned(lock) {
   }
 }
 
-async function install(isLean) {
+async function install() {
   process.stderr.write("installing dependencies…\n");
-  if (!hasPackages(isLean)) await installPackages(isLean);
-  for (const { name, version, commands } of missingPrograms(isLean)) {
+  if (!hasPackages()) await installPackages();
+  for (const { name, version, commands } of missingPrograms()) {
     const folder = join(root, "node_modules", ".programs", name);
     await run("micromamba", ["create", "--yes", "--prefix", folder, "--channel", "conda-forge", `${name}=${version}`]);
     mkdirSync(bin, { recursive: true });
@@ -145,7 +153,7 @@ async function install(isLean) {
   }
 }
 
-async function installPackages(isLean) {
+async function installPackages() {
   const npm = process.env.npm_execpath?.endsWith(".js")
     ? [process.execPath, process.env.npm_execpath]
     : [process.platform === "win32" ? "npm.cmd" : "npm"];
@@ -172,8 +180,10 @@ async function run(name, args, [command, ...first] = [name]) {
   fail(`the dependencies could not be installed (${name} ${args[0]}: ${ended})`);
 }
 
+/** Whether this Node can run the script. One that was installed in `node_modules` is gone after `npm ci`, while it still runs. */
 function hasNode() {
-  return Number.parseInt(process.versions.node, 10) >= oldestNode;
+  const wanted = isLean || !isOnPath("micromamba") ? oldestNode : usualNode;
+  return process.versions.node.localeCompare(wanted, "en", { numeric: true }) >= 0 && existsSync(process.execPath);
 }
 
 // Not SIGHUP: a listener would disable `nohup`.
@@ -231,4 +241,4 @@ function fail(line) {
   process.exit(1);
 }
 
-await main(process.argv.slice(2));
+await main();

@@ -10,10 +10,11 @@ import { type Counts, findMistakes } from "../../examples/orders/proof.ts";
 import { isAlive } from "../support/servers/processes.ts";
 
 const fileOf = (name: string) => fileURLToPath(new URL(`../../examples/orders/${name}`, import.meta.url));
+const program = fileURLToPath(new URL("../../examples/orders/run.ts", import.meta.url));
 
 const run = (...args: readonly string[]) =>
   new Promise<{ readonly code: unknown; readonly stdout: string; readonly stderr: string }>((resolve) => {
-    execFile(process.execPath, [fileOf("run.ts"), ...args], (error, stdout, stderr) => {
+    execFile(process.execPath, [program, ...args], (error, stdout, stderr) => {
       resolve({ code: error === null ? 0 : error.code, stdout, stderr });
     });
   });
@@ -35,7 +36,7 @@ describe("the shop", () => {
     onTestFinished(() => rm(folder, { recursive: true, force: true }));
     // PostgreSQL runs as another user if root starts the test.
     await chmod(folder, 0o777);
-    const child = spawn(process.execPath, [fileOf("run.ts")], { env: { ...process.env, TMPDIR: folder } });
+    const child = spawn(process.execPath, [program], { env: { ...process.env, TMPDIR: folder } });
     await once(child.stdout, "data");
     const pids = () =>
       globSync(join(folder, "cairn-postgres-*/data/postmaster.pid")).map((file) =>

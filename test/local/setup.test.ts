@@ -66,7 +66,7 @@ test("installs again after the lockfile has changed", async () => {
 
 test("installs Node with micromamba if this one is too old, and says where it is from if there is no micromamba", async () => {
   const file = join(clone, "scripts/setup.mjs");
-  await writeFile(file, (await readFile(file, "utf8")).replace("oldestNode = 24", "oldestNode = 99"));
+  await writeFile(file, (await readFile(file, "utf8")).replaceAll(/Node = "[\d.]+"/g, 'Node = "99"'));
   const PATH = [join(clone, "bin"), "/usr/bin", "/bin"].join(delimiter);
   const without = await end(launch(["script.mjs"], PATH));
   expect([without.code, without.stderr]).toEqual([
@@ -77,6 +77,19 @@ test("installs Node with micromamba if this one is too old, and says where it is
   expect((await end(launch(["script.mjs"], PATH))).code).toBe(7);
   expect(await realpath(join(clone, "node_modules/.bin/node"))).toBe(await realpath(process.execPath));
   expect((await end(launch(["script.mjs"], PATH))).stderr).toBe("");
+});
+
+test("installs Node again after npm has deleted the one that runs the setup", async () => {
+  const node = join(clone, "node_modules/node");
+  await mkdir(join(clone, "node_modules"));
+  await writeFile(node, "");
+  // A copy of Node would not find its libraries.
+  await writeFile(join(clone, "installed.cjs"), `process.execPath = ${JSON.stringify(node)};`);
+  await fakeNpm("rm -r node_modules; mkdir node_modules; cp package-lock.json node_modules/.package-lock.json");
+  await fakeProgram("micromamba", `mkdir -p "$4/bin"; ln -s "${process.execPath}" "$4/bin/node"`);
+  const args = ["--require=./installed.cjs", "scripts/setup.mjs", "script.mjs"];
+
+  expect(await end(spawn(process.execPath, args, { cwd: clone, env: environment() }))).toMatchObject({ code: 7 });
 });
 
 test("takes over the lock of a killed setup", async () => {
