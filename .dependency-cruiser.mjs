@@ -15,9 +15,12 @@ const awsSdk = "^node_modules/(@aws-sdk|@smithy)/";
 const awsLambdaTypes = "^node_modules/@types/aws-lambda/";
 /** The broker uses the table and the command queue only through these interfaces. */
 const ports = "^shared/(store|store/replication|transport)/port\\.ts$";
-/** Files directly in shared/, such as config.ts and version.ts. */
+/** Files directly in shared/, such as route.ts and version.ts. */
 const alone = "^shared/[^/]+\\.ts$";
-const log = "^shared/log\\.ts$";
+const log = "^shared/telemetry/";
+const runtime = "^shared/runtime/";
+/** The local service serves it. */
+const openApi = "^docs/openapi\\.json$";
 const awsErrors = "^shared/aws-errors\\.ts$";
 /** For folders that run outside Lambda. */
 const anyPackage = "^node_modules/";
@@ -31,12 +34,16 @@ const matrix = {
   "shared/broker": [domain, records, ports, log, pure, timers],
   // The list of routes says which calls are audited.
   "shared/edge": [domain, ports, log, "^cdk/routes\\.ts$", "^node_modules/(@middy|zod)/", awsLambdaTypes, pure],
+  "shared/telemetry": ["^async_hooks$"],
+  "shared/runtime": [domain, store, transport, log, "^shared/broker/", awsSdk],
   // Handlers must recognize refusals, and return a store's status as it is exported to files.
   lambdas: [
     "^shared/(broker|edge)/",
     store,
     transport,
     alone,
+    log,
+    runtime,
     "^shared/domain/(refusal|store-status)\\.ts$",
     awsLambdaTypes,
   ],
@@ -44,7 +51,10 @@ const matrix = {
   // The local service consumes the command queue, and its gateway makes the events and refusals of the service.
   local: [
     "^cdk/(functions|queue|routes|table)\\.ts$",
-    "^shared/(one-machine|domain/queue|records/write|store/(requests|sqlite|sqlite-file|stream)|transport/(port|sqlite)|edge/(parsing|problem))\\.ts$",
+    log,
+    runtime,
+    openApi,
+    "^shared/(version|domain/queue|records/write|store/(requests|sqlite|sqlite-file|stream)|transport/(port|sqlite)|edge/(parsing|problem))\\.ts$",
     anyPackage,
     anyNodeModule,
   ],
@@ -89,30 +99,22 @@ export default {
       name: "shared-folders",
       comment: "A folder of shared/ that has no row in the matrix may not import anything: add the row first.",
       severity: "error",
-      from: { path: "^shared/(?!(domain|records|store|transport|broker|edge)/)[^/]+/" },
+      from: { path: "^shared/(?!(domain|records|store|transport|telemetry|runtime|broker|edge)/)[^/]+/" },
       to: {},
     },
     {
-      name: "config-imports",
-      comment:
-        "shared/config.ts reads the environment and connects the parts for the handlers. Only lambdas/ may import it.",
+      name: "shared-files",
+      comment: "Several layers import the files directly in shared/, so these may import only the lowest one.",
       severity: "error",
       from: { path: alone, pathNot: "^shared/route\\.ts$" },
-      to: { pathNot: [alone, domain, "^shared/broker/", store, transport, "^async_hooks$"] },
-    },
-    {
-      name: "not-to-config",
-      comment: "The environment is read once, above the layers.",
-      severity: "error",
-      from: { path: "^shared/[^/]+/" },
-      to: { path: "^shared/config\\.ts$" },
+      to: { pathNot: domain },
     },
     {
       name: "not-to-tests",
       comment: "Nothing imports test/, bench/, examples/, cli/, scripts/ or docs/ but themselves and tests.",
       severity: "error",
       from: { path: "^(shared|lambdas|cdk|local)/" },
-      to: { path: "^(test|bench|examples|cli|scripts|tools|docs)/" },
+      to: { path: "^(test|bench|examples|cli|scripts|tools|docs)/", pathNot: openApi },
     },
     {
       name: "not-to-development-packages",

@@ -1,10 +1,20 @@
-import { rmSync } from "node:fs";
+import { readFileSync, rmSync } from "node:fs";
 import { fileURLToPath } from "node:url";
-import { build } from "esbuild";
+import { build, type Plugin } from "esbuild";
 import { functionsFolder } from "./constructs/handler-function.ts";
 import { lambdas } from "./routes.ts";
 
 const root = fileURLToPath(new URL("../", import.meta.url));
+
+/** Handlers import the AWS SDK on demand. This loads it while Lambda initializes the function, not during the first call. */
+const loadAwsEarly: Plugin = {
+  name: "load-aws-early",
+  setup: ({ onLoad }) =>
+    onLoad({ filter: /shared.runtime.invocation\.ts$/ }, ({ path }) => ({
+      contents: `import "./aws.ts";\n${readFileSync(path, "utf8")}`,
+      loader: "ts",
+    })),
+};
 
 /**
  * Bundles the handlers into one folder, which all functions have. Their common code is there once, and a function loads only the
@@ -26,8 +36,7 @@ export async function bundleFunctions(folder = functionsFolder): Promise<void> {
     format: "esm",
     // The SDK's ESM builds are bundled to 325 KB, its CommonJS builds (the default) to 516 KB.
     mainFields: ["module", "main"],
-    // Removes the SQLite store, which only `local/` uses (`shared/config.ts`).
-    define: { "process.env.CAIRN_FILE": "undefined" },
+    plugins: [loadAwsEarly],
     logLevel: "warning",
   });
 }

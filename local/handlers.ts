@@ -1,10 +1,10 @@
 import { randomUUID } from "node:crypto";
-import { existsSync } from "node:fs";
 import type { Context as LambdaContext } from "aws-lambda";
+import type { Invocation } from "../shared/runtime/invocation.ts";
 import { oneLine, StartFailure } from "./start-failure.ts";
 
 /** The part of Lambda's context that the handlers use. */
-export type Context = Pick<LambdaContext, "awsRequestId" | "functionName" | "getRemainingTimeInMillis">;
+export type Context = Pick<LambdaContext, "awsRequestId" | "functionName"> & Invocation;
 
 /** A Lambda handler. The caller validates its result. */
 export type Handler = (event: unknown, context: Context) => unknown;
@@ -12,11 +12,18 @@ export type Handler = (event: unknown, context: Context) => unknown;
 /** `lambda` is the function's name in `cdk/routes.ts`, such as `queues/declare`. */
 export type LoadHandler = (lambda: string) => Promise<Handler>;
 
+/** The handlers, working for this service or feed. */
+export const handlersOf =
+  (owner: Pick<Invocation, "service" | "feed">): LoadHandler =>
+  async (lambda) => {
+    const handler = await loadLambda(lambda);
+    return (event, context) => handler(event, { ...context, ...owner });
+  };
+
 /** Throws `StartFailure` if `lambdas/<lambda>.ts` does not export a handler. */
 export async function loadLambda(lambda: string): Promise<Handler> {
-  const url = new URL(`../lambdas/${lambda}.ts`, import.meta.url);
-  if (!existsSync(url)) throw new StartFailure(`lambdas/${lambda}.ts is missing`);
-  const { handler } = await import(url.href).catch((error) => {
+  // esbuild bundles all files that match this pattern, so a new function needs no entry in a list here.
+  const { handler } = await import(/* @vite-ignore */ `../lambdas/${lambda}.ts`).catch((error) => {
     throw new StartFailure(`cannot load lambdas/${lambda}.ts: ${oneLine(error)}`);
   });
   if (typeof handler !== "function") throw new StartFailure(`lambdas/${lambda}.ts exports no handler`);

@@ -1,10 +1,28 @@
+import { isIPv6 } from "node:net";
 import { resolve } from "node:path";
+import { parseArgs } from "node:util";
 import { StartFailure } from "./start-failure.ts";
 
-/** The settings from the environment variables. Paths are absolute. */
+/** Each option takes precedence over its environment variable (see `helpText`), and is checked like it. */
+export interface StartOptions {
+  readonly port?: number | string | undefined;
+  readonly host?: string | undefined;
+  readonly allowHosts?: readonly string[] | undefined;
+  readonly dataDir?: string | undefined;
+  readonly tableName?: string | undefined;
+  readonly dynamodbEndpoint?: string | undefined;
+  readonly sqsEndpoint?: string | undefined;
+  readonly scheduleSeconds?: number | string | undefined;
+  readonly replicas?: string | undefined;
+}
+
+/** Paths are absolute. */
 export interface Settings {
   /** 0 = any free port. */
   readonly port: number;
+  /** This and `allowHosts` are written as in a URL. */
+  readonly host: string;
+  readonly allowHosts: readonly string[];
   readonly dataDir: string;
   readonly tableName: string;
   /** If undefined, the table is in the data folder. */
@@ -23,27 +41,55 @@ export interface ReplicaTable {
 }
 
 /** An empty variable counts as not set. Throws `StartFailure` with the name of an invalid one. */
-export function readSettings(env: NodeJS.ProcessEnv): Settings {
+export function readSettings(env: NodeJS.ProcessEnv, options: StartOptions = {}): Settings {
+  const table = options.tableName ?? (env.CAIRN_TABLE || "cairn");
+  const seconds = String(options.scheduleSeconds ?? env.CAIRN_SCHEDULE_SECONDS ?? "");
+  const allowed = options.allowHosts?.join(",") || env.CAIRN_ALLOW_HOST || "";
   return {
-    port: wholeNumber("PORT", env.PORT || "8080", 65_535),
-    dataDir: resolve(env.CAIRN_DATA || ".cairn"),
-    tableName: tableName("CAIRN_TABLE", env.CAIRN_TABLE || "cairn"),
-    dynamodbEndpoint: endpoint("DYNAMODB_ENDPOINT", env.DYNAMODB_ENDPOINT),
-    sqsEndpoint: endpoint("SQS_ENDPOINT", env.SQS_ENDPOINT),
-    scheduleSeconds: env.CAIRN_SCHEDULE_SECONDS
-      ? wholeNumber("CAIRN_SCHEDULE_SECONDS", env.CAIRN_SCHEDULE_SECONDS, 86_400)
-      : undefined,
-    replicas: replicas(env.CAIRN_REPLICAS || "", env.CAIRN_TABLE || "cairn"),
+    port: wholeNumber(
+      options.port === undefined ? "PORT" : "--port",
+      String(options.port ?? (env.PORT || 8080)),
+      65_535,
+    ),
+    host: hostName("--host (CAIRN_HOST)", options.host ?? (env.CAIRN_HOST || "127.0.0.1")),
+    allowHosts: (allowed.match(/[^\s,]+/g) ?? []).map((name) =>
+      // A name is allowed with every port.
+      hostName("--allow-host (CAIRN_ALLOW_HOST)", isIPv6(name) ? name : name.replace(/:\d+$/, "")),
+    ),
+    dataDir: resolve(options.dataDir || env.CAIRN_DATA || ".cairn"),
+    tableName: tableName("CAIRN_TABLE", table),
+    dynamodbEndpoint: endpoint("DYNAMODB_ENDPOINT", options.dynamodbEndpoint ?? env.DYNAMODB_ENDPOINT),
+    sqsEndpoint: endpoint("SQS_ENDPOINT", options.sqsEndpoint ?? env.SQS_ENDPOINT),
+    scheduleSeconds: seconds ? wholeNumber("CAIRN_SCHEDULE_SECONDS", seconds, 86_400) : undefined,
+    replicas: replicas(options.replicas ?? env.CAIRN_REPLICAS ?? "", table),
   };
 }
 
+/** The arguments of `npm start`. Throws if they are invalid. */
+export function readArguments(args: readonly string[]): StartOptions {
+  const options = { host: { type: "string" }, "allow-host": { type: "string", multiple: true } } as const;
+  for (const token of parseArgs({ args, options, strict: false, tokens: true }).tokens) {
+    if (token.kind !== "option" || !Object.hasOwn(options, token.name)) {
+      throw new StartFailure(`unknown argument ${args[token.index]}: see --help`);
+    }
+    if (token.value === undefined) throw new StartFailure(`${token.rawName} needs a value: see --help`);
+  }
+  const { values } = parseArgs({ args, options });
+  return { host: values.host, allowHosts: values["allow-host"] };
+}
+
 export const helpText = `Usage: npm start
+       npm start -- [--host ADDRESS] [--allow-host NAME]...
        npm start -- --help
 
-Starts Cairn on this machine, in one process, on 127.0.0.1 only. Ctrl-C stops it.
+Starts Cairn on this machine, in one process. Ctrl-C stops it.
 Settings are environment variables:
 
   PORT                    port of the HTTP API; 0 = any free port    [8080]
+  CAIRN_HOST              or --host: the address to listen on; the
+                          service checks no signatures               [127.0.0.1]
+  CAIRN_ALLOW_HOST        or --allow-host: more host names that
+                          callers may use, as name,...               [none]
   CAIRN_DATA              data folder, for one service at a time     [.cairn/]
   CAIRN_TABLE             name of the table; created if missing      [cairn]
   DYNAMODB_ENDPOINT       keep the table in this DynamoDB            [none]
@@ -67,6 +113,13 @@ function wholeNumber(name: string, text: string, max: number): number {
     throw new StartFailure(`${name} must be a whole number from 0 to ${max}, not "${text}"`);
   }
   return value;
+}
+
+function hostName(setting: string, text: string): string {
+  const name = isIPv6(text) ? `[${text}]` : text;
+  const url = /^([\w.-]+|\[[\da-f:.]+\])$/i.test(name) ? URL.parse(`http://${name}`) : null;
+  if (url === null) throw new StartFailure(`${setting} must be a host name or an IP address, not "${text}"`);
+  return url.hostname;
 }
 
 function endpoint(name: string, text: string | undefined): string | undefined {

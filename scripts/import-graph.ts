@@ -54,7 +54,7 @@ function node(folder: string): string {
   return `${folder.replaceAll(/\W/g, "_")}["${folder}"]`;
 }
 
-/** Such as `shared/store`, `lambdas` or `shared/config.ts`; undefined for packages and omitted folders. */
+/** Such as `shared/store`, `lambdas` or `shared/runtime/invocation.ts`; undefined for packages and omitted folders. */
 function folderOf(path: string): string | undefined {
   const [top = "", second = ""] = path.split("/");
   if (!folders.includes(top) || omitted.has(top)) return undefined;

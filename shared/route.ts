@@ -1,8 +1,9 @@
-import { type CallScope, openCall } from "./config.ts";
 import type { Refusal } from "./domain/refusal.ts";
 import type { Call, RouteSpec } from "./edge/parsing.ts";
 import { type Submitted, submitResponse } from "./edge/responses/results.ts";
 import { routeWith } from "./edge/route.ts";
+import { openCall } from "./runtime/invocation.ts";
+import type { CallScope } from "./runtime/service.ts";
 
 /** Makes the handler of a route. */
 export const route = routeWith(openCall);

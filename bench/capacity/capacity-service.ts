@@ -1,9 +1,9 @@
 import { mkdtemp, rm } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
-import type { ConsumedCapacity } from "@aws-sdk/client-dynamodb";
+import type { ConsumedCapacity, DynamoDBClient } from "@aws-sdk/client-dynamodb";
 import { consumers, routes } from "../../cdk/routes.ts";
-import type { Handler } from "../../local/handlers.ts";
+import { handlersOf } from "../../local/handlers.ts";
 import { serve } from "../../local/http/serve.ts";
 import { readSettings } from "../../local/settings.ts";
 import { awsEnvironment, setEnvironment } from "../../local/storage/credentials.ts";
@@ -11,6 +11,9 @@ import { ensureQueues } from "../../local/storage/queues.ts";
 import { ensureTable } from "../../local/storage/table.ts";
 import { startEventSources } from "../../local/triggers/event-source.ts";
 import { sqsSources } from "../../local/triggers/sqs-source.ts";
+import { onDynamodb, onSqs } from "../../shared/runtime/aws.ts";
+import { createService } from "../../shared/runtime/service.ts";
+import { tableClient } from "../../shared/store/client.ts";
 import { Receipt } from "../../shared/store/receipt.ts";
 import { openEngines } from "../../test/support/servers/engines.ts";
 import type { Units } from "../support/client.ts";
@@ -27,23 +30,23 @@ export interface CapacityService {
   stop(): Promise<void>;
 }
 
-/** Uses a temporary folder or `DYNAMODB_ENDPOINT`. Can be called only once in a process. */
+/** Uses a temporary folder or `DYNAMODB_ENDPOINT`. */
 export const startCapacityService = async (): Promise<CapacityService> => {
   const dataDir = await mkdtemp(join(tmpdir(), "cairn-bench-"));
   const settings = readSettings({ ...process.env, CAIRN_DATA: dataDir });
   const engines = await openEngines(settings);
   const removeData = () => rm(dataDir, { recursive: true, force: true, maxRetries: 5 });
-  setEnvironment({
-    ...awsEnvironment(process.env, [settings.dynamodbEndpoint, settings.sqsEndpoint]),
-    CAIRN_TABLE: settings.tableName,
-    DYNAMODB_ENDPOINT: engines.dynamodbEndpoint,
-    SQS_ENDPOINT: engines.sqsEndpoint,
-  });
+  setEnvironment(awsEnvironment(process.env, [settings.dynamodbEndpoint, settings.sqsEndpoint]));
   try {
     await ensureTable(engines.dynamodbEndpoint, settings.tableName);
     const queues = await ensureQueues(engines.sqsEndpoint, settings.tableName);
-    setEnvironment({ CAIRN_COMMAND_QUEUE_URL: queues.commands.url });
-    const { steps, spent } = await countTableCalls();
+    const client = tableClient(engines.dynamodbEndpoint);
+    const service = createService({
+      ...onDynamodb(settings.tableName, engines.dynamodbEndpoint, client),
+      ...onSqs(queues.commands.url, engines.sqsEndpoint),
+    });
+    const loadHandler = handlersOf({ service });
+    const { steps, spent } = countTableCalls(client);
     const whileConsuming = async <T>(work: () => Promise<T>): Promise<T> => {
       const sources = await startEventSources({
         consumers,
@@ -70,17 +73,7 @@ export const startCapacityService = async (): Promise<CapacityService> => {
   }
 };
 
-/** Not the one of `local/`: handlers and counter must share the connection of `shared/config.ts`. */
-const loadHandler = async (lambda: string): Promise<Handler> => {
-  const [folder, file = ""] = lambda.split("/");
-  const module =
-    file === "" ? await import(`../../lambdas/${folder}.ts`) : await import(`../../lambdas/${folder}/${file}.ts`);
-  return module.handler as Handler;
-};
-
-/** Loads `shared/config.ts` late, because it reads the environment that is set above. */
-const countTableCalls = async (): Promise<Pick<CapacityService, "steps" | "spent">> => {
-  const { client } = await import("../../shared/config.ts");
+const countTableCalls = (client: DynamoDBClient): Pick<CapacityService, "steps" | "spent"> => {
   const steps = lockstep();
   const receipt = new Receipt();
   client.middlewareStack.add(

@@ -1,5 +1,5 @@
 import { routes } from "../../cdk/routes.ts";
-import { contextOf } from "../../local/handlers.ts";
+import { contextOf, handlersOf } from "../../local/handlers.ts";
 import { openGateway } from "../../local/http/gateway.ts";
 import type { Store } from "../../shared/store/port.ts";
 import { AwsStore } from "../../test/support/aws-store.ts";
@@ -26,12 +26,14 @@ export const withAwsService = async <T>(table: AwsTable, work: (service: AwsServ
   console.error = () => {};
   try {
     await backend.createTable(TABLE);
-    const { handlers } = await backend.load(TABLE, await backend.queues.of(TABLE), {
+    const { service } = await backend.load(TABLE, await backend.queues.of(TABLE), {
       call: (_, next) => next(),
       attempt: (send) => send(),
     });
-    const loadHandler = async (lambda: string) => async (event: unknown) =>
-      (await handlers.get(lambda)?.())?.handler(event, contextOf(lambda, TIMEOUT_MS));
+    const loadHandler = async (lambda: string) => {
+      const handler = await handlersOf({ service })(lambda);
+      return (event: unknown) => handler(event, contextOf(lambda, TIMEOUT_MS));
+    };
     const gateway = await openGateway({ routes, loadHandler });
     return await work({ fetch: fetchThrough(gateway), table, store: backend.store(TABLE) });
   } finally {

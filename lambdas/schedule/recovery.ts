@@ -1,8 +1,8 @@
 import { sweepAll } from "../../shared/broker/core/sweep.ts";
 import { recoverAll } from "../../shared/broker/transactions/recovery.ts";
-import { openCall } from "../../shared/config.ts";
 import { scheduled } from "../../shared/edge/triggers.ts";
-import { logProblem, reportMetrics } from "../../shared/log.ts";
+import { openCall } from "../../shared/runtime/invocation.ts";
+import { logProblem } from "../../shared/telemetry/log.ts";
 
 /** CloudWatch accepts log lines of at most 256 KB. */
 const NAMES_PER_LINE = 100;
@@ -14,7 +14,7 @@ export const handler = scheduled(openCall, async (context) => {
   const swept = await sweepAll(context, isRecovered);
   const unreadable = [...recovered.unreadable, ...swept.unreadable.map(({ pk, sk }) => `record ${pk} ${sk}`)];
   const { left, inDoubt, inDoubtSeconds } = recovered;
-  reportMetrics({
+  context.metrics?.report({
     InDoubtBranches: inDoubt,
     InDoubtSeconds: inDoubtSeconds,
     UnrecoveredRecords: unreadable.length + left.length,

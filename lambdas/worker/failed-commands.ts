@@ -1,5 +1,5 @@
 import { consumeFailed } from "../../shared/broker/async/worker.ts";
-import { openCall } from "../../shared/config.ts";
 import { queued } from "../../shared/edge/triggers.ts";
+import { openCall } from "../../shared/runtime/invocation.ts";
 
 export const handler = queued(openCall, consumeFailed);

@@ -1,7 +1,7 @@
 import type { Route } from "../../cdk/routes.ts";
 import { requestTooLarge } from "../../shared/edge/problem.ts";
-import { contextOf, type LoadHandler, loadLambda } from "../handlers.ts";
-import { logLine } from "../json-log.ts";
+import { contextOf, type LoadHandler } from "../handlers.ts";
+import { logLine } from "../log-line.ts";
 import { oneLine } from "../start-failure.ts";
 import { withinMs } from "../within.ts";
 import { httpEvent, type Incoming, type MatchedRequest } from "./event.ts";
@@ -9,7 +9,7 @@ import { jsonBytes, MAX_PAYLOAD_BYTES, problemReply, type Reply, replyFrom } fro
 
 export interface GatewayOptions {
   readonly routes: readonly Route[];
-  readonly loadHandler?: LoadHandler;
+  readonly loadHandler: LoadHandler;
   /** After this time the caller gets 503. The handler is not stopped. */
   readonly timeoutMs?: number;
   /** Gets one line for each failure of a handler. */
@@ -20,7 +20,7 @@ const maxTimeoutMs = 30_000;
 
 /** Throws `StartFailure` if a handler is missing. */
 export async function openGateway(options: GatewayOptions) {
-  const { routes, loadHandler = loadLambda, timeoutMs = maxTimeoutMs, log = logLine } = options;
+  const { routes, loadHandler, timeoutMs = maxTimeoutMs, log = logLine } = options;
   const names = [...new Set(routes.map((route) => route.lambda))];
   const loaded = await Promise.all(names.map(async (name) => [name, await loadHandler(name)] as const));
   const patterns = routes

@@ -1,21 +1,31 @@
 import { randomUUID } from "node:crypto";
 import { once } from "node:events";
-import { readFile } from "node:fs/promises";
 import { createServer, type IncomingMessage, type Server, type ServerResponse } from "node:http";
 import type { AddressInfo, Socket } from "node:net";
 import { StartFailure } from "../start-failure.ts";
 import { drain, readBody } from "./body.ts";
-import { docsPage } from "./docs-page.ts";
 import { type Gateway, type GatewayOptions, openGateway, replyTo } from "./gateway.ts";
+import { pageFor } from "./pages.ts";
 import { problemReply, type Reply, send } from "./reply.ts";
 import { foreignPage } from "./web-pages.ts";
 
-export interface ServeOptions extends GatewayOptions {
+export interface Listening {
   /** Default: 0, any free port. */
-  readonly port?: number;
+  readonly port?: number | undefined;
+  /** The address to listen on, as in a URL. Default: 127.0.0.1. */
+  readonly host?: string;
+  /** More names by which callers may know the service. */
+  readonly allowHosts?: readonly string[];
+  /** How long `close` waits for running calls. Default: 3 s. */
+  readonly shutdownMs?: number;
 }
 
-/** `close` stops listening, waits up to 3 s for running calls, and then closes all connections. */
+export interface ServeOptions extends GatewayOptions, Listening {
+  /** For the Date header, with which clients compare the end of a lease. */
+  readonly clock?: (() => number) | undefined;
+}
+
+/** `close` stops listening, waits for running calls, and then closes all connections. */
 export interface HttpApi {
   readonly baseUrl: string;
   readonly port: number;
@@ -27,35 +37,33 @@ const maxBodyBytes = 10 * 1024 * 1024;
 const shutdownTimeoutMs = 3_000;
 
 /**
- * Serves the routes on 127.0.0.1 like an HTTP API with payload format 2.0. The handlers run in this process. Throws
+ * Serves the routes like an HTTP API with payload format 2.0. The handlers run in this process. Throws
  * `StartFailure` if a handler is missing or the port is in use.
  */
 export async function serve(options: ServeOptions): Promise<HttpApi> {
-  const gateway = await openGateway(options);
+  const { host = "127.0.0.1", allowHosts = [], clock = Date.now, shutdownMs = shutdownTimeoutMs } = options;
+  const site: Site = { gateway: await openGateway(options), names: [host, ...allowHosts], clock };
   // Longer than the minute for which many clients keep a connection.
   const server = createServer({ keepAliveTimeout: 65_000 }, (request, response) => {
-    void answer(gateway, request, response, server);
+    void answer(site, request, response, server);
   });
   server.on("clientError", refuseUnreadable);
-  const port = await listen(server, options.port ?? 0);
-  return { port, baseUrl: `http://127.0.0.1:${port}`, close: () => close(server) };
+  const port = await listen(server, host, options.port ?? 0);
+  return { port, baseUrl: `http://${host}:${port}`, close: () => close(server, shutdownMs) };
 }
 
-async function answer(
-  gateway: Gateway,
-  request: IncomingMessage,
-  response: ServerResponse,
-  server: Server,
-): Promise<void> {
+interface Site {
+  readonly gateway: Gateway;
+  readonly names: readonly string[];
+  readonly clock: () => number;
+}
+
+async function answer(site: Site, request: IncomingMessage, response: ServerResponse, server: Server): Promise<void> {
   response.on("error", () => {});
   const requestId = randomUUID();
   let reply: Reply;
   try {
-    const refused = foreignPage(request.headers);
-    if (refused !== undefined) reply = problemReply({ refusal: "forbidden", detail: refused });
-    else if (request.method === "GET" && request.url === "/docs") reply = await docsReply();
-    else if (request.method === "GET" && request.url === "/" && isBrowser(request)) reply = toDocs;
-    else reply = await replyTo(gateway, request, () => readBody(request, maxBodyBytes), requestId);
+    reply = await replyOf(site, request, requestId);
   } catch {
     // The client closed the connection while it was sending.
     response.destroy();
@@ -63,42 +71,40 @@ async function answer(
   }
   if (!request.complete || !server.listening) response.setHeader("connection", "close");
   response.setHeader("apigw-requestid", requestId);
+  response.setHeader("date", new Date(site.clock()).toUTCString());
   send(response, reply);
   await drain(request, shutdownTimeoutMs);
   response.end();
 }
 
-/** Programs get the same 404 as from API Gateway. */
-const isBrowser = ({ headers }: IncomingMessage): boolean => headers.accept?.includes("text/html") === true;
-
-const toDocs: Reply = { status: 302, headers: { location: "/docs" }, body: Buffer.alloc(0) };
-
-/** Only the local service has this page. */
-async function docsReply(): Promise<Reply> {
-  const document = await readFile(new URL("../../docs/openapi.json", import.meta.url), "utf8");
-  return {
-    status: 200,
-    headers: {
-      "content-type": "text/html; charset=utf-8",
-      "content-security-policy": "default-src 'none'; style-src 'unsafe-inline'",
-    },
-    body: Buffer.from(docsPage(JSON.parse(document))),
-  };
+async function replyOf({ gateway, names }: Site, request: IncomingMessage, requestId: string): Promise<Reply> {
+  const refused = foreignPage(request.headers, [...names, calledAddress(request.socket)]);
+  if (refused !== undefined) return problemReply({ refusal: "forbidden", detail: refused });
+  const [path = ""] = (request.url ?? "").split("?");
+  // Tools that wait for a service ask with HEAD. Node leaves out the body of the response.
+  if (request.method === "HEAD" && path === "/health") request.method = "GET";
+  return (await pageFor(request, path)) ?? replyTo(gateway, request, () => readBody(request, maxBodyBytes), requestId);
 }
 
-async function listen(server: Server, port: number): Promise<number> {
+/** As in a URL. A service that listens on all addresses learns each of them from a call. */
+function calledAddress({ localAddress = "127.0.0.1" }: Socket): string {
+  const address = localAddress.replace(/^::ffff:/, "");
+  return address.includes(":") ? `[${address}]` : address;
+}
+
+async function listen(server: Server, host: string, port: number): Promise<number> {
   try {
-    await once(server.listen(port, "127.0.0.1"), "listening");
+    await once(server.listen({ port, host: host.replace(/^\[|\]$/g, "") }), "listening");
   } catch (error) {
     const { code, message } = error as NodeJS.ErrnoException;
     if (code === "EADDRINUSE") throw new StartFailure(`port ${port} is in use: set PORT to another one`);
-    throw new StartFailure(`cannot listen on port ${port}: ${message}`);
+    throw new StartFailure(`cannot listen on ${host}:${port}: ${message}`);
   }
   return (server.address() as AddressInfo).port;
 }
 
-async function close(server: Server): Promise<void> {
-  const timer = setTimeout(() => server.closeAllConnections(), shutdownTimeoutMs);
+async function close(server: Server, withinMs: number): Promise<void> {
+  const timer = setTimeout(() => server.closeAllConnections(), withinMs);
   await once(server.close(), "close");
   clearTimeout(timer);
 }

@@ -11,10 +11,9 @@ import { SqliteTable } from "../../shared/store/sqlite.ts";
 import { SqliteFile } from "../../shared/store/sqlite-file.ts";
 import { imagesOf } from "../../shared/store/stream.ts";
 import type { CommandQueue } from "../../shared/transport/port.ts";
-import { logLine } from "../json-log.ts";
+import { logLine } from "../log-line.ts";
 import { oneLine, StartFailure } from "../start-failure.ts";
 import { fileOf } from "./data-folder.ts";
-import { queueNameOf } from "./queues.ts";
 
 const engineFile = (dataDir: string): string => join(dataDir, "table.db");
 
@@ -57,6 +56,7 @@ export function removeNote(dataDir: string): void {
 export async function importCommands(dataDir: string, tableName: string, commands: CommandQueue): Promise<void> {
   const path = join(dataDir, "queues", "fauxqs.db");
   if (!hasTable(path, "sqs_messages")) return;
+  const { queueNameOf } = await import("./queues.ts");
   const waiting = "FROM sqs_messages WHERE queue_name = ? AND sent_timestamp > ?";
   const values = [queueNameOf(tableName, "commands"), Date.now() - queues.commands.retentionSeconds * 1_000];
   const rows = run(path, `SELECT * ${waiting} ORDER BY sent_timestamp, sequence_number`, ...values);

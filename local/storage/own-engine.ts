@@ -6,7 +6,7 @@ import type { Key } from "../../shared/records/write.ts";
 import { toItem } from "../../shared/store/requests.ts";
 import { SqliteStore, SqliteTable } from "../../shared/store/sqlite.ts";
 import { SqliteFile } from "../../shared/store/sqlite-file.ts";
-import { logLine } from "../json-log.ts";
+import { logLine } from "../log-line.ts";
 import { StartFailure } from "../start-failure.ts";
 import { fileOf, tryLock } from "./data-folder.ts";
 import { hasRecords, removeNote } from "./engine-files.ts";

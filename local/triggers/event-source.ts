@@ -3,8 +3,8 @@ import type { Message } from "@aws-sdk/client-sqs";
 import { functionSeconds } from "../../cdk/functions.ts";
 import type { QueueName } from "../../cdk/queue.ts";
 import type { QueueConsumer } from "../../cdk/routes.ts";
-import { contextOf, type Handler, type LoadHandler, loadLambda } from "../handlers.ts";
-import { logLine } from "../json-log.ts";
+import { contextOf, type Handler, type LoadHandler } from "../handlers.ts";
+import { logLine } from "../log-line.ts";
 import { type Running, together } from "../shutdown.ts";
 import { oneLine } from "../start-failure.ts";
 import { withinMs } from "../within.ts";
@@ -27,7 +27,7 @@ export interface MessageSource {
 export interface EventSourcesWanted {
   readonly consumers: readonly QueueConsumer[];
   readonly queues: Readonly<Record<QueueName, MessageSource>>;
-  readonly loadHandler?: LoadHandler;
+  readonly loadHandler: LoadHandler;
   /** Gets one line for each failure. */
   readonly log?: (line: string) => void;
 }
@@ -42,7 +42,7 @@ const pauseAfterFailureMs = 1_000;
 export async function startEventSources({
   consumers,
   queues,
-  loadHandler = loadLambda,
+  loadHandler,
   log = logLine,
 }: EventSourcesWanted): Promise<Running> {
   const handlers = await Promise.all(consumers.map(({ lambda }) => loadHandler(lambda)));

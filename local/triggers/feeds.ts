@@ -1,15 +1,14 @@
 import { createHash } from "node:crypto";
-import { once } from "node:events";
 import { join } from "node:path";
-import { setTimeout as sleep } from "node:timers/promises";
-import { Worker } from "node:worker_threads";
-import { logLine } from "../json-log.ts";
+import { replicaFeed } from "../../cdk/routes.ts";
+import { createFeed } from "../../shared/runtime/feed.ts";
+import { handlersOf } from "../handlers.ts";
+import { logLine } from "../log-line.ts";
 import type { ReplicaTable } from "../settings.ts";
 import { type Running, together } from "../shutdown.ts";
-import { oneLine } from "../start-failure.ts";
 import { regionIn } from "../storage/credentials.ts";
 import { makePrivateFolder } from "../storage/data-folder.ts";
-import type { TableStream } from "./stream-source.ts";
+import { StreamSource } from "./stream-source.ts";
 
 export interface FeedsWanted {
   readonly replicas: readonly ReplicaTable[];
@@ -20,47 +19,23 @@ export interface FeedsWanted {
   readonly dataDir: string;
 }
 
-const pauseBeforeRestartMs = 500;
-
-/** Starts a thread for each replica, because the function that updates one takes its table from the environment. */
+/** Updates each replica from the table's stream. */
 export function startFeeds(wanted: FeedsWanted): Running {
   if (wanted.replicas.length > 0) makePrivateFolder(wanted.dataDir);
-  return together(wanted.replicas.map((replica) => keepRunning(wanted, replica)));
+  return together(wanted.replicas.map((replica) => startFeed(wanted, replica)));
 }
 
-function keepRunning(wanted: FeedsWanted, replica: ReplicaTable): Running {
-  let isStopping = false;
-  let thread: Worker | undefined;
-  const running = (async () => {
-    while (!isStopping) {
-      thread = start(wanted, replica);
-      const ended = await once(thread, "exit").then(([code]) => `exit code ${code}`, oneLine);
-      if (isStopping) break;
-      logLine(`the thread that updates replica ${replica.tableName} ended (${ended}) and will be restarted`);
-      await sleep(pauseBeforeRestartMs);
-    }
-  })();
-  return {
-    stop: () => {
-      isStopping = true;
-      thread?.postMessage("stop");
-      return running;
-    },
-  };
-}
-
-function start({ tableName, dynamodbEndpoint, dataDir }: FeedsWanted, replica: ReplicaTable): Worker {
+function startFeed({ tableName, dynamodbEndpoint, dataDir }: FeedsWanted, replica: ReplicaTable): Running {
   const endpoint = replica.endpoint ?? dynamodbEndpoint;
-  const region = regionIn(new URL(endpoint).hostname);
-  const positionFile = join(dataDir, `replica-${nameOf(replica)}.json`);
-  return new Worker(new URL("replicate.ts", import.meta.url), {
-    workerData: { endpoint: dynamodbEndpoint, tableName, positionFile } satisfies TableStream,
-    env: {
-      ...process.env,
-      CAIRN_REPLICA_TABLE: replica.tableName,
-      CAIRN_REPLICA_ENDPOINT: endpoint,
-      ...(region !== undefined && { CAIRN_REPLICA_REGION: region }),
-    },
+  const feed = createFeed(replica.tableName, endpoint, regionIn(new URL(endpoint).hostname));
+  const handler = handlersOf({ feed })(replicaFeed.lambda);
+  return new StreamSource({
+    ...replicaFeed,
+    endpoint: dynamodbEndpoint,
+    tableName,
+    positionFile: join(dataDir, `replica-${nameOf(replica)}.json`),
+    handler: async (event, context) => (await handler)(event, context),
+    log: (line) => logLine(`replica ${replica.tableName}: ${line}`),
   });
 }
 

@@ -1,6 +1,6 @@
 import type { ScheduledFunction } from "../../cdk/routes.ts";
-import { contextOf, type Handler, type LoadHandler, loadLambda } from "../handlers.ts";
-import { logLine } from "../json-log.ts";
+import { contextOf, type Handler, type LoadHandler } from "../handlers.ts";
+import { logLine } from "../log-line.ts";
 import { type Running, together } from "../shutdown.ts";
 import { oneLine } from "../start-failure.ts";
 import { withinMs } from "../within.ts";
@@ -9,7 +9,7 @@ export interface ScheduleOptions {
   readonly schedules: readonly ScheduledFunction[];
   /** Overrides `rateMinutes`; 0 = never. */
   readonly everySeconds?: number | undefined;
-  readonly loadHandler?: LoadHandler;
+  readonly loadHandler: LoadHandler;
   /** Gets one line for each failure. */
   readonly log?: (line: string) => void;
 }
@@ -18,19 +18,25 @@ export interface ScheduleOptions {
 const timeoutMs = 15 * 60_000;
 const shutdownTimeoutMs = 3_000;
 
-/** Invokes each function like EventBridge, first after one period. Runs of a function never overlap. */
+/** Invokes each function like EventBridge, first after one period. Its periodic runs never overlap. */
 export async function startSchedule({
   schedules,
   everySeconds,
-  loadHandler = loadLambda,
+  loadHandler,
   log = logLine,
-}: ScheduleOptions): Promise<Running> {
-  const running = schedules.map(async ({ lambda, rateMinutes }) => {
-    const handler = await loadHandler(lambda);
-    const periodMs = (everySeconds ?? rateMinutes * 60) * 1_000;
-    return periodMs === 0 ? [] : [repeat(periodMs, () => invoke(lambda, handler, log))];
-  });
-  return together((await Promise.all(running)).flat());
+}: ScheduleOptions): Promise<Running & { runNow(): Promise<void> }> {
+  const jobs = await Promise.all(
+    schedules.map(async ({ lambda, rateMinutes }) => {
+      const handler = await loadHandler(lambda);
+      return { periodMs: (everySeconds ?? rateMinutes * 60) * 1_000, run: () => invoke(lambda, handler, log) };
+    }),
+  );
+  return {
+    ...together(jobs.filter(({ periodMs }) => periodMs > 0).map(({ periodMs, run }) => repeat(periodMs, run))),
+    runNow: async () => {
+      await Promise.all(jobs.map(({ run }) => run()));
+    },
+  };
 }
 
 function repeat(periodMs: number, work: () => Promise<void>): Running {

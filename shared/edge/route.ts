@@ -5,7 +5,7 @@
 import middy from "@middy/core";
 import { auditedRoutes } from "../../cdk/routes.ts";
 import { isRefusal, type Refusal, refuse } from "../domain/refusal.ts";
-import { errorText, logAction, logProblem, withLogFields } from "../log.ts";
+import { errorText, logAction, logProblem, withLogFields } from "../telemetry/log.ts";
 import { type Call, callerOf, type HttpEvent, parseCall, parseTrace, type RouteSpec } from "./parsing.ts";
 import { problemOf } from "./problem.ts";
 
@@ -16,6 +16,9 @@ export interface CallContext {
   /** Resolves when the replicas have everything that the call has read and written. */
   waitForReplicas?(): Promise<void>;
 }
+
+/** Creates the context of one call. */
+export type Open<C> = (invocation: { getRemainingTimeInMillis(): number }) => C | Promise<C>;
 
 export interface RouteResponse {
   readonly httpStatus: number;
@@ -31,11 +34,11 @@ interface LambdaResponse {
 }
 
 /**
- * `open` creates the context of one call. `isOver`: its time is up, or the caller of a local service has hung up. The route's function `run` returns a refusal or a result, of which `respond` makes the
+ * The route's function `run` returns a refusal or a result, of which `respond` makes the
  * response. What isn't a `RouteResponse` is the body of a response 200; without a body, it is 204.
  */
 export const routeWith =
-  <C extends CallContext>(open: (remainingMs: number, isOver: () => boolean) => C) =>
+  <C extends CallContext>(open: Open<C>) =>
   <B extends object = object, Q extends object = object, R = object>(
     spec: RouteSpec<B, Q>,
     run: (context: C, call: Call<B, Q>) => Promise<R | Refusal>,
@@ -43,8 +46,7 @@ export const routeWith =
   ) => {
     const handler = middy<HttpEvent, LambdaResponse>().handler((event, lambdaContext) =>
       withLogFields(logFieldsOf(event), async () => {
-        const remainingMs = () => lambdaContext.getRemainingTimeInMillis();
-        const context = open(remainingMs(), () => remainingMs() <= 0);
+        const context = await open(lambdaContext);
         const answer = async (): Promise<LambdaResponse> => {
           const call = parseCall(spec, event);
           const response = isRefusal(call)

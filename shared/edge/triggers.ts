@@ -1,8 +1,8 @@
 /** The middy stacks of functions that consume an SQS queue, run by schedule, or read the table's stream. */
 import middy from "@middy/core";
 import type { DynamoDBRecord, DynamoDBStreamEvent, SQSBatchResponse, SQSEvent, SQSRecord } from "aws-lambda";
-import { invocationFields, logProblem, withLogFields } from "../log.ts";
-import type { CallContext } from "./route.ts";
+import { invocationFields, logProblem, withLogFields } from "../telemetry/log.ts";
+import type { CallContext, Open } from "./route.ts";
 
 export interface ReceivedMessage {
   /** SQS's message id: the same at each delivery. A message that was sent twice has two ids. */
@@ -32,13 +32,13 @@ const MARGIN_SECONDS = 5;
  * are logged and dropped.
  */
 export const queued = <C extends ConsumerContext>(
-  open: (remainingMs: number) => C,
+  open: Open<C>,
   consume: (context: C, messages: readonly ReceivedMessage[]) => Promise<number>,
 ) =>
   middy<SQSEvent, SQSBatchResponse>().handler((event, lambdaContext) =>
     withLogFields(invocationFields(lambdaContext), async () => {
       const remainingMs = lambdaContext.getRemainingTimeInMillis();
-      const context = open(remainingMs);
+      const context = await open(lambdaContext);
       const seconds = Math.ceil(remainingMs / 1_000) + MARGIN_SECONDS;
       for (const { eventSourceARN: queueArn, receiptHandle: receipt } of event.Records) {
         // Runs concurrently with the work; `drain` waits for it.
@@ -100,13 +100,10 @@ const tryRead = (record: SQSRecord): readonly ReceivedMessage[] => {
 };
 
 /** Failures are not retried: the next run does the same work. */
-export const scheduled = <C extends CallContext>(
-  open: (remainingMs: number) => C,
-  work: (context: C) => Promise<void>,
-) =>
+export const scheduled = <C extends CallContext>(open: Open<C>, work: (context: C) => Promise<void>) =>
   middy<unknown, void>().handler((_event, lambdaContext) =>
     withLogFields(invocationFields(lambdaContext), async () => {
-      const context = open(lambdaContext.getRemainingTimeInMillis());
+      const context = await open(lambdaContext);
       try {
         await drained(context, () => work(context));
       } catch (error) {
@@ -118,10 +115,10 @@ export const scheduled = <C extends CallContext>(
 
 /** `feed` gets each batch in the stream's order. If it throws, it gets the whole batch again, so it must be idempotent. */
 export const streamed = <C extends Pick<CallContext, "drain">>(
-  open: () => C,
+  open: Open<C>,
   feed: (context: C, records: readonly DynamoDBRecord[]) => Promise<void>,
 ) =>
-  middy<DynamoDBStreamEvent, void>().handler(({ Records }) => {
-    const context = open();
+  middy<DynamoDBStreamEvent, void>().handler(async ({ Records }, lambdaContext) => {
+    const context = await open(lambdaContext);
     return drained(context, () => feed(context, Records));
   });

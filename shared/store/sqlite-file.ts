@@ -53,7 +53,7 @@ export class SqliteFile {
       for (const waiting of group) answers.push(this.#runOne(waiting));
       this.connection.exec("COMMIT");
     } catch (error) {
-      if (this.connection.isTransaction) this.connection.exec("ROLLBACK");
+      if (this.connection.isOpen && this.connection.isTransaction) this.connection.exec("ROLLBACK");
       const lost = new Unavailable("the data file could not be written", { cause: error });
       for (const { reject } of group) reject(lost);
       return;

@@ -1,8 +1,8 @@
 import { PutItemCommand } from "@aws-sdk/client-dynamodb";
 import { afterEach, beforeEach, describe, expect, test, vi } from "vitest";
-import { logObjectsAsLines } from "../../local/json-log.ts";
 import type { Xid } from "../../shared/domain/xid.ts";
 import { branchKey, deletedQueuePk } from "../../shared/records/keys.ts";
+import { logProblem, withLog } from "../../shared/telemetry/log.ts";
 import { useInProcessService } from "../support/in-process.ts";
 import { newQueue } from "../support/moves.ts";
 
@@ -123,11 +123,10 @@ describe("the log", () => {
 
   test("of the local service has a line for each object", () => {
     const lines: unknown[] = [];
-    vi.mocked(console.error).mockImplementation((line) => lines.push(line));
-    const mocked = console.error;
-    logObjectsAsLines();
-    console.error({ problem: "one", stack: ["at a", "at b"], cause: "x".repeat(100) });
-    console.error = mocked;
+    withLog(
+      (line) => lines.push(line),
+      () => logProblem("one", { stack: ["at a", "at b"], cause: "x".repeat(100) }),
+    );
 
     expect(lines).toEqual([`{"problem":"one","stack":["at a","at b"],"cause":"${"x".repeat(100)}"}`]);
   });

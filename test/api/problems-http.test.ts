@@ -273,7 +273,6 @@ describe("paths", () => {
   });
 
   it.each([
-    "/",
     "/queue",
     "/queues/",
     "/queues//messages",

@@ -24,7 +24,9 @@ describe("an alarm", () => {
 });
 
 test("alarms and dashboard use only metrics that the service reports", () => {
-  const reporting = ["shared/log.ts", "lambdas/schedule/metrics.ts", "lambdas/schedule/recovery.ts"].map(page).join();
+  const reporting = ["shared/telemetry/metrics.ts", "lambdas/schedule/metrics.ts", "lambdas/schedule/recovery.ts"]
+    .map(page)
+    .join();
   const graphs = JSON.stringify(dashboard?.[1].Properties.DashboardBody);
   const names = [
     ...alarms.filter(({ Namespace }) => Namespace === "Cairn").map(({ MetricName }) => String(MetricName)),

@@ -88,8 +88,7 @@ test("transient messages that wait in an old folder's queue engine are delivered
   const messages = ["one", "two"].map((id) => {
     const bodies = Buffer.from(
       encodeMessage({
-        messageId: id,
-        properties: { bodyEncoding: "utf8", deliveryMode: "transient" },
+        properties: { messageId: id, bodyEncoding: "utf8", deliveryMode: "transient" },
         body: Buffer.from(id),
       }),
     ).toString("base64");

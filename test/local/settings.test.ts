@@ -1,11 +1,13 @@
 import { expect, test } from "vitest";
-import { readSettings } from "../../local/settings.ts";
+import { readArguments, readSettings } from "../../local/settings.ts";
 import { StartFailure } from "../../local/start-failure.ts";
 import { awsEnvironment } from "../../local/storage/credentials.ts";
 
 test("the defaults match the help text", () => {
   expect(readSettings({ PORT: "", DYNAMODB_ENDPOINT: "" })).toEqual({
     port: 8080,
+    host: "127.0.0.1",
+    allowHosts: [],
     dataDir: `${process.cwd()}/.cairn`,
     tableName: "cairn",
     dynamodbEndpoint: undefined,
@@ -23,6 +25,9 @@ test.each([
   ["PORT", "0x50"],
   ["DYNAMODB_ENDPOINT", "localhost:8000"],
   ["SQS_ENDPOINT", "ftp://queues"],
+  ["CAIRN_HOST", "localhost:8080"],
+  ["CAIRN_ALLOW_HOST", "http://cairn"],
+  ["CAIRN_ALLOW_HOST", "*"],
   ["CAIRN_TABLE", "a b"],
   ["CAIRN_SCHEDULE_SECONDS", "often"],
   ["CAIRN_REPLICAS", "a b"],
@@ -34,6 +39,14 @@ test.each([
   const read = () => readSettings({ [name]: value });
   expect(read).toThrow(StartFailure);
   expect(read).toThrow(name);
+});
+
+test("arguments take precedence over variables", () => {
+  const env = { CAIRN_HOST: "127.0.0.2", CAIRN_ALLOW_HOST: "one, Two:8080" };
+  expect(readSettings(env, readArguments([]))).toMatchObject({ host: "127.0.0.2", allowHosts: ["one", "two"] });
+  const options = readArguments(["--host=::1", "--allow-host", "a,b", "--allow-host", "c"]);
+  expect(readSettings(env, options)).toMatchObject({ host: "[::1]", allowHosts: ["a", "b", "c"] });
+  expect(() => readArguments(["--host"])).toThrow("--host needs a value");
 });
 
 test("replicas can have their own endpoint", () => {

@@ -1,5 +1,6 @@
 import { spawn, spawnSync } from "node:child_process";
 import { mkdir, mkdtemp, readdir, readFile, readlink, rm, stat, writeFile } from "node:fs/promises";
+import { get } from "node:http";
 import { createServer } from "node:net";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
@@ -132,6 +133,20 @@ describe("a start", () => {
     expect(service.baseUrl).toMatch(/^http:\/\/127\.0\.0\.1:\d+$/);
   });
 
+  test("with another address and host name serves both, refuses other names, and warns", async () => {
+    const service = await started({ env: { CAIRN_HOST: "127.0.0.2", CAIRN_ALLOW_HOST: "cairn" } });
+    const { hostname, port } = new URL(service.baseUrl);
+    expect(hostname).toBe("127.0.0.2");
+    await expect.poll(service.output).toContain("warning: this service checks no signatures");
+    const statusOf = (host: string) =>
+      new Promise((resolve) => {
+        get(`${service.baseUrl}/health`, { headers: { host } }, (response) => resolve(response.resume().statusCode));
+      });
+    const hosts = [`127.0.0.2:${port}`, "cairn:8080", "localhost:9000", "other:8080"];
+    expect(await Promise.all(hosts.map(statusOf))).toEqual([200, 200, 200, 403]);
+    await service.stop();
+  });
+
   test("removes other users' access to the data folder and to the files of earlier starts", async () => {
     const dataDir = join(folder, "open");
     await mkdir(join(dataDir, "queues"), { recursive: true, mode: 0o755 });
@@ -183,7 +198,7 @@ describe("a start", () => {
   test("names the missing file of a handler", async () => {
     const loading = loadLambda("queues/never-written");
     await expect(loading).rejects.toThrow(StartFailure);
-    await expect(loading).rejects.toThrow("lambdas/queues/never-written.ts is missing");
+    await expect(loading).rejects.toThrow("cannot load lambdas/queues/never-written.ts");
   });
 
   test("with --help prints every setting", async () => {

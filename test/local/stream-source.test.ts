@@ -127,7 +127,7 @@ const write = async (all: readonly Life[]): Promise<void> => {
   for (const life of all) for (const item of [...journalsOf(life), ...life.images]) await put(item);
 };
 
-test("two threads update two replicas, also after they and the engine were restarted", async () => {
+test("two feeds update two replicas, also after they and the engine were restarted", async () => {
   await ensureTable(engine.endpoint, "primary", { stream: true });
   const replicas = ["first", "second"].map((tableName) => ({ tableName, endpoint: undefined }));
   for (const { tableName } of replicas) await ensureTable(engine.endpoint, tableName);

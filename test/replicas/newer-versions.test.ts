@@ -1,6 +1,6 @@
 import { expect, it, vi } from "vitest";
 import { mustExist, type Write } from "../../shared/records/write.ts";
-import { nextVersion } from "../../shared/store/replication/metadata.ts";
+import { Versions } from "../../shared/store/replication/metadata.ts";
 import type { Cluster } from "../../shared/store/replication/port.ts";
 import { ReplicatedStore } from "../../shared/store/replication/replicated-store.ts";
 import { MemoryStore } from "./memory-store.ts";
@@ -11,6 +11,8 @@ const alone: Cluster = {
   waitUntilWritable: async () => {},
   evict: async () => {},
 };
+
+const versions = new Versions();
 
 it("a write that loses against newer versions is retried as long as the call has time", async () => {
   vi.spyOn(Math, "random").mockReturnValue(0);
@@ -28,11 +30,11 @@ it("a write that loses against newer versions is retried as long as the call has
       const [write = take] = writes;
       return {
         done: false,
-        failures: [{ write, found: { ...key, rv: nextVersion() } }],
+        failures: [{ write, found: { ...key, rv: versions.next() } }],
         repeated: false,
       };
     });
   }
-  expect(await new ReplicatedStore(table, alone, Date.now() + 20_000).commit([take])).toEqual({ done: true });
+  expect(await new ReplicatedStore(table, alone, versions, Date.now() + 20_000).commit([take])).toEqual({ done: true });
   expect(await table.read(key)).toMatchObject({ m: 99 });
 });

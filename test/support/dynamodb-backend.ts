@@ -6,10 +6,13 @@ import type { DynamoDBClient } from "@aws-sdk/client-dynamodb";
 import { awsEnvironment, setEnvironment } from "../../local/storage/credentials.ts";
 import type { LocalQueues } from "../../local/storage/queues.ts";
 import { ensureTable } from "../../local/storage/table.ts";
+import { onDynamodb, onSqs } from "../../shared/runtime/aws.ts";
+import { createService } from "../../shared/runtime/service.ts";
 import { tableClient } from "../../shared/store/client.ts";
 import { DynamoStore } from "../../shared/store/dynamodb.ts";
 import type { ScannableStore } from "../../shared/store/port.ts";
-import { loadBundle } from "./bundle.ts";
+import { metricsOf } from "../../shared/telemetry/metrics.ts";
+import { commandQueueClient } from "../../shared/transport/sqs.ts";
 import type { Backend, LoadedProcess, Observer } from "./in-process.ts";
 import { SqsQueues } from "./queues.ts";
 import { startQueueEngine } from "./servers/queue-engine.ts";
@@ -67,13 +70,21 @@ export class DynamodbBackend implements Backend {
   async crash(): Promise<void> {}
 
   async load(table: string, { commands }: LocalQueues, observer: Observer): Promise<LoadedProcess> {
-    const { handlers, connection, queueConnection } = await loadBundle(table, commands.url);
+    const { origin } = new URL(commands.url);
+    const connection = tableClient(this.#endpoint);
+    const queueConnection = commandQueueClient(origin);
+    const service = createService({
+      ...onDynamodb(table, this.#endpoint, connection),
+      ...onSqs(commands.url, origin, queueConnection),
+      isReplicated: process.env.CAIRN_REPLICATED === "1",
+      metrics: metricsOf({ ...process.env, CAIRN_TABLE: table }),
+    });
     // A stack like the other: only the commands that pass through it have other types.
     const connections = [connection, queueConnection as unknown as DynamoDBClient];
     this.#connect(...connections);
     for (const { middlewareStack } of connections) intercept(middlewareStack, observer);
     return {
-      handlers,
+      service,
       close() {
         for (const one of connections) one.destroy();
       },

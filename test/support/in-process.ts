@@ -1,19 +1,20 @@
 /**
  * The real handlers behind the real gateway, in the test's own process and without a connection. Tests run code between a
- * handler and the table or the command queue: `onCall` gets every call. Each simulated process loads the handlers' bundle
- * again and so has caches of its own. A restart empties them, as a crash does.
+ * handler and the table or the command queue: `onCall` gets every call. Each simulated process is a service
+ * with caches of its own. A restart empties them, as a crash does.
  */
 import { AsyncLocalStorage } from "node:async_hooks";
 import type { DynamoDBClient } from "@aws-sdk/client-dynamodb";
 import { afterAll, beforeAll } from "vitest";
-import { routes, schedules } from "../../cdk/routes.ts";
-import { contextOf } from "../../local/handlers.ts";
+import { lambdas, routes, schedules } from "../../cdk/routes.ts";
+import { contextOf, loadLambda } from "../../local/handlers.ts";
 import { openGateway } from "../../local/http/gateway.ts";
 import type { LocalQueues } from "../../local/storage/queues.ts";
 import { failedMessages, queueEvent } from "../../local/triggers/queue-event.ts";
 import { problemOf } from "../../shared/edge/problem.ts";
+import type { Service } from "../../shared/runtime/service.ts";
 import type { ScannableStore } from "../../shared/store/port.ts";
-import type { LoadHandler } from "./bundle.ts";
+
 import { type Client, clientOf } from "./client.ts";
 import type { Fetch } from "./fetch.ts";
 import { fetchThrough } from "./gateway.ts";
@@ -48,7 +49,7 @@ export interface Backend {
   store(table: string): ScannableStore;
   /** Leaves a table in the state that a `kill -9` of all its processes would leave. */
   crash(table: string): Promise<void>;
-  /** Loads the handlers for a process, from its start to its end. */
+  /** Creates the service of a process, from its start to its end. */
   load(table: string, queues: LocalQueues, observer: Observer): Promise<LoadedProcess>;
   close(): Promise<void>;
 }
@@ -60,7 +61,7 @@ export interface Observer {
 }
 
 export interface LoadedProcess {
-  readonly handlers: ReadonlyMap<string, LoadHandler>;
+  readonly service: Service;
   close(): void;
 }
 
@@ -105,6 +106,8 @@ export interface InProcessService {
   /** The time by the clocks of the processes. */
   now(): number;
 }
+
+const handlers = new Map(await Promise.all(lambdas.map(async (name) => [name, await loadLambda(name)] as const)));
 
 const scopes = new AsyncLocalStorage<Scope>();
 const realNow = Date.now;
@@ -270,13 +273,13 @@ class Process implements InProcess {
 
   async #invoke(lambda: string, event: unknown): Promise<unknown> {
     const memory = this.#memory;
-    const load = memory?.handlers.get(lambda);
-    if (memory === undefined || load === undefined) return unanswered;
+    const handler = handlers.get(lambda);
+    if (memory === undefined || handler === undefined) return unanswered;
     // Requests are held for as long as a test wants: no timeout of the machine's clock may end them.
-    const context = contextOf(lambda, TIMEOUT_MS);
+    const context = { ...contextOf(lambda, TIMEOUT_MS), service: memory.service };
     const scope = new Scope(this.#name, memory.started++, lambda, () => passedMs + this.aheadMs);
     memory.requests.add(scope);
-    const answered = scopes.run(scope, async () => (await load()).handler(event, context));
+    const answered = scopes.run(scope, async () => handler(event, context));
     const ended = () => {
       memory.requests.delete(scope);
       scope.end();

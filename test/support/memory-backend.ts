@@ -3,13 +3,15 @@ import { randomBytes } from "node:crypto";
 import { copyFileSync, mkdtempSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
-import { SendMessageBatchCommand } from "@aws-sdk/client-sqs";
+import { SendMessageBatchCommand, type SQSClient } from "@aws-sdk/client-sqs";
 import type { LocalQueues } from "../../local/storage/queues.ts";
 import type { Item, Key } from "../../shared/records/write.ts";
+import { createService } from "../../shared/runtime/service.ts";
 import type { ScannableStore } from "../../shared/store/port.ts";
 import { SqliteStore, SqliteTable } from "../../shared/store/sqlite.ts";
 import { SqliteFile } from "../../shared/store/sqlite-file.ts";
-import { loadBundle } from "./bundle.ts";
+import { metricsOf } from "../../shared/telemetry/metrics.ts";
+import { SqsCommandQueue } from "../../shared/transport/sqs.ts";
 import type { Backend, LoadedProcess, Observer } from "./in-process.ts";
 import { MemoryQueues } from "./memory-queues.ts";
 import { ObservedStore, type ProductStore } from "./observed-store.ts";
@@ -27,9 +29,6 @@ export class MemoryBackend implements Backend {
   constructor(place: "memory" | "files", storeOf = (records: SqliteTable): ProductStore => new SqliteStore(records)) {
     this.#storeOf = storeOf;
     this.#dataDir = place === "files" ? mkdtempSync(join(tmpdir(), "cairn-files-")) : undefined;
-    // Makes the handlers open the one-machine store, which `loadBundle` replaces, and a queue connection.
-    process.env.CAIRN_FILE = ":memory:";
-    process.env.SQS_ENDPOINT = "http://memory";
   }
 
   async createTable(name: string): Promise<void> {
@@ -50,29 +49,23 @@ export class MemoryBackend implements Backend {
 
   async load(table: string, { commands }: LocalQueues, { call }: Observer): Promise<LoadedProcess> {
     const { records } = this.#at(table);
-    const openTable = () => new ObservedStore(this.#storeOf(records), table, call);
-    const { handlers, connection, queueConnection } = await loadBundle(table, commands.url, openTable);
     const send = async (command: { readonly input: object }) => {
       // The test decides when a message is delivered again.
       if (!(command instanceof SendMessageBatchCommand)) return {};
       const { input } = command;
       return call({ operation: "SendMessageBatch", input }, async () => this.queues.send(input));
     };
-    Object.assign(queueConnection, { send });
-    return {
-      handlers,
-      close() {
-        connection.destroy();
-        queueConnection.destroy();
-      },
-    };
+    const service = createService({
+      store: () => new ObservedStore(this.#storeOf(records), table, call),
+      commandQueue: () => new SqsCommandQueue({ send } as unknown as SQSClient, commands.url),
+      metrics: metricsOf({ ...process.env, CAIRN_TABLE: table }),
+    });
+    return { service, close() {} };
   }
 
   async close(): Promise<void> {
     for (const file of this.#files) file.close();
     if (this.#dataDir !== undefined) rmSync(this.#dataDir, { recursive: true, force: true });
-    delete process.env.CAIRN_FILE;
-    delete process.env.SQS_ENDPOINT;
   }
 
   #newPath(): string {

@@ -1,10 +1,10 @@
 import { randomBytes } from "node:crypto";
 import { ignoreUnavailable } from "../../domain/refusal.ts";
-import { logProblem } from "../../log.ts";
 import { unindexSession } from "../../records/command.ts";
 import { text } from "../../records/item-reader.ts";
 import { commandListPk, shards } from "../../records/keys.ts";
 import { markIdle } from "../../records/session.ts";
+import { logProblem } from "../../telemetry/log.ts";
 import type { Context } from "./context.ts";
 import { forEachConcurrently } from "./lists.ts";
 import { pagesOfNames, rotateByTime } from "./paging.ts";

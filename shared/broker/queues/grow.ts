@@ -1,5 +1,4 @@
 import { isLimited, layoutsOf, mostPartitions, type PartitionRef, queueId } from "../../domain/queue.ts";
-import { logProblem } from "../../log.ts";
 import { counterKey, partitionAt, settingsKey } from "../../records/keys.ts";
 import {
   changeCountOf,
@@ -12,6 +11,7 @@ import {
 } from "../../records/queue.ts";
 import type { Key } from "../../records/write.ts";
 import { Unavailable } from "../../store/port.ts";
+import { logProblem } from "../../telemetry/log.ts";
 import type { Context } from "../core/context.ts";
 
 /** A process checks a queue again after this time. */

@@ -105,13 +105,15 @@ const isUsedAgain = ({ sk }: Key): boolean => sk === "SETTINGS" || sk.startsWith
  * Versions of replicated records: this process's clock in µs, raised above every version that it has read. A process
  * that has read a record therefore always writes a newer version, even if its clock is slow.
  */
-let last = 0;
+export class Versions {
+  #last = 0;
 
-export const nextVersion = (): number => {
-  last = Math.max(Date.now() * 1_000, last + 1);
-  return last;
-};
+  next(): number {
+    this.#last = Math.max(Date.now() * 1_000, this.#last + 1);
+    return this.#last;
+  }
 
-export const observeVersion = (version: number): void => {
-  last = Math.max(last, version);
-};
+  observe(version: number): void {
+    this.#last = Math.max(this.#last, version);
+  }
+}

@@ -30,13 +30,14 @@ import {
   type Store,
   Unavailable,
 } from "../port.ts";
-import { isRecreated, nextVersion, observeVersion, type ReplicatedWrite, withReplicationMetadata } from "./metadata.ts";
+import { isRecreated, type ReplicatedWrite, type Versions, withReplicationMetadata } from "./metadata.ts";
 import type { Cluster, Expected, Follower } from "./port.ts";
 
 /** Created for each call. */
 export class ReplicatedStore implements Store {
   readonly #table: Store;
   readonly #cluster: Cluster;
+  readonly #versions: Versions;
   readonly #stopAtMs: number;
   #writable: Promise<void> | undefined;
   /** By record: the last transaction of several records that wrote it. */
@@ -46,9 +47,10 @@ export class ReplicatedStore implements Store {
   readonly #readRecords = new Map<string, Expected>();
   readonly #chunks = new Map<string, Expected>();
 
-  constructor(table: Store, cluster: Cluster, stopAtMs: number) {
+  constructor(table: Store, cluster: Cluster, versions: Versions, stopAtMs: number) {
     this.#table = table;
     this.#cluster = cluster;
+    this.#versions = versions;
     this.#stopAtMs = stopAtMs;
   }
 
@@ -101,7 +103,7 @@ export class ReplicatedStore implements Store {
 
   async #commitChunks(writes: readonly Write[]): Promise<CommitResult> {
     if (writes.some(({ kind }) => kind === "delete")) await this.#waitForReplicas(this.#written, "recent");
-    const metadata = { version: nextVersion() };
+    const metadata = { version: this.#versions.next() };
     const commit = await this.#apply(
       withReplicationMetadata(writes, metadata, randomId(), { commit: () => undefined, tombstone: () => undefined }),
     );
@@ -114,7 +116,7 @@ export class ReplicatedStore implements Store {
   /** `conflict`: another process has written a newer version. */
   async #attempt(writes: readonly Write[], changes: readonly Write[]): Promise<CommitResult | "conflict"> {
     const tombstones = await this.#readTombstones(changes);
-    const version = nextVersion();
+    const version = this.#versions.next();
     const id = randomId();
     // Capacity records are recomputed during a promotion, so they need no journal.
     const isJournaled = changes.filter(({ key }) => !isCapacity(key)).length > 1;
@@ -148,7 +150,7 @@ export class ReplicatedStore implements Store {
     for (const [i, key] of keys.entries()) {
       const tombstone = found[i];
       if (tombstone === undefined) continue;
-      observeVersion(versionOf(tombstone));
+      this.#versions.observe(versionOf(tombstone));
       tombstones.set(keyText(key), tombstone);
       const commit = commitOf(tombstone);
       if (commit !== undefined) this.#commits.set(keyText(key), commit);
@@ -196,7 +198,7 @@ export class ReplicatedStore implements Store {
   }
 
   #observe(item: Item | undefined): void {
-    observeVersion(versionOf(item));
+    this.#versions.observe(versionOf(item));
     const commit = commitOf(item);
     if (item !== undefined && commit !== undefined) this.#commits.set(keyText(keyOf(item)), commit);
   }

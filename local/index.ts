@@ -1,0 +1,55 @@
+/** The main entry of `cairn-server`. */
+import { onSqlite } from "../shared/runtime/sqlite.ts";
+import { runService } from "./service.ts";
+import { fileSources } from "./triggers/file-source.ts";
+
+export interface StartCairnOptions {
+  /** Default: any free port. */
+  readonly port?: number | undefined;
+  /** Gets each line of the service's log. Default: the service prints nothing. */
+  readonly log?: ((line: string) => void) | undefined;
+}
+
+export interface CairnService {
+  /** Such as `http://127.0.0.1:43117`. */
+  readonly url: string;
+  /**
+   * Moves this service's clock forward, which ends leases, delays and timeouts. Resolves when the scheduled jobs, such as
+   * recovery, have run at the new time.
+   */
+  advanceTime(seconds: number): Promise<void>;
+  /** Closes all connections and discards the data. May be called again. */
+  stop(): Promise<void>;
+}
+
+/** A hundred years: times stay valid dates. */
+const mostSeconds = 100 * 365 * 86_400;
+
+/** Starts a service for an application's tests: in this process, in memory, on 127.0.0.1. It reads no environment variables. */
+export async function startCairn({ port, log = () => {} }: StartCairnOptions = {}): Promise<CairnService> {
+  let aheadSeconds = 0;
+  const memory = onSqlite(":memory:", () => Date.now() + Math.round(aheadSeconds * 1_000));
+  const storage = { ...memory, sources: fileSources(memory.queues) };
+  const service = await runService(storage, { port, log, shutdownMs: 0 }).catch((error: unknown) => {
+    memory.close();
+    throw error;
+  });
+  let stopped: Promise<void> | undefined;
+  return {
+    url: service.url,
+    advanceTime(seconds) {
+      if (stopped !== undefined) throw new Error("the service was stopped: start another one with startCairn()");
+      if (!Number.isFinite(seconds) || seconds < 0 || aheadSeconds + seconds > mostSeconds) {
+        throw new RangeError(
+          `advanceTime needs a number of seconds from 0, and at most 100 years in all, not ${seconds}`,
+        );
+      }
+      aheadSeconds += seconds;
+      return service.runSchedule();
+    },
+    stop() {
+      stopped ??= service.stop().finally(memory.close);
+      return stopped;
+    },
+  };
+}

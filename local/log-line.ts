@@ -1,0 +1,3 @@
+export const logLine = (line: string): void => {
+  process.stderr.write(`${line}\n`);
+};

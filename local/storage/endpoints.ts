@@ -1,0 +1,34 @@
+/** A table behind the API of DynamoDB, and a command queue behind that of SQS. */
+import { onDynamodb, onSqs } from "../../shared/runtime/aws.ts";
+import type { Storage } from "../service.ts";
+import type { Settings } from "../settings.ts";
+import type { Running } from "../shutdown.ts";
+import { startFeeds } from "../triggers/feeds.ts";
+import { sqsSources } from "../triggers/sqs-source.ts";
+import { ensureQueues } from "./queues.ts";
+import { ensureTable, mustBePrimary } from "./table.ts";
+
+/** Adds the feeds of the replicas to `running`. */
+export async function openTable(
+  endpoint: string,
+  settings: Settings,
+  running: Running[],
+): Promise<Pick<Storage, "store" | "openMember" | "isReplicated">> {
+  const { tableName, replicas } = settings;
+  const isReplicated = replicas.length > 0;
+  await Promise.all([
+    ensureTable(endpoint, tableName, { stream: isReplicated }),
+    ...replicas.map((replica) => ensureTable(replica.endpoint ?? endpoint, replica.tableName)),
+  ]);
+  await mustBePrimary(endpoint, tableName);
+  running.push(startFeeds({ ...settings, dynamodbEndpoint: endpoint }));
+  return { ...onDynamodb(tableName, endpoint), isReplicated };
+}
+
+export async function openQueues(
+  endpoint: string,
+  tableName: string,
+): Promise<Pick<Storage, "commandQueue" | "sources">> {
+  const queues = await ensureQueues(endpoint, tableName);
+  return { ...onSqs(queues.commands.url, endpoint), sources: sqsSources(endpoint, queues) };
+}

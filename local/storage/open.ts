@@ -1,0 +1,56 @@
+import { onSqlite } from "../../shared/runtime/sqlite.ts";
+import type { Storage } from "../service.ts";
+import type { Settings } from "../settings.ts";
+import type { Running } from "../shutdown.ts";
+import { fileSources } from "../triggers/file-source.ts";
+import { awsEnvironment, setEnvironment } from "./credentials.ts";
+import { fileOf, takeDataFolder } from "./data-folder.ts";
+import { hasReplicas, importCommands, importTables } from "./engine-files.ts";
+import { findBinary } from "./table-engine.ts";
+
+/** Opens the table and the command queue where the settings say. Adds to `running` what must be stopped, also if it throws. */
+export async function openStorage(settings: Settings, running: Running[]): Promise<Storage> {
+  const { dataDir, tableName, dynamodbEndpoint, sqsEndpoint, replicas } = settings;
+  const given = [dynamodbEndpoint, sqsEndpoint, ...replicas.map(({ endpoint }) => endpoint)];
+  setEnvironment(awsEnvironment(process.env, given));
+  // Imported on demand: loading the AWS SDK takes longer than the rest of a start.
+  const tableAt = async (url: string) => (await import("./endpoints.ts")).openTable(url, settings, running);
+  const queuesAt = async (url: string) => (await import("./endpoints.ts")).openQueues(url, tableName);
+  if (dynamodbEndpoint && sqsEndpoint)
+    return { ...(await tableAt(dynamodbEndpoint)), ...(await queuesAt(sqsEndpoint)) };
+
+  const release = await takeDataFolder(dataDir, tableName);
+  running.push({ stop: async () => release() });
+  const tableEndpoint = dynamodbEndpoint ?? (await placeTables(settings, running));
+  const file = onSqlite(fileOf(dataDir, tableName));
+  running.push({ stop: async () => file.close() });
+  const storage: Storage = {
+    ...file,
+    sources: fileSources(file.queues),
+    ...(tableEndpoint && (await tableAt(tableEndpoint))),
+    ...(sqsEndpoint && (await queuesAt(sqsEndpoint))),
+  };
+  if (!sqsEndpoint) await importCommands(dataDir, tableName, file.queues.commands);
+  return storage;
+}
+
+/**
+ * The tables of a folder are in files until a service has replicas. From then on they are in the table engine, whose endpoint
+ * this returns.
+ */
+async function placeTables(
+  { dataDir, tableName, replicas }: Settings,
+  running: Running[],
+): Promise<string | undefined> {
+  // Without an engine, the start fails before it has changed the folder.
+  if (replicas.length > 0) findBinary();
+  if (!hasReplicas(dataDir)) {
+    await importTables(dataDir);
+    if (replicas.length === 0) return undefined;
+  }
+  const ownReplicas = replicas.filter(({ endpoint }) => endpoint === undefined);
+  const { startOwnEngine } = await import("./own-engine.ts");
+  const engine = await startOwnEngine(dataDir, [tableName, ...ownReplicas.map((replica) => replica.tableName)]);
+  running.push(engine);
+  return engine.endpoint;
+}

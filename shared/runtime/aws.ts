@@ -1,0 +1,38 @@
+/** The parts of a service on DynamoDB and SQS. */
+import type { DynamoDBClient } from "@aws-sdk/client-dynamodb";
+import type { SQSClient } from "@aws-sdk/client-sqs";
+import { clientFor, tableClient } from "../store/client.ts";
+import { DynamoStore } from "../store/dynamodb.ts";
+import { metricsOf } from "../telemetry/metrics.ts";
+import { commandQueueClient, SqsCommandQueue } from "../transport/sqs.ts";
+import { createFeed, type Feed } from "./feed.ts";
+import { createService, type Service, type ServiceParts } from "./service.ts";
+
+/** The service that the stack describes in a function's environment. */
+export const serviceOf = (env: NodeJS.ProcessEnv): Service =>
+  createService({
+    ...onDynamodb(env.CAIRN_TABLE ?? "cairn", env.DYNAMODB_ENDPOINT),
+    // Only functions that send have this variable.
+    ...onSqs(env.CAIRN_COMMAND_QUEUE_URL ?? "", env.SQS_ENDPOINT),
+    isReplicated: env.CAIRN_REPLICATED === "1",
+    metrics: metricsOf(env),
+  });
+
+export const feedOf = (env: NodeJS.ProcessEnv): Feed =>
+  createFeed(env.CAIRN_REPLICA_TABLE ?? "", env.CAIRN_REPLICA_ENDPOINT, env.CAIRN_REPLICA_REGION);
+
+/** All calls share `client`. */
+export const onDynamodb = (
+  tableName: string,
+  endpoint: string | undefined,
+  client: DynamoDBClient = tableClient(endpoint),
+): Pick<ServiceParts, "store" | "openMember"> => ({
+  store: (stopAtMs) => new DynamoStore(client, tableName, stopAtMs),
+  openMember: (member) => new DynamoStore(clientFor(member.endpoint ?? endpoint, member.region), member.table),
+});
+
+export const onSqs = (
+  queueUrl: string,
+  endpoint: string | undefined,
+  client: SQSClient = commandQueueClient(endpoint),
+): Pick<ServiceParts, "commandQueue"> => ({ commandQueue: () => new SqsCommandQueue(client, queueUrl) });

@@ -1,0 +1,115 @@
+/** Connects the broker with a table, a command queue and a clock. */
+import { ClusterCache } from "../broker/cluster/cluster.ts";
+import type { OpenStore } from "../broker/cluster/membership.ts";
+import { QueueCache, RecentlyCheckedBranches } from "../broker/core/context.ts";
+import { Router, type RoutingContext } from "../broker/exchanges/router.ts";
+import { QueueGrower } from "../broker/queues/grow.ts";
+import { LONG_CALL_MS } from "../domain/limits.ts";
+import type { Troubles } from "../store/client.ts";
+import type { ScannableStore } from "../store/port.ts";
+import type { Receipt } from "../store/receipt.ts";
+import { Versions } from "../store/replication/metadata.ts";
+import { ReplicatedStore } from "../store/replication/replicated-store.ts";
+import { type Metrics, reportUsage } from "../telemetry/metrics.ts";
+import type { CommandQueue } from "../transport/port.ts";
+
+interface Drainable {
+  /** Resolves when all requests have finished. */
+  drain(): Promise<void>;
+}
+
+/** The table as one call sees it. */
+interface CallStore extends ScannableStore, Drainable {
+  readonly receipt: Receipt;
+  takeTroubles(): Readonly<Troubles>;
+}
+
+export interface ServiceParts {
+  /** Opens the table for a call that stops retrying at `stopAtMs`. */
+  readonly store: (stopAtMs?: number) => CallStore;
+  /** Opens the command queue for a call. */
+  readonly commandQueue: () => CommandQueue & Drainable;
+  /** Milliseconds since 1970. Default: the machine's clock. */
+  readonly clock?: () => number;
+  /** Opens the other tables of the cluster. */
+  readonly openMember?: OpenStore;
+  /** The table has replicas, and calls wait for them. */
+  readonly isReplicated?: boolean;
+  readonly metrics?: Metrics | undefined;
+}
+
+export interface CallScope extends RoutingContext, Drainable {
+  readonly receipt: Receipt;
+  readonly metrics: Metrics | undefined;
+  /** For code that changes the cluster: the table without the replication layer. */
+  readonly openTable: () => ScannableStore;
+  readonly openMember: OpenStore;
+  readonly takeTroubles: CallStore["takeTroubles"];
+  waitForReplicas(): Promise<void>;
+}
+
+export interface Service {
+  /** `remainingMs`: the time until the function's timeout; 0 once the caller of a local service has hung up. */
+  openCall(remainingMs: () => number): CallScope;
+}
+
+/** Time that is reserved for the response. */
+const ANSWER_MS = 3_000;
+
+/** A service has the caches that its calls share. Two services share only the parts that both were given. */
+export const createService = (parts: ServiceParts): Service => {
+  const { clock: now = () => Date.now(), openMember = noMember, isReplicated = false, metrics } = parts;
+  const caches = { queues: new QueueCache(), router: new Router(), checkedBranches: new RecentlyCheckedBranches() };
+  const cluster = new ClusterCache(openMember);
+  const versions = new Versions();
+  const grower = new QueueGrower();
+
+  const openScope = (remainingMs: number): CallScope => {
+    const stopAtMs = now() + Math.min(LONG_CALL_MS, remainingMs - ANSWER_MS);
+    const table = parts.store(stopAtMs);
+    const commandQueue = parts.commandQueue();
+    // Waiting for replicas may take all the remaining time: a call that stopped at `stopAtMs` must wait too.
+    const replicated = isReplicated
+      ? new ReplicatedStore(table, cluster, versions, now() + remainingMs - ANSWER_MS)
+      : undefined;
+    return {
+      ...caches,
+      store: replicated ?? table,
+      commandQueue,
+      now,
+      stopAtMs,
+      metrics,
+      openTable: parts.store,
+      openMember,
+      receipt: table.receipt,
+      takeTroubles: () => table.takeTroubles(),
+      drain: async () => {
+        await commandQueue.drain();
+        await table.drain();
+      },
+      isReplicated,
+      waitForReplicas: async () => replicated?.waitForReplicas(),
+    };
+  };
+
+  const openCall = (remainingMs: () => number): CallScope => {
+    const call = openScope(remainingMs());
+    return {
+      ...call,
+      isOver: () => remainingMs() <= 0,
+      drain: async () => {
+        const troubles = call.takeTroubles();
+        // With a time limit of its own, so that the caller does not wait long for its response.
+        if (troubles.throttled.length > 0) await grower.grow(openScope(ANSWER_MS), troubles.throttled);
+        await call.drain();
+        if (metrics !== undefined) reportUsage(metrics, call.receipt, troubles);
+      },
+    };
+  };
+
+  return { openCall };
+};
+
+const noMember: OpenStore = ({ table }) => {
+  throw new Error(`cannot open the table ${table}: this service was created without openMember`);
+};

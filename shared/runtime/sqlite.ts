@@ -1,0 +1,32 @@
+/** The parts of a service on one machine: the table and the command queue in one SQLite file that only this process serves. */
+import { SqliteStore, SqliteTable } from "../store/sqlite.ts";
+import { SqliteFile } from "../store/sqlite-file.ts";
+import { SqliteQueue } from "../transport/sqlite.ts";
+import type { ServiceParts } from "./service.ts";
+
+export interface SqliteParts extends ServiceParts {
+  /** For their consumers. */
+  readonly queues: Readonly<Record<"commands" | "failed-commands", SqliteQueue>>;
+  close(): void;
+}
+
+/** How often expired records are deleted. */
+const EXPIRE_EVERY_MS = 60_000;
+
+/** `path` may be `:memory:`. */
+export const onSqlite = (path: string, clock: () => number = Date.now): SqliteParts => {
+  const file = new SqliteFile(path);
+  const table = new SqliteTable(file);
+  const commands = new SqliteQueue(file, "commands");
+  const expiring = setInterval(() => void table.expire(clock()), EXPIRE_EVERY_MS).unref();
+  return {
+    store: () => new SqliteStore(table),
+    commandQueue: () => commands,
+    clock,
+    queues: { commands, "failed-commands": new SqliteQueue(file, "failed-commands") },
+    close: () => {
+      clearInterval(expiring);
+      file.close();
+    },
+  };
+};
