@@ -6,6 +6,7 @@ import { CairnCommand } from "./command.ts";
 import { Failure } from "./failure.ts";
 import { printable } from "./output.ts";
 import { addOperatorCommands } from "./service/command.ts";
+import { addStartCommand } from "./start.ts";
 import { addStoreCommands } from "./store/command.ts";
 
 const program = new CairnCommand("cairn")
@@ -26,6 +27,8 @@ signed with your usual credentials: AWS_PROFILE, SSO and so on. If the service
 wants a JWT instead, set CAIRN_TOKEN.
 The exit code is 0, or 2 if something is left for you to do, or 1 after an error.`,
   );
+
+addStartCommand(program);
 
 program.commandsGroup("Find and fix problems:");
 addOperatorCommands(program);

@@ -20,7 +20,7 @@ export interface Ran {
 }
 
 const root = fileURLToPath(new URL("../../", import.meta.url));
-const script = join(root, "cli", "cairn.ts");
+export const script = join(root, "cli", "cairn.ts");
 
 /** Runs `cairn <args>` without the variables of the test's environment that locate tables. */
 export const runCairn = (args: readonly string[], env: Readonly<Record<string, string>> = {}): Promise<Ran> => {

@@ -1,0 +1,31 @@
+import type { StartOptions } from "../local/settings.ts";
+import { type CairnCommand, repeated } from "./command.ts";
+
+interface Options extends StartOptions {
+  readonly data?: string;
+  readonly table?: string;
+  readonly allowHost?: readonly string[];
+}
+
+/** `cairn start`. No other command loads the service. */
+export function addStartCommand(program: CairnCommand): void {
+  program
+    .command("start")
+    .explain(
+      "Runs the service on this machine, until Ctrl-C.",
+      "Each option takes precedence over the variable in brackets.",
+    )
+    .option("--port <PORT>", "0 = any free port; default: 8080 [PORT]")
+    .option("--data <FOLDER>", "for one service at a time; default: .cairn [CAIRN_DATA]")
+    .option("--host <ADDRESS>", "where to listen; it checks no signatures; default: 127.0.0.1 [CAIRN_HOST]")
+    .option("--allow-host <NAME>", "another host name that callers may use; repeatable [CAIRN_ALLOW_HOST]", repeated)
+    .option("--table <NAME>", "created if missing; default: cairn [CAIRN_TABLE]")
+    .option("--dynamodb-endpoint <URL>", "keep the table in this DynamoDB [DYNAMODB_ENDPOINT]")
+    .option("--sqs-endpoint <URL>", "keep the command queue in this SQS [SQS_ENDPOINT]")
+    .option("--schedule-seconds <N>", "run the jobs so often; 0 = never; default: 60 [CAIRN_SCHEDULE_SECONDS]")
+    .option("--replicas <TABLES>", "up to two, as name[@endpoint],... [CAIRN_REPLICAS]")
+    .action(async ({ data, table, allowHost, ...others }: Options) => {
+      const { start } = await import("../local/start.ts");
+      await start({ ...others, dataDir: data, tableName: table, allowHosts: allowHost });
+    });
+}
