@@ -11,11 +11,11 @@ const isNamed = process.argv.some((argument) => /^(\.\/)?test\//.test(argument))
 const slowFiles = [
   "test/{bench,examples,faults,interleavings,late,model,packages,protocol,replicas,restore,upgrade}/**/*.test.ts",
   "test/cdk/{authorization,bundle,existing-table,options,package,rule-pack,table-access}.test.ts",
-  "test/client/{examples,kill-matrix}.test.ts",
+  "test/client/{adapters,examples,outages,outbox,outbox-kill-matrix,kill-matrix}.test.ts",
   "test/broker/{fan-out-large,lost-answers,old-records}.test.ts",
   "test/api/{consumers-killed,dtx-decided,dtx-heuristic,dtx-large,dtx-restart,durability,many-at-once}.test.ts",
   "test/api/{messages-large-answers,queues-partitions,two-services}.test.ts",
-  "test/docs/{operating,stuck}.test.ts",
+  "test/docs/{operating,readme-restarts,stuck}.test.ts",
   "test/fuzz/wide.test.ts",
   "test/support/needs-postgres.test.ts",
   "test/history/soak.test.ts",
@@ -66,7 +66,8 @@ export default defineConfig({
     exclude: [...leftOut],
     globals: false,
     // Without credentials, the AWS SDK would ask the network for those of the machine.
-    env: { AWS_EC2_METADATA_DISABLED: "true" },
+    // Prisma would look for updates, and download an engine that the tests don't use.
+    env: { AWS_EC2_METADATA_DISABLED: "true", CHECKPOINT_DISABLE: "1", PRISMA_SCHEMA_ENGINE_BINARY: process.execPath },
     // Most files start real processes; more than two at a time make each other late on a small machine.
     maxWorkers: 2,
     // Only a failed test takes as long as these. On a busy machine, each process that a test starts may take seconds.

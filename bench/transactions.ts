@@ -2,7 +2,7 @@ import { subscribe, unsubscribe } from "node:diagnostics_channel";
 import { setTimeout as sleep } from "node:timers/promises";
 import pg from "pg";
 import { PgBoss } from "pg-boss";
-import { fromPool } from "../client/src/database.ts";
+import { fromPool } from "../client/src/adapters/pg.ts";
 import { Cairn } from "../client/src/index.ts";
 import { withPostgres } from "../client/src/postgres.ts";
 import { type PostgresServer, startPostgres } from "../test/support/servers/postgres.ts";

@@ -158,7 +158,8 @@ async function installPackages() {
     ? [process.execPath, process.env.npm_execpath]
     : [process.platform === "win32" ? "npm.cmd" : "npm"];
   const which = isLean ? ["--omit=dev", "--omit=peer", "--omit=optional"] : ["--include=dev", "--include=optional"];
-  await run("npm", ["ci", "--no-audit", "--no-fund", "--loglevel=error", ...which], npm);
+  // No dependency needs its install script, and Prisma's would download a program that the tests don't use.
+  await run("npm", ["ci", "--ignore-scripts", "--no-audit", "--no-fund", "--loglevel=error", ...which], npm);
 }
 
 async function run(name, args, [command, ...first] = [name]) {

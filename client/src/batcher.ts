@@ -1,4 +1,7 @@
-import { CairnError } from "./errors.ts";
+import { isRefusal } from "./errors.ts";
+
+/** How much an item uses of one of a call's limits. */
+export type Share = readonly [used: number, limit: number];
 
 interface Waiting<T, R> {
   readonly item: T;
@@ -12,13 +15,13 @@ interface Waiting<T, R> {
  */
 export class Batcher<T, R> {
   readonly #run: (items: readonly T[]) => Promise<readonly R[]>;
-  readonly #fits: (items: readonly T[], next: T) => boolean;
+  readonly #sharesOf: (item: T) => readonly Share[];
   #waiting: Waiting<T, R>[] = [];
   #isRunning = false;
 
-  constructor(run: (items: readonly T[]) => Promise<readonly R[]>, fits: (items: readonly T[], next: T) => boolean) {
+  constructor(run: (items: readonly T[]) => Promise<readonly R[]>, sharesOf: (item: T) => readonly Share[]) {
     this.#run = run;
-    this.#fits = fits;
+    this.#sharesOf = sharesOf;
   }
 
   add(item: T): Promise<R> {
@@ -37,11 +40,10 @@ export class Batcher<T, R> {
   }
 
   #takeBatch(): readonly Waiting<T, R>[] {
-    const items: T[] = [];
-    const end = this.#waiting.findIndex(({ item }) => {
-      if (items.length > 0 && !this.#fits(items, item)) return true;
-      items.push(item);
-      return false;
+    let sums: readonly Share[] = [];
+    const end = this.#waiting.findIndex(({ item }, index) => {
+      sums = this.#sharesOf(item).map(([used, limit], i) => [used + (sums[i]?.[0] ?? 0), limit]);
+      return index > 0 && sums.some(([used, limit]) => used > limit);
     });
     return this.#waiting.splice(0, end === -1 ? this.#waiting.length : end);
   }
@@ -52,7 +54,7 @@ export class Batcher<T, R> {
       for (const [i, { resolve }] of batch.entries()) resolve(results[i] as R);
     } catch (error) {
       // Because of one bad item, the service has refused the whole call and done nothing: send each item alone.
-      const isRefused = error instanceof CairnError && !error.retryable && batch.length > 1;
+      const isRefused = isRefusal(error) && batch.length > 1;
       if (isRefused) for (const one of batch) await this.#settle([one]);
       else for (const { reject } of batch) reject(error);
     }

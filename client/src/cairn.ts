@@ -1,6 +1,6 @@
 import { Connection, type ConnectionOptions } from "./connection.ts";
 import { Queue, type QueueOptions } from "./queue.ts";
-import { Collector, callBranch, newGtrid, type Outgoing } from "./transaction.ts";
+import { bodyOf, Collector, callBranch, isEmpty, markEnded, newGtrid, type Outgoing } from "./transaction.ts";
 
 /**
  * A Cairn service.
@@ -53,11 +53,10 @@ export class Cairn {
    * );
    */
   async transaction(work: (tx: Outgoing) => Promise<void> | void): Promise<void> {
-    const outgoing = new Collector();
-    await work(outgoing);
-    const collected = await outgoing.work();
-    if (collected === undefined) return;
-    await callBranch(this.connection, newGtrid(), "commit", { ...collected, onePhase: true });
-    outgoing.markSettled();
+    const collector = new Collector();
+    const collected = await collector.collect(() => work(collector.outgoing));
+    if (isEmpty(collected)) return;
+    await callBranch(this.connection, newGtrid(), "commit", { ...bodyOf(collected), onePhase: true });
+    markEnded(collected, "accepted");
   }
 }

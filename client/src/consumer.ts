@@ -1,8 +1,9 @@
-import { setTimeout as sleep } from "node:timers/promises";
 import type { DeliveriesOptions } from "./deliveries.ts";
-import { CairnError, Reject } from "./errors.ts";
+import { CairnError } from "./errors.ts";
+import { type BatchHandler, Handling } from "./handling.ts";
 import type { Leased, Leases } from "./leases.ts";
-import { type Message, settledMessages } from "./message.ts";
+import type { Message } from "./message.ts";
+import { endsWithin, pause } from "./waiting.ts";
 
 /** Does the work for one message. */
 export type Handler<T> = (message: Message<T>) => Promise<void> | void;
@@ -14,8 +15,16 @@ export interface ConsumeOptions extends DeliveriesOptions {
   readonly onError?: (error: unknown, message?: Message) => void;
 }
 
-const LONGEST_PAUSE_SECONDS = 300;
+export interface BatchOptions extends ConsumeOptions {
+  /** The most messages that the handler gets at a time; more than 500 count as 500. Default: 100. */
+  readonly batchSize?: number;
+  /** How many batches are handled at the same time. Default: 1. */
+  readonly concurrency?: number;
+}
+
 const OUTAGE_PAUSE_MS = 1_000;
+/** How long a consumer tries to release its messages after the deadline of `stop`. Otherwise their leases end on their own. */
+const RELEASE_MS = 500;
 
 /**
  * Handles the messages of one queue until it is stopped.
@@ -29,40 +38,48 @@ const OUTAGE_PAUSE_MS = 1_000;
  */
 export class Consumer implements AsyncDisposable {
   readonly #leases: Leases;
-  readonly #handler: Handler<unknown>;
-  readonly #options: ConsumeOptions;
-  readonly #working = new Map<Promise<void>, Leased>();
-  readonly #waiting = new AbortController();
-  #isStopping = false;
+  readonly #handling: Handling;
+  readonly #options: BatchOptions;
+  readonly #working = new Set<Promise<void>>();
+  readonly #stopping = new AbortController();
+  #onIdleSlot = (): void => {};
   #end = (): void => {};
   /** Resolves when the consumer has stopped. Rejects if it can't continue: the queue does not exist, or access was refused. */
   readonly done: Promise<void>;
 
-  constructor(leases: Leases, handler: Handler<unknown>, options: ConsumeOptions) {
+  constructor(leases: Leases, handler: BatchHandler, options: BatchOptions) {
+    const { concurrency = 1, batchSize = 100, signal } = options;
+    for (const [name, value] of Object.entries({ concurrency, batchSize })) {
+      if (!Number.isInteger(Number(value)) || value < 1)
+        throw new TypeError(`${name} must be an integer from 1, not ${value}`);
+    }
     this.#leases = leases;
-    this.#handler = handler;
+    this.#handling = new Handling(leases, handler, Number(batchSize), (error, message) => this.#report(error, message));
     this.#options = options;
     // The caller gets the error from `done`.
-    options.signal?.addEventListener("abort", () => void this.stop().catch(() => {}), { once: true });
-    this.#isStopping = options.signal?.aborted === true;
-    this.done = new Promise((resolve, reject) => {
+    const stop = (): void => void this.stop().catch(() => {});
+    signal?.addEventListener("abort", stop);
+    if (signal?.aborted === true) this.#stopping.abort();
+    this.done = new Promise<void>((resolve, reject) => {
       this.#end = resolve;
       this.#run().then(resolve, reject);
+    }).finally(() => {
+      signal?.removeEventListener("abort", stop);
+      leases.close();
     });
   }
 
   /**
    * Takes no more messages, and waits for the handlers. After `withinMs` (default: 30,000), aborts the signals of those that
-   * still run, and releases their messages.
+   * still run, rolls their transactions back, and releases their messages. That takes at most half a second more.
    */
   async stop({ withinMs = 30_000 }: { readonly withinMs?: number } = {}): Promise<void> {
-    this.#isStopping = true;
-    const timer = setTimeout(() => void this.#abandon(), withinMs);
-    try {
-      await this.done;
-    } finally {
-      clearTimeout(timer);
-    }
+    this.#stopping.abort();
+    if (await endsWithin(withinMs, this.done)) return;
+    await endsWithin(RELEASE_MS, this.#handling.abandon());
+    // The handlers may never return.
+    this.#end();
+    await this.done;
   }
 
   [Symbol.asyncDispose](): Promise<void> {
@@ -70,86 +87,58 @@ export class Consumer implements AsyncDisposable {
   }
 
   async #run(): Promise<void> {
-    const { concurrency = 1, waitSeconds = 5 } = this.#options;
+    const { concurrency = 1 } = this.#options;
+    const { signal } = this.#stopping;
     try {
-      while (!this.#isStopping) {
+      while (!signal.aborted) {
         if (this.#working.size >= concurrency) {
-          await Promise.race(this.#working.keys());
-          continue;
-        }
-        for (const leased of await this.#acquire(concurrency - this.#working.size, waitSeconds)) this.#start(leased);
+          await new Promise<void>((resolve) => {
+            this.#onIdleSlot = resolve;
+          });
+        } else if (this.#handling.isPaused) {
+          await pause(OUTAGE_PAUSE_MS, signal);
+          if (!signal.aborted) await this.#handling.tryToResume();
+        } else await this.#fill(concurrency - this.#working.size);
       }
     } finally {
-      await Promise.all(this.#working.keys());
+      await Promise.all(this.#working);
     }
   }
 
-  async #acquire(maxMessages: number, waitSeconds: number): Promise<readonly Leased[]> {
+  async #fill(slots: number): Promise<void> {
+    const { batchSize } = this.#handling;
+    const leased = await this.#acquire(slots * batchSize);
+    // They arrived after `stop`: another consumer can have them at once.
+    if (this.#stopping.signal.aborted)
+      return this.#leases.releaseUncounted(leased).catch((error) => this.#report(error));
+    for (let at = 0; at < leased.length; at += batchSize) {
+      const work = this.#handling.handle(leased.slice(at, at + batchSize)).finally(() => {
+        this.#working.delete(work);
+        this.#onIdleSlot();
+      });
+      this.#working.add(work);
+    }
+  }
+
+  async #acquire(most: number): Promise<readonly Leased[]> {
+    const { signal } = this.#stopping;
     try {
-      return await this.#leases.acquire(maxMessages, waitSeconds, this.#waiting.signal);
+      return await this.#leases.acquire(most, this.#options.waitSeconds ?? 5, signal);
     } catch (error) {
-      if (this.#waiting.signal.aborted) return [];
       if (!(error instanceof CairnError) || !error.retryable) throw error;
       this.#report(error);
-      await sleep(OUTAGE_PAUSE_MS);
+      await pause(OUTAGE_PAUSE_MS, signal);
       return [];
-    }
-  }
-
-  #start(leased: Leased): void {
-    const work = this.#handle(leased).finally(() => this.#working.delete(work));
-    this.#working.set(work, leased);
-  }
-
-  async #handle(leased: Leased): Promise<void> {
-    // The message arrived after `stop`: another consumer can have it at once.
-    if (this.#isStopping) return this.#quietly(() => this.#leases.release(leased, 0));
-    let message: Message | undefined;
-    try {
-      message = await this.#leases.read(leased).catch((error) => {
-        throw new Reject(String(error.message), { cause: error });
-      });
-      await this.#handler(message);
-      if (!leased.lost.signal.aborted && !settledMessages.has(message)) await this.#leases.accept(leased);
-    } catch (error) {
-      this.#report(error, message);
-      if (leased.lost.signal.aborted || (error instanceof CairnError && error.code === "delivery-lost")) return;
-      await this.#quietly(() => this.#giveBack(leased, error));
-    } finally {
-      this.#leases.forget(leased.form.deliveryId);
-    }
-  }
-
-  #giveBack(leased: Leased, error: unknown): Promise<void> {
-    const reason = error instanceof Error ? error.message : String(error);
-    if (error instanceof Reject) return this.#leases.reject(leased, reason.slice(0, REASON_LENGTH));
-    const delaySeconds = Math.min(2 ** (leased.form.deliveryCount - 1), LONGEST_PAUSE_SECONDS);
-    return this.#leases.release(leased, delaySeconds, reason.slice(0, REASON_LENGTH));
-  }
-
-  async #abandon(): Promise<void> {
-    this.#waiting.abort();
-    const abandoned = [...this.#working.values()];
-    this.#working.clear();
-    for (const { lost } of abandoned) lost.abort(new Error("the consumer was stopped"));
-    await Promise.all(abandoned.map((leased) => this.#quietly(() => this.#leases.release(leased, 0))));
-    // The handlers may never return.
-    this.#end();
-  }
-
-  /** If a message can't be released, it is delivered again when its lease ends. */
-  async #quietly(work: () => Promise<void>): Promise<void> {
-    try {
-      await work();
-    } catch (error) {
-      this.#report(error);
     }
   }
 
   #report(error: unknown, message?: Message): void {
     const { onError = (what: unknown) => console.error(what) } = this.#options;
-    onError(error, message);
+    try {
+      onError(error, message);
+    } catch (failure) {
+      // The message must be settled all the same.
+      console.error(failure);
+    }
   }
 }
-
-const REASON_LENGTH = 1024;

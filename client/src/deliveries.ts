@@ -38,20 +38,24 @@ export interface DeliveriesOptions {
   readonly waitSeconds?: number;
   /** Ends the loop, or stops the consumer. */
   readonly signal?: AbortSignal;
+  /** Called for each message that can't be read. The loop continues with the next one. Default: `console.error`. */
+  readonly onError?: (error: unknown) => void;
 }
 
 export async function* deliveriesOf<T>(
   leases: Leases<T>,
-  { waitSeconds = 5, signal }: DeliveriesOptions,
+  { waitSeconds = 5, signal, onError = console.error }: DeliveriesOptions,
 ): AsyncGenerator<Delivery<T>> {
   const isEnded = () => signal?.aborted === true;
   while (!isEnded()) {
-    for (const leased of await leases.acquire(1, waitSeconds)) {
+    for (const leased of await leases.acquire(1, waitSeconds, signal)) {
       try {
         // It came after the loop was ended: others may take it at once.
-        if (isEnded()) return await leases.release(leased, 0);
+        if (isEnded()) return await leases.releaseUncounted([leased]);
+        const message = await leases.read(leased, onError);
+        if (message === undefined) continue;
         yield {
-          ...(await leases.read(leased)),
+          ...message,
           accept: () => leases.accept(leased),
           release: ({ delaySeconds = 0, reason } = {}) => leases.release(leased, delaySeconds, reason),
           reject: (reason) => leases.reject(leased, reason),

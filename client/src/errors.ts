@@ -1,3 +1,4 @@
+import { inspect } from "node:util";
 import type { Problem } from "./api.ts";
 
 /**
@@ -44,6 +45,30 @@ export const ifExists = async <T>(answer: Promise<T>): Promise<T | undefined> =>
     if (error instanceof CairnError && error.code === "not-found") return undefined;
     throw error;
   }
+};
+
+/** An older service refuses fields that it doesn't know. Then this makes the call that it does know. */
+export const orOnOlderService = async <T>(answer: Promise<T>, older: () => Promise<T>): Promise<T> => {
+  try {
+    return await answer;
+  } catch (error) {
+    if (error instanceof CairnError && error.code === "invalid-argument") return older();
+    throw error;
+  }
+};
+
+/** The service has answered, and has done nothing. */
+export const isRefusal = (error: unknown): error is CairnError => error instanceof CairnError && !error.retryable;
+
+/** The service has refused the work of a transaction as a whole, not one of its fields: less of it may fit. */
+export const isTooMuchWork = (error: unknown): boolean =>
+  isRefusal(error) &&
+  (error.code === "payload-too-large" || error.errors.some(({ path }) => /^$|^enqueue$|\.messages$/.test(path)));
+
+/** Anything can be thrown, also an object that can't be converted to a string. */
+export const messageOf = (error: unknown): string => {
+  const text = (error as Partial<Error> | undefined)?.message || error;
+  return typeof text === "string" ? text : inspect(text);
 };
 
 /**

@@ -1,80 +1,51 @@
-import { setTimeout as sleep } from "node:timers/promises";
-import type { PreparedPage, Session, StoreStatus } from "./api.ts";
+import type { PgClient, PgPool } from "./adapters/pg.ts";
 import type { Cairn } from "./cairn.ts";
-import { CommitRecords, type Identity } from "./commit-records.ts";
-import type { ConsumeOptions, Consumer } from "./consumer.ts";
-import { type Database, fromPool, type PgClient, type PgPool } from "./database.ts";
-import { ifExists } from "./errors.ts";
+import type { BatchOptions, ConsumeOptions, Consumer } from "./consumer.ts";
+import type { LambdaContext } from "./coordinator/coordinator.ts";
+import { RecoverySchedule } from "./coordinator/recovery.ts";
+import type { Database } from "./databases/postgres/database.ts";
+import {
+  commitUnderFormerIds,
+  openParticipant,
+  type Participant,
+  type PostgresOptions,
+  recover,
+} from "./databases/postgres/participant.ts";
+import { type Plan, runTransaction, type Transaction } from "./databases/postgres/user-transaction.ts";
+import { isRefusal } from "./errors.ts";
+import { NotStarted } from "./handling.ts";
 import type { Message } from "./message.ts";
+import { Relay } from "./outbox/relay.ts";
+import type { OutboxStatus } from "./outbox/table.ts";
 import type { Queue } from "./queue.ts";
-import { Collector, callBranch, newGtrid, type Outgoing, xidOf } from "./transaction.ts";
+import { type Outgoing, senderTo } from "./transaction.ts";
+import { endsWithin } from "./waiting.ts";
 
-export { tables } from "./commit-records.ts";
-export type { Database } from "./database.ts";
+export { OutcomeUnknownError } from "./coordinator/outcome-unknown.ts";
+export type { Database } from "./databases/postgres/database.ts";
+export { tables } from "./databases/postgres/tables.ts";
+export type { Transaction } from "./databases/postgres/user-transaction.ts";
 
-/**
- * A transaction of the database, with the messages that belong to it.
- *
- * @example
- * import { Cairn } from "cairn-client";
- * import { type Transaction, withPostgres } from "cairn-client/postgres";
- * import pg from "pg";
- *
- * const addOrder = async (tx: Transaction<pg.PoolClient>, item: string) => {
- *   await tx.query("insert into orders (item) values ($1)", [item]);
- *   await tx.send("payments", { item });
- * };
- * const db = await withPostgres(new Cairn(), new pg.Pool());
- * await db.transaction((tx) => addOrder(tx, "coffee"));
- */
-export interface Transaction<Tx> extends Outgoing {
-  /** Your own client or ORM transaction. */
-  readonly client: Tx;
-  /** Runs a statement in the transaction, with `$1`, `$2` … for the values. */
-  // biome-ignore lint/suspicious/noExplicitAny: the caller knows the columns
-  query<R = any>(text: string, values?: readonly unknown[]): Promise<{ readonly rows: readonly R[] }>;
+interface TransactionOptions {
+  /**
+   * How often the function runs again after a serialization failure or a deadlock. A failure of the commit itself returns
+   * accepted messages to their queues instead. Default: 0.
+   */
+  readonly retries?: number;
+  /** Rolls the transaction back, unless it has begun to commit. */
+  readonly signal?: AbortSignal;
+  /** In Lambda, the handler's context: after the database's commit, the call waits for Cairn only while time remains. */
+  readonly context?: LambdaContext;
 }
 
-interface PostgresOptions {
-  /** The schema of the two small tables. Default: the connection's search path decides. */
-  readonly schema?: string;
-  /** Default: true. Otherwise run `tables()` with your migrations. */
-  readonly createTables?: boolean;
-  /** How often to finish transactions that a dead process left behind, in seconds; 0: only by `recover()`. Default: 30. */
-  readonly recoverEverySeconds?: number;
-  /** Called with errors of the background work. Default: `console.error`. */
-  readonly onError?: (error: unknown) => void;
+interface Deadline {
+  /** Default: 30,000. */
+  readonly withinMs?: number;
 }
 
-/**
- * The database did not say whether it has committed the transaction. The messages will follow its decision. Before you repeat the
- * transaction, look for its rows.
- *
- * @example
- * import { Cairn } from "cairn-client";
- * import { OutcomeUnknownError, withPostgres } from "cairn-client/postgres";
- * import pg from "pg";
- *
- * const db = await withPostgres(new Cairn(), new pg.Pool());
- * try {
- *   await db.transaction(async (tx) => {
- *     await tx.query("insert into orders (item) values ('coffee')");
- *     await tx.send("payments", { item: "coffee" });
- *   });
- * } catch (error) {
- *   if (!(error instanceof OutcomeUnknownError)) throw error;
- *   console.error("look for the order before you repeat it", error);
- * }
- */
-export class OutcomeUnknownError extends Error {
-  override readonly name = "OutcomeUnknownError";
-  readonly gtrid: string;
-
-  constructor(gtrid: string, options?: ErrorOptions) {
-    super(`the database does not say whether transaction ${gtrid} was committed; its messages will follow it`, options);
-    this.gtrid = gtrid;
-  }
-}
+const DEADLINE_MS = 30_000;
+/** In Lambda, how long a committed transaction waits for the outbox and for a recovery that is due. */
+const CHORES_MS = 1_500;
 
 /**
  * Runs database transactions with messages: the rows and the messages are written together, or neither are.
@@ -95,19 +66,10 @@ export const withPostgres = async <Tx = PgClient>(
   database: Database<Tx> | PgPool<Tx & PgClient>,
   options: PostgresOptions = {},
 ): Promise<Transactions<Tx>> => {
-  if (typeof database !== "object") throw new TypeError(`withPostgres needs a pool of pg, not ${database}`);
-  const own = "transaction" in database ? database : (fromPool(database) as unknown as Database<Tx>);
-  const transactions = new Transactions(cairn, own, options);
+  const transactions = new Transactions(cairn, await openParticipant(cairn.connection, database, options), options);
   await transactions.start();
   return transactions;
 };
-
-/** A branch that is younger may still be decided by the process that prepared it. */
-const RECOVERED_AFTER_MS = 10_000;
-/** How long a transaction waits for the end of its branch, which then continues in the background. */
-const PATIENCE_MS = 1_000;
-/** Attempts to find out whether a COMMIT without a response has succeeded, 2 s each. */
-const DECIDE_ATTEMPTS = 5;
 
 /**
  * Database transactions with messages, as `withPostgres` returns them.
@@ -123,37 +85,34 @@ const DECIDE_ATTEMPTS = 5;
  */
 export class Transactions<Tx> implements AsyncDisposable {
   readonly #cairn: Cairn;
-  readonly #database: Database<Tx>;
-  readonly #options: PostgresOptions;
-  readonly #records: CommitRecords<Tx>;
-  readonly #background = new Set<Promise<void>>();
-  #storeId = "";
-  #identity: Identity = { id: "", turn: 0 };
-  #copy: Error | undefined;
-  #timer: NodeJS.Timeout | undefined;
-  #isStopped = false;
+  readonly #participant: Participant<Tx>;
+  readonly #recoveries: RecoverySchedule;
+  readonly #relay: Relay<Tx> | undefined;
 
   /** @internal */
-  constructor(cairn: Cairn, database: Database<Tx>, options: PostgresOptions) {
+  constructor(cairn: Cairn, participant: Participant<Tx>, { outbox, recoverEverySeconds = 30 }: PostgresOptions) {
     this.#cairn = cairn;
-    this.#database = database;
-    this.#options = options;
-    this.#records = new CommitRecords(database, options.schema);
+    this.#participant = participant;
+    this.#relay = outbox ? new Relay(participant) : undefined;
+    this.#recoveries = new RecoverySchedule(participant.coordinator.background, recoverEverySeconds, async () => {
+      await recover(participant);
+      await this.#relay?.wake();
+    });
   }
 
   /** @internal */
   async start(): Promise<void> {
-    if (this.#options.createTables !== false) await this.#records.createTables();
-    const { storeId } = await this.#cairn.connection.call<StoreStatus>("GET", "/store/status");
-    this.#storeId = storeId ?? "";
-    this.#identity = await this.#records.identity(this.#storeId);
-    if (this.#options.recoverEverySeconds !== 0) void this.#inBackground(() => this.#recoverAndPlan());
+    const { identity, coordinator } = this.#participant;
+    await identity.load(this.#relay && { retryForMs: 0 }).catch((error) => {
+      if (this.#relay === undefined || isRefusal(error)) throw error;
+      coordinator.background.report(error);
+    });
+    if (!coordinator.background.freezes) void this.#recoveries.runIfDue();
   }
 
   /**
    * Runs a database transaction. Its messages are sent and removed exactly if it commits. If the function throws, nothing has
-   * happened. `retries`: how often it runs again after a serialization failure or a deadlock. A failure of the commit
-   * itself returns accepted messages to their queues instead.
+   * happened. A rollback to a savepoint also undoes the sends and accepts since that savepoint.
    *
    * @example
    * import { Cairn } from "cairn-client";
@@ -171,22 +130,13 @@ export class Transactions<Tx> implements AsyncDisposable {
    * );
    * console.log("sold", order);
    */
-  async transaction<R>(
-    work: (tx: Transaction<Tx>) => Promise<R>,
-    { retries = 0 }: { readonly retries?: number } = {},
-  ): Promise<R> {
-    for (let left = retries; ; left--) {
-      const outgoing = new Collector();
-      try {
-        return await this.#run(work, outgoing);
-      } catch (error) {
-        if (left <= 0 || !isWorthRepeating(error) || !outgoing.isRepeatable) throw error;
-      }
-    }
+  transaction<R>(work: (tx: Transaction<Tx>) => Promise<R>, options: TransactionOptions = {}): Promise<R> {
+    return this.#run(work, options);
   }
 
   /**
-   * Handles messages, each in a transaction of its own: the message is removed exactly when its rows are written.
+   * Handles messages, each in a transaction of its own: the message is removed exactly when its rows are written. While the
+   * database is down, the consumer takes no messages.
    *
    * @example
    * import { Cairn } from "cairn-client";
@@ -204,20 +154,126 @@ export class Transactions<Tx> implements AsyncDisposable {
     handler: (message: Message<T>, tx: Transaction<Tx>) => Promise<void>,
     options?: ConsumeOptions,
   ): Consumer {
-    const source = typeof queue === "string" ? this.#cairn.queue<T>(queue) : queue;
-    return source.consume(
-      (message) =>
-        this.transaction(async (tx) => {
-          tx.accept(message);
-          await handler(message, tx);
-        }),
-      options,
-    );
+    return this.consumeBatch(queue, ([message], tx) => handler(message as Message<T>, tx), {
+      ...options,
+      batchSize: 1,
+    });
   }
 
   /**
-   * Finishes the transactions that dead processes left behind. This also runs in the background every 30 s; call it in functions
-   * that end sooner. Any number may run at the same time.
+   * Like `consume`, with up to `batchSize` messages in one transaction. When the handler throws, the transaction is rolled back,
+   * and the handler gets each half of the batch, until the failing message is alone. Only that one uses up a delivery.
+   *
+   * @example
+   * import { Cairn } from "cairn-client";
+   * import { withPostgres } from "cairn-client/postgres";
+   * import pg from "pg";
+   *
+   * const db = await withPostgres(new Cairn(), new pg.Pool());
+   * db.consumeBatch<{ item: string }>("orders", async (messages, tx) => {
+   *   await tx.query("insert into orders (item) select unnest($1::text[])", [messages.map(({ body }) => body.item)]);
+   * });
+   */
+  consumeBatch<T = unknown>(
+    queue: string | Queue<T>,
+    handler: (messages: readonly Message<T>[], tx: Transaction<Tx>) => Promise<void>,
+    options?: BatchOptions,
+  ): Consumer {
+    const source = typeof queue === "string" ? this.#cairn.queue<T>(queue) : queue;
+    return source.consumeBatch(async (messages) => {
+      let hasStarted = false;
+      const handle = (tx: Transaction<Tx>): Promise<void> => {
+        hasStarted = true;
+        return handler([...messages], tx);
+      };
+      const isBatch = messages.length > 1;
+      const signal = isBatch ? AbortSignal.any(messages.map((message) => message.signal)) : messages[0]?.signal;
+      try {
+        await this.#participant.identity.load({ signal });
+        await this.#run(handle, { accepted: messages, isBatch, signal });
+      } catch (error) {
+        throw hasStarted ? error : new NotStarted(error, () => this.transaction(async () => {}));
+      }
+    }, options);
+  }
+
+  /**
+   * Sends messages in a transaction that your application or framework owns. Await each send. Needs the outbox.
+   *
+   * @example
+   * import { Cairn } from "cairn-client";
+   * import { fromKnex } from "cairn-client/knex";
+   * import { withPostgres } from "cairn-client/postgres";
+   * import knex from "knex";
+   *
+   * const orm = knex({ client: "pg", connection: {} });
+   * const db = await withPostgres(new Cairn(), fromKnex(orm), { outbox: true });
+   * await orm.transaction(async (trx) => {
+   *   await trx("orders").insert({ item: "coffee" });
+   *   await db.within(trx).send("payments", { item: "coffee" });
+   * });
+   */
+  within(tx: Tx): Pick<Outgoing, "send" | "publish"> {
+    const relay = this.#relayFor("within");
+    if (!tx) throw new TypeError(`within() needs the transaction of your driver or ORM, not ${tx}`);
+    return senderTo(relay.table.sink(this.#participant.sql.in(tx), () => relay.watch()));
+  }
+
+  /**
+   * Resolves when Cairn has the messages of all committed transactions. Rejects at its deadline, and if rows of the outbox are
+   * refused or set aside. Needs the outbox.
+   *
+   * @example
+   * import { Cairn } from "cairn-client";
+   * import { withPostgres } from "cairn-client/postgres";
+   * import pg from "pg";
+   *
+   * const db = await withPostgres(new Cairn(), new pg.Pool(), { outbox: true });
+   * await db.transaction((tx) => tx.send("payments", { item: "coffee" }));
+   * await db.flush({ withinMs: 20_000 });
+   */
+  async flush({ withinMs = DEADLINE_MS }: Deadline = {}): Promise<void> {
+    await this.#relayFor("flush").flush(withinMs);
+  }
+
+  /**
+   * Counts the rows of the outbox.
+   *
+   * @example
+   * import { Cairn } from "cairn-client";
+   * import { withPostgres } from "cairn-client/postgres";
+   * import pg from "pg";
+   *
+   * const db = await withPostgres(new Cairn(), new pg.Pool(), { outbox: true });
+   * const { waiting, setAside, oldestAgeSeconds } = await db.outbox();
+   * if (setAside > 0 || oldestAgeSeconds > 60) console.log(`${waiting} messages wait, and ${setAside} need a decision`);
+   */
+  async outbox(): Promise<OutboxStatus> {
+    return this.#relayFor("outbox").table.status();
+  }
+
+  /**
+   * Sends or deletes rows of the outbox that were set aside: those with these ids, or else all. Returns their number.
+   *
+   * @example
+   * import { Cairn } from "cairn-client";
+   * import { withPostgres } from "cairn-client/postgres";
+   * import pg from "pg";
+   *
+   * const db = await withPostgres(new Cairn(), new pg.Pool(), { outbox: true });
+   * await db.resolveSetAside("delete", [17]);
+   * await db.resolveSetAside("send");
+   */
+  async resolveSetAside(action: "send" | "delete", ids?: readonly (string | number | bigint)[]): Promise<number> {
+    const relay = this.#relayFor("resolveSetAside");
+    const count = await relay.table.resolveSetAside(action, ids);
+    await relay.wake();
+    return count;
+  }
+
+  /**
+   * Finishes the transactions and outbox rows that dead processes left behind. This also runs in the background every 30 s; call
+   * it in programs that end sooner. Any number may run at the same time.
    *
    * @example
    * import { Cairn } from "cairn-client";
@@ -228,26 +284,8 @@ export class Transactions<Tx> implements AsyncDisposable {
    * await db.recover();
    */
   async recover(): Promise<void> {
-    await this.#checkForCopies();
-    const prepared: string[] = [];
-    const query = new URLSearchParams({ xidPrefix: xidOf(this.#identity.id).slice(0, -1) });
-    let isComplete = true;
-    let nowMs = Date.now();
-    const onAnswer = (headers: Headers): void => {
-      nowMs = Date.parse(headers.get("date") ?? "") || Date.now();
-    };
-    let page: PreparedPage;
-    do {
-      page = await this.#cairn.connection.call("GET", `/dtx?${query}`, { onAnswer });
-      isComplete &&= page.unreadable === undefined;
-      for (const { gtrid, state, preparedAt } of page.branches) {
-        prepared.push(gtrid);
-        if (state !== "prepared") this.#report(new Error(`an operator has decided transaction ${gtrid}: ${state}`));
-        else if (Date.parse(preparedAt) < nowMs - RECOVERED_AFTER_MS) await this.#recoverOne(gtrid);
-      }
-      query.set("cursor", page.cursor ?? "");
-    } while (page.cursor !== undefined);
-    if (isComplete) await this.#records.deleteOld(prepared);
+    await recover(this.#participant);
+    await this.#relay?.drain(DEADLINE_MS);
   }
 
   /**
@@ -263,15 +301,32 @@ export class Transactions<Tx> implements AsyncDisposable {
    * await copy.adopt();
    */
   async adopt(): Promise<void> {
-    // A recovery that still runs would take the new identity for that of another copy.
-    await Promise.all(this.#background);
-    await this.#records.renew(this.#storeId);
-    this.#identity = await this.#records.identity(this.#storeId);
-    this.#copy = undefined;
+    await this.#participant.identity.declare("copy", async (query) => this.#relay?.table.restart(query, "copy"));
+    await commitUnderFormerIds(this.#participant);
   }
 
   /**
-   * Ends the background work. Stop the consumers first.
+   * Says that this database is the original, although it has gone back in time by a restore or a failover. Transactions in doubt
+   * then follow its commit records. Make sure first that the former server is no longer used.
+   *
+   * @example
+   * import { Cairn } from "cairn-client";
+   * import { withPostgres } from "cairn-client/postgres";
+   * import pg from "pg";
+   *
+   * const restored = await withPostgres(new Cairn(), new pg.Pool(), { recoverEverySeconds: 0 });
+   * await restored.resume();
+   */
+  async resume(): Promise<void> {
+    await this.#participant.identity.declare("original", async (query) =>
+      this.#relay?.table.restart(query, "original"),
+    );
+    await recover(this.#participant);
+  }
+
+  /**
+   * Finishes the background work, and hands over the outbox. What is left at the deadline waits for the recovery of another
+   * process. Stop the consumers first.
    *
    * @example
    * import { Cairn } from "cairn-client";
@@ -287,143 +342,37 @@ export class Transactions<Tx> implements AsyncDisposable {
    *   await pool.end();
    * });
    */
-  async stop(): Promise<void> {
-    this.#isStopped = true;
-    clearTimeout(this.#timer);
-    await Promise.all(this.#background);
+  async stop({ withinMs = DEADLINE_MS }: Deadline = {}): Promise<void> {
+    const { background } = this.#participant.coordinator;
+    if (!background.isStopped) void background.run(async () => this.#relay?.drain(withinMs));
+    await background.stop(withinMs);
   }
 
   [Symbol.asyncDispose](): Promise<void> {
     return this.stop();
   }
 
-  async #run<R>(work: (tx: Transaction<Tx>) => Promise<R>, outgoing: Collector): Promise<R> {
-    if (this.#copy !== undefined) throw this.#copy;
-    const gtrid = newGtrid(this.#identity.id);
-    let step = "none" as "none" | "prepare" | "record";
-    let result: R | undefined;
-    try {
-      await this.#database.transaction(async (tx) => {
-        try {
-          result = await work(this.#transactionOf(tx, outgoing));
-        } finally {
-          outgoing.end();
-        }
-        const collected = await outgoing.work();
-        if (collected !== undefined) {
-          step = "prepare";
-          await callBranch(this.#cairn.connection, gtrid, "prepare", collected);
-          await this.#records.commit(tx, gtrid);
-          step = "record";
-        }
-      });
-    } catch (error) {
-      if (step === "none") throw error;
-      const outcome = step === "record" ? await this.#decide(gtrid, error) : "rollback";
-      if (outcome === "rollback") {
-        // Lambda stops all work when the caller returns.
-        await this.#endSoon(gtrid, outcome);
-        throw error;
-      }
-    }
-    if (step === "record") await this.#endSoon(gtrid, "commit");
-    outgoing.markSettled();
-    return result as R;
-  }
-
-  #transactionOf(tx: Tx, outgoing: Collector): Transaction<Tx> {
-    return {
-      client: tx,
-      query: <R>(text: string, values: readonly unknown[] = []) => {
-        outgoing.refuseAfterEnd();
-        return this.#database.query(tx, text, values) as Promise<{ readonly rows: readonly R[] }>;
-      },
-      send: (...given) => outgoing.send(...given),
-      publish: (...given) => outgoing.publish(...given),
-      accept: (message) => outgoing.accept(message),
+  async #run<R>(work: (tx: Transaction<Tx>) => Promise<R>, plan: Plan<Tx>): Promise<R> {
+    const { coordinator } = this.#participant;
+    const relay = this.#relay;
+    let hasSent = false;
+    const onSent = (): void => {
+      hasSent = true;
     };
-  }
-
-  /** The commit was refused, or its answer was lost. */
-  async #decide(gtrid: string, error: unknown): Promise<"commit" | "rollback"> {
-    if (wasRefused(error)) return "rollback";
-    for (let left = DECIDE_ATTEMPTS; ; left--) {
-      try {
-        return await this.#records.decide(gtrid);
-      } catch (cause) {
-        if (left <= 1) throw new OutcomeUnknownError(gtrid, { cause });
-      }
+    const result = await runTransaction(this.#participant, work, {
+      ...plan,
+      ...(relay && { outbox: ({ query, marks }) => relay.table.sink(query, onSent, marks.isIntact) }),
+    });
+    const waking = hasSent ? relay?.wake() : undefined;
+    if (coordinator.background.freezes) {
+      const limitMs = Math.min(coordinator.patienceMs(plan.context), CHORES_MS);
+      await endsWithin(limitMs, Promise.all([waking, this.#recoveries.runIfDue()]));
     }
+    return result;
   }
 
-  /** The database has decided: from here on nothing can fail for the caller. */
-  async #endSoon(gtrid: string, verb: "commit" | "rollback"): Promise<void> {
-    const ending = this.#inBackground(() => this.#end(gtrid, verb));
-    await Promise.race([ending, sleep(PATIENCE_MS, undefined, { ref: false })]);
-  }
-
-  /** The branch may not exist: it ended more than a day ago, or its prepare never arrived. */
-  async #end(gtrid: string, verb: "commit" | "rollback"): Promise<void> {
-    await ifExists(callBranch(this.#cairn.connection, gtrid, verb));
-  }
-
-  async #recoverOne(gtrid: string): Promise<void> {
-    try {
-      await this.#end(gtrid, await this.#records.decide(gtrid));
-    } catch (error) {
-      // Its transaction may still be running. The next round looks again.
-      this.#report(error);
-    }
-  }
-
-  /**
-   * A copy of this database would roll back transactions that the original has committed. So each recovery increments a counter
-   * in its own database, and then the epoch of a session that all copies share. If the epoch is ahead, another copy is active.
-   */
-  async #checkForCopies(): Promise<void> {
-    const session = `/sessions/db-${this.#identity.id}`;
-    const { epoch } = (await ifExists(this.#cairn.connection.call<Session>("GET", session))) ?? { epoch: 0 };
-    this.#identity = await this.#records.identity(this.#storeId);
-    if (epoch > this.#identity.turn) {
-      this.#copy = new Error(
-        "another copy of this database uses the same Cairn service: call adopt() on the copy, or give it a service of its own",
-      );
-      throw this.#copy;
-    }
-    await this.#records.nextTurn(this.#storeId);
-    // Never repeated: that would raise the epoch twice for one turn.
-    await this.#cairn.connection.call("PUT", session, { body: { timeoutSeconds: 1 }, retryForMs: 0 });
-  }
-
-  async #recoverAndPlan(): Promise<void> {
-    try {
-      await this.recover();
-    } finally {
-      const { recoverEverySeconds = 30 } = this.#options;
-      const pauseMs = recoverEverySeconds * 1_000 * (0.75 + Math.random() / 2);
-      const next = () => void this.#inBackground(() => this.#recoverAndPlan());
-      if (!this.#isStopped) this.#timer = setTimeout(next, pauseMs).unref();
-    }
-  }
-
-  /** Never rejects. */
-  #inBackground(work: () => Promise<void>): Promise<void> {
-    const running = work()
-      .catch((error) => this.#report(error))
-      .finally(() => this.#background.delete(running));
-    this.#background.add(running);
-    return running;
-  }
-
-  #report(error: unknown): void {
-    const { onError = (what: unknown) => console.error(what) } = this.#options;
-    onError(error);
+  #relayFor(method: string): Relay<Tx> {
+    if (this.#relay !== undefined) return this.#relay;
+    throw new TypeError(`${method}() needs the outbox: call withPostgres(cairn, database, { outbox: true })`);
   }
 }
-
-const codeOf = (error: unknown): string => String((error as { readonly code?: unknown } | null)?.code ?? "");
-
-/** The database has said no: a constraint, a serialization failure or a deadlock. */
-const wasRefused = (error: unknown): boolean => /^(23...|40001|40P01)$/.test(codeOf(error));
-
-const isWorthRepeating = (error: unknown): boolean => /^(40001|40P01)$/.test(codeOf(error));

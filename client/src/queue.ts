@@ -1,12 +1,14 @@
 import { randomUUID } from "node:crypto";
 import type { StandardSchemaV1 } from "@standard-schema/spec";
 import type { Enqueued, MessageInput, Queue as QueueForm } from "./api.ts";
-import { Batcher } from "./batcher.ts";
+import { Batcher, type Share } from "./batcher.ts";
 import type { Connection } from "./connection.ts";
-import { type ConsumeOptions, Consumer, type Handler } from "./consumer.ts";
+import { type BatchOptions, type ConsumeOptions, Consumer, type Handler } from "./consumer.ts";
 import { type DeliveriesOptions, type Delivery, deliveriesOf } from "./deliveries.ts";
+import { encodeMessage } from "./encoding.ts";
 import { Leases } from "./leases.ts";
-import { encodeMessage, type SendOptions, validate } from "./message.ts";
+import { BYTES_PER_CALL, DEDUPLICATION_IDS_PER_CALL, MESSAGES_PER_CALL } from "./limits.ts";
+import type { Message, SendOptions } from "./message.ts";
 
 /**
  * Where a message was stored.
@@ -28,17 +30,12 @@ export interface Sent {
 }
 
 export interface QueueOptions<T> {
-  /** Checks each body when it is sent and when it is received: any Standard Schema, such as one of Zod, Valibot or ArkType. */
+  /** Checks the JSON form of each body when it is sent and received: any Standard Schema, such as one of Zod, Valibot or ArkType. */
   readonly schema?: StandardSchemaV1<unknown, T>;
 }
 
 /** The service describes them at `/docs`. */
 export type QueueSettings = Omit<QueueForm, "queue">;
-
-const MESSAGES_PER_CALL = 500;
-const DEDUPLICATION_IDS_PER_CALL = 90;
-/** The service takes 5 MiB, with escapes counted twice. */
-const BYTES_PER_CALL = 2_000_000;
 
 /**
  * A queue of messages of one type.
@@ -60,10 +57,7 @@ export class Queue<T = unknown> {
     this.name = checkName(name);
     this.#connection = connection;
     this.#schema = schema;
-    this.#sends = new Batcher(
-      (groups) => this.#enqueue(groups),
-      (groups, next) => fitsOneCall([...groups.flat(), ...next]),
-    );
+    this.#sends = new Batcher((groups) => this.#enqueue(groups), sharesOfCall);
   }
 
   /**
@@ -106,10 +100,7 @@ export class Queue<T = unknown> {
    */
   async sendAll(messages: readonly (SendOptions & { readonly body: T })[]): Promise<readonly Sent[]> {
     if (messages.length === 0) return [];
-    const encoded = messages.map(async ({ body, ...options }) => {
-      await this.check(body);
-      return encodeMessage(body, options);
-    });
+    const encoded = messages.map(async ({ body, ...options }) => this.encode(body, options));
     return this.#sends.add(await Promise.all(encoded));
   }
 
@@ -124,7 +115,24 @@ export class Queue<T = unknown> {
    * orders.consume(({ body }) => console.log("sold", body.item), { concurrency: 10 });
    */
   consume(handler: Handler<T>, options: ConsumeOptions = {}): Consumer {
-    return new Consumer(this.#leases(options.leaseSeconds), handler as Handler<unknown>, options);
+    return this.consumeBatch(([message]) => handler(message as Message<T>), { ...options, batchSize: 1 });
+  }
+
+  /**
+   * Like `consume`, with up to `batchSize` messages at a time. It takes those at hand, and doesn't wait for more. When the
+   * handler throws, it gets each half of the batch, until the failing message is alone. Only that one uses up a delivery.
+   *
+   * @example
+   * import { Cairn } from "cairn-client";
+   *
+   * const orders = new Cairn().queue<{ item: string }>("orders");
+   * orders.consumeBatch((messages) => console.log(messages.map(({ body }) => body.item)), { batchSize: 100 });
+   */
+  consumeBatch(
+    handler: (messages: readonly Message<T>[]) => Promise<void> | void,
+    options: BatchOptions = {},
+  ): Consumer {
+    return new Consumer(this.#leases(options.leaseSeconds), (messages) => handler(messages as Message<T>[]), options);
   }
 
   /**
@@ -145,9 +153,9 @@ export class Queue<T = unknown> {
     return deliveriesOf(this.#leases(options.leaseSeconds), options);
   }
 
-  /** @internal Rejects when a body does not fit the schema. */
-  async check(body: unknown): Promise<void> {
-    await validate(this.#schema, body);
+  /** @internal Fails when a body does not fit the schema. */
+  encode(body: unknown, options?: SendOptions): MessageInput | Promise<MessageInput> {
+    return encodeMessage(body, options, this.#schema);
   }
 
   #leases(leaseSeconds: number | undefined): Leases<T> {
@@ -173,7 +181,8 @@ export const checkName = (name: unknown): string => {
   throw new TypeError(`a queue needs a name with characters of A-Z a-z 0-9 . _ -, not ${JSON.stringify(name)}`);
 };
 
-const fitsOneCall = (messages: readonly MessageInput[]): boolean =>
-  messages.length <= MESSAGES_PER_CALL &&
-  messages.filter(({ deduplicationId }) => deduplicationId !== undefined).length <= DEDUPLICATION_IDS_PER_CALL &&
-  messages.reduce((bytes, { body }) => bytes + body.length, 0) <= BYTES_PER_CALL;
+const sharesOfCall = (messages: readonly MessageInput[]): readonly Share[] => [
+  [messages.length, MESSAGES_PER_CALL],
+  [messages.filter(({ deduplicationId }) => deduplicationId !== undefined).length, DEDUPLICATION_IDS_PER_CALL],
+  [messages.reduce((bytes, { body }) => bytes + body.length, 0), BYTES_PER_CALL],
+];

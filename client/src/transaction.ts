@@ -1,8 +1,9 @@
 import { randomBytes } from "node:crypto";
 import { isDeepStrictEqual } from "node:util";
 import type { MessageInput } from "./api.ts";
-import type { Connection } from "./connection.ts";
-import { encodeMessage, type Message, type SendOptions, settledMessages } from "./message.ts";
+import type { CallOptions, Connection } from "./connection.ts";
+import { encodeMessage } from "./encoding.ts";
+import { endedLeases, type Message, type SendOptions } from "./message.ts";
 import { checkName, Queue } from "./queue.ts";
 
 /**
@@ -28,51 +29,75 @@ export interface Outgoing {
   accept(message: Pick<Message, "deliveryId">): void;
 }
 
-type Target = { readonly queue: string } | { readonly exchange: string; readonly routingKey: string };
+export type Target = { readonly queue: string } | { readonly exchange: string; readonly routingKey: string };
 
-/** The body of a prepare or commit: everything that the transaction does. */
+export interface Addressed {
+  readonly target: Target;
+  readonly message: MessageInput;
+}
+
+/** Everything that a transaction does in Cairn. */
 export interface Work {
-  readonly accept: readonly string[];
-  readonly enqueue: readonly (Target & { readonly messages: readonly MessageInput[] })[];
+  readonly accepted: readonly (Pick<Message, "deliveryId"> & Partial<Message>)[];
+  readonly sent: readonly Addressed[];
+}
+
+/** Takes a message of a transaction. `encode` fails if the message can't be sent or does not fit its schema. */
+export type Sink = (target: Target, encode: () => MessageInput | Promise<MessageInput>) => Promise<void>;
+
+export const senderTo = (sink: Sink): Pick<Outgoing, "send" | "publish"> => ({
+  send: (queue, body, options) =>
+    sink({ queue: typeof queue === "object" ? queue.name : checkName(queue) }, () =>
+      queue instanceof Queue ? queue.encode(body, options) : encodeMessage(body, options),
+    ),
+  publish: (exchange, routingKey, body, options) => sink({ exchange, routingKey }, () => encodeMessage(body, options)),
+});
+
+/** Tells which parts of a transaction the database has undone. */
+export interface Marks {
+  /** Marks the present point of the transaction. */
+  set(): Promise<number>;
+  /** The marks that no rollback to a savepoint has removed. */
+  remaining(): Promise<ReadonlySet<number>>;
 }
 
 /** Collects the work of one transaction. */
-export class Collector implements Outgoing {
-  readonly #accepted: Pick<Message, "deliveryId">[] = [];
-  readonly #enqueue: (Target & { readonly messages: MessageInput[] })[] = [];
-  readonly #added: Promise<void>[] = [];
+export class Collector {
+  readonly outgoing: Outgoing;
+  readonly #marks: Marks | undefined;
+  readonly #parts: Promise<Partial<Work> & { readonly mark?: number | undefined }>[] = [];
   #hasEnded = false;
-  #isComplete = false;
 
-  send<T = unknown>(queue: string | Queue<T>, body: NoInfer<T>, options?: SendOptions): Promise<void> {
-    const name = typeof queue === "object" ? queue.name : checkName(queue);
-    return this.#add({ queue: name }, body, options, queue instanceof Queue ? queue : undefined);
+  /** With `outbox`, sent messages go there, and are not part of the work. */
+  constructor(marks?: Marks, outbox?: Sink) {
+    this.#marks = marks;
+    const collect: Sink = (target, encode) =>
+      this.#add(async () => {
+        if (outbox !== undefined) return outbox(target, encode).then(() => ({}));
+        const [message, mark] = await Promise.all([encode(), marks?.set()]);
+        return { sent: [{ target, message }], mark };
+      });
+    this.outgoing = {
+      ...senderTo(collect),
+      accept: (message) => void this.#add(async () => ({ accepted: [message], mark: await marks?.set() })),
+    };
   }
 
-  publish(exchange: string, routingKey: string, body: unknown, options?: SendOptions): Promise<void> {
-    return this.#add({ exchange, routingKey }, body, options);
+  /** Runs the transaction's function. Rejects if a message can't be sent, also if the function has not awaited it. */
+  async collect(run: () => Promise<void> | void): Promise<Work> {
+    try {
+      await run();
+    } finally {
+      this.end();
+      // No statement may run after the transaction.
+      await Promise.allSettled(this.#parts);
+    }
+    const parts = await Promise.all(this.#parts);
+    const remaining = await this.#marks?.remaining();
+    const kept = parts.filter(({ mark }) => mark === undefined || remaining?.has(mark));
+    return { accepted: kept.flatMap(({ accepted = [] }) => accepted), sent: kept.flatMap(({ sent = [] }) => sent) };
   }
 
-  accept(message: Pick<Message, "deliveryId">): void {
-    this.refuseAfterEnd();
-    this.#accepted.push(message);
-  }
-
-  /** A rollback at the service returns accepted messages to their queues: only a new delivery can accept them. */
-  get isRepeatable(): boolean {
-    return !this.#isComplete || this.#accepted.length === 0;
-  }
-
-  /** Ends the collection. Undefined when there is no work. Rejects when a message can't be sent or does not fit its schema. */
-  async work(): Promise<Work | undefined> {
-    this.end();
-    this.#isComplete = true;
-    await Promise.all(this.#added);
-    if (this.#accepted.length + this.#enqueue.length === 0) return undefined;
-    return { accept: this.#accepted.map(({ deliveryId }) => deliveryId), enqueue: this.#enqueue };
-  }
-
-  /** The transaction's function has returned or thrown. */
   end(): void {
     this.#hasEnded = true;
   }
@@ -82,28 +107,37 @@ export class Collector implements Outgoing {
     if (this.#hasEnded) throw new Error("the transaction has ended: await everything that its function does");
   }
 
-  /** The transaction is done: a consumer must not accept its messages again. */
-  markSettled(): void {
-    for (const message of this.#accepted) settledMessages.add(message);
-  }
-
-  #add(target: Target, body: unknown, options?: SendOptions, queue?: Pick<Queue, "check">): Promise<void> {
+  #add(make: () => Promise<Partial<Work>>): Promise<void> {
     this.refuseAfterEnd();
-    const adding = this.#encode(target, body, options, queue);
-    this.#added.push(adding);
+    const part = make();
+    this.#parts.push(part);
+    const added = part.then(() => {});
     // A caller that does not await it still gets the error, from the transaction.
-    adding.catch(() => {});
-    return adding;
-  }
-
-  async #encode(target: Target, body: unknown, options?: SendOptions, queue?: Pick<Queue, "check">): Promise<void> {
-    const message = encodeMessage(body, options);
-    const last = this.#enqueue.at(-1);
-    if (last !== undefined && isDeepStrictEqual({ ...last, ...target }, last)) last.messages.push(message);
-    else this.#enqueue.push({ ...target, messages: [message] });
-    await queue?.check(body);
+    added.catch(() => {});
+    return added;
   }
 }
+
+export const isEmpty = ({ accepted, sent }: Work): boolean => accepted.length + sent.length === 0;
+
+/** Tells consumers not to settle these messages again. */
+export const markEnded = ({ accepted }: Work, how: "accepted" | "returned"): void => {
+  for (const message of accepted) endedLeases.set(message, how);
+};
+
+/** The body of a prepare or of a one-phase commit. */
+export const bodyOf = ({ accepted, sent }: Work): object => {
+  const runs: { readonly target: Target; readonly messages: MessageInput[] }[] = [];
+  for (const { target, message } of sent) {
+    const last = runs.at(-1);
+    if (last !== undefined && isDeepStrictEqual(last.target, target)) last.messages.push(message);
+    else runs.push({ target, messages: [message] });
+  }
+  return {
+    accept: [...new Set(accepted.map(({ deliveryId }) => deliveryId))],
+    enqueue: runs.map(({ target, messages }) => ({ ...target, messages })),
+  };
+};
 
 /** Marks the branches of this package: "CRN" and a version. */
 export const FORMAT_ID = 0x43524e01;
@@ -113,10 +147,11 @@ export const xidOf = (gtrid: string): string => `${FORMAT_ID}.${gtrid}.`;
 
 export const newGtrid = (prefix = ""): string => prefix + randomBytes(12).toString("hex");
 
-/** Calls a verb of a transaction. Each can be repeated. A prepare and a one-phase commit have a `body`. */
+/** Calls a verb of a transaction. Each can be repeated. */
 export const callBranch = (
   connection: Connection,
   gtrid: string,
   verb: "prepare" | "commit" | "rollback",
-  body?: Work & { readonly onePhase?: true },
-): Promise<void> => connection.call("POST", `/dtx/${xidOf(gtrid)}/${verb}`, { body });
+  body?: object,
+  options?: CallOptions,
+): Promise<void> => connection.call("POST", `/dtx/${xidOf(gtrid)}/${verb}`, { ...options, body });

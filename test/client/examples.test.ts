@@ -11,11 +11,13 @@ import { Transactions } from "../../client/src/postgres.ts";
 import { Queue } from "../../client/src/queue.ts";
 import { usePostgres } from "../support/postgres.ts";
 import { useService } from "../support/service.ts";
+import { generatePrisma } from "./prisma.ts";
 
 const root = fileURLToPath(new URL("../../", import.meta.url));
 const scripts = mkdtempSync(join(tmpdir(), "cairn-examples-"));
 // For the packages that the examples import.
 symlinkSync(join(root, "node_modules"), join(scripts, "node_modules"));
+generatePrisma(scripts);
 afterAll(() => rmSync(scripts, { recursive: true }));
 
 const config = ts.readConfigFile(join(root, "tsconfig.json"), ts.sys.readFile).config;
@@ -93,13 +95,13 @@ beforeEach(async () => {
   vi.spyOn(pg, "Pool");
   vi.spyOn(Transactions.prototype, "start");
   // Consumers stop after their first message.
-  const { consume } = Queue.prototype;
-  vi.spyOn(Queue.prototype, "consume").mockImplementation(function (this: Queue, handler, options) {
+  const { consumeBatch: consume } = Queue.prototype;
+  vi.spyOn(Queue.prototype, "consumeBatch").mockImplementation(function (this: Queue, handler, options) {
     const handleOne: typeof handler = async (message) => {
       void consumer.stop();
       await handler(message);
     };
-    const consumer = consume.call(this, handleOne, { ...options, waitSeconds: 0 });
+    const consumer = consume.call(this, handleOne, { ...options, batchSize: 1, waitSeconds: 0 });
     consumed.push(consumer.done);
     return consumer;
   });

@@ -13,8 +13,8 @@ const service = useService({ PORT: String(await freePort()) });
 const postgres = usePostgres();
 const victim = fileURLToPath(new URL("./victim.ts", import.meta.url));
 
-/** begin, insert, prepare, record, commit, and the commit at the service; two more after a lost answer. */
-const STEPS = 6;
+/** begin, a mark, insert, a mark, reading the marks, prepare, record, commit, and the commit at the service; two more after a lost answer. */
+const STEPS = 9;
 const faults = [
   "killed before",
   "killed after",

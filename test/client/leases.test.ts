@@ -128,5 +128,5 @@ it("gives back a message that comes after the loop was ended", async () => {
   };
   const deliveries = deliveriesOf(new Leases({ call } as unknown as Connection, "q"), { signal: stopping.signal });
   expect(await Array.fromAsync(deliveries)).toEqual([]);
-  expect(released).toEqual([{ deliveryIds: ["d"], delaySeconds: 0 }]);
+  expect(released).toEqual([{ deliveryIds: ["d"], delaySeconds: 0, countDelivery: false }]);
 });

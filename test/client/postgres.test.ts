@@ -1,8 +1,7 @@
 import { randomUUID } from "node:crypto";
 import { setTimeout as sleep } from "node:timers/promises";
-import knexOf, { type Knex } from "knex";
 import { afterEach, describe, expect, it, onTestFinished, vi } from "vitest";
-import { type Database, fromPool } from "../../client/src/database.ts";
+import { fromPool } from "../../client/src/adapters/pg.ts";
 import { Cairn } from "../../client/src/index.ts";
 import { type Transactions, withPostgres } from "../../client/src/postgres.ts";
 import { xidOf } from "../../client/src/transaction.ts";
@@ -151,7 +150,7 @@ describe("a transaction with messages", () => {
     delayCalls("/rollback", () => sleep(300));
     await cairn.queue(name).send("coffee");
     const bodies: unknown[] = [];
-    for await (const delivery of cairn.queue(name).deliveries({ waitSeconds: 0 })) {
+    for await (const delivery of cairn.queue(name).deliveries({ waitSeconds: 1 })) {
       if (bodies.push(delivery.body) === 2) break;
       const running = db.transaction(
         async (tx) => {
@@ -236,25 +235,6 @@ describe("a transaction with messages", () => {
       await tx.query(insert, ["coffee"]);
       await tx.send(name, "coffee");
     });
-
-    expect([await items(), await bodiesOn(name)]).toEqual([["coffee"], ["coffee"]]);
-  });
-
-  it("works through an ORM", async () => {
-    const { cairn, name, items } = await newShop();
-    const { PGHOST: host, PGPORT: port, PGUSER: user, PGDATABASE: database } = postgres.env;
-    const knex = knexOf({ client: "pg", connection: { host, port: Number(port), user, database } as object });
-    const fromKnex = (orm: Knex): Database<Knex.Transaction> => ({
-      transaction: (work) => orm.transaction(work),
-      query: (tx, text, values) => (tx ?? orm).raw(text.replace(/\$\d+/g, "?"), [...values] as never[]),
-    });
-    const db = await withPostgres(cairn, fromKnex(knex), options);
-    await db.transaction(async (tx) => {
-      await tx.client(name).insert({ item: "coffee" });
-      await tx.send(name, "coffee");
-    });
-    await db.stop();
-    await knex.destroy();
 
     expect([await items(), await bodiesOn(name)]).toEqual([["coffee"], ["coffee"]]);
   });

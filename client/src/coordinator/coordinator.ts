@@ -1,0 +1,172 @@
+import type { Connection } from "../connection.ts";
+import { isRefusal } from "../errors.ts";
+import { backOffSeconds } from "../message.ts";
+import { bodyOf, callBranch, markEnded, type Work } from "../transaction.ts";
+import { endsWithin, pause } from "../waiting.ts";
+import type { Background } from "./background.ts";
+import { type Decision, type Ending, Endings, type Redelivery } from "./endings.ts";
+import { OutcomeUnknownError } from "./outcome-unknown.ts";
+
+/** What the coordinator asks a database. A transaction is committed exactly if its commit record is. */
+export interface CommitRecords {
+  /** Returns how a transaction ended. If it has no record yet, aborts it by taking the record's key. */
+  decide(gtrid: string): Promise<Decision>;
+  /** Whether this error of a commit proves that nothing was committed. */
+  wasRefused(error: unknown): boolean;
+}
+
+/** Reads how a transaction ended, and changes nothing. Undefined while it is open. */
+export type LookUp = () => Promise<Decision | undefined>;
+
+/** Cairn's side of a database transaction. One without messages calls neither method. */
+export interface Branch {
+  prepare(gtrid: string, work: Work): Promise<void>;
+  /** From now on the database may commit the record. Give `lookUp` if its report of success would not prove that. */
+  mayCommit(lookUp?: LookUp): void;
+}
+
+/** The part of Lambda's context that is used here. */
+export interface LambdaContext {
+  getRemainingTimeInMillis(): number;
+}
+
+export interface RunOptions {
+  /** Interrupts the prepare. */
+  readonly signal?: AbortSignal | undefined;
+  readonly context?: LambdaContext | undefined;
+  /** For the prepare, instead of the connection's. */
+  readonly retryForMs?: number;
+  /** The accepted messages are a batch, so a failure is not known to be the fault of any one of them. */
+  readonly isBatch?: boolean;
+}
+
+/** How long a transaction waits for the end of its branch, which then continues in the background. */
+const PATIENCE_MS = 1_000;
+/** What a function needs of its time to return its result. */
+const RETURN_MS = 500;
+/** Attempts to find out whether a commit without a response has succeeded. */
+const DECIDE_ATTEMPTS = 5;
+
+interface Prepared {
+  readonly gtrid: string;
+  readonly work: Work;
+  mayCommit?: true;
+  lookUp?: LookUp | undefined;
+}
+
+/** Two-phase commit between Cairn and any database: Cairn prepares, the database's commit decides, and Cairn follows. */
+export class Coordinator {
+  readonly connection: Connection;
+  readonly records: CommitRecords;
+  readonly background: Background;
+  readonly endings: Endings;
+
+  constructor(connection: Connection, records: CommitRecords, background: Background) {
+    this.connection = connection;
+    this.records = records;
+    this.background = background;
+    this.endings = new Endings(connection, background);
+  }
+
+  /** `transact` runs the database's transaction: it prepares the branch, writes the commit record, and commits. */
+  async run(transact: (branch: Branch) => Promise<void>, options: RunOptions = {}): Promise<void> {
+    let prepared = undefined as Prepared | undefined;
+    try {
+      await transact({
+        prepare: async (gtrid, work) => {
+          if (prepared !== undefined) throw new Error("the adapter has repeated a transaction: use `retries` instead");
+          prepared = { gtrid, work };
+          await callBranch(this.connection, gtrid, "prepare", bodyOf(work), options).catch((error) => {
+            if (isRefusal(error)) prepared = undefined;
+            throw error;
+          });
+        },
+        mayCommit: (lookUp) => Object.assign(prepared ?? {}, { mayCommit: true, lookUp }),
+      });
+    } catch (error) {
+      if (prepared === undefined) throw error;
+      markEnded(prepared.work, "returned");
+      const decision = await this.#decideAfter(error, prepared);
+      await this.#end(prepared, decision, options);
+      if (decision === "rollback") throw error;
+      return;
+    }
+    if (prepared?.lookUp !== undefined) await this.#confirm(prepared, prepared.lookUp, options);
+    else if (prepared !== undefined) await this.#end(prepared, "commit", options);
+  }
+
+  /** How long a caller waits for work that could also continue in the background. */
+  patienceMs(context: LambdaContext | undefined): number {
+    if (context !== undefined) return context.getRemainingTimeInMillis() - RETURN_MS;
+    return this.background.freezes ? Number.POSITIVE_INFINITY : PATIENCE_MS;
+  }
+
+  async #decideAfter(error: unknown, { gtrid, mayCommit }: Prepared): Promise<Decision> {
+    if (!mayCommit || this.records.wasRefused(error)) return "rollback";
+    for (let attempt = 1; ; attempt++) {
+      try {
+        return await this.records.decide(gtrid);
+      } catch (cause) {
+        if (attempt === DECIDE_ATTEMPTS) throw new OutcomeUnknownError(gtrid, { cause });
+        await pause(100 * 2 ** attempt, this.background.signal);
+      }
+    }
+  }
+
+  /** The database has decided: from here on nothing can fail for the caller. */
+  async #end({ gtrid, work }: Prepared, decision: Decision, options: RunOptions): Promise<void> {
+    markEnded(work, decision === "commit" ? "accepted" : "returned");
+    const ending: Ending =
+      decision === "commit"
+        ? { decide: () => decision, groups: groupsOf(work) }
+        : // One attempt: if the prepare had no answer, the caller has waited long enough. Recovery repeats it.
+          { decide: () => decision, redelivery: redeliveryOf(work, options), retryForMs: 0 };
+    await endsWithin(
+      this.patienceMs(options.context),
+      this.background.run(() => this.endings.end(gtrid, ending)),
+    );
+  }
+
+  /** An ORM also reports success if it has only released a savepoint, or if other code has rolled its transaction back. */
+  async #confirm(prepared: Prepared, lookUp: LookUp, options: RunOptions): Promise<void> {
+    const { gtrid, work } = prepared;
+    let decision = undefined as Decision | undefined;
+    const first = this.background.run(async () => {
+      decision = await lookUp();
+    });
+    // An outer transaction may hold the pool's only connection until this call returns.
+    await endsWithin(PATIENCE_MS, first);
+    if (decision !== undefined) {
+      await this.#end(prepared, decision, options);
+      if (decision === "commit") return;
+      throw new Error(
+        "nothing was committed: the database has rolled the transaction back, and the ORM did not say so",
+      );
+    }
+    markEnded(work, "accepted");
+    const decide = (): Promise<Decision> => first.then(() => decision ?? this.#follow(gtrid, lookUp));
+    const ending = { decide, groups: groupsOf(work), redelivery: redeliveryOf(work, options) };
+    void this.background.run(() => this.endings.end(gtrid, ending));
+  }
+
+  async #follow(gtrid: string, lookUp: LookUp): Promise<Decision> {
+    for (let pauseMs = 10; ; pauseMs = Math.min(pauseMs * 2, PATIENCE_MS)) {
+      const decision = await lookUp();
+      if (decision !== undefined) return decision;
+      if (this.background.isStopped || this.background.freezes) {
+        throw new Error(`transaction ${gtrid} is part of one that is still open: its messages wait for a recovery`);
+      }
+      await pause(pauseMs, this.background.signal);
+    }
+  }
+}
+
+const groupsOf = ({ sent }: Work): readonly string[] => [
+  ...new Set(sent.flatMap(({ message }) => message.group ?? [])),
+];
+
+const redeliveryOf = ({ accepted }: Work, { isBatch, signal }: RunOptions): Redelivery | undefined => {
+  if (accepted.length === 0) return undefined;
+  if (isBatch || signal?.aborted) return { countDelivery: false };
+  return { delaySeconds: backOffSeconds(Math.max(...accepted.map(({ deliveryCount = 1 }) => deliveryCount))) };
+};

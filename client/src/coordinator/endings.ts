@@ -1,0 +1,89 @@
+import type { Connection } from "../connection.ts";
+import { CairnError, ifExists, orOnOlderService } from "../errors.ts";
+import { callBranch } from "../transaction.ts";
+import type { Background } from "./background.ts";
+
+export type Decision = "commit" | "rollback";
+
+/** What happens to the accepted messages of a branch that is rolled back. */
+export interface Redelivery {
+  readonly delaySeconds?: number;
+  readonly countDelivery?: false;
+}
+
+export interface Ending {
+  /** Called again after it has failed. */
+  decide(): Promise<Decision> | Decision;
+  /** The groups of the branch's messages. */
+  readonly groups?: readonly string[];
+  readonly redelivery?: Redelivery | undefined;
+  readonly retryForMs?: number;
+}
+
+interface Unfinished extends Ending {
+  /** The branches that must end first. */
+  readonly after: readonly string[];
+  attempt?: Promise<void> | undefined;
+}
+
+/**
+ * The second phase: tells Cairn what the database has decided. A message gets its position at the commit, so branches that
+ * share a group end in the order in which they were added, however long an earlier one takes.
+ */
+export class Endings {
+  readonly #connection: Connection;
+  readonly #background: Background;
+  readonly #unfinished = new Map<string, Unfinished>();
+  readonly #lastOfGroup = new Map<string, string>();
+
+  constructor(connection: Connection, background: Background) {
+    this.#connection = connection;
+    this.#background = background;
+  }
+
+  /** Rejects if the branch has not ended. It is then tried again before a later one of its groups, and by `retry`. */
+  end(gtrid: string, ending: Ending): Promise<void> {
+    if (!this.#unfinished.has(gtrid)) {
+      const { groups = [] } = ending;
+      this.#unfinished.set(gtrid, { ...ending, after: groups.flatMap((group) => this.#lastOfGroup.get(group) ?? []) });
+      for (const group of groups) this.#lastOfGroup.set(group, gtrid);
+    }
+    return this.finish(gtrid);
+  }
+
+  /** Tries again to end the branches whose attempts have failed. */
+  async retry(): Promise<void> {
+    for (const [gtrid, { attempt }] of [...this.#unfinished]) if (attempt === undefined) await this.finish(gtrid);
+  }
+
+  isEnding(gtrid: string): boolean {
+    return this.#unfinished.get(gtrid)?.attempt !== undefined;
+  }
+
+  /** Waits for the end of a branch, if this process has begun to end it. */
+  async finish(gtrid: string): Promise<void> {
+    const ending = this.#unfinished.get(gtrid);
+    if (ending === undefined) return;
+    ending.attempt ??= this.#attempt(gtrid, ending).finally(() => {
+      ending.attempt = undefined;
+    });
+    await ending.attempt;
+  }
+
+  async #attempt(gtrid: string, { decide, after, groups = [], redelivery, retryForMs }: Unfinished): Promise<void> {
+    const verb = await decide();
+    for (const earlier of after) await this.finish(earlier);
+    const options = { signal: this.#background.signal, ...(retryForMs !== undefined && { retryForMs }) };
+    const call = (body?: object): Promise<void> => callBranch(this.#connection, gtrid, verb, body, options);
+    try {
+      // The branch may not exist: it ended more than a day ago, or its prepare never arrived.
+      await ifExists(verb === "rollback" && redelivery ? orOnOlderService(call(redelivery), call) : call());
+    } catch (error) {
+      if (!(error instanceof CairnError) || error.code !== "other-outcome") throw error;
+      // An operator has decided otherwise, which no further attempt can change.
+      this.#background.report(error);
+    }
+    this.#unfinished.delete(gtrid);
+    for (const group of groups) if (this.#lastOfGroup.get(group) === gtrid) this.#lastOfGroup.delete(group);
+  }
+}

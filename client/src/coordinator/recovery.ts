@@ -1,0 +1,84 @@
+import type { PreparedPage } from "../api.ts";
+import { xidOf } from "../transaction.ts";
+import type { Background } from "./background.ts";
+import type { Coordinator } from "./coordinator.ts";
+import type { Decision } from "./endings.ts";
+
+/** A branch that is younger may still be decided by the process that prepared it. */
+const RECOVERED_AFTER_MS = 10_000;
+
+export interface InDoubt {
+  /** Oldest first, which keeps groups in order. */
+  readonly branches: readonly (PreparedPage["branches"][number] & { readonly ageMs: number })[];
+  /** False if the service could not read some of them. */
+  readonly isComplete: boolean;
+}
+
+/** Ends the branches with this prefix that dead processes left behind. Returns all that it found. */
+export const recoverBranches = async (coordinator: Coordinator, prefix: string): Promise<InDoubt> => {
+  const { records, endings, background } = coordinator;
+  const report = (error: unknown): undefined => void background.report(error);
+  await endings.retry().catch(report);
+  const inDoubt = await listInDoubt(coordinator, prefix);
+  for (const { gtrid, state, ageMs } of inDoubt.branches) {
+    if (state !== "prepared") report(new Error(`an operator has decided transaction ${gtrid}: ${state}`));
+    if (state !== "prepared" || ageMs <= RECOVERED_AFTER_MS || endings.isEnding(gtrid)) continue;
+    // Its transaction may still be running. The next round looks again.
+    const decision: Decision | undefined = await records.decide(gtrid).catch(report);
+    if (decision !== undefined) await endings.end(gtrid, { decide: () => decision }).catch(report);
+  }
+  return inDoubt;
+};
+
+export const listInDoubt = async ({ connection, background }: Coordinator, prefix: string): Promise<InDoubt> => {
+  const query = new URLSearchParams({ xidPrefix: xidOf(prefix).slice(0, -1) });
+  const pages: PreparedPage[] = [];
+  let nowMs = Date.now();
+  const onAnswer = (headers: Headers): void => {
+    nowMs = Date.parse(headers.get("date") ?? "") || Date.now();
+  };
+  for (;;) {
+    const page = await connection.call<PreparedPage>("GET", `/dtx?${query}`, { onAnswer, signal: background.signal });
+    pages.push(page);
+    if (page.cursor === undefined) break;
+    query.set("cursor", page.cursor);
+  }
+  return {
+    branches: pages
+      .flatMap(({ branches }) =>
+        branches.map((branch) => ({ ...branch, ageMs: nowMs - Date.parse(branch.preparedAt) })),
+      )
+      .sort((a, b) => b.ageMs - a.ageMs),
+    isComplete: pages.every(({ unreadable }) => unreadable === undefined),
+  };
+};
+
+/** Runs rounds of recovery by a timer. Where there are no timers, each transaction asks whether one is due. */
+export class RecoverySchedule {
+  readonly #background: Background;
+  readonly #everyMs: number;
+  readonly #recover: () => Promise<void>;
+  #dueAtMs: number;
+
+  /** `everySeconds` 0: never. */
+  constructor(background: Background, everySeconds: number, recover: () => Promise<void>) {
+    if (!(everySeconds >= 0)) throw new TypeError(`recoverEverySeconds must be 0 or more, not ${everySeconds}`);
+    this.#background = background;
+    this.#everyMs = everySeconds * 1_000;
+    this.#recover = recover;
+    this.#dueAtMs = this.#everyMs === 0 ? Number.POSITIVE_INFINITY : 0;
+  }
+
+  /** Never rejects. */
+  async runIfDue(): Promise<void> {
+    if (Date.now() >= this.#dueAtMs && !this.#background.isStopped) await this.#run();
+  }
+
+  async #run(): Promise<void> {
+    this.#dueAtMs = Number.POSITIVE_INFINITY;
+    await this.#background.run(this.#recover);
+    const pauseMs = this.#everyMs * (0.75 + Math.random() / 2);
+    this.#dueAtMs = Date.now() + pauseMs;
+    this.#background.runLater(pauseMs, () => this.#run());
+  }
+}

@@ -1,0 +1,87 @@
+import type { Branch, CommitRecords } from "../../coordinator/coordinator.ts";
+import type { Decision } from "../../coordinator/endings.ts";
+import type { Work } from "../../transaction.ts";
+import { wasRefused, withGrants } from "./errors.ts";
+import { IS_INSIDE } from "./marks.ts";
+import { MAKE_DURABLE, type Open, type Sql } from "./sql.ts";
+import type { Tables } from "./tables.ts";
+
+/** Longer transactions are refused, so that old records can be deleted safely. */
+const LONGEST_HOURS = 24;
+const KEPT_HOURS = 2 * LONGEST_HOURS;
+/** Without the index, each cleaning reads the whole table. */
+const SCAN_EVERY_MS = 3_600_000;
+
+/** The records that say which transactions PostgreSQL has committed. */
+export class PostgresRecords<Tx> implements CommitRecords {
+  readonly wasRefused = wasRefused;
+  readonly #sql: Sql<Tx>;
+  readonly #tables: Tables;
+  readonly #runsCommit: boolean;
+  #nextScanAtMs = 0;
+
+  /** `runsCommit`: the client itself runs BEGIN and COMMIT, and not an ORM. */
+  constructor(sql: Sql<Tx>, tables: Tables, runsCommit: boolean) {
+    this.#sql = sql;
+    this.#tables = tables;
+    this.#runsCommit = runsCommit;
+  }
+
+  /** The last step of a transaction: when the record commits, so does everything else. */
+  async prepareAndRecord({ query, marks }: Open<Tx>, branch: Branch, gtrid: string, work: Work): Promise<void> {
+    const { transactions, schema } = this.#tables;
+    await branch.prepare(gtrid, work);
+    const [row] = await query(
+      `insert into ${transactions} (gtrid, outcome)
+       select $1::text, 'committed' where ${marks.isIntact} and clock_timestamp() - now() < interval '${LONGEST_HOURS} hours'
+       returning txid_current()::text as id, xmin::text as writer, ${MAKE_DURABLE} as durable`,
+      [gtrid],
+    ).catch(withGrants(schema, `select, insert on ${transactions}`));
+    if (row === undefined) {
+      await marks.remaining();
+      throw new Error(`a transaction with messages may take at most ${LONGEST_HOURS} hours`);
+    }
+    const id = String(row.id);
+    // Some test helpers replace a pool's BEGIN with a savepoint, which writes under an id of its own.
+    const isOutermost = this.#runsCommit && String(BigInt.asUintN(32, BigInt(id))) === row.writer;
+    branch.mayCommit(isOutermost ? undefined : () => this.#lookUp(gtrid, id));
+  }
+
+  /** Waits for a transaction that is about to commit, and rejects after 2 s. */
+  async decide(gtrid: string): Promise<Decision> {
+    const text = `insert into ${this.#tables.transactions} (gtrid, outcome) values ($1, 'aborted') on conflict do nothing`;
+    await this.#sql.own((query) => query(text, [gtrid]), { lock_timeout: "2s" });
+    const decision = await this.read(gtrid);
+    if (decision === undefined) throw new Error(`transaction ${gtrid} has no visible record yet: recovery looks again`);
+    return decision;
+  }
+
+  /** Undefined if there is no committed record. */
+  async read(gtrid: string): Promise<Decision | undefined> {
+    const text = `select outcome from ${this.#tables.transactions} where gtrid = $1 and not ${IS_INSIDE}`;
+    const [row] = await this.#sql.outside(text, [gtrid]);
+    return row && (row.outcome === "committed" ? "commit" : "rollback");
+  }
+
+  /** `prepared`: the transactions whose branches are still prepared. They need their records, however old. */
+  async deleteOld(prepared: readonly string[]): Promise<void> {
+    const { transactions, schema, hasIndex } = this.#tables;
+    if (!hasIndex && Date.now() < this.#nextScanAtMs) return;
+    this.#nextScanAtMs = Date.now() + SCAN_EVERY_MS;
+    const text = `delete from ${transactions} where decided_at < now() - interval '${KEPT_HOURS} hours'
+                  and (outcome = 'aborted' or gtrid <> all (string_to_array($1::text, ',')))`;
+    await this.#sql
+      .own((query) => query(text, [prepared.join()]), hasIndex ? { enable_seqscan: "off" } : {})
+      .catch(withGrants(schema, `select, insert, delete on ${transactions}`));
+  }
+
+  /** One snapshot answers both questions, so a transaction that commits in between is not taken for rolled back. */
+  async #lookUp(gtrid: string, transactionId: string): Promise<Decision | undefined> {
+    const [row] = await this.#sql.outside(
+      `select exists (select from ${this.#tables.transactions} where gtrid = $1 and outcome = 'committed') as found
+       where txid_visible_in_snapshot($2::text::bigint, txid_current_snapshot()) and not ${IS_INSIDE}`,
+      [gtrid, transactionId],
+    );
+    return row && (row.found ? "commit" : "rollback");
+  }
+}

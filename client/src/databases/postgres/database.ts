@@ -1,0 +1,33 @@
+export type Rows = readonly Record<string, unknown>[];
+
+/**
+ * Connects `withPostgres` with a driver or an ORM for which the package has no adapter.
+ *
+ * @example
+ * import { Cairn } from "cairn-client";
+ * import { type Database, withPostgres } from "cairn-client/postgres";
+ * import knex, { type Knex } from "knex";
+ *
+ * const orm = knex({ client: "pg", connection: {} });
+ * const database: Database<Knex.Transaction> = {
+ *   transaction: (work) => orm.transaction(work),
+ *   query: (tx, text, values) => (tx ?? orm).raw(text).options({ text, values }),
+ *   abandon() {}, // knex refuses late statements on its own.
+ * };
+ * const db = await withPostgres(new Cairn(), database);
+ * await db.transaction((tx) => tx.send("payments", { item: "coffee" }));
+ */
+export interface Database<Tx> {
+  /** Commits when the work resolves, and rolls back when it rejects. Rejects when the commit failed. */
+  transaction<R>(work: (tx: Tx) => Promise<R>): Promise<R>;
+  /**
+   * Runs one statement with `$1`, `$2` …: in the transaction, or on its own without one. If it binds values by position instead
+   * of by number, it gets each placeholder once and in order.
+   */
+  query(tx: Tx | undefined, text: string, values: readonly unknown[]): Promise<{ readonly rows: Rows }>;
+  /**
+   * Makes sure that a transaction runs no further statement, although its function has not returned. Without it, such a
+   * transaction is rolled back, but keeps its connection until the function returns.
+   */
+  abandon?(tx: Tx): void;
+}

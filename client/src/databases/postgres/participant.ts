@@ -1,0 +1,67 @@
+import { fromPool, type PgClient, type PgPool } from "../../adapters/pg.ts";
+import type { Connection } from "../../connection.ts";
+import { Background } from "../../coordinator/background.ts";
+import { Coordinator } from "../../coordinator/coordinator.ts";
+import { listInDoubt, recoverBranches } from "../../coordinator/recovery.ts";
+import { PostgresRecords } from "./commit-records.ts";
+import type { Database } from "./database.ts";
+import { Identity } from "./identity.ts";
+import { Sql } from "./sql.ts";
+import { openTables, type TableOptions, type Tables } from "./tables.ts";
+
+export interface PostgresOptions extends TableOptions {
+  /** How often to finish transactions that a dead process left behind, in seconds; 0: only by `recover()`. Default: 30. */
+  readonly recoverEverySeconds?: number;
+  /** Called with errors of the background work. Default: `console.error`. */
+  readonly onError?: (error: unknown) => void;
+}
+
+/** A PostgreSQL database that takes part in transactions with one Cairn service. */
+export interface Participant<Tx> {
+  readonly sql: Sql<Tx>;
+  readonly tables: Tables;
+  readonly records: PostgresRecords<Tx>;
+  readonly identity: Identity<Tx>;
+  readonly coordinator: Coordinator;
+}
+
+/** Needs only the database, not Cairn. */
+export const openParticipant = async <Tx>(
+  connection: Connection,
+  given: Database<Tx> | PgPool<Tx & PgClient>,
+  options: PostgresOptions,
+): Promise<Participant<Tx>> => {
+  const has = (name: string): boolean => typeof Object(given)[name] === "function";
+  const isPool = !has("transaction");
+  // A client of `pg` and TypeORM's data source have methods with the same names.
+  if (!has("query") || (isPool ? !has("connect") || has("escapeLiteral") : has("createQueryRunner"))) {
+    throw new TypeError(
+      'withPostgres needs a pool of pg, or the adapter of an ORM, such as fromKnex(knex) from "cairn-client/knex"',
+    );
+  }
+  const sql = new Sql((isPool ? fromPool(given as PgPool) : given) as Database<Tx>);
+  await sql.start();
+  const tables = await openTables(sql, options);
+  const records = new PostgresRecords(sql, tables, isPool);
+  const coordinator = new Coordinator(connection, records, new Background(options.onError));
+  return { sql, tables, records, coordinator, identity: new Identity(connection, sql, tables) };
+};
+
+/** One round of recovery. */
+export const recover = async <Tx>(participant: Participant<Tx>): Promise<void> => {
+  const { identity, coordinator, records } = participant;
+  await identity.checkForCopies({ signal: coordinator.background.signal });
+  await commitUnderFormerIds(participant);
+  const { branches, isComplete } = await recoverBranches(coordinator, identity.id);
+  if (isComplete) await records.deleteOld(branches.map(({ gtrid }) => gtrid));
+};
+
+/** A commit record is a proof in every copy of the database. A missing one is not, so nothing is rolled back here. */
+export const commitUnderFormerIds = async <Tx>({ identity, coordinator, records }: Participant<Tx>): Promise<void> => {
+  for (const id of identity.formerIds) {
+    for (const { gtrid } of (await listInDoubt(coordinator, id)).branches) {
+      if ((await records.read(gtrid)) === "commit") await coordinator.endings.end(gtrid, { decide: () => "commit" });
+    }
+    identity.formerIds.delete(id);
+  }
+};

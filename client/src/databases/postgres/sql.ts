@@ -1,0 +1,93 @@
+import type { Database } from "./database.ts";
+import { endedByOthers, IS_INSIDE, type Query, TransactionMarks } from "./marks.ts";
+import { inOrder } from "./placeholders.ts";
+
+/** An SQL expression that makes the commit wait for the disk, without weakening a stricter setting. */
+export const MAKE_DURABLE =
+  "case when current_setting('synchronous_commit') = 'off' then set_config('synchronous_commit', 'on', true) end";
+
+/** A transaction that has begun. */
+export interface Open<Tx> {
+  readonly client: Tx;
+  readonly query: Query;
+  readonly marks: TransactionMarks;
+}
+
+/**
+ * Runs statements through an adapter, and trusts it as little as possible. The client's own statements take and return only
+ * text and booleans, in columns of one word, because ORMs convert other types and names.
+ */
+export class Sql<Tx> {
+  readonly database: Database<Tx>;
+  #bindsByNumber = false;
+
+  constructor(database: Database<Tx>) {
+    this.database = database;
+  }
+
+  /** Finds out how the adapter binds values, and refuses one that is bound to a transaction. */
+  async start(): Promise<void> {
+    await this.transaction(async () => {});
+    const text = `select $2::text || $1::text as bound, ${IS_INSIDE} as inside`;
+    const { rows } = await this.database
+      .query(undefined, text, ["1", "2"])
+      .catch(() => this.query(undefined, text, ["", ""]));
+    if (rows?.[0] === undefined) throw new TypeError("the adapter's query() must resolve to { rows }");
+    if (rows[0].inside) {
+      throw new TypeError(
+        "withPostgres needs the pool or the ORM, not one of its transactions: to send in that, use the outbox and db.within()",
+      );
+    }
+    this.#bindsByNumber = rows[0].bound === "21";
+  }
+
+  async query(tx: Tx | undefined, text: string, values: readonly unknown[] = []): ReturnType<Database<Tx>["query"]> {
+    return this.#bindsByNumber
+      ? this.database.query(tx, text, values)
+      : this.database.query(tx, ...inOrder(text, values));
+  }
+
+  in(tx: Tx | undefined): Query {
+    return async (text, values) => (await this.query(tx, text, values)).rows;
+  }
+
+  /** Runs a statement in no transaction. */
+  readonly outside: Query = this.in(undefined);
+
+  /** Ends only after the work, and fails with the work's own error, also if the ORM swallows or wraps it. */
+  async transaction<R>(work: (open: Open<Tx>) => Promise<R>): Promise<R> {
+    let working = undefined as Promise<R> | undefined;
+    let hasEnded = false;
+    const run = async (client: Tx): Promise<R> => {
+      // The ORM may have given the connection to another caller.
+      const query: Query = (...given) => (hasEnded ? Promise.reject(endedByOthers()) : this.in(client)(...given));
+      const marks = new TransactionMarks(query);
+      await marks.set();
+      return work({ client, query, marks });
+    };
+    try {
+      await this.database.transaction(async (client) => {
+        working = run(client);
+        await working;
+      });
+    } finally {
+      hasEnded = true;
+      await working;
+    }
+    if (working === undefined) throw new Error("the adapter's transaction() has returned without running its work");
+    return working;
+  }
+
+  /** A transaction of the client itself. It is durable and read committed, whatever the database's defaults are. */
+  own<R>(
+    work: (query: Query, open: Open<Tx>) => Promise<R>,
+    settings: Readonly<Record<string, string>> = {},
+  ): Promise<R> {
+    return this.transaction(async (open) => {
+      await open.query("set transaction isolation level read committed");
+      const others = Object.entries(settings).map(([name, value]) => `set_config('${name}', '${value}', true)`);
+      await open.query(`select concat(${[MAKE_DURABLE, ...others].join()})`);
+      return work(open.query, open);
+    });
+  }
+}

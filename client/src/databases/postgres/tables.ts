@@ -1,0 +1,147 @@
+import { messageOf } from "../../errors.ts";
+import type { Sql } from "./sql.ts";
+
+/**
+ * The tables that `withPostgres` needs, for your own migrations. It creates them itself if its role may.
+ *
+ * @example
+ * import { Cairn } from "cairn-client";
+ * import { tables, withPostgres } from "cairn-client/postgres";
+ * import pg from "pg";
+ *
+ * const pool = new pg.Pool();
+ * await pool.query(tables());
+ * await withPostgres(new Cairn(), pool, { createTables: false });
+ */
+export const tables = (schema?: string, { outbox = false }: { readonly outbox?: boolean } = {}): string => {
+  const names = namesIn(schema);
+  const statements = [...Object.values(definitionsOf(names, outbox)), indexOf(names)];
+  return statements.map((statement) => `${statement};`).join("\n");
+};
+
+/** Quoted, and ready for a statement. */
+export type Names = Readonly<Record<"transactions" | "databases" | "outbox" | "outboxLock", string>>;
+
+export interface Tables extends Names {
+  readonly schema: string;
+  /** Whether old commit records can be found without reading all. */
+  readonly hasIndex: boolean;
+}
+
+export interface TableOptions {
+  /** The schema of Cairn's tables. Default: the connection's search path decides, once at the start. */
+  readonly schema?: string;
+  /** Default: true. Otherwise run `tables()` with your migrations. */
+  readonly createTables?: boolean;
+  /**
+   * Stores sent messages in a table, and hands them over to Cairn after the commit, exactly once. That is faster, and works
+   * while Cairn is down. A missing or full queue then doesn't fail the transaction, but is reported to `onError`. Default: false.
+   */
+  readonly outbox?: boolean;
+}
+
+/** Creating an index blocks commits, for about a second at this size. A larger table gets it from the user. */
+const INDEXED_UP_TO_BYTES = 64 * 1024 * 1024;
+
+/** Finds the tables, and creates what is missing. The names have a schema, because a transaction may change its search path. */
+export const openTables = async <Tx>(sql: Sql<Tx>, options: TableOptions): Promise<Tables> => {
+  const { createTables = true, outbox = false } = options;
+  const schema = options.schema ?? (await findSchema(sql));
+  const names = namesIn(schema);
+  const missing: [name: string, definition: string][] = [];
+  for (const [name, definition] of Object.entries(definitionsOf(names, outbox))) {
+    // Without the right to create tables, even "create table if not exists" fails.
+    const [row] = await sql.outside("select to_regclass($1::text) is null as missing", [name]);
+    if (row?.missing) missing.push([name, definition]);
+  }
+  if (missing.length > 0) {
+    const call = `tables(${JSON.stringify(schema)}${outbox ? ", { outbox: true }" : ""})`;
+    const advice = `${missing.map(([name]) => name).join(" and ")} must exist: run the SQL of ${call} with your migrations`;
+    if (!createTables) throw new Error(advice);
+    await create(
+      sql,
+      missing.map(([, definition]) => definition),
+    ).catch((cause) => {
+      throw new Error(`${advice}. Creating them has failed: ${messageOf(cause)}`, { cause });
+    });
+  }
+  return { ...names, schema: quoted(schema), hasIndex: await openIndex(sql, names, createTables) };
+};
+
+const findSchema = async <Tx>(sql: Sql<Tx>): Promise<string> => {
+  const [row] = await sql.outside(
+    `select coalesce((select nspname from pg_class c join pg_namespace n on n.oid = relnamespace
+                      where c.oid = to_regclass('cairn_transactions')), current_schema())::text as name`,
+  );
+  if (typeof row?.name === "string") return row.name;
+  throw new Error("the connection's search path has no schema that its role may use: create one, or set `schema`");
+};
+
+/** Returns whether the index exists. It is optional, so a failure to create it is no error. */
+const openIndex = async <Tx>(sql: Sql<Tx>, names: Names, mayCreate: boolean): Promise<boolean> => {
+  const [row] = await sql.outside(
+    `select exists (select from pg_index join pg_attribute on attrelid = indrelid and attnum = indkey[0]
+                    where indrelid = c.oid and indisvalid and attname = 'decided_at') as indexed,
+            pg_has_role(relowner, 'usage') and pg_relation_size(c.oid) < ${INDEXED_UP_TO_BYTES} as possible
+     from pg_class c where c.oid = to_regclass($1::text)`,
+    [names.transactions],
+  );
+  if (row?.indexed || !row?.possible || !mayCreate) return Boolean(row?.indexed);
+  return create(sql, ["set local lock_timeout = '200ms'", indexOf(names)]).then(
+    () => true,
+    () => false,
+  );
+};
+
+const create = <Tx>(sql: Sql<Tx>, statements: readonly string[]): Promise<void> =>
+  sql.own(async (query) => {
+    // Two processes that create a table at the same time would make one of them fail. Prisma can't read the type void.
+    await query("select pg_advisory_xact_lock(hashtext('cairn-client'))::text");
+    for (const statement of statements) await query(statement);
+  });
+
+const definitionsOf = (names: Names, hasOutbox: boolean): Readonly<Record<string, string>> => ({
+  [names.transactions]: `create table if not exists ${names.transactions} (
+  gtrid text primary key,
+  outcome text not null,
+  decided_at timestamptz not null default now()
+)`,
+  [names.databases]: `create table if not exists ${names.databases} (
+  store_id text primary key,
+  id text not null,
+  turn bigint not null default 0
+)`,
+  ...(hasOutbox && {
+    [names.outbox]: `create table if not exists ${names.outbox} (
+  id bigint generated always as identity primary key,
+  queue text,
+  exchange text,
+  routing_key text,
+  body text,
+  bytes bytea,
+  options json,
+  created_at timestamptz not null default clock_timestamp(),
+  set_aside text
+)`,
+    [names.outboxLock]: `create table if not exists ${names.outboxLock} (
+  id int primary key default 1 check (id = 1),
+  store_id text not null,
+  last_gtrid text
+)`,
+  }),
+});
+
+const indexOf = ({ transactions }: Names): string =>
+  `create index if not exists cairn_transactions_decided_at on ${transactions} (decided_at)`;
+
+const quoted = (name: string): string => `"${name.replaceAll('"', '""')}"`;
+
+const namesIn = (schema: string | undefined): Names => {
+  const prefix = schema === undefined ? "cairn" : `${quoted(schema)}.cairn`;
+  return {
+    transactions: `${prefix}_transactions`,
+    databases: `${prefix}_databases`,
+    outbox: `${prefix}_outbox`,
+    outboxLock: `${prefix}_outbox_lock`,
+  };
+};

@@ -1,0 +1,114 @@
+import type { RunOptions } from "../../coordinator/coordinator.ts";
+import { OutcomeUnknownError } from "../../coordinator/outcome-unknown.ts";
+import { endedLeases } from "../../message.ts";
+import { Collector, isEmpty, newGtrid, type Outgoing, type Sink, type Work } from "../../transaction.ts";
+import { unlessAborted } from "../../waiting.ts";
+import { isConflict, wasRefused } from "./errors.ts";
+import type { Participant } from "./participant.ts";
+import type { Open, Sql } from "./sql.ts";
+
+/**
+ * A transaction of the database, with the messages that belong to it.
+ *
+ * @example
+ * import { Cairn } from "cairn-client";
+ * import { type Transaction, withPostgres } from "cairn-client/postgres";
+ * import pg from "pg";
+ *
+ * const addOrder = async (tx: Transaction<pg.PoolClient>, item: string) => {
+ *   await tx.query("insert into orders (item) values ($1)", [item]);
+ *   await tx.send("payments", { item });
+ * };
+ * const db = await withPostgres(new Cairn(), new pg.Pool());
+ * await db.transaction((tx) => addOrder(tx, "coffee"));
+ */
+export interface Transaction<Tx> extends Outgoing {
+  /** Your own client or ORM transaction. */
+  readonly client: Tx;
+  /** Runs a statement in the transaction, with `$1`, `$2` … for the values. */
+  // biome-ignore lint/suspicious/noExplicitAny: the caller knows the columns
+  query<R = any>(text: string, values?: readonly unknown[]): Promise<{ readonly rows: readonly R[] }>;
+}
+
+export interface Plan<Tx> extends RunOptions {
+  readonly retries?: number;
+  /** Messages that the transaction removes, whatever its function does. */
+  readonly accepted?: Work["accepted"];
+  /** Where its messages go instead of into its branch. */
+  readonly outbox?: (open: Open<Tx>) => Sink;
+}
+
+/** Runs a user's function in a transaction, and again after a conflict. */
+export const runTransaction = async <Tx, R>(
+  { sql, records, identity, coordinator }: Participant<Tx>,
+  userFunction: (tx: Transaction<Tx>) => Promise<R>,
+  plan: Plan<Tx>,
+): Promise<R> => {
+  for (let left = plan.retries ?? 0; ; left--) {
+    identity.refuseCopy();
+    let done = undefined as Done<R> | undefined;
+    try {
+      await coordinator.run(
+        (branch) =>
+          sql.transaction(async (open) => {
+            done = await callUser(sql, open, userFunction, plan);
+            if (!isEmpty(done.work)) await records.prepareAndRecord(open, branch, identity.newGtrid(), done.work);
+          }),
+        plan,
+      );
+      return done?.result as R;
+    } catch (error) {
+      // With the outbox, no commit record says what happened to a COMMIT without an answer.
+      if (plan.outbox && done && isEmpty(done.work) && !wasRefused(error)) {
+        throw new OutcomeUnknownError(newGtrid(identity.id), { cause: error });
+      }
+      // A rollback in Cairn returns accepted messages to their queues: only a new delivery can accept them.
+      const hasReturned = done?.work.accepted.some((message) => endedLeases.has(message));
+      if (!(left > 0) || !isConflict(error) || hasReturned) throw error;
+    }
+  }
+};
+
+interface Done<R> {
+  readonly result: R;
+  readonly work: Work;
+}
+
+const callUser = async <Tx, R>(
+  sql: Sql<Tx>,
+  open: Open<Tx>,
+  userFunction: (tx: Transaction<Tx>) => Promise<R>,
+  { signal, accepted = [], isBatch, outbox }: Plan<Tx>,
+): Promise<Done<R>> => {
+  signal?.throwIfAborted();
+  const { client, marks } = open;
+  const collector = new Collector(marks, outbox?.(open));
+  const query = <Row>(text: string, values?: readonly unknown[]): Promise<{ readonly rows: readonly Row[] }> => {
+    collector.refuseAfterEnd();
+    marks.separate();
+    return sql.query(client, text, values) as Promise<{ readonly rows: readonly Row[] }>;
+  };
+  let result: R | undefined;
+  const collecting = collector.collect(async () => {
+    result = await userFunction({ ...collector.outgoing, client, query });
+  });
+  const work = await unlessAborted(signal, collecting).catch(async (error) => {
+    collector.end();
+    if (signal?.aborted) await abandon(sql, open, collecting);
+    throw error;
+  });
+  // After the prepare, a failure would end the leases, and the batch could not be split.
+  if (isBatch) await open.query("set constraints all immediate");
+  return { result: result as R, work: { ...work, accepted: [...accepted, ...work.accepted] } };
+};
+
+/** Rolls back while the user's function still runs. Its later statements must not reach a connection that is back in the pool. */
+const abandon = async <Tx>(
+  { database }: Sql<Tx>,
+  { client, query }: Open<Tx>,
+  running: Promise<unknown>,
+): Promise<void> => {
+  if (database.abandon !== undefined) return database.abandon(client);
+  // This frees the locks, and leaves the connection in a transaction that can't write and will be rolled back.
+  await Promise.allSettled([query("rollback and chain"), query("set transaction read only"), running]);
+};

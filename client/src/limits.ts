@@ -1,0 +1,34 @@
+/** The service's limits, as far as the client keeps them on its own. */
+export const MESSAGES_PER_CALL = 500;
+export const DEDUPLICATION_IDS_PER_CALL = 90;
+/** The service takes 5 MiB, with escapes counted twice. */
+export const BYTES_PER_CALL = 2_000_000;
+export const REASON_LENGTH = 1024;
+
+/** Learns how many messages fit one prepare. That depends on their records, which only the service knows. */
+export class SizeThatFits {
+  readonly #most: number;
+  #size: number;
+
+  constructor(most: number) {
+    this.#most = Math.min(most, MESSAGES_PER_CALL);
+    this.#size = this.#most;
+  }
+
+  get size(): number {
+    return Math.floor(this.#size);
+  }
+
+  wasRefused(count: number): void {
+    this.#size = Math.min(this.#size, Math.ceil(count / 2));
+  }
+
+  /** Grows slowly, so that about one prepare in fifteen is refused while the messages stay alike. */
+  hasFit(count: number): void {
+    if (count >= this.size) this.#size = Math.min(this.#size * 1.05, this.#most);
+  }
+
+  reset(): void {
+    this.#size = this.#most;
+  }
+}

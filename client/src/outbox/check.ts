@@ -1,0 +1,80 @@
+import type { MessageInput } from "../api.ts";
+import type { Addressed } from "../transaction.ts";
+
+/** Throws a `TypeError` for a message that Cairn would refuse on any queue: after the commit, its sender could not be told. */
+export const checkMessage = ({ target, message }: Addressed): void => {
+  if ("queue" in target) check("queue", target.queue, name);
+  else {
+    check("exchange", target.exchange, name);
+    check("routingKey", target.routingKey ?? "", text(0));
+  }
+  for (const [field, value] of Object.entries(message)) {
+    if (value === undefined || value === null) continue;
+    if (!Object.hasOwn(RULES, field)) throw new TypeError(`a message has no field ${JSON.stringify(field)}`);
+    check(field, value, RULES[field as keyof MessageInput]);
+  }
+  if (Buffer.byteLength(message.body, message.bodyEncoding) > BODY_BYTES) {
+    throw new TypeError(`a body may have ${BODY_BYTES} bytes: store a larger one elsewhere, and send its address`);
+  }
+};
+
+const BODY_BYTES = 1024 * 1024;
+const HEADERS_BYTES = 16 * 1024;
+const LIFETIME_SECONDS = 315_360_000;
+
+type Rule = readonly [expected: string, holds: (value: unknown) => boolean];
+
+const check = (field: string, value: unknown, [expected, holds]: Rule): void => {
+  if (!holds(value)) throw new TypeError(`${field} must be ${expected}`);
+};
+
+const isUnicode = (value: unknown): value is string => typeof value === "string" && !/\p{Surrogate}/u.test(value);
+
+const name: Rule = [
+  "1 to 127 characters of A-Z a-z 0-9 . _ -, not . or ..",
+  (value) => typeof value === "string" && /^(?!\.\.?$)[\w.-]{1,127}$/.test(value),
+];
+
+const text = (least: number): Rule => [
+  `a string of ${least} to 255 characters, in valid Unicode`,
+  (value) => isUnicode(value) && value.length >= least && value.length <= 255,
+];
+
+const integer = (least: number, most: number): Rule => [
+  `an integer from ${least} to ${most}`,
+  (value) => Number.isInteger(value) && Number(value) >= least && Number(value) <= most,
+];
+
+const oneOf = (...values: readonly unknown[]): Rule => [
+  `"${values.join('" or "')}"`,
+  (value) => values.includes(value),
+];
+
+const isHeader = ([key, value]: readonly [string, unknown]): boolean =>
+  isUnicode(key) && (isUnicode(value) || typeof value === "boolean" || Number.isFinite(value));
+
+const RULES: Readonly<Record<keyof MessageInput, Rule>> = {
+  body: ["valid Unicode", isUnicode],
+  bodyEncoding: oneOf("utf8", "base64"),
+  contentType: text(1),
+  messageId: text(1),
+  correlationId: text(1),
+  replyTo: text(1),
+  group: text(1),
+  deduplicationId: text(1),
+  deliveryMode: oneOf("persistent", "transient"),
+  ttlSeconds: integer(1, LIFETIME_SECONDS),
+  delaySeconds: integer(0, LIFETIME_SECONDS),
+  priority: integer(0, 9),
+  headers: [
+    `an object of strings, numbers, true and false, with at most ${HEADERS_BYTES} bytes as JSON`,
+    (value) => {
+      const json = JSON.stringify(value) ?? "";
+      return (
+        json.startsWith("{") &&
+        Buffer.byteLength(json) <= HEADERS_BYTES &&
+        Object.entries(JSON.parse(json)).every(isHeader)
+      );
+    },
+  ],
+};

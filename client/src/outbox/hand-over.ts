@@ -1,0 +1,175 @@
+import type { Branch } from "../coordinator/coordinator.ts";
+import { withGrants } from "../databases/postgres/errors.ts";
+import type { Query } from "../databases/postgres/marks.ts";
+import type { Participant } from "../databases/postgres/participant.ts";
+import type { Open } from "../databases/postgres/sql.ts";
+import { type CairnError, isRefusal, messageOf } from "../errors.ts";
+import { MESSAGES_PER_CALL, SizeThatFits } from "../limits.ts";
+import type { Addressed } from "../transaction.ts";
+import { messageIn, type Row, sorted } from "./rows.ts";
+import type { OutboxTable } from "./table.ts";
+
+/** `locked`: another process is handing over. */
+export type Result = "done" | "more" | "locked";
+
+/** A process that freezes loses the lock. Each call under the lock gets one attempt of 5 s. */
+const SETTINGS = {
+  idle_in_transaction_session_timeout: "10s",
+  tcp_user_timeout: "10s",
+  // The statistics of a table that is mostly empty would make PostgreSQL sort a whole backlog for each hand-over.
+  enable_sort: "off",
+  enable_seqscan: "off",
+  jit: "off",
+};
+
+/**
+ * Moves rows from the outbox to Cairn. A hand-over is an ordinary two-phase transaction that deletes the rows and sends their
+ * messages, so none is sent twice. One runs at a time, and first commits the branch of the one before, so groups stay in order.
+ */
+export class HandOvers<Tx> {
+  /** The queues and exchanges whose rows wait, with Cairn's reason. */
+  readonly refused = new Map<string, string>();
+  readonly #participant: Participant<Tx>;
+  readonly #table: OutboxTable<Tx>;
+  readonly #fits = new SizeThatFits(MESSAGES_PER_CALL);
+  /** Destinations that were reported, and have taken no row since. */
+  readonly #reported = new Set<string>();
+  /** So many hand-overs take one row, because it was refused before. */
+  #probes = 0;
+  #isChecked = false;
+  #committedGtrid: string | undefined;
+  #running: Promise<unknown> = Promise.resolve();
+
+  constructor(participant: Participant<Tx>, table: OutboxTable<Tx>) {
+    this.#participant = participant;
+    this.#table = table;
+  }
+
+  /** Runs one hand-over, after those that this process has begun. */
+  next(signal: AbortSignal): Promise<Result> {
+    const result = this.#running.then(() => this.#run(signal));
+    this.#running = result.catch(() => {
+      // The check needs no connection while it waits for Cairn, so an outage doesn't take one from the application.
+      this.#isChecked = false;
+    });
+    return result;
+  }
+
+  get isProbing(): boolean {
+    return this.#probes > 0;
+  }
+
+  retryRefused(): void {
+    this.#probes += this.refused.size;
+    this.refused.clear();
+  }
+
+  /** Makes sure that the branch of a hand-over is committed, once the database has committed it. */
+  async commit(gtrid: string | undefined): Promise<void> {
+    if (gtrid === undefined || gtrid === this.#committedGtrid) return;
+    await this.#participant.coordinator.endings.end(gtrid, { decide: () => "commit", retryForMs: 0 });
+    this.#committedGtrid = gtrid;
+  }
+
+  async #run(signal: AbortSignal): Promise<Result> {
+    const { identity, coordinator, sql, tables } = this.#participant;
+    const options = { signal, retryForMs: 0 };
+    signal.throwIfAborted();
+    if (!this.#isChecked) await identity.checkForCopies(options);
+    this.#isChecked = true;
+    identity.refuseCopy();
+    const attempt: Attempt = { gtrid: identity.newGtrid(), rows: [], result: "locked" };
+    try {
+      await coordinator.run((branch) => sql.own((_, open) => this.#move(open, branch, attempt), SETTINGS), options);
+    } catch (error) {
+      if (attempt.rows.length > 0 && concernsRows(error)) return this.#narrowDown(attempt.rows, error);
+      // Perhaps so many rows take too long.
+      if (attempt.rows.length > 0) this.#fits.wasRefused(this.#fits.size);
+      withGrants(tables.schema, `select, insert, update, delete on ${tables.outbox}, ${tables.outboxLock}`)(error);
+    }
+    if (attempt.rows.length > 0) {
+      await coordinator.endings.finish(attempt.gtrid);
+      this.#committedGtrid = attempt.gtrid;
+      this.#fits.hasFit(attempt.rows.length);
+      for (const { destination } of attempt.rows) this.#reported.delete(destination);
+    }
+    if (attempt.result === "done" && attempt.rows.length === 0) this.#fits.reset();
+    return attempt.result;
+  }
+
+  async #move(open: Open<Tx>, branch: Branch, attempt: Attempt): Promise<void> {
+    const { query } = open;
+    const lock = await this.#table.lock(query);
+    if (lock === undefined) return;
+    await this.commit(lock.lastGtrid);
+    const most = this.#probes > 0 ? 1 : this.#fits.size;
+    this.#probes = Math.max(0, this.#probes - 1);
+    const { rows, hasMore } = await this.#table.oldest(query, most, [...this.refused.keys()]);
+    const messages: Addressed[] = [];
+    for (const row of rows) {
+      try {
+        messages.push(messageIn(row));
+      } catch (error) {
+        await this.#setAside(query, row, error);
+      }
+    }
+    // Rows are set aside in a transaction of their own, which no refusal undoes.
+    const hasSetAside = messages.length < rows.length;
+    attempt.result = hasMore || hasSetAside ? "more" : "done";
+    if (rows.length === 0 || hasSetAside) {
+      if (lock.lastGtrid !== undefined) await this.#table.remove(query, [], null);
+      return;
+    }
+    await this.#table.remove(
+      query,
+      rows.map(({ id }) => id),
+      attempt.gtrid,
+    );
+    attempt.rows = rows;
+    await this.#participant.records.prepareAndRecord(open, branch, attempt.gtrid, {
+      accepted: [],
+      sent: sorted(messages),
+    });
+  }
+
+  /** Halves the hand-over until one row is refused. Only that shows that its queue is full, or that the row is wrong. */
+  async #narrowDown(rows: readonly Row[], error: CairnError): Promise<Result> {
+    if (rows.length > 1) {
+      this.#fits.wasRefused(rows.length);
+      return "more";
+    }
+    this.#fits.reset();
+    const row = rows[0] as Row;
+    if (error.code === "invalid-argument" || error.code === "payload-too-large") {
+      await this.#participant.sql.own((query) => this.#setAside(query, row, error), SETTINGS);
+      return "more";
+    }
+    const { destination } = row;
+    if (!this.#reported.has(destination)) this.#report(`the messages for ${destination} wait in the outbox`, error);
+    this.#reported.add(destination);
+    this.refused.set(destination, error.message);
+    return "more";
+  }
+
+  async #setAside(query: Query, { id, destination }: Row, error: unknown): Promise<void> {
+    await this.#table.setAside(query, id, messageOf(error));
+    this.#report(`row ${id} of the outbox, for ${destination}, is set aside until you call resolveSetAside()`, error);
+  }
+
+  #report(what: string, cause: unknown): void {
+    this.#participant.coordinator.background.report(new Error(`${what}: ${messageOf(cause)}`, { cause }));
+  }
+}
+
+interface Attempt {
+  readonly gtrid: string;
+  /** The rows whose messages went to Cairn. */
+  rows: readonly Row[];
+  result: Result;
+}
+
+/** Other refusals concern the caller, or come from a gateway. */
+const concernsRows = (error: unknown): error is CairnError =>
+  isRefusal(error) &&
+  (error.errors.length > 0 ||
+    ["not-found", "not-allowed", "no-route", "resource-limit-exceeded", "payload-too-large"].includes(error.code));

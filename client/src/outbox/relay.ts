@@ -1,0 +1,152 @@
+import type { Background } from "../coordinator/background.ts";
+import { CopyError } from "../databases/postgres/identity.ts";
+import type { Participant } from "../databases/postgres/participant.ts";
+import { isRefusal, messageOf } from "../errors.ts";
+import { endsWithin, pause } from "../waiting.ts";
+import { HandOvers } from "./hand-over.ts";
+import { OutboxTable } from "./table.ts";
+
+/** Under load, hand-overs pause so long to collect rows. */
+const COLLECT_MS = 20;
+const LONGEST_PAUSE_MS = 5_000;
+/** How long the relay looks for the commit of a transaction that it doesn't own. A later one is found by recovery. */
+const WATCH_MS = 30_000;
+const RETRY_REFUSED_MS = 2_000;
+/** How long a transaction in Lambda tries to hand over its messages. */
+const LAMBDA_MS = 1_000;
+
+/** Decides when this process hands over. With nothing to wait for, it doesn't poll. */
+export class Relay<Tx> {
+  readonly table: OutboxTable<Tx>;
+  readonly #handOvers: HandOvers<Tx>;
+  readonly #background: Background;
+  #isRunning = false;
+  #isWoken = false;
+  #planned: { readonly atMs: number; readonly cancel: () => void } | undefined;
+  #watchedAtMs = Number.NEGATIVE_INFINITY;
+  #retriedAtMs = 0;
+  /** Since when hand-overs fail or find the lock taken, and the error that was reported for it. */
+  #setback: { readonly sinceMs: number; reported?: string } | undefined;
+
+  constructor(participant: Participant<Tx>) {
+    this.table = new OutboxTable(participant);
+    this.#handOvers = new HandOvers(participant, this.table);
+    this.#background = participant.coordinator.background;
+  }
+
+  /** Rows were committed. Never rejects, and waits only where no work can continue in the background. */
+  async wake(): Promise<void> {
+    if (this.#background.freezes) return this.#background.run(() => this.drain(LAMBDA_MS));
+    this.#isWoken = true;
+    if (this.#setback === undefined) void this.#background.run(() => this.#run());
+  }
+
+  /** A row was inserted in a transaction whose commit this process will not see. */
+  watch(): void {
+    this.#watchedAtMs = performance.now();
+    if (this.#setback === undefined) this.#plan(COLLECT_MS);
+  }
+
+  /** Like `drain`, and rejects if earlier rows remain. */
+  async flush(withinMs: number): Promise<void> {
+    await this.drain(withinMs, async (upToId, refused) => {
+      const reasons = (await this.table.remainders(upToId, [...refused.keys()])).map(
+        ({ destination, reason, count, ids }) => {
+          const why =
+            reason === null ? `waiting: ${refused.get(destination)}` : `set aside for resolveSetAside(): ${reason}`;
+          return `${count} for ${destination} (ids ${ids}${Number(count) > 10 ? ", …" : ""}), ${why}`;
+        },
+      );
+      if (reasons.length > 0) throw new Error(`rows remain in the outbox: ${reasons.join("; ")}`);
+    });
+  }
+
+  /** Hands over all rows that were committed before this call, except those that Cairn refuses. */
+  async drain(
+    withinMs: number,
+    after?: (upToId: string, refused: ReadonlyMap<string, string>) => Promise<void>,
+  ): Promise<void> {
+    const deadline = new AbortController();
+    let cause: unknown;
+    const work = async (): Promise<void> => {
+      const upToId = await this.table.newestId();
+      this.#retryRefused();
+      for (const sinceMs = performance.now(); !deadline.signal.aborted; ) {
+        const refused = new Map(this.#handOvers.refused);
+        try {
+          const { hasWaiting, lastGtrid } = await this.table.progress(upToId, [...refused.keys()]);
+          if (!hasWaiting) {
+            await this.#handOvers.commit(lastGtrid);
+            return after?.(upToId, refused);
+          }
+          if ((await this.#handOvers.next(deadline.signal)) === "locked") await pause(COLLECT_MS, deadline.signal);
+        } catch (error) {
+          if (isRefusal(error) || error instanceof CopyError) throw error;
+          cause = error;
+          await pause(Math.min(pauseSince(sinceMs), 1_000), deadline.signal);
+        }
+      }
+    };
+    if (await endsWithin(withinMs, work()).finally(() => this.#planRetry())) return;
+    const why = cause === undefined ? "" : ` (${messageOf(cause)})`;
+    deadline.abort(
+      new Error(`the outbox was not handed over within ${withinMs} ms${why}: its rows are kept`, { cause }),
+    );
+    throw deadline.signal.reason;
+  }
+
+  async #run(): Promise<void> {
+    if (this.#isRunning) return;
+    this.#isRunning = true;
+    this.#planned?.cancel();
+    this.#planned = undefined;
+    try {
+      await this.#handOverAll();
+    } catch (error) {
+      this.#setback ??= { sinceMs: performance.now() };
+      if (this.#setback.reported !== messageOf(error)) this.#background.report(error);
+      this.#setback.reported = messageOf(error);
+    }
+    this.#isRunning = false;
+    if (this.#setback !== undefined) return this.#plan(pauseSince(this.#setback.sinceMs));
+    if (this.#isWoken) this.#plan(0);
+    if (performance.now() < this.#watchedAtMs + WATCH_MS) this.#plan(pauseSince(this.#watchedAtMs));
+    this.#planRetry();
+  }
+
+  async #handOverAll(): Promise<void> {
+    const { signal } = this.#background;
+    while (!this.#background.isStopped) {
+      this.#isWoken = false;
+      if (performance.now() >= this.#retriedAtMs + RETRY_REFUSED_MS) this.#retryRefused();
+      const result = await this.#handOvers.next(signal);
+      this.#setback = result === "locked" ? (this.#setback ?? { sinceMs: performance.now() }) : undefined;
+      // The time runs only between probes, so that many refused destinations leave room for the others.
+      if (this.#handOvers.isProbing) this.#retriedAtMs = performance.now();
+      if (result === "more") continue;
+      if (result === "locked" || !this.#isWoken) return;
+      await pause(COLLECT_MS, signal);
+    }
+  }
+
+  #retryRefused(): void {
+    this.#retriedAtMs = performance.now();
+    this.#handOvers.retryRefused();
+  }
+
+  #planRetry(): void {
+    if (this.#handOvers.refused.size > 0) this.#plan(RETRY_REFUSED_MS);
+  }
+
+  /** Runs after this time, unless an earlier run is planned. */
+  #plan(ms: number): void {
+    const atMs = performance.now() + ms;
+    if (this.#isRunning || (this.#planned !== undefined && this.#planned.atMs <= atMs)) return;
+    this.#planned?.cancel();
+    this.#planned = { atMs, cancel: this.#background.runLater(ms, () => this.#run()) };
+  }
+}
+
+/** A pause that grows with the time that has been waited. */
+const pauseSince = (sinceMs: number): number =>
+  Math.min(Math.max((performance.now() - sinceMs) / 2, COLLECT_MS), LONGEST_PAUSE_MS);

@@ -1,0 +1,83 @@
+import type { MessageInput } from "../api.ts";
+import type { Addressed, Target } from "../transaction.ts";
+import { checkMessage } from "./check.ts";
+
+/** The columns that hold a message. `bytes` is in base64, and `options` is the JSON of its other fields. */
+export type Columns = Readonly<Record<"queue" | "exchange" | "key" | "body" | "bytes" | "options", string | null>>;
+
+export interface Row extends Columns {
+  readonly id: string;
+  /** "queue orders" or "exchange events". */
+  readonly destination: string;
+  /** In seconds, by the database's clock. */
+  readonly age: string;
+  /** The row is too large to be read, and its columns are empty. */
+  readonly oversized: boolean;
+}
+
+export const EXPIRED = "its ttlSeconds ended before it was handed over";
+
+/** Throws a `TypeError` for a message that Cairn would refuse. */
+export const columnsOf = (target: Target, message: MessageInput): Columns => {
+  checkMessage({ target, message });
+  const { body, bodyEncoding = "utf8", ...options } = message;
+  // PostgreSQL's text can't hold a NUL.
+  const isText = bodyEncoding === "utf8" && !body.includes("\0");
+  return {
+    queue: "queue" in target ? target.queue : null,
+    exchange: "exchange" in target ? target.exchange : null,
+    key: "exchange" in target ? (target.routingKey ?? null) : null,
+    body: isText ? body : null,
+    bytes: isText ? null : Buffer.from(body, bodyEncoding).toString("base64"),
+    options: JSON.stringify(isText ? options : { ...options, bodyEncoding }),
+  };
+};
+
+/** Throws the reason if the row can never be sent. Other programs write rows, too. */
+export const messageIn = ({ queue, exchange, key, body, bytes, options, age, oversized }: Row): Addressed => {
+  if (oversized) throw new TypeError("it is larger than a message may be");
+  if ((queue === null) === (exchange === null)) throw new TypeError("it must have either a queue or an exchange");
+  if ((body === null) === (bytes === null)) throw new TypeError("it must have either a body or bytes");
+  const fields: Partial<MessageInput> = JSON.parse(options ?? "{}") ?? {};
+  if (typeof fields !== "object" || Array.isArray(fields)) throw new TypeError("its options must be a JSON object");
+  const bodyEncoding = fields.bodyEncoding ?? (body === null ? "base64" : "utf8");
+  const target = queue === null ? { exchange: exchange as string, routingKey: key ?? "" } : { queue };
+  const message: MessageInput = {
+    ...fields,
+    contentType: fields.contentType ?? (body === null ? "application/octet-stream" : "application/json"),
+    body: body ?? Buffer.from(bytes as string, "base64").toString(bodyEncoding),
+    bodyEncoding,
+  };
+  checkMessage({ target, message });
+  const left = (seconds: number): number => Math.max(0, Math.ceil(seconds - Math.max(0, Number(age))));
+  const { ttlSeconds, delaySeconds } = message;
+  if (ttlSeconds && left(ttlSeconds) === 0) throw new Error(EXPIRED);
+  return {
+    target,
+    message: {
+      ...message,
+      ...(ttlSeconds && { ttlSeconds: left(ttlSeconds) }),
+      ...(delaySeconds && { delaySeconds: left(delaySeconds) }),
+    },
+  };
+};
+
+/**
+ * Brings the messages of each queue and group together, because neighbours share a record in Cairn. No message passes a publish,
+ * which may reach its queue, or an earlier one with its deduplication id.
+ */
+export const sorted = (messages: readonly Addressed[]): readonly Addressed[] => {
+  const runs: Addressed[][] = [];
+  const open = new Map<string, Addressed[]>();
+  const ids = new Set<string>();
+  for (const one of messages) {
+    const { group, deduplicationId } = one.message;
+    const key = "queue" in one.target ? `${one.target.queue} ${group ?? ""}` : undefined;
+    if (key === undefined || (deduplicationId && ids.has(deduplicationId))) open.clear();
+    if (deduplicationId) ids.add(deduplicationId);
+    const run = open.get(key ?? "") ?? [];
+    if (run.push(one) === 1) runs.push(run);
+    if (key !== undefined) open.set(key, run);
+  }
+  return runs.flat();
+};

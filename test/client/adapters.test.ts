@@ -1,0 +1,191 @@
+import { once } from "node:events";
+import { type AddressInfo, connect, createServer } from "node:net";
+import { describe, expect, it, onTestFinished } from "vitest";
+import { OutcomeUnknownError, type Transaction } from "../../client/src/postgres.ts";
+import { orms } from "./orms.ts";
+import { down, intercept, useShops } from "./shop.ts";
+
+const newShop = useShops();
+
+/** A way to PostgreSQL that can break once, between a COMMIT and its answer. */
+async function startWire(to: number) {
+  const wire = { port: 0, losesCommit: false };
+  const server = createServer({ noDelay: true }, (near) => {
+    const far = connect({ port: to, host: "127.0.0.1", noDelay: true });
+    near.on("error", () => far.destroy()).pipe(far);
+    far.on("error", () => {}).on("close", () => near.end());
+    far.on("data", (chunk) => {
+      if (!wire.losesCommit || !chunk.includes("COMMIT\0")) return void near.write(chunk);
+      wire.losesCommit = false;
+      far.destroy();
+    });
+  });
+  await once(server.listen(0, "127.0.0.1"), "listening");
+  onTestFinished(() => void server.close());
+  wire.port = (server.address() as AddressInfo).port;
+  return wire;
+}
+
+const ways = Object.entries(orms).flatMap(([title, connect]) =>
+  [false, true].map((outbox) => ({ title, connect, outbox })),
+);
+
+describe.each(ways)("$title, outbox: $outbox", ({ connect, outbox }) => {
+  async function start() {
+    const shop = await newShop();
+    const wire = await startWire(shop.settings.port);
+    const orm = await connect({ ...shop, settings: { ...shop.settings, port: wire.port } });
+    const db = await shop.open<unknown>({ outbox }, orm.pool ?? orm.database);
+    const sell = async (tx: Transaction<unknown>, item: string, client = tx.client) => {
+      await orm.add(client, item);
+      await tx.send(shop.name, item);
+    };
+    const expectSold = async (...items: string[]) => {
+      await db.stop();
+      expect(await shop.both()).toEqual([items, items]);
+    };
+    return { ...shop, ...orm, wire, db, sell, expectSold };
+  }
+
+  it("commits rows and messages together, and rolls them back together", async () => {
+    const { db, sell, expectSold, errors } = await start();
+    const failure = new Error("no milk");
+    expect(await db.transaction((tx) => sell(tx, "coffee").then(() => [17]))).toEqual([17]);
+    await expect(db.transaction((tx) => sell(tx, "latte").then(() => Promise.reject(failure)))).rejects.toBe(failure);
+    await db.recover();
+
+    await expectSold("coffee");
+    expect(errors).toEqual([]);
+  });
+
+  it("undoes the messages of a nested transaction that is rolled back, and no others", async () => {
+    const { name, db, sell, add, nested, expectSold } = await start();
+    await db.transaction(async (tx) => {
+      await add(tx.client, "not awaited");
+      void tx.send(name, "not awaited");
+      await nested(tx.client, async (inner) => {
+        await sell(tx, "undone", inner);
+        await nested(inner, (innermost) => sell(tx, "undone with its parent", innermost));
+        void tx.send(name, "undone and not awaited");
+        throw new Error("no milk");
+      }).catch(() => {});
+      await nested(tx.client, (inner) => sell(tx, "kept", inner));
+    });
+
+    await expectSold("not awaited", "kept");
+  });
+
+  it.each([
+    ["rollback", /rows may be committed without their messages/],
+    ["select 1 / 0", /a statement of the transaction had failed/],
+  ])("rejects when other code has ended the transaction: %s", async (statement, message) => {
+    const { db, database, sell, expectSold } = await start();
+    const running = db.transaction(async (tx) => {
+      await sell(tx, "coffee");
+      await database.query(tx.client, statement, []).catch(() => {});
+    });
+
+    await expect(running).rejects.toThrow(message);
+    await expectSold();
+  });
+
+  it.each(["immediate", "deferred"])("runs again after a conflict, and sends once: %s", async (when) => {
+    const { db, admin, sell, expectSold } = await start();
+    await admin.query(`
+      create function conflict() returns trigger language plpgsql as $$ begin raise using errcode = new.item; end $$;
+      create constraint trigger conflict after insert on orders deferrable initially ${when}
+        for each row when (new.item <> 'coffee') execute function conflict()`);
+    const items = ["40001", "40P01", "coffee"];
+    await db.transaction((tx) => sell(tx, items.shift() ?? ""), { retries: 2 });
+
+    await expectSold("coffee");
+  });
+
+  it("binds values by number, and leaves the rest of a statement alone", async () => {
+    const { db, admin } = await start();
+    await admin.query("insert into orders values (1, 'a'), (50, 'b')");
+    const text = String.raw`update orders set item = $2::text || ' $1 ? \? :a ' || $2 where id = any($1::int[]) and '{"a":1}'::jsonb ? 'a'
+                            returning id, item -- $3`;
+    const { rows } = await db.transaction((tx) => tx.query(text, [[1, 2], "50"]));
+
+    expect(rows).toEqual([{ id: 1, item: String.raw`50 $1 ? \? :a 50` }]);
+  });
+
+  it("sends once when the answers of PostgreSQL and of Cairn are lost", async () => {
+    const { db, wire, sell, expectSold } = await start();
+    const verbs = new Set(["prepare", "commit"]);
+    intercept(({ path, pass }) => verbs.delete(path.split("/").at(-1) ?? "") && pass().then(down));
+    wire.losesCommit = true;
+    const result = await db.transaction((tx) => sell(tx, "coffee")).catch((error) => error);
+
+    expect(result).toEqual(outbox ? expect.any(OutcomeUnknownError) : undefined);
+    await expectSold("coffee");
+    expect([wire.losesCommit, verbs.size]).toEqual([false, 0]);
+  });
+
+  it("goes on after PostgreSQL has ended its connections", async () => {
+    const { db, sell, endConnections, expectSold } = await start();
+    await Promise.all([1, 2].map(() => db.transaction(async () => {})));
+    await expect(db.transaction((tx) => sell(tx, "lost").then(endConnections))).rejects.toThrow();
+    await expect.poll(() => db.transaction(async () => "up")).toBe("up");
+    await db.transaction((tx) => sell(tx, "coffee"));
+
+    await expectSold("coffee");
+  });
+
+  it("rolls back a handler that outlives stop(), and lets it write no more", async () => {
+    const { name, db, queue, add, admin, quick, both } = await start();
+    const [stuck, freed, ended] = [
+      Promise.withResolvers<void>(),
+      Promise.withResolvers<void>(),
+      Promise.withResolvers(),
+    ];
+    await queue.send("coffee");
+    const handler = async (_: unknown, tx: Transaction<unknown>) => {
+      await add(tx.client, "early");
+      stuck.resolve();
+      await freed.promise;
+      ended.resolve((async () => add(tx.client, "late"))());
+      await ended.promise;
+    };
+    const consumer = db.consume(name, handler, quick);
+    await stuck.promise;
+    await consumer.stop({ withinMs: 0 });
+    await admin.query("begin; lock table orders; commit");
+    freed.resolve();
+
+    await expect(ended.promise).rejects.toThrow();
+    expect(await both()).toEqual([[], ["coffee"]]);
+  });
+
+  it("consumes a batch", async () => {
+    const { name, db, queue, add, quick, both } = await start();
+    await queue.sendAll([{ body: "a" }, { body: "b" }]);
+    await using _ = db.consumeBatch(
+      name,
+      async (batch, tx) => void (await add(tx.client, batch.map(({ body }) => body).join())),
+      { ...quick, waitSeconds: 0 },
+    );
+
+    await expect.poll(both).toEqual([["a,b"], []]);
+  });
+
+  if (outbox) {
+    it("sends within a transaction of the application", async () => {
+      const { name, db, database, add, bodies, expectSold } = await start();
+      const sell = (item: string) =>
+        database.transaction(async (trx) => {
+          await add(trx, item);
+          await db.within(trx).send(name, item);
+          if (item === "latte") throw new Error("no milk");
+        });
+      await expect(sell("latte")).rejects.toThrow("no milk");
+      await sell("coffee");
+
+      await expect.poll(bodies).toEqual(["coffee"]);
+      await db.flush();
+      expect(await db.outbox()).toEqual({ waiting: 0, setAside: 0, oldestAgeSeconds: 0 });
+      await expectSold("coffee");
+    });
+  }
+});

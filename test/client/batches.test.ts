@@ -1,0 +1,73 @@
+import { expect, it } from "vitest";
+import type { Message } from "../../client/src/index.ts";
+import type { Transaction } from "../../client/src/postgres.ts";
+import { useShops } from "./shop.ts";
+
+const newShop = useShops();
+const numbers = (length: number) => Array.from({ length }, (_, n) => String(n));
+const asMessages = (bodies: string[]) => bodies.map((body) => ({ body }));
+const store = async (batch: readonly Message[], tx: Transaction<unknown>) => {
+  await tx.query("insert into orders (item) select unnest($1::text[])", [batch.map(({ body }) => body)]);
+};
+
+it("a batch has the messages at hand, up to its size", async () => {
+  const { queue, quick, bodies } = await newShop();
+  await queue.sendAll(asMessages(numbers(25)));
+  const sizes: number[] = [];
+  await using _ = queue.consumeBatch(({ length }) => void sizes.push(length), {
+    ...quick,
+    batchSize: 10,
+    concurrency: 60,
+  });
+
+  await expect.poll(bodies).toEqual([]);
+  expect(sizes.toSorted()).toEqual([10, 10, 5]);
+  expect(() => queue.consumeBatch(() => {}, { batchSize: 0 })).toThrow("batchSize must be an integer from 1");
+});
+
+it.each(["", "deferrable initially deferred"])(
+  "only the failing message of a batch uses up a delivery %s",
+  async (when) => {
+    const { name, open, queue, admin, quick, both, errors } = await newShop({ maxDeliveries: 1 });
+    await admin.query(`alter table orders add unique (item) ${when}`);
+    await queue.sendAll(asMessages(numbers(20).toSpliced(13, 0, "2")));
+    const consumer = (await open()).consumeBatch(name, store, quick);
+    await expect.poll(both).toEqual([numbers(20), []]);
+    await consumer.stop();
+
+    expect(errors).toEqual([expect.stringContaining("duplicate key")]);
+  },
+);
+
+it("after a failed COMMIT, the messages come one at a time, and uncounted", async () => {
+  const { name, open, queue, quick, both } = await newShop({ maxDeliveries: 1 });
+  await queue.sendAll(asMessages(numbers(3)));
+  const sizes: number[] = [];
+  await using _ = (await open()).consumeBatch(
+    name,
+    async (batch, tx) => {
+      sizes.push(batch.length);
+      await store(batch, tx);
+      // PostgreSQL runs the query of such a cursor at the commit.
+      await tx.query(`close all; declare late cursor with hold for select 1 / (item::int - 1) from orders`);
+    },
+    quick,
+  );
+
+  await expect.poll(both).toEqual([["0", "2"], []]);
+  expect(sizes).toEqual([3, 1, 1, 1]);
+});
+
+it("a batch that is too large for one prepare is split, and later ones are smaller", async () => {
+  const { name, open, queue, quick, items, errors } = await newShop({ maxDeliveries: 1 });
+  await queue.sendAll(numbers(250).map((body) => ({ body, group: body })));
+  const sizes: number[] = [];
+  await using _ = (await open()).consumeBatch(
+    name,
+    (batch, tx) => store(batch, tx).then(() => void sizes.push(batch.length)),
+    quick,
+  );
+
+  await expect.poll(async () => (await items()).toSorted()).toEqual(numbers(250).toSorted());
+  expect([sizes.filter((size) => size > 90), errors]).toEqual([[100], []]);
+});

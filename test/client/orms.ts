@@ -1,0 +1,151 @@
+import { mkdtempSync, rmSync, symlinkSync } from "node:fs";
+import { tmpdir } from "node:os";
+import { join } from "node:path";
+import { PrismaPg } from "@prisma/adapter-pg";
+import { drizzle } from "drizzle-orm/node-postgres";
+import { pgTable, text } from "drizzle-orm/pg-core";
+import { drizzle as drizzleOnPostgresJs } from "drizzle-orm/postgres-js";
+import knex, { type Knex } from "knex";
+import { CamelCasePlugin, Kysely, PostgresDialect, sql, type Transaction } from "kysely";
+import type pg from "pg";
+import postgres from "postgres";
+import { DataSource, type EntityManager, EntitySchema } from "typeorm";
+import { afterAll, expectTypeOf, onTestFinished } from "vitest";
+import { fromDrizzle } from "../../client/src/adapters/drizzle.ts";
+import { fromKnex } from "../../client/src/adapters/knex.ts";
+import { fromKysely } from "../../client/src/adapters/kysely.ts";
+import { fromPool } from "../../client/src/adapters/pg.ts";
+import { fromPostgresJs } from "../../client/src/adapters/postgres-js.ts";
+import { fromPrisma } from "../../client/src/adapters/prisma.ts";
+import { fromTypeOrm } from "../../client/src/adapters/typeorm.ts";
+import type { Database } from "../../client/src/postgres.ts";
+import { generatePrisma } from "./prisma.ts";
+import { insert, type Shop } from "./shop.ts";
+
+/** An adapter, and what an application does with the ORM's own API. */
+interface Orm<Tx> {
+  readonly database: Database<Tx>;
+  /** What `withPostgres` gets instead of the adapter. */
+  readonly pool?: pg.Pool;
+  add(tx: Tx, item: string): PromiseLike<unknown>;
+  nested(tx: Tx, work: (inner: Tx) => Promise<void>): Promise<unknown>;
+}
+
+const orm = <Tx>(one: Orm<Tx>) => one as unknown as Orm<unknown>;
+
+const bySavepoint = async (run: (text: string) => Promise<unknown>, work: () => Promise<void>) => {
+  await run("savepoint part");
+  await work().catch(() => run("rollback to part"));
+  await run("release part");
+};
+
+const project = mkdtempSync(join(tmpdir(), "cairn-prisma-"));
+symlinkSync(join(import.meta.dirname, "../../node_modules"), join(project, "node_modules"));
+afterAll(() => rmSync(project, { recursive: true }));
+const PrismaClient = generatePrisma(project);
+
+const orders = pgTable("orders", { item: text() });
+
+const newPostgresJs = ({ name, settings: { host, port, user, database } }: Shop) => {
+  const client = postgres({
+    host,
+    port,
+    user,
+    database,
+    onnotice() {},
+    connection: { search_path: name, application_name: name },
+  });
+  onTestFinished(() => client.end({ timeout: 1 }));
+  return client;
+};
+
+export const orms: Record<string, (shop: Shop) => Orm<unknown> | Promise<Orm<unknown>>> = {
+  pg({ newPool, settings }) {
+    const pool = newPool(settings);
+    return orm({
+      pool,
+      database: fromPool(pool),
+      add: (tx, item) => tx.query(insert, [item]),
+      nested: (tx, work) =>
+        bySavepoint(
+          (text) => tx.query(text),
+          () => work(tx),
+        ),
+    });
+  },
+  drizzle: ({ newPool, settings }) =>
+    orm({
+      database: fromDrizzle(drizzle(newPool(settings))),
+      add: (tx, item) => tx.insert(orders).values({ item }),
+      nested: (tx, work) => tx.transaction(work),
+    }),
+  "drizzle on postgres.js": (shop) =>
+    orm({
+      database: fromDrizzle(drizzleOnPostgresJs(newPostgresJs(shop)), { isolationLevel: "read committed" }),
+      add: (tx, item) => tx.insert(orders).values({ item }),
+      nested: (tx, work) => tx.transaction(work),
+    }),
+  knex({ settings }) {
+    const client = knex({ client: "pg", connection: settings });
+    onTestFinished(() => client.destroy());
+    const database = fromKnex(client);
+    expectTypeOf(database).toEqualTypeOf<Database<Knex.Transaction>>();
+    return orm({
+      database,
+      add: (tx, item) => tx("orders").insert({ item }),
+      nested: (tx, work) => tx.transaction(work),
+    });
+  },
+  Kysely({ newPool, settings }) {
+    type Tables = { orders: { item: string } };
+    const pool = newPool(settings);
+    const database = fromKysely(
+      new Kysely<Tables>({ dialect: new PostgresDialect({ pool }), plugins: [new CamelCasePlugin()] }),
+      { pool },
+    );
+    expectTypeOf(database).toEqualTypeOf<Database<Transaction<Tables>>>();
+    return orm({
+      database,
+      add: (tx, item) => tx.insertInto("orders").values({ item }).execute(),
+      nested: (tx, work) =>
+        bySavepoint(
+          (text) => sql.raw(text).execute(tx),
+          () => work(tx),
+        ),
+    });
+  },
+  "postgres.js"(shop) {
+    const database = fromPostgresJs(newPostgresJs(shop));
+    expectTypeOf(database).toEqualTypeOf<Database<postgres.TransactionSql>>();
+    return orm({
+      database,
+      add: (tx, item) => tx`insert into orders (item) values (${item})`,
+      nested: (tx, work) => tx.savepoint(work),
+    });
+  },
+  // Its types exist only after generating: the test of the examples checks them.
+  Prisma({ name, settings }) {
+    const client = new PrismaClient({ adapter: new PrismaPg(settings, { schema: name }) });
+    onTestFinished(() => client.$disconnect());
+    return orm<typeof client>({
+      database: fromPrisma(client, { timeout: 60_000, maxWait: 60_000 }),
+      add: (tx, item) => tx.orders.create({ data: { item } }),
+      nested: (tx, work) => tx.$transaction(work),
+    });
+  },
+  async TypeORM({ settings }) {
+    const entity = new EntitySchema<{ item: string }>({
+      name: "orders",
+      columns: { item: { type: "text", primary: true } },
+    });
+    const source = await new DataSource({ type: "postgres", extra: settings, entities: [entity] }).initialize();
+    onTestFinished(() => source.destroy());
+    const database = fromTypeOrm(source);
+    expectTypeOf(database).toEqualTypeOf<Database<EntityManager>>();
+    return orm({
+      database,
+      add: (tx, item) => tx.insert(entity, { item }),
+      nested: (tx, work) => tx.transaction(work),
+    });
+  },
+};

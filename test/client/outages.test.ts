@@ -1,0 +1,262 @@
+import { getEventListeners } from "node:events";
+import { setTimeout as sleep } from "node:timers/promises";
+import { describe, expect, it, onTestFinished, vi } from "vitest";
+import { Cairn } from "../../client/src/index.ts";
+import { aMinuteLater, down, insert, intercept, never, type Shop, useShops } from "./shop.ts";
+
+const newShop = useShops();
+
+/** A message whose transaction the database has committed, and whose process has ended before Cairn knew that. */
+async function leaveInDoubt({ name, open, url }: Shop, ...bodies: unknown[]) {
+  const db = await open({}, undefined, new Cairn({ url, retryForMs: 0 }));
+  const end = intercept(({ path }) => path.endsWith("/commit") && down());
+  for (const body of bodies) await db.transaction((tx) => tx.send(name, body, { group: "g" }));
+  end();
+  return db;
+}
+
+describe("a consumer", () => {
+  it("pauses while the database is down, and uses up no delivery", async () => {
+    const { name, open, newPool, admin, queue, quick, errors, endConnections, both } = await newShop({
+      maxDeliveries: 1,
+    });
+    await admin.query(`create role ${name} login superuser`);
+    const pool = newPool({ user: name });
+    const db = await open({}, pool);
+    await admin.query(`alter role ${name} nologin`);
+    await endConnections();
+    await queue.sendAll([{ body: "a" }, { body: "b" }]);
+    const [connects, calls] = [vi.spyOn(pool, "connect"), [] as string[]];
+    intercept(({ path }) => void calls.push(path));
+    await using _ = db.consume(name, async ({ body }, tx) => void (await tx.query(insert, [body])), quick);
+    await expect.poll(() => connects.mock.calls.length).toBeGreaterThan(1);
+    expect(calls).toEqual([`/queues/${name}/deliveries`, "/deliveries/release"]);
+    await admin.query(`alter role ${name} login`);
+
+    await expect.poll(both).toEqual([["a", "b"], []]);
+    expect(errors).toHaveLength(1);
+  });
+
+  it("backs off when the database refuses the COMMIT", async () => {
+    const { name, open, admin, queue, quick } = await newShop();
+    await admin.query("alter table orders add unique (item) deferrable initially deferred");
+    await queue.send("coffee");
+    const times: number[] = [];
+    await using _ = (await open()).consume(
+      name,
+      async (_, tx) => {
+        if (times.push(Date.now()) === 1) await tx.query("insert into orders (item) values ('a'), ('a')");
+      },
+      quick,
+    );
+
+    await expect.poll(() => times.length).toBe(2);
+    expect(Number(times[1]) - Number(times[0])).toBeGreaterThanOrEqual(1_000);
+  });
+
+  it("keeps a message that arrives after stop()", async () => {
+    const { queue, quick, call, name } = await newShop({ maxDeliveries: 1 });
+    const stopping = queue.consume(never, { ...quick, waitSeconds: 20 }).stop();
+    await queue.send("coffee");
+    await stopping;
+
+    expect(await call("POST", `/queues/${name}/deliveries`)).toMatchObject({ deliveries: [{ deliveryCount: 1 }] });
+  });
+
+  it("leaves out the fields that an older service refuses", async () => {
+    const { name, open, admin, queue, quick, errors } = await newShop();
+    const refused = new Set<string | undefined>();
+    intercept(({ path, body }) => {
+      if (!body.includes("countDelivery") && !(path.endsWith("/rollback") && body)) return;
+      refused.add(path.split("/").at(-1));
+      return Promise.resolve(Response.json({ code: "invalid-argument", detail: "unknown field" }, { status: 400 }));
+    });
+    await admin.query("alter table orders add unique (item) deferrable initially deferred");
+    await queue.send("coffee");
+    await queue.consume(never, { ...quick, leaseSeconds: 600 }).stop();
+    const counts: number[] = [];
+    await using _ = (await open()).consume(
+      name,
+      async ({ deliveryCount }, tx) => {
+        if (counts.push(deliveryCount) === 1) await tx.query("insert into orders (item) values ('a'), ('a')");
+      },
+      quick,
+    );
+
+    await expect.poll(() => counts).toEqual([2, 3]);
+    expect([[...refused], errors]).toEqual([["release", "rollback"], [expect.stringContaining("duplicate key")]]);
+  });
+
+  it.each([down, never])("stops at its deadline without Cairn, and leaves nothing behind: %o", async (fault) => {
+    const { name, open, url, queue, quick, admin } = await newShop();
+    // Only the deadline can end these calls.
+    const db = await open({}, undefined, new Cairn({ url, retryForMs: 3_600_000 }));
+    await queue.send("coffee");
+    const { signal } = new AbortController();
+    const calls: string[] = [];
+    const consumer = db.consume(
+      name,
+      async (_, tx) => {
+        await tx.query(insert, ["coffee"]);
+        intercept(({ path }) => calls.push(path) > 0 && fault());
+      },
+      { ...quick, signal, concurrency: 2 },
+    );
+    await expect.poll(() => calls.join()).toContain("/prepare");
+    await consumer.stop({ withinMs: 50 });
+    await db.stop({ withinMs: 50 });
+    await admin.query("begin; lock table orders; commit");
+    calls.length = 0;
+    await sleep(500);
+
+    expect([calls, getEventListeners(signal, "abort")]).toEqual([[], []]);
+  });
+
+  it("frees the locks of a statement that runs beyond the deadline", async () => {
+    const { name, open, queue, quick, column, admin, both } = await newShop();
+    await queue.send("coffee");
+    const text = "insert into orders (item) select pg_sleep(3600)::text";
+    const consumer = (await open()).consume(name, async (_, tx) => void (await tx.query(text)), quick);
+    await expect.poll(() => column("select query from pg_stat_activity")).toContain(text);
+    await consumer.stop({ withinMs: 0 });
+    await admin.query("begin; lock table orders; commit");
+
+    expect(await both()).toEqual([[], ["coffee"]]);
+  });
+});
+
+describe("the order of a group", () => {
+  it("holds when a commit call is slow, and other groups don't wait", async () => {
+    const { name, open, bodies } = await newShop();
+    const db = await open();
+    const slow = Promise.withResolvers<void>();
+    let commits = 0;
+    intercept(({ path, pass }) => path.endsWith("/commit") && commits++ === 0 && slow.promise.then(pass));
+    for (const body of ["a1", "a2", "b1"]) await db.transaction((tx) => tx.send(name, body, { group: body.charAt(0) }));
+    await expect.poll(bodies).toEqual(["b1"]);
+    slow.resolve();
+
+    await expect.poll(bodies).toEqual(["b1", "a1", "a2"]);
+  });
+
+  it("holds when commit calls have failed", async () => {
+    const shop = await newShop();
+    const db = await leaveInDoubt(shop, 1, 2);
+    await db.transaction((tx) => tx.send(shop.name, 3, { group: "g" }));
+
+    await expect.poll(shop.bodies).toEqual([1, 2, 3]);
+  });
+
+  it("holds among the transactions that another process recovers", async () => {
+    const shop = await newShop();
+    await leaveInDoubt(shop, 1, 2, 3, 4, 5);
+    intercept(aMinuteLater);
+    await (await shop.open()).recover();
+
+    expect(await shop.bodies()).toEqual([1, 2, 3, 4, 5]);
+  });
+});
+
+describe("recovery", () => {
+  it("goes on after the tables were truncated", async () => {
+    const { name, open, admin, bodies } = await newShop();
+    const both = [await open(), await open()];
+    for (const db of both) await db.recover();
+    await admin.query("truncate cairn_transactions, cairn_databases");
+    for (const db of [...both, ...both]) await db.recover();
+    for (const db of both) await db.transaction((tx) => tx.send(name, 1));
+
+    await expect.poll(bodies).toEqual([1, 1]);
+  });
+
+  it.each(["adopt", "resume"] as const)("delivers committed messages after a restore and %s()", async (cure) => {
+    const shop = await newShop();
+    await leaveInDoubt(shop, "committed");
+    const db = await shop.open();
+    await db.recover();
+    await shop.admin.query("update cairn_databases set turn = 0");
+    await expect(db.recover()).rejects.toThrow(/adopt\(\).*resume\(\)/);
+    intercept(aMinuteLater);
+    await (await shop.open())[cure]();
+    expect(await shop.bodies()).toEqual(["committed"]);
+    await db.recover();
+    await db.transaction((tx) => tx.send(shop.name, "later"));
+
+    await expect.poll(shop.bodies).toEqual(["committed", "later"]);
+  });
+
+  it("writes durably and without conflicts, whatever the database's defaults are", async () => {
+    const { name, open, newPool, admin, settings, errors } = await newShop();
+    const options = `${settings.options} -c synchronous_commit=off -c default_transaction_isolation=serializable`;
+    const all = await Promise.all(Array.from({ length: 6 }, () => open({}, newPool({ options }))));
+    await admin.query(`create function refuse() returns trigger language plpgsql as $$ begin
+      assert current_setting('synchronous_commit') = 'on'; return null; end $$`);
+    for (const table of ["cairn_databases", "cairn_transactions"]) {
+      await admin.query(`create constraint trigger durable after insert or update on ${table} initially deferred
+                         for each row execute function refuse()`);
+    }
+    await Promise.all(all.flatMap((db) => [db.recover(), db.recover(), db.transaction((tx) => tx.send(name, 1))]));
+
+    expect(errors).toEqual([]);
+  });
+
+  it("reads no young commit records to delete old ones, also in a table that had no index", async () => {
+    const { open, newPool, admin, column } = await newShop();
+    await open();
+    await admin.query(`drop index cairn_transactions_decided_at;
+      insert into cairn_transactions select n, 'committed', now() - (n / 5000) * interval '3 days' from generate_series(1, 5000) n`);
+    const pool = newPool({ max: 1 });
+    const db = await open({}, pool);
+    const rowsRead = async () => {
+      await pool.query("select pg_stat_force_next_flush()");
+      const text =
+        "select seq_tup_read + idx_tup_fetch from pg_stat_user_tables where relid = 'cairn_transactions'::regclass";
+      return Number(await column(text));
+    };
+    const before = await rowsRead();
+    await db.recover();
+
+    expect((await rowsRead()) - before).toBeLessThan(10);
+    expect(await column("select count(*)::int from cairn_transactions")).toEqual([4_999]);
+  });
+});
+
+describe("in Lambda", () => {
+  const inLambda = () => {
+    vi.stubEnv("AWS_LAMBDA_FUNCTION_NAME", "shop");
+    onTestFinished(() => void vi.unstubAllEnvs());
+  };
+
+  it("a transaction waits for a slow commit while time remains", async () => {
+    const { name, open, bodies } = await newShop();
+    inLambda();
+    const db = await open();
+    let commits = 0;
+    intercept(({ path, pass }) => path.endsWith("/commit") && (commits++ === 0 ? sleep(1_500).then(pass) : never()));
+    await db.transaction((tx) => tx.send(name, 1));
+    expect(await bodies()).toEqual([1]);
+    await db.transaction((tx) => tx.send(name, 2), { context: { getRemainingTimeInMillis: () => 600 } });
+
+    expect(commits).toBe(2);
+  });
+
+  it("recovery runs with transactions, and never by a timer", async () => {
+    const { open, column } = await newShop();
+    inLambda();
+    await (await open({ recoverEverySeconds: 0.01 })).transaction(async () => {});
+    await sleep(200);
+
+    await expect.poll(() => column("select turn::int from cairn_databases")).toEqual([1]);
+  });
+
+  it("a transaction hands over its outbox, and doesn't fail if it can't", async () => {
+    const { name, open, bodies } = await newShop();
+    inLambda();
+    const db = await open({ outbox: true });
+    const end = intercept(down);
+    await db.transaction((tx) => tx.send(name, 1));
+    end();
+
+    await expect.poll(() => db.transaction((tx) => tx.send(name, 2)).then(() => bodies())).toContain(1);
+  });
+});

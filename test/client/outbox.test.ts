@@ -1,0 +1,234 @@
+import { setTimeout as sleep } from "node:timers/promises";
+import { describe, expect, it, vi } from "vitest";
+import * as z from "zod";
+import { Cairn } from "../../client/src/index.ts";
+import { sorted } from "../../client/src/outbox/rows.ts";
+import { tables } from "../../client/src/postgres.ts";
+import { down, insert, intercept, useShops } from "./shop.ts";
+
+const newShop = useShops();
+const outbox = { outbox: true };
+const upTo = (length: number) => Array.from({ length }, (_, n) => n + 1);
+
+async function start(settings = {}) {
+  const shop = await newShop(settings);
+  const pool = shop.newPool({
+    max: 1,
+    options: `${shop.settings.options} -c default_transaction_isolation=serializable`,
+  });
+  const db = await shop.open(outbox, pool, new Cairn({ url: shop.url, retryForMs: 0 }));
+  const send = (body: unknown, options = {}, queue = shop.name) =>
+    db.transaction((tx) => tx.send(queue, body, options));
+  /** As another program would. */
+  const add = (columns: string, values: string) =>
+    shop.admin.query(`insert into cairn_outbox (queue, ${columns}) select '${shop.name}', ${values}`);
+  return { ...shop, pool, db, send, add };
+}
+
+describe("a send", () => {
+  it("arrives unchanged and in order, and then nothing polls", async () => {
+    const { name, db, cairn, queue, pool, call } = await start();
+    await call("PUT", "/exchanges/amq.topic/bindings", { queue: name, bindingKey: name });
+    const slow = cairn.queue(name, { schema: z.string().refine(() => sleep(20, true)) });
+    const options = { headers: { note: "\0'$1?" }, contentType: "text/plain" };
+    const sent = ["checked slowly", { b: 1, a: "\0" }, new Uint8Array(100).fill(255), "a\0é", "published"];
+    await db.transaction((tx) =>
+      Promise.all([
+        tx.send(slow, "checked slowly"),
+        tx.send(name, sent[1]),
+        tx.send(name, sent[2]),
+        tx.send(name, sent[3], options),
+        tx.publish("amq.topic", name, sent[4]),
+      ]),
+    );
+    const got = [];
+    for await (const delivery of queue.deliveries()) if (got.push(delivery) === sent.length) break;
+    expect(got.map(({ body }) => body)).toEqual(sent);
+    expect(got[3]?.headers).toEqual(options.headers);
+
+    const connects = vi.spyOn(pool, "connect");
+    await sleep(500);
+    expect(connects).not.toHaveBeenCalled();
+  });
+
+  it.each([
+    { ttlSeconds: 0 },
+    { delaySeconds: 1.5 },
+    { delaySeconds: 315_360_001 },
+    { group: "" },
+    { messageId: "x".repeat(256) },
+    { replyTo: "\ud800" },
+    { priority: 10 },
+    { deliveryMode: "fast" },
+    { headers: { a: {} } },
+    { headers: { a: "x".repeat(16_384) } },
+    { delay: 1 },
+    { body: "x".repeat(1024 * 1024) },
+  ])("is refused at once if Cairn would refuse it: %#", async ({ body = "", ...options }) => {
+    const { queue, send } = await start();
+
+    await expect(queue.send(body, options as object)).rejects.toMatchObject({ name: "CairnError" });
+    await expect(send(body, options)).rejects.toThrow(TypeError);
+  });
+
+  it("works while Cairn is down, also at the start", async () => {
+    const { name, open, admin, newPool, both } = await newShop();
+    await expect(open({ ...outbox, createTables: false })).rejects.toThrow("{ outbox: true }) with your migrations");
+    await admin.query(tables(undefined, outbox));
+    const end = intercept(down);
+    const db = await open({ ...outbox, createTables: false }, newPool({ max: 1 }));
+    for (const item of ["a", "b"])
+      await db.transaction((tx) => tx.query(insert, [item]).then(() => tx.send(name, item)));
+    await expect(db.flush({ withinMs: 100 })).rejects.toThrow("not handed over within 100 ms");
+    expect(await db.outbox()).toMatchObject({ waiting: 2, oldestAgeSeconds: expect.toSatisfy((age) => age > 0.09) });
+    end();
+
+    await expect.poll(both).toEqual([
+      ["a", "b"],
+      ["a", "b"],
+    ]);
+  });
+
+  it("is found although a later row was committed first", async () => {
+    const { name, db, admin, send, bodies } = await start();
+    const client = await admin.connect();
+    await client.query("begin");
+    await db.within(client).send(name, "slow");
+    await send("quick");
+    await db.flush();
+    await client.query("commit");
+    client.release();
+
+    await expect.poll(bodies).toEqual(["quick", "slow"]);
+  });
+});
+
+describe("a hand-over", () => {
+  it.each([
+    ["groups", 300, "n, json_build_object('group', n::text)"],
+    ["deduplication ids", 300, "n, json_build_object('deduplicationId', n::text)"],
+    ["bytes", 8, "repeat('\"', 900000), null"],
+  ])("takes no more than fit one prepare: %s", async (_, count, values) => {
+    const { name, db, add, call, errors } = await start();
+    await add("body, options", `${values} from generate_series(1, ${count}) n`);
+    await db.flush({ withinMs: 200_000 });
+
+    expect([(await call("GET", `/queues/${name}`)).stats.available, errors]).toEqual([String(count), []]);
+  });
+
+  it("sorts by queue and group, but not across a publish or a repeated deduplication id", () => {
+    const messages = "a1 b1 a2 p1 b2 a3! b3! a4 b4".split(" ").map((body) => ({
+      target: body.startsWith("p") ? { exchange: "e", routingKey: "" } : { queue: "q" },
+      message: { body, group: body.charAt(0), ...(body.endsWith("!") && { deduplicationId: "d" }) },
+    }));
+
+    expect(
+      sorted(messages)
+        .map(({ message }) => message.body)
+        .join(" "),
+    ).toBe("a1 a2 b1 p1 b2 a3! b3! b4 a4");
+  });
+
+  it("keeps the rows of a missing queue in order, and lets other queues go on", async () => {
+    const { name, db, cairn, send, bodies, bodiesOn, errors } = await start();
+    const missing = `${name}-missing`;
+    for (const n of upTo(6)) await send(n, {}, n % 2 === 1 ? missing : name);
+    await expect(db.flush()).rejects.toThrow(
+      `3 for queue ${missing} (ids 1, 3, 5), waiting: queue ${missing} does not exist`,
+    );
+    expect(await bodies()).toEqual([2, 4, 6]);
+    await cairn.queue(missing).create();
+
+    await expect.poll(() => bodiesOn(missing)).toEqual([1, 3, 5]);
+    expect(errors).toEqual([expect.stringContaining(`queue ${missing} wait in the outbox`)]);
+  });
+
+  it("fills a queue to its limit, and continues when there is room", async () => {
+    const { name, db, add, call, bodies } = await start({ maxMessages: 7 });
+    await add("body", "generate_series(1, 10)");
+    await expect(db.flush()).rejects.toThrow("ids 8, 9, 10");
+    expect(await bodies()).toEqual(upTo(7));
+    await call("POST", `/queues/${name}/deliveries`, { maxMessages: 7, settle: "none" });
+    await db.flush();
+
+    expect(await bodies()).toEqual([8, 9, 10]);
+  });
+
+  it("sets aside what can never be sent, until it is sent or deleted by hand", async () => {
+    const { db, add, bodies, column, errors } = await start({ retentionSeconds: 600 });
+    await add("body, options, created_at", `'1', '{"ttlSeconds":300}', now() - interval '301 s'`);
+    for (const options of ['{"delaySeconds":6000}', '{"grop":"a"}', "[]"])
+      await add("body, options", `'2', '${options}'`);
+    for (const body of ["null", "repeat('x', 3000000)", "'3'"]) await add("body", body);
+    await expect(db.flush()).rejects.toThrow("set aside");
+    const reasons = ["ttlSeconds", "retentionSeconds", '"grop"', "JSON object", "a body or bytes", "larger than"];
+    expect(await column("select set_aside from cairn_outbox order by id")).toEqual(
+      reasons.map((one) => expect.stringContaining(one)),
+    );
+    expect([await db.outbox(), errors.length]).toMatchObject([{ waiting: 0, setAside: 6 }, 6]);
+
+    expect([
+      await db.resolveSetAside("delete", []),
+      await db.resolveSetAside("send", [1]),
+      await db.resolveSetAside("delete"),
+    ]).toEqual([0, 1, 5]);
+    await db.flush();
+    expect(await bodies()).toEqual([3, 1]);
+  });
+
+  it("subtracts the age of a row from its delay and its lifetime", async () => {
+    const { db, add } = await start();
+    await add("body, options, created_at", `'1', '{"ttlSeconds":9000,"delaySeconds":5000}', now() - interval '2000 s'`);
+    const prepares: string[] = [];
+    intercept(({ path, body }) => path.endsWith("/prepare") && void prepares.push(body));
+    await db.recover();
+
+    const [message] = JSON.parse(prepares[0] ?? "").enqueue[0].messages;
+    expect(message).toMatchObject({ ttlSeconds: expect.closeTo(7000, -2), delaySeconds: expect.closeTo(3000, -2) });
+  });
+
+  it.each([false, true])(
+    "first ends the branch of the one before (discarded by an operator: %s)",
+    async (isDiscarded) => {
+      const { name, db, open, add, call, bodies, errors } = await start();
+      let branch = "";
+      const end = intercept(({ path }) => {
+        if (!path.endsWith("/commit")) return;
+        branch = path.replace("/commit", "");
+        return Promise.resolve(new Response("", { status: 403 }));
+      });
+      await add("body", "'1'");
+      await expect(db.flush()).rejects.toThrow("403");
+      await add("body", "'2'");
+      const other = await open(outbox);
+      await expect(other.flush()).rejects.toThrow("403");
+      expect(await other.outbox()).toMatchObject({ waiting: 1 });
+      end();
+      errors.length = 0;
+      if (isDiscarded) await call("POST", `${branch}/heuristic`, { outcome: "rollback" });
+      await other.transaction((tx) => tx.send(name, 3));
+      await other.flush();
+
+      expect([await bodies(), errors.length]).toEqual(isDiscarded ? [[2, 3], 1] : [[1, 2, 3], 0]);
+    },
+  );
+
+  it.each([
+    ["adopt", "cairn_databases set turn = 0", "another copy"],
+    ["resume", "cairn_databases set turn = 0", "another copy"],
+    ["adopt", "cairn_outbox_lock set store_id = 'other'", "belongs to the Cairn store other"],
+  ] as const)("sends nothing from a copy, and %s() sets its rows aside: %s", async (cure, change, message) => {
+    const { db, open, send, add, admin, bodies } = await start();
+    await send(1);
+    await db.stop();
+    await add("body", "'2'");
+    await admin.query(`update ${change}`);
+    const copy = await open(outbox);
+    await expect(copy.flush()).rejects.toThrow(message);
+    await copy[cure]();
+    await add("body", "'3'");
+    await copy.recover();
+
+    expect([await bodies(), await copy.outbox()]).toMatchObject([[1, 3], { waiting: 0, setAside: 1 }]);
+  });
+});
