@@ -18,6 +18,8 @@ const ports = "^shared/(store|store/replication|transport)/port\\.ts$";
 /** Files directly in shared/, such as route.ts and version.ts. */
 const alone = "^shared/[^/]+\\.ts$";
 const log = "^shared/telemetry/";
+const api = "^shared/api/";
+const resources = "^shared/resources\\.ts$";
 const runtime = "^shared/runtime/";
 /** The local service serves it. */
 const openApi = "^docs/openapi\\.json$";
@@ -32,13 +34,13 @@ const matrix = {
   "shared/store": [domain, records, awsErrors, awsSdk, pure, timers, sqlite],
   "shared/transport": [domain, awsErrors, awsSdk, pure, timers, sqlite],
   "shared/broker": [domain, records, ports, log, pure, timers],
-  // The list of routes says which calls are audited.
-  "shared/edge": [domain, ports, log, "^cdk/routes\\.ts$", "^node_modules/(@middy|zod)/", awsLambdaTypes, pure],
+  "shared/api": [domain, "^node_modules/zod/", pure],
+  "shared/edge": [domain, ports, log, api, "^node_modules/(@middy|zod)/", awsLambdaTypes, pure],
   "shared/telemetry": ["^async_hooks$"],
   "shared/runtime": [domain, store, transport, log, "^shared/broker/", awsSdk],
   // Handlers must recognize refusals, and return a store's status as it is exported to files.
   lambdas: [
-    "^shared/(broker|edge)/",
+    "^shared/(api|broker|edge)/",
     store,
     transport,
     alone,
@@ -47,14 +49,15 @@ const matrix = {
     "^shared/domain/(refusal|store-status)\\.ts$",
     awsLambdaTypes,
   ],
-  cdk: ["^node_modules/(aws-cdk-lib|cdk-nag|constructs|esbuild)/", anyNodeModule],
+  cdk: [api, resources, "^node_modules/(aws-cdk-lib|cdk-nag|constructs|esbuild)/", anyNodeModule],
   // The local service consumes the command queue, and its gateway makes the events and refusals of the service.
   local: [
-    "^cdk/(functions|queue|routes|table)\\.ts$",
+    api,
+    resources,
     log,
     runtime,
     openApi,
-    "^shared/(version|domain/queue|records/write|store/(requests|sqlite|sqlite-file|stream)|transport/(port|sqlite)|edge/(parsing|problem))\\.ts$",
+    "^shared/(version|domain/queue|records/write|store/(requests|sqlite|sqlite-file|stream)|transport/(port|sqlite)|edge/http/(parsing|problem))\\.ts$",
     anyPackage,
     anyNodeModule,
   ],
@@ -63,8 +66,9 @@ const matrix = {
     domain,
     records,
     store,
-    "^cdk/replicas\\.ts$",
-    "^shared/(broker/|edge/|version)",
+    api,
+    resources,
+    "^shared/(broker/|version)",
     "^client/src/",
     "^local/",
     anyPackage,
@@ -99,22 +103,23 @@ export default {
       name: "shared-folders",
       comment: "A folder of shared/ that has no row in the matrix may not import anything: add the row first.",
       severity: "error",
-      from: { path: "^shared/(?!(domain|records|store|transport|telemetry|runtime|broker|edge)/)[^/]+/" },
+      from: { path: "^shared/(?!(api|domain|records|store|transport|telemetry|runtime|broker|edge)/)[^/]+/" },
       to: {},
     },
     {
       name: "shared-files",
-      comment: "Several layers import the files directly in shared/, so these may import only the lowest one.",
+      comment:
+        "Several layers import the files directly in shared/, so these may import only the lowest one, and the type of a route.",
       severity: "error",
       from: { path: alone, pathNot: "^shared/route\\.ts$" },
-      to: { pathNot: domain },
+      to: { pathNot: [domain, "^shared/api/route\\.ts$"] },
     },
     {
       name: "not-to-tests",
       comment: "Nothing imports test/, bench/, examples/, cli/, scripts/ or docs/ but themselves and tests.",
       severity: "error",
       from: { path: "^(shared|lambdas|cdk|local)/" },
-      to: { path: "^(test|bench|examples|cli|scripts|tools|docs)/", pathNot: openApi },
+      to: { path: "^(test|bench|examples|cli|scripts|docs)/", pathNot: openApi },
     },
     {
       name: "not-to-development-packages",
@@ -127,7 +132,7 @@ export default {
       name: "no-circular",
       comment: "Modules that need each other can only be read together. In these folders, circles of types count too.",
       severity: "error",
-      from: { path: "^(shared|lambdas|cdk|local|cli|scripts|tools|bench)/" },
+      from: { path: "^(shared|lambdas|cdk|local|cli|scripts|bench)/" },
       to: { circular: true },
     },
     {

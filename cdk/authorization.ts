@@ -1,4 +1,5 @@
-import { routes, type Scope } from "./routes.ts";
+import type { Scope } from "../shared/api/route.ts";
+import { routes } from "../shared/api/routes.ts";
 
 /** Who uses the service, with the scopes that each of them needs. */
 export const roles = {

@@ -2,7 +2,7 @@ import { readFileSync, rmSync } from "node:fs";
 import { fileURLToPath } from "node:url";
 import { build, type Plugin } from "esbuild";
 import { functionsFolder } from "./constructs/handler-function.ts";
-import { lambdas } from "./routes.ts";
+import { lambdas } from "./functions.ts";
 
 const root = fileURLToPath(new URL("../", import.meta.url));
 

@@ -4,6 +4,7 @@ import { Grant, type IGrantable } from "aws-cdk-lib/aws-iam";
 import type { IKey } from "aws-cdk-lib/aws-kms";
 import { RetentionDays } from "aws-cdk-lib/aws-logs";
 import { Construct } from "constructs";
+import type { Scope } from "../shared/api/route.ts";
 import { acknowledgeWildcards } from "./acknowledge-wildcards.ts";
 import { callsOf, roles } from "./authorization.ts";
 import { CommandQueue } from "./constructs/command-queue.ts";
@@ -13,8 +14,8 @@ import { MessageTable } from "./constructs/message-table.ts";
 import { Monitoring } from "./constructs/monitoring.ts";
 import { addFunctions } from "./constructs/service-functions.ts";
 import { type AnyTable, type ExistingTable, importTable } from "./existing-table.ts";
+import { lambdas } from "./functions.ts";
 import type { Replica } from "./replicas.ts";
-import { lambdas, type Scope } from "./routes.ts";
 
 export interface CairnProps {
   /**
@@ -61,7 +62,7 @@ export interface CairnProps {
   /** Added to all resources. */
   readonly tags?: Readonly<Record<string, string>>;
   /**
-   * Memory by function, such as `{ "queues/acquire": 512 }`. The names are the `lambda` entries of `cdk/routes.ts`.
+   * Memory by function, such as `{ "queues/acquire": 512 }`. The names are those of the files in `lambdas/`.
    * @default - 256 to 1,769 MB
    */
   readonly memoryMegabytes?: Readonly<Record<string, number>>;

@@ -1,5 +1,10 @@
-/** The timeout of all functions except the rejoin job: an HTTP API waits no longer than this. */
-export const functionSeconds = 30;
+import { routes } from "../shared/api/routes.ts";
+import { consumers, rejoinSchedule, replicaFeed, schedules } from "../shared/resources.ts";
+
+/** All functions. */
+export const lambdas: readonly string[] = [...routes, ...schedules, rejoinSchedule, ...consumers, replicaFeed].map(
+  ({ lambda }) => lambda,
+);
 
 /**
  * Megabytes by function; the default is 1,024. Lambda assigns CPU in proportion: 1,769 MB is one vCPU, the most that a single

@@ -1,7 +1,8 @@
 /** The public names of the package `cairn-cdk`. */
+
+export type { Scope } from "../shared/api/route.ts";
 export { Cairn, type CairnProps } from "./cairn.ts";
 export type { CustomDomain, JwtAuthorizer } from "./constructs/http-api.ts";
 export type { ExistingTable } from "./existing-table.ts";
 export { ReplicaStack } from "./replica-stack.ts";
 export type { Replica } from "./replicas.ts";
-export type { Scope } from "./routes.ts";

@@ -12,7 +12,7 @@ await build({
   entryPoints: [fileURLToPath(new URL("index.ts", import.meta.url))],
   outfile: `${dist}index.js`,
   bundle: true,
-  packages: "external",
+  external: ["aws-cdk-lib", "constructs"],
   platform: "node",
   target: "node20",
   format: "cjs",

@@ -1,3 +1,5 @@
+import { isRegion } from "../shared/resources.ts";
+
 /** A table in another region that receives all changes of the primary table. */
 export interface Replica {
   readonly region: string;
@@ -15,5 +17,3 @@ export function parseReplicas(context: unknown): readonly Replica[] {
   if (!isGood) throw new Error(`replicas must be one or two regions, such as eu-west-1,us-east-1, not "${context}"`);
   return regions.map((region) => ({ region, tableName: `cairn-replica-${region}` }));
 }
-
-export const isRegion = (text: string): boolean => /^[a-z]{2}(-[a-z]+)+-\d$/.test(text);

@@ -1,10 +1,11 @@
+import { listCursorText } from "../shared/api/requests/branches.ts";
+import { recoveryRoutes } from "../shared/api/routes/branches.ts";
 import { recoverPage } from "../shared/broker/transactions/recovery.ts";
-import { recoveryResponse } from "../shared/edge/responses/branches.ts";
-import { listEnd } from "../shared/edge/responses/fields.ts";
-import { listCursorText, recoveryBody } from "../shared/edge/schemas/branches.ts";
+import { recoveryResponse } from "../shared/edge/http/responses/branches.ts";
+import { listEnd } from "../shared/edge/http/responses/fields.ts";
 import { route } from "../shared/route.ts";
 
-export const handler = route({ body: recoveryBody }, async (context, { body }) => {
+export const handler = route(recoveryRoutes.recovery, async (context, { body }) => {
   const { next, ...recovery } = await recoverPage(context, body.cursor);
   return { ...recoveryResponse(recovery), ...listEnd([], next && listCursorText(next)) };
 });

@@ -9,7 +9,7 @@ export type Context = Pick<LambdaContext, "awsRequestId" | "functionName"> & Inv
 /** A Lambda handler. The caller validates its result. */
 export type Handler = (event: unknown, context: Context) => unknown;
 
-/** `lambda` is the function's name in `cdk/routes.ts`, such as `queues/declare`. */
+/** `lambda` is the function's file in `lambdas/`, such as `queues/declare`. */
 export type LoadHandler = (lambda: string) => Promise<Handler>;
 
 /** The handlers, working for this service or feed. */

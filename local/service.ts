@@ -1,4 +1,5 @@
-import { consumers, rejoinSchedule, routes, schedules } from "../cdk/routes.ts";
+import { routes } from "../shared/api/routes.ts";
+import { consumers, rejoinSchedule, schedules } from "../shared/resources.ts";
 import { createService, type ServiceParts } from "../shared/runtime/service.ts";
 import { withLog } from "../shared/telemetry/log.ts";
 import { handlersOf, type LoadHandler } from "./handlers.ts";

@@ -9,7 +9,6 @@ export const folders: readonly string[] = [
   "local",
   "cli",
   "scripts",
-  "tools",
   "test",
   "bench",
   "examples",

@@ -8,7 +8,7 @@ const begin = "<!-- import-graph:begin -->";
 const end = "<!-- import-graph:end -->";
 
 /** Folders that may import everything. Their arrows would hide the others. */
-const omitted = new Set(["scripts", "tools", "test", "bench", "examples"]);
+const omitted = new Set(["scripts", "test", "bench", "examples"]);
 
 // Writes the import graph to docs/architecture.md. With --check, only tests whether it is current.
 const current = readFileSync(page, "utf8");

@@ -1,15 +1,38 @@
-import type { Refusal } from "./domain/refusal.ts";
-import type { Call, RouteSpec } from "./edge/parsing.ts";
-import { type Submitted, submitResponse } from "./edge/responses/results.ts";
-import { routeWith } from "./edge/route.ts";
+import type { Description, ResponseOf } from "./api/description.ts";
+import { isRefusal, type Refusal } from "./domain/refusal.ts";
+import type { Call } from "./edge/http/parsing.ts";
+import { type Submitted, submitResponse } from "./edge/http/responses/results.ts";
+import { type HttpHandler, httpHandler } from "./edge/http/route.ts";
 import { openCall } from "./runtime/invocation.ts";
 import type { CallScope } from "./runtime/service.ts";
 
-/** Makes the handler of a route. */
-export const route = routeWith(openCall);
+type Run<D extends Description, Result> = (context: CallScope, call: Call<D>) => Promise<Result | Refusal>;
+
+/** Makes the handler of a route. `run` returns the response, or a result of which `respond` makes it. */
+export function route<D extends Description>(description: D, run: NoInfer<Run<D, ResponseOf<D>>>): HttpHandler;
+export function route<D extends Description, Result>(
+  description: D,
+  run: Run<D, Result>,
+  respond: (result: Result, call: Call<D>) => NoInfer<ResponseOf<D>>,
+): HttpHandler;
+export function route<D extends Description>(
+  description: D,
+  run: Run<D, object | undefined>,
+  respond?: (result: unknown, call: Call<D>) => object | undefined,
+): HttpHandler {
+  return httpHandler(openCall, description, respond === undefined ? run : responding(run, respond));
+}
 
 /** Makes the handler of a route whose calls are executed at once or stored as commands. */
-export const submitRoute = <B extends object = object, Q extends object = object>(
-  spec: RouteSpec<B, Q>,
-  submit: (context: CallScope, call: Call<B, Q>) => Promise<Submitted | Refusal>,
-) => route(spec, submit, submitResponse);
+export const submitRoute = <D extends Description>(description: D, submit: Run<D, Submitted>): HttpHandler =>
+  httpHandler(openCall, description, responding(submit, submitResponse));
+
+const responding =
+  <D extends Description, Result>(
+    run: Run<D, Result>,
+    respond: (result: Result, call: Call<D>) => object | undefined,
+  ): Run<D, object | undefined> =>
+  async (context, call) => {
+    const result = await run(context, call);
+    return isRefusal(result) ? result : respond(result, call);
+  };

@@ -1,6 +1,6 @@
-import { routes } from "../../cdk/routes.ts";
 import { contextOf, handlersOf } from "../../local/handlers.ts";
 import { openGateway } from "../../local/http/gateway.ts";
+import { routes } from "../../shared/api/routes.ts";
 import type { Store } from "../../shared/store/port.ts";
 import { AwsStore } from "../../test/support/aws-store.ts";
 import type { AwsTable } from "../../test/support/aws-table.ts";

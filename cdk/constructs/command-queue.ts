@@ -2,7 +2,7 @@ import { Duration } from "aws-cdk-lib";
 import type { IKey } from "aws-cdk-lib/aws-kms";
 import { DeduplicationScope, FifoThroughputLimit, Queue, QueueEncryption, type QueueProps } from "aws-cdk-lib/aws-sqs";
 import { Construct } from "constructs";
-import { type QueueName, queues } from "../queue.ts";
+import { type QueueName, queues } from "../../shared/resources.ts";
 
 /** The command queue and its dead-letter queue. */
 export class CommandQueue extends Construct {

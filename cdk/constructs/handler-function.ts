@@ -11,10 +11,11 @@ import {
   Tracing,
 } from "aws-cdk-lib/aws-lambda";
 import { Construct } from "constructs";
+import type { TableAccess } from "../../shared/api/route.ts";
+import { functionSeconds } from "../../shared/resources.ts";
 import type { AnyTable } from "../existing-table.ts";
-import { completingTransactions, functionSeconds, memoryMegabytes } from "../functions.ts";
+import { completingTransactions, memoryMegabytes } from "../functions.ts";
 import type { Replica } from "../replicas.ts";
-import type { TableAccess } from "../routes.ts";
 import type { CommandQueue } from "./command-queue.ts";
 import { Logs, type LogsProps } from "./logs.ts";
 

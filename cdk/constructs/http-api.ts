@@ -17,7 +17,7 @@ import type { IFunction } from "aws-cdk-lib/aws-lambda";
 import { ARecord, type IHostedZone, RecordTarget } from "aws-cdk-lib/aws-route53";
 import { ApiGatewayv2DomainProperties } from "aws-cdk-lib/aws-route53-targets";
 import { Construct } from "constructs";
-import type { Route, Scope } from "../routes.ts";
+import type { Route, Scope } from "../../shared/api/route.ts";
 import { Logs, type LogsProps } from "./logs.ts";
 
 /** Callers send `Authorization: Bearer <token>`. A token needs one of the scopes that the OpenAPI document lists for the call. */

@@ -4,16 +4,16 @@ import { LambdaFunction } from "aws-cdk-lib/aws-events-targets";
 import { StartingPosition } from "aws-cdk-lib/aws-lambda";
 import { SqsEventSource } from "aws-cdk-lib/aws-lambda-event-sources";
 import { Construct } from "constructs";
-import type { Replica } from "../replicas.ts";
+import { routes } from "../../shared/api/routes.ts";
 import {
   consumers,
   type QueueConsumer,
   rejoinSchedule,
   replicaFeed,
-  routes,
   type ScheduledFunction,
   schedules,
-} from "../routes.ts";
+} from "../../shared/resources.ts";
+import type { Replica } from "../replicas.ts";
 import { type Deployment, grantOnReplica, HandlerFunction, readActions, writeActions } from "./handler-function.ts";
 import type { RestrictedHttpApi } from "./http-api.ts";
 

@@ -1,5 +1,5 @@
 import type { EndedLeases, LeasePage, Queue } from "../../client/src/api.ts";
-import { changeBody } from "../../shared/edge/schemas/queues.ts";
+import { changeBody } from "../../shared/api/requests/queues.ts";
 import { Failure } from "../failure.ts";
 import { textTable } from "../text-table.ts";
 import { holdersOf, SEARCHED } from "./branches.ts";

@@ -1,7 +1,7 @@
 import { existsSync } from "node:fs";
 import { join, resolve } from "node:path";
-import { isRegion } from "../../cdk/replicas.ts";
 import type { TableLocation } from "../../shared/broker/cluster/membership.ts";
+import { isRegion } from "../../shared/resources.ts";
 import { Failure, misuse } from "../failure.ts";
 
 export interface Place {

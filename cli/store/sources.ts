@@ -1,9 +1,9 @@
 import { readFileSync } from "node:fs";
+import { storeStatusDocument } from "../../shared/api/status-document.ts";
+import { parseWith } from "../../shared/api/validation.ts";
 import { readStoreStatus } from "../../shared/broker/cluster/status.ts";
 import { isRefusal } from "../../shared/domain/refusal.ts";
 import type { Candidate } from "../../shared/domain/store-status.ts";
-import { storeStatusDocument } from "../../shared/edge/schemas/store.ts";
-import { parseWith } from "../../shared/edge/validation.ts";
 import { Failure } from "../failure.ts";
 import { locationFrom, type Place, placeOf } from "./place.ts";
 

@@ -1,4 +1,4 @@
-// Made by tools/openapi.ts, with docs/openapi.json.
+// Made by scripts/openapi.ts, with docs/openapi.json.
 
 export type Accepted = {
   readonly outcomes: readonly {

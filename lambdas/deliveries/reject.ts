@@ -1,5 +1,7 @@
+import { deliveryRoutes } from "../../shared/api/routes/deliveries.ts";
 import { submitSettle } from "../../shared/broker/async/requests.ts";
-import { rejectBody } from "../../shared/edge/schemas/messages.ts";
 import { submitRoute } from "../../shared/route.ts";
 
-export const handler = submitRoute({ body: rejectBody }, (context, call) => submitSettle(context, "reject", call));
+export const handler = submitRoute(deliveryRoutes["deliveries/reject"], (context, call) =>
+  submitSettle(context, "reject", call),
+);

@@ -1,5 +1,7 @@
+import { deliveryRoutes } from "../../shared/api/routes/deliveries.ts";
 import { submitSettle } from "../../shared/broker/async/requests.ts";
-import { releaseBody } from "../../shared/edge/schemas/messages.ts";
 import { submitRoute } from "../../shared/route.ts";
 
-export const handler = submitRoute({ body: releaseBody }, (context, call) => submitSettle(context, "release", call));
+export const handler = submitRoute(deliveryRoutes["deliveries/release"], (context, call) =>
+  submitSettle(context, "release", call),
+);

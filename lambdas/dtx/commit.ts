@@ -1,10 +1,11 @@
+import { workOf } from "../../shared/api/requests/branches.ts";
+import { branchRoutes } from "../../shared/api/routes/branches.ts";
 import { executeWork } from "../../shared/broker/exchanges/route-work.ts";
 import { commitBranch } from "../../shared/broker/transactions/verbs.ts";
 import { isRefusal } from "../../shared/domain/refusal.ts";
-import { commitBody, workOf } from "../../shared/edge/schemas/branches.ts";
 import { route } from "../../shared/route.ts";
 
-export const handler = route({ body: commitBody }, async (context, call) => {
+export const handler = route(branchRoutes["dtx/commit"], async (context, call) => {
   const work = workOf(call.body, call.trace);
   if (isRefusal(work)) return work;
   return work === undefined

@@ -1,7 +1,7 @@
+import { branchRoutes } from "../../shared/api/routes/branches.ts";
 import { endBranch } from "../../shared/broker/transactions/verbs.ts";
-import { endBody } from "../../shared/edge/schemas/branches.ts";
 import { route } from "../../shared/route.ts";
 
-export const handler = route({ body: endBody }, (context, call) =>
+export const handler = route(branchRoutes["dtx/end"], (context, call) =>
   endBranch(context, call.branch(), call.session, call.body),
 );

@@ -1,4 +1,5 @@
+import { branchRoutes } from "../../shared/api/routes/branches.ts";
 import { getTimeout } from "../../shared/broker/transactions/verbs.ts";
 import { route } from "../../shared/route.ts";
 
-export const handler = route({}, (context, call) => getTimeout(context, call.branch()));
+export const handler = route(branchRoutes["dtx/get-timeout"], (context, call) => getTimeout(context, call.branch()));

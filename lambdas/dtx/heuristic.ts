@@ -1,7 +1,7 @@
+import { branchRoutes } from "../../shared/api/routes/branches.ts";
 import { decideBranchByOperator } from "../../shared/broker/transactions/verbs.ts";
-import { heuristicBody } from "../../shared/edge/schemas/branches.ts";
 import { route } from "../../shared/route.ts";
 
-export const handler = route({ body: heuristicBody }, (context, call) =>
+export const handler = route(branchRoutes["dtx/heuristic"], (context, call) =>
   decideBranchByOperator(context, call.branch(), call.session, call.body.outcome, call.body.reason),
 );

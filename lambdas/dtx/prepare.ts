@@ -1,10 +1,11 @@
+import { workOf } from "../../shared/api/requests/branches.ts";
+import { branchRoutes } from "../../shared/api/routes/branches.ts";
 import { executeWork } from "../../shared/broker/exchanges/route-work.ts";
 import { prepareBranch } from "../../shared/broker/transactions/verbs.ts";
 import { isRefusal } from "../../shared/domain/refusal.ts";
-import { prepareBody, workOf } from "../../shared/edge/schemas/branches.ts";
 import { route } from "../../shared/route.ts";
 
-export const handler = route({ body: prepareBody }, async (context, call) => {
+export const handler = route(branchRoutes["dtx/prepare"], async (context, call) => {
   const work = workOf(call.body, call.trace);
   if (isRefusal(work)) return work;
   return work === undefined

@@ -1,12 +1,15 @@
+import type { Body } from "../../shared/api/description.ts";
+import { listCursorText } from "../../shared/api/requests/branches.ts";
+import { branchRoutes } from "../../shared/api/routes/branches.ts";
 import { listBranches } from "../../shared/broker/transactions/list.ts";
-import { sessionResponse, xidResponse } from "../../shared/edge/responses/branches.ts";
-import { isoTime, listEnd } from "../../shared/edge/responses/fields.ts";
-import { listCursorText, recoverQuery } from "../../shared/edge/schemas/branches.ts";
+import { sessionResponse, xidResponse } from "../../shared/edge/http/responses/branches.ts";
+import { isoTime, listEnd } from "../../shared/edge/http/responses/fields.ts";
 import { route } from "../../shared/route.ts";
 
-export const handler = route({ query: recoverQuery }, async (context, { query }) => {
+export const handler = route(branchRoutes["dtx/recover"], async (context, { query }) => {
   const { state, limit, cursor, xidPrefix } = query;
   const { branches, unreadable, next } = await listBranches(context, state, limit, cursor, xidPrefix);
+  // All branches are prepared, or none is: their type does not say so.
   return {
     branches: branches.map(({ xid, state, session, preparedAtMs, deadlineMs }) => ({
       ...xidResponse(xid),
@@ -16,5 +19,5 @@ export const handler = route({ query: recoverQuery }, async (context, { query })
       ...sessionResponse(session),
     })),
     ...listEnd(unreadable, next && `${state} ${listCursorText(next)}`),
-  };
+  } as Body<"branchPage">;
 });

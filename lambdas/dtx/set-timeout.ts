@@ -1,7 +1,7 @@
+import { branchRoutes } from "../../shared/api/routes/branches.ts";
 import { changeTimeout } from "../../shared/broker/transactions/verbs.ts";
-import { timeoutBody } from "../../shared/edge/schemas/branches.ts";
 import { route } from "../../shared/route.ts";
 
-export const handler = route({ body: timeoutBody }, (context, call) =>
+export const handler = route(branchRoutes["dtx/set-timeout"], (context, call) =>
   changeTimeout(context, call.branch(), call.session, call.body.timeoutSeconds),
 );

@@ -1,7 +1,7 @@
+import { branchRoutes } from "../../shared/api/routes/branches.ts";
 import { startBranch } from "../../shared/broker/transactions/verbs.ts";
-import { startBody } from "../../shared/edge/schemas/branches.ts";
 import { route } from "../../shared/route.ts";
 
-export const handler = route({ body: startBody }, (context, call) =>
+export const handler = route(branchRoutes["dtx/start"], (context, call) =>
   startBranch(context, call.branch(), call.session, call.body),
 );

@@ -1,12 +1,12 @@
+import { messagesOf } from "../../shared/api/requests/messages.ts";
+import { exchangeRoutes } from "../../shared/api/routes/exchanges.ts";
 import { submitCommand } from "../../shared/broker/async/store-command.ts";
 import { submitMessages } from "../../shared/broker/async/submit.ts";
 import { idempotencyOf } from "../../shared/broker/core/idempotency.ts";
 import { isRefusal } from "../../shared/domain/refusal.ts";
-import { publishBody } from "../../shared/edge/schemas/exchanges.ts";
-import { messagesOf } from "../../shared/edge/schemas/messages.ts";
 import { submitRoute } from "../../shared/route.ts";
 
-export const handler = submitRoute({ body: publishBody }, async (context, call) => {
+export const handler = submitRoute(exchangeRoutes["exchanges/publish"], async (context, call) => {
   const messages = messagesOf(call.body.messages, call.trace);
   if (isRefusal(messages)) return messages;
   const { session, xid, asyncSession } = call;

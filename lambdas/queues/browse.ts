@@ -1,13 +1,13 @@
+import { queueRoutes } from "../../shared/api/routes/queues.ts";
 import { browse } from "../../shared/broker/queues/browse.ts";
-import { isoTime } from "../../shared/edge/responses/fields.ts";
-import { messageResponse, stateResponse } from "../../shared/edge/responses/messages.ts";
-import { browseQuery } from "../../shared/edge/schemas/queues.ts";
+import { isoTime } from "../../shared/edge/http/responses/fields.ts";
+import { messageResponse, stateResponse } from "../../shared/edge/http/responses/messages.ts";
 import { route } from "../../shared/route.ts";
 
 const anyState = ["available", "delayed", "leased", "held"] as const;
 
 export const handler = route(
-  { query: browseQuery },
+  queueRoutes["queues/browse"],
   (context, call) => {
     const { messageId, after, limit, cursor } = call.query;
     return browse(context, call.name("queue"), {

@@ -1,9 +1,9 @@
+import { queueRoutes } from "../../shared/api/routes/queues.ts";
 import { endLeases } from "../../shared/broker/queues/settle.ts";
-import { endLeasesBody } from "../../shared/edge/schemas/queues.ts";
 import { route } from "../../shared/route.ts";
 
 export const handler = route(
-  { body: endLeasesBody },
+  queueRoutes["queues/end-leases"],
   (context, call) => endLeases(context, call.name("queue"), call.body.sequences),
   (ended) => ({ ended }),
 );

@@ -1,8 +1,9 @@
+import { queueRoutes } from "../../shared/api/routes/queues.ts";
 import { getQueue } from "../../shared/broker/queues/queues.ts";
 import { route } from "../../shared/route.ts";
 
 export const handler = route(
-  {},
+  queueRoutes["queues/get"],
   (context, call) => getQueue(context, call.name("queue")),
   ({ queue, stats }) => ({ queue: queue.name, ...queue.settings, stats }),
 );

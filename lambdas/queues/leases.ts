@@ -1,17 +1,18 @@
+import { queueRoutes } from "../../shared/api/routes/queues.ts";
 import { browse } from "../../shared/broker/queues/browse.ts";
-import { stateResponse } from "../../shared/edge/responses/messages.ts";
-import { leasesQuery } from "../../shared/edge/schemas/queues.ts";
+import { leaseResponse } from "../../shared/edge/http/responses/messages.ts";
 import { route } from "../../shared/route.ts";
 
 export const handler = route(
-  { query: leasesQuery },
+  queueRoutes["queues/leases"],
   (context, { name, query: { limit, cursor } }) =>
     browse(context, name("queue"), { after: cursor, limit, states: ["leased"] }),
   ({ messages, next }) => ({
-    leases: messages.map(({ sequence, messageId, state, stored, hold }) => {
-      const { state: _leased, ...lease } = stateResponse(state, stored, hold);
-      return { sequence, messageId, ...lease };
-    }),
+    leases: messages.flatMap(({ sequence, messageId, stored }) =>
+      stored.state === "leased"
+        ? { sequence, messageId, deliveryCount: stored.deliveries, ...leaseResponse(stored.lease) }
+        : [],
+    ),
     ...(next !== undefined && { cursor: next }),
   }),
 );

@@ -1,9 +1,9 @@
+import { queueRoutes } from "../../shared/api/routes/queues.ts";
 import { listQueues } from "../../shared/broker/queues/queues.ts";
-import { isoTime, listEnd } from "../../shared/edge/responses/fields.ts";
-import { nameListQuery } from "../../shared/edge/schemas/queues.ts";
+import { isoTime, listEnd } from "../../shared/edge/http/responses/fields.ts";
 import { route } from "../../shared/route.ts";
 
-export const handler = route({ query: nameListQuery }, async (context, { query }) => {
+export const handler = route(queueRoutes["queues/list"], async (context, { query }) => {
   const { queues, unreadable, next } = await listQueues(context, { ...query, after: query.cursor });
   return {
     queues: queues.map(({ queue, depth, oldestAgeSeconds, free }) => ({

@@ -1,7 +1,7 @@
+import { queueRoutes } from "../../shared/api/routes/queues.ts";
 import { purge } from "../../shared/broker/queues/purge.ts";
-import { purgeBody } from "../../shared/edge/schemas/queues.ts";
 import { route } from "../../shared/route.ts";
 
-export const handler = route({ body: purgeBody }, (context, call) =>
+export const handler = route(queueRoutes["queues/purge"], (context, call) =>
   purge(context, call.name("queue"), call.body.sequences),
 );

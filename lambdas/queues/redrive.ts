@@ -1,5 +1,7 @@
+import { queueRoutes } from "../../shared/api/routes/queues.ts";
 import { redrive } from "../../shared/broker/queues/redrive.ts";
-import { redriveBody } from "../../shared/edge/schemas/queues.ts";
 import { route } from "../../shared/route.ts";
 
-export const handler = route({ body: redriveBody }, (context, call) => redrive(context, call.name("queue"), call.body));
+export const handler = route(queueRoutes["queues/redrive"], (context, call) =>
+  redrive(context, call.name("queue"), call.body),
+);

@@ -1,11 +1,11 @@
+import { sessionRoutes } from "../../shared/api/routes/sessions.ts";
 import { attachSession, keepAlive } from "../../shared/broker/sessions/sessions.ts";
 import { isRefusal } from "../../shared/domain/refusal.ts";
-import { recoveryResponse } from "../../shared/edge/responses/branches.ts";
-import { sessionResponse } from "../../shared/edge/responses/sessions.ts";
-import { sessionBody } from "../../shared/edge/schemas/sessions.ts";
+import { recoveryResponse } from "../../shared/edge/http/responses/branches.ts";
+import { sessionResponse } from "../../shared/edge/http/responses/sessions.ts";
 import { route } from "../../shared/route.ts";
 
-export const handler = route({ body: sessionBody }, async (context, call) => {
+export const handler = route(sessionRoutes["sessions/attach"], async (context, call) => {
   const name = call.name("session");
   const { epoch } = call;
   const { timeoutSeconds } = call.body;

@@ -1,8 +1,9 @@
+import { sessionRoutes } from "../../shared/api/routes/sessions.ts";
 import { detachSession } from "../../shared/broker/sessions/sessions.ts";
 import { route } from "../../shared/route.ts";
 
 export const handler = route(
-  {},
+  sessionRoutes["sessions/detach"],
   (context, call) => detachSession(context, call.name("session"), call.epoch),
   () => undefined,
 );

@@ -1,5 +1,10 @@
+import { sessionRoutes } from "../../shared/api/routes/sessions.ts";
 import { getSession } from "../../shared/broker/sessions/sessions.ts";
-import { sessionViewResponse } from "../../shared/edge/responses/sessions.ts";
+import { sessionViewResponse } from "../../shared/edge/http/responses/sessions.ts";
 import { route } from "../../shared/route.ts";
 
-export const handler = route({}, (context, call) => getSession(context, call.name("session")), sessionViewResponse);
+export const handler = route(
+  sessionRoutes["sessions/get"],
+  (context, call) => getSession(context, call.name("session")),
+  sessionViewResponse,
+);

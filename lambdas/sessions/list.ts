@@ -1,10 +1,10 @@
+import { sessionRoutes } from "../../shared/api/routes/sessions.ts";
 import { listSessions } from "../../shared/broker/sessions/list.ts";
-import { listEnd } from "../../shared/edge/responses/fields.ts";
-import { sessionResponse } from "../../shared/edge/responses/sessions.ts";
-import { nameListQuery } from "../../shared/edge/schemas/queues.ts";
+import { listEnd } from "../../shared/edge/http/responses/fields.ts";
+import { sessionResponse } from "../../shared/edge/http/responses/sessions.ts";
 import { route } from "../../shared/route.ts";
 
-export const handler = route({ query: nameListQuery }, async (context, { query }) => {
+export const handler = route(sessionRoutes["sessions/list"], async (context, { query }) => {
   const { sessions, unreadable, next } = await listSessions(context, { ...query, after: query.cursor });
   return {
     sessions: sessions.map(({ session, state, branches, hasCommands }) => ({

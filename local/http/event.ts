@@ -1,8 +1,8 @@
 import { isUtf8 } from "node:buffer";
 import type { IncomingMessage } from "node:http";
 import type { Socket } from "node:net";
-import type { Route } from "../../cdk/routes.ts";
-import type { HttpEvent } from "../../shared/edge/parsing.ts";
+import type { Route } from "../../shared/api/route.ts";
+import type { HttpEvent } from "../../shared/edge/http/parsing.ts";
 
 export type Incoming = Pick<IncomingMessage, "method" | "url" | "headersDistinct"> & {
   readonly socket: Pick<Socket, "destroyed">;

@@ -1,5 +1,5 @@
-import type { Route } from "../../cdk/routes.ts";
-import { requestTooLarge } from "../../shared/edge/problem.ts";
+import type { Route } from "../../shared/api/route.ts";
+import { requestTooLarge } from "../../shared/edge/http/problem.ts";
 import { contextOf, type LoadHandler } from "../handlers.ts";
 import { logLine } from "../log-line.ts";
 import { oneLine } from "../start-failure.ts";

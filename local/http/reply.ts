@@ -1,5 +1,5 @@
 import type { ServerResponse } from "node:http";
-import { problemOf } from "../../shared/edge/problem.ts";
+import { problemOf } from "../../shared/edge/http/problem.ts";
 
 export interface Reply {
   readonly status: number;

@@ -5,8 +5,8 @@
 import { copyFileSync, existsSync, readFileSync, rmSync, statSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { DatabaseSync } from "node:sqlite";
-import { queues } from "../../cdk/queue.ts";
 import { type QueueRef, queueId } from "../../shared/domain/queue.ts";
+import { queues } from "../../shared/resources.ts";
 import { SqliteTable } from "../../shared/store/sqlite.ts";
 import { SqliteFile } from "../../shared/store/sqlite-file.ts";
 import { imagesOf } from "../../shared/store/stream.ts";

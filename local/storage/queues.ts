@@ -1,6 +1,6 @@
 import { createHash } from "node:crypto";
 import { SQS } from "@aws-sdk/client-sqs";
-import { type QueueName, queues } from "../../cdk/queue.ts";
+import { type QueueName, queues } from "../../shared/resources.ts";
 import { oneLine, StartFailure } from "../start-failure.ts";
 
 export interface LocalQueue {

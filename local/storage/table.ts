@@ -1,5 +1,5 @@
 import { DynamoDB, ResourceInUseException, ResourceNotFoundException } from "@aws-sdk/client-dynamodb";
-import { table } from "../../cdk/table.ts";
+import { table } from "../../shared/resources.ts";
 import { oneLine, StartFailure } from "../start-failure.ts";
 
 export interface TableWanted {

@@ -1,8 +1,7 @@
 import { setTimeout as sleep } from "node:timers/promises";
 import type { Message } from "@aws-sdk/client-sqs";
-import { functionSeconds } from "../../cdk/functions.ts";
-import type { QueueName } from "../../cdk/queue.ts";
-import type { QueueConsumer } from "../../cdk/routes.ts";
+import type { QueueConsumer, QueueName } from "../../shared/resources.ts";
+import { functionSeconds } from "../../shared/resources.ts";
 import { contextOf, type Handler, type LoadHandler } from "../handlers.ts";
 import { logLine } from "../log-line.ts";
 import { type Running, together } from "../shutdown.ts";

@@ -1,6 +1,6 @@
 import { createHash } from "node:crypto";
 import { join } from "node:path";
-import { replicaFeed } from "../../cdk/routes.ts";
+import { replicaFeed } from "../../shared/resources.ts";
 import { createFeed } from "../../shared/runtime/feed.ts";
 import { handlersOf } from "../handlers.ts";
 import { logLine } from "../log-line.ts";

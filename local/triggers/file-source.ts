@@ -1,5 +1,5 @@
 import type { Message } from "@aws-sdk/client-sqs";
-import { type QueueName, queues as settings } from "../../cdk/queue.ts";
+import { type QueueName, queues as settings } from "../../shared/resources.ts";
 import type { SqliteQueue, TakenMessage } from "../../shared/transport/sqlite.ts";
 import type { MessageSource } from "./event-source.ts";
 

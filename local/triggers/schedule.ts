@@ -1,4 +1,4 @@
-import type { ScheduledFunction } from "../../cdk/routes.ts";
+import type { ScheduledFunction } from "../../shared/resources.ts";
 import { contextOf, type Handler, type LoadHandler } from "../handlers.ts";
 import { logLine } from "../log-line.ts";
 import { type Running, together } from "../shutdown.ts";

@@ -1,6 +1,6 @@
 /**
  * Refusals: expected errors, returned as values. The codes are listed in order of precedence. `throw` is for bugs and
- * lost connections. `shared/edge/problem.ts` maps codes to HTTP, AMQP and XA.
+ * lost connections. `shared/edge/http/problem.ts` maps codes to HTTP, AMQP and XA.
  */
 export const refusalCodes = [
   "unauthorized",

@@ -1,8 +1,8 @@
 /** The middy stacks of functions that consume an SQS queue, run by schedule, or read the table's stream. */
 import middy from "@middy/core";
-import type { DynamoDBRecord, DynamoDBStreamEvent, SQSBatchResponse, SQSEvent, SQSRecord } from "aws-lambda";
+import type { Context, DynamoDBRecord, DynamoDBStreamEvent, SQSBatchResponse, SQSEvent, SQSRecord } from "aws-lambda";
 import { invocationFields, logProblem, withLogFields } from "../telemetry/log.ts";
-import type { CallContext, Open } from "./route.ts";
+import { type Drainable, logging, type Open, type Scoped, scope } from "./middlewares.ts";
 
 export interface ReceivedMessage {
   /** SQS's message id: the same at each delivery. A message that was sent twice has two ids. */
@@ -13,7 +13,7 @@ export interface ReceivedMessage {
   readonly receiveCount: number;
 }
 
-export interface ConsumerContext extends CallContext {
+export interface ConsumerContext extends Drainable {
   readonly commandQueue: {
     redeliverAfter(message: { readonly queueArn: string; readonly receipt: string }, seconds: number): Promise<void>;
   };
@@ -35,29 +35,25 @@ export const queued = <C extends ConsumerContext>(
   open: Open<C>,
   consume: (context: C, messages: readonly ReceivedMessage[]) => Promise<number>,
 ) =>
-  middy<SQSEvent, SQSBatchResponse>().handler((event, lambdaContext) =>
-    withLogFields(invocationFields(lambdaContext), async () => {
-      const remainingMs = lambdaContext.getRemainingTimeInMillis();
-      const context = await open(lambdaContext);
-      const seconds = Math.ceil(remainingMs / 1_000) + MARGIN_SECONDS;
-      for (const { eventSourceARN: queueArn, receiptHandle: receipt } of event.Records) {
-        // Runs concurrently with the work; `drain` waits for it.
-        void context.commandQueue.redeliverAfter({ queueArn, receipt }, seconds);
-      }
-      const groups = [...Map.groupBy(event.Records, (record) => record.attributes.MessageGroupId).values()];
-      const failed = await drained(context, () =>
-        Promise.all(groups.map((group) => consumeGroup(group, context, consume))),
-      );
-      return { batchItemFailures: failed.flat().map(({ id }) => ({ itemIdentifier: id })) };
-    }),
+  logging(
+    logFieldsOf,
+    middy<SQSEvent, SQSBatchResponse, Error, Scoped<C>>()
+      .use(scope(open))
+      .before(shortenVisibility)
+      .handler(async ({ Records }, context) => {
+        const groups = [...Map.groupBy(Records, (record) => record.attributes.MessageGroupId).values()];
+        const failed = await Promise.all(groups.map((group) => consumeGroup(group, context.scope, consume)));
+        return { batchItemFailures: failed.flat().map(({ id }) => ({ itemIdentifier: id })) };
+      }),
   );
 
-/** Resolves when all writes and sends have finished, too: Lambda then freezes the process. */
-const drained = async <T>(context: Pick<CallContext, "drain">, work: () => Promise<T>): Promise<T> => {
-  try {
-    return await work();
-  } finally {
-    await context.drain();
+const logFieldsOf = (_event: unknown, context: Context) => invocationFields(context);
+
+const shortenVisibility = ({ event, context }: { event: SQSEvent; context: Scoped<ConsumerContext> }): void => {
+  const seconds = Math.ceil(context.getRemainingTimeInMillis() / 1_000) + MARGIN_SECONDS;
+  for (const { eventSourceARN: queueArn, receiptHandle: receipt } of event.Records) {
+    // Runs concurrently with the work; `drain` waits for it.
+    void context.scope.commandQueue.redeliverAfter({ queueArn, receipt }, seconds);
   }
 };
 
@@ -100,25 +96,23 @@ const tryRead = (record: SQSRecord): readonly ReceivedMessage[] => {
 };
 
 /** Failures are not retried: the next run does the same work. */
-export const scheduled = <C extends CallContext>(open: Open<C>, work: (context: C) => Promise<void>) =>
-  middy<unknown, void>().handler((_event, lambdaContext) =>
-    withLogFields(invocationFields(lambdaContext), async () => {
-      const context = await open(lambdaContext);
-      try {
-        await drained(context, () => work(context));
-      } catch (error) {
-        logProblem("a scheduled run failed; the next run will do the same work", {}, error);
-        throw error;
-      }
-    }),
+export const scheduled = <C extends Drainable>(open: Open<C>, work: (context: C) => Promise<void>) =>
+  logging(
+    logFieldsOf,
+    middy<unknown, void, Error, Scoped<C>>()
+      .onError(({ error }) => logProblem("a scheduled run failed; the next run will do the same work", {}, error))
+      .use(scope(open))
+      .handler((_event, context) => work(context.scope)),
   );
 
 /** `feed` gets each batch in the stream's order. If it throws, it gets the whole batch again, so it must be idempotent. */
-export const streamed = <C extends Pick<CallContext, "drain">>(
+export const streamed = <C extends Drainable>(
   open: Open<C>,
   feed: (context: C, records: readonly DynamoDBRecord[]) => Promise<void>,
 ) =>
-  middy<DynamoDBStreamEvent, void>().handler(async ({ Records }, lambdaContext) => {
-    const context = await open(lambdaContext);
-    return drained(context, () => feed(context, Records));
-  });
+  logging(
+    logFieldsOf,
+    middy<DynamoDBStreamEvent, void, Error, Scoped<C>>()
+      .use(scope(open))
+      .handler(({ Records }, context) => feed(context.scope, Records)),
+  );

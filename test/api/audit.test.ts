@@ -1,5 +1,6 @@
 import { afterEach, beforeEach, describe, expect, test, vi } from "vitest";
-import { auditedRoutes } from "../../cdk/routes.ts";
+import { isAudited } from "../../shared/api/description.ts";
+import { routes } from "../../shared/api/routes.ts";
 import { useInProcessService } from "../support/in-process.ts";
 import { newQueue } from "../support/moves.ts";
 
@@ -79,7 +80,7 @@ describe("the audit log", () => {
   });
 
   test("covers all changes that the cairn command can make", () => {
-    expect(auditedRoutes).toEqual([
+    expect(routes.filter(isAudited).map(({ call }) => call)).toEqual([
       "PATCH /queues/{queue}",
       "DELETE /queues/{queue}",
       "POST /queues/{queue}/purge",

@@ -1,5 +1,5 @@
 import { describe, expect, it } from "vitest";
-import { routes } from "../../cdk/routes.ts";
+import { routes } from "../../shared/api/routes.ts";
 import { exchange } from "../local/raw-http.ts";
 import { availableOn, bodiesOf, expectOk, expectRefused, newQueue, newQueues } from "../support/moves.ts";
 import { newXid, unique } from "../support/names.ts";

@@ -2,7 +2,7 @@ import { describe, expect, it } from "vitest";
 import { createBatch, messageStats } from "../../shared/broker/core/batches.ts";
 import { type Lease, leaseMessages } from "../../shared/domain/message-batch.ts";
 import { defaultSettings } from "../../shared/domain/queue.ts";
-import { deliveryResponse } from "../../shared/edge/responses/messages.ts";
+import { deliveryResponse } from "../../shared/edge/http/responses/messages.ts";
 import { batchItem } from "../../shared/records/batch.ts";
 import { batchKey } from "../../shared/records/keys.ts";
 import { declared, messageOf, put } from "../support/messages.ts";

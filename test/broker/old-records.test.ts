@@ -6,7 +6,7 @@ import { bind, declareExchange, listBindings } from "../../shared/broker/exchang
 import { getQueue, listQueues } from "../../shared/broker/queues/queues.ts";
 import { attachSession, getSession } from "../../shared/broker/sessions/sessions.ts";
 import { isRefusal, type Refusal } from "../../shared/domain/refusal.ts";
-import { completionBytes } from "../../shared/edge/responses/results.ts";
+import { completionBytes } from "../../shared/edge/http/responses/results.ts";
 import { putCompletion } from "../../shared/records/command.ts";
 import { bindingKey, branchPk, branchPrefix, completionKey, settingsKey } from "../../shared/records/keys.ts";
 import type { Key, Path, Value } from "../../shared/records/write.ts";

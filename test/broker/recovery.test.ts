@@ -11,7 +11,7 @@ import { IN_DOUBT_PER_ANSWER } from "../../shared/domain/limits.ts";
 import type { ListCursor, Recovery } from "../../shared/domain/recovery.ts";
 import type { Session } from "../../shared/domain/session.ts";
 import type { Xid } from "../../shared/domain/xid.ts";
-import { recoveryResponse } from "../../shared/edge/responses/branches.ts";
+import { recoveryResponse } from "../../shared/edge/http/responses/branches.ts";
 import { batchKey, branchKey, payloadKey } from "../../shared/records/keys.ts";
 import type { Key } from "../../shared/records/write.ts";
 import { accepted, answered, attachedSession, ended, enlisted, prepared, started } from "../support/branches.ts";

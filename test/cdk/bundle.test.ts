@@ -4,10 +4,11 @@ import { tmpdir } from "node:os";
 import { join, resolve } from "node:path";
 import { afterAll, beforeAll, expect, onTestFinished, test } from "vitest";
 import { bundleFunctions } from "../../cdk/bundle.ts";
-import { consumers, routes, schedules } from "../../cdk/routes.ts";
 import { awsEnvironment, setEnvironment } from "../../local/storage/credentials.ts";
 import { ensureTable } from "../../local/storage/table.ts";
 import { startTableEngine } from "../../local/storage/table-engine.ts";
+import { routes } from "../../shared/api/routes.ts";
+import { consumers, schedules } from "../../shared/resources.ts";
 
 /** In bytes. A cold start loads these files. */
 const largestFunction = 540_000;

@@ -7,7 +7,8 @@ import { HostedZone } from "aws-cdk-lib/aws-route53";
 import { describe, expect, test } from "vitest";
 import { Cairn } from "../../cdk/cairn.ts";
 import { parseReplicas } from "../../cdk/replicas.ts";
-import { consumers, routes, schedules } from "../../cdk/routes.ts";
+import { routes } from "../../shared/api/routes.ts";
+import { consumers, schedules } from "../../shared/resources.ts";
 import { emptyApp, type Resource, referenced, resourcesOf, synthesized, testApp } from "./synthesized.ts";
 
 const stack = new Stack(emptyApp(), "Shop", { env: { region: "eu-west-1" } });

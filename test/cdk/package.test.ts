@@ -4,7 +4,7 @@ import { tmpdir } from "node:os";
 import { delimiter, dirname, join } from "node:path";
 import { fileURLToPath } from "node:url";
 import { afterAll, beforeAll, expect, test } from "vitest";
-import { routes } from "../../cdk/routes.ts";
+import { routes } from "../../shared/api/routes.ts";
 import { blocks, page } from "../docs/markdown.ts";
 import type { Resource } from "./synthesized.ts";
 
@@ -41,7 +41,7 @@ beforeAll(() => {
 /** Packs a copy of the sources, because other tests use the folder in which the package is built. */
 function packed(): string {
   const copy = join(folder, "repository");
-  for (const name of ["cdk", "lambdas", "scripts", "shared", "tsconfig.json"]) {
+  for (const name of ["cdk", "lambdas", "scripts", "shared", "package.json", "tsconfig.json"]) {
     cpSync(join(repository, name), join(copy, name), { recursive: true, filter: (path) => !path.endsWith("/dist") });
   }
   symlinkSync(join(repository, "node_modules"), join(copy, "node_modules"));

@@ -2,7 +2,8 @@ import { Template } from "aws-cdk-lib/assertions";
 import { describe, expect, test } from "vitest";
 import { readActions, scanActions, writeActions } from "../../cdk/constructs/handler-function.ts";
 import { parseReplicas } from "../../cdk/replicas.ts";
-import { consumers, rejoinSchedule, routes, schedules } from "../../cdk/routes.ts";
+import { routes } from "../../shared/api/routes.ts";
+import { consumers, rejoinSchedule, schedules } from "../../shared/resources.ts";
 import { type Resource, referenced, resourcesOf, synthesized, testApp } from "./synthesized.ts";
 
 const replicas = parseReplicas("eu-west-1,us-east-1");

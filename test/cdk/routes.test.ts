@@ -1,7 +1,8 @@
 import { readdirSync } from "node:fs";
 import { fileURLToPath } from "node:url";
 import { describe, expect, test } from "vitest";
-import { consumers, rejoinSchedule, replicaFeed, routes, schedules } from "../../cdk/routes.ts";
+import { routes } from "../../shared/api/routes.ts";
+import { consumers, rejoinSchedule, replicaFeed, schedules } from "../../shared/resources.ts";
 
 const lambdasFolder = fileURLToPath(new URL("../../lambdas/", import.meta.url));
 

@@ -2,8 +2,8 @@ import { Template } from "aws-cdk-lib/assertions";
 import { describe, expect, test } from "vitest";
 import { readActions, scanActions, writeActions } from "../../cdk/constructs/handler-function.ts";
 import { parseCount } from "../../cdk/functions.ts";
-import { consumers, type QueueConsumer, routes, type ScheduledFunction, schedules } from "../../cdk/routes.ts";
-import { table } from "../../cdk/table.ts";
+import { routes } from "../../shared/api/routes.ts";
+import { consumers, type QueueConsumer, type ScheduledFunction, schedules, table } from "../../shared/resources.ts";
 import { type Resource, referenced, resourcesOf, synthesized, testApp } from "./synthesized.ts";
 
 const template = synthesized();
@@ -217,13 +217,16 @@ describe("each function", () => {
     ...consumers.map((consumer) => [describeConsumer(consumer), granted.write] as const),
   ]);
 
-  test.each(all)("%s has exactly the table access that its entry in cdk/routes.ts says", (description, _id, fn) => {
-    const onTable = statementsOf(fn).filter((statement) => [statement.Action].flat()[0]?.startsWith("dynamodb:"));
-    const actions = onTable.flatMap((statement) => statement.Action).sort();
+  test.each(all)(
+    "%s has exactly the table access that its entry in shared/api/routes.ts says",
+    (description, _id, fn) => {
+      const onTable = statementsOf(fn).filter((statement) => [statement.Action].flat()[0]?.startsWith("dynamodb:"));
+      const actions = onTable.flatMap((statement) => statement.Action).sort();
 
-    expect(actions).toEqual(expected.get(description));
-    for (const statement of onTable) expect([statement.Resource].flat().map(referenced)).toEqual([tableId]);
-  });
+      expect(actions).toEqual(expected.get(description));
+      for (const statement of onTable) expect([statement.Resource].flat().map(referenced)).toEqual([tableId]);
+    },
+  );
 
   /** The queues on which the function may do so. */
   const mayOn = (fn: Resource, action: string) =>

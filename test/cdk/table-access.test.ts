@@ -3,7 +3,9 @@ import { fileURLToPath } from "node:url";
 import { build } from "esbuild";
 import { describe, expect, test } from "vitest";
 import { scanActions } from "../../cdk/constructs/handler-function.ts";
-import { consumers, routes, schedules, type TableAccess } from "../../cdk/routes.ts";
+import type { TableAccess } from "../../shared/api/route.ts";
+import { routes } from "../../shared/api/routes.ts";
+import { consumers, schedules } from "../../shared/resources.ts";
 
 // Local engines don't check permissions, so a missing one would only fail in AWS. These tests compare the permissions of each
 // function with the calls in its bundle.

@@ -1,13 +1,13 @@
 import { afterAll, describe, expect, it } from "vitest";
-import { routes } from "../../cdk/routes.ts";
-import { operations } from "../../tools/openapi/document.ts";
-import * as responses from "../../tools/openapi/responses.ts";
+import * as responses from "../../shared/api/responses.ts";
+import { routes } from "../../shared/api/routes.ts";
 import type { Answer } from "../support/http.ts";
 import { newXid, unique } from "../support/names.ts";
 import { useService } from "../support/service.ts";
 
 const service = useService();
 const schemas = { ...responses };
+const operations = Object.fromEntries(routes.map((route) => [route.lambda, route]));
 const told = new Map<string, Set<number>>();
 
 /** Validates a response with the route's schema in the document. */

@@ -1,8 +1,8 @@
 import { describe, expect, it } from "vitest";
-import { routes } from "../../cdk/routes.ts";
-import { bindBody } from "../../shared/edge/schemas/exchanges.ts";
-import { enqueueBody } from "../../shared/edge/schemas/messages.ts";
-import { openApiDocument, operations } from "../../tools/openapi/document.ts";
+import { openApiDocument } from "../../scripts/openapi/document.ts";
+import { bindBody } from "../../shared/api/requests/exchanges.ts";
+import { enqueueBody } from "../../shared/api/requests/messages.ts";
+import { routes } from "../../shared/api/routes.ts";
 import { page } from "./markdown.ts";
 
 interface Parameter {
@@ -21,7 +21,7 @@ const bodyOf = (path: string, method: string) =>
   ["paths", path, method, "requestBody", "content", "application/json", "schema", "properties"] as const;
 
 describe("docs/openapi.json", () => {
-  it("is up to date; if not, run node tools/openapi.ts", () => {
+  it("is up to date; if not, run node scripts/openapi.ts", () => {
     expect(JSON.parse(page("docs/openapi.json"))).toEqual(JSON.parse(JSON.stringify(document)));
   });
 
@@ -66,9 +66,5 @@ describe("docs/openapi.json", () => {
       );
     });
     expect(required).toEqual(["DELETE /exchanges/{exchange}/bindings queue"]);
-  });
-
-  it("describes exactly the routes of cdk/routes.ts", () => {
-    expect(Object.keys(operations).toSorted()).toEqual(routes.map(({ lambda }) => lambda).toSorted());
   });
 });

@@ -1,10 +1,10 @@
 import fc from "fast-check";
 import { describe, expect, it } from "vitest";
+import { storeStatusDocument } from "../../shared/api/status-document.ts";
+import { parseWith } from "../../shared/api/validation.ts";
 import { isRefusal } from "../../shared/domain/refusal.ts";
 import type { StoreStatus } from "../../shared/domain/store-status.ts";
 import { statusDocument } from "../../shared/domain/store-status.ts";
-import { storeStatusDocument } from "../../shared/edge/schemas/store.ts";
-import { parseWith } from "../../shared/edge/validation.ts";
 import { manyCandidates, member, shutDown, status } from "./store-statuses.ts";
 
 const good: StoreStatus = shutDown(

@@ -1,8 +1,10 @@
 import type { Context } from "aws-lambda";
 import { describe, expect, test } from "vitest";
+import { healthRoutes } from "../../shared/api/routes/status.ts";
 import { type Refusal, refuse } from "../../shared/domain/refusal.ts";
-import type { Call, HttpEvent } from "../../shared/edge/parsing.ts";
-import { type RouteResponse, routeWith } from "../../shared/edge/route.ts";
+import type { RouteResponse } from "../../shared/edge/http/encoding.ts";
+import type { Call, HttpEvent } from "../../shared/edge/http/parsing.ts";
+import { httpHandler } from "../../shared/edge/http/route.ts";
 
 /** Lambda's limit for an event, and for a response, as JSON. */
 const LAMBDA_BYTES = 6 * 1024 * 1024;
@@ -16,9 +18,9 @@ const eventOf = (event: Partial<HttpEvent>): HttpEvent => ({
 });
 
 /** The response of a route that accepts any body: as Lambda returns it, and its body as the caller receives it. */
-const send = async (event: HttpEvent, run: (call: Call<object, object>) => object = () => ({})) => {
+const send = async (event: HttpEvent, run: (call: Call) => object = () => ({})) => {
   const open = () => ({ receipt: { wru: 0, rru: 0 }, drain: async () => {} });
-  const handler = routeWith(open)({}, async (_context, call) => run(call));
+  const handler = httpHandler(open, healthRoutes.health, async (_context, call) => run(call));
   const response = await handler(event, { getRemainingTimeInMillis: () => 30_000 } as Context);
   const body = Buffer.from(response.body ?? "", response.isBase64Encoded === true ? "base64" : "utf8");
   return { ...response, sentBytes: Buffer.byteLength(JSON.stringify(response)), json: JSON.parse(body.toString()) };
@@ -84,7 +86,11 @@ describe("the replicas", () => {
         hasWaited = true;
       },
     });
-    await routeWith(open)({}, async () => result)(eventOf({}), { getRemainingTimeInMillis: () => 30_000 } as Context);
+    await httpHandler(
+      open,
+      healthRoutes.health,
+      async () => result,
+    )(eventOf({}), { getRemainingTimeInMillis: () => 30_000 } as Context);
     expect(hasWaited).toBe(waits);
   });
 });

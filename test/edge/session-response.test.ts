@@ -1,6 +1,6 @@
 import { expect, test } from "vitest";
 import { parseXid } from "../../shared/domain/xid.ts";
-import { sessionViewResponse } from "../../shared/edge/responses/sessions.ts";
+import { sessionViewResponse } from "../../shared/edge/http/responses/sessions.ts";
 
 const session = {
   name: "s",

@@ -1,5 +1,6 @@
 import { expect, test } from "vitest";
-import { consumers, routes, schedules } from "../../cdk/routes.ts";
+import { routes } from "../../shared/api/routes.ts";
+import { consumers, schedules } from "../../shared/resources.ts";
 import { all } from "./operations/all.ts";
 import { playPart } from "./part.ts";
 

@@ -5,7 +5,7 @@ import {
   TransactWriteItemsCommand,
   UpdateItemCommand,
 } from "@aws-sdk/client-dynamodb";
-import type { QueueName } from "../../cdk/queue.ts";
+import type { QueueName } from "../../shared/resources.ts";
 import type { InSession, Stage } from "../interleavings/scenario.ts";
 import { shareList } from "../support/crowd.ts";
 import type { InProcess, InProcessService, SdkCall } from "../support/in-process.ts";

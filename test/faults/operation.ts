@@ -1,5 +1,5 @@
 /** An operation of the crash matrix: an API call in a certain situation. */
-import type { QueueName } from "../../cdk/queue.ts";
+import type { QueueName } from "../../shared/resources.ts";
 import type { Inspection } from "../interleavings/final-state.ts";
 import type { Stage } from "../interleavings/scenario.ts";
 import type { Client } from "../support/client.ts";
@@ -9,7 +9,7 @@ import type { Queued } from "../support/queues.ts";
 import type { StoredRecord } from "./records.ts";
 
 export interface Operation {
-  /** `<method> <path>` as in `cdk/routes.ts`, or the handler of a scheduled job or a queue. */
+  /** `<method> <path>` as in `shared/api/routes.ts`, or the handler of a scheduled job or a queue. */
   readonly route: string;
   /** Distinguishes it from the other operations of its route. */
   readonly how: string;

@@ -9,7 +9,7 @@ import {
   type TransactWriteItem,
   TransactWriteItemsCommand,
 } from "@aws-sdk/client-dynamodb";
-import { table as names } from "../../cdk/table.ts";
+import { table as names } from "../../shared/resources.ts";
 
 export type StoredRecord = Readonly<Record<string, AttributeValue>>;
 

@@ -3,7 +3,7 @@
  * in « » stands for what only the running test knows, or for JSON that no value can be (`resolve`).
  */
 import fc from "fast-check";
-import { openApiDocument } from "../../tools/openapi/document.ts";
+import { openApiDocument } from "../../scripts/openapi/document.ts";
 
 export interface FuzzedRequest {
   readonly method: string;

@@ -1,6 +1,6 @@
 /** The widest and deepest bodies that fit into a request, against a process with a heap of 512 MB. */
 import { beforeAll, expect, test } from "vitest";
-import { routes } from "../../cdk/routes.ts";
+import { routes } from "../../shared/api/routes.ts";
 import { expectOk, expectRefused } from "../support/moves.ts";
 import { newXid } from "../support/names.ts";
 import { useService } from "../support/service.ts";

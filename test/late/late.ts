@@ -38,7 +38,7 @@ export interface CallsSoFar {
 /** A late request of one route, and the response that rejects it. */
 export interface LateCase {
   readonly outdated: Kind;
-  /** `<method> <path>`, as in `cdk/routes.ts`. */
+  /** `<method> <path>`, as in `shared/api/routes.ts`. */
   readonly route: string;
   /** Distinguishes it from the other cases of its route. */
   readonly how: string;

@@ -1,5 +1,5 @@
 import { describe, expect, test } from "vitest";
-import { routes } from "../../cdk/routes.ts";
+import { routes } from "../../shared/api/routes.ts";
 import { attemptRows, queueRows } from "./attempts.ts";
 import { epochRows } from "./epochs.ts";
 import { incarnationRows } from "./incarnations.ts";

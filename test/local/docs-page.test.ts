@@ -1,6 +1,6 @@
 import { describe, expect, it } from "vitest";
-import { routes } from "../../cdk/routes.ts";
 import { docsPage } from "../../local/http/docs-page.ts";
+import { routes } from "../../shared/api/routes.ts";
 import { page } from "../docs/markdown.ts";
 import { useService } from "../support/service.ts";
 

@@ -1,7 +1,7 @@
 import { afterEach, describe, expect, test } from "vitest";
-import type { Route } from "../../cdk/routes.ts";
 import type { Handler } from "../../local/handlers.ts";
 import { type HttpApi, serve } from "../../local/http/serve.ts";
+import type { Route } from "../../shared/api/route.ts";
 import { exchange, flood } from "./raw-http.ts";
 
 const routes: readonly Route[] = [

@@ -14,11 +14,11 @@ import {
   SQSClient,
 } from "@aws-sdk/client-sqs";
 import { afterAll, beforeAll, describe, expect, onTestFinished, test } from "vitest";
-import { table } from "../../cdk/table.ts";
 import { loadLambda } from "../../local/handlers.ts";
 import { StartFailure } from "../../local/start-failure.ts";
 import { ensureTable } from "../../local/storage/table.ts";
 import { startTableEngine } from "../../local/storage/table-engine.ts";
+import { table } from "../../shared/resources.ts";
 import { isAlive } from "../support/servers/processes.ts";
 import { type Service, type ServiceWanted, startEngines, startService } from "../support/servers/service.ts";
 

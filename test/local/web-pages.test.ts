@@ -1,6 +1,6 @@
 import { afterAll, beforeAll, describe, expect, test } from "vitest";
-import type { Route } from "../../cdk/routes.ts";
 import { type HttpApi, serve } from "../../local/http/serve.ts";
+import type { Route } from "../../shared/api/route.ts";
 import { exchange } from "./raw-http.ts";
 
 const routes: readonly Route[] = [

@@ -6,12 +6,14 @@
 import { AsyncLocalStorage } from "node:async_hooks";
 import type { DynamoDBClient } from "@aws-sdk/client-dynamodb";
 import { afterAll, beforeAll } from "vitest";
-import { lambdas, routes, schedules } from "../../cdk/routes.ts";
+import { lambdas } from "../../cdk/functions.ts";
 import { contextOf, loadLambda } from "../../local/handlers.ts";
 import { openGateway } from "../../local/http/gateway.ts";
 import type { LocalQueues } from "../../local/storage/queues.ts";
 import { failedMessages, queueEvent } from "../../local/triggers/queue-event.ts";
-import { problemOf } from "../../shared/edge/problem.ts";
+import { routes } from "../../shared/api/routes.ts";
+import { problemOf } from "../../shared/edge/http/problem.ts";
+import { schedules } from "../../shared/resources.ts";
 import type { Service } from "../../shared/runtime/service.ts";
 import type { ScannableStore } from "../../shared/store/port.ts";
 

@@ -1,8 +1,8 @@
 /** The command queues of a test, in memory. They order, deduplicate and move failed messages as SQS does. */
 import { randomUUID } from "node:crypto";
 import type { Message, SendMessageBatchRequest } from "@aws-sdk/client-sqs";
-import { type QueueName, queues as settings } from "../../cdk/queue.ts";
 import type { LocalQueue, LocalQueues } from "../../local/storage/queues.ts";
+import { type QueueName, queues as settings } from "../../shared/resources.ts";
 import type { Queued, QueuesUnderTest } from "./queues.ts";
 
 export class MemoryQueues implements QueuesUnderTest {

@@ -7,8 +7,8 @@ import {
   SendMessageCommand,
   SQSClient,
 } from "@aws-sdk/client-sqs";
-import type { QueueName } from "../../cdk/queue.ts";
 import { ensureQueues, type LocalQueue, type LocalQueues } from "../../local/storage/queues.ts";
+import type { QueueName } from "../../shared/resources.ts";
 import type { QueueEngine } from "./servers/queue-engine.ts";
 
 /** A message as it lies in the command queue; group and id as the product made them. */

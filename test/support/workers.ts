@@ -1,7 +1,8 @@
 /** Delivers the messages of queues to the functions that consume them, when the test wants it. */
-import { consumers, type QueueConsumer } from "../../cdk/routes.ts";
+
 import type { LocalQueues } from "../../local/storage/queues.ts";
 import { failedMessages, queueEvent } from "../../local/triggers/queue-event.ts";
+import { consumers, type QueueConsumer } from "../../shared/resources.ts";
 import type { QueuesUnderTest } from "./queues.ts";
 
 /** How often the queue delivers each batch: once, twice in sequence, or twice concurrently. */

@@ -265,7 +265,7 @@ export const getQueue = async (context: Context, name: string) => {
       dropped: sum((counter) => totalsOf(counter).dropped),
       changeCounter: sum(changeCountOf),
       oldestAgeSeconds: found === 0 ? null : ageSeconds(counts.oldestMs, context.now()),
-      ...(!isExact && { exact: false }),
+      ...(!isExact && { exact: false as const }),
     },
   };
 };

@@ -1,0 +1,111 @@
+import * as z from "zod";
+import { NAME_LENGTH } from "../domain/limits.ts";
+import { NAME_SHAPE } from "../domain/name.ts";
+import { XID_SHAPE } from "../domain/xid.ts";
+
+interface Parameter {
+  readonly name: string;
+  readonly in: "path" | "query" | "header";
+  readonly required: boolean;
+  readonly description?: string;
+  readonly schema: object;
+}
+
+const name = { type: "string", pattern: `^(?!\\.\\.?$)[A-Za-z0-9._-]{1,${NAME_LENGTH}}$` };
+
+const xid = {
+  type: "string",
+  pattern: "^(0|[1-9][0-9]{0,9})\\.([0-9a-f]{2}){1,64}\\.([0-9a-f]{2}){0,64}$",
+  examples: ["1.6f7264657273.01", "7.00ff."],
+};
+
+const epoch = { type: "integer", minimum: 1 };
+
+const inPath: Readonly<Record<string, Pick<Parameter, "description" | "schema">>> = {
+  queue: { description: NAME_SHAPE, schema: name },
+  exchange: { description: NAME_SHAPE, schema: name },
+  session: { description: NAME_SHAPE, schema: name },
+  xid: { description: XID_SHAPE, schema: xid },
+};
+
+export const pathParameters = (path: string): readonly Parameter[] =>
+  [...path.matchAll(/\{(\w+)\}/g)].map(([, parameter = ""]) => {
+    const known = inPath[parameter];
+    if (known === undefined) throw new Error(`describe {${parameter}} of ${path} in shared/api/parameters.ts`);
+    return { name: parameter, in: "path", required: true, ...known };
+  });
+
+const header = (named: string, description: string, schema: object, required = false): Parameter => ({
+  name: named,
+  in: "header",
+  required,
+  description,
+  schema,
+});
+
+const epochOf = (required: boolean) =>
+  header("Session-Epoch", "The epoch that the attach returned. Required with `Session`.", epoch, required);
+
+/** `Session` always comes with its epoch. */
+const byHeader = {
+  Session: [header("Session", "The session that makes the call.", name), epochOf(false)],
+  "Session!": [
+    header("Session", "The session that makes the call. Without it the call is 400 `command-invalid`.", name, true),
+    epochOf(true),
+  ],
+  "Session-Epoch": [header("Session-Epoch", "The current epoch of the session in the path.", epoch)],
+  Xid: [header("Xid", "The transaction branch that the call is part of. Requires `Session`.", xid)],
+  Traceparent: [
+    header(
+      "Traceparent",
+      "The sender's trace (W3C Trace Context). It is stored in the `headers` of each message that has neither `traceparent` nor `tracestate`, so deliveries have it. `Tracestate` is stored with it.",
+      { type: "string", examples: ["00-4bf92f3577b34da6a3ce929d0e0e4736-00f067aa0ba902b7-01"] },
+    ),
+  ],
+  Prefer: [
+    header(
+      "Prefer",
+      "`respond-async` (RFC 7240) stores the call as the session's next command and returns the command's id. It needs a `Session` and is ignored with `Xid`.",
+      { type: "string", examples: ["respond-async"] },
+    ),
+  ],
+  "Idempotency-Key": [
+    header(
+      "Idempotency-Key",
+      "For 24 h, a repeated request with the same key returns the first response. A different request with that key is 422. Keys belong to the caller: an IAM user, or a role with all its sessions.",
+      { type: "string", pattern: "^[\\x21-\\x7e]{1,255}$" },
+    ),
+  ],
+};
+
+/** A context header that a call accepts; `!` marks a required one. */
+export type ContextHeader = keyof typeof byHeader;
+
+export const headerParameters = (headers: readonly ContextHeader[]): readonly Parameter[] =>
+  headers.flatMap((one) => byHeader[one]);
+
+export const queryParameters = (
+  query: z.ZodType | undefined,
+  schemaOf: (schema: z.ZodType) => object,
+): readonly Parameter[] =>
+  Object.entries<z.ZodType>(query instanceof z.ZodObject ? query.shape : {}).map(([parameter, schema]) => ({
+    name: parameter,
+    in: "query",
+    required: !schema.safeParse(undefined).success,
+    schema: schemaOf(schema),
+  }));
+
+export const responseHeaders = {
+  "Consumed-Capacity": {
+    description: "The DynamoDB capacity that the call consumed, in write and read request units.",
+    schema: { type: "string", examples: ["wru=2, rru=1"] },
+  },
+  "Preference-Applied": {
+    description: "`respond-async` if the call was stored as a command.",
+    schema: { type: "string", examples: ["respond-async"] },
+  },
+  "Retry-After": {
+    description: "Seconds to wait before repeating the call.",
+    schema: { type: "integer" },
+  },
+};

@@ -1,0 +1,363 @@
+/** Schemas of the responses. The compiler checks the handlers against them, and tests the real responses. */
+import * as z from "zod";
+import { exchangeTypes } from "../domain/exchange.ts";
+import { PARTITIONS } from "../domain/limits.ts";
+import { refusalCodes } from "../domain/refusal.ts";
+import { priority } from "./requests/messages.ts";
+
+export const time = z.iso.datetime();
+/** An integer that can exceed 2^53. */
+export const counter = z.string().regex(/^\d+$/);
+const count = z.int().min(0);
+const orNull = z.nullable;
+/** Records that are missing in a list because they can't be read: damaged, or written by a later version. */
+const unreadable = z.array(z.strictObject({ key: z.string() }));
+
+/** A page of a list. `cursor` is absent in the last one. */
+const page = <Name extends string, Entry extends z.ZodRawShape>(name: Name, entry: Entry) =>
+  z.strictObject({
+    ...({ [name]: z.array(z.strictObject(entry)) } as Record<Name, z.ZodArray<z.ZodObject<Entry, z.core.$strict>>>),
+    unreadable: unreadable.optional(),
+    cursor: z.string().optional(),
+  });
+
+export const health = z.strictObject({ status: z.literal("ok"), version: z.string() });
+
+export const storeStatus = z.strictObject({
+  storeId: z.string(),
+  clusterId: orNull(z.string()),
+  changeCounter: counter,
+  configChange: orNull(counter),
+  configId: orNull(z.string()),
+  changeCounterAtConfigChange: orNull(counter),
+  role: z.enum(["primary", "replica"]),
+  state: z.enum(["empty", "dirty", "clean"]),
+  shutdownId: orNull(z.string()),
+  changeCounterAtShutdown: orNull(counter),
+  members: z.array(
+    z.strictObject({
+      storeId: z.string(),
+      table: z.string(),
+      endpoint: z.string().optional(),
+      region: z.string().optional(),
+      role: z.enum(["primary", "replica"]),
+      state: z.enum(["in-sync", "joining", "away"]),
+      told: counter.optional(),
+    }),
+  ),
+  readAt: time,
+});
+
+const settingsFields = {
+  queue: z.string(),
+  messageDurability: z.enum(["default", "always", "never"]),
+  strictOrder: z.boolean(),
+  leaseSeconds: count,
+  maxDeliveries: count,
+  deadLetterQueue: orNull(z.string()),
+  messageTtlSeconds: orNull(count),
+  retentionSeconds: orNull(count),
+  maxMessages: orNull(count),
+  maxBytes: orNull(count),
+  overflow: z.enum(["reject", "ring"]),
+  partitions: z.int().min(1).max(PARTITIONS),
+};
+
+export const queue = z.strictObject(settingsFields);
+
+export const queueWithStats = z.strictObject({
+  ...settingsFields,
+  stats: z.strictObject({
+    available: counter,
+    leased: counter,
+    held: counter,
+    enqueued: counter,
+    settled: counter,
+    deadLettered: counter,
+    dropped: counter,
+    changeCounter: counter,
+    oldestAgeSeconds: orNull(count),
+    exact: z.literal(false).optional(),
+  }),
+});
+
+export const queuePage = page("queues", {
+  ...settingsFields,
+  depth: counter,
+  oldestAgeSeconds: orNull(count),
+  freeMessages: z.int().optional(),
+  freeBytes: z.int().optional(),
+  throttledAt: time.optional(),
+});
+
+export const purged = z.strictObject({ purged: count, more: z.boolean() });
+
+export const redriven = z.strictObject({ redriven: count, left: count, more: z.boolean() });
+
+const messageFields = {
+  sequence: counter,
+  enqueuedAt: time,
+  messageId: z.string(),
+  body: z.string(),
+  bodyEncoding: z.enum(["utf8", "base64"]),
+  contentType: z.string().optional(),
+  correlationId: z.string().optional(),
+  replyTo: z.string().optional(),
+  headers: z.record(z.string(), z.union([z.string(), z.number(), z.boolean()])).optional(),
+  deliveryMode: z.enum(["persistent", "transient"]),
+  ttlSeconds: count.optional(),
+  delaySeconds: count.optional(),
+  group: z.string().optional(),
+  priority,
+  deduplicationId: z.string().optional(),
+  deadLetter: z
+    .strictObject({
+      queue: z.string(),
+      reason: z.enum(["rejected", "max-deliveries", "expired", "queue-deleted"]),
+      note: z.string().optional(),
+      deliveryCount: count,
+      deadLetteredAt: time,
+    })
+    .optional(),
+};
+
+/** `state` and the fields after it: only of a message that was searched by its id. */
+export const message = z.strictObject({
+  ...messageFields,
+  state: z.enum(["available", "delayed", "leased", "held"]).optional(),
+  deliveryCount: count.optional(),
+  session: z.string().optional(),
+  leaseExpiresAt: time.optional(),
+  availableAt: time.optional(),
+  xid: z.string().optional(),
+});
+
+export const messagePage = z.strictObject({ messages: z.array(message), cursor: z.string().optional() });
+
+export const leasePage = z.strictObject({
+  leases: z.array(
+    z.strictObject({
+      sequence: counter,
+      messageId: z.string(),
+      session: z.string().optional(),
+      deliveryCount: count,
+      leaseExpiresAt: time,
+    }),
+  ),
+  cursor: z.string().optional(),
+});
+
+export const endedLeases = z.strictObject({ ended: count });
+
+export const enqueued = z.strictObject({
+  messages: z.array(
+    z.strictObject({
+      messageId: z.string(),
+      queues: z.array(z.strictObject({ queue: z.string(), sequence: counter.optional() })),
+      duplicate: z.boolean(),
+    }),
+  ),
+  completed: z.boolean(),
+});
+
+/** The call was stored as a command; `GET /sessions/{session}/completions` returns its result. */
+export const command = z.strictObject({ commandId: counter });
+
+/** A 202: transient messages are complete at once; with `Prefer: respond-async` the call is a command. */
+export const enqueuedOrCommand = z.union([enqueued, command]);
+
+/** `status` and `body` are those of the synchronous call; `body` is null if that has none. */
+export const completion = z.strictObject({
+  commandId: counter,
+  status: z.int().min(200).max(599),
+  body: z.nullable(z.looseObject({})),
+});
+
+export const completions = z.strictObject({
+  completions: z.array(completion),
+  unreadable: unreadable.optional(),
+  completedThrough: counter,
+});
+
+export const synced = z.strictObject({
+  completedThrough: counter,
+  open: z.array(counter),
+  more: z.boolean().optional(),
+});
+
+const exchangeFields = {
+  exchange: z.string(),
+  type: z.enum(exchangeTypes),
+  alternateExchange: orNull(z.string()),
+};
+
+export const exchange = z.strictObject(exchangeFields);
+
+export const exchangeWithStats = z.strictObject({
+  ...exchangeFields,
+  stats: z.strictObject({ unroutable: counter }),
+});
+
+const bindingFields = {
+  queue: z.string(),
+  bindingKey: z.string(),
+  arguments: z.record(z.string(), z.union([z.string(), z.number(), z.boolean(), z.null()])),
+};
+
+export const binding = z.strictObject({ exchange: z.string(), ...bindingFields });
+
+export const bindingPage = page("bindings", bindingFields);
+
+export const delivery = z.strictObject({
+  deliveryId: z.string().optional(),
+  ...messageFields,
+  redelivered: z.boolean(),
+  deliveryCount: z.int().min(1),
+  leaseExpiresAt: time.optional(),
+});
+
+export const deliveries = z.strictObject({ deliveries: z.array(delivery) });
+
+/** One outcome for each delivery; `done` are the statuses of a valid lease. */
+const settled = <Done extends string>(...done: Done[]) =>
+  z.strictObject({
+    outcomes: z.array(
+      z.strictObject({
+        deliveryId: z.string(),
+        status: z.enum([...done, "lease-lost", "locked", "not-found"]),
+        completed: z.literal(true),
+      }),
+    ),
+    completed: z.literal(true),
+  });
+
+export const accepted = settled("accepted");
+export const released = settled("released");
+export const rejected = settled("rejected", "kept");
+export const extended = settled("extended");
+
+const enlisted = { queue: z.string(), messageId: z.string() };
+
+/** A prepared branch, with the messages that its commit will enqueue and dequeue. */
+export const inDoubt = z.strictObject({
+  xid: z.string(),
+  preparedAt: time,
+  enqueues: z.array(z.strictObject(enlisted)),
+  dequeues: z.array(z.strictObject({ ...enlisted, sequence: counter })),
+  more: z.literal(true).optional(),
+});
+
+const recoveryFields = {
+  inDoubt: z.array(inDoubt),
+  finished: count,
+  rolledBack: count,
+  unreadable,
+  more: z.literal(true).optional(),
+};
+
+export const recovery = z.strictObject(recoveryFields);
+
+export const recoveryPage = z.strictObject({ ...recoveryFields, cursor: z.string().optional() });
+
+const sessionFields = { session: z.string(), epoch: z.int().min(1), timeoutSeconds: count, expiresAt: time };
+
+/** `resumed` and `recovery` are present after an attach or resume, not after a keep-alive. */
+export const attached = z.strictObject({
+  ...sessionFields,
+  resumed: z.boolean().optional(),
+  recovery: recovery.optional(),
+});
+
+const sessionState = z.enum(["attached", "detached", "expired"]);
+
+export const sessionPage = page("sessions", {
+  ...sessionFields,
+  state: sessionState,
+  unfinishedBranches: count,
+  hasIncompleteCommands: z.boolean(),
+});
+
+export const session = z.strictObject({
+  ...sessionFields,
+  state: sessionState,
+  branches: z.array(z.strictObject({ xid: z.string(), state: z.enum(["active", "suspended"]) })),
+  /** Only the first 10,000 branches are listed. */
+  more: z.literal(true).optional(),
+  unreadable: unreadable.optional(),
+  incompleteCommands: counter,
+});
+
+const unprepared = ["active", "suspended", "idle", "rollback-only", "timed-out"] as const;
+const heuristic = ["heuristically-committed", "heuristically-rolled-back"] as const;
+const branchState = z.enum([...unprepared, "prepared", "deciding", ...heuristic]);
+
+/** `state` is absent once the branch has ended; `remembered`: an earlier call had already done this. */
+export const verb = z.strictObject({
+  xa: z.enum(["XA_OK", "XA_RBROLLBACK", "XA_RBTIMEOUT", "XA_HEURCOM", "XA_HEURRB"]),
+  state: branchState.optional(),
+  remembered: z.literal(true).optional(),
+});
+
+export const timeout = z.strictObject({ timeoutSeconds: count });
+
+const xidFields = { xid: z.string(), formatId: count, gtrid: z.string(), bqual: z.string() };
+
+export const preparedPage = page("branches", {
+  ...xidFields,
+  state: z.enum(["prepared", ...heuristic]),
+  preparedAt: time,
+  session: z.string().optional(),
+});
+
+export const activePage = page("branches", {
+  ...xidFields,
+  state: z.enum([...unprepared, "deciding"]),
+  deadline: time.optional(),
+  session: z.string().optional(),
+});
+
+/** `GET /dtx` with `state=prepared`, and with `state=active`. */
+export const branchPage = z.union([preparedPage, activePage]);
+
+/** A branch, or for 24 h after its completion its outcome. */
+export const branch = z.union([
+  z.strictObject({
+    ...xidFields,
+    state: branchState,
+    session: z.string().optional(),
+    associations: z.array(
+      z.strictObject({ session: z.string(), epoch: z.int().min(1), state: z.enum(["active", "suspended"]) }),
+    ),
+    deadline: orNull(time),
+    timeoutSeconds: count,
+    messages: count,
+    operations: z.array(z.strictObject({ kind: z.enum(["add", "remove"]), queue: z.string(), messages: count })),
+    more: z.literal(true).optional(),
+    outcome: z.enum(["commit", "rollback"]).optional(),
+    reason: z.string().optional(),
+    preparedAt: time.optional(),
+    decidedAt: time.optional(),
+    completedAt: time.optional(),
+  }),
+  z.strictObject({
+    ...xidFields,
+    state: z.enum(["committed", "rolled-back"]),
+    reason: z.string(),
+    completedAt: time,
+    dropped: z.int().min(1).optional(),
+  }),
+]);
+
+export const problem = z.strictObject({
+  type: z.string(),
+  title: z.string(),
+  status: z.int(),
+  code: z.enum(refusalCodes),
+  amqp: z.int().optional(),
+  xa: z.string().optional(),
+  /** How a branch ended or will end, in a refusal with `other-outcome`. */
+  state: z.enum(["committed", "rolled-back", "rollback-only", "timed-out", ...heuristic]).optional(),
+  retryable: z.boolean(),
+  detail: z.string(),
+  errors: z.array(z.strictObject({ path: z.string(), message: z.string() })).optional(),
+});

@@ -1,0 +1,67 @@
+import type { Descriptions } from "../description.ts";
+import { acceptBody, extendBody, rejectBody, releaseBody } from "../requests/messages.ts";
+
+const outsideBranches = "With `Xid` the call is 400 `command-invalid`: a branch can only accept deliveries.";
+
+const whoSettles =
+  "Any caller that has a delivery id may settle it while the lease is valid, in any session or none. Each delivery has its own outcome, in the order given.";
+
+export const deliveryRoutes = {
+  "deliveries/accept": {
+    call: "POST /deliveries/accept",
+    scopes: ["receive"],
+    body: acceptBody,
+    summary: "Accept deliveries",
+    description: [
+      "Removes the messages from their queues. With `Xid` they are removed when the branch commits; the session must be actively associated with it.",
+      whoSettles,
+    ],
+    headers: ["Session", "Xid", "Prefer"],
+    responses: { 200: ["The outcome of each delivery.", "accepted"] },
+    problems: ["not-found", "illegal-state", "resource-limit-exceeded"],
+  },
+  "deliveries/release": {
+    call: "POST /deliveries/release",
+    scopes: ["receive"],
+    body: releaseBody,
+    summary: "Release deliveries",
+    description: [
+      "Returns the messages to their original positions. A message that was delivered `maxDeliveries` times is dead-lettered instead, with `reason` as its note.",
+      "With `countDelivery: false` the delivery does not count, and the call neither dead-letters nor drops. Use it for a message that no handler has seen: its next delivery has the same `deliveryCount` and `redelivered`, and a new id.",
+      whoSettles,
+      outsideBranches,
+    ],
+    headers: ["Session", "Prefer"],
+    responses: { 200: ["The outcome of each delivery.", "released"] },
+    problems: ["not-found", "command-invalid"],
+  },
+  "deliveries/reject": {
+    call: "POST /deliveries/reject",
+    scopes: ["receive"],
+    body: rejectBody,
+    summary: "Reject deliveries",
+    description: [
+      "Moves the messages to the dead-letter queue, or drops them if there is none. A dead letter keeps its `messageId`, has a `deadLetter` field, and loses its `ttlSeconds` and `delaySeconds`.",
+      "With `drop: false`, a message that no dead-letter queue takes, because there is none or it is full, stays as it is. Its status is `kept`, and its lease goes on.",
+      whoSettles,
+      outsideBranches,
+    ],
+    headers: ["Session", "Prefer"],
+    responses: { 200: ["The outcome of each delivery.", "rejected"] },
+    problems: ["not-found", "command-invalid"],
+  },
+  "deliveries/extend": {
+    call: "POST /deliveries/extend",
+    scopes: ["receive"],
+    body: extendBody,
+    summary: "Extend leases",
+    description: [
+      "Sets a new deadline, counted from now. A deadline earlier than the current one changes nothing.",
+      whoSettles,
+      outsideBranches,
+    ],
+    headers: ["Session"],
+    responses: { 200: ["The outcome of each delivery.", "extended"] },
+    problems: ["command-invalid"],
+  },
+} as const satisfies Descriptions;

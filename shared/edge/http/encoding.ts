@@ -1,0 +1,42 @@
+/** Responses in the form that Lambda returns to the gateway. */
+import { isRefusal, type Refusal } from "../../domain/refusal.ts";
+import { problemOf } from "./problem.ts";
+
+export interface RouteResponse {
+  readonly httpStatus: number;
+  readonly body?: object;
+  readonly headers?: Readonly<Record<string, string>>;
+}
+
+export interface LambdaResponse {
+  statusCode: number;
+  headers: Record<string, string>;
+  body?: string;
+  isBase64Encoded?: true;
+}
+
+export const toLambdaResponse = (result: RouteResponse | Refusal): LambdaResponse => {
+  if (isRefusal(result)) {
+    const { statusCode, headers, body } = problemOf(result);
+    return { statusCode, headers: { ...headers }, ...encodeBody(body) };
+  }
+  if (result.body === undefined) return { statusCode: result.httpStatus, headers: { ...result.headers } };
+  return {
+    statusCode: result.httpStatus,
+    headers: { "content-type": "application/json", ...result.headers },
+    ...encodeBody(JSON.stringify(result.body)),
+  };
+};
+
+/** Shorter bodies stay below Lambda's limit, however many characters it escapes. */
+const LARGE_BYTES = 1_000_000;
+
+/**
+ * Lambda returns the response as JSON of at most 6 MB, which escapes a text body a second time. Base64 makes a body of 4 MB
+ * 5.3 MB, however many quotes it has. Text is used where it is shorter.
+ */
+const encodeBody = (body: string): Pick<LambdaResponse, "body" | "isBase64Encoded"> => {
+  if (body.length < LARGE_BYTES) return { body };
+  const base64 = Buffer.from(body).toString("base64");
+  return base64.length < Buffer.byteLength(JSON.stringify(body)) ? { body: base64, isBase64Encoded: true } : { body };
+};

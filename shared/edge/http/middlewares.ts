@@ -1,0 +1,81 @@
+/** The middlewares of HTTP routes. `route.ts` puts them in order. */
+import type middy from "@middy/core";
+import type { Description } from "../../api/description.ts";
+import { isRefusal, type Refusal, refuse } from "../../domain/refusal.ts";
+import { errorText, logAction, logProblem } from "../../telemetry/log.ts";
+import type { Drainable, Scoped } from "../middlewares.ts";
+import { type LambdaResponse, type RouteResponse, toLambdaResponse } from "./encoding.ts";
+import { type Call, callerOf, type HttpEvent, parseCall } from "./parsing.ts";
+
+export interface HttpScope extends Drainable {
+  readonly receipt: { readonly wru: number; readonly rru: number };
+  /** Resolves when the replicas have everything that the call has read and written. */
+  waitForReplicas?(): Promise<void>;
+}
+
+export type Outcome = RouteResponse | Refusal;
+
+export type HttpContext<C = HttpScope> = Scoped<C> & { call: Call | Refusal };
+
+/** The response is an `Outcome` until `encoding` has run. */
+type Request = middy.Request<HttpEvent, Outcome | LambdaResponse, Error, HttpContext, { isLogged?: true }>;
+type Middleware = Partial<Record<"before" | "after" | "onError", (request: Request) => void | Promise<void>>>;
+
+/** Sets `context.call`, also to a refusal: an early response would skip the other middlewares. */
+export const validation = (description: Description): Middleware => ({
+  before: ({ event, context }) => {
+    context.call = parseCall(description, event);
+  },
+});
+
+/** Logs the caller, the request and the outcome of a valid call, once. The requests of audited routes contain no messages. */
+export const audit: Middleware = {
+  after: (request) => logCall(request, summaryOf(request.response as Outcome)),
+  onError: (request) => logCall(request, { error: errorText(request.error) }),
+};
+
+const logCall = ({ event, context: { call }, internal }: Request, outcome: object): void => {
+  if (call === undefined || isRefusal(call) || internal.isLogged) return;
+  internal.isLogged = true;
+  logAction({ operator: callerOf(event), request: { ...call.query, ...call.body }, outcome });
+};
+
+/** Without lists: those of a recovery may be long. */
+const summaryOf = (outcome: Outcome): object => {
+  if (isRefusal(outcome)) return { refusal: outcome.refusal, detail: outcome.detail };
+  const { httpStatus, body = {} } = outcome;
+  return { httpStatus, ...Object.fromEntries(Object.entries(body).filter(([, value]) => typeof value !== "object")) };
+};
+
+/** Other refusals write nothing, but a prepare or commit refused with `other-outcome` may have ended the branch. */
+export const replication: Middleware = {
+  after: ({ response, context }) =>
+    !isRefusal(response) || response.refusal === "other-outcome" ? context.scope.waitForReplicas?.() : undefined,
+};
+
+/** Results become JSON. Refusals and errors become `application/problem+json`. */
+export const encoding: Middleware = {
+  after: (request) => {
+    request.response = toLambdaResponse(request.response as Outcome);
+  },
+  onError: (request) => {
+    request.response = toLambdaResponse(refusalOfError(request.error));
+  },
+};
+
+/** The response does not contain the cause; the log does. */
+const refusalOfError = (error: unknown): Refusal => {
+  const isUnavailable = error instanceof Error && error.name === "Unavailable";
+  logProblem(`the call was answered ${isUnavailable ? 503 : 500}`, {}, error);
+  if (isUnavailable) {
+    return refuse("unavailable", "the table is busy or cannot be reached: repeat the call");
+  }
+  return refuse("internal-error", "internal error: the call was not completed");
+};
+
+const addReceipt = ({ response, context }: Request): void => {
+  const { wru = 0, rru = 0 } = context.scope?.receipt ?? {};
+  (response as LambdaResponse).headers["consumed-capacity"] = `wru=${wru}, rru=${rru}`;
+};
+
+export const receipt: Middleware = { after: addReceipt, onError: addReceipt };

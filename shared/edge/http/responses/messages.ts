@@ -1,0 +1,58 @@
+import type { Body } from "../../../api/description.ts";
+import { type Delivered, deliveryId } from "../../../domain/delivery.ts";
+import type { DeadLetter, Message } from "../../../domain/message.ts";
+import {
+  deliveriesOf,
+  type EffectiveState,
+  type Hold,
+  type Lease,
+  type MessageState,
+  messageIdOf,
+} from "../../../domain/message-batch.ts";
+import { isoTime } from "./fields.ts";
+
+/** The fields that the message was enqueued with; its body in the original encoding. */
+export const messageResponse = ({ properties, body }: Message, messageId: string) => {
+  const { bodyEncoding, deadLetter, messageId: _given, ...given } = properties;
+  return {
+    messageId,
+    body: Buffer.from(body.buffer, body.byteOffset, body.byteLength).toString(bodyEncoding),
+    bodyEncoding,
+    ...given,
+    ...(deadLetter !== undefined && { deadLetter: deadLetterResponse(deadLetter) }),
+  };
+};
+
+const deadLetterResponse = ({ queue, reason, note, deliveryCount, deadLetteredAtMs }: DeadLetter) => ({
+  queue,
+  reason,
+  ...(note !== undefined && { note }),
+  deliveryCount,
+  deadLetteredAt: isoTime(deadLetteredAtMs),
+});
+
+/** Where a message is that may be with a consumer or a branch. */
+export const stateResponse = (state: EffectiveState, stored: MessageState, hold: Hold | undefined) => ({
+  // Messages in the other states are not listed.
+  state: state as Body<"message">["state"],
+  deliveryCount: deliveriesOf(stored),
+  ...(state === "leased" && stored.state === "leased" && leaseResponse(stored.lease)),
+  ...(state === "delayed" && stored.state === "available" && { availableAt: isoTime(stored.visibleAtMs) }),
+  ...(hold !== undefined && { xid: hold.xid }),
+});
+
+export const leaseResponse = ({ session, expiresAtMs }: Lease) => ({
+  ...(session !== undefined && { session: session.name }),
+  leaseExpiresAt: isoTime(expiresAtMs),
+});
+
+/** A delivery with `settle: "none"` has no id and no lease. */
+export const deliveryResponse = ({ batch, index, message, lease, ...delivered }: Delivered) => ({
+  ...(lease !== undefined && { deliveryId: deliveryId({ batch, index, token: lease.token }) }),
+  sequence: delivered.sequence,
+  ...messageResponse(message, message.properties.messageId ?? messageIdOf(delivered.messageIdBase, index)),
+  enqueuedAt: isoTime(delivered.enqueuedAtMs),
+  redelivered: delivered.deliveries > 1,
+  deliveryCount: delivered.deliveries,
+  ...(lease !== undefined && { leaseExpiresAt: isoTime(lease.expiresAtMs) }),
+});
