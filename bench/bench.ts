@@ -2,28 +2,29 @@ import { parseArgs } from "node:util";
 import { measureCapacity } from "./capacity/capacity.ts";
 import { measureConsumers } from "./load/consumers.ts";
 import { measureContention } from "./load/contention.ts";
+import { measurePeers } from "./peers/peers.ts";
 import { measureSpeed } from "./speed.ts";
-import { measureTransactions } from "./transactions.ts";
 
-const helpText = `Usage: npm run bench
+const helpText = `Usage: npm run bench [-- --only <pattern>] [--chart <file.svg>]
+       npm run bench -- --api
        npm run bench -- --capacity
        npm run bench -- --aws [--only <text>] [--real-time]
        npm run bench -- --postgres
 
-Without an option: measures throughput and latency on this machine, with the table in a file and with a
-DynamoDB API. This takes about a minute; close other programs.
+Without an option: compares Cairn with pg-boss, graphile-worker and BullMQ on this machine, in real time.
+This takes about five minutes; close other programs.
 
+  --api        throughput and latency of the HTTP API, with the table in a file and with a DynamoDB API.
   --capacity   table capacity and number of table calls for each kind of work, compared with its
                ceiling. The exit code is 1 if one is exceeded. The speed of the machine does not matter.
   --aws        many consumers of one queue, compared with their limits, and 50 concurrent callers that
                all need the same records, on a table with AWS's latencies, conflicts and limits, in
                simulated time. The exit code is 1 if a limit is missed. --only: the rows whose name
                contains the text. --real-time: the speed of this machine counts, too.
-  --postgres   a database transaction with one row and one message, with cairn-client/postgres, with
-               an outbox table and a relay, and with pg-boss: throughput, latency and round trips.
+  --postgres   only the comparisons that write rows in PostgreSQL.
 
 Each benchmark starts its own service with temporary data. With DYNAMODB_ENDPOINT (see
-npm start -- --help) the first two use that endpoint.
+npm start -- --help) --api and --capacity use that endpoint.
 `;
 
 const print = (line: string): void => {
@@ -37,6 +38,8 @@ async function main(): Promise<number> {
       aws: { type: "boolean" },
       only: { type: "string" },
       "real-time": { type: "boolean" },
+      api: { type: "boolean" },
+      chart: { type: "string" },
       postgres: { type: "boolean" },
       help: { type: "boolean", short: "h" },
     },
@@ -53,7 +56,8 @@ async function main(): Promise<number> {
     await measureContention(print, values.only);
     return isMet ? 0 : 1;
   }
-  await (values.postgres === true ? measureTransactions : measureSpeed)(print);
+  if (values.api === true) await measureSpeed(print);
+  else await measurePeers(print, { only: values.postgres === true ? " row" : values.only, chart: values.chart });
   return 0;
 }
 

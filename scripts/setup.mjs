@@ -71,6 +71,9 @@ function missingPrograms() {
     missing.push({ name: "nodejs", version: usualNode, commands: ["node"] });
   if (!isLean && !building.test(script) && !isOnPath("initdb"))
     missing.push({ name: "postgresql", version: 18, commands: ["initdb", "postgres"] });
+  // For the benchmark against BullMQ, and its test.
+  if ((script === "bench/bench.ts" || (process.env.CI && script.endsWith("vitest.mjs"))) && !isOnPath("redis-server"))
+    missing.push({ name: "redis-server", version: 8, commands: ["redis-server"] });
   return isOnPath("micromamba") ? missing : [];
 }
 
