@@ -8,6 +8,11 @@ interface Waiting {
   readonly reject: (error: unknown) => void;
 }
 
+export interface WrittenAhead<T> {
+  readonly result: Promise<T>;
+  readonly flushed: Promise<void>;
+}
+
 /** How long a write waits for a lock of another process. */
 const BUSY_MS = 5_000;
 
@@ -15,6 +20,8 @@ export class SqliteFile {
   /** For reads only; use `write` for writes. */
   readonly connection: DatabaseSync;
   #waiting: Waiting[] = [];
+  /** The transaction of the waiting writes has begun. */
+  #hasBegun = false;
 
   /** `:memory:` creates a database in memory. */
   constructor(path: string) {
@@ -38,9 +45,33 @@ export class SqliteFile {
     });
   }
 
+  /**
+   * Runs a write at once, in the transaction of the next flush. Until `flushed` resolves it may still be lost, although reads see it:
+   * the caller must keep them away, and let nothing else depend on it.
+   */
+  writeAhead<T>(run: () => T): WrittenAhead<T> {
+    const flushed = this.write(() => {});
+    const result = new Promise<T>((resolve, reject) => {
+      try {
+        this.#begin();
+        this.#runOne({ run, resolve: resolve as Waiting["resolve"], reject })();
+      } catch (error) {
+        reject(unwritable(error));
+      }
+    });
+    return { result, flushed };
+  }
+
   close(): void {
     this.#flush();
     this.connection.close();
+  }
+
+  #begin(): void {
+    if (!this.#hasBegun) this.connection.exec("BEGIN IMMEDIATE");
+    this.#hasBegun = true;
+    // SQLite does that on its own after some errors, such as a full disk.
+    if (!this.connection.isTransaction) throw new Error("the transaction was rolled back");
   }
 
   #flush(): void {
@@ -49,14 +80,16 @@ export class SqliteFile {
     if (group.length === 0) return;
     const answers: (() => void)[] = [];
     try {
-      this.connection.exec("BEGIN IMMEDIATE");
+      this.#begin();
       for (const waiting of group) answers.push(this.#runOne(waiting));
       this.connection.exec("COMMIT");
     } catch (error) {
       if (this.connection.isOpen && this.connection.isTransaction) this.connection.exec("ROLLBACK");
-      const lost = new Unavailable("the data file could not be written", { cause: error });
+      const lost = unwritable(error);
       for (const { reject } of group) reject(lost);
       return;
+    } finally {
+      this.#hasBegun = false;
     }
     for (const answer of answers) answer();
   }
@@ -73,3 +106,5 @@ export class SqliteFile {
     }
   }
 }
+
+const unwritable = (cause: unknown): Unavailable => new Unavailable("the data file could not be written", { cause });

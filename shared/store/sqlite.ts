@@ -18,7 +18,7 @@ import {
   withWriteId,
 } from "./port.ts";
 import { Receipt } from "./receipt.ts";
-import type { SqliteFile } from "./sqlite-file.ts";
+import type { SqliteFile, WrittenAhead } from "./sqlite-file.ts";
 
 /** Bytes that a query or scan reads for one page. */
 const PAGE_BYTES = 1024 * 1024;
@@ -42,6 +42,8 @@ export class SqliteTable {
   readonly #expire: StatementSync;
   readonly #range: StatementSync;
   readonly #all: StatementSync;
+  /** By partition key: the flush of a write that was made ahead of it. */
+  readonly #unflushed = new Map<string, Promise<void>>();
 
   constructor(file: SqliteFile) {
     this.#file = file;
@@ -66,6 +68,21 @@ export class SqliteTable {
 
   write<T>(run: () => T): Promise<T> {
     return this.#file.write(run);
+  }
+
+  /** See `SqliteFile.writeAhead`. */
+  writeAhead<T>(pk: string, run: () => T): WrittenAhead<T> {
+    const written = this.#file.writeAhead(run);
+    this.#unflushed.set(pk, written.flushed);
+    const forget = () => this.#unflushed.get(pk) === written.flushed && this.#unflushed.delete(pk);
+    written.flushed.then(forget, forget);
+    return written;
+  }
+
+  /** Runs a read of one partition key, or of all. Its result comes when all that it has seen is on the disk. */
+  read<T>(pk: string | undefined, run: () => T): T | Promise<T> {
+    const isUnflushed = pk === undefined ? this.#unflushed.size > 0 : this.#unflushed.has(pk);
+    return isUnflushed ? this.write(run) : run();
   }
 
   get({ pk, sk }: Key): Row | undefined {
@@ -114,13 +131,17 @@ export class SqliteTable {
 export class SqliteStore implements ScannableStore {
   readonly receipt = new Receipt();
   readonly #table: SqliteTable;
+  #countersFlushed: Promise<void> | undefined;
+  /** Why an increment that this call has relied on did not reach the disk. */
+  #lost: unknown;
 
   constructor(table: SqliteTable) {
     this.#table = table;
   }
 
-  /** Nothing to wait for: each write is complete when its call returns. */
-  async drain(): Promise<void> {}
+  async drain(): Promise<void> {
+    await this.#countersFlushed;
+  }
 
   /** A file has no limits. */
   takeTroubles(): Troubles {
@@ -128,7 +149,7 @@ export class SqliteStore implements ScannableStore {
   }
 
   async read(key: Key, consistency: Consistency = "strong"): Promise<Item | undefined> {
-    const row = this.#table.get(checked(key));
+    const row = await this.#table.read(key.pk, () => this.#table.get(checked(key)));
     this.#readBytes(row?.bytes ?? 0, consistency);
     return row && itemOf(row);
   }
@@ -143,13 +164,15 @@ export class SqliteStore implements ScannableStore {
   }
 
   async query(query: Query): Promise<Page> {
-    const { items, bytes, last } = pageOf(this.#table.range(query), query.limit);
+    const { items, bytes, last } = await this.#table.read(query.pk, () =>
+      pageOf(this.#table.range(query), query.limit),
+    );
     this.#readBytes(bytes, query.consistency);
     return { items, ...(last !== undefined && { next: last.sk }) };
   }
 
   async scan(after?: Key): Promise<ScanPage> {
-    const { items, bytes, last } = pageOf(this.#table.scan(after));
+    const { items, bytes, last } = await this.#table.read(undefined, () => pageOf(this.#table.scan(after)));
     this.#readBytes(bytes);
     return { items, ...(last !== undefined && { next: last }) };
   }
@@ -162,16 +185,22 @@ export class SqliteStore implements ScannableStore {
     return this.#table.write(() => this.#apply(writes, isAlone));
   }
 
+  /** Returns before the flush, so that the commit which follows shares it. If the flush fails, so do the call's later writes. */
   incrementCounter(write: UpdateWrite): Promise<Item | undefined> {
-    return this.#table.write(() => {
+    const { result, flushed } = this.#table.writeAhead(write.key.pk, () => {
       const commit = this.#apply([write], false, 1);
       const row = commit.done ? this.#table.get(write.key) : undefined;
       return row && changedAttributes(itemOf(row), write);
     });
+    this.#countersFlushed = flushed.catch((error) => {
+      this.#lost = error;
+    });
+    return result;
   }
 
   /** A transaction costs twice as much as a single write. */
   #apply(writes: readonly Write[], hasWriteId: boolean, price = hasWriteId ? 1 : 2): CommitResult {
+    if (this.#lost !== undefined) throw this.#lost;
     const found = writes.map(({ key }) => this.#table.get(checked(key)));
     const items = found.map((row) => row && itemOf(row));
     const failures = writes.flatMap((write, i) =>
