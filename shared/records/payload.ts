@@ -39,14 +39,18 @@ export const chunksFor = (firsts: readonly number[], indexes: readonly number[])
   return firsts.flatMap((first, c) => (wanted.has(first) ? [c] : []));
 };
 
-/** Messages by index. Messages of missing chunks are left out. */
-export const decode = (payload: Payload, chunks: ReadonlyMap<number, Uint8Array>): ReadonlyMap<number, Message> => {
+/** Messages by index. Messages of missing chunks are left out, and those that are not `wanted`. */
+export const decode = (
+  payload: Payload,
+  chunks: ReadonlyMap<number, Uint8Array>,
+  wanted?: readonly number[],
+): ReadonlyMap<number, Message> => {
   const found = new Map<number, Message>();
-  if (payload.kind === "inline") decodeFrom(payload.bytes, 0, found);
+  if (payload.kind === "inline") decodeFrom(payload.bytes, 0, found, wanted);
   else {
     for (const first of new Set(payload.firsts)) {
       const parts = payload.firsts.flatMap((f, c) => (f === first ? [chunks.get(c)] : []));
-      if (parts.every((part) => part !== undefined)) decodeFrom(Buffer.concat(parts), first, found);
+      if (parts.every((part) => part !== undefined)) decodeFrom(Buffer.concat(parts), first, found, wanted);
     }
   }
   return found;
@@ -60,12 +64,12 @@ export const deleteChunk = (owner: string, number: number): Write => remove(payl
 
 export const chunkBytes = (item: Item): Uint8Array | undefined => (item.b instanceof Uint8Array ? item.b : undefined);
 
-const decodeFrom = (bytes: Uint8Array, first: number, into: Map<number, Message>): void => {
+const decodeFrom = (bytes: Uint8Array, first: number, into: Map<number, Message>, wanted?: readonly number[]): void => {
   const reader = { bytes, at: 0 };
   for (let index = first; reader.at < bytes.length; index++) {
     const header = readPart(reader);
     const body = readPart(reader);
-    into.set(index, { properties: propertiesOf(header), body });
+    if (wanted?.includes(index) !== false) into.set(index, { properties: propertiesOf(header), body });
   }
 };
 

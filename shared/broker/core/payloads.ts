@@ -42,7 +42,7 @@ export const loadMessages = async (
     "strong",
     chunks,
   );
-  return decode(payload, chunks);
+  return decode(payload, chunks, indexes);
 };
 
 /** All messages of a payload, or an empty map if a chunk is missing. */
