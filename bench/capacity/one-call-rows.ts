@@ -67,6 +67,29 @@ export const onePhase: Row = {
   },
 };
 
+const sideBySide: Row = {
+  name: "20 branches at once, each accepts one message of a batch of 100",
+  measure: async ({ baseUrl }) => {
+    const c = client(baseUrl);
+    const queue = await c.newQueue();
+    await c.enqueue(queue, bodies(100, 300));
+    const { wru, rru } = await costOf(c, async () => {
+      for (let taken = 0; taken < 100; taken += 20) {
+        const branches = (await exactly(c, queue, 20)).map(({ deliveryId }) => ({
+          xid: newXid(),
+          accept: [deliveryId],
+        }));
+        await Promise.all(branches.map(({ xid, accept }) => c.verb(xid, "prepare", { accept })));
+        await Promise.all(branches.map(({ xid }) => c.verb(xid, "commit")));
+      }
+    });
+    return [
+      { of: "WRU a message", measured: wru / 100, ceiling: 17 },
+      { of: "RRU a message", measured: rru / 100, ceiling: 2 },
+    ];
+  },
+};
+
 const figuresOf = (verb: string, costs: readonly Units[], ceiling: number): readonly Figure[] => [
   { of: `WRU of the ${verb}`, measured: dearest(costs, "wru"), ceiling },
   { of: `RRU of the ${verb}`, measured: dearest(costs, "rru") },
@@ -94,4 +117,4 @@ const sequence: Row = {
   },
 };
 
-export const oneCallRows: readonly Row[] = [preparedSend, preparedAcceptAndSend, onePhase, sequence];
+export const oneCallRows: readonly Row[] = [preparedSend, preparedAcceptAndSend, onePhase, sideBySide, sequence];

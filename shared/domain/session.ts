@@ -138,3 +138,6 @@ const withEpoch = (ranges: Session["detachedEpochs"], epoch: number): Session["d
   if (last !== undefined && last[1] === epoch - 1) return [...ranges.slice(0, -1), [last[0], epoch]];
   return [...ranges, [epoch, epoch] as const].slice(-DETACHED_RANGES);
 };
+
+/** Of a branch that is made in one call. */
+export const noSession: SessionRef = { name: "", epoch: 0 };

@@ -1,4 +1,6 @@
 /** The record of a message batch. `README.md` in this folder describes its attributes. */
+
+import { MESSAGES_PER_BATCH } from "../domain/limits.ts";
 import {
   type BatchKey,
   type Hold,
@@ -10,7 +12,8 @@ import {
   unsettledCount,
 } from "../domain/message-batch.ts";
 import type { PartitionRef } from "../domain/queue.ts";
-import { parseXid } from "../domain/xid.ts";
+import { noSession } from "../domain/session.ts";
+import { parseXid, type Xid, xidParts } from "../domain/xid.ts";
 import {
   decodeRanges,
   decodeRunLength,
@@ -62,25 +65,62 @@ const changeMessages = (before: MessageBatch, after: MessageBatch): Write | unde
   const item = records.get(before);
   const changed = before.states.flatMap((state, index) => (state === after.states[index] ? [] : [index]));
   const isFew = changed.length > 0 && changed.length <= MAX_SINGLE_CHANGES && changed.length < unsettledCount(before);
-  const isHeld = changed.some(
-    (index) => before.states[index]?.state === "held" || after.states[index]?.state === "held",
-  );
-  if (item === undefined || !isFew || isHeld) return undefined;
+  if (item === undefined || !isFew) return undefined;
+  const holds = changeHolds(item, after, changed);
+  if (holds === undefined) return undefined;
   const settled = unsettledCount(before) - unsettledCount(after);
+  const states = [...changed, ...holds.settled].map(
+    (index) => [[ownAttribute(index)], encodeOwnState(messageStateAt(after, index))] as const,
+  );
   return update(
     batchKey(before.key),
     {
-      set: changed.map((index) => [[ownAttribute(index)], encodeOwnState(messageStateAt(after, index))]),
+      set: [...states, ...holds.set],
       add: additions({ v: 1, live: -settled }),
+      ...(holds.remove.length > 0 && { remove: holds.remove }),
     },
     // `s` and `l`: what these messages were before, if they had no state of their own.
     ...[...changed.map(ownAttribute), "s", "l"].map((name) => hasValue(name, item[name])),
     ...(settled > 0 ? [{ is: "at-least", path: ["live"], value: settled + 1 } as const] : []),
+    ...(holds.set.length + holds.remove.length > 0 ? [{ is: "has", path: ["h"] } as const] : []),
+    ...holds.set.map(([path]) => ({ is: "lacks", path }) as const),
   );
 };
 
+/** Keeps an update below DynamoDB's limit for the length of an expression. */
+const MAX_MERGED = 50;
+
+/**
+ * Adds the holds of the changed messages. Also removes those of committed branches, whose messages are permanently `settled`, because
+ * every write pays for the whole record. Undefined if the record has to be replaced.
+ */
+const changeHolds = (item: Item, after: MessageBatch, changed: readonly number[]) => {
+  const stored = readAllHolds(item);
+  const added = new Set(
+    changed.flatMap((index) => {
+      const message = messageStateAt(after, index);
+      return message.state === "held" ? message.incarnation : [];
+    }),
+  );
+  const committed = stored.filter(({ end }) => end === "settle");
+  const settled = committed.flatMap(({ indexes }) => indexes);
+  // A message is in at most one hold. Only the version shows that its hold is still the same.
+  const isListed = stored.some(
+    ({ incarnation, indexes }) => added.has(incarnation) || indexes.some((index) => changed.includes(index)),
+  );
+  if (isListed || settled.length > MAX_MERGED || (added.size > 0 && item.h === undefined)) return undefined;
+  return {
+    set: holdEntries(after, [...added]).map(([incarnation, entry]) => [["h", incarnation], entry] as const),
+    remove: committed.map(({ incarnation }) => ["h", incarnation] as const),
+    settled,
+  };
+};
+
 /** The state of one message, if it has changed since the record was last replaced. */
-const ownAttribute = (index: number): string => `m${index}`;
+const ownAttribute = (index: number): string => ownAttributes[index] ?? `m${index}`;
+
+/** Made once: looking a property up by a new string is slow. */
+const ownAttributes = Array.from({ length: MESSAGES_PER_BATCH }, (_, index) => `m${index}`);
 
 /** How a rollback has released the messages of a hold. */
 interface Released {
@@ -151,9 +191,7 @@ export const readBatch = (item: Item, key: BatchKey): MessageBatch => {
   try {
     const holds = readAllHolds(item);
     const leases = "l" in item ? (json(item, "l") as LeaseTuple[]).map(leaseOf) : [];
-    const states = decodeStates(text(item, "s"), leases, holds).map((state, index) =>
-      item[ownAttribute(index)] === undefined ? state : decodeOwnState(text(item, ownAttribute(index))),
-    );
+    const states = decodeStates(item, leases, holds);
     const batch: MessageBatch = {
       key,
       version: integer(item, "v"),
@@ -218,27 +256,26 @@ const encodeOwnState = (message: MessageState): string => {
   return [encodeState(message, leases), ...leases].join("");
 };
 
-const decodeOwnState = (packed: string): MessageState => {
+const decodeOwnState = (packed: string, hold: StoredHold | undefined): MessageState => {
+  if (packed === "s") return { state: "settled" };
   const [word = "", ...lease] = packed.split(/(?=\[)/);
   const match = segment.exec(`1${word}`);
   if (match === null) throw new Error(`"${packed}" is not the state of a message`);
-  return decodeState(match, lease.length === 0 ? [] : [leaseOf(JSON.parse(lease.join("")) as LeaseTuple)], undefined);
+  return decodeState(match, lease.length === 0 ? [] : [leaseOf(JSON.parse(lease.join("")) as LeaseTuple)], hold);
 };
 
 const segment = /^(\d+)(?:(s)|a(\d+)(?:@(\d+))?|l(\d+)\.(\d+)|h(\d+))$/;
 
-const decodeStates = (
-  packed: string,
-  leases: readonly Lease[],
-  holds: readonly StoredHold[],
-): readonly MessageState[] => {
+const decodeStates = (item: Item, leases: readonly Lease[], holds: readonly StoredHold[]): readonly MessageState[] => {
   const holders = new Map(holds.flatMap((hold) => hold.indexes.map((index) => [index, hold])));
   const states: MessageState[] = [];
-  for (const part of packed.split(";")) {
+  for (const part of text(item, "s").split(";")) {
     const match = segment.exec(part);
     if (match === null) throw new Error(`"${part}" is not a segment of states`);
-    for (let left = Number(match[1]); left > 0; left--)
-      states.push(decodeState(match, leases, holders.get(states.length)));
+    for (let left = Number(match[1]); left > 0; left--) {
+      const [own, hold] = [ownAttribute(states.length), holders.get(states.length)];
+      states.push(item[own] === undefined ? decodeState(match, leases, hold) : decodeOwnState(text(item, own), hold));
+    }
   }
   return states;
 };
@@ -262,14 +299,34 @@ const decodeState = (match: RegExpExecArray, leases: readonly Lease[], hold: Sto
   return { state: "held", deliveries, incarnation: hold.incarnation };
 };
 
+/** Also empty, if branches may add their holds side by side: an update can't create a map and an entry in it. */
 const holdsItem = (batch: MessageBatch): Item => {
-  const entries = Object.entries(batch.holds).flatMap(([incarnation, by]) => {
-    const indexes = indexesHeldBy(batch, incarnation);
-    if (indexes.length === 0) return [];
-    const { xid, deadlineMs, session } = by;
-    return [[incarnation, { x: xid, t: deadlineMs, n: session.name, e: session.epoch, i: encodeRanges(indexes) }]];
+  const entries = holdEntries(batch, Object.keys(batch.holds));
+  return entries.length === 0 && batch.states.length === 1 ? {} : { h: Object.fromEntries(entries) };
+};
+
+const holdEntries = (batch: MessageBatch, incarnations: readonly string[]): readonly (readonly [string, Value])[] =>
+  incarnations.flatMap((incarnation) => {
+    const [hold, indexes] = [batch.holds[incarnation], indexesHeldBy(batch, incarnation)];
+    if (hold === undefined || indexes.length === 0) return [];
+    const { xid, deadlineMs, session } = hold;
+    const by = session.name === noSession.name ? { x: packXid(xid) } : { x: xid, n: session.name, e: session.epoch };
+    return [[incarnation, { ...by, t: deadlineMs, i: encodeRanges(indexes) }]];
   });
-  return entries.length === 0 ? {} : { h: Object.fromEntries(entries) as Value };
+
+/** Half as long as the text: the format id, the length of the gtrid, the gtrid and the bqual. */
+const packXid = (xid: Xid): Uint8Array => {
+  const { formatId, gtrid, bqual } = xidParts(xid);
+  const head = Buffer.alloc(5);
+  head.writeUInt32BE(formatId);
+  head.writeUInt8(gtrid.length / 2, 4);
+  return Buffer.concat([head, Buffer.from(gtrid + bqual, "hex")]);
+};
+
+const unpackXid = (packed: Uint8Array): string => {
+  const bytes = Buffer.from(packed);
+  const end = 5 + bytes.readUInt8(4);
+  return `${bytes.readUInt32BE()}.${bytes.toString("hex", 5, end)}.${bytes.toString("hex", end)}`;
 };
 
 /**
@@ -285,8 +342,10 @@ export interface StoredHold extends Hold, Released {
 /** Includes those of branches that have ended. */
 export const readAllHolds = (item: Item): readonly StoredHold[] =>
   Object.entries("h" in item ? map(item, "h") : {}).map(([incarnation, entry]) => {
-    const { x, t, n, e, i, d, a, u } = isMap(entry) ? entry : {};
-    const xid = typeof x === "string" ? parseXid(x) : undefined;
+    const fields = isMap(entry) ? entry : {};
+    const { x, t, i, d, a, u } = fields;
+    const { n, e } = x instanceof Uint8Array ? { n: noSession.name, e: noSession.epoch } : fields;
+    const xid = parseXid(x instanceof Uint8Array ? unpackXid(x) : String(x));
     if (
       xid === undefined ||
       typeof n !== "string" ||

@@ -59,7 +59,7 @@ describe("a batch's record", () => {
     };
     expect(JSON.stringify(batchItem(alike)).length).toBeLessThan(200);
     const item = { ...batchKey(alike.key), v: 1, live: 100, c: 1_800_000_000_000, id: "0123456789ab" };
-    expect(batchItem(alike)).toStrictEqual({ ...item, s: "100a0", z: "100*1024", o: 40, f: "0" });
+    expect(batchItem(alike)).toStrictEqual({ ...item, h: {}, s: "100a0", z: "100*1024", o: 40, f: "0" });
     expect(readBatch(batchItem(alike), alike.key)).toEqual(alike);
     const xid = parseXid("1.00.");
     if (xid === undefined) throw new Error("that is an xid");

@@ -5,7 +5,7 @@ import { BRANCH_TIMEOUT_SECONDS_DEFAULT } from "../../domain/limits.ts";
 import type { Add } from "../../domain/operation.ts";
 import { type Queue, queueId, wireSequence } from "../../domain/queue.ts";
 import { isRefusal, type Refusal, refuse } from "../../domain/refusal.ts";
-import type { SessionRef } from "../../domain/session.ts";
+import { noSession, type SessionRef } from "../../domain/session.ts";
 import { parseXid, type Xid } from "../../domain/xid.ts";
 import { deleteBlock, putBlock, putNewBranch } from "../../records/branch.ts";
 import { partitionName } from "../../records/keys.ts";
@@ -26,7 +26,7 @@ import {
 } from "../transactions/allocate.ts";
 import { recordsOf } from "../transactions/apply.ts";
 import { finishDecided } from "../transactions/complete.ts";
-import { type Listed, listAdds, noSession, queueResult } from "../transactions/enlist.ts";
+import { type Listed, listAdds, queueResult } from "../transactions/enlist.ts";
 import { partitionOfAdd, placeAdds } from "../transactions/plan-apply.ts";
 
 const QUEUES_AT_ONCE = 16;

@@ -2,6 +2,7 @@ import { type Branch, hasOperations, isRollingBack } from "../../domain/branch.t
 import { REMEMBERED_SECONDS } from "../../domain/limits.ts";
 import type { Hold, MessageBatch } from "../../domain/message-batch.ts";
 import type { PartitionRef, Queue } from "../../domain/queue.ts";
+import { noSession } from "../../domain/session.ts";
 import type { Xid } from "../../domain/xid.ts";
 import { readBatch } from "../../records/batch.ts";
 import { readBranch } from "../../records/branch.ts";
@@ -57,8 +58,9 @@ const OPEN_CHECK_MS = 250;
 export const resolveHolders = async (context: Context, holds: Readonly<Record<string, Hold>>): Promise<boolean> => {
   const nowMs = context.now();
   let hasReleased = false;
-  for (const [incarnation, { xid }] of Object.entries(holds)) {
-    if (context.checkedBranches.isKnown(incarnation, nowMs)) continue;
+  for (const [incarnation, { xid, session }] of Object.entries(holds)) {
+    // A branch that was made in one call is prepared from its start.
+    if (session.name === noSession.name || context.checkedBranches.isKnown(incarnation, nowMs)) continue;
     hasReleased = (await resolveHolder(context, incarnation, xid, nowMs)) || hasReleased;
   }
   return hasReleased;

@@ -65,7 +65,26 @@ const both = (
     withWork(`${verb} with work / ${other}`, (scene) => ({ [verb]: [bring(scene)], other: act(scene) }), more),
   );
 
+/** Two branches accept neighbours in one batch. The first one is prepared already. */
+const neighbours = (name: string, end: (at: Client, xid: string) => ReturnType<Client["commit"]>): Scenario => ({
+  name: `${name} / another branch accepts a message of the same batch`,
+  async setUp(stage) {
+    const a = await queueWith(stage, ["a1", "a2", "a3"]);
+    const { deliveries } = expectOk(await stage.client.acquire(a, { maxMessages: 2 }));
+    const ids = deliveries.map(({ deliveryId }) => deliveryId);
+    const [x, y] = [newXid(), newXid()];
+    expectOk(await stage.client.prepare(x, { accept: ids.slice(0, 1) }));
+    const operations: Record<string, readonly Act[]> = {
+      first: [(at) => end(at, x), (at) => at.acquire(a, {})],
+      second: [(at) => at.prepare(y, { accept: ids.slice(1) }), (at) => at.commit(y)],
+    };
+    return { inspect: { queues: { a }, branches: { x, y } }, operations };
+  },
+});
+
 export const oneCall: readonly Scenario[] = [
+  neighbours("commit, and an acquire", (at, xid) => at.commit(xid)),
+  neighbours("uncounted rollback, and an acquire", (at, xid) => at.rollback(xid, { countDelivery: false })),
   withWork("prepare with work / the same again", (scene) => ({ prepare: [prepare(scene)], again: [prepare(scene)] })),
   withWork("commit with work / the same again", (scene) => ({ commit: [commit(scene)], again: [commit(scene)] })),
   withWork("prepare with work / other work under the same xid", (scene) => ({
