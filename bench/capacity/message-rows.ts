@@ -64,6 +64,28 @@ const behindLeasedBatches: Row = {
   },
 };
 
+const DELAYED = 20_000;
+
+/** Each message has a group, and so a record of its own. */
+const behindDelayed: Row = {
+  name: "wait 10 s behind 20,000 delayed messages",
+  measure: async ({ baseUrl }) => {
+    const c = client(baseUrl);
+    const queue = await c.newQueue();
+    for (let sent = 0; sent < DELAYED; sent += 80) {
+      await c.enqueue(queue, bodies(80, 20), (i) => ({ delaySeconds: DAY_SECONDS, group: `user-${sent + i}` }));
+    }
+    const sending = c.spent();
+    const { wru, rru } = await costOf(c, () => c.acquire(queue, 1, 10));
+    return [
+      { of: "RRU", measured: rru, ceiling: 30 },
+      { of: "WRU", measured: wru, ceiling: 0 },
+      { of: "WRU to send a message", measured: sending.wru / DELAYED },
+      { of: "RRU to send a message", measured: sending.rru / DELAYED },
+    ];
+  },
+};
+
 export const messageRows: readonly Row[] = [
   passing("enqueue + acquire + accept, one small message a call", { count: 1, bytes: 300 }, {}, { wru: 6, rru: 2.5 }),
   passing("the same, 10 × 1 KB a call, with retentionSeconds", { count: 10, bytes: 1024 }, withRetention, {
@@ -75,4 +97,5 @@ export const messageRows: readonly Row[] = [
     rru: 0.3,
   }),
   behindLeasedBatches,
+  behindDelayed,
 ];

@@ -2,6 +2,7 @@ import { AwsTable } from "../../test/support/aws-table.ts";
 import { type AwsService, withAwsService } from "./aws-service.ts";
 import { drainRows } from "./drain-rows.ts";
 import { embeddedRows, withEmbeddedService } from "./embedded-rows.ts";
+import { handlerRows } from "./handler-rows.ts";
 import type { Limit, LoadRow, Result } from "./load-row.ts";
 import { LIMITS_DIVISOR, partitionRows } from "./partition-rows.ts";
 import { inSimulatedTime } from "./simulated-time.ts";
@@ -9,7 +10,7 @@ import { waitingRows } from "./waiting-rows.ts";
 
 /** The rows of each kind of table, which share a service. */
 const groups: readonly (readonly [() => AwsTable, readonly LoadRow<AwsService>[]])[] = [
-  [() => new AwsTable(), [...drainRows, ...waitingRows]],
+  [() => new AwsTable(), [...drainRows, ...waitingRows, ...handlerRows]],
   [() => new AwsTable(1, LIMITS_DIVISOR), partitionRows],
 ];
 

@@ -31,7 +31,7 @@ export interface QueueSettings {
 export interface Client {
   /** Declares a queue and returns its name. */
   newQueue(settings?: QueueSettings): Promise<string>;
-  enqueue(queue: string, bodies: readonly string[]): Promise<void>;
+  enqueue(queue: string, bodies: readonly string[], fieldsOf?: (index: number) => object): Promise<void>;
   acquire(queue: string, maxMessages: number, waitSeconds?: number): Promise<readonly Delivery[]>;
   accept(deliveries: readonly Delivery[]): Promise<void>;
   /** Runs a verb that must return XA_OK. Retries 503, with which the service continues a large branch. */
@@ -71,8 +71,8 @@ const clientOf = (calls: Calls, scope: Scope): Client => {
       await call(calls, scope, "PUT", `/queues/${queue}`, settings);
       return queue;
     },
-    enqueue: async (queue, bodies) => {
-      await post(`/queues/${queue}/messages`, { messages: bodies.map((body) => ({ body })) });
+    enqueue: async (queue, bodies, fieldsOf) => {
+      await post(`/queues/${queue}/messages`, { messages: bodies.map((body, i) => ({ body, ...fieldsOf?.(i) })) });
     },
     acquire: async (queue, maxMessages, waitSeconds = 0) => {
       const wanted = { maxMessages, waitSeconds, leaseSeconds: 600 };

@@ -70,6 +70,13 @@ export const pickListSk = "LIST";
 
 export const pickListKey = (p: PartitionRef): Key => ({ pk: batchPk(p), sk: pickListSk });
 
+/** Before the pick list, for the same reason. */
+export const delayIndexSk = "DELAYS";
+
+export const delayIndexKey = (p: PartitionRef): Key => ({ pk: batchPk(p), sk: delayIndexSk });
+
+export const spanGroupsKey = (id: string): Key => keyAlone("SPAN", id);
+
 /** The group may contain any character, so it comes last. */
 export const groupKey = (queue: QueueRef, group: string): Key => keyAlone("GROUP", queueId(queue), group);
 

@@ -11,7 +11,7 @@ import type { Receipt } from "../store/receipt.ts";
 import { Versions } from "../store/replication/metadata.ts";
 import { ReplicatedStore } from "../store/replication/replicated-store.ts";
 import { type Metrics, reportUsage } from "../telemetry/metrics.ts";
-import type { CommandQueue } from "../transport/port.ts";
+import type { CommandQueue, WakeUps } from "../transport/port.ts";
 
 interface Drainable {
   /** Resolves when all requests have finished. */
@@ -29,6 +29,8 @@ export interface ServiceParts {
   readonly store: (stopAtMs?: number) => CallStore;
   /** Opens the command queue for a call. */
   readonly commandQueue: () => CommandQueue & Drainable;
+  /** Without it, waiting acquires only poll. */
+  readonly wakeUps?: WakeUps;
   /** Milliseconds since 1970. Default: the machine's clock. */
   readonly clock?: () => number;
   /** Opens the other tables of the cluster. */
@@ -76,6 +78,7 @@ export const createService = (parts: ServiceParts): Service => {
       ...caches,
       store: replicated ?? table,
       commandQueue,
+      wakeUps: parts.wakeUps,
       now,
       stopAtMs,
       metrics,

@@ -2,6 +2,7 @@
 import { SqliteStore, SqliteTable } from "../store/sqlite.ts";
 import { SqliteFile } from "../store/sqlite-file.ts";
 import { SqliteQueue } from "../transport/sqlite.ts";
+import { ProcessWakeUps } from "../transport/wake-ups.ts";
 import type { ServiceParts } from "./service.ts";
 
 export interface SqliteParts extends ServiceParts {
@@ -22,6 +23,7 @@ export const onSqlite = (path: string, clock: () => number = Date.now): SqlitePa
   return {
     store: () => new SqliteStore(table),
     commandQueue: () => commands,
+    wakeUps: new ProcessWakeUps(),
     clock,
     queues: { commands, "failed-commands": new SqliteQueue(file, "failed-commands") },
     close: () => {

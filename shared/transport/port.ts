@@ -26,3 +26,21 @@ export interface CommandQueue {
    */
   redeliverAfter(message: ReceivedFrom, seconds: number): Promise<void>;
 }
+
+/** Tells waiting acquires of writes. They poll as well, so a lost wake-up only delays a message. */
+export interface WakeUps {
+  /** Makes one acquire of the queue search again. Call after the write. */
+  wake(queue: string, cause: WakeCause): void;
+  /** Call before the first search, so that no write falls between a search and a wait. */
+  watch(queue: string): Waiter;
+}
+
+/** `message`: one may be available now. `commit`: a branch has settled messages, which only matters if they had a group. */
+export type WakeCause = "message" | "commit";
+
+export interface Waiter {
+  /** Resolves with true when it is woken, or else with false after `ms`. */
+  wait(ms: number, isBehindGroup: boolean): Promise<boolean>;
+  /** `mayBeMore`: the acquire may leave available messages behind, so the next one is woken. */
+  close(mayBeMore: boolean): void;
+}

@@ -113,7 +113,7 @@ it("a call that returns to a batch and loses a race there delivers its earlier m
   const queue = await filled(3, 3);
   const call = table.call();
   const partition = { name: queue.name, generation: queue.generation, partition: 0 };
-  const [batch] = (await readFront(call, partition, 1)).batches;
+  const [batch] = (await readFront(call, queue, partition, 1)).batches;
   if (batch === undefined) throw new Error("the queue is empty");
   const counter = new SettleCounter(call, partition);
   const progress = {
@@ -126,6 +126,7 @@ it("a call that returns to a batch and loses a race there delivers its earlier m
     isFull: false,
     groups: new Set<string>(),
     areGroupsKnown: true,
+    readers: [],
   } as const satisfies Parameters<typeof leaseFromBatch>[1];
 
   await leaseFromBatch(call, progress, batch, counter, { only: [0] });

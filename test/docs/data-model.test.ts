@@ -110,6 +110,10 @@ async function use(c: Client): Promise<void> {
   await c.enqueue("busy", [{ body: "of a group", group: "customer-3" }]);
   await c.acquire("busy", { maxMessages: 100 });
   await c.acquire("busy", { maxMessages: 2 });
+  await c.enqueue(
+    "busy",
+    Array.from({ length: 40 }, (_, i) => ({ body: "later", delaySeconds: 600, group: `g${i}` })),
+  );
   const other = await c.attached("other");
   await other.detach("other");
 }

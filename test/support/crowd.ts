@@ -1,4 +1,5 @@
 import { QueueCache, RecentlyCheckedBranches } from "../../shared/broker/core/context.ts";
+import { PartitionReader } from "../../shared/broker/core/partition-reader.ts";
 import { createPickList } from "../../shared/broker/queues/pick-list.ts";
 import { putPickList } from "../../shared/records/pick-list.ts";
 import type { Store } from "../../shared/store/port.ts";
@@ -22,6 +23,6 @@ export const shareList = async (store: Store, name: string, now: () => number, p
     stopAtMs: now() + STOP_AFTER_MS,
   };
   const partition = { name, generation: queue.generation, partition: 0 };
-  const list = await createPickList(context, queue, partition, undefined);
+  const list = await createPickList(context, new PartitionReader(context, queue, partition, undefined), undefined);
   await store.commit([putPickList(partition, { ...list, passed })]);
 };

@@ -136,7 +136,7 @@ export const queueRoutes = {
       "**Pending commands.** If the session has pending commands, the messages are enqueued after them.",
       "**Deduplication.** Two messages with the same `deduplicationId` in one call are duplicates too. A transient message that is sent before the first one with its id has arrived is answered with `duplicate: false`, but is dropped.",
       "**Transactions.** With `Xid`, the session must be actively associated with the branch. All messages, transient ones too, are stored with the branch. They are invisible and have no `sequence` until it commits. `Prefer` is ignored.",
-      "**Delays.** A message with `delaySeconds` becomes available when the delay ends, at its original position. The delay begins at `enqueuedAt`: when the branch commits, or when a command or transient message arrives on the queue. Until then the message counts as `leased` and towards the queue's limits, and is not browsed, purged or evicted. Every acquire reads past delayed messages, so use a separate queue for many long delays.",
+      "**Delays.** A message with `delaySeconds` becomes available when the delay ends, at its original position. The delay begins at `enqueuedAt`: when the branch commits, or when a command or transient message arrives on the queue. Until then the message counts as `leased` and towards the queue's limits, and is not browsed, purged or evicted. Acquires skip long runs of delayed messages without reading them.",
       "**Expiry.** `ttlSeconds` begins when the delay ends. The queue's `retentionSeconds` begins at `enqueuedAt`, so the delay must be shorter than that (400).",
     ],
     headers: ["Session", "Xid", "Idempotency-Key", "Prefer", "Traceparent"],

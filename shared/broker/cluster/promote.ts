@@ -12,6 +12,7 @@ import {
   blockKey,
   branchPrefix,
   capacityKey,
+  delayIndexSk,
   deletedQueuePk,
   keyOf,
   keyText,
@@ -33,7 +34,7 @@ import {
   versionOf,
 } from "../../records/replication/metadata.ts";
 import { type Configuration, readStore, setConfiguration, setCounter } from "../../records/store.ts";
-import { type Item, update, type Write } from "../../records/write.ts";
+import { type Item, remove, update, type Write } from "../../records/write.ts";
 import { type ScannableStore, type Store, Unavailable } from "../../store/port.ts";
 import type { StoreContext } from "../core/context.ts";
 import { capacityByQueue } from "../transactions/plan-apply.ts";
@@ -196,7 +197,14 @@ export const repairCounters = async (
   add = (repair: CounterRepair, item: Item): void => repair.add(item),
 ): Promise<void> => {
   const repair = new CounterRepair();
-  for await (const items of pagesOf(store)) for (const item of items) add(repair, item);
+  for await (const items of pagesOf(store)) {
+    for (const item of items) {
+      add(repair, item);
+      // A delay index may be newer than its batches, and cover positions that are now allocated again.
+      const key = keyOf(item);
+      if (key.pk.startsWith("QUEUE#") && key.sk === delayIndexSk) await store.commit([remove(key)]);
+    }
+  }
   for (const write of repair.writes()) await store.commit([write]);
 };
 

@@ -18,6 +18,7 @@ import { batchId, batchPk, batchSk, partitionName, partitionNamed } from "../../
 import { encodeMessage } from "../../records/payload.ts";
 import { addOvercount, countEnqueued, type MessageTotals, positionFrom } from "../../records/queue.ts";
 import { itemBytes } from "../../records/write.ts";
+import type { Query } from "../../store/port.ts";
 import type { Context } from "./context.ts";
 import { splitWhile } from "./lists.ts";
 import { queryPages } from "./paging.ts";
@@ -54,16 +55,19 @@ export async function* batchesOf(
 export async function* batchPages(
   context: Context,
   partition: PartitionRef,
-  { from = 0, to, limit }: BatchRange = {},
+  wanted: BatchRange = {},
 ): AsyncGenerator<readonly MessageBatch[]> {
-  const query = {
-    pk: batchPk(partition),
-    from: batchSk(from),
-    ...(to !== undefined && { to: batchSk(to) }),
-    ...(limit !== undefined && { limit }),
-  };
-  for await (const items of queryPages(context.store, query)) yield items.map((item) => readBatchOf(partition, item));
+  for await (const items of queryPages(context.store, batchQuery(partition, wanted))) {
+    yield items.map((item) => readBatchOf(partition, item));
+  }
 }
+
+export const batchQuery = (partition: PartitionRef, { from = 0, to, limit }: BatchRange): Query => ({
+  pk: batchPk(partition),
+  from: batchSk(from),
+  ...(to !== undefined && { to: batchSk(to) }),
+  ...(limit !== undefined && { limit }),
+});
 
 /** The data of a batch about its messages, without their bodies. */
 export type MessageStats = Pick<Add, "sizes" | "overheadBytes" | "ttlSeconds" | "delaySeconds" | "group">;

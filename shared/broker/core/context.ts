@@ -6,12 +6,14 @@ import { deletedQueueKey, settingsKey } from "../../records/keys.ts";
 import { type DeletedQueue, readDeletedQueue, readQueue } from "../../records/queue.ts";
 import type { Write } from "../../records/write.ts";
 import type { Store } from "../../store/port.ts";
-import type { CommandQueue } from "../../transport/port.ts";
+import type { CommandQueue, WakeUps } from "../../transport/port.ts";
 
 /** The dependencies of the broker's functions, for one call. */
 export interface Context {
   readonly store: Store;
   readonly commandQueue: CommandQueue;
+  /** Without it, waiting acquires only poll. */
+  readonly wakeUps?: WakeUps | undefined;
   readonly queues: QueueCache;
   readonly checkedBranches: RecentlyCheckedBranches;
   readonly now: () => number;
@@ -50,6 +52,10 @@ export const extraWritesFor = (
  */
 export class QueueCache {
   readonly #known = new Map<string, { readonly queue: Queue; readonly readAtMs: number }>();
+  /** The groups in spans of delayed messages, by the id of their record, which never changes. */
+  readonly spanGroups = new Map<string, Buffer>();
+  /** Partitions whose consumers shared a list at the last search. */
+  readonly withPickList = new Set<string>();
 
   async find(context: StoreContext, name: string): Promise<Queue | undefined> {
     return this.#cached(context, name) ?? this.findCurrent(context, name);

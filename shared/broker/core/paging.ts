@@ -85,12 +85,13 @@ export async function* pollWithBackoff(
   untilMs: number,
   firstMs: number,
   longestMs: number,
+  pause: (ms: number) => Promise<unknown> = sleep,
 ): AsyncGenerator<undefined> {
   yield;
   for (let pauseMs = firstMs; ; pauseMs = Math.min(pauseMs * 2, longestMs)) {
     const leftMs = untilMs - now();
     if (leftMs <= 0) return;
-    await sleep(Math.min(pauseMs, leftMs));
+    await pause(Math.min(pauseMs, leftMs));
     if (isOver?.()) return;
     yield;
   }

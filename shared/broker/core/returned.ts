@@ -3,6 +3,7 @@ import { isForgotten, withReturned } from "../../domain/pick-list.ts";
 import { ignoreUnavailable } from "../../domain/refusal.ts";
 import { partitionName, pickListKey } from "../../records/keys.ts";
 import { markReturned, readPickList } from "../../records/pick-list.ts";
+import type { WakeCause } from "../../transport/port.ts";
 import type { Context } from "./context.ts";
 import { forEachConcurrently } from "./lists.ts";
 
@@ -10,8 +11,15 @@ import { forEachConcurrently } from "./lists.ts";
  * Call after messages have become available again, so that consumers who share a list of messages find them. Never fails: they
  * also find them without, some seconds later, and the caller has already changed the messages.
  */
-export const announceReturned = (context: Context, batches: readonly BatchKey[]): Promise<void> =>
-  markLists(context, batches).catch(ignoreUnavailable);
+export const announceReturned = async (context: Context, batches: readonly BatchKey[]): Promise<void> => {
+  if (batches.length === 0) return;
+  wakeConsumers(context, batches, "message");
+  await markLists(context, batches).catch(ignoreUnavailable);
+};
+
+export const wakeConsumers = ({ wakeUps }: Context, batches: readonly BatchKey[], cause: WakeCause): void => {
+  for (const queue of new Set(batches.map(({ name }) => name))) wakeUps?.wake(queue, cause);
+};
 
 const markLists = async (context: Context, batches: readonly BatchKey[]): Promise<void> => {
   const byPartition = [...Map.groupBy(batches, partitionName).values()];
@@ -25,6 +33,8 @@ const markLists = async (context: Context, batches: readonly BatchKey[]): Promis
     if (partition === undefined || list === undefined || isForgotten(list, context.now())) return;
     const positions = own.map(({ position }) => position);
     await context.store.commit([markReturned(partition, withReturned(list, positions))]);
+    // The consumer that was woken first may have found nothing without the mark.
+    wakeConsumers(context, own, "message");
   });
 };
 

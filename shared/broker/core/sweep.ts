@@ -1,8 +1,18 @@
+import { openRanges } from "../../domain/delay-index.ts";
 import { ABSORBED_MS, DELETED_QUEUE_SWEEP_MS, FORGOTTEN_PER_ABSORPTION } from "../../domain/limits.ts";
 import { type EffectiveState, type MessageBatch, sizeOf, unsettledCount } from "../../domain/message-batch.ts";
 import type { Operation } from "../../domain/operation.ts";
-import { isLimited, layoutsOf, partitionsOf, type Queue, type QueueSettings, queueId } from "../../domain/queue.ts";
+import {
+  isLimited,
+  layoutsOf,
+  type PartitionRef,
+  partitionsOf,
+  type Queue,
+  type QueueSettings,
+  queueId,
+} from "../../domain/queue.ts";
 import { readBatchOf } from "../../records/batch.ts";
+import { readValidSpans } from "../../records/delay-index.ts";
 import { text, Unreadable } from "../../records/item-reader.ts";
 import {
   batchPk,
@@ -10,6 +20,7 @@ import {
   capacityKey,
   counterKey,
   counterPk,
+  delayIndexKey,
   deletedMarkKey,
   deletedQueuePk,
   partitionNamed,
@@ -32,6 +43,7 @@ import {
 } from "../../records/queue.ts";
 import { absorbCounters, canAbsorb, readStore, recordCountersDeleted, type StoreRecord } from "../../records/store.ts";
 import type { Item, Key } from "../../records/write.ts";
+import { batchQuery } from "./batches.ts";
 import { forgetBindingsTo } from "./bindings.ts";
 import { oldestBatches } from "./capacity.ts";
 import { type Context, findDeletedQueue } from "./context.ts";
@@ -87,7 +99,7 @@ export interface Swept {
 
 /** Settles the expired messages of a queue, or moves them to its dead-letter queue. */
 export const sweepQueue = (context: Context, queue: Queue): Promise<Swept> =>
-  sweepBatches(context, queue, selectAllExpired);
+  sweepBatches(context, queue, selectAllExpired, true);
 
 /**
  * Empties a deleted queue: messages that no branch holds move to its dead-letter queue, or are dropped. Deletes its last
@@ -136,6 +148,7 @@ const sweepBatches = async (
   context: Context,
   queue: Queue,
   choose: (states: readonly EffectiveState[]) => MessagesToSettle,
+  skipsDelayed = false,
 ): Promise<Swept> => {
   const swept = { more: false, left: 0, unreadable: [] as Key[] };
   const sweepBatch = async (batch: MessageBatch): Promise<void> => {
@@ -146,7 +159,7 @@ const sweepBatches = async (
     if (gone !== undefined && gone.settled.length === unsettledCount(batch)) swept.left -= 1;
   };
   for (const partition of partitionsOf(queue)) {
-    for await (const items of queryPages(context.store, { pk: batchPk(partition), from: batchSk(0) })) {
+    for await (const items of pagesToSweep(context, queue, partition, skipsDelayed)) {
       const batches: MessageBatch[] = [];
       for (const item of items) {
         const batch = await noteUnreadable(swept.unreadable, () => readBatchOf(partition, item));
@@ -160,6 +173,19 @@ const sweepBatches = async (
   }
   return swept;
 };
+
+/** No message expires within a span of the delay index. */
+async function* pagesToSweep(
+  { store, now }: Context,
+  { settings }: Queue,
+  partition: PartitionRef,
+  skipsDelayed: boolean,
+): AsyncGenerator<readonly Item[]> {
+  const index = skipsDelayed ? await store.read(delayIndexKey(partition), "eventual") : undefined;
+  for (const range of openRanges(readValidSpans(index, settings, now()))) {
+    yield* queryPages(store, batchQuery(partition, range));
+  }
+}
 
 const noteUnreadable = async <T>(unreadable: Key[], read: () => T | Promise<T>): Promise<T | undefined> => {
   try {

@@ -12,6 +12,7 @@ import {
 } from "../../records/queue.ts";
 import type { Item, Write } from "../../records/write.ts";
 import type { CommitResult } from "../../store/port.ts";
+import { announceAdded } from "./added.ts";
 import { recordOvercount, sumByPartition } from "./batches.ts";
 import type { Context } from "./context.ts";
 import { AlreadyProcessed } from "./guarded-store.ts";
@@ -149,6 +150,7 @@ export const commitAdded = async (
     deletePayloads(context, batches),
   );
   if (commit.done) {
+    await announceAdded(context, batches);
     await forEachConcurrently(evicted, ({ before, after }) => deleteBodies(context, before, after));
     return commit;
   }

@@ -19,6 +19,7 @@ import { deliveredBytes } from "../core/batches.ts";
 import type { Context } from "../core/context.ts";
 import { type MessagesToSettle, selectAllExpired, updateBatch } from "../core/dead-letters.ts";
 import { forEachConcurrently } from "../core/lists.ts";
+import type { PartitionReader } from "../core/partition-reader.ts";
 import { loadMessages } from "../core/payloads.ts";
 import type { SettleCounter } from "../core/write-batch.ts";
 import { refreshBatches } from "../transactions/resolve.ts";
@@ -50,6 +51,10 @@ export interface AcquireProgress {
   readonly groups: Set<string>;
   /** False if a partition was not searched to its end. A group may continue in another one after the queue has grown. */
   areGroupsKnown: boolean;
+  /** Of the partitions that were searched so far. */
+  readonly readers: PartitionReader[];
+  /** The first batch in which a consumer or a branch has the current message of a group. */
+  busyGroup?: MessageBatch;
 }
 
 interface LeasedMessages {
@@ -131,7 +136,11 @@ const inspectBatch = async (
   const first = firstOfGroup(batch, states);
   if (batch.group !== undefined && first !== -1) progress.groups.add(batch.group);
   const available = only.filter((index) => states[index] === "available" && index === (first ?? index));
-  const claim = await claimGroup(context, queue, batch, available, leaseEnd(context, progress), from);
+  if (first !== undefined && (states[first] === "leased" || states[first] === "held")) progress.busyGroup ??= batch;
+  const mustWait = batch.group !== undefined && available.length > 0 && (await followsDelayed(progress, batch));
+  const claim = mustWait
+    ? "busy"
+    : await claimGroup(context, queue, batch, available, leaseEnd(context, progress), from);
   const wanted = claim === "busy" ? [] : available.slice(0, progress.messagesLeft);
   return {
     batch,
@@ -140,6 +149,9 @@ const inspectBatch = async (
     ...(await selectFitting(context, progress, batch, wanted)),
   };
 };
+
+const followsDelayed = async ({ readers }: AcquireProgress, batch: MessageBatch): Promise<boolean> =>
+  (await Promise.all(readers.map((reader) => reader.holdsBack(batch)))).includes(true);
 
 const leaseEnd = ({ now }: Context, { call, queue }: AcquireProgress): number =>
   now() + (call.leaseSeconds ?? queue.settings.leaseSeconds) * 1000;

@@ -1,31 +1,44 @@
 /** Creates the list of available messages that many consumers share. Rules: `shared/domain/pick-list.ts`. */
 import { randomBytes } from "node:crypto";
 import { setTimeout as sleep } from "node:timers/promises";
-import { hasExpired, type MessageBatch } from "../../domain/message-batch.ts";
+import { hasExpired } from "../../domain/message-batch.ts";
 import { isForgotten, isOld, isOutdated, MANY_PASSED, type Pick, type PickList } from "../../domain/pick-list.ts";
 import type { PartitionRef, Queue } from "../../domain/queue.ts";
-import { readBatchOf } from "../../records/batch.ts";
-import { batchPk, partitionName, pickListKey, pickListSk } from "../../records/keys.ts";
+import { batchPk, delayIndexSk, partitionName, pickListKey, pickListSk } from "../../records/keys.ts";
 import { countTurns, encodePicks, firstTurn, putPickList, readPickList } from "../../records/pick-list.ts";
 import type { Item } from "../../records/write.ts";
 import type { Context } from "../core/context.ts";
-import { refreshedBatchesOf } from "../transactions/resolve.ts";
+import { type BatchPage, PartitionReader } from "../core/partition-reader.ts";
+import { refreshBatches } from "../transactions/resolve.ts";
 import { firstOfGroup } from "./groups.ts";
 
 /** The beginning of a partition: its list, if consumers share one, and the oldest batches. */
-export interface Front {
+export interface Front extends BatchPage {
   readonly list: PickList | undefined;
-  readonly batches: readonly MessageBatch[];
+  readonly reader: PartitionReader;
 }
 
-export const readFront = async (context: Context, partition: PartitionRef, limit: number): Promise<Front> => {
-  const { items } = await context.store.query({ pk: batchPk(partition), from: pickListSk, limit: limit + 1 });
-  const [first, ...others] = items;
-  const hasList = first?.sk === pickListSk;
-  return {
-    list: hasList ? currentList(context, first) : undefined,
-    batches: (hasList ? others : items).map((item) => readBatchOf(partition, item)),
-  };
+/** One read unit covers them. */
+export const MIN_FIRST_BATCHES = 4;
+
+export const readFront = async (
+  context: Context,
+  queue: Queue,
+  partition: PartitionRef,
+  limit: number,
+): Promise<Front> => {
+  const startMs = context.now();
+  const [pk, { withPickList }] = [batchPk(partition), context.queues];
+  // With a list, the search has little use for the oldest batches.
+  const wanted = withPickList.has(pk) ? MIN_FIRST_BATCHES : limit;
+  const { items, next } = await context.store.query({ pk, from: delayIndexSk, limit: wanted + 1 });
+  const [index, list] = [delayIndexSk, pickListSk].map((sk) => items.find((item) => item.sk === sk));
+  const reader = new PartitionReader(context, queue, partition, index, startMs);
+  const batches = items.filter((item) => item !== index && item !== list);
+  const current = currentList(context, list);
+  if (current === undefined) withPickList.delete(pk);
+  else withPickList.add(pk);
+  return { list: current, reader, ...reader.pageOf(batches, 0, next !== undefined) };
 };
 
 export const loadPickList = async (context: Context, partition: PartitionRef): Promise<PickList | undefined> =>
@@ -53,13 +66,12 @@ const takeTurns = async (context: Context, name: string, turns: number): Promise
 /** One caller replaces an outdated list. Until it has, the others continue with the old one. */
 export const refreshPickList = async (
   context: Context,
-  queue: Queue,
-  partition: PartitionRef,
+  reader: PartitionReader,
   list: PickList,
   isUsedUp = false,
 ): Promise<PickList> =>
   isOutdated(list, isUsedUp, context.now()) && (await isElected(context, list.id))
-    ? createPickList(context, queue, partition, list, false)
+    ? createPickList(context, reader, list, false)
     : list;
 
 /** True for one caller in each second: if it stops halfway, another one takes over. */
@@ -78,18 +90,17 @@ const PATIENT_WAITS = 2;
  */
 export const nextPickList = async (
   context: Context,
-  queue: Queue,
-  partition: PartitionRef,
+  reader: PartitionReader,
   old: PickList | undefined,
 ): Promise<PickList | undefined> => {
   for (const [attempt, ms] of WAITS_MS.entries()) {
     await sleep(ms * Math.random());
-    const list = await loadPickList(context, partition);
+    const list = await loadPickList(context, reader.partition);
     if (list !== undefined && list.id !== old?.id) return list;
     const isCandidate = attempt === PATIENT_WAITS || (attempt === 0 && Math.random() < FIRST_CANDIDATES);
     const isMissing = old === undefined || old.picks.length === 0;
-    if (isMissing && isCandidate && (await isElected(context, old?.id ?? partitionName(partition)))) {
-      return createPickList(context, queue, partition, old);
+    if (isMissing && isCandidate && (await isElected(context, old?.id ?? partitionName(reader.partition)))) {
+      return createPickList(context, reader, old);
     }
   }
   return undefined;
@@ -108,8 +119,7 @@ const FEW_LEASED = 4;
 /** `isCrowded`: other callers use the old list at the moment. */
 export const createPickList = async (
   context: Context,
-  queue: Queue,
-  partition: PartitionRef,
+  reader: PartitionReader,
   old: PickList | undefined,
   isCrowded = true,
 ): Promise<PickList> => {
@@ -119,14 +129,15 @@ export const createPickList = async (
   const current = old !== undefined && !isOutdated(old, left.length === 0, nowMs) ? old : undefined;
   const isBehind = current?.groups !== undefined && current.passed >= MANY_PASSED;
   const start = isBehind ? current : { end: 0, passed: 0, readAtMs: nowMs };
-  const found = await findAvailable(context, queue, partition, start, left[0]);
+  const found = await findAvailable(context, reader, start, left[0]);
+  await reader.updateIndex();
   // In a crowd, other callers are about to lease the messages that they took from the old list.
   const isInUse = isCrowded && old !== undefined && old.returned.length === 0 && !isOld(old, nowMs);
   const taken = new Set(isInUse ? old.picks.map(nameOf) : []);
   const rest = found.isCut ? [] : left.filter((pick) => pick.batch >= found.end);
   const picks = [...found.picks.filter((pick) => !taken.has(nameOf(pick))), ...rest];
   const groups = [...new Set([...found.groups, ...(rest.length > 0 ? (old?.groups ?? []) : [])])];
-  const isAnyGroupUnknown = rest.length > 0 && old?.groups === undefined;
+  const isAnyGroupUnknown = reader.skipsGroups || (rest.length > 0 && old?.groups === undefined);
   const isCrowdOver = !isCrowded && old !== undefined && isOld(old, nowMs) && found.leased < FEW_LEASED;
   // Without a list, a search begins at the oldest message, which costs little here.
   const isNeeded = found.passed >= MANY_PASSED || (!isCrowdOver && picks.length >= (old === undefined ? MIN_PICKS : 1));
@@ -142,7 +153,7 @@ export const createPickList = async (
     passed: taken.size > 0 && picks.length === 0 ? Math.max(found.passed, MANY_PASSED) : found.passed,
     ...(!isAnyGroupUnknown && groups.join("").length <= MAX_TEXT && { groups }),
   };
-  await context.store.commit([putPickList(partition, list)]);
+  await context.store.commit([putPickList(reader.partition, list)]);
   return list;
 };
 
@@ -160,17 +171,18 @@ interface Found {
 /** Searches from the end of a list, or from the oldest message. Stops behind the batch of `until`. */
 const findAvailable = async (
   context: Context,
-  queue: Queue,
-  partition: PartitionRef,
+  reader: PartitionReader,
   { end, passed, groups = [] }: Partial<PickList> & { readonly end: number; readonly passed: number },
   until: Pick | undefined,
 ): Promise<Found> => {
   const found: Found = { picks: [], groups: new Set(groups), end, passed, leased: 0, isCut: false };
   const limit = until === undefined ? 500 : 100;
-  for await (const page of refreshedBatchesOf(context, queue, partition, { from: end, limit })) {
-    for (const { batch, states } of page) {
+  for (let next: number | undefined = end; next !== undefined; ) {
+    const page: BatchPage = await reader.read(next, limit);
+    next = page.next;
+    for (const { batch, states } of await refreshBatches(context, reader.queue, page.batches)) {
       const { group, key } = batch;
-      const isBlocked = group !== undefined && found.groups.has(group);
+      const isBlocked = group !== undefined && (found.groups.has(group) || (await reader.holdsBack(batch)));
       const first = firstOfGroup(batch, states);
       // Expired messages are on the list, too: the consumer that takes one moves it to the dead-letter queue.
       const available = isBlocked

@@ -4,6 +4,7 @@ import { hasFew, MANY_PASSED, type PickList } from "../../domain/pick-list.ts";
 import type { PartitionRef } from "../../domain/queue.ts";
 import { batchPages } from "../core/batches.ts";
 import type { Context } from "../core/context.ts";
+import type { BatchPage, PartitionReader } from "../core/partition-reader.ts";
 import { announceReturned } from "../core/returned.ts";
 import { SettleCounter } from "../core/write-batch.ts";
 import { type AcquireProgress, isDone, leaseFromBatch } from "./lease.ts";
@@ -11,15 +12,14 @@ import {
   createPickList,
   type Front,
   loadPickList,
+  MIN_FIRST_BATCHES,
   nextPickList,
   readFront,
   refreshPickList,
   takePicks,
 } from "./pick-list.ts";
 
-/** The first query reads few batches, because one read unit covers them; later queries read more. */
-const MIN_FIRST_BATCHES = 4;
-
+/** The first query reads few batches; later queries read more, up to this many. */
 const MAX_BATCHES = 100;
 
 export const firstLimit = (messages: number): number =>
@@ -35,6 +35,7 @@ interface Search {
   readonly context: Context;
   readonly progress: AcquireProgress;
   readonly partition: PartitionRef;
+  readonly reader: PartitionReader;
   readonly counter: SettleCounter;
 }
 
@@ -46,9 +47,11 @@ export const leaseFromPartition = async (
   known?: Front,
 ): Promise<void> => {
   const counter = new SettleCounter(context, partition);
-  const search = { context, progress, partition, counter };
-  const front = known ?? (await readFront(context, partition, firstLimit(progress.messagesLeft)));
-  let list = front.list && (await refreshPickList(context, progress.queue, partition, front.list));
+  const front = known ?? (await readFront(context, progress.queue, partition, firstLimit(progress.messagesLeft)));
+  const { reader } = front;
+  progress.readers.push(reader);
+  const search = { context, progress, partition, reader, counter };
+  let list = front.list && (await refreshPickList(context, reader, front.list));
   let mayShare = list === undefined || !hasFew(list, context.now());
   let isEnd = false;
   for (let lists = 0; lists < MAX_LISTS && !isDone(progress) && !isEnd; lists++) {
@@ -57,7 +60,7 @@ export const leaseFromPartition = async (
       if (lists === 0 && !isDone(progress) && hasPassedMany(usedList)) {
         await leaseNextOfGroups(search, front, usedList);
       }
-      list = isLast ? await createPickList(context, progress.queue, partition, usedList) : usedList;
+      list = isLast ? await createPickList(context, reader, usedList) : usedList;
       if (isLast || isDone(progress)) continue;
     }
     const hasMore = mayShare && list?.isCut === true;
@@ -65,19 +68,20 @@ export const leaseFromPartition = async (
       // Messages before the list's end may have become available since.
       const next: PickList | undefined =
         list !== undefined && hasPassedMany(list) && !isDone(progress)
-          ? await refreshPickList(context, progress.queue, partition, list, true)
+          ? await refreshPickList(context, reader, list, true)
           : list;
       isEnd = next === list;
       list = next;
       continue;
     }
-    const next = await nextPickList(context, progress.queue, partition, list);
+    const next = await nextPickList(context, reader, list);
     mayShare = next !== undefined && !hasFew(next, context.now());
     list = next ?? list;
   }
   progress.areGroupsKnown &&= isEnd;
   for (const group of list !== undefined && hasPassedMany(list) ? (list.groups ?? []) : []) progress.groups.add(group);
   await counter.close();
+  await reader.updateIndex();
 };
 
 /**
@@ -91,7 +95,12 @@ const leaseNextOfGroups = async (search: Search, front: Front, { returned, group
   let end = 0;
   for (const from of returned.toSorted((a, b) => a - b)) {
     if (from < end || isDone(progress)) continue;
-    const batches = await readBatches(context, partition, from, firstLimit(progress.messagesLeft));
+    const batches = await readBatches(
+      context,
+      partition,
+      from,
+      firstLimit(Math.min(progress.messagesLeft, 2 * groups.length)),
+    );
     await leaseGroups(search, batches, from);
     end = (batches.at(-1)?.key.position ?? from) + 1;
   }
@@ -164,7 +173,7 @@ const readBatches = async (
  * take the same messages, or hold many, so all of them should share a list.
  */
 const leaseInOrder = async (
-  { context, progress, partition, counter }: Search,
+  { context, progress, reader, counter }: Search,
   start: Front | PickList,
   mayShare: boolean,
 ): Promise<"end" | "crowded"> => {
@@ -172,7 +181,7 @@ const leaseInOrder = async (
   const from = isBehind ? start.end : 0;
   const earlierGroups = new Set(isBehind ? start.groups : []);
   let limit = firstLimit(progress.messagesLeft);
-  let batches = "batches" in start ? start.batches : await readBatches(context, partition, from, limit);
+  let { batches, next }: BatchPage = "batches" in start ? start : await reader.read(from, limit);
   let passed = 0;
   for (;;) {
     for (const [i, batch] of batches.entries()) {
@@ -185,9 +194,8 @@ const leaseInOrder = async (
       const hasMore = i + 1 < batches.length || batch.states.length > 1;
       if (mayShare && (passed >= MANY_PASSED || (!isFirst && hasMore))) return "crowded";
     }
-    const last = batches.at(-1);
-    if (last === undefined) return "end";
+    if (next === undefined) return "end";
     limit = Math.min(limit * 4, MAX_BATCHES);
-    batches = await readBatches(context, partition, last.key.position + 1, limit);
+    ({ batches, next } = await reader.read(next, limit));
   }
 };

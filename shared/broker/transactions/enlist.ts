@@ -19,7 +19,7 @@ import {
 import { type Add, messagesIn, type Operation, type Remove } from "../../domain/operation.ts";
 import { partitionFor, type Queue, queueId, SLOTS, slotOf, slotOfGroup } from "../../domain/queue.ts";
 import { isRefusal, type Refusal, refuse } from "../../domain/refusal.ts";
-import { fence, type Session, type SessionRef } from "../../domain/session.ts";
+import { fence, noSession, type Session, type SessionRef } from "../../domain/session.ts";
 import type { Xid } from "../../domain/xid.ts";
 import { readBatch, writeBatch } from "../../records/batch.ts";
 import { putBlock, writeBranch } from "../../records/branch.ts";
@@ -131,9 +131,6 @@ const hasAll = async (context: Context, branch: Branch, operations: readonly Ope
   return operations.length > 0 && operations.every(({ id }) => known.has(id));
 };
 
-/** Of a branch that is made in one call. */
-export const noSession: SessionRef = { name: "", epoch: 0 };
-
 const refuseWithoutSession = (xid: Xid): Refusal =>
   refuse("illegal-state", `work in branch ${xid} needs a session that is associated with it`);
 
@@ -205,8 +202,8 @@ export const planRemovals = async (
   // An eventually consistent read does not prove that a lease is lost.
   const isCertain = consistency === "strong" || deliveries.every((delivery) => outcomes.get(delivery) === "ok");
   if (!isCertain) return planRemovals(context, branch, session, deliveries, "strong", change);
-  // The next message of a group can be delivered as soon as the branch ends.
-  await announceNextOfGroups(context, delivered);
+  // The next message of a group can be delivered as soon as the branch ends. That wakes the consumers.
+  await announceNextOfGroups({ ...context, wakeUps: undefined }, delivered);
   return { operations, extraWrites, result: outcomes };
 };
 

@@ -72,6 +72,8 @@ export interface ApplyInput extends ApplyOptions {
 /** The writes of one transaction, and the work that follows them. */
 export interface ApplyPlan {
   readonly writes: readonly Write[];
+  /** The batches that the writes add. */
+  readonly batches: readonly MessageBatch[];
   /** The positions after these operations. */
   readonly positions: Readonly<Record<string, number>>;
   /** Operations whose payloads must be deleted after the writes. */
@@ -133,7 +135,7 @@ export const planApply = (given: ApplyInput): ApplyPlan => {
     ),
     ...capacityWrites(input, adds, isCommit ? current : []),
   ];
-  if (!isCommit) return { writes, positions, orphans: adds, dropped: 0, uncounted: [] };
+  if (!isCommit) return { writes, batches: [], positions, orphans: adds, dropped: 0, uncounted: [] };
   const added = applyAdds(input, adds);
   return {
     ...added,
@@ -180,6 +182,7 @@ const mergeRemoval = (before: Removal | undefined, remove: Remove): Removal => (
 const applyAdds = (input: ApplyInput, adds: readonly Add[]): ApplyPlan => {
   const positions = { ...input.positions };
   const writes: Write[] = [];
+  const batches: MessageBatch[] = [];
   const orphans: Add[] = [];
   const uncounted: ApplyPlan["uncounted"][number][] = [];
   let dropped = 0;
@@ -190,7 +193,7 @@ const applyAdds = (input: ApplyInput, adds: readonly Add[]): ApplyPlan => {
     if (queue === undefined || position === undefined) {
       const redirect = input.redirects.get(add.id);
       dropped += add.sizes.length - (redirect?.batch.states.length ?? 0);
-      if (redirect !== undefined) writes.push(putNewBatch(redirect.batch));
+      if (redirect !== undefined) batches.push(redirect.batch);
       orphans.push(add);
       continue;
     }
@@ -199,10 +202,10 @@ const applyAdds = (input: ApplyInput, adds: readonly Add[]): ApplyPlan => {
     dropped += duplicates.length;
     uncounted.push({ partition: partitionOfAdd(add), messages: duplicates.length });
     if (duplicates.length === add.sizes.length) orphans.push(add);
-    else writes.push(putNewBatch(batchOf(input, add, queue, position)));
+    else batches.push(batchOf(input, add, queue, position));
     writes.push(...deduplicationsOf(input, add, queue, position));
   }
-  return { writes, positions, orphans, dropped, uncounted };
+  return { writes: [...batches.map(putNewBatch), ...writes], batches, positions, orphans, dropped, uncounted };
 };
 
 export const messageKey = (add: Add, index: number): string => `${add.id}/${index}`;

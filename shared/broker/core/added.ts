@@ -1,0 +1,61 @@
+import { LATE_MS, MIN_WAIT_MS, waitsUntil } from "../../domain/delay-index.ts";
+import type { MessageBatch } from "../../domain/message-batch.ts";
+import { defaultSettings, type PartitionRef } from "../../domain/queue.ts";
+import { ignoreUnavailable } from "../../domain/refusal.ts";
+import { cancelGaps } from "../../records/delay-index.ts";
+import { Unreadable } from "../../records/item-reader.ts";
+import { delayIndexKey, partitionName } from "../../records/keys.ts";
+import type { Context } from "./context.ts";
+import { forEachConcurrently } from "./lists.ts";
+import { PartitionReader } from "./partition-reader.ts";
+import { newId } from "./span-groups.ts";
+
+/** Call after batches were added to their queues: keeps the delay indexes up to date, and wakes consumers. The call's work is done, so a busy table or another's broken record is no error. */
+export const announceAdded = (context: Context, added: readonly MessageBatch[]): Promise<void> =>
+  forEachConcurrently([...Map.groupBy(added, ({ key }) => partitionName(key)).values()], async (batches) => {
+    const [first] = batches;
+    if (first === undefined) return;
+    const nowMs = context.now();
+    const dueAtMs = batches.map((batch) => waitsUntil(batch, defaultSettings, nowMs));
+    try {
+      await cancelGapsIfLate(context, first.key, first.createdAtMs);
+      if (dueAtMs.includes(0)) context.wakeUps?.wake(first.key.name, "message");
+      if (dueAtMs.every((atMs) => atMs >= nowMs + MIN_WAIT_MS)) await indexDelayed(context, first, batches);
+    } catch (error) {
+      if (!(error instanceof Unreadable)) ignoreUnavailable(error);
+    }
+  });
+
+/** Call after batches were stored at positions that were allocated at this time: consumers may have given up on them. */
+export const cancelGapsIfLate = async (
+  { store, now }: Context,
+  partition: PartitionRef,
+  allocatedAtMs: number,
+): Promise<void> => {
+  if (now() - allocatedAtMs > LATE_MS) await store.commit([cancelGaps(partition, newId(), now())]);
+};
+
+/** Producers extend the index after about this many batches, so that the first consumer need not read them all. */
+const INDEX_EVERY = 32;
+
+/** They look back this many times as far, for batches of other producers that were still on their way the last time. */
+const LOOK_BACK = 4;
+
+const MAX_ATTEMPTS = 3;
+
+const indexDelayed = async (
+  context: Context,
+  { key, states }: MessageBatch,
+  batches: readonly MessageBatch[],
+): Promise<void> => {
+  const stride = INDEX_EVERY * states.length;
+  const end = batches.reduce((position, batch) => position + batch.states.length, key.position);
+  if (Math.floor(key.position / stride) === Math.floor(end / stride)) return;
+  const queue = await context.queues.findGeneration(context, key);
+  for (let attempt = 0; queue !== undefined && attempt < MAX_ATTEMPTS; attempt++) {
+    const reader = new PartitionReader(context, queue, key, await context.store.read(delayIndexKey(key)));
+    let next: number | undefined = Math.max(0, key.position - LOOK_BACK * stride);
+    while (next !== undefined && next < end) ({ next } = await reader.read(next, LOOK_BACK * INDEX_EVERY));
+    if (await reader.updateIndex()) return;
+  }
+};

@@ -1,0 +1,167 @@
+import {
+  isWorthStoring,
+  joinPieces,
+  MIN_WAIT_MS,
+  openRanges,
+  type Piece,
+  type Span,
+  waitsUntil,
+} from "../../domain/delay-index.ts";
+import type { MessageBatch } from "../../domain/message-batch.ts";
+import type { PartitionRef, Queue } from "../../domain/queue.ts";
+import { ignoreUnavailable } from "../../domain/refusal.ts";
+import { readBatchOf } from "../../records/batch.ts";
+import { putDelayIndex, readSpans, readValidSpans } from "../../records/delay-index.ts";
+import type { Item } from "../../records/write.ts";
+import { batchQuery } from "./batches.ts";
+import type { Context } from "./context.ts";
+import { mapConcurrently } from "./lists.ts";
+import { containGroup, deleteGroups, newId, storeGroups } from "./span-groups.ts";
+
+export interface BatchPage {
+  readonly batches: readonly MessageBatch[];
+  /** Where to read on. Undefined at the end of the partition. */
+  readonly next: number | undefined;
+}
+
+/**
+ * Reads the batches of a partition for one search. Skips those that the delay index covers, and notes other delayed ones for
+ * `updateIndex`. Rules: `shared/domain/delay-index.ts`.
+ */
+export class PartitionReader {
+  readonly queue: Queue;
+  readonly partition: PartitionRef;
+  readonly #context: Context;
+  readonly #startMs: number;
+  #index: Item | undefined;
+  #spans: readonly Span[];
+  /** By first position: delayed batches outside the spans, and spans that were found to follow a gap. */
+  readonly #noted = new Map<number, Piece>();
+  /** All spans with groups that the search may have skipped. */
+  readonly #withGroups: Span[];
+
+  /** `index` and `startMs` must be from before the first batch was read. */
+  constructor(
+    context: Context,
+    queue: Queue,
+    partition: PartitionRef,
+    index: Item | undefined,
+    startMs = context.now(),
+  ) {
+    this.#startMs = startMs;
+    this.#context = context;
+    this.queue = queue;
+    this.partition = partition;
+    this.#index = index;
+    this.#spans = readValidSpans(index, queue.settings, context.now());
+    this.#withGroups = this.#spans.filter(({ groupsId }) => groupsId !== undefined);
+  }
+
+  get skipsGroups(): boolean {
+    return this.#withGroups.length > 0;
+  }
+
+  /** Makes one query. */
+  async read(position: number, limit: number): Promise<BatchPage> {
+    const [range = { from: position }] = openRanges(this.#spans, position);
+    const { items, next } = await this.#context.store.query(batchQuery(this.partition, { ...range, limit }));
+    return this.pageOf(items, range.from, next !== undefined, range.to);
+  }
+
+  /** For the result of a strong query of the positions `from` to `to`. */
+  pageOf(items: readonly Item[], from: number, hasMore: boolean, to?: number): BatchPage {
+    const batches: MessageBatch[] = [];
+    let end = from;
+    for (const item of items) {
+      const batch = readBatchOf(this.partition, item);
+      const { position } = batch.key;
+      if (!this.#passSpan(position, end)) {
+        batches.push(batch);
+        this.#noteIfDelayed(batch, end);
+      }
+      end = position + batch.states.length;
+    }
+    if (hasMore || to === undefined) return { batches, next: hasMore ? end : undefined };
+    this.#passSpan(to + 1, end);
+    return { batches, next: to + 1 };
+  }
+
+  /** Whether a skipped message is before this batch in its group. Earlier partitions of a group are searched first. */
+  async holdsBack({ group, key }: MessageBatch): Promise<boolean> {
+    const before = this.#withGroups.filter(
+      ({ to }) => key.partition !== this.partition.partition || to <= key.position,
+    );
+    return group !== undefined && containGroup(this.#context, this.partition, before, group);
+  }
+
+  /** Whether the partition still has only delayed messages, or none. Costs less than a search, and may be out of date. */
+  async isIdle(): Promise<boolean> {
+    const { store, now } = this.#context;
+    if (this.#spans.some(({ untilMs }) => untilMs <= now())) return false;
+    for (const range of openRanges(this.#spans)) {
+      const query = batchQuery(this.partition, { ...range, limit: this.#noted.size + 1 });
+      const { items, next } = await store.query({ ...query, consistency: "eventual" });
+      const isDue = (item: Item) => waitsUntil(readBatchOf(this.partition, item), this.queue.settings, now()) === 0;
+      if (next !== undefined || items.some(isDue)) return false;
+    }
+    return true;
+  }
+
+  /** Stores what the search has learnt, if that is worth a write. False if another call was first, or the table is busy. */
+  async updateIndex(): Promise<boolean> {
+    return (await this.#store().catch(ignoreUnavailable)) ?? false;
+  }
+
+  async #store(): Promise<boolean> {
+    const context = this.#context;
+    const pieces = [...this.#spans.filter(({ from }) => !this.#noted.has(from)), ...this.#noted.values()];
+    const joined = joinPieces(pieces, this.#startMs);
+    const stored = readSpans(this.#index);
+    const isObsolete = stored.length > 0 && this.#spans.length === 0;
+    if (
+      !isObsolete &&
+      !isWorthStoring(
+        this.#spans,
+        joined.map(({ span }) => span),
+      )
+    )
+      return true;
+    this.#noted.clear();
+    const spans = await mapConcurrently(joined, (one) => storeGroups(context, this.partition, one));
+    const write = putDelayIndex(this.partition, this.queue.settings, this.#index, spans, newId(), context.now());
+    if (!(await context.store.commit([write])).done) {
+      await deleteGroups(context, spans, stored);
+      return false;
+    }
+    this.#index = write.item;
+    this.#spans = spans;
+    this.#withGroups.push(...spans.filter(({ groupsId }) => groupsId !== undefined));
+    await deleteGroups(context, stored, spans);
+    return true;
+  }
+
+  /** False if no span covers the position. */
+  #passSpan(position: number, emptyFrom: number): boolean {
+    const span = this.#spans.find(({ from, to }) => from <= position && position < to);
+    if (span !== undefined && emptyFrom < span.from) this.#noted.set(span.from, { ...span, emptyFrom });
+    return span !== undefined;
+  }
+
+  #noteIfDelayed(batch: MessageBatch, emptyFrom: number): void {
+    const nowMs = this.#context.now();
+    const untilMs = waitsUntil(batch, this.queue.settings, nowMs);
+    if (untilMs < nowMs + MIN_WAIT_MS) return;
+    const { key, states, createdAtMs, group } = batch;
+    const from = key.position;
+    this.#noted.set(from, {
+      from,
+      to: from + states.length,
+      untilMs,
+      batches: 1,
+      createdAtMs,
+      hasGaps: false,
+      emptyFrom,
+      group,
+    });
+  }
+}

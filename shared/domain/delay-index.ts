@@ -1,0 +1,128 @@
+/**
+ * The delay index of a partition names spans of positions in which every message waits for a delay to end, so that consumers need
+ * not read them. It is derived from the batches, and may be lost at any time. Nothing ends a delay early, so a span stays true until
+ * its time.
+ */
+import { effectiveStateOf, hasExpired, type MessageBatch } from "./message-batch.ts";
+import type { QueueSettings } from "./queue.ts";
+
+export interface Span {
+  readonly from: number;
+  /** The first position after it. */
+  readonly to: number;
+  /** When it must be read again. */
+  readonly untilMs: number;
+  readonly batches: number;
+  /** Of its first batch. All earlier positions were allocated by then. */
+  readonly createdAtMs: number;
+  /** Some positions had no batch: it was deleted, or is not stored yet. */
+  readonly hasGaps: boolean;
+  /** Names the record with the groups of its messages, if they have any. */
+  readonly groupsId?: string | undefined;
+}
+
+/** A span of the index, or one batch that is not in it yet. */
+export interface Piece extends Span {
+  /** There was no batch between this position and `from`. */
+  readonly emptyFrom?: number | undefined;
+  readonly group?: string | undefined;
+}
+
+/** A span may include gaps of this age. A batch that is stored later than `LATE_MS` cancels all such spans; the rest is a margin. */
+const GAP_AGE_MS = 60_000;
+export const LATE_MS = 20_000;
+
+/** A late writer may stop before it cancels anything. So a gap is read again after this multiple of its age. */
+const GAP_TRUST = 4;
+
+/** Shorter waits are not worth a write. */
+export const MIN_WAIT_MS = 5_000;
+
+/** A query costs about as much as reading this many batches more. */
+const QUERY_BATCHES = 8;
+
+/** Every search reads the index. */
+const MAX_SPANS = 1_000;
+
+/** One due message makes a consumer read its whole span. Later spans are larger, so that the index of a long queue stays small. */
+const maxBatches = (earlierSpans: number): number => Math.max(256, 16 * earlierSpans);
+
+/** The time before which no message of the batch can be delivered or expire. 0 if that may happen at any moment. */
+export const waitsUntil = (batch: MessageBatch, settings: QueueSettings, nowMs: number): number => {
+  let untilMs = batch.dropAtMs || Number.POSITIVE_INFINITY;
+  let isBlocked = false;
+  for (const [index, message] of batch.states.entries()) {
+    if (message.state === "settled") continue;
+    if (message.state !== "available" || (!isBlocked && message.visibleAtMs <= nowMs)) return 0;
+    if (hasExpired(effectiveStateOf(batch, index, settings, nowMs, () => true))) return 0;
+    untilMs = Math.min(untilMs, batch.expiries[index] || untilMs, isBlocked ? untilMs : message.visibleAtMs);
+    isBlocked = batch.group !== undefined;
+  }
+  return Number.isFinite(untilMs) ? untilMs : 0;
+};
+
+/** Positions up to and including `to`. The last range of a partition has no end. */
+interface OpenRange {
+  readonly from: number;
+  readonly to?: number;
+}
+
+/** The positions from `start` on that no span covers. */
+export function* openRanges(spans: readonly Span[], start = 0): Generator<OpenRange> {
+  let from = start;
+  for (const span of spans) {
+    if (span.from > from) yield { from, to: span.from - 1 };
+    from = Math.max(from, span.to);
+  }
+  yield { from };
+}
+
+export interface JoinedSpan {
+  span: Span;
+  readonly pieces: Piece[];
+}
+
+/** Joins neighbours, and leaves out what is cheaper to read than to skip. The pieces must not overlap. */
+export const joinPieces = (pieces: readonly Piece[], nowMs: number): readonly JoinedSpan[] => {
+  const joined: JoinedSpan[] = [];
+  for (const piece of pieces.toSorted((a, b) => a.from - b.from)) {
+    const last = joined.at(-1);
+    const span = includeGap(last?.span, piece, nowMs);
+    if (last?.span.to === span.from && last.span.batches + span.batches <= maxBatches(joined.length)) {
+      last.span = concat(last.span, span);
+      last.pieces.push(piece);
+    } else if (last !== undefined && isTooSmall(last, joined.at(-2)?.span, span)) {
+      joined.splice(-1, 1, { span, pieces: [piece] });
+    } else {
+      joined.push({ span, pieces: [piece] });
+    }
+  }
+  const last = joined.at(-1);
+  if (last !== undefined && isTooSmall(last, joined.at(-2)?.span)) joined.pop();
+  return joined.slice(0, MAX_SPANS);
+};
+
+const isTooSmall = ({ span }: JoinedSpan, before?: Span, after?: Span): boolean =>
+  span.batches < 2 * QUERY_BATCHES && before?.to !== span.from && after?.from !== span.to;
+
+const includeGap = (before: Span | undefined, { emptyFrom, group: _, ...span }: Piece, nowMs: number): Span => {
+  const ageMs = nowMs - span.createdAtMs;
+  const isGap = before !== undefined && emptyFrom !== undefined && emptyFrom <= before.to && before.to < span.from;
+  if (!isGap || ageMs < GAP_AGE_MS) return span;
+  return { ...span, from: before.to, hasGaps: true, untilMs: Math.min(span.untilMs, nowMs + GAP_TRUST * ageMs) };
+};
+
+const concat = (a: Span, b: Span): Span => ({
+  ...a,
+  to: b.to,
+  untilMs: Math.min(a.untilMs, b.untilMs),
+  batches: a.batches + b.batches,
+  hasGaps: a.hasGaps || b.hasGaps,
+});
+
+/** Whether the new spans save every search at least the price of a query. */
+export const isWorthStoring = (before: readonly Span[], after: readonly Span[]): boolean =>
+  savingOf(after) - savingOf(before) >= QUERY_BATCHES;
+
+const savingOf = (spans: readonly Span[]): number =>
+  spans.reduce((sum, { from, batches }, i) => sum + batches - (spans[i - 1]?.to === from ? 0 : QUERY_BATCHES), 0);

@@ -1,0 +1,60 @@
+import type { Waiter, WakeCause, WakeUps } from "./port.ts";
+
+interface Waiting {
+  /** Ends its pause. Undefined while it searches. */
+  resume: (() => void) | undefined;
+  isBehindGroup: boolean;
+  /** What has happened since its last search began. */
+  cause: WakeCause | undefined;
+}
+
+/** For a service whose calls all run in one process. */
+export class ProcessWakeUps implements WakeUps {
+  /** By queue, the oldest call first. */
+  readonly #waiting = new Map<string, Set<Waiting>>();
+
+  wake(queue: string, cause: WakeCause): void {
+    const all = [...(this.#waiting.get(queue) ?? [])];
+    const chosen =
+      all.find((one) => one.resume !== undefined && concerns(one, cause)) ??
+      // A search that is in progress may have missed the write.
+      all.find((one) => one.resume === undefined);
+    if (chosen === undefined) return;
+    if (chosen.cause !== "message") chosen.cause = cause;
+    chosen.resume?.();
+  }
+
+  watch(queue: string): Waiter {
+    const own: Waiting = { resume: undefined, isBehindGroup: false, cause: undefined };
+    const all = (this.#waiting.get(queue) ?? new Set()).add(own);
+    this.#waiting.set(queue, all);
+    return {
+      wait: async (ms, isBehindGroup) => {
+        own.isBehindGroup = isBehindGroup;
+        if (!concerns(own, own.cause)) await pause(own, ms);
+        const isWoken = concerns(own, own.cause);
+        own.cause = undefined;
+        return isWoken;
+      },
+      close: (mayBeMore) => {
+        all.delete(own);
+        if (all.size === 0) this.#waiting.delete(queue);
+        const cause = mayBeMore ? "message" : own.cause;
+        if (cause !== undefined) this.wake(queue, cause);
+      },
+    };
+  }
+}
+
+const concerns = ({ isBehindGroup }: Waiting, cause: WakeCause | undefined): boolean =>
+  cause === "message" || (cause === "commit" && isBehindGroup);
+
+const pause = (waiting: Waiting, ms: number): Promise<void> =>
+  new Promise((resolve) => {
+    waiting.resume = () => {
+      clearTimeout(timer);
+      waiting.resume = undefined;
+      resolve();
+    };
+    const timer = setTimeout(waiting.resume, ms);
+  });
