@@ -27,7 +27,7 @@ export const connect = async (at: { readonly url?: string; readonly region?: str
   });
   await checkAnswers(connection, url);
   let aheadMs = 0;
-  const onAnswer = (headers: Headers): void => {
+  const onAnswer = (headers: Pick<Headers, "get">): void => {
     // The header has whole seconds. The end of that second is not before anything that the response mentions.
     const answeredAtMs = Date.parse(headers.get("date") ?? "") + 999;
     if (Number.isFinite(answeredAtMs)) aheadMs = answeredAtMs - Date.now();

@@ -3,6 +3,7 @@ import { setTimeout as sleep } from "node:timers/promises";
 import type { Problem } from "./api.ts";
 import { CairnError } from "./errors.ts";
 import { type Signed, Signer, type SigningOptions } from "./signing.ts";
+import { type Answer, exchange } from "./transport.ts";
 
 export type { AwsCredentials } from "./signing.ts";
 
@@ -25,7 +26,7 @@ export interface CallOptions {
   readonly retryForMs?: number;
   /** How long the service may take on purpose, as in a long poll. It is added to the limit of each attempt. */
   readonly waitMs?: number;
-  readonly onAnswer?: (headers: Headers) => void;
+  readonly onAnswer?: (headers: Answer["headers"]) => void;
   /** Called before a call is repeated: the earlier attempt may have succeeded. */
   readonly onRepeat?: () => void;
 }
@@ -88,13 +89,13 @@ export class Connection {
     const headers = { ...options.headers, ...(body !== null && { "content-type": "application/json" }) };
     let signed: Signed | undefined;
     try {
-      const { response, text } = await within(limitMs, options.signal, async (signal) => {
+      const response = await within(limitMs, options.signal, async (signal) => {
         signed = await this.#signer.sign({ url, method, headers, body });
-        const response = await fetch(url, { method, headers: signed.headers, body, signal });
-        return { response, text: await response.text() };
+        return exchange(url, { method, headers: signed.headers, body, signal });
       });
       options.onAnswer?.(response.headers);
-      if (response.ok) return { answer: (text === "" ? undefined : JSON.parse(text)) as T };
+      const { text } = response;
+      if (response.status < 300) return { answer: (text === "" ? undefined : JSON.parse(text)) as T };
       const isRefused = response.status === 401 || response.status === 403;
       if (isRefused) this.#signer.forgetSearch();
       // A proxy may send a date, which is NaN here.

@@ -361,7 +361,7 @@ export class Transactions<Tx> implements AsyncDisposable {
     };
     const result = await runTransaction(this.#participant, work, {
       ...plan,
-      ...(relay && { outbox: ({ query, marks }) => relay.table.sink(query, onSent, marks.isIntact) }),
+      ...(relay && { outbox: ({ query, marks }) => relay.table.sink(query, onSent, marks) }),
     });
     const waking = hasSent ? relay?.wake() : undefined;
     if (coordinator.background.freezes) {

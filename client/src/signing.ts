@@ -28,7 +28,7 @@ interface Unsigned {
 }
 
 export interface Signed {
-  readonly headers: Headers | Record<string, string>;
+  readonly headers: Record<string, string>;
   /** The likely cause and its cure, should the gateway refuse the call. */
   readonly ifRefused?: string;
 }
@@ -72,7 +72,7 @@ export class Signer {
     const region = this.#region;
     const signed = await new AwsV4Signer({ ...credentials, ...request, service: "execute-api", region }).sign();
     const ifRefused = `The URL names no region, so the call was signed for ${region}: if the service is in another, give it as \`region\` or AWS_REGION`;
-    return { headers: signed.headers, ...(this.#isRegionGuessed && { ifRefused }) };
+    return { headers: Object.fromEntries(signed.headers), ...(this.#isRegionGuessed && { ifRefused }) };
   }
 
   /** The next call looks for credentials again: by then the user may have logged in. */

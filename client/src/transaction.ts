@@ -98,6 +98,10 @@ export class Collector {
     return { accepted: kept.flatMap(({ accepted = [] }) => accepted), sent: kept.flatMap(({ sent = [] }) => sent) };
   }
 
+  get hasEnded(): boolean {
+    return this.#hasEnded;
+  }
+
   end(): void {
     this.#hasEnded = true;
   }

@@ -1,7 +1,7 @@
 /** What applications, their frameworks and their own adapters do to a transaction. */
 import knex, { type Knex } from "knex";
 import pg from "pg";
-import { describe, expect, it, onTestFinished } from "vitest";
+import { describe, expect, it, onTestFinished, vi } from "vitest";
 import { fromKnex } from "../../client/src/adapters/knex.ts";
 import { fromPool } from "../../client/src/adapters/pg.ts";
 import { inOrder } from "../../client/src/databases/postgres/placeholders.ts";
@@ -49,10 +49,36 @@ describe("statements of the application", () => {
     },
   );
 
+  it.each(["select 1; rollback", "/* select */ abort", "select 1 / 0"])(
+    "%s through tx.query is noticed",
+    async (text) => {
+      const { name, open, both } = await newShop();
+      const running = (await open()).transaction((tx) => sell(name)(tx).then(() => tx.query(text).catch(() => {})));
+
+      await expect(running).rejects.toThrow(/other code has run|had failed/);
+      expect(await both()).toEqual([[], []]);
+    },
+  );
+
+  it.each([false, true])("ordinary ones cost no statement for marks (outbox: %s)", async (outbox) => {
+    const { name, open } = await newShop();
+    const db = await open({ outbox });
+    using query = vi.spyOn(pg.Client.prototype, "query");
+    await db.transaction(sell(name));
+
+    expect(query.mock.calls.slice(0, 4).map(([text]) => text.split(" ")[0])).toEqual([
+      "begin",
+      "insert",
+      "insert",
+      "commit",
+    ]);
+  });
+
   it("a ROLLBACK during the prepare discards the messages", async () => {
     const { name, open, both } = await newShop();
     const running = (await open()).transaction((tx) => {
-      intercept(({ path, pass }) => path.endsWith("/prepare") && tx.client.query("rollback").then(pass));
+      const { client } = tx;
+      intercept(({ path, pass }) => path.endsWith("/prepare") && client.query("rollback").then(pass));
       return sell(name)(tx);
     });
 

@@ -30,7 +30,7 @@ async function atEachStep(strike: (step: string) => Promise<(() => Promise<void>
   for (let check = await strike("0"); check !== undefined; check = await strike(String(checks.length)))
     checks.push(check);
   await Promise.all(checks.map((check) => check()));
-  expect(checks.length).toBeGreaterThan(8);
+  expect(checks.length).toBeGreaterThan(7);
 }
 
 it.each(["SIGKILL", "SIGSTOP"])(

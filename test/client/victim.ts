@@ -70,8 +70,9 @@ globalThis.fetch = (...given) => step(() => ordinaryFetch(...given));
 
 const cairn = new Cairn({ retryForMs: 15_000 });
 const db = await withPostgres(cairn, stepwise, { recoverEverySeconds: 0, onError: () => {} });
-const insert = (tx: { query(text: string, values: readonly unknown[]): Promise<unknown> }) =>
-  tx.query("insert into items (item) values ($1)", [scenario.item]);
+/** Through `tx.client`, so that the marks are steps, too. */
+const insert = (tx: { readonly client: PgClient }) =>
+  tx.client.query("insert into items (item) values ($1)", [scenario.item]);
 
 if (scenario.does === "send") {
   steps = 0;

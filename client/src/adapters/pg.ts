@@ -1,4 +1,5 @@
 import type { Database } from "../databases/postgres/database.ts";
+import { statementFailed } from "../databases/postgres/errors.ts";
 
 /** The part of a `pg` client that is used here. */
 export interface PgClient {
@@ -34,7 +35,7 @@ export const fromPool = <Client extends PgClient>(pool: PgPool<Client>): Databas
         await client.query("begin");
         const result = await work(client);
         const { command } = await client.query("commit");
-        if (command === "ROLLBACK") throw new Error("nothing was committed: a statement of the transaction had failed");
+        if (command === "ROLLBACK") throw statementFailed();
         return result;
       } catch (error) {
         if (!abandoned.has(client)) await client.query("rollback").catch(onBroken);

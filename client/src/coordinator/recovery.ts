@@ -34,7 +34,7 @@ export const listInDoubt = async ({ connection, background }: Coordinator, prefi
   const query = new URLSearchParams({ xidPrefix: xidOf(prefix).slice(0, -1) });
   const pages: PreparedPage[] = [];
   let nowMs = Date.now();
-  const onAnswer = (headers: Headers): void => {
+  const onAnswer = (headers: Pick<Headers, "get">): void => {
     nowMs = Date.parse(headers.get("date") ?? "") || Date.now();
   };
   for (;;) {

@@ -1,7 +1,7 @@
 import type { MessageInput } from "../api.ts";
 import { withGrants } from "../databases/postgres/errors.ts";
 import { CopyError } from "../databases/postgres/identity.ts";
-import type { Query } from "../databases/postgres/marks.ts";
+import type { Query, TransactionMarks } from "../databases/postgres/marks.ts";
 import type { Participant } from "../databases/postgres/participant.ts";
 import { BYTES_PER_CALL } from "../limits.ts";
 import type { Sink, Target } from "../transaction.ts";
@@ -43,13 +43,13 @@ export class OutboxTable<Tx> {
     this.#lock = participant.tables.outboxLock;
   }
 
-  /** Inserts messages in a transaction, while the SQL `condition` holds. */
-  sink(query: Query, onSent: () => void, condition = "true"): Sink {
+  /** Inserts messages in a transaction, unless its marks show that it has ended. */
+  sink(query: Query, onSent: () => void, marks?: TransactionMarks): Sink {
     const text = `insert into ${this.#rows} (queue, exchange, routing_key, body, bytes, options)
-                  select $1::text, $2::text, $3::text, $4::text, decode($5::text, 'base64'), $6::text::json where ${condition}`;
+                  select $1::text, $2::text, $3::text, $4::text, decode($5::text, 'base64'), $6::text::json`;
     const insert = async (target: Target, message: MessageInput): Promise<void> => {
       const { queue, exchange, key, body, bytes, options } = columnsOf(target, message);
-      await query(text, [queue, exchange, key, body, bytes, options]).catch(
+      await query(`${text} where ${marks?.isIntact ?? "true"}`, [queue, exchange, key, body, bytes, options]).catch(
         withGrants(this.#participant.tables.schema, `insert on ${this.#rows}`),
       );
       onSent();

@@ -17,14 +17,11 @@ export class PostgresRecords<Tx> implements CommitRecords {
   readonly wasRefused = wasRefused;
   readonly #sql: Sql<Tx>;
   readonly #tables: Tables;
-  readonly #runsCommit: boolean;
   #nextScanAtMs = 0;
 
-  /** `runsCommit`: the client itself runs BEGIN and COMMIT, and not an ORM. */
-  constructor(sql: Sql<Tx>, tables: Tables, runsCommit: boolean) {
+  constructor(sql: Sql<Tx>, tables: Tables) {
     this.#sql = sql;
     this.#tables = tables;
-    this.#runsCommit = runsCommit;
   }
 
   /** The last step of a transaction: when the record commits, so does everything else. */
@@ -43,7 +40,8 @@ export class PostgresRecords<Tx> implements CommitRecords {
     }
     const id = String(row.id);
     // Some test helpers replace a pool's BEGIN with a savepoint, which writes under an id of its own.
-    const isOutermost = this.#runsCommit && String(BigInt.asUintN(32, BigInt(id))) === row.writer;
+    const isOutermost = this.#sql.isPool && String(BigInt.asUintN(32, BigInt(id))) === row.writer;
+    if (!isOutermost) await marks.watch();
     branch.mayCommit(isOutermost ? undefined : () => this.#lookUp(gtrid, id));
   }
 

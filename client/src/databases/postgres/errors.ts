@@ -1,10 +1,15 @@
 import { messageOf } from "../../errors.ts";
 
 /** The database has said no: a constraint, a trigger, a serialization failure or a deadlock. */
-export const wasRefused = (error: unknown): boolean => hasCode(error, /^(23...|P0001)$/) || isConflict(error);
+export const wasRefused = (error: unknown): boolean => hasCode(error, /^(23...|25P02|P0001)$/) || isConflict(error);
 
 /** A serialization failure or a deadlock. The last two are Prisma's names for both. */
 export const isConflict = (error: unknown): boolean => hasCode(error, /^(40001|40P01|P2034|TransactionWriteConflict)$/);
+
+export const statementFailed = (options?: ErrorOptions): Error =>
+  Object.assign(new Error("nothing was committed: a statement of the transaction had failed", options), {
+    code: "25P02",
+  });
 
 /** Rethrows an error. If a privilege was missing, says which ones to grant. */
 export const withGrants =

@@ -1,6 +1,6 @@
 import type { Marks } from "../../transaction.ts";
 import type { Rows } from "./database.ts";
-import { hasCode } from "./errors.ts";
+import { hasCode, statementFailed } from "./errors.ts";
 
 export type Query = (text: string, values?: readonly unknown[]) => Promise<Rows>;
 
@@ -11,43 +11,55 @@ let transactions = 0;
 
 /**
  * Shows what other code has done to a transaction. A mark is a setting that is local to the transaction, so PostgreSQL undoes it
- * with its savepoint. Mark 0 is set before anything else: it is lost only when the transaction ends.
+ * with its savepoint. Mark 0 is set before other code can reach the connection: it is lost only when the transaction ends.
+ * Until then nothing can be undone, so no statement is spent on marks.
  */
 export class TransactionMarks implements Marks {
   readonly #query: Query;
   /** Tells these marks from those of an earlier part of the same outer transaction. */
   readonly #value = `'${++transactions}'`;
   #count = 0;
+  #first: Promise<unknown> | undefined;
   #shared: Promise<number> | undefined;
-  /** An SQL condition: mark 0 is still there. */
-  readonly isIntact: string = `current_setting('cairn.mark_0', true) = ${this.#value}`;
 
   constructor(query: Query) {
     this.#query = query;
   }
 
+  /** An SQL condition: mark 0 is still there. */
+  get isIntact(): string {
+    return this.#first === undefined ? "true" : `current_setting('cairn.mark_0', true) = ${this.#value}`;
+  }
+
+  /** Sets mark 0, unless it is set. Call it before each statement that may be a savepoint, or may end the transaction. */
+  watch(): Promise<unknown> {
+    this.#shared = undefined;
+    this.#first ??= this.#setNext();
+    // `remaining` reports a failure.
+    this.#first.catch(() => {});
+    return this.#first;
+  }
+
   /** Messages that are sent together share a mark: no savepoint can have been awaited between them. */
-  set(): Promise<number> {
-    if (this.#shared !== undefined) return this.#shared;
-    const mark = this.#count++;
-    // Not `select set_config`: after a query, the transaction could not set its isolation level.
-    this.#shared = this.#query(`set local cairn.mark_${mark} = ${this.#value}`).then(() => mark);
-    queueMicrotask(() => this.separate());
+  async set(): Promise<number> {
+    if (this.#first === undefined) return 0;
+    this.#shared ??= this.#setNext();
+    queueMicrotask(() => {
+      this.#shared = undefined;
+    });
     return this.#shared;
   }
 
-  /** A statement follows, which may be a savepoint. */
-  separate(): void {
-    this.#shared = undefined;
-  }
-
   async remaining(): Promise<ReadonlySet<number>> {
+    if (this.#first === undefined) return new Set([0]);
     const marks = Array.from({ length: this.#count }, (_, mark) => `current_setting('cairn.mark_${mark}', true)`);
     const text = `select array_positions(array[${marks.join()}], ${this.#value})::text as kept`;
-    const [row] = await this.#query(text).catch((cause) => {
-      if (!hasCode(cause, /^25P02$/)) throw cause;
-      throw new Error("nothing was committed: a statement of the transaction had failed", { cause });
-    });
+    const [row] = await this.#first
+      .then(() => this.#query(text))
+      .catch((cause) => {
+        if (!hasCode(cause, /^25P02$/)) throw cause;
+        throw statementFailed({ cause });
+      });
     const kept = new Set(
       String(row?.kept)
         .match(/\d+/g)
@@ -56,7 +68,17 @@ export class TransactionMarks implements Marks {
     if (!kept.has(0)) throw endedByOthers();
     return kept;
   }
+
+  #setNext(): Promise<number> {
+    const mark = this.#count++;
+    // Not `select set_config`: after a query, the transaction could not set its isolation level.
+    return this.#query(`set local cairn.mark_${mark} = ${this.#value}`).then(() => mark);
+  }
 }
+
+/** Whether this is a single statement that can neither set a savepoint nor end its transaction. */
+export const isOrdinary = (text: string): boolean =>
+  /^\s*(select|insert|update|delete|merge|with)\b[^;]*(;\s*)?$/i.test(text);
 
 export const endedByOthers = (): Error =>
   new Error(

@@ -39,10 +39,10 @@ export const openParticipant = async <Tx>(
       'withPostgres needs a pool of pg, or the adapter of an ORM, such as fromKnex(knex) from "cairn-client/knex"',
     );
   }
-  const sql = new Sql((isPool ? fromPool(given as PgPool) : given) as Database<Tx>);
+  const sql = new Sql((isPool ? fromPool(given as PgPool) : given) as Database<Tx>, isPool);
   await sql.start();
   const tables = await openTables(sql, options);
-  const records = new PostgresRecords(sql, tables, isPool);
+  const records = new PostgresRecords(sql, tables);
   const coordinator = new Coordinator(connection, records, new Background(options.onError));
   return { sql, tables, records, coordinator, identity: new Identity(connection, sql, tables) };
 };

@@ -19,15 +19,18 @@ export interface Open<Tx> {
  */
 export class Sql<Tx> {
   readonly database: Database<Tx>;
+  /** The client itself runs BEGIN and COMMIT, and other code gets the connection only as `tx.client`. */
+  readonly isPool: boolean;
   #bindsByNumber = false;
 
-  constructor(database: Database<Tx>) {
+  constructor(database: Database<Tx>, isPool: boolean) {
+    this.isPool = isPool;
     this.database = database;
   }
 
   /** Finds out how the adapter binds values, and refuses one that is bound to a transaction. */
   async start(): Promise<void> {
-    await this.transaction(async () => {});
+    await this.transaction(({ marks }) => marks.watch());
     const text = `select $2::text || $1::text as bound, ${IS_INSIDE} as inside`;
     const { rows } = await this.database
       .query(undefined, text, ["1", "2"])
@@ -62,7 +65,7 @@ export class Sql<Tx> {
       // The ORM may have given the connection to another caller.
       const query: Query = (...given) => (hasEnded ? Promise.reject(endedByOthers()) : this.in(client)(...given));
       const marks = new TransactionMarks(query);
-      await marks.set();
+      if (!this.isPool) await marks.watch();
       return work({ client, query, marks });
     };
     try {

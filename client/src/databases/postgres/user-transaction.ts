@@ -4,6 +4,7 @@ import { endedLeases } from "../../message.ts";
 import { Collector, isEmpty, newGtrid, type Outgoing, type Sink, type Work } from "../../transaction.ts";
 import { unlessAborted } from "../../waiting.ts";
 import { isConflict, wasRefused } from "./errors.ts";
+import { isOrdinary } from "./marks.ts";
 import type { Participant } from "./participant.ts";
 import type { Open, Sql } from "./sql.ts";
 
@@ -83,14 +84,29 @@ const callUser = async <Tx, R>(
   signal?.throwIfAborted();
   const { client, marks } = open;
   const collector = new Collector(marks, outbox?.(open));
+  const watch = (): void => {
+    if (!collector.hasEnded) void marks.watch();
+  };
   const query = <Row>(text: string, values?: readonly unknown[]): Promise<{ readonly rows: readonly Row[] }> => {
     collector.refuseAfterEnd();
-    marks.separate();
-    return sql.query(client, text, values) as Promise<{ readonly rows: readonly Row[] }>;
+    if (!isOrdinary(text)) watch();
+    return sql.query(client, text, values).catch((error) => {
+      watch();
+      throw error;
+    }) as Promise<{ readonly rows: readonly Row[] }>;
+  };
+  const tx: Transaction<Tx> = {
+    ...collector.outgoing,
+    query,
+    get client() {
+      // `pg` runs statements in the order in which it gets them.
+      watch();
+      return client;
+    },
   };
   let result: R | undefined;
   const collecting = collector.collect(async () => {
-    result = await userFunction({ ...collector.outgoing, client, query });
+    result = await userFunction(tx);
   });
   const work = await unlessAborted(signal, collecting).catch(async (error) => {
     collector.end();
