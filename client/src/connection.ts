@@ -174,5 +174,5 @@ const errorOf = (url: string, status: number, text: string, advice: string | und
   const retryable = status === 429 || status >= 500;
   const code = retryable ? "unavailable" : (CODES[status] ?? "invalid-argument");
   const detail = `HTTP ${status} from ${url}: ${text.slice(0, 200)}${advice === undefined ? "" : `. ${advice}`}`;
-  return new CairnError({ code, status, retryable, detail });
+  return Object.assign(new CairnError({ code, status, retryable, detail }), { isFromGateway: true } as const);
 };

@@ -42,6 +42,7 @@ export class Consumer implements AsyncDisposable {
   readonly #options: BatchOptions;
   readonly #working = new Set<Promise<void>>();
   readonly #stopping = new AbortController();
+  #abandoning: Promise<unknown> | undefined;
   #onIdleSlot = (): void => {};
   #end = (): void => {};
   /** Resolves when the consumer has stopped. Rejects if it can't continue: the queue does not exist, or access was refused. */
@@ -76,7 +77,8 @@ export class Consumer implements AsyncDisposable {
   async stop({ withinMs = 30_000 }: { readonly withinMs?: number } = {}): Promise<void> {
     this.#stopping.abort();
     if (await endsWithin(withinMs, this.done)) return;
-    await endsWithin(RELEASE_MS, this.#handling.abandon());
+    this.#abandoning ??= endsWithin(RELEASE_MS, this.#handling.abandon());
+    await this.#abandoning;
     // The handlers may never return.
     this.#end();
     await this.done;
@@ -102,6 +104,7 @@ export class Consumer implements AsyncDisposable {
       }
     } finally {
       await Promise.all(this.#working);
+      await this.#abandoning;
     }
   }
 

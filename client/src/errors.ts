@@ -25,6 +25,8 @@ export class CairnError extends Error {
   readonly errors: NonNullable<Problem["errors"]>;
   /** How a transaction ended instead, with `code` "other-outcome". */
   readonly state: Problem["state"];
+  /** @internal The answer is not Cairn's, so a 404 says nothing about a queue or a transaction. */
+  isFromGateway?: true;
 
   constructor(problem: Pick<Problem, "code" | "detail"> & Partial<Problem>, options?: ErrorOptions) {
     const fields = (problem.errors ?? []).map(({ path, message }) => `${path} ${message}`);
@@ -42,7 +44,7 @@ export const ifExists = async <T>(answer: Promise<T>): Promise<T | undefined> =>
   try {
     return await answer;
   } catch (error) {
-    if (error instanceof CairnError && error.code === "not-found") return undefined;
+    if (error instanceof CairnError && error.code === "not-found" && !error.isFromGateway) return undefined;
     throw error;
   }
 };

@@ -35,12 +35,16 @@ export class Handling {
   readonly #open = new Set<Set<Leased>>();
   /** The ids of messages whose batch has failed too late to be split. */
   readonly #suspects = new Set<string>();
+  #failures = 0;
   #outage: NotStarted | undefined;
 
   constructor(leases: Leases, handler: BatchHandler, batchSize: number, report: Report) {
     this.#leases = leases;
     this.#handler = handler;
-    this.#report = report;
+    this.#report = (error, message) => {
+      this.#failures++;
+      report(error, message);
+    };
     this.#fits = new SizeThatFits(batchSize);
   }
 
@@ -65,10 +69,7 @@ export class Handling {
   async handle(batch: readonly Leased[]): Promise<void> {
     const open = new Set(batch);
     this.#open.add(open);
-    const read = await Promise.all(
-      batch.map(async (leased) => ({ leased, message: await this.#leases.read(leased, this.#report) })),
-    );
-    const items = read.filter((item): item is Item => item.message !== undefined);
+    const items = await this.#read(batch);
     // A message that has failed before must not take others with it, for example by ending the process.
     const alone = items.filter(({ message }) => this.#suspects.delete(message.messageId) || message.deliveryCount > 1);
     for (const part of [...alone.map((item) => [item]), items.filter((item) => !alone.includes(item))]) {
@@ -84,6 +85,13 @@ export class Handling {
     this.#open.clear();
     for (const { lost } of batches.flat()) lost.abort(new Error("the consumer was stopped"));
     await Promise.all(batches.map((batch) => this.#leases.releaseUncounted(batch).catch(this.#report)));
+  }
+
+  async #read(batch: readonly Leased[]): Promise<readonly Item[]> {
+    const read = await Promise.all(
+      batch.map(async (leased) => ({ leased, message: await this.#leases.read(leased, this.#report) })),
+    );
+    return read.filter((item): item is Item => item.message !== undefined);
   }
 
   async #attempt(given: readonly Item[], open: Set<Leased>): Promise<void> {
@@ -109,9 +117,14 @@ export class Handling {
 
   async #split(items: readonly Item[], open: Set<Leased>, error: unknown): Promise<void> {
     if (isTooMuchWork(error)) this.#fits.wasRefused(items.length);
-    const half = Math.ceil(items.length / 2);
-    await this.#attempt(items.slice(0, half).filter(isUnsettled), open);
-    await this.#attempt(items.slice(half).filter(isUnsettled), open);
+    const failures = this.#failures;
+    // The handler may have changed the bodies.
+    const again = await this.#read(items.filter(isUnsettled).map(({ leased }) => leased));
+    const half = Math.ceil(again.length / 2);
+    await this.#attempt(again.slice(0, half), open);
+    await this.#attempt(again.slice(half), open);
+    // No message has failed alone, so the handler may have a bug that only batches show.
+    if (this.#failures === failures && !isTooMuchWork(error)) this.#report(error);
   }
 
   async #giveBack(items: readonly Item[], error: unknown): Promise<void> {

@@ -2,6 +2,7 @@ import type { PgClient, PgPool } from "./adapters/pg.ts";
 import type { Cairn } from "./cairn.ts";
 import type { BatchOptions, ConsumeOptions, Consumer } from "./consumer.ts";
 import type { LambdaContext } from "./coordinator/coordinator.ts";
+import { OutcomeUnknownError } from "./coordinator/outcome-unknown.ts";
 import { RecoverySchedule } from "./coordinator/recovery.ts";
 import type { Database } from "./databases/postgres/database.ts";
 import {
@@ -95,8 +96,7 @@ export class Transactions<Tx> implements AsyncDisposable {
     this.#participant = participant;
     this.#relay = outbox ? new Relay(participant) : undefined;
     this.#recoveries = new RecoverySchedule(participant.coordinator.background, recoverEverySeconds, async () => {
-      await recover(participant);
-      await this.#relay?.wake();
+      await recover(participant).finally(() => this.#relay?.wake());
     });
   }
 
@@ -215,8 +215,7 @@ export class Transactions<Tx> implements AsyncDisposable {
    */
   within(tx: Tx): Pick<Outgoing, "send" | "publish"> {
     const relay = this.#relayFor("within");
-    if (!tx) throw new TypeError(`within() needs the transaction of your driver or ORM, not ${tx}`);
-    return senderTo(relay.table.sink(this.#participant.sql.in(tx), () => relay.watch()));
+    return senderTo(relay.table.sink(this.#participant.sql.inForeign(tx), () => relay.watch()));
   }
 
   /**
@@ -362,6 +361,9 @@ export class Transactions<Tx> implements AsyncDisposable {
     const result = await runTransaction(this.#participant, work, {
       ...plan,
       ...(relay && { outbox: ({ query, marks }) => relay.table.sink(query, onSent, marks) }),
+    }).catch(async (error) => {
+      if (hasSent && error instanceof OutcomeUnknownError) await relay?.wake();
+      throw error;
     });
     const waking = hasSent ? relay?.wake() : undefined;
     if (coordinator.background.freezes) {

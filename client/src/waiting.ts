@@ -1,7 +1,7 @@
 import { setTimeout as sleep } from "node:timers/promises";
 
 /** Node runs a timer with a longer delay at once. */
-const LONGEST_TIMER_MS = 2 ** 31 - 1;
+export const LONGEST_TIMER_MS = 2 ** 31 - 1;
 
 /** Waits for the work, but no longer than `ms`. Returns whether it has ended. The work continues in either case. */
 export const endsWithin = async (ms: number, work: Promise<unknown>): Promise<boolean> => {

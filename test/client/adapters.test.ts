@@ -155,7 +155,7 @@ describe.each(ways)("$title, outbox: $outbox", ({ connect, outbox }) => {
     freed.resolve();
 
     await expect(ended.promise).rejects.toThrow();
-    expect(await both()).toEqual([[], ["coffee"]]);
+    await expect.poll(both, { timeout: 20_000 }).toEqual([[], ["coffee"]]);
   });
 
   it("consumes a batch", async () => {

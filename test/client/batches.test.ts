@@ -71,3 +71,16 @@ it("a batch that is too large for one prepare is split, and later ones are small
   await expect.poll(async () => (await items()).toSorted()).toEqual(numbers(250).toSorted());
   expect([sizes.filter((size) => size > 90), errors]).toEqual([[100], []]);
 });
+
+it("the halves of a batch get unchanged bodies, and an error that only batches have is reported", async () => {
+  const { queue, quick, errors } = await newShop();
+  await queue.sendAll([{ body: [1] }, { body: [2] }]);
+  const handled: unknown[] = [];
+  await using _ = queue.consumeBatch((batch) => {
+    const taken = batch.map(({ body }) => (body as number[]).pop());
+    if (batch.length > 1) throw new Error("a bug");
+    handled.push(...taken);
+  }, quick);
+
+  await expect.poll(() => [handled, errors]).toEqual([[1, 2], ["a bug"]]);
+});

@@ -86,6 +86,21 @@ describe("statements of the application", () => {
     expect(await both()).toEqual([[], []]);
   });
 
+  it("a send doesn't wait for a statement that waits for the send, as a cursor does", async () => {
+    const { name, open, admin, bodies } = await newShop();
+    const other = await admin.connect();
+    await other.query("begin; lock table orders");
+    await (await open()).transaction(async ({ client, send }) => {
+      await client.query("select 1");
+      const reading = client.query("select from orders");
+      for (const body of [1, 2]) await send(name, body);
+      other.release(true);
+      await reading;
+    });
+
+    await expect.poll(bodies).toEqual([1, 2]);
+  });
+
   it("a ROLLBACK in a handler keeps the message", async () => {
     const { name, open, queue, quick, both } = await newShop();
     await queue.send("coffee");
@@ -223,6 +238,25 @@ describe("an adapter of the application", () => {
     expect(await both()).toEqual([[], []]);
   });
 
+  it("loses no message when its hook fails after the commit", async () => {
+    const { name, open, newPool, both } = await newShop();
+    const [real, hook] = [fromPool(newPool()), vi.fn()];
+    const db = await open({}, { ...real, transaction: (work) => real.transaction(work).finally(hook) });
+    hook.mockRejectedValueOnce({ code: "40001" });
+    await db.transaction(sell(name), { retries: 1 });
+
+    await expect.poll(both).toEqual(sold);
+  });
+
+  it("is not needed to send within a transaction of knex", async () => {
+    const shop = await newShop();
+    const db = await shop.open<unknown>({ outbox: true });
+    await newKnex(shop).transaction((trx) => db.within(trx).send(shop.name, "coffee"));
+
+    await expect.poll(shop.bodies).toEqual(["coffee"]);
+    expect(() => db.within(shop.admin)).toThrow("needs a transaction");
+  });
+
   it("rejects after knex's own rollback(), which knex reports as a success", async () => {
     const shop = await newShop();
     const db = await shop.open({}, fromKnex(newKnex(shop)));
@@ -234,7 +268,7 @@ describe("an adapter of the application", () => {
   it("is asked for when the ORM itself or a single client is given", async () => {
     const shop = await newShop();
     for (const wrong of [newKnex(shop), new pg.Client(), "postgres://"]) {
-      await expect(shop.open({}, wrong as never)).rejects.toThrow("or the adapter of an ORM");
+      await expect(shop.open({}, wrong as never)).rejects.toThrow("For an ORM, pass its adapter");
     }
   });
 });

@@ -121,7 +121,7 @@ describe("a consumer", () => {
     await consumer.stop({ withinMs: 0 });
     await admin.query("begin; lock table orders; commit");
 
-    expect(await both()).toEqual([[], ["coffee"]]);
+    await expect.poll(both, { timeout: 20_000 }).toEqual([[], ["coffee"]]);
   });
 });
 
@@ -150,8 +150,11 @@ describe("the order of a group", () => {
   it("holds among the transactions that another process recovers", async () => {
     const shop = await newShop();
     await leaveInDoubt(shop, 1, 2, 3, 4, 5);
-    intercept(aMinuteLater);
-    await (await shop.open()).recover();
+    let commits = 0;
+    intercept((call) => aMinuteLater(call) || (call.path.endsWith("/commit") && ++commits === 2 && down()));
+    const db = await shop.open({}, undefined, new Cairn({ url: shop.url, retryForMs: 0 }));
+    await expect(db.recover()).rejects.toThrow("no answer");
+    await db.recover();
 
     expect(await shop.bodies()).toEqual([1, 2, 3, 4, 5]);
   });
@@ -198,6 +201,16 @@ describe("recovery", () => {
     await Promise.all(all.flatMap((db) => [db.recover(), db.recover(), db.transaction((tx) => tx.send(name, 1))]));
 
     expect(errors).toEqual([]);
+  });
+
+  it("keeps the old commit records of another Cairn service", async () => {
+    const { open, admin, column } = await newShop();
+    const db = await open();
+    await admin.query(`insert into cairn_databases values ('other', 'aa');
+      insert into cairn_transactions select id || '01', 'committed', '2000-01-01' from cairn_databases`);
+    await db.recover();
+
+    expect(await column("select gtrid from cairn_transactions")).toEqual(["aa01"]);
   });
 
   it("reads no young commit records to delete old ones, also in a table that had no index", async () => {

@@ -195,13 +195,13 @@ describe("a hand-over", () => {
       const end = intercept(({ path }) => {
         if (!path.endsWith("/commit")) return;
         branch = path.replace("/commit", "");
-        return Promise.resolve(new Response("", { status: 403 }));
+        return Promise.resolve(new Response("", { status: 404 }));
       });
       await add("body", "'1'");
-      await expect(db.flush()).rejects.toThrow("403");
+      await expect(db.flush()).rejects.toThrow("404");
       await add("body", "'2'");
       const other = await open(outbox);
-      await expect(other.flush()).rejects.toThrow("403");
+      await expect(other.flush()).rejects.toThrow("404");
       expect(await other.outbox()).toMatchObject({ waiting: 1 });
       end();
       errors.length = 0;

@@ -1,6 +1,6 @@
 import { AsyncResource } from "node:async_hooks";
 import { setMaxListeners } from "node:events";
-import { endsWithin } from "../waiting.ts";
+import { endsWithin, LONGEST_TIMER_MS } from "../waiting.ts";
 
 /** The work of a coordinator that no caller waits for. */
 export class Background {
@@ -45,10 +45,13 @@ export class Background {
       clearTimeout(timer);
       this.#timers.delete(timer);
     };
-    const timer = setTimeout(() => {
-      cancel();
-      void this.run(work);
-    }, ms).unref();
+    const timer = setTimeout(
+      () => {
+        cancel();
+        void this.run(work);
+      },
+      Math.min(ms, LONGEST_TIMER_MS),
+    ).unref();
     this.#timers.add(timer);
     return cancel;
   }

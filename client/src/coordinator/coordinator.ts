@@ -50,6 +50,7 @@ const DECIDE_ATTEMPTS = 5;
 interface Prepared {
   readonly gtrid: string;
   readonly work: Work;
+  hadNoAnswer?: true;
   mayCommit?: true;
   lookUp?: LookUp | undefined;
 }
@@ -77,7 +78,7 @@ export class Coordinator {
           if (prepared !== undefined) throw new Error("the adapter has repeated a transaction: use `retries` instead");
           prepared = { gtrid, work };
           await callBranch(this.connection, gtrid, "prepare", bodyOf(work), options).catch((error) => {
-            if (isRefusal(error)) prepared = undefined;
+            prepared = isRefusal(error) ? undefined : { gtrid, work, hadNoAnswer: true };
             throw error;
           });
         },
@@ -101,8 +102,13 @@ export class Coordinator {
     return this.background.freezes ? Number.POSITIVE_INFINITY : PATIENCE_MS;
   }
 
-  async #decideAfter(error: unknown, { gtrid, mayCommit }: Prepared): Promise<Decision> {
-    if (!mayCommit || this.records.wasRefused(error)) return "rollback";
+  async #decideAfter(error: unknown, { gtrid, mayCommit, lookUp }: Prepared): Promise<Decision> {
+    if (!mayCommit) return "rollback";
+    if (this.records.wasRefused(error)) {
+      // An ORM's error may come from a hook that ran after the commit.
+      const decision = lookUp === undefined ? "rollback" : await lookUp().catch(() => undefined);
+      if (decision !== undefined) return decision;
+    }
     for (let attempt = 1; ; attempt++) {
       try {
         return await this.records.decide(gtrid);
@@ -114,13 +120,13 @@ export class Coordinator {
   }
 
   /** The database has decided: from here on nothing can fail for the caller. */
-  async #end({ gtrid, work }: Prepared, decision: Decision, options: RunOptions): Promise<void> {
+  async #end({ gtrid, work, hadNoAnswer }: Prepared, decision: Decision, options: RunOptions): Promise<void> {
     markEnded(work, decision === "commit" ? "accepted" : "returned");
     const ending: Ending =
       decision === "commit"
         ? { decide: () => decision, groups: groupsOf(work) }
-        : // One attempt: if the prepare had no answer, the caller has waited long enough. Recovery repeats it.
-          { decide: () => decision, redelivery: redeliveryOf(work, options), retryForMs: 0 };
+        : // If the prepare had no answer, the caller has waited long enough. Recovery repeats the rollback.
+          { decide: () => decision, redelivery: redeliveryOf(work, options), ...(hadNoAnswer && { retryForMs: 0 }) };
     await endsWithin(
       this.patienceMs(options.context),
       this.background.run(() => this.endings.end(gtrid, ending)),

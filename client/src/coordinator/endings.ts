@@ -43,7 +43,10 @@ export class Endings {
 
   /** Rejects if the branch has not ended. It is then tried again before a later one of its groups, and by `retry`. */
   end(gtrid: string, ending: Ending): Promise<void> {
-    if (!this.#unfinished.has(gtrid)) {
+    const known = this.#unfinished.get(gtrid);
+    // This caller may know the decision that the first one still had to ask for.
+    if (known !== undefined) Object.assign(known, ending);
+    else {
       const { groups = [] } = ending;
       this.#unfinished.set(gtrid, { ...ending, after: groups.flatMap((group) => this.#lastOfGroup.get(group) ?? []) });
       for (const group of groups) this.#lastOfGroup.set(group, gtrid);

@@ -1,4 +1,5 @@
 import type { PreparedPage } from "../api.ts";
+import { CairnError } from "../errors.ts";
 import { xidOf } from "../transaction.ts";
 import type { Background } from "./background.ts";
 import type { Coordinator } from "./coordinator.ts";
@@ -25,7 +26,12 @@ export const recoverBranches = async (coordinator: Coordinator, prefix: string):
     if (state !== "prepared" || ageMs <= RECOVERED_AFTER_MS || endings.isEnding(gtrid)) continue;
     // Its transaction may still be running. The next round looks again.
     const decision: Decision | undefined = await records.decide(gtrid).catch(report);
-    if (decision !== undefined) await endings.end(gtrid, { decide: () => decision }).catch(report);
+    if (decision === undefined) continue;
+    await endings.end(gtrid, { decide: () => decision }).catch((error) => {
+      // A younger branch of its group must not overtake it during an outage. A fault of this branch alone holds up no other.
+      if (error instanceof CairnError && error.retryable && error.code !== "internal-error") throw error;
+      report(error);
+    });
   }
   return inDoubt;
 };

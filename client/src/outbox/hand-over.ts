@@ -3,7 +3,7 @@ import { withGrants } from "../databases/postgres/errors.ts";
 import type { Query } from "../databases/postgres/marks.ts";
 import type { Participant } from "../databases/postgres/participant.ts";
 import type { Open } from "../databases/postgres/sql.ts";
-import { type CairnError, isRefusal, messageOf } from "../errors.ts";
+import { type CairnError, isRefusal, isTooMuchWork, messageOf } from "../errors.ts";
 import { MESSAGES_PER_CALL, SizeThatFits } from "../limits.ts";
 import type { Addressed } from "../transaction.ts";
 import { messageIn, type Row, sorted } from "./rows.ts";
@@ -12,9 +12,8 @@ import type { OutboxTable } from "./table.ts";
 /** `locked`: another process is handing over. */
 export type Result = "done" | "more" | "locked";
 
-/** A process that freezes loses the lock. Each call under the lock gets one attempt of 5 s. */
 const SETTINGS = {
-  idle_in_transaction_session_timeout: "10s",
+  // A process that freezes while it reads rows loses the lock, as an idle one does. A call under the lock takes at most 5 s.
   tcp_user_timeout: "10s",
   // The statistics of a table that is mostly empty would make PostgreSQL sort a whole backlog for each hand-over.
   enable_sort: "off",
@@ -50,7 +49,7 @@ export class HandOvers<Tx> {
     const result = this.#running.then(() => this.#run(signal));
     this.#running = result.catch(() => {
       // The check needs no connection while it waits for Cairn, so an outage doesn't take one from the application.
-      this.#isChecked = false;
+      if (!signal.aborted) this.#isChecked = false;
     });
     return result;
   }
@@ -170,6 +169,9 @@ interface Attempt {
 
 /** Other refusals concern the caller, or come from a gateway. */
 const concernsRows = (error: unknown): error is CairnError =>
-  isRefusal(error) &&
-  (error.errors.length > 0 ||
-    ["not-found", "not-allowed", "no-route", "resource-limit-exceeded", "payload-too-large"].includes(error.code));
+  (isRefusal(error) &&
+    !error.isFromGateway &&
+    error.code !== "unauthorized" &&
+    error.code !== "forbidden" &&
+    error.status < 500) ||
+  isTooMuchWork(error);

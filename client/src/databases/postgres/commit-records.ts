@@ -61,15 +61,16 @@ export class PostgresRecords<Tx> implements CommitRecords {
     return row && (row.outcome === "committed" ? "commit" : "rollback");
   }
 
-  /** `prepared`: the transactions whose branches are still prepared. They need their records, however old. */
-  async deleteOld(prepared: readonly string[]): Promise<void> {
-    const { transactions, schema, hasIndex } = this.#tables;
+  /** Branches that are still `prepared` need their records, however old. Those of other Cairn services may be prepared, too. */
+  async deleteOld(id: string, prepared: readonly string[]): Promise<void> {
+    const { transactions, databases, schema, hasIndex } = this.#tables;
     if (!hasIndex && Date.now() < this.#nextScanAtMs) return;
     this.#nextScanAtMs = Date.now() + SCAN_EVERY_MS;
     const text = `delete from ${transactions} where decided_at < now() - interval '${KEPT_HOURS} hours'
-                  and (outcome = 'aborted' or gtrid <> all (string_to_array($1::text, ',')))`;
+                  and (outcome = 'aborted' or gtrid <> all (string_to_array($1::text, ','))
+                       and not exists (select from ${databases} where id <> $2 and starts_with(gtrid, id)))`;
     await this.#sql
-      .own((query) => query(text, [prepared.join()]), hasIndex ? { enable_seqscan: "off" } : {})
+      .own((query) => query(text, [prepared.join(), id]), hasIndex ? { enable_seqscan: "off", jit: "off" } : {})
       .catch(withGrants(schema, `select, insert, delete on ${transactions}`));
   }
 

@@ -119,10 +119,7 @@ export class Identity<Tx> {
 
   #own<R>(work: (query: Query) => Promise<R>): Promise<R> {
     const { schema, databases } = this.#tables;
-    // All processes write the same row, so one that freezes must not keep its lock.
-    return this.#sql
-      .own(work, { idle_in_transaction_session_timeout: "10s" })
-      .catch(withGrants(schema, `select, insert, update on ${databases}`));
+    return this.#sql.own(work).catch(withGrants(schema, `select, insert, update on ${databases}`));
   }
 
   #alone(change: () => Promise<void>): Promise<void> {

@@ -1,4 +1,5 @@
 import type { Marks } from "../../transaction.ts";
+import { endsWithin } from "../../waiting.ts";
 import type { Rows } from "./database.ts";
 import { hasCode, statementFailed } from "./errors.ts";
 
@@ -6,6 +7,8 @@ export type Query = (text: string, values?: readonly unknown[]) => Promise<Rows>
 
 /** An SQL condition: this connection is in a transaction that the client has marked, or in one around it. */
 export const IS_INSIDE = "coalesce(current_setting('cairn.mark_0', true), '') <> ''";
+
+const BLOCKED_MS = 250;
 
 let transactions = 0;
 
@@ -19,6 +22,8 @@ export class TransactionMarks implements Marks {
   /** Tells these marks from those of an earlier part of the same outer transaction. */
   readonly #value = `'${++transactions}'`;
   #count = 0;
+  /** A mark whose statement waits for another. No later savepoint can have been awaited yet. */
+  #blocked: number | undefined;
   #first: Promise<unknown> | undefined;
   #shared: Promise<number> | undefined;
 
@@ -43,7 +48,8 @@ export class TransactionMarks implements Marks {
   /** Messages that are sent together share a mark: no savepoint can have been awaited between them. */
   async set(): Promise<number> {
     if (this.#first === undefined) return 0;
-    this.#shared ??= this.#setNext();
+    if (this.#blocked !== undefined) return this.#blocked;
+    this.#shared ??= this.#setOrQueue();
     queueMicrotask(() => {
       this.#shared = undefined;
     });
@@ -69,10 +75,24 @@ export class TransactionMarks implements Marks {
     return kept;
   }
 
-  #setNext(): Promise<number> {
+  /** An open cursor blocks the connection, and its reader may be waiting for this send. */
+  async #setOrQueue(): Promise<number> {
+    const mark = this.#count;
+    const setting = this.#setNext();
+    if (await endsWithin(BLOCKED_MS, setting)) return mark;
+    this.#blocked = mark;
+    const unblocking = setting.finally(() => {
+      this.#blocked = undefined;
+    });
+    this.#first = Promise.all([this.#first, unblocking]);
+    this.#first.catch(() => {});
+    return mark;
+  }
+
+  #setNext(): Promise<unknown> {
     const mark = this.#count++;
     // Not `select set_config`: after a query, the transaction could not set its isolation level.
-    return this.#query(`set local cairn.mark_${mark} = ${this.#value}`).then(() => mark);
+    return this.#query(`set local cairn.mark_${mark} = ${this.#value}`);
   }
 }
 

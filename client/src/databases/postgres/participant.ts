@@ -36,7 +36,7 @@ export const openParticipant = async <Tx>(
   // A client of `pg` and TypeORM's data source have methods with the same names.
   if (!has("query") || (isPool ? !has("connect") || has("escapeLiteral") : has("createQueryRunner"))) {
     throw new TypeError(
-      'withPostgres needs a pool of pg, or the adapter of an ORM, such as fromKnex(knex) from "cairn-client/knex"',
+      `withPostgres needs a pool of pg, not ${given ? `this ${typeof given}` : given}. For an ORM, pass its adapter, such as fromKnex(knex)`,
     );
   }
   const sql = new Sql((isPool ? fromPool(given as PgPool) : given) as Database<Tx>, isPool);
@@ -53,7 +53,11 @@ export const recover = async <Tx>(participant: Participant<Tx>): Promise<void> =
   await identity.checkForCopies({ signal: coordinator.background.signal });
   await commitUnderFormerIds(participant);
   const { branches, isComplete } = await recoverBranches(coordinator, identity.id);
-  if (isComplete) await records.deleteOld(branches.map(({ gtrid }) => gtrid));
+  if (isComplete)
+    await records.deleteOld(
+      identity.id,
+      branches.map(({ gtrid }) => gtrid),
+    );
 };
 
 /** A commit record is a proof in every copy of the database. A missing one is not, so nothing is rolled back here. */

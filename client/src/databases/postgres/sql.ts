@@ -1,3 +1,4 @@
+import { fromKnex } from "../../adapters/knex.ts";
 import type { Database } from "./database.ts";
 import { endedByOthers, IS_INSIDE, type Query, TransactionMarks } from "./marks.ts";
 import { inOrder } from "./placeholders.ts";
@@ -54,6 +55,17 @@ export class Sql<Tx> {
     return async (text, values) => (await this.query(tx, text, values)).rows;
   }
 
+  /** For a transaction that the application has begun. An application with a pool may use knex beside it. */
+  inForeign(tx: Tx): Query {
+    const { query, raw, isTransaction, totalCount } = Object(tx);
+    if (this.isPool && raw && isTransaction)
+      return async (text, values = []) => (await fromKnex(Object(tx)).query(undefined, text, values)).rows;
+    if (this.isPool ? typeof query === "function" && totalCount === undefined : tx) return this.in(tx);
+    throw new TypeError(
+      "within() needs a transaction: a client of the pool, or one of the ORM whose adapter withPostgres has",
+    );
+  }
+
   /** Runs a statement in no transaction. */
   readonly outside: Query = this.in(undefined);
 
@@ -88,7 +100,9 @@ export class Sql<Tx> {
   ): Promise<R> {
     return this.transaction(async (open) => {
       await open.query("set transaction isolation level read committed");
-      const others = Object.entries(settings).map(([name, value]) => `set_config('${name}', '${value}', true)`);
+      // Other processes need the same rows, so one that freezes must not keep its locks.
+      const all = { idle_in_transaction_session_timeout: "10s", ...settings };
+      const others = Object.entries(all).map(([name, value]) => `set_config('${name}', '${value}', true)`);
       await open.query(`select concat(${[MAKE_DURABLE, ...others].join()})`);
       return work(open.query, open);
     });
