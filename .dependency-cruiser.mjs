@@ -35,7 +35,7 @@ const matrix = {
   "shared/transport": [domain, awsErrors, awsSdk, pure, timers, sqlite],
   "shared/broker": [domain, records, ports, log, pure, timers],
   "shared/api": [domain, "^node_modules/zod/", pure],
-  "shared/edge": [domain, ports, log, api, "^node_modules/(@middy|zod)/", awsLambdaTypes, pure],
+  "shared/edge": [domain, ports, log, api, "^node_modules/(@middy|zod|fast-xml-builder)/", awsLambdaTypes, pure],
   "shared/telemetry": ["^async_hooks$"],
   "shared/runtime": [domain, store, transport, log, "^shared/broker/", awsSdk],
   // Handlers must recognize refusals, and return a store's status as it is exported to files.
@@ -68,7 +68,7 @@ const matrix = {
     store,
     api,
     resources,
-    "^shared/(broker/|version)",
+    "^shared/(broker/|edge/sqs/|version)",
     "^client/src/",
     "^local/",
     anyPackage,

@@ -5,6 +5,7 @@ import { version } from "../shared/version.ts";
 import { CairnCommand } from "./command.ts";
 import { Failure } from "./failure.ts";
 import { printable } from "./output.ts";
+import { addProxyCommand } from "./proxy/command.ts";
 import { addOperatorCommands } from "./service/command.ts";
 import { addStartCommand } from "./start.ts";
 import { addStoreCommands } from "./store/command.ts";
@@ -29,6 +30,7 @@ The exit code is 0, or 2 if something is left for you to do, or 1 after an error
   );
 
 addStartCommand(program);
+addProxyCommand(program);
 
 program.commandsGroup("Find and fix problems:");
 addOperatorCommands(program);

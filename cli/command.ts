@@ -43,3 +43,5 @@ export const secondsOf = (text: string): number => {
   if (count === undefined) throw new InvalidArgumentError("It must be a time such as 30s, 5m, 2h or 1d.");
   return Number(count) * (unitSeconds[unit] ?? 1);
 };
+
+export const portOf = (text: string): number => (text === "0" ? 0 : countUpTo(65_535)(text));

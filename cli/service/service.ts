@@ -1,4 +1,4 @@
-import { type AwsCredentials, Connection, serviceUrl } from "../../client/src/connection.ts";
+import { type AwsCredentials, Connection, type ConnectionOptions, serviceUrl } from "../../client/src/connection.ts";
 import { CairnError } from "../../client/src/errors.ts";
 import { Failure } from "../failure.ts";
 
@@ -16,16 +16,27 @@ const ANSWERED_MS = 10_000;
 /** A purge, a redrive or a search works for as long as the gateway allows. */
 const WORKING_MS = 30_000;
 
-export const connect = async (at: { readonly url?: string; readonly region?: string }): Promise<Service> => {
+interface Address {
+  readonly url?: string;
+  readonly region?: string;
+}
+
+/** Where the service is, and the operator's credentials for it. */
+export const accessTo = async (at: Address): Promise<ConnectionOptions & { readonly url: string }> => {
   const url = urlOf(at.url);
   const token = process.env.CAIRN_TOKEN?.trim() || undefined;
-  const connection = new Connection({
+  return {
     url,
     ...(at.region !== undefined && { region: at.region }),
     ...(token !== undefined && { token }),
     ...(token === undefined && url.startsWith("https:") && { credentials: await awsCredentials() }),
-  });
-  await checkAnswers(connection, url);
+  };
+};
+
+export const connect = async (at: Address): Promise<Service> => {
+  const access = await accessTo(at);
+  const connection = new Connection(access);
+  await checkAnswers(connection, access.url);
   let aheadMs = 0;
   const onAnswer = (headers: Pick<Headers, "get">): void => {
     // The header has whole seconds. The end of that second is not before anything that the response mentions.

@@ -1,123 +1,23 @@
-import { randomUUID } from "node:crypto";
-import { once } from "node:events";
-import { createServer, type IncomingMessage, type Server, type ServerResponse } from "node:http";
-import type { AddressInfo, Socket } from "node:net";
-import { StartFailure } from "../start-failure.ts";
-import { drain, readBody } from "./body.ts";
-import { type Gateway, type GatewayOptions, openGateway, replyTo } from "./gateway.ts";
+import { readBody } from "./body.ts";
+import { type GatewayOptions, openGateway, replyTo } from "./gateway.ts";
 import { pageFor } from "./pages.ts";
-import { problemReply, type Reply, send } from "./reply.ts";
-import { foreignPage } from "./web-pages.ts";
-
-export interface Listening {
-  /** Default: 0, any free port. */
-  readonly port?: number | undefined;
-  /** The address to listen on, as in a URL. Default: 127.0.0.1. */
-  readonly host?: string;
-  /** More names by which callers may know the service. */
-  readonly allowHosts?: readonly string[];
-  /** How long `close` waits for running calls. Default: 3 s. */
-  readonly shutdownMs?: number;
-}
-
-export interface ServeOptions extends GatewayOptions, Listening {
-  /** For the Date header, with which clients compare the end of a lease. */
-  readonly clock?: (() => number) | undefined;
-}
-
-/** `close` stops listening, waits for running calls, and then closes all connections. */
-export interface HttpApi {
-  readonly baseUrl: string;
-  readonly port: number;
-  close(): Promise<void>;
-}
+import { type HttpApi, type ServerOptions, startServer } from "./server.ts";
 
 /** The limit of API Gateway. */
 const maxBodyBytes = 10 * 1024 * 1024;
-const shutdownTimeoutMs = 3_000;
 
 /**
  * Serves the routes like an HTTP API with payload format 2.0. The handlers run in this process. Throws
  * `StartFailure` if a handler is missing or the port is in use.
  */
-export async function serve(options: ServeOptions): Promise<HttpApi> {
-  const { host = "127.0.0.1", allowHosts = [], clock = Date.now, shutdownMs = shutdownTimeoutMs } = options;
-  const site: Site = { gateway: await openGateway(options), names: [host, ...allowHosts], clock };
-  // Longer than the minute for which many clients keep a connection.
-  const server = createServer({ keepAliveTimeout: 65_000 }, (request, response) => {
-    void answer(site, request, response, server);
+export async function serve(options: GatewayOptions & ServerOptions): Promise<HttpApi> {
+  const gateway = await openGateway(options);
+  return startServer(options, async (request, requestId) => {
+    const [path = ""] = (request.url ?? "").split("?");
+    // Tools that wait for a service ask with HEAD. Node leaves out the body of the response.
+    if (request.method === "HEAD" && path === "/health") request.method = "GET";
+    return (
+      (await pageFor(request, path)) ?? replyTo(gateway, request, () => readBody(request, maxBodyBytes), requestId)
+    );
   });
-  server.on("clientError", refuseUnreadable);
-  const port = await listen(server, host, options.port ?? 0);
-  return { port, baseUrl: `http://${host}:${port}`, close: () => close(server, shutdownMs) };
-}
-
-interface Site {
-  readonly gateway: Gateway;
-  readonly names: readonly string[];
-  readonly clock: () => number;
-}
-
-async function answer(site: Site, request: IncomingMessage, response: ServerResponse, server: Server): Promise<void> {
-  response.on("error", () => {});
-  const requestId = randomUUID();
-  let reply: Reply;
-  try {
-    reply = await replyOf(site, request, requestId);
-  } catch {
-    // The client closed the connection while it was sending.
-    response.destroy();
-    return;
-  }
-  if (!request.complete || !server.listening) response.setHeader("connection", "close");
-  response.setHeader("apigw-requestid", requestId);
-  response.setHeader("date", new Date(site.clock()).toUTCString());
-  send(response, reply);
-  await drain(request, shutdownTimeoutMs);
-  response.end();
-}
-
-async function replyOf({ gateway, names }: Site, request: IncomingMessage, requestId: string): Promise<Reply> {
-  const refused = foreignPage(request.headers, [...names, calledAddress(request.socket)]);
-  if (refused !== undefined) return problemReply({ refusal: "forbidden", detail: refused });
-  const [path = ""] = (request.url ?? "").split("?");
-  // Tools that wait for a service ask with HEAD. Node leaves out the body of the response.
-  if (request.method === "HEAD" && path === "/health") request.method = "GET";
-  return (await pageFor(request, path)) ?? replyTo(gateway, request, () => readBody(request, maxBodyBytes), requestId);
-}
-
-/** As in a URL. A service that listens on all addresses learns each of them from a call. */
-function calledAddress({ localAddress = "127.0.0.1" }: Socket): string {
-  const address = localAddress.replace(/^::ffff:/, "");
-  return address.includes(":") ? `[${address}]` : address;
-}
-
-async function listen(server: Server, host: string, port: number): Promise<number> {
-  try {
-    await once(server.listen({ port, host: host.replace(/^\[|\]$/g, "") }), "listening");
-  } catch (error) {
-    const { code, message } = error as NodeJS.ErrnoException;
-    if (code === "EADDRINUSE") throw new StartFailure(`port ${port} is in use: set PORT to another one`);
-    throw new StartFailure(`cannot listen on ${host}:${port}: ${message}`);
-  }
-  return (server.address() as AddressInfo).port;
-}
-
-async function close(server: Server, withinMs: number): Promise<void> {
-  const timer = setTimeout(() => server.closeAllConnections(), withinMs);
-  await once(server.close(), "close");
-  clearTimeout(timer);
-}
-
-/** Responds to data that is not an HTTP request, and to headers that are too long. */
-function refuseUnreadable(error: NodeJS.ErrnoException, socket: Socket): void {
-  if (error.code === "ECONNRESET" || !socket.writable) return;
-  const tooLong = error.code === "HPE_HEADER_OVERFLOW";
-  const { headers, body } = problemReply({
-    refusal: "invalid-argument",
-    detail: tooLong ? "the request's headers are too long" : "this is not an HTTP request",
-  });
-  const fields = Object.entries({ ...headers, "content-length": body.length, connection: "close" });
-  const head = fields.map(([name, value]) => `${name}: ${value}\r\n`).join("");
-  socket.end(`HTTP/1.1 400 Bad Request\r\n${head}\r\n${body.toString()}`);
 }

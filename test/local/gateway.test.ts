@@ -1,6 +1,7 @@
 import { afterEach, describe, expect, test } from "vitest";
 import type { Handler } from "../../local/handlers.ts";
-import { type HttpApi, serve } from "../../local/http/serve.ts";
+import { serve } from "../../local/http/serve.ts";
+import type { HttpApi } from "../../local/http/server.ts";
 import type { Route } from "../../shared/api/route.ts";
 import { exchange, flood } from "./raw-http.ts";
 

@@ -1,5 +1,6 @@
 import { afterAll, beforeAll, describe, expect, test } from "vitest";
-import { type HttpApi, serve } from "../../local/http/serve.ts";
+import { serve } from "../../local/http/serve.ts";
+import type { HttpApi } from "../../local/http/server.ts";
 import type { Route } from "../../shared/api/route.ts";
 import { exchange } from "./raw-http.ts";
 
