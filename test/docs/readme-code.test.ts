@@ -1,6 +1,6 @@
 import { type ChildProcess, spawn } from "node:child_process";
 import { once } from "node:events";
-import { mkdtempSync, rmSync, symlinkSync, writeFileSync } from "node:fs";
+import { mkdirSync, mkdtempSync, rmSync, symlinkSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { fileURLToPath } from "node:url";
@@ -16,6 +16,10 @@ const postgres = usePostgres();
 /** A project with the packages of this repository. */
 const project = mkdtempSync(join(tmpdir(), "cairn-readme-code-"));
 symlinkSync(fileURLToPath(new URL("../../node_modules", import.meta.url)), join(project, "node_modules"));
+// The repository itself is `cairn-server`.
+const app = join(project, "app");
+mkdirSync(join(app, "node_modules"), { recursive: true });
+symlinkSync(fileURLToPath(new URL("../../", import.meta.url)), join(app, "node_modules/cairn-server"));
 afterAll(() => rmSync(project, { recursive: true }));
 
 let running: ChildProcess | undefined;
@@ -26,7 +30,7 @@ const codeOf = (path: string): readonly string[] =>
 
 /** Starts the code in a process of its own, whose errors fail the test's next look at the output. */
 function start(code = ""): { readonly output: () => string; readonly ended: Promise<unknown> } {
-  const file = join(project, "code.mjs");
+  const file = join(app, "code.mjs");
   writeFileSync(file, code);
   const child = spawn(process.execPath, ["--conditions=cairn-source", file], {
     env: { ...process.env, ...postgres.env, CAIRN_URL: service.baseUrl },

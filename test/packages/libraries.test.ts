@@ -63,16 +63,9 @@ it.each([
 
 const entries = ["cairn-cdk", ...Object.keys(manifest.exports).map((path) => join(manifest.name, path))];
 
-it.each(entries)(
-  "import and require of %s give the same values, also where require loads no ES module",
-  async (name) => {
-    const script = `import("${name}").then((imported) => {
-    for (const [key, value] of Object.entries(require("${name}"))) console.log(imported[key] === value);
-  })`;
-
-    expect(await project.run("node", "--no-experimental-require-module", "--eval", script)).toMatch(/^(true\n)+$/);
-  },
-);
+it.each(entries)("import and require of %s give the same values", async (name) => {
+  expect(await project.hasOneCopyOf(name)).toBe(true);
+});
 
 it("both work in Jest without settings", async () => {
   project.write(

@@ -52,6 +52,14 @@ export class Project {
     await this.run("npm", "install", "--prefer-offline", "--no-audit", "--no-fund", ...packages);
   }
 
+  /** Whether `import` and `require` give the same values, even where `require` can't load ES modules. */
+  async hasOneCopyOf(name: string): Promise<boolean> {
+    const script = `import("${name}").then((imported) => {
+      for (const [key, value] of Object.entries(require("${name}"))) console.log(imported[key] === value);
+    })`;
+    return /^(true\n)+$/.test(await this.run("node", "--no-experimental-require-module", "--eval", script));
+  }
+
   /** Returns the path of the tarball. */
   async pack(...args: readonly string[]): Promise<string> {
     return join(this.folder, (await this.run("npm", "pack", "--silent", ...args)).trim());

@@ -1,0 +1,40 @@
+/** Builds the package `cairn-server` into `dist/`: `startCairn`, the command, and the client. */
+import { execFileSync } from "node:child_process";
+import { readFileSync, rmSync, writeFileSync } from "node:fs";
+import { createRequire } from "node:module";
+import { fileURLToPath } from "node:url";
+import { type BuildOptions, build } from "esbuild";
+import ts from "typescript";
+import manifest from "../../package.json" with { type: "json" };
+
+process.chdir(fileURLToPath(new URL("../../", import.meta.url)));
+rmSync("dist", { recursive: true, force: true });
+
+const common: BuildOptions = { bundle: true, platform: "node", target: "node22", logLevel: "warning" };
+
+await build({
+  ...common,
+  entryPoints: ["cli/cairn.ts"],
+  outdir: "dist/cli",
+  format: "esm",
+  splitting: true,
+  packages: "external",
+});
+
+// Jest loads only CommonJS. middy has no such build, so it becomes a part of ours.
+const [copyright] = /^(\/\/.*\n)*/.exec(readFileSync("node_modules/@middy/core/index.js", "utf8")) ?? [];
+await build({
+  ...common,
+  entryPoints: ["local/index.ts"],
+  outfile: "dist/index.cjs",
+  format: "cjs",
+  external: Object.keys(manifest.dependencies).filter((name) => !name.startsWith("@middy/")),
+  footer: { js: `// This file contains middy:\n${copyright}` },
+});
+const names = Object.keys(createRequire(import.meta.url)(`${process.cwd()}/dist/index.cjs`));
+writeFileSync("dist/index.js", `export { ${names.join(", ")} } from "./index.cjs";\n`);
+
+const { outputText: types } = ts.transpileDeclaration(readFileSync("local/index.ts", "utf8"), {});
+for (const file of ["dist/index.d.ts", "dist/index.d.cts"]) writeFileSync(file, types);
+
+execFileSync(process.execPath, ["scripts/build/client.mjs", "dist/client"], { stdio: "inherit" });
