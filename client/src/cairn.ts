@@ -1,4 +1,5 @@
 import { Connection, type ConnectionOptions } from "./connection.ts";
+import { Exchange } from "./exchange.ts";
 import { Queue, type QueueOptions } from "./queue.ts";
 import { bodyOf, Collector, callBranch, isEmpty, markEnded, newGtrid, type Outgoing } from "./transaction.ts";
 
@@ -36,6 +37,21 @@ export class Cairn {
    */
   queue<T = unknown>(name: string, options: QueueOptions<T> = {}): Queue<T> {
     return new Queue(this.connection, name, options);
+  }
+
+  /**
+   * Returns an exchange by its name, without calling the service. A `schema` checks each body that is published.
+   *
+   * @example
+   * import { Cairn } from "cairn-client";
+   *
+   * const events = new Cairn().exchange<{ item: string }>("events");
+   * await events.create({ type: "topic" });
+   * await events.bind("receipts", "order.*");
+   * await events.publish("order.paid", { item: "coffee" });
+   */
+  exchange<T = unknown>(name: string, options: QueueOptions<T> = {}): Exchange<T> {
+    return new Exchange(this.connection, name, options);
   }
 
   /**

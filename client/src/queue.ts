@@ -1,9 +1,10 @@
 import { randomUUID } from "node:crypto";
 import type { StandardSchemaV1 } from "@standard-schema/spec";
-import type { Enqueued, MessageInput, Queue as QueueForm } from "./api.ts";
+import type { Enqueued, MessageInput, Purged, Queue as QueueForm, QueueWithStats } from "./api.ts";
 import { Batcher, type Share } from "./batcher.ts";
 import type { Connection } from "./connection.ts";
 import { type BatchOptions, type ConsumeOptions, Consumer, type Handler } from "./consumer.ts";
+import { deleteResource } from "./delete.ts";
 import { type DeliveriesOptions, type Delivery, deliveriesOf } from "./deliveries.ts";
 import { encodeMessage } from "./encoding.ts";
 import { Leases } from "./leases.ts";
@@ -36,6 +37,41 @@ export interface QueueOptions<T> {
 
 /** The service describes them at `/docs`. */
 export type QueueSettings = Omit<QueueForm, "queue">;
+
+/**
+ * The messages of a queue, by state.
+ *
+ * @example
+ * import { Cairn, type QueueStats } from "cairn-client";
+ *
+ * const depth = ({ available, leased, held }: QueueStats) => available + leased + held;
+ * console.log(depth(await new Cairn().queue("orders").stats()));
+ */
+export interface QueueStats {
+  readonly available: number;
+  /** With a consumer, or delayed. */
+  readonly leased: number;
+  /** Accepted by a transaction that has not ended. */
+  readonly held: number;
+  /** This and the next three count since the queue was created. */
+  readonly enqueued: number;
+  readonly settled: number;
+  readonly deadLettered: number;
+  readonly dropped: number;
+  /** Null for an empty queue. */
+  readonly oldestAgeSeconds: number | null;
+  /** False if the queue is too long to count: `available` is then an estimate. */
+  readonly exact: boolean;
+}
+
+interface DeleteOptions {
+  /** Refuses if the queue has messages. */
+  readonly ifEmpty?: boolean;
+  /** Refuses if messages are leased or held, or if the queue is bound to an exchange. */
+  readonly ifUnused?: boolean;
+  /** Deletes it even if it is the dead-letter queue of others, which then drop their dead letters. */
+  readonly force?: boolean;
+}
 
 /**
  * A queue of messages of one type.
@@ -72,6 +108,78 @@ export class Queue<T = unknown> {
    */
   async create(settings: Partial<QueueSettings> = {}): Promise<void> {
     await this.#connection.call("PUT", `/queues/${this.name}`, { body: settings });
+  }
+
+  /**
+   * Changes the given settings, and returns all of them. They apply everywhere within 30 s.
+   *
+   * @example
+   * import { Cairn } from "cairn-client";
+   *
+   * await new Cairn().queue("receipts").change({ messageTtlSeconds: 86_400 });
+   */
+  async change(settings: Partial<QueueSettings>): Promise<QueueSettings> {
+    const { queue: _, ...all } = await this.#connection.call<QueueForm>("PATCH", `/queues/${this.name}`, {
+      body: settings,
+    });
+    return all;
+  }
+
+  /**
+   * Counts the messages. The service reads up to 10,000 records for that, so don't call it for each message.
+   *
+   * @example
+   * import { Cairn } from "cairn-client";
+   *
+   * const { available, oldestAgeSeconds } = await new Cairn().queue("orders").stats();
+   * console.log(`${available} orders wait, for up to ${oldestAgeSeconds ?? 0} s`);
+   */
+  async stats(): Promise<QueueStats> {
+    const { stats } = await this.#connection.call<QueueWithStats>("GET", `/queues/${this.name}`);
+    return {
+      available: Number(stats.available),
+      leased: Number(stats.leased),
+      held: Number(stats.held),
+      enqueued: Number(stats.enqueued),
+      settled: Number(stats.settled),
+      deadLettered: Number(stats.deadLettered),
+      dropped: Number(stats.dropped),
+      oldestAgeSeconds: stats.oldestAgeSeconds,
+      exact: stats.exact ?? true,
+    };
+  }
+
+  /**
+   * Deletes all available messages, or those with the given sequences (up to 500), and returns how many. Leased, delayed and
+   * held messages stay. A message that is sent before it resolves may be deleted, too.
+   *
+   * @example
+   * import { Cairn } from "cairn-client";
+   *
+   * console.log("deleted", await new Cairn().queue("receipts").purge());
+   */
+  async purge(sequences?: readonly string[]): Promise<number> {
+    let count = 0;
+    for (let more = sequences?.length !== 0; more; ) {
+      const answer = await this.#connection.call<Purged>("POST", `/queues/${this.name}/purge`, { body: { sequences } });
+      count += answer.purged;
+      more = answer.more;
+    }
+    return count;
+  }
+
+  /**
+   * Deletes the queue. Its messages go to its dead-letter queue, or are dropped if it has none.
+   *
+   * @example
+   * import { Cairn } from "cairn-client";
+   *
+   * const replies = new Cairn().queue("replies");
+   * await replies.create();
+   * await replies.delete({ ifEmpty: true });
+   */
+  async delete(options: DeleteOptions = {}): Promise<void> {
+    await deleteResource(this.#connection, `/queues/${this.name}`, options);
   }
 
   /**
@@ -176,9 +284,9 @@ export class Queue<T = unknown> {
 }
 
 /** @internal In a path, `undefined` would be a name, and a slash would lead to another route. */
-export const checkName = (name: unknown): string => {
-  if (typeof name === "string" && /^[\w.-]+$/.test(name)) return name;
-  throw new TypeError(`a queue needs a name with characters of A-Z a-z 0-9 . _ -, not ${JSON.stringify(name)}`);
+export const checkName = (name: unknown, kind = "a queue"): string => {
+  if (typeof name === "string" && /^(?!\.\.?$)[\w.-]+$/.test(name)) return name;
+  throw new TypeError(`${kind} needs a name with characters of A-Z a-z 0-9 . _ -, not ${JSON.stringify(name)}`);
 };
 
 const sharesOfCall = (messages: readonly MessageInput[]): readonly Share[] => [
