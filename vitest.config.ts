@@ -20,7 +20,7 @@ const slowFiles = [
   "test/support/needs-postgres.test.ts",
   "test/history/soak.test.ts",
   "test/local/{data-folder,event-source,setup,start,stream-source}.test.ts",
-  "test/tools/{cairn-identify,cairn-package,cairn-service,cairn-store,layers}.test.ts",
+  "test/tools/{cairn-everyday,cairn-identify,cairn-package,cairn-service,cairn-store,layers}.test.ts",
 ];
 
 /** In CI nothing is left out: a missing PostgreSQL fails these tests. */

@@ -3,6 +3,10 @@
 import { CommanderError } from "commander";
 import { version } from "../shared/version.ts";
 import { CairnCommand } from "./command.ts";
+import { addExchangeCommands } from "./everyday/exchanges.ts";
+import { addQueueCommands } from "./everyday/queues.ts";
+import { addReceiveCommand } from "./everyday/receive.ts";
+import { addSendCommands } from "./everyday/send.ts";
 import { Failure } from "./failure.ts";
 import { printable } from "./output.ts";
 import { addProxyCommand } from "./proxy/command.ts";
@@ -31,6 +35,12 @@ The exit code is 0, or 2 if something is left for you to do, or 1 after an error
 
 addStartCommand(program);
 addProxyCommand(program);
+
+program.commandsGroup("Everyday work:");
+addQueueCommands(program);
+addSendCommands(program);
+addReceiveCommand(program);
+addExchangeCommands(program);
 
 program.commandsGroup("Find and fix problems:");
 addOperatorCommands(program);

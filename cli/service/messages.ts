@@ -1,7 +1,7 @@
 import type { Message, MessagePage, Purged, QueueWithStats, Redriven } from "../../client/src/api.ts";
 import { textTable } from "../text-table.ts";
 import { firstPage } from "./pages.ts";
-import { queuePath } from "./paths.ts";
+import { queueOf, queuePath } from "./paths.ts";
 import { age, counted, left, oneLine, paragraphs, type Report, type Steps } from "./report.ts";
 import type { Service } from "./service.ts";
 import { typed } from "./typed.ts";
@@ -134,17 +134,15 @@ export const redrive = async (
 
 /** Without `sequences`, deletes all available messages. */
 export const purge = async (service: Service, queue: string, sequences: readonly string[]): Promise<Report> => {
-  const body = sequences.length > 0 ? { sequences } : {};
-  const purged: Purged = await service.call("POST", `${queuePath(queue)}/purge`, body);
-  const isMissing = !purged.more && purged.purged < sequences.length;
+  const purged = await queueOf(service, queue).purge(sequences.length > 0 ? sequences : undefined);
+  const isMissing = purged < sequences.length;
   return {
-    data: purged,
+    data: { purged, more: false } satisfies Purged,
     text: paragraphs(
-      `Deleted ${counted(purged.purged, "message")} of ${queue}.`,
-      isMissing && notAvailable(sequences.length - purged.purged),
-      purged.more && goOn,
+      `Deleted ${counted(purged, "message")} of ${queue}.`,
+      isMissing && notAvailable(sequences.length - purged),
     ),
-    isOpen: purged.more || isMissing,
+    isOpen: isMissing,
   };
 };
 

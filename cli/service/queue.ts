@@ -1,10 +1,11 @@
 import type { EndedLeases, LeasePage, Queue } from "../../client/src/api.ts";
+import type { QueueSettings } from "../../client/src/queue.ts";
 import { changeBody } from "../../shared/api/requests/queues.ts";
 import { Failure } from "../failure.ts";
 import { textTable } from "../text-table.ts";
 import { holdersOf, SEARCHED } from "./branches.ts";
 import { pagesOf } from "./pages.ts";
-import { queuePath } from "./paths.ts";
+import { queueOf, queuePath } from "./paths.ts";
 import {
   isNearlyFull,
   type Lease,
@@ -182,8 +183,8 @@ async function* leasedPages(service: Service, name: string, session?: string): A
 }
 
 /** `changes`: texts like `maxMessages=20`. */
-export const changeQueue = async (service: Service, name: string, changes: readonly string[]): Promise<Report> => {
-  const body = Object.fromEntries(
+export const settingsOf = (changes: readonly string[]): Partial<QueueSettings> =>
+  Object.fromEntries(
     changes.map((change) => {
       const [, setting, value] = /^(\w+)=(.+)$/.exec(change) ?? [];
       if (setting === undefined || value === undefined) {
@@ -193,7 +194,10 @@ export const changeQueue = async (service: Service, name: string, changes: reado
       return [setting, !isText && /^(0|[1-9]\d*|true|false|null)$/.test(value) ? JSON.parse(value) : value];
     }),
   );
-  const after: Queue = await service.call("PATCH", queuePath(name), body);
+
+export const changeQueue = async (service: Service, name: string, changes: readonly string[]): Promise<Report> => {
+  const body = settingsOf(changes);
+  const after: Queue = { queue: name, ...(await queueOf(service, name).change(body)) };
   return {
     data: after,
     text: [

@@ -1,9 +1,17 @@
-import { type AwsCredentials, Connection, type ConnectionOptions, serviceUrl } from "../../client/src/connection.ts";
+import { Cairn } from "../../client/src/cairn.ts";
+import {
+  type AwsCredentials,
+  type Connection,
+  type ConnectionOptions,
+  serviceUrl,
+} from "../../client/src/connection.ts";
 import { CairnError } from "../../client/src/errors.ts";
 import { Failure } from "../failure.ts";
 
 /** The HTTP API of a local or deployed service. */
 export interface Service {
+  readonly cairn: Cairn;
+  /** For what the client has no method for. */
   call<T>(method: "GET" | "POST" | "PATCH" | "DELETE", path: string, body?: object): Promise<T>;
   /** By the clock of the service, which the operator's may not agree with. */
   nowMs(): number;
@@ -35,7 +43,8 @@ export const accessTo = async (at: Address): Promise<ConnectionOptions & { reado
 
 export const connect = async (at: Address): Promise<Service> => {
   const access = await accessTo(at);
-  const connection = new Connection(access);
+  const cairn = new Cairn(access);
+  const { connection } = cairn;
   await checkAnswers(connection, access.url);
   let aheadMs = 0;
   const onAnswer = (headers: Pick<Headers, "get">): void => {
@@ -44,6 +53,7 @@ export const connect = async (at: Address): Promise<Service> => {
     if (Number.isFinite(answeredAtMs)) aheadMs = answeredAtMs - Date.now();
   };
   return {
+    cairn,
     async call<T>(method: string, path: string, body?: object): Promise<T> {
       const options = { onAnswer, waitMs: WORKING_MS, ...(body !== undefined && { body }) };
       try {

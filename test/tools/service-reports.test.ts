@@ -1,14 +1,15 @@
 /** What the command line makes of responses that a real service seldom gives. */
 import { expect, it } from "vitest";
 import { showMessages } from "../../cli/service/messages.ts";
-import { changeQueue, showQueue } from "../../cli/service/queue.ts";
+import { settingsOf, showQueue } from "../../cli/service/queue.ts";
 import { showQueues } from "../../cli/service/queues.ts";
 import type { Service } from "../../cli/service/service.ts";
 import { showSession } from "../../cli/service/sessions.ts";
-import { CairnError } from "../../client/src/errors.ts";
+import { Cairn, CairnError } from "../../client/src/index.ts";
 
 /** Answers GET requests by their path. Every other path does not exist. */
 const serviceWith = (answers: Readonly<Record<string, object>>): Service => ({
+  cairn: new Cairn(),
   async call<T>(_method: string, path: string): Promise<T> {
     const answer = answers[path];
     if (answer === undefined) throw new CairnError({ code: "not-found", detail: `${path} does not exist` });
@@ -91,17 +92,8 @@ it.each([
   ["maxMessages=42", { maxMessages: 42 }],
   ["strictOrder=true", { strictOrder: true }],
   ["overflow=ring", { overflow: "ring" }],
-])("`queue --set %s` sends the type that the setting has", async (change, expected) => {
-  const sent: unknown[] = [];
-  const service: Service = {
-    async call<T>(_method: string, _path: string, body?: object): Promise<T> {
-      sent.push(body);
-      return {} as T;
-    },
-    nowMs: () => 0,
-  };
-  await changeQueue(service, "orders", [change]);
-  expect(sent).toEqual([expected]);
+])("`queue --set %s` sends the type that the setting has", (change, expected) => {
+  expect(settingsOf([change])).toEqual(expected);
 });
 
 it("`messages` repeats its options in the command for the next page", async () => {

@@ -1,0 +1,125 @@
+import { isUtf8 } from "node:buffer";
+import { randomUUID } from "node:crypto";
+import type { Enqueued, MessageInput } from "../../client/src/api.ts";
+import { MESSAGE_BYTES } from "../../shared/domain/limits.ts";
+import { type CairnCommand, repeated, secondsOf } from "../command.ts";
+import { Failure, misuse } from "../failure.ts";
+import { onService, serviceCommand } from "../service/action.ts";
+import { exchangePath, queuePath } from "../service/paths.ts";
+import type { Report } from "../service/report.ts";
+import type { Service } from "../service/service.ts";
+import { pairsOf } from "./pairs.ts";
+
+interface Options
+  extends Pick<MessageInput, "contentType" | "group" | "deduplicationId" | "correlationId" | "replyTo"> {
+  readonly id?: string;
+  readonly header?: readonly string[];
+  readonly delay?: number;
+  readonly ttl?: number;
+  readonly key?: string;
+}
+
+const BODY = "Without BODY, the standard input is the body. It is sent unchanged, as JSON if it is JSON.";
+
+/** `cairn send` and `cairn publish`. */
+export function addSendCommands(program: CairnCommand): void {
+  withMessageOptions(serviceCommand(program, "send <QUEUE> [BODY]"))
+    .explain("Sends a message to a queue.", BODY)
+    .action(
+      onService(async (service, queue: string, body: string | undefined, options: Options) =>
+        post(service, queuePath(queue), { messages: [await messageOf(body, options)] }),
+      ),
+    );
+
+  withMessageOptions(serviceCommand(program, "publish <EXCHANGE> [BODY]"))
+    .explain("Sends a message through an exchange.", `Fails if it would reach no queue. ${BODY}`)
+    .option("--key <KEY>", "the routing key")
+    .action(
+      onService(async (service, exchange: string, body: string | undefined, options: Options) =>
+        post(service, exchangePath(exchange), {
+          messages: [await messageOf(body, options)],
+          routingKey: options.key,
+          mandatory: true,
+        }),
+      ),
+    );
+}
+
+const withMessageOptions = (command: CairnCommand): CairnCommand =>
+  command
+    .option("--content-type <TYPE>", "default: JSON, text or bytes, whichever the body is")
+    .option("--header <NAME=VALUE>", "a header with a text; repeatable", repeated)
+    .option("--group <GROUP>", "messages of a group are handled in order, one at a time")
+    .option("--delay <TIME>", "deliver it after this time, such as 30s or 2h", secondsOf)
+    .option("--ttl <TIME>", "let it expire after this time", secondsOf)
+    .option("--id <ID>", "its message id")
+    .option("--deduplication-id <ID>", "don't store it if a recent message had this id")
+    .option("--correlation-id <ID>", "the request that it belongs to")
+    .option("--reply-to <QUEUE>", "where the consumer should answer");
+
+/** Not the client's `send`, which takes values: parsing the user's JSON would round its large numbers. */
+async function post({ cairn }: Service, path: string, body: object): Promise<Report> {
+  const headers = { "idempotency-key": randomUUID() };
+  const { messages } = await cairn.connection.call<Enqueued>("POST", `${path}/messages`, { body, headers });
+  const sent = messages[0] as Enqueued["messages"][number];
+  return {
+    data: sent,
+    text: sent.duplicate
+      ? `Not sent again: it is a duplicate of message ${sent.messageId}.`
+      : `Sent message ${sent.messageId} to ${sent.queues.map(({ queue }) => queue).join(", ")}.`,
+  };
+}
+
+async function messageOf(given: string | undefined, options: Options): Promise<object> {
+  const { contentType, group, deduplicationId, correlationId, replyTo, id, header, delay, ttl } = options;
+  const headers = header && pairsOf("--header", header);
+  const bytes = given === undefined ? await readInput() : Buffer.from(given);
+  const isText = isUtf8(bytes) && !bytes.includes(0) && contentType !== BYTES;
+  const bodyEncoding = isText ? "utf8" : "base64";
+  const body = bytes.toString(bodyEncoding);
+  return {
+    body,
+    bodyEncoding,
+    contentType: contentType ?? (isText ? typeOfText(body) : BYTES),
+    messageId: id,
+    delaySeconds: delay,
+    ttlSeconds: ttl,
+    headers,
+    group,
+    deduplicationId,
+    correlationId,
+    replyTo,
+  };
+}
+
+const BYTES = "application/octet-stream";
+
+function typeOfText(text: string): string {
+  const trimmed = text.replace(/^\uFEFF/, "");
+  try {
+    JSON.parse(trimmed);
+    return "application/json";
+  } catch (error) {
+    // Most likely the shell has removed the quotes, and the consumer expects an object.
+    if (!/^\s*(\{|\[\s*[{"])/.test(trimmed)) return "text/plain";
+    throw new Failure([
+      `the body begins like JSON, but is none: ${(error as SyntaxError).message}`,
+      "put it in single quotes and correct it, or add --content-type text/plain",
+    ]);
+  }
+}
+
+async function readInput(): Promise<Buffer> {
+  const chunks: Buffer[] = [];
+  let bytes = 0;
+  for await (const chunk of process.stdin.isTTY ? [] : process.stdin) {
+    chunks.push(chunk);
+    bytes += chunk.length;
+    if (bytes > MESSAGE_BYTES)
+      throw new Failure([
+        `a message has at most ${MESSAGE_BYTES} bytes: store the data elsewhere, and send its address`,
+      ]);
+  }
+  if (bytes === 0) throw misuse("there is no body: give it as an argument, or on the standard input");
+  return Buffer.concat(chunks);
+}
