@@ -6,7 +6,6 @@ import { isObject, refusingNull } from "./requests/fields.ts";
 
 /** If the body has the wrong form, the refusal shows the schema's example. */
 export const parseBody = <T>(schema: z.ZodType<T>, body: unknown): T | Refusal => {
-  deleteNulls(schema, body);
   const parsed = isObject(body)
     ? parseWith(schema, body)
     : refuseFields({ path: "", message: "the body must be a JSON object" });
@@ -26,7 +25,7 @@ export const parseWith = <T>(schema: z.ZodType<T>, value: unknown, at = ""): T |
 };
 
 /** Python, Go and Java send null for a field that is not set. It stays where the schema gives it a meaning. */
-const deleteNulls = (schema: z.core.$ZodType, value: unknown): void => {
+export const deleteNulls = (schema: z.core.$ZodType, value: unknown): void => {
   if (typeof value !== "object" || value === null) return;
   const def = definitionOf(schema);
   if (def.type === "union") for (const option of def.options) deleteNulls(option, value);

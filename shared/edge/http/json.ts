@@ -10,8 +10,14 @@ interface Sent {
   readonly isBase64Encoded: boolean;
 }
 
-/** A missing body is an empty object. The value is wrapped, because a caller's JSON may look like a refusal. */
-export const readJson = ({ headers, body = "", isBase64Encoded }: Sent): { readonly value: unknown } | Refusal => {
+/** The value is wrapped, because a caller's JSON may look like a refusal. */
+interface Json {
+  readonly value: unknown;
+  readonly mayHaveNull?: boolean;
+}
+
+/** A missing body is an empty object. */
+export const readJson = ({ headers, body = "", isBase64Encoded }: Sent): Json | Refusal => {
   if (body === "") return { value: {} };
   const bytes = isBase64Encoded ? Buffer.from(body, "base64") : undefined;
   const text = bytes?.toString() ?? body;
@@ -28,7 +34,7 @@ export const readJson = ({ headers, body = "", isBase64Encoded }: Sent): { reado
   try {
     const value: unknown = JSON.parse(json);
     const marked = withRoundedAsInfinite(json);
-    return { value: marked === json ? value : JSON.parse(marked) };
+    return { value: marked === json ? value : JSON.parse(marked), mayHaveNull: json.includes("null") };
   } catch (error) {
     if (error instanceof SyntaxError) return refuse(syntaxError(json, error));
     throw error;

@@ -1,7 +1,7 @@
 /** Parses requests into domain values. Refusals name the invalid field and say what is allowed. */
 import * as z from "zod";
 import type { Description } from "../../api/description.ts";
-import { parseBody, parseWith } from "../../api/validation.ts";
+import { deleteNulls, parseBody, parseWith } from "../../api/validation.ts";
 import { ERRORS_PER_ANSWER } from "../../domain/limits.ts";
 import type { TraceContext } from "../../domain/message.ts";
 import { isName, NAME_SHAPE } from "../../domain/name.ts";
@@ -54,10 +54,12 @@ export const parseCall = (spec: Description, event: HttpEvent): Call | Refusal =
   if (isRefusal(names)) return names;
   const headers = parseHeaders(event);
   if (isRefusal(headers)) return headers;
-  const query = parseQuery<object>(spec.query ?? nothing, event);
+  const query =
+    spec.query === undefined && event.rawQueryString === "" ? {} : parseQuery<object>(spec.query ?? nothing, event);
   if (isRefusal(query)) return query;
   const raw = readJson(event);
   if (isRefusal(raw)) return raw;
+  if (raw.mayHaveNull) deleteNulls(spec.body ?? nothing, raw.value);
   const body = parseBody<object>(spec.body ?? nothing, raw.value);
   if (isRefusal(body)) return body;
   const name = (parameter: string): string => {
