@@ -1,4 +1,4 @@
-import { queueRoutes } from "../../shared/api/routes/queues.ts";
+import { messageRoutes } from "../../shared/api/routes/messages.ts";
 import { browse } from "../../shared/broker/queues/browse.ts";
 import { isoTime } from "../../shared/edge/http/responses/fields.ts";
 import { messageResponse, stateResponse } from "../../shared/edge/http/responses/messages.ts";
@@ -7,7 +7,7 @@ import { route } from "../../shared/route.ts";
 const anyState = ["available", "delayed", "leased", "held"] as const;
 
 export const handler = route(
-  queueRoutes["queues/browse"],
+  messageRoutes["queues/browse"],
   (context, call) => {
     const { messageId, after, limit, cursor } = call.query;
     return browse(context, call.name("queue"), {

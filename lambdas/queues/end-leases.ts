@@ -1,9 +1,9 @@
-import { queueRoutes } from "../../shared/api/routes/queues.ts";
+import { messageRoutes } from "../../shared/api/routes/messages.ts";
 import { endLeases } from "../../shared/broker/queues/settle.ts";
 import { route } from "../../shared/route.ts";
 
 export const handler = route(
-  queueRoutes["queues/end-leases"],
+  messageRoutes["queues/end-leases"],
   (context, call) => endLeases(context, call.name("queue"), call.body.sequences),
   (ended) => ({ ended }),
 );

@@ -1,12 +1,12 @@
 import { messagesOf } from "../../shared/api/requests/messages.ts";
-import { queueRoutes } from "../../shared/api/routes/queues.ts";
+import { messageRoutes } from "../../shared/api/routes/messages.ts";
 import { submitCommand } from "../../shared/broker/async/store-command.ts";
 import { submitMessages } from "../../shared/broker/async/submit.ts";
 import { idempotencyOf } from "../../shared/broker/core/idempotency.ts";
 import { isRefusal } from "../../shared/domain/refusal.ts";
 import { submitRoute } from "../../shared/route.ts";
 
-export const handler = submitRoute(queueRoutes["queues/enqueue"], async (context, call) => {
+export const handler = submitRoute(messageRoutes["queues/enqueue"], async (context, call) => {
   const messages = messagesOf(call.body.messages, call.trace);
   if (isRefusal(messages)) return messages;
   const { session, xid, asyncSession } = call;

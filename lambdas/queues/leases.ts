@@ -1,10 +1,10 @@
-import { queueRoutes } from "../../shared/api/routes/queues.ts";
+import { messageRoutes } from "../../shared/api/routes/messages.ts";
 import { browse } from "../../shared/broker/queues/browse.ts";
 import { leaseResponse } from "../../shared/edge/http/responses/messages.ts";
 import { route } from "../../shared/route.ts";
 
 export const handler = route(
-  queueRoutes["queues/leases"],
+  messageRoutes["queues/leases"],
   (context, { name, query: { limit, cursor } }) =>
     browse(context, name("queue"), { after: cursor, limit, states: ["leased"] }),
   ({ messages, next }) => ({

@@ -3,13 +3,14 @@ import type { Route } from "./route.ts";
 import { branchRoutes, recoveryRoutes } from "./routes/branches.ts";
 import { deliveryRoutes } from "./routes/deliveries.ts";
 import { exchangeRoutes } from "./routes/exchanges.ts";
+import { messageRoutes } from "./routes/messages.ts";
 import { queueRoutes } from "./routes/queues.ts";
 import { sessionRoutes } from "./routes/sessions.ts";
 import { healthRoutes, storeRoutes } from "./routes/status.ts";
 
 const byTag: Readonly<Record<string, Descriptions>> = {
   health: healthRoutes,
-  queues: queueRoutes,
+  queues: { ...queueRoutes, ...messageRoutes },
   exchanges: exchangeRoutes,
   deliveries: deliveryRoutes,
   sessions: sessionRoutes,

@@ -1,0 +1,84 @@
+import type { Descriptions } from "../description.ts";
+import { acquireBody, enqueueBody } from "../requests/messages.ts";
+import { browseQuery, endLeasesBody, leasesQuery } from "../requests/queues.ts";
+
+const searchedPages = "A page ends after 10,000 records, even if it has no entry yet: go on while there is a `cursor`.";
+
+export const messageRoutes = {
+  "queues/browse": {
+    call: "GET /queues/{queue}/messages",
+    scopes: ["receive", "operate"],
+    query: browseQuery,
+    summary: "Browse available messages, or find one by its id",
+    description: [
+      "Reads messages without leasing them or counting a delivery. `after` and `cursor` are sequences: the list begins after them.",
+      "With `messageId`, returns the messages with this id in any state, and says what that is: `available`, `leased` (until `leaseExpiresAt`, by `session` if the consumer has one), `held` by the branch `xid`, or `delayed` (until `availableAt`). Ids are stored with the bodies, so this search reads the bodies of all messages. A message that has expired, or has no delivery left, is not found until it is in the dead-letter queue.",
+      searchedPages,
+    ],
+    responses: { 200: ["A page, in queue order.", "messagePage"] },
+    problems: ["not-found"],
+  },
+  "queues/enqueue": {
+    call: "POST /queues/{queue}/messages",
+    scopes: ["send"],
+    body: enqueueBody,
+    summary: "Enqueue messages",
+    description: [
+      "Enqueues all messages or none, in the order given. Messages with the same `group` are delivered in order, the next one only when the one before is settled; other messages don't wait for them. Released messages keep their place, and `maxDeliveries` ends the wait for a message that always fails. Dead letters don't wait for each other. `priority` (0 to 9) is stored, but has no effect. The values of `headers` are strings, numbers, true or false; all headers together have at most 16 KiB as JSON. A number that a 64-bit float would change, such as 9007199254740993, is refused: send it as a string.",
+      "**Transient messages.** The queue's `messageDurability` decides whether a message is persisted; if it is `default`, the message's `deliveryMode` does. A message that is not persisted is sent to the queue without being stored first. It has no `sequence` and stays in order, but may be lost in a disaster, and is dropped if the queue is full.",
+      "**Pending commands.** If the session has pending commands, the messages are enqueued after them.",
+      "**Deduplication.** Two messages with the same `deduplicationId` in one call are duplicates too. A transient message that is sent before the first one with its id has arrived is answered with `duplicate: false`, but is dropped.",
+      "**Transactions.** With `Xid`, the session must be actively associated with the branch. All messages, transient ones too, are stored with the branch. They are invisible and have no `sequence` until it commits. `Prefer` is ignored.",
+      "**Delays.** A message with `delaySeconds` becomes available when the delay ends, at its original position. The delay begins at `enqueuedAt`: when the branch commits, or when a command or transient message arrives on the queue. Until then the message counts as `leased` and towards the queue's limits, and is not browsed, purged or evicted. Acquires skip long runs of delayed messages without reading them.",
+      "**Expiry.** `ttlSeconds` begins when the delay ends. The queue's `retentionSeconds` begins at `enqueuedAt`, so the delay must be shorter than that (400).",
+    ],
+    headers: ["Session", "Xid", "Idempotency-Key", "Prefer", "Traceparent"],
+    responses: {
+      201: ["Stored on the queue. With `Xid`: stored with the branch (`completed: false`).", "enqueued"],
+      202: [
+        "No message has to be persisted: each is on its way to the queue or is a duplicate. Or: the call was stored as a command.",
+        "enqueuedOrCommand",
+      ],
+    },
+    problems: ["not-found", "illegal-state", "resource-limit-exceeded", "idempotency-key-reused"],
+  },
+  "queues/acquire": {
+    call: "POST /queues/{queue}/deliveries",
+    scopes: ["receive"],
+    body: acquireBody,
+    summary: "Acquire messages",
+    description: [
+      "Leases available messages in queue order. `leaseSeconds` defaults to the queue's setting. An unknown queue is 404, also if it is deleted while the call waits.",
+      '`settle: "none"` removes the messages on delivery. Such deliveries have no `deliveryId` and no `leaseExpiresAt`. With `Xid` it is 400 `command-invalid`.',
+      "With `Xid` the session must be actively associated with the branch, as for every call on messages. The lease itself is not part of the transaction: only an accept is.",
+      "`enqueuedAt` is the time at which the message arrived on this queue: for a branch its commit, for a dead letter or a redriven message the time of the move.",
+    ],
+    headers: ["Session", "Xid"],
+    responses: { 200: ["The deliveries; an empty list if no message is available.", "deliveries"] },
+    problems: ["not-found", "command-invalid", "illegal-state"],
+  },
+  "queues/leases": {
+    call: "GET /queues/{queue}/leases",
+    scopes: ["operate"],
+    query: leasesQuery,
+    summary: "List leases of a queue",
+    description: [
+      "The messages that consumers have at the moment, in queue order. A message that a branch has accepted is not leased but held, and is not listed.",
+      searchedPages,
+    ],
+    responses: { 200: ["A page, in queue order.", "leasePage"] },
+    problems: ["not-found"],
+  },
+  "queues/end-leases": {
+    call: "POST /queues/{queue}/leases/end",
+    scopes: ["operate"],
+    body: endLeasesBody,
+    summary: "End leases of a queue",
+    description: [
+      "Takes messages away from their consumers, such as one that hangs. Each message returns to its original position, as if its consumer had released it: the delivery counts, and a message that was delivered `maxDeliveries` times is dead-lettered instead. If the consumer settles it later, the outcome is `lease-lost`.",
+      "`sequences` are those of the list of leases. Messages that are not leased any more, or held by a branch, are left alone and not counted in `ended`. A repeated call ends the leases that the messages have by then, so list the leases again before you repeat it.",
+    ],
+    responses: { 200: ["The number of leases that this call has ended.", "endedLeases"] },
+    problems: ["not-found"],
+  },
+} as const satisfies Descriptions;
