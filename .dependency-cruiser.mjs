@@ -35,9 +35,18 @@ const matrix = {
   "shared/transport": [domain, awsErrors, awsSdk, pure, timers, sqlite],
   "shared/broker": [domain, records, ports, log, pure, timers],
   "shared/api": [domain, "^node_modules/zod/", pure],
-  "shared/edge": [domain, ports, log, api, "^node_modules/(@middy|zod|fast-xml-builder)/", awsLambdaTypes, pure],
+  "shared/edge": [
+    domain,
+    ports,
+    log,
+    api,
+    "^node_modules/(@middy|zod|fast-xml-builder)/",
+    awsLambdaTypes,
+    pure,
+    timers,
+  ],
   "shared/telemetry": ["^async_hooks$"],
-  "shared/runtime": [domain, store, transport, log, "^shared/broker/", awsSdk],
+  "shared/runtime": [domain, store, transport, log, resources, "^shared/(broker|edge/push)/", awsSdk, pure],
   // Handlers must recognize refusals, and return a store's status as it is exported to files.
   lambdas: [
     "^shared/(api|broker|edge)/",
@@ -49,7 +58,7 @@ const matrix = {
     "^shared/domain/(refusal|store-status)\\.ts$",
     awsLambdaTypes,
   ],
-  cdk: [api, resources, "^node_modules/(aws-cdk-lib|cdk-nag|constructs|esbuild)/", anyNodeModule],
+  cdk: [api, domain, resources, "^node_modules/(aws-cdk-lib|cdk-nag|constructs|esbuild)/", anyNodeModule],
   // The local service consumes the command queue, and its gateway makes the events and refusals of the service.
   local: [
     api,
@@ -57,6 +66,7 @@ const matrix = {
     log,
     runtime,
     openApi,
+    "^shared/((broker|edge)/push/|domain/(name|push)\\.ts$)",
     "^shared/(version|domain/queue|records/write|store/(requests|sqlite|sqlite-file|stream)|transport/(port|sqlite)|edge/http/(parsing|problem))\\.ts$",
     anyPackage,
     anyNodeModule,
@@ -85,7 +95,7 @@ const layers = Object.entries(matrix).map(([folder, allowed]) => ({
 }));
 
 /** The layers of the broker, from the bottom up. A lower layer never imports a higher one. */
-const broker = ["core", "transactions", "queues|sessions", "exchanges", "async", "cluster|restore"];
+const broker = ["core", "transactions", "queues|sessions", "exchanges|push", "async", "cluster|restore"];
 
 const brokerLayers = broker.slice(0, -1).map((folders, i) => ({
   name: `broker-${folders}`,

@@ -1,6 +1,6 @@
 import { type RemovalPolicy, Tags } from "aws-cdk-lib";
 import type { DomainName } from "aws-cdk-lib/aws-apigatewayv2";
-import { Grant, type IGrantable } from "aws-cdk-lib/aws-iam";
+import { Grant, type IGrantable, type IRole } from "aws-cdk-lib/aws-iam";
 import type { IKey } from "aws-cdk-lib/aws-kms";
 import { RetentionDays } from "aws-cdk-lib/aws-logs";
 import { Construct } from "constructs";
@@ -12,6 +12,7 @@ import { type CustomDomain, type JwtAuthorizer, RestrictedHttpApi } from "./cons
 import { allowLogs } from "./constructs/logs.ts";
 import { MessageTable } from "./constructs/message-table.ts";
 import { Monitoring } from "./constructs/monitoring.ts";
+import { Push } from "./constructs/push.ts";
 import { addFunctions } from "./constructs/service-functions.ts";
 import { type AnyTable, type ExistingTable, importTable } from "./existing-table.ts";
 import { lambdas } from "./functions.ts";
@@ -59,6 +60,12 @@ export interface CairnProps {
    * @default - all queues
    */
   readonly queueMetrics?: number | undefined;
+  /**
+   * The HTTPS origins that queues may be pushed to, each with the names of the secrets in Secrets Manager that may sign for it,
+   * such as `{ "https://example.com": ["shop"] }`.
+   * @default - none
+   */
+  readonly webhooks?: Readonly<Record<string, readonly string[]>>;
   /** Added to all resources. */
   readonly tags?: Readonly<Record<string, string>>;
   /**
@@ -89,6 +96,10 @@ export class Cairn extends Construct {
   readonly table: AnyTable;
   /** Set with `customDomain`. */
   readonly domain: DomainName | undefined;
+  /** The role that calls the targets of subscriptions. */
+  readonly dispatcherRole: IRole;
+  /** @internal */
+  readonly _push: Push;
   private readonly api: RestrictedHttpApi;
 
   constructor(scope: Construct, id: string, props: CairnProps = {}) {
@@ -117,7 +128,9 @@ export class Cairn extends Construct {
       reservedConcurrency,
       queueMetrics,
     };
-    addFunctions(this, this.api, deployment);
+    this._push = new Push(this, "Push", deployment, props.webhooks);
+    this.dispatcherRole = this._push.role;
+    addFunctions(this, this.api, { ...deployment, dispatcher: this._push.dispatcher });
     new Monitoring(this, "Monitoring", { table: this.table, api: this.api.api, commandQueue, alarmTarget });
     for (const [key, value] of Object.entries(props.tags ?? {})) Tags.of(this).add(key, value);
   }

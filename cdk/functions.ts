@@ -1,10 +1,23 @@
 import { routes } from "../shared/api/routes.ts";
-import { consumers, rejoinSchedule, replicaFeed, schedules } from "../shared/resources.ts";
+import {
+  consumers,
+  pushDispatcher,
+  rejoinSchedule,
+  replicaFeed,
+  resourceProvider,
+  schedules,
+} from "../shared/resources.ts";
 
 /** All functions. */
-export const lambdas: readonly string[] = [...routes, ...schedules, rejoinSchedule, ...consumers, replicaFeed].map(
-  ({ lambda }) => lambda,
-);
+export const lambdas: readonly string[] = [
+  ...routes,
+  ...schedules,
+  rejoinSchedule,
+  ...consumers,
+  replicaFeed,
+  pushDispatcher,
+  resourceProvider,
+].map(({ lambda }) => lambda);
 
 /**
  * Megabytes by function; the default is 1,024. Lambda assigns CPU in proportion: 1,769 MB is one vCPU, the most that a single
@@ -27,6 +40,8 @@ const memory: Readonly<Record<string, number>> = {
   "dtx/set-timeout": 512,
   "schedule/wake": 512,
   "schedule/metrics": 512,
+  // It mostly waits for targets.
+  "push/dispatch": 512,
   health: 256,
 };
 

@@ -5,6 +5,7 @@ interface Options extends StartOptions {
   readonly data?: string;
   readonly table?: string;
   readonly allowHost?: readonly string[];
+  readonly allowTarget?: readonly string[];
 }
 
 /** `cairn start`. No other command loads the service. */
@@ -19,13 +20,19 @@ export function addStartCommand(program: CairnCommand): void {
     .option("--data <FOLDER>", "for one service at a time; default: .cairn [CAIRN_DATA]")
     .option("--host <ADDRESS>", "where to listen; it checks no signatures; default: 127.0.0.1 [CAIRN_HOST]")
     .option("--allow-host <NAME>", "another host name that callers may use; repeatable [CAIRN_ALLOW_HOST]", repeated)
+    .option("--push <QUEUE=MODULE>", "call the module's Lambda handler with the queue's messages; repeatable", repeated)
+    .option(
+      "--allow-target <TARGET>",
+      "ORIGIN=SECRET_NAME of a webhook, or an SQS queue's URL; repeatable [CAIRN_ALLOW_TARGET]",
+      repeated,
+    )
     .option("--table <NAME>", "created if missing; default: cairn [CAIRN_TABLE]")
     .option("--dynamodb-endpoint <URL>", "keep the table in this DynamoDB [DYNAMODB_ENDPOINT]")
     .option("--sqs-endpoint <URL>", "keep the command queue in this SQS [SQS_ENDPOINT]")
     .option("--schedule-seconds <N>", "run the jobs so often; 0 = never; default: 60 [CAIRN_SCHEDULE_SECONDS]")
     .option("--replicas <TABLES>", "up to two, as name[@endpoint],... [CAIRN_REPLICAS]")
-    .action(async ({ data, table, allowHost, ...others }: Options) => {
+    .action(async ({ data, table, allowHost, allowTarget, ...others }: Options) => {
       const { start } = await import("../local/start.ts");
-      await start({ ...others, dataDir: data, tableName: table, allowHosts: allowHost });
+      await start({ ...others, dataDir: data, tableName: table, allowHosts: allowHost, allowTargets: allowTarget });
     });
 }

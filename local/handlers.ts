@@ -14,7 +14,7 @@ export type LoadHandler = (lambda: string) => Promise<Handler>;
 
 /** The handlers, working for this service or feed. */
 export const handlersOf =
-  (owner: Pick<Invocation, "service" | "feed">): LoadHandler =>
+  (owner: Pick<Invocation, "service" | "feed" | "targets">): LoadHandler =>
   async (lambda) => {
     const handler = await loadLambda(lambda);
     return (event, context) => handler(event, { ...context, ...owner });

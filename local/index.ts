@@ -1,5 +1,7 @@
 /** The main entry of `cairn-server`. */
+
 import { onSqlite } from "../shared/runtime/sqlite.ts";
+import { secretVariable } from "./push/senders.ts";
 import { runService } from "./service.ts";
 import { fileSources } from "./triggers/file-source.ts";
 
@@ -8,6 +10,14 @@ export interface StartCairnOptions {
   readonly port?: number | undefined;
   /** Gets each line of the service's log. Default: the service prints nothing. */
   readonly log?: ((line: string) => void) | undefined;
+  /**
+   * By queue: the Lambda handler that gets its messages, once the queue is created. A function runs in this thread. A module, such
+   * as `./handler.mjs` or `./handlers.mjs#ship`, runs in worker threads, with `CAIRN_URL` set.
+   */
+  // biome-ignore lint/suspicious/noExplicitAny: handlers bring their own types of Lambda's event and context
+  readonly push?: Readonly<Record<string, string | URL | ((event: any, context: any) => unknown)>> | undefined;
+  /** The secrets of webhooks by name, such as `{ shop: "whsec_…" }`. Webhooks and SQS queues must be on this machine. */
+  readonly secrets?: Readonly<Record<string, string>> | undefined;
 }
 
 export interface CairnService {
@@ -26,11 +36,15 @@ export interface CairnService {
 const mostSeconds = 100 * 365 * 86_400;
 
 /** Starts a service for an application's tests: in this process, in memory, on 127.0.0.1. It reads no environment variables. */
-export async function startCairn({ port, log = () => {} }: StartCairnOptions = {}): Promise<CairnService> {
+export async function startCairn(options: StartCairnOptions = {}): Promise<CairnService> {
+  const { port, push, log = () => {} } = options;
+  const secrets = Object.fromEntries(
+    Object.entries(options.secrets ?? {}).map(([name, value]) => [secretVariable(name), value]),
+  );
   let aheadSeconds = 0;
   const memory = onSqlite(":memory:", () => Date.now() + Math.round(aheadSeconds * 1_000));
   const storage = { ...memory, sources: fileSources(memory.queues) };
-  const service = await runService(storage, { port, log, shutdownMs: 0 }).catch((error: unknown) => {
+  const service = await runService(storage, { port, log, push, secrets, shutdownMs: 0 }).catch((error: unknown) => {
     memory.close();
     throw error;
   });

@@ -5,6 +5,7 @@ import { withLog } from "../shared/telemetry/log.ts";
 import { handlersOf, type LoadHandler } from "./handlers.ts";
 import { serve } from "./http/serve.ts";
 import type { Listening } from "./http/server.ts";
+import { LocalDispatcher, type PushOptions } from "./push/dispatcher.ts";
 import type { Running } from "./shutdown.ts";
 import { type EventSourcesWanted, startEventSources } from "./triggers/event-source.ts";
 import { startSchedule } from "./triggers/schedule.ts";
@@ -15,9 +16,8 @@ export interface Storage extends ServiceParts {
   readonly sources: EventSourcesWanted["queues"];
 }
 
-export interface RunOptions extends Listening {
+export interface RunOptions extends Listening, PushOptions {
   readonly scheduleSeconds?: number | undefined;
-  readonly log: (line: string) => void;
 }
 
 export interface LocalService extends Running {
@@ -28,11 +28,15 @@ export interface LocalService extends Running {
 
 /** A call whose connection was closed ends at its next look at the table. */
 const lastCallsMs = 3_000;
+/** How long running calls of push targets may delay a stop. */
+const lastPushesMs = 2_000;
 
 /** Does what API Gateway, Lambda and EventBridge do in AWS. The caller closes the storage, after `stop`. */
 export async function runService(storage: Storage, options: RunOptions): Promise<LocalService> {
   const { log } = options;
-  const loadOwn = handlersOf({ service: createService(storage) });
+  const dispatcher = new LocalDispatcher(options, storage.wakeUps);
+  const service = createService({ ...storage, dispatcher });
+  const loadOwn = handlersOf({ service });
   const calls = new Set<Promise<unknown>>();
   const loadHandler: LoadHandler = async (lambda) => {
     const handler = await loadOwn(lambda);
@@ -51,12 +55,19 @@ export async function runService(storage: Storage, options: RunOptions): Promise
     log,
   });
   const eventSources = await startEventSources({ consumers, queues: storage.sources, loadHandler, log });
-  return {
+  const running: LocalService = {
     url: api.baseUrl,
     runSchedule: schedule.runNow,
     stop: async () => {
+      // First, because its targets may need the API.
+      await dispatcher.stop(options.shutdownMs ?? lastPushesMs);
       await Promise.all([api.close(), schedule.stop(), eventSources.stop()]);
       await withinMs<unknown>(lastCallsMs, Promise.allSettled(calls), () => {});
     },
   };
+  await dispatcher.start(service, api.baseUrl).catch(async (error: unknown) => {
+    await running.stop();
+    throw error;
+  });
+  return running;
 }

@@ -1,6 +1,7 @@
 import { isIPv6 } from "node:net";
 import { resolve } from "node:path";
 import { parseArgs } from "node:util";
+import { isSecretName } from "../shared/domain/push.ts";
 import { StartFailure } from "./start-failure.ts";
 
 /** Each option takes precedence over its environment variable (see `helpText`), and is checked like it. */
@@ -14,6 +15,8 @@ export interface StartOptions {
   readonly sqsEndpoint?: string | undefined;
   readonly scheduleSeconds?: number | string | undefined;
   readonly replicas?: string | undefined;
+  readonly push?: readonly string[] | undefined;
+  readonly allowTargets?: readonly string[] | undefined;
 }
 
 /** Paths are absolute. */
@@ -32,6 +35,9 @@ export interface Settings {
   /** Overrides the rate of all scheduled functions; 0 = never. */
   readonly scheduleSeconds: number | undefined;
   readonly replicas: readonly ReplicaTable[];
+  /** Modules by queue, as they were given. */
+  readonly push: Readonly<Record<string, string>>;
+  readonly allowTargets: readonly string[];
 }
 
 export interface ReplicaTable {
@@ -62,12 +68,15 @@ export function readSettings(env: NodeJS.ProcessEnv, options: StartOptions = {})
     sqsEndpoint: endpoint("SQS_ENDPOINT", options.sqsEndpoint ?? env.SQS_ENDPOINT),
     scheduleSeconds: seconds ? wholeNumber("CAIRN_SCHEDULE_SECONDS", seconds, 86_400) : undefined,
     replicas: replicas(options.replicas ?? env.CAIRN_REPLICAS ?? "", table),
+    push: modules(options.push ?? []),
+    allowTargets: ((options.allowTargets?.join(",") || env.CAIRN_ALLOW_TARGET)?.match(/[^\s,]+/g) ?? []).map(target),
   };
 }
 
 /** The arguments of `npm start`. Throws if they are invalid. */
 export function readArguments(args: readonly string[]): StartOptions {
-  const options = { host: { type: "string" }, "allow-host": { type: "string", multiple: true } } as const;
+  const list = { type: "string", multiple: true } as const;
+  const options = { host: { type: "string" }, "allow-host": list, push: list, "allow-target": list } as const;
   for (const token of parseArgs({ args, options, strict: false, tokens: true }).tokens) {
     if (token.kind !== "option" || !Object.hasOwn(options, token.name)) {
       throw new StartFailure(`unknown argument ${args[token.index]}: see --help`);
@@ -75,11 +84,17 @@ export function readArguments(args: readonly string[]): StartOptions {
     if (token.value === undefined) throw new StartFailure(`${token.rawName} needs a value: see --help`);
   }
   const { values } = parseArgs({ args, options });
-  return { host: values.host, allowHosts: values["allow-host"] };
+  return {
+    host: values.host,
+    allowHosts: values["allow-host"],
+    push: values.push,
+    allowTargets: values["allow-target"],
+  };
 }
 
 export const helpText = `Usage: npm start
        npm start -- [--host ADDRESS] [--allow-host NAME]...
+       npm start -- [--push QUEUE=MODULE]... [--allow-target TARGET]...
        npm start -- --help
 
 Starts Cairn on this machine, in one process. Ctrl-C stops it.
@@ -98,6 +113,11 @@ Settings are environment variables:
                           0 = never                                  [60]
   CAIRN_REPLICAS          up to two replica tables, as
                           name[@endpoint],...                        [none]
+  CAIRN_ALLOW_TARGET      or --allow-target: where queues may be
+                          pushed, as ORIGIN=SECRET_NAME for a webhook
+                          or the URL of an SQS queue, with commas    [loopback]
+
+--push calls the Lambda handler of a module with the messages of a queue.
 
 With your own endpoint, AWS_REGION, AWS_ACCESS_KEY_ID,
 AWS_SECRET_ACCESS_KEY and AWS_PROFILE apply.
@@ -136,6 +156,28 @@ function tableName(setting: string, text: string): string {
     throw new StartFailure(`${setting} must be 3 to 255 of A-Z a-z 0-9 . _ -, not "${text}"`);
   }
   return text;
+}
+
+function modules(entries: readonly string[]): Settings["push"] {
+  const byQueue = new Map<string, string>();
+  for (const entry of entries) {
+    const [, queue, module] = /^([^=]+)=(.+)$/.exec(entry) ?? [];
+    if (!queue || !module) throw new StartFailure(`--push must be like orders=./handler.mjs, not "${entry}"`);
+    if (byQueue.has(queue)) throw new StartFailure(`--push names ${queue} twice, but a queue has one target`);
+    byQueue.set(queue, module);
+  }
+  return Object.fromEntries(byQueue);
+}
+
+/** The error does not quote the text, which may contain the value of a secret by mistake. */
+function target(text: string): string {
+  const [, address = "", secret] = /^(https?:[^=?#@]+)(?:=(.*))?$/.exec(text) ?? [];
+  const url = URL.parse(address);
+  if (url !== null && url.pathname !== "/" && secret === undefined) return text;
+  if (url?.pathname === "/" && isSecretName(secret ?? "")) return `${url.origin}=${secret}`;
+  throw new StartFailure(
+    "--allow-target (CAIRN_ALLOW_TARGET) must be an origin and the name of a secret, like https://example.com=shop, or the URL of an SQS queue",
+  );
 }
 
 const maxReplicas = 2;

@@ -23,7 +23,9 @@ export async function start(options: StartOptions = {}): Promise<void> {
   process.stderr.on("error", () => {});
   try {
     const settings = readSettings(process.env, options);
-    const service = await runService(await openStorage(settings, running), { ...settings, log: logLine });
+    // Copied first: the storage may replace the AWS credentials, which handlers need.
+    const pushing = { env: { ...process.env }, secrets: process.env, isOpened: isOpened(settings) };
+    const service = await runService(await openStorage(settings, running), { ...settings, ...pushing, log: logLine });
     running.push(service);
     if (isOpened(settings)) logLine(warning);
     process.stdout.write(`Cairn listens on ${service.url}\n`);

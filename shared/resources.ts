@@ -69,3 +69,9 @@ export const consumers: readonly QueueConsumer[] = [
 
 /** The function that updates a replica with changes from the table's stream, up to `batchSize` a call. */
 export const replicaFeed = { lambda: "stream/replicate", batchSize: 100 };
+
+/** The function that pushes the messages of one queue, for as long as Lambda allows. */
+export const pushDispatcher = { lambda: "push/dispatch", timeoutSeconds: 900 };
+
+/** Only in AWS: the function behind the constructs `CairnQueue` and `CairnSubscription`. */
+export const resourceProvider = { lambda: "push/resources", timeoutSeconds: 120 };

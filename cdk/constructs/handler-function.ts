@@ -4,6 +4,7 @@ import { Grant, type IGrantable, Role, ServicePrincipal } from "aws-cdk-lib/aws-
 import {
   Architecture,
   Code,
+  type IFunction,
   Function as LambdaFunction,
   LoggingFormat,
   RecursiveLoop,
@@ -28,6 +29,8 @@ export interface Deployment extends LogsProps {
   readonly memoryMegabytes: Readonly<Record<string, number>>;
   readonly reservedConcurrency: number | undefined;
   readonly queueMetrics: number | undefined;
+  /** Functions that write may start it. */
+  readonly dispatcher?: IFunction;
 }
 
 export interface HandlerFunctionProps {
@@ -95,6 +98,7 @@ export function grantOnReplica(
 /** A function with its own role and log group, which runs one file of `lambdas/`. */
 export class HandlerFunction extends Construct {
   readonly function: LambdaFunction;
+  readonly role: Role;
 
   constructor(scope: Construct, id: string, props: HandlerFunctionProps) {
     super(scope, id);
@@ -115,7 +119,12 @@ export class HandlerFunction extends Construct {
       const replicaActions = tableAccess === "scan" ? actions : [...readActions, ...updateActions];
       for (const replica of replicas) grantOnReplica(this, role, replica, replicaActions);
     }
+    const bell = tableAccess === "write" ? deployment.dispatcher : undefined;
+    // `grantInvoke` would add a wildcard for versions.
+    if (bell)
+      Grant.addToPrincipal({ grantee: role, actions: ["lambda:InvokeFunction"], resourceArns: [bell.functionArn] });
 
+    this.role = role;
     this.function = new LambdaFunction(this, "Function", {
       code: Code.fromAsset(functionsFolder),
       handler: `${lambda}.handler`,
@@ -137,6 +146,7 @@ export class HandlerFunction extends Construct {
         ...(replicas.length > 0 && { CAIRN_REPLICATED: "1" }),
         ...(queueMetrics !== undefined &&
           lambda === "schedule/metrics" && { CAIRN_QUEUE_METRICS: String(queueMetrics) }),
+        ...(bell && { CAIRN_DISPATCHER: bell.functionName }),
         ...props.environment,
       },
     });

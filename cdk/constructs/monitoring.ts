@@ -72,6 +72,7 @@ export class Monitoring extends Construct {
       { title: "Transaction in doubt", metric: inDoubtSeconds, threshold: HOUR_SECONDS },
       { title: "Message too old", metric: oldestMessage, threshold: HOUR_SECONDS },
       { title: "Command failed", metric: failedCommands.metricNumberOfMessagesReceived({ period }), threshold: 1 },
+      { title: "Push failing", metric: own("FailingSubscriptions", "Maximum"), threshold: 1, periods: 5 },
       // The job reports every minute, unless it fails.
       {
         title: "Recovery failing",
@@ -98,7 +99,11 @@ export class Monitoring extends Construct {
         ],
         [
           graph("Transactions in doubt | age in seconds", [own("InDoubtBranches", "Maximum")], [inDoubtSeconds]),
-          graph("Dead letters", [own("DeadLetters", "Maximum")]),
+          graph(
+            "Dead letters | failing subscriptions",
+            [own("DeadLetters", "Maximum")],
+            [own("FailingSubscriptions", "Maximum")],
+          ),
         ],
         [
           graph(

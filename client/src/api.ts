@@ -299,6 +299,17 @@ export type Queue = {
   readonly maxBytes: number | null;
   readonly overflow: "reject" | "ring";
   readonly partitions: number;
+  readonly push?: {
+    readonly target:
+      | { readonly function: string }
+      | { readonly sqs: string }
+      | { readonly url: string; readonly secret: string };
+    readonly concurrency: number;
+    readonly batchSize: number;
+    readonly timeoutSeconds: number;
+    readonly paused: boolean;
+    readonly owner?: string;
+  };
 };
 
 export type QueuePage = {
@@ -315,11 +326,23 @@ export type QueuePage = {
     readonly maxBytes: number | null;
     readonly overflow: "reject" | "ring";
     readonly partitions: number;
+    readonly push?: {
+      readonly target:
+        | { readonly function: string }
+        | { readonly sqs: string }
+        | { readonly url: string; readonly secret: string };
+      readonly concurrency: number;
+      readonly batchSize: number;
+      readonly timeoutSeconds: number;
+      readonly paused: boolean;
+      readonly owner?: string;
+    };
     readonly depth: Counter;
     readonly oldestAgeSeconds: number | null;
     readonly freeMessages?: number;
     readonly freeBytes?: number;
     readonly throttledAt?: Time;
+    readonly pushFailure?: { readonly since: Time; readonly reason: string };
   }[];
   readonly unreadable?: readonly { readonly key: string }[];
   readonly cursor?: string;
@@ -338,6 +361,17 @@ export type QueueWithStats = {
   readonly maxBytes: number | null;
   readonly overflow: "reject" | "ring";
   readonly partitions: number;
+  readonly push?: {
+    readonly target:
+      | { readonly function: string }
+      | { readonly sqs: string }
+      | { readonly url: string; readonly secret: string };
+    readonly concurrency: number;
+    readonly batchSize: number;
+    readonly timeoutSeconds: number;
+    readonly paused: boolean;
+    readonly owner?: string;
+  };
   readonly stats: {
     readonly available: Counter;
     readonly leased: Counter;

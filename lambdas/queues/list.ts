@@ -6,7 +6,7 @@ import { route } from "../../shared/route.ts";
 export const handler = route(queueRoutes["queues/list"], async (context, { query }) => {
   const { queues, unreadable, next } = await listQueues(context, { ...query, after: query.cursor });
   return {
-    queues: queues.map(({ queue, depth, oldestAgeSeconds, free }) => ({
+    queues: queues.map(({ queue, depth, oldestAgeSeconds, free, pushFailure }) => ({
       queue: queue.name,
       ...queue.settings,
       depth: String(depth),
@@ -14,6 +14,7 @@ export const handler = route(queueRoutes["queues/list"], async (context, { query
       ...(free?.messages !== undefined && { freeMessages: free.messages }),
       ...(free?.bytes !== undefined && { freeBytes: free.bytes }),
       ...(queue.throttledAtMs !== undefined && { throttledAt: isoTime(queue.throttledAtMs) }),
+      ...(pushFailure && { pushFailure: { since: isoTime(pushFailure.sinceMs), reason: pushFailure.reason } }),
     })),
     ...listEnd(unreadable, next),
   };

@@ -8,12 +8,13 @@ import { logProblem } from "../../shared/telemetry/log.ts";
 export const handler = scheduled(openCall, async (context) => {
   const { metrics } = context;
   if (metrics === undefined) return;
-  const [{ queues, oldestAgeSeconds, deadLetters, isCutShort }, commands] = await Promise.all([
+  const [{ queues, oldestAgeSeconds, deadLetters, failingSubscriptions, isCutShort }, commands] = await Promise.all([
     findBacklogs(context),
     findOpenCommands(context),
   ]);
   metrics.report({ OldestMessageSeconds: oldestAgeSeconds, DeadLetters: deadLetters });
   metrics.report({ OpenCommands: commands.count, OldestCommandSeconds: commands.oldestAgeSeconds });
+  if (failingSubscriptions > 0) metrics.report({ FailingSubscriptions: failingSubscriptions });
   for (const queue of queues.slice(0, metrics.mostQueues)) {
     metrics.report({ Depth: queue.depth, OldestMessageSeconds: queue.oldestAgeSeconds }, { Queue: queue.name });
   }

@@ -11,7 +11,8 @@ import { findBinary } from "./table-engine.ts";
 /** Opens the table and the command queue where the settings say. Adds to `running` what must be stopped, also if it throws. */
 export async function openStorage(settings: Settings, running: Running[]): Promise<Storage> {
   const { dataDir, tableName, dynamodbEndpoint, sqsEndpoint, replicas } = settings;
-  const given = [dynamodbEndpoint, sqsEndpoint, ...replicas.map(({ endpoint }) => endpoint)];
+  const sqsTargets = settings.allowTargets.filter((target) => !target.includes("="));
+  const given = [dynamodbEndpoint, sqsEndpoint, ...sqsTargets, ...replicas.map(({ endpoint }) => endpoint)];
   setEnvironment(awsEnvironment(process.env, given));
   // Imported on demand: loading the AWS SDK takes longer than the rest of a start.
   const tableAt = async (url: string) => (await import("./endpoints.ts")).openTable(url, settings, running);

@@ -1,9 +1,11 @@
 /** Schemas of the responses. The compiler checks the handlers against them, and tests the real responses. */
+
 import * as z from "zod";
 import { exchangeTypes } from "../domain/exchange.ts";
 import { PARTITIONS } from "../domain/limits.ts";
 import { refusalCodes } from "../domain/refusal.ts";
 import { priority } from "./requests/messages.ts";
+import { storedPush } from "./requests/push.ts";
 
 export const time = z.iso.datetime();
 /** An integer that can exceed 2^53. */
@@ -61,6 +63,7 @@ const settingsFields = {
   maxBytes: orNull(count),
   overflow: z.enum(["reject", "ring"]),
   partitions: z.int().min(1).max(PARTITIONS),
+  push: storedPush.optional(),
 };
 
 export const queue = z.strictObject(settingsFields);
@@ -88,6 +91,7 @@ export const queuePage = page("queues", {
   freeMessages: z.int().optional(),
   freeBytes: z.int().optional(),
   throttledAt: time.optional(),
+  pushFailure: z.strictObject({ since: time, reason: z.string() }).optional(),
 });
 
 export const purged = z.strictObject({ purged: count, more: z.boolean() });

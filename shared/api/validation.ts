@@ -28,6 +28,7 @@ export const parseWith = <T>(schema: z.ZodType<T>, value: unknown, at = ""): T |
 export const deleteNulls = (schema: z.core.$ZodType, value: unknown): void => {
   if (typeof value !== "object" || value === null) return;
   const def = definitionOf(schema);
+  if (def.type === "nullable") deleteNulls(def.innerType, value);
   if (def.type === "union") for (const option of def.options) deleteNulls(option, value);
   if (def.type === "array" && Array.isArray(value) && value.length <= MESSAGES_PER_CALL) {
     for (const entry of value) deleteNulls(def.element, entry);

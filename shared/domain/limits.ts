@@ -132,3 +132,14 @@ export const REPLICA_TIMEOUT_SECONDS = 10;
 export const MEMBERS_CACHE_MS = 1_000;
 /** Replicas of a cluster: DynamoDB recommends at most two readers for a stream. */
 export const REPLICAS = 2;
+
+/** AWS's limit for one SendMessageBatch. */
+export const SQS_BATCH_ENTRIES = 10;
+/** Calls of one target at a time. One function makes them all. */
+export const PUSH_CONCURRENCY_MAX = 100;
+/** Bodies in the running calls of one dispatcher. It has 512 MB, and holds each body in several encodings. */
+export const PUSH_RUNNING_BYTES = 32 * 1024 * 1024;
+/** The longest call of a target. It must end well within the 900 s of the dispatcher. */
+export const PUSH_TIMEOUT_SECONDS_MAX = 600;
+/** The records of one event, as JSON. Lambda takes 6 MiB. */
+export const PUSH_EVENT_BYTES = 6_000_000;

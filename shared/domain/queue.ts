@@ -2,6 +2,7 @@
 
 import { ALL_PARTITIONS, DEAD_LETTER_DELIVERIES, LEASE_SECONDS_DEFAULT, PARTITIONS } from "./limits.ts";
 import { fnv1a } from "./name.ts";
+import { changedPush, type Push, type PushChanges, samePush } from "./push.ts";
 import { type FieldError, type Refusal, refuse } from "./refusal.ts";
 
 export type MessageDurability = "default" | "always" | "never";
@@ -22,7 +23,16 @@ export interface QueueSettings {
   readonly maxBytes: number | null;
   readonly overflow: Overflow;
   readonly partitions: number;
+  /** Absent if consumers pull the messages. */
+  readonly push?: Push | undefined;
 }
+
+/** `push: null` ends the subscription. */
+export type SettingsChanges = {
+  readonly [Name in Exclude<keyof QueueSettings, "push">]?: QueueSettings[Name] | undefined;
+} & {
+  readonly push?: PushChanges | null | undefined;
+};
 
 export const defaultSettings: QueueSettings = {
   messageDurability: "default",
@@ -82,9 +92,10 @@ export const withDefaults = (
   some: { readonly [Name in keyof QueueSettings]?: unknown },
   defaults: QueueSettings = defaultSettings,
 ): QueueSettings =>
-  Object.fromEntries(
-    settingNames.map((name) => [name, some[name] === undefined ? defaults[name] : some[name]]),
-  ) as unknown as QueueSettings;
+  Object.fromEntries([
+    ...settingNames.map((name) => [name, some[name] === undefined ? defaults[name] : some[name]]),
+    ...(some.push === undefined ? [] : [["push", some.push]]),
+  ]) as unknown as QueueSettings;
 
 const settingNames = Object.keys(defaultSettings) as readonly (keyof QueueSettings)[];
 
@@ -92,11 +103,8 @@ const settingNames = Object.keys(defaultSettings) as readonly (keyof QueueSettin
  * The queue's settings after a change. If `maxDeliveries` was the default, it stays the default when a dead-letter
  * queue is added or removed.
  */
-export const changedSettings = (
-  before: QueueSettings,
-  given: { readonly [Name in keyof QueueSettings]?: QueueSettings[Name] | undefined },
-): QueueSettings => {
-  const after = withDefaults(given, before);
+export const changedSettings = (before: QueueSettings, given: SettingsChanges): QueueSettings => {
+  const after = withDefaults({ ...given, push: changedPush(before.push, given.push) }, before);
   const isDefault = given.maxDeliveries === undefined && before.maxDeliveries === defaultDeliveries(before);
   return isDefault ? { ...after, maxDeliveries: defaultDeliveries(after) } : after;
 };
@@ -135,7 +143,7 @@ export const hasHadPartitions = ({ settings, growth }: Queue, partitions: number
   settings.partitions === partitions || growth?.earlier.includes(partitions) === true;
 
 export const sameSettings = (a: QueueSettings, b: QueueSettings): boolean =>
-  settingNames.every((name) => a[name] === b[name]);
+  settingNames.every((name) => a[name] === b[name]) && samePush(a.push, b.push);
 
 /** Whether new messages still go to the same partitions. */
 export const samePartitions = (a: Queue, b: Queue): boolean =>

@@ -2,7 +2,7 @@
 import middy from "@middy/core";
 import type { Context, DynamoDBRecord, DynamoDBStreamEvent, SQSBatchResponse, SQSEvent, SQSRecord } from "aws-lambda";
 import { invocationFields, logProblem, withLogFields } from "../telemetry/log.ts";
-import { type Drainable, logging, type Open, type Scoped, scope } from "./middlewares.ts";
+import { type Drainable, type Handler, logging, type Open, type Scoped, scope } from "./middlewares.ts";
 
 export interface ReceivedMessage {
   /** SQS's message id: the same at each delivery. A message that was sent twice has two ids. */
@@ -115,4 +115,11 @@ export const streamed = <C extends Drainable>(
     middy<DynamoDBStreamEvent, void, Error, Scoped<C>>()
       .use(scope(open))
       .handler(({ Records }, context) => feed(context.scope, Records)),
+  );
+
+/** For a function that other functions invoke, and that opens its own scopes. */
+export const invoked = <Event extends object>(work: Handler<Event, unknown>): Handler<Event, unknown> =>
+  logging(
+    (event, context) => ({ ...invocationFields(context), ...("queue" in event && { queue: event.queue }) }),
+    middy<Event, unknown>({ timeoutEarlyInMillis: 0 }).handler(work),
   );

@@ -172,3 +172,9 @@ export const queueBindingKey = (queue: string, exchange: string, key: string): K
   pk: queueBindingsPk(queue),
   sk: `${bindingPrefix}${exchange}#${key}`,
 });
+
+export const pushedPk = "PUSHED";
+
+export const pushedKey = (queue: string): Key => ({ pk: pushedPk, sk: queue });
+
+export const dispatcherKey = (queue: string): Key => keyAlone("PUSH", queue);

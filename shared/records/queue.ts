@@ -2,6 +2,7 @@
  * The records of a queue: its settings, a counter for each partition, the free capacity if it has a limit, and a marker
  * once it is deleted.
  */
+
 import {
   type Growth,
   isLimited,
@@ -15,6 +16,7 @@ import {
 } from "../domain/queue.ts";
 import { integer, integerOrZero, list, map, text, Unreadable } from "./item-reader.ts";
 import { capacityKey, counterKey, deletedQueueKey, deletedQueuePk, settingsKey } from "./keys.ts";
+import { listPushed, unlistPushed } from "./push.ts";
 import {
   additions,
   attributes,
@@ -37,7 +39,12 @@ export const createQueue = (queue: Queue, nowMs: number): readonly Write[] => [
   put(settingsKey(queue.name), { ...settingsItem(queue), c: nowMs, v: 1 }, mustNotExist),
   ...partitionsOf(queue).map(createCounter),
   ...(isLimited(queue.settings) ? [createCapacity(queue)] : []),
+  ...listIfPushed(queue),
 ];
+
+export const listIfPushed = ({ name, settings }: Queue): readonly Write[] => (settings.push ? [listPushed(name)] : []);
+
+const unlistIfPushed = ({ name, settings }: Queue): readonly Write[] => (settings.push ? [unlistPushed(name)] : []);
 
 const settingsItem = (queue: Queue): Item => ({
   g: queue.generation,
@@ -176,6 +183,7 @@ export const updateSettings = (
   return [
     replaceSettings(after, version),
     ...changeCapacity(queue, settings),
+    ...(settings.push ? listIfPushed(after) : unlistIfPushed(queue)),
     ...(after.growth === queue.growth ? [] : replacePartitions(after)),
   ];
 };
@@ -310,6 +318,7 @@ export const deleteQueue = (
 ): readonly Write[] => [
   remove(settingsKey(queue.name), hasGeneration(queue), atVersion(version)),
   put(deletedQueueKey(queue), { ...settingsItem(queue), at: nowMs }, mustNotExist),
+  ...unlistIfPushed(queue),
   ...partitionsOf(queue).map((p, i) => {
     const counter = counters[i];
     const isUnchanged = counter ? [hasValue("next", readPartitionCounter(counter).enqueued)] : [];

@@ -1,11 +1,14 @@
 /** The parts of a service on DynamoDB and SQS. */
+
 import type { DynamoDBClient } from "@aws-sdk/client-dynamodb";
 import type { SQSClient } from "@aws-sdk/client-sqs";
 import { clientFor, tableClient } from "../store/client.ts";
 import { DynamoStore } from "../store/dynamodb.ts";
 import { metricsOf } from "../telemetry/metrics.ts";
+import type { Dispatcher } from "../transport/port.ts";
 import { commandQueueClient, SqsCommandQueue } from "../transport/sqs.ts";
 import { createFeed, type Feed } from "./feed.ts";
+import { once } from "./once.ts";
 import { createService, type Service, type ServiceParts } from "./service.ts";
 
 /** The service that the stack describes in a function's environment. */
@@ -14,9 +17,18 @@ export const serviceOf = (env: NodeJS.ProcessEnv): Service =>
     ...onDynamodb(env.CAIRN_TABLE ?? "cairn", env.DYNAMODB_ENDPOINT),
     // Only functions that send have this variable.
     ...onSqs(env.CAIRN_COMMAND_QUEUE_URL ?? "", env.SQS_ENDPOINT),
+    dispatcher: dispatcherOf(env),
     isReplicated: env.CAIRN_REPLICATED === "1",
     metrics: metricsOf(env),
   });
+
+/** Most functions never ring, so they don't load Lambda's client. */
+const dispatcherOf = (env: NodeJS.ProcessEnv): Dispatcher => {
+  // A template can't put the dispatcher's name into its own environment.
+  const name = env.CAIRN_DISPATCHER ?? env.AWS_LAMBDA_FUNCTION_NAME;
+  const load = once(async () => (await import("./push/bell.ts")).dispatcherIn(name, env.AWS_ENDPOINT_URL));
+  return { ring: async (queue) => (await load()).ring(queue), check: async (target) => (await load()).check(target) };
+};
 
 export const feedOf = (env: NodeJS.ProcessEnv): Feed =>
   createFeed(env.CAIRN_REPLICA_TABLE ?? "", env.CAIRN_REPLICA_ENDPOINT, env.CAIRN_REPLICA_REGION);

@@ -1,8 +1,10 @@
 /** Connects the broker with a table, a command queue and a clock. */
+
 import { ClusterCache } from "../broker/cluster/cluster.ts";
 import type { OpenStore } from "../broker/cluster/membership.ts";
 import { QueueCache, RecentlyCheckedBranches } from "../broker/core/context.ts";
 import { Router, type RoutingContext } from "../broker/exchanges/router.ts";
+import { noteWrites, ringAll } from "../broker/push/ring.ts";
 import { QueueGrower } from "../broker/queues/grow.ts";
 import { LONG_CALL_MS } from "../domain/limits.ts";
 import type { Troubles } from "../store/client.ts";
@@ -11,7 +13,7 @@ import type { Receipt } from "../store/receipt.ts";
 import { Versions } from "../store/replication/metadata.ts";
 import { ReplicatedStore } from "../store/replication/replicated-store.ts";
 import { type Metrics, reportUsage } from "../telemetry/metrics.ts";
-import type { CommandQueue, WakeUps } from "../transport/port.ts";
+import type { CommandQueue, Dispatcher, WakeUps } from "../transport/port.ts";
 
 interface Drainable {
   /** Resolves when all requests have finished. */
@@ -31,6 +33,8 @@ export interface ServiceParts {
   readonly commandQueue: () => CommandQueue & Drainable;
   /** Without it, waiting acquires only poll. */
   readonly wakeUps?: WakeUps;
+  /** Without it, nothing is pushed. */
+  readonly dispatcher?: Dispatcher;
   /** Milliseconds since 1970. Default: the machine's clock. */
   readonly clock?: () => number;
   /** Opens the other tables of the cluster. */
@@ -47,6 +51,8 @@ export interface CallScope extends RoutingContext, Drainable {
   readonly openTable: () => ScannableStore;
   readonly openMember: OpenStore;
   readonly takeTroubles: CallStore["takeTroubles"];
+  /** The queues whose dispatchers `drain` wakes. */
+  readonly toRing: Set<string>;
   waitForReplicas(): Promise<void>;
 }
 
@@ -74,9 +80,12 @@ export const createService = (parts: ServiceParts): Service => {
     const replicated = isReplicated
       ? new ReplicatedStore(table, cluster, versions, now() + remainingMs - ANSWER_MS)
       : undefined;
+    const toRing = new Set<string>();
     return {
       ...caches,
-      store: replicated ?? table,
+      store: noteWrites(replicated ?? table, caches.queues, toRing),
+      toRing,
+      dispatcher: parts.dispatcher,
       commandQueue,
       wakeUps: parts.wakeUps,
       now,
@@ -105,6 +114,7 @@ export const createService = (parts: ServiceParts): Service => {
         // With a time limit of its own, so that the caller does not wait long for its response.
         if (troubles.throttled.length > 0) await grower.grow(openScope(ANSWER_MS), troubles.throttled);
         await call.drain();
+        if (call.toRing.size > 0) await ringAll(call, [...call.toRing]);
         if (metrics !== undefined) reportUsage(metrics, call.receipt, troubles);
       },
     };

@@ -10,6 +10,9 @@ const callFields = new AsyncLocalStorage<LogFields>({ defaultValue: {} });
 export const withLogFields = <T>(fields: LogFields, run: () => T): T =>
   callFields.run({ ...callFields.getStore(), ...fields }, run);
 
+/** For work that a call starts, and that is no part of it. */
+export const withoutLogFields = <T>(run: () => T): T => callFields.run({}, run);
+
 /** Where the current call logs. Each service in a process has its own. */
 const callLog = new AsyncLocalStorage<(line: string) => void>();
 

@@ -1,4 +1,6 @@
 /** The interface to the ordered command queue. `sqs.ts` implements it for AWS, `sqlite.ts` for one machine. */
+import type { Delivered } from "../domain/delivery.ts";
+import type { Push, PushOutcome, Target } from "../domain/push.ts";
 
 export interface QueuedMessage {
   /** The ordering key: messages of one group are consumed in order, one batch at a time. Any text. */
@@ -43,4 +45,22 @@ export interface Waiter {
   wait(ms: number, isBehindGroup: boolean): Promise<boolean>;
   /** `mayBeMore`: the acquire may leave available messages behind, so the next one is woken. */
   close(mayBeMore: boolean): void;
+}
+
+/** How other functions reach the one that pushes messages. */
+export interface Dispatcher {
+  /** Starts it for a queue, and does not wait for it. The start may be lost or repeated. */
+  ring(queue: string): Promise<void>;
+  /** Why it could not call the target. Undefined if it could. */
+  check(target: Target): Promise<string | undefined>;
+  /** By queue: the subscription that it gets when it is declared without one. */
+  readonly presets?: ReadonlyMap<string, Push>;
+}
+
+export type DispatcherEvent = { readonly queue: string } | { readonly check: Target };
+
+/** How the dispatcher reaches targets. */
+export interface Targets extends Pick<Dispatcher, "check"> {
+  /** Makes one call, and returns an outcome for each message. Does not throw. */
+  call(push: Push, messages: readonly Delivered[]): Promise<readonly PushOutcome[]>;
 }

@@ -9,12 +9,9 @@ import {
   SQSClient,
 } from "@aws-sdk/client-sqs";
 import { asUnavailable, isThrottling } from "../aws-errors.ts";
-import { SQS_BATCH_BYTES } from "../domain/limits.ts";
+import { SQS_BATCH_BYTES, SQS_BATCH_ENTRIES } from "../domain/limits.ts";
 import { Unavailable } from "../domain/refusal.ts";
 import type { CommandQueue, QueuedMessage, ReceivedFrom } from "./port.ts";
-
-/** AWS's limit for one SendMessageBatch. */
-const ENTRIES_PER_BATCH = 10;
 
 /** Consecutive batches with a failed entry. Waits about 3 s in total, in addition to the SDK's own retries. */
 const MAX_ATTEMPTS = 10;
@@ -130,7 +127,7 @@ const nextBatch = (waiting: readonly Entry[]): readonly Entry[] => {
     groups.add(entry.MessageGroupId);
     bytes += Buffer.byteLength(entry.MessageBody);
     // SQS rejects a message that is too large on its own.
-    if (batch.length === ENTRIES_PER_BATCH || (batch.length > 0 && bytes > SQS_BATCH_BYTES)) break;
+    if (batch.length === SQS_BATCH_ENTRIES || (batch.length > 0 && bytes > SQS_BATCH_BYTES)) break;
     batch.push(entry);
   }
   return batch;

@@ -4,11 +4,10 @@ import { tmpdir } from "node:os";
 import { join, resolve } from "node:path";
 import { afterAll, beforeAll, expect, onTestFinished, test } from "vitest";
 import { bundleFunctions } from "../../cdk/bundle.ts";
+import { lambdas } from "../../cdk/functions.ts";
 import { awsEnvironment, setEnvironment } from "../../local/storage/credentials.ts";
 import { ensureTable } from "../../local/storage/table.ts";
 import { startTableEngine } from "../../local/storage/table-engine.ts";
-import { routes } from "../../shared/api/routes.ts";
-import { consumers, schedules } from "../../shared/resources.ts";
 
 /** In bytes. A cold start loads these files. */
 const largestFunction = 540_000;
@@ -28,7 +27,6 @@ test("a cold start of the largest function loads little code, and nothing for on
 });
 
 test("Lambda can load the handler of every function", () => {
-  const lambdas = [...routes, ...schedules, ...consumers].map(({ lambda }) => lambda);
   const program = `for (const lambda of ${JSON.stringify(lambdas)}) {
     const { handler } = await import(${JSON.stringify(folder)} + "/" + lambda + ".mjs");
     if (typeof handler === "function") console.log(lambda);

@@ -78,7 +78,7 @@ describe("the API", () => {
 
   test("has a separate function for each route", () => {
     expect(new Set(apiRoutes.map(functionBehind)).size).toBe(routes.length);
-    expect(functions.size).toBe(routes.length + schedules.length + consumers.length);
+    expect(functions.size).toBe(routes.length + schedules.length + consumers.length + 1);
   });
 
   test.each(apiRoutes.map((route) => [String(route.Properties.RouteKey), route] as const))(
@@ -114,7 +114,10 @@ describe("the API", () => {
 });
 
 const all = [...functions].map(([id, fn]) => [String(fn.Properties.Description), id, fn] as const);
+const dispatcher = "Pushes the messages of a queue to its target";
+const [, dispatcherId] = all.find(([description]) => description === dispatcher) ?? [];
 const lambdaOf = (description: string): string => {
+  if (description === dispatcher) return "push/dispatch";
   const route = routes.find(({ method, path }) => description === `${method} ${path}`);
   const schedule = schedules.find((one) => description === describeSchedule(one));
   const consumer = consumers.find((one) => description === describeConsumer(one));
@@ -131,18 +134,21 @@ describe("each function", () => {
   ]);
 
   test.each(all)(
-    "%s runs on Node 24 and Arm, traced, for at most 30 s, and knows the table and where it may send",
+    "%s runs on Node 24 and Arm, traced, with its timeout, and knows the table and where it may send",
     (description, _id, fn) => {
       expect(fn.Properties).toMatchObject({
         Runtime: "nodejs24.x",
         Architectures: ["arm64"],
         Handler: `${lambdaOf(description)}.handler`,
-        Timeout: 30,
+        Timeout: description === dispatcher ? 900 : 30,
         TracingConfig: { Mode: "Active" },
       });
       const { Variables } = fn.Properties.Environment as { Variables: Record<string, unknown> };
       expect(Variables).toEqual({
         CAIRN_TABLE: { Ref: tableId },
+        ...(description === dispatcher
+          ? { CAIRN_WEBHOOKS: "{}" }
+          : writes(description) && { CAIRN_DISPATCHER: { Ref: dispatcherId } }),
         ...(senders.has(description) && { CAIRN_COMMAND_QUEUE_URL: { Ref: commandsId } }),
       });
     },
@@ -156,10 +162,10 @@ describe("each function", () => {
     ]);
   });
 
-  test("that consumes the command queue may invoke itself through it more than 16 times", () => {
+  test("that continues its own work may invoke itself more than 16 times", () => {
     const allowed = [...byLambda].filter(([, { RecursiveLoop }]) => RecursiveLoop === "Allow");
 
-    expect(allowed.map(([lambda]) => lambda)).toEqual(["worker/commands", "worker/failed-commands"]);
+    expect(allowed.map(([lambda]) => lambda)).toEqual(["push/dispatch", "worker/commands", "worker/failed-commands"]);
   });
 
   test("has reserved concurrency only if it completes transactions and an option asks for it", () => {
@@ -215,7 +221,9 @@ describe("each function", () => {
     ...routes.map((route) => [`${route.method} ${route.path}`, granted[route.tableAccess]] as const),
     ...schedules.map((schedule) => [describeSchedule(schedule), granted[schedule.tableAccess]] as const),
     ...consumers.map((consumer) => [describeConsumer(consumer), granted.write] as const),
+    [dispatcher, granted.write],
   ]);
+  const writes = (description: string): boolean => expected.get(description) === granted.write;
 
   test.each(all)(
     "%s has exactly the table access that its entry in shared/api/routes.ts says",
@@ -240,6 +248,7 @@ describe("each function", () => {
       const sources = { "Consumes commands": [commandsId], "Consumes failed-commands": [failedId] };
 
       expect(mayOn(fn, "sqs:SendMessage")).toEqual(senders.has(name) ? [commandsId] : []);
+      expect(mayOn(fn, "lambda:InvokeFunction")).toEqual(writes(name) ? [dispatcherId] : []);
       expect(mayOn(fn, "sqs:ReceiveMessage")).toEqual(sources[name as keyof typeof sources] ?? []);
     },
   );

@@ -1,4 +1,5 @@
 import { beforeAll, describe, expect, it } from "vitest";
+import { listPushed, putDispatcher } from "../../shared/records/push.ts";
 import { allRecords } from "../support/all-records.ts";
 import { type Client, deferred } from "../support/client.ts";
 import { useInProcessService } from "../support/in-process.ts";
@@ -58,6 +59,9 @@ describe("shared/records/README.md", () => {
     // A pending command.
     deferred(await process.client.with({ session: "billing", epoch: 1 }).later.enqueue("letters", [{ body: "later" }]));
     await process.runSchedule();
+    // This service has no dispatcher.
+    const failing = { untilMs: 1, owner: "one", failure: { sinceMs: 1, reason: "503" } };
+    await service.store().commit([listPushed("orders"), putDispatcher("orders", failing, Date.now(), [])]);
     const met = new Set<string>();
     for (const item of await itemsNow()) {
       const record = described.find(({ pk, sk }) => pk.test(String(item.pk)) && sk.test(String(item.sk)));

@@ -14,6 +14,8 @@ test("the defaults match the help text", () => {
     sqsEndpoint: undefined,
     scheduleSeconds: undefined,
     replicas: [],
+    push: {},
+    allowTargets: [],
   });
 });
 

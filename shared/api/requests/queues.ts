@@ -8,7 +8,10 @@ import {
 } from "../../domain/limits.ts";
 import { isName } from "../../domain/name.ts";
 import { defaultDeliveries, defaultSettings, type QueueSettings } from "../../domain/queue.ts";
+import { isRefusal, type Refusal } from "../../domain/refusal.ts";
+import { parseWith } from "../validation.ts";
 import { cursorText, flag, integer, listOf, nameText, pageLimit, refusingNull, shortText } from "./fields.ts";
+import { declaredPush, storedPush } from "./push.ts";
 
 const fields = {
   messageDurability: z.enum(["default", "always", "never"], { error: 'must be "default", "always" or "never"' }),
@@ -37,9 +40,16 @@ export const settingsBody = z.strictObject({
   maxBytes: fields.maxBytes.default(null),
   overflow: fields.overflow.default(defaultSettings.overflow),
   partitions: fields.partitions.default(defaultSettings.partitions),
+  push: declaredPush.optional(),
 });
 
-export const changeBody = z.strictObject(fields).partial();
+export const changeBody = z.strictObject({ ...fields, push: z.nullable(storedPush.partial()) }).partial();
+
+/** The properties of a queue or a subscription in a CloudFormation template. */
+export const parseResource = (queue: unknown, settings: unknown): z.output<typeof settingsBody> | Refusal => {
+  const name = parseWith(nameText, queue, "queue");
+  return isRefusal(name) ? name : parseWith(settingsBody, settings);
+};
 
 /** Fills in the default of `maxDeliveries`. */
 export const declaredSettings = ({ maxDeliveries, ...body }: z.output<typeof settingsBody>) => ({

@@ -11,6 +11,7 @@ export const queueRoutes = {
     description: [
       "Sorted by name. `depth` counts all messages of a queue, in any state; `oldestAgeSeconds` is the age of the oldest one. `unreadable` lists queues whose settings can't be read.",
       "A queue with `maxMessages` or `maxBytes` has `freeMessages` or `freeBytes`. Prepared branches reserve capacity for the messages that their commit will enqueue. Both are negative if the queue holds more than a lowered limit. `throttledAt`: DynamoDB has throttled the queue at that time. It is not recorded for queues that can't get more partitions.",
+      "`pushFailure`: the queue has messages, and its target has taken none since that time.",
     ],
     responses: { 200: ["A page. `cursor` is present if there may be more.", "queuePage"] },
   },
@@ -25,6 +26,7 @@ export const queueRoutes = {
       'A queue that has reached `maxMessages` or `maxBytes` refuses new messages with `resource-limit-exceeded`. With `overflow: "ring"` it drops its oldest available ones instead. A transaction drops them when it is prepared, and its rollback does not bring them back.',
       "The `deadLetterQueue` must exist (404) and be another queue. `maxDeliveries` defaults to 10 with a dead-letter queue, and to 0 (no limit) without one.",
       "`messageDurability` selects the messages that are persisted on this queue: `always` all, `never` none, `default` those whose `deliveryMode` is `persistent`. With `strictOrder`, persistent and transient messages of one session stay in order.",
+      "With `push`, Cairn delivers the messages to a function, an SQS queue or a webhook: see `docs/push.md`. A target that the deployment does not allow is refused. A declaration without `push` leaves a subscription as it is.",
     ],
     headers: ["Session", "Prefer"],
     responses: {
@@ -44,6 +46,7 @@ export const queueRoutes = {
       "`maxMessages` and `maxBytes` can be raised and lowered, but not added or removed. If a queue holds more than a lowered limit, it keeps its messages and counts as full until enough of them have been removed.",
       "One partition carries about 300 small messages a second, and keeps all its messages in order. With several partitions, those of one session and those of one `group` stay in order. `partitions` can be raised, but not lowered. A queue without `maxMessages` and `maxBytes` also gets more partitions on its own while the table throttles it. New messages then go to new partitions. Consumers get the earlier messages first, so those of a session stay in order. A queue can have 64 partitions, and 85 with all that it had before.",
       "New values of `messageTtlSeconds` and `retentionSeconds` apply to messages enqueued afterwards. If `maxDeliveries` was never set, its default follows `deadLetterQueue`.",
+      "`push` creates the queue's subscription, or changes the fields that it names. `push: null` ends the subscription.",
     ],
     responses: { 200: ["All settings.", "queue"] },
     problems: ["not-found"],

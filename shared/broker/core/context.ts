@@ -6,7 +6,7 @@ import { deletedQueueKey, settingsKey } from "../../records/keys.ts";
 import { type DeletedQueue, readDeletedQueue, readQueue } from "../../records/queue.ts";
 import type { Write } from "../../records/write.ts";
 import type { Store } from "../../store/port.ts";
-import type { CommandQueue, WakeUps } from "../../transport/port.ts";
+import type { CommandQueue, Dispatcher, WakeUps } from "../../transport/port.ts";
 
 /** The dependencies of the broker's functions, for one call. */
 export interface Context {
@@ -14,6 +14,8 @@ export interface Context {
   readonly commandQueue: CommandQueue;
   /** Without it, waiting acquires only poll. */
   readonly wakeUps?: WakeUps | undefined;
+  /** Without it, nothing is pushed. */
+  readonly dispatcher?: Dispatcher | undefined;
   readonly queues: QueueCache;
   readonly checkedBranches: RecentlyCheckedBranches;
   readonly now: () => number;
@@ -97,6 +99,11 @@ export class QueueCache {
   #cached({ now }: StoreContext, name: string): Queue | undefined {
     const known = this.#known.get(name);
     return known !== undefined && now() - known.readAtMs < SETTINGS_CACHE_MS ? known.queue : undefined;
+  }
+
+  /** However old it is. */
+  lastRead(name: string): Queue | undefined {
+    return this.#known.get(name)?.queue;
   }
 
   forget(name: string): void {

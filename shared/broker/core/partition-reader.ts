@@ -61,6 +61,11 @@ export class PartitionReader {
     return this.#withGroups.length > 0;
   }
 
+  /** No skipped message is available before this time. */
+  get skipsUntilMs(): number {
+    return Math.min(...this.#spans.map(({ untilMs }) => untilMs));
+  }
+
   /** Makes one query. */
   async read(position: number, limit: number): Promise<BatchPage> {
     const [range = { from: position }] = openRanges(this.#spans, position);

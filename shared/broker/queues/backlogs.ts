@@ -7,6 +7,7 @@ export interface Backlogs {
   /** The age of the oldest message that is not on a dead-letter queue. */
   readonly oldestAgeSeconds: number;
   readonly deadLetters: number;
+  readonly failingSubscriptions: number;
   /** There was no time to read the queues after the last one by name. */
   readonly isCutShort: boolean;
 }
@@ -34,6 +35,7 @@ export const findBacklogs = async (context: Context): Promise<Backlogs> => {
     queues: queues.toSorted((a, b) => b.oldestAgeSeconds - a.oldestAgeSeconds),
     oldestAgeSeconds: others.reduce((oldest, queue) => Math.max(oldest, queue.oldestAgeSeconds), 0),
     deadLetters: deadLetters.reduce((sum, { depth }) => sum + depth, 0),
+    failingSubscriptions: listed.filter(({ pushFailure }) => pushFailure !== undefined).length,
     isCutShort: after !== undefined,
   };
 };

@@ -150,8 +150,10 @@ const inspectBatch = async (
   };
 };
 
-const followsDelayed = async ({ readers }: AcquireProgress, batch: MessageBatch): Promise<boolean> =>
-  (await Promise.all(readers.map((reader) => reader.holdsBack(batch)))).includes(true);
+export const followsDelayed = async (
+  { readers }: Pick<AcquireProgress, "readers">,
+  batch: MessageBatch,
+): Promise<boolean> => (await Promise.all(readers.map((reader) => reader.holdsBack(batch)))).includes(true);
 
 const leaseEnd = ({ now }: Context, { call, queue }: AcquireProgress): number =>
   now() + (call.leaseSeconds ?? queue.settings.leaseSeconds) * 1000;

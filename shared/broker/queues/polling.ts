@@ -7,9 +7,9 @@ import type { Context } from "../core/context.ts";
 import { pollWithBackoff } from "../core/paging.ts";
 import { type AcquireProgress, isDone } from "./lease.ts";
 
-const FIRST_POLL_MS = 50;
+export const FIRST_POLL_MS = 50;
 
-const LONGEST_POLL_MS = 1_000;
+export const LONGEST_POLL_MS = 1_000;
 
 /** Every fifth poll searches. The others first check whether the queue has messages that are due, at a fraction of the price. */
 const POLLS_PER_SEARCH = 5;

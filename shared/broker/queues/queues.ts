@@ -2,6 +2,7 @@ import { randomBytes } from "node:crypto";
 import { SEARCHED_BATCHES } from "../../domain/limits.ts";
 import { type EffectiveState, unsettledCount } from "../../domain/message-batch.ts";
 import { isReserved } from "../../domain/name.ts";
+import { type PushFailure, samePush } from "../../domain/push.ts";
 import {
   changedSettings,
   defaultSettings,
@@ -13,13 +14,23 @@ import {
   type Queue,
   type QueueSettings,
   queueId,
+  type SettingsChanges,
   sameSettings,
   unchangeable,
 } from "../../domain/queue.ts";
 import { isRefusal, type Refusal, refuse, refuseFields, shortList } from "../../domain/refusal.ts";
 import { createdAtOf, liveIn } from "../../records/batch.ts";
 import { text } from "../../records/item-reader.ts";
-import { batchPk, batchSk, counterKey, counterPk, partitionNamed, settingsKey } from "../../records/keys.ts";
+import {
+  batchPk,
+  batchSk,
+  counterKey,
+  counterPk,
+  dispatcherKey,
+  partitionNamed,
+  settingsKey,
+} from "../../records/keys.ts";
+import { readDispatcher } from "../../records/push.ts";
 import {
   type Capacity,
   changeCountOf,
@@ -65,11 +76,13 @@ export const declareQueue = async (
   if (found !== undefined) return redeclare(found, isDefaultDeliveries ? withStoredDefault(found, settings) : settings);
   const reference = await referenceTo(context, settings.deadLetterQueue);
   if (isRefusal(reference)) return reference;
-  const queue: Queue = { name, generation: randomBytes(6).toString("base64url"), settings };
+  const push = settings.push ?? context.dispatcher?.presets?.get(name);
+  const generation = randomBytes(6).toString("base64url");
+  const queue: Queue = { name, generation, settings: { ...settings, ...(push && { push }) } };
   const commit = await context.store.commit([
     ...createQueue(queue, context.now()),
     ...reference,
-    ...extraWritesFor(context, { kind: "queue-declared", queue: name, settings, isNew: true }),
+    ...extraWritesFor(context, { kind: "queue-declared", queue: name, settings: queue.settings, isNew: true }),
   ]);
   return commit.done ? { queue, isNew: true } : declareQueue(context, name, settings, isDefaultDeliveries);
 };
@@ -85,10 +98,14 @@ const redeclare = (queue: Queue, wanted: QueueSettings): Declared | Refusal => {
   const { name, settings } = queue;
   // The queue may have grown since an application declared it.
   const partitions = hasHadPartitions(queue, wanted.partitions) ? settings.partitions : wanted.partitions;
-  if (sameSettings(settings, { ...wanted, partitions })) return { queue, isNew: false };
+  // Nor need an application know that the queue has got a subscription, or that an operator has paused it.
+  const { paused = false, owner } = settings.push ?? {};
+  const push = wanted.push === undefined ? settings.push : { ...wanted.push, paused, owner };
+  if (sameSettings(settings, { ...wanted, partitions, push })) return { queue, isNew: false };
   const differences = (Object.keys(defaultSettings) as (keyof QueueSettings)[])
     .filter((key) => settings[key] !== wanted[key])
-    .map((key) => `${key} is ${JSON.stringify(settings[key])}, not ${JSON.stringify(wanted[key])}`);
+    .concat(samePush(settings.push, push) ? [] : ["push"])
+    .map((key) => `${key} is ${JSON.stringify(settings[key] ?? null)}, not ${JSON.stringify(wanted[key])}`);
   return refuse("precondition-failed", `queue ${name} exists with other settings: ${differences.join("; ")}`);
 };
 
@@ -96,7 +113,7 @@ const redeclare = (queue: Queue, wanted: QueueSettings): Declared | Refusal => {
 export const changeQueue = async (
   context: Context,
   name: string,
-  changes: { readonly [Name in keyof QueueSettings]?: QueueSettings[Name] | undefined },
+  changes: SettingsChanges,
 ): Promise<Queue | Refusal> => {
   if (changes.deadLetterQueue === name) return ownDeadLetterQueue;
   return retryOnConflict(context, async () => {
@@ -104,6 +121,7 @@ export const changeQueue = async (
     if (item === undefined) return missingQueue(name);
     const queue = readQueue(name, item);
     const settings = changedSettings(queue.settings, changes);
+    if (changes.push && settings.push === undefined) return missingTarget;
     const errors = unchangeable(queue, settings);
     if (errors.length > 0) return refuseFields(...errors);
     const reference = await referenceTo(context, changes.deadLetterQueue ?? null);
@@ -117,6 +135,11 @@ export const changeQueue = async (
     return commit.done ? { ...queue, settings } : "conflict";
   });
 };
+
+const missingTarget: Refusal = refuseFields({
+  path: "push.target",
+  message: "is required: the queue has no subscription yet",
+});
 
 const ownDeadLetterQueue: Refusal = refuseFields({
   path: "deadLetterQueue",
@@ -317,6 +340,8 @@ export interface ListedQueue {
   readonly oldestAgeSeconds: number | null;
   /** Only of a limited queue. */
   readonly free?: Capacity;
+  /** Only while the queue has messages. */
+  readonly pushFailure?: PushFailure;
 }
 
 export interface QueuePage {
@@ -355,11 +380,17 @@ export const listQueues = async (context: Context, filter: NameFilter): Promise<
         readBacklog(context, own),
         isLimited(queue.settings) ? readFreeCapacity(context, queue, "eventual") : undefined,
       ]);
-      queues[i] = { queue, ...backlog, ...(free !== undefined && { free }) };
+      const pushFailure = backlog.depth > 0 ? await readPushFailure(context, queue) : undefined;
+      queues[i] = { queue, ...backlog, ...(pushFailure && { pushFailure }), ...(free !== undefined && { free }) };
     },
   );
   const unreadable = found.flatMap(([name, queue]) => (queue === undefined ? [name] : []));
   return { queues, unreadable, ...(more && next !== undefined && { next }) };
+};
+
+const readPushFailure = async ({ store }: Context, { name, settings }: Queue): Promise<PushFailure | undefined> => {
+  const item = settings.push && (await store.read(dispatcherKey(name), "eventual"));
+  return tryRead(() => readDispatcher(item).failure);
 };
 
 const partitionOf = (counter: Item): PartitionRef => partitionNamed(text(counter, "sk"));

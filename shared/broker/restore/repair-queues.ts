@@ -5,6 +5,7 @@ import {
   deleteQueue,
   isClosedByGrowth,
   isLive,
+  listIfPushed,
   readDeletedQueue,
   readQueue,
   repairPartitions,
@@ -87,6 +88,8 @@ export const repairQueues = async (context: Context, survey: QueueSurvey): Promi
       );
     }
   }
+  // Last, because completing the deletion of an earlier generation takes the name off the list.
+  await commitEach(context, [...survey.live.values()].flatMap(listIfPushed));
   return reports;
 };
 

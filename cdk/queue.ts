@@ -1,0 +1,32 @@
+import { Construct } from "constructs";
+import type { QueueSettings } from "../shared/domain/queue.ts";
+import type { Cairn } from "./cairn.ts";
+
+/** The other settings, and their defaults, are those of `PUT /queues/{queue}`. */
+export interface CairnQueueProps extends Partial<Omit<QueueSettings, "deadLetterQueue" | "push">> {
+  readonly cairn: Cairn;
+  readonly queueName: string;
+  /** @default - none: a message that fails is delivered again and again */
+  readonly deadLetterQueue?: CairnQueue | string;
+}
+
+/** Declares a queue, or gives an existing one these settings. The queue and its messages stay when the construct is deleted. */
+export class CairnQueue extends Construct {
+  readonly queueName: string;
+
+  constructor(scope: Construct, id: string, { cairn, queueName, deadLetterQueue, ...settings }: CairnQueueProps) {
+    super(scope, id);
+    this.queueName = queueName;
+    cairn._push.addResource(this, "CairnQueue", queueName, {
+      ...settings,
+      ...(deadLetterQueue !== undefined && { deadLetterQueue: useQueue(this, deadLetterQueue) }),
+    });
+  }
+}
+
+/** Returns the queue's name, and has `user` deployed after it. */
+export function useQueue(user: Construct, queue: CairnQueue | string): string {
+  if (!(queue instanceof CairnQueue)) return queue;
+  user.node.addDependency(queue.node.findChild("Resource"));
+  return queue.queueName;
+}

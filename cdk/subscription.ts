@@ -1,0 +1,83 @@
+import { Token } from "aws-cdk-lib";
+import { ArnPrincipal, PolicyStatement } from "aws-cdk-lib/aws-iam";
+import { CfnPermission, type IFunction, type Function as LambdaFunction } from "aws-cdk-lib/aws-lambda";
+import type { IQueue } from "aws-cdk-lib/aws-sqs";
+import { Construct, type IDependable } from "constructs";
+import type { Target, Webhook } from "../shared/domain/push.ts";
+import type { Cairn } from "./cairn.ts";
+import { type CairnQueue, useQueue } from "./queue.ts";
+
+export interface CairnSubscriptionProps {
+  readonly cairn: Cairn;
+  /** A queue that is given by its name must exist. */
+  readonly queue: CairnQueue | string;
+  /** A function or an SQS queue in Cairn's account and region, or a webhook that `webhooks` of the Cairn construct allows. */
+  readonly target: IFunction | IQueue | Webhook;
+  /**
+   * Calls of the target at a time, up to 100.
+   * @default 5
+   */
+  readonly concurrency?: number;
+  /**
+   * The most messages in one call, up to 100. SQS gets at most 10, and a webhook one.
+   * @default 10
+   */
+  readonly batchSize?: number;
+  /**
+   * How long a call may take, up to 600. For an imported function, give its timeout.
+   * @default - the function's timeout, or else 30
+   */
+  readonly timeoutSeconds?: number;
+  /** @default false */
+  readonly paused?: boolean;
+}
+
+/** Pushes the messages of a queue to a target. Put it into the target's stack: Cairn's stack gets no reference to it. */
+export class CairnSubscription extends Construct {
+  constructor(scope: Construct, id: string, { cairn, queue, target, ...options }: CairnSubscriptionProps) {
+    super(scope, id);
+    const functionSeconds = "functionArn" in target ? timeoutOf(target) : undefined;
+    const { timeoutSeconds = functionSeconds } = options;
+    if (!Token.isUnresolved(timeoutSeconds) && Number(timeoutSeconds) < Number(functionSeconds)) {
+      throw new Error(`${this.node.path}: timeoutSeconds must be at least the function's timeout, ${functionSeconds}`);
+    }
+    const admitted = admit(this, cairn, target);
+    const push = { ...options, timeoutSeconds, target: admitted.target };
+    const resource = cairn._push.addResource(this, "CairnSubscription", useQueue(this, queue), { push });
+    if (admitted.policy !== undefined) resource.node.addDependency(admitted.policy);
+  }
+}
+
+/** An alias or a version has its function in `lambda`. */
+const timeoutOf = (target: IFunction): number | undefined =>
+  "lambda" in target ? timeoutOf(target.lambda as IFunction) : (target as LambdaFunction).timeout?.toSeconds();
+
+/** Only the target's policy changes. The CDK's grants would change the dispatcher's, and make a cycle of stacks. */
+function admit(
+  scope: Construct,
+  cairn: Cairn,
+  target: CairnSubscriptionProps["target"],
+): { readonly target: Target; readonly policy?: IDependable | undefined } {
+  const principal = cairn.dispatcherRole.roleArn;
+  if ("functionArn" in target) {
+    const permission = { action: "lambda:InvokeFunction", functionName: target.functionArn, principal };
+    return { target: { function: target.functionArn }, policy: new CfnPermission(scope, "Permission", permission) };
+  }
+  if ("queueUrl" in target) {
+    const allow = (resource: string, ...actions: string[]): PolicyStatement =>
+      new PolicyStatement({ principals: [new ArnPrincipal(principal)], actions, resources: [resource] });
+    target.encryptionMasterKey?.addToResourcePolicy(allow("*", "kms:Decrypt", "kms:GenerateDataKey"));
+    const added = target.addToResourcePolicy(allow(target.queueArn, "sqs:SendMessage", "sqs:GetQueueAttributes"));
+    return { target: { sqs: target.queueUrl }, policy: added.policyDependable };
+  }
+  if (!("url" in target))
+    throw new Error(`${scope.node.path}: target must be a function, an SQS queue, or { url, secret }`);
+  const { url, secret } = target;
+  const isKnown = !Token.isUnresolved(url + secret) && URL.canParse(url);
+  if (isKnown && !cairn._push.webhooks[new URL(url).origin]?.includes(secret)) {
+    throw new Error(
+      `${scope.node.path}: add ${new URL(url).origin} and the name of its secret to webhooks of the Cairn construct`,
+    );
+  }
+  return { target };
+}

@@ -1,0 +1,75 @@
+import type { EffectiveState, MessageState } from "../../domain/message-batch.ts";
+import { type Queue, searchOrder } from "../../domain/queue.ts";
+import type { Context } from "../core/context.ts";
+import type { BatchPage, PartitionReader } from "../core/partition-reader.ts";
+import type { BatchWithStates } from "../core/sessions.ts";
+import { firstOfGroup } from "../queues/groups.ts";
+import { followsDelayed } from "../queues/lease.ts";
+import { MIN_FIRST_BATCHES, readFront } from "../queues/pick-list.ts";
+import { refreshBatches } from "../transactions/resolve.ts";
+
+/** Later messages are left to the next tick. */
+const TICK_MS = 60_000;
+
+const BATCHES_PER_QUERY = 500;
+
+const NEVER = Number.POSITIVE_INFINITY;
+
+/**
+ * When a message can be pushed next. Undefined if none can before the next tick, unless a call changes the queue. All reads are
+ * strong. An empty acquire would prove nothing, because a pick list may hide messages for some seconds.
+ */
+export const nextDue = async (context: Context, name: string): Promise<number | undefined> => {
+  const queue = await context.queues.findCurrent(context, name);
+  if (queue?.settings.push?.paused !== false) return undefined;
+  const dueMs = await earliestIn(context, queue);
+  return dueMs <= context.now() + TICK_MS ? dueMs : undefined;
+};
+
+interface Passed {
+  readonly readers: PartitionReader[];
+  readonly groups: Set<string>;
+}
+
+const earliestIn = async (context: Context, queue: Queue): Promise<number> => {
+  const passed: Passed = { readers: [], groups: new Set() };
+  let dueMs = NEVER;
+  for (const partition of searchOrder(queue, 0)) {
+    const { reader, ...front } = await readFront(context, queue, partition, MIN_FIRST_BATCHES);
+    passed.readers.push(reader);
+    dueMs = Math.min(dueMs, reader.skipsUntilMs);
+    for await (const batch of batchesFrom(context, reader, front)) {
+      dueMs = Math.min(dueMs, await earliestOf(batch, passed));
+      if (dueMs <= context.now() || context.now() >= context.stopAtMs) return context.now();
+    }
+    await reader.updateIndex();
+  }
+  return dueMs;
+};
+
+async function* batchesFrom(
+  context: Context,
+  reader: PartitionReader,
+  first: BatchPage,
+): AsyncGenerator<BatchWithStates> {
+  for (let page = first; ; page = await reader.read(page.next, BATCHES_PER_QUERY)) {
+    yield* await refreshBatches(context, reader.queue, page.batches);
+    if (page.next === undefined) return;
+  }
+}
+
+const earliestOf = async ({ batch, states }: BatchWithStates, passed: Passed): Promise<number> => {
+  const times = batch.states.map((stored, index) => availableAt(stored, states[index]));
+  if (batch.group === undefined) return Math.min(...times);
+  const firstMs = times[firstOfGroup(batch, states) ?? -1];
+  if (firstMs === undefined || passed.groups.has(batch.group)) return NEVER;
+  passed.groups.add(batch.group);
+  return (await followsDelayed(passed, batch)) ? NEVER : firstMs;
+};
+
+/** A held message returns only by a write, which rings. */
+const availableAt = (stored: MessageState, state: EffectiveState | undefined): number => {
+  if (state === "leased" && stored.state === "leased") return stored.lease.expiresAtMs;
+  if (state === "delayed" && stored.state === "available") return stored.visibleAtMs;
+  return state === "available" ? 0 : NEVER;
+};

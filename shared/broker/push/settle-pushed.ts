@@ -1,0 +1,44 @@
+import type { Delivered } from "../../domain/delivery.ts";
+import { type PushOutcome, retrySeconds, type Target } from "../../domain/push.ts";
+import { isRefusal } from "../../domain/refusal.ts";
+import type { Context } from "../core/context.ts";
+import { accept, reject, release, type SettleCall } from "../queues/settle.ts";
+
+/** A target may have settled a message in its own transaction. Then the lease has ended, and this changes nothing. */
+export const settlePushed = async (
+  context: Context,
+  target: Target,
+  messages: readonly Delivered[],
+  outcomes: readonly PushOutcome[],
+): Promise<void> => {
+  const all = messages.map((message, i) => {
+    const { kind = "untried", reason, retryAfterSeconds } = outcomes[i] ?? {};
+    const delaySeconds = kind === "accepted" ? 0 : retrySeconds(target, message.deliveries, retryAfterSeconds);
+    return { message, kind, reason, delaySeconds };
+  });
+  for (const alike of Map.groupBy(all, (one) => `${one.kind} ${one.delaySeconds} ${one.reason}`).values()) {
+    const deliveries = alike.flatMap(({ message: { batch, index, lease } }) =>
+      lease === undefined ? [] : { batch, index, token: lease.token },
+    );
+    if (alike[0] !== undefined) await settle(context, { deliveries, session: undefined, xid: undefined }, alike[0]);
+  }
+};
+
+interface Settlement {
+  readonly kind: PushOutcome["kind"];
+  readonly reason: string | undefined;
+  readonly delaySeconds: number;
+}
+
+const settle = async (
+  context: Context,
+  call: SettleCall,
+  { kind, reason, delaySeconds }: Settlement,
+): Promise<unknown> => {
+  if (kind === "accepted") return accept(context, call);
+  if (kind === "declined" || kind === "failed") return release(context, call, delaySeconds, reason);
+  if (kind !== "invalid") return release(context, call, 0, undefined, false);
+  const rejected = await reject(context, call, reason, false);
+  // Those that no dead-letter queue takes stay on their queue.
+  return !isRefusal(rejected) && rejected.includes("kept") ? release(context, call, delaySeconds, reason) : rejected;
+};

@@ -1,0 +1,73 @@
+/** Subscriptions: a queue whose messages Cairn delivers to a target. Rules: `docs/push.md`. */
+import { DELAY_SECONDS_MAX, SQS_BATCH_ENTRIES } from "./limits.ts";
+
+/** `secret` is the name of a secret, never its value. */
+export type Webhook = { readonly url: string; readonly secret: string };
+
+export const isSecretName = (name: string): boolean => /^[\w/+=.@-]+$/.test(name) && !name.startsWith("whsec_");
+
+export type Target = { readonly function: string } | { readonly sqs: string } | Webhook;
+
+export type Push = {
+  readonly target: Target;
+  /** Calls of the target at a time. */
+  readonly concurrency: number;
+  readonly batchSize: number;
+  readonly timeoutSeconds: number;
+  readonly paused: boolean;
+  /** What manages the subscription: a CloudFormation resource, or `cairn start --push`. */
+  readonly owner?: string | undefined;
+};
+
+export type PushChanges = { readonly [Name in keyof Push]?: Push[Name] | undefined };
+
+export const defaultPush: Omit<Push, "target"> = { concurrency: 5, batchSize: 10, timeoutSeconds: 30, paused: false };
+
+/** Undefined if the result has no target, or `changes` is null. */
+export const changedPush = (before: Push | undefined, changes: PushChanges | null = {}): Push | undefined => {
+  const target = changes?.target ?? before?.target;
+  if (changes === null || target === undefined) return undefined;
+  const given = Object.entries(changes).filter(([, value]) => value !== undefined);
+  return { ...defaultPush, ...before, ...Object.fromEntries(given), target };
+};
+
+/** The table keeps no order of fields. */
+export const samePush = (a: Push | undefined, b: Push | undefined): boolean => textOf(a) === textOf(b);
+
+const textOf = (push: Push | undefined): string | undefined =>
+  push && JSON.stringify(push, Object.keys({ ...push, ...push.target }).toSorted());
+
+export const messagesPerCall = ({ target, batchSize }: Push): number => {
+  if ("url" in target) return 1;
+  return "sqs" in target ? Math.min(batchSize, SQS_BATCH_ENTRIES) : batchSize;
+};
+
+/** Leases are not renewed. They outlast the call, so a target has ended before its message returns, even if the dispatcher died. */
+export const leaseSecondsOf = ({ timeoutSeconds }: Push): number => timeoutSeconds + 30;
+
+/** The result of a call for one of its messages. */
+export interface PushOutcome {
+  /**
+   * - `declined`: the target works, and reports that this message failed.
+   * - `failed`: the whole call failed.
+   * - `invalid`: the target can never take this message.
+   *
+   * These don't count as a delivery:
+   * - `refused`: the call was not allowed, or was throttled.
+   * - `gone`: the target wants no more messages.
+   * - `untried`: the message did not fit into the call.
+   */
+  readonly kind: "accepted" | "declined" | "failed" | "invalid" | "refused" | "gone" | "untried";
+  /** For operators. It has no text of the target's response, which might contain a secret. */
+  readonly reason?: string;
+  readonly retryAfterSeconds?: number;
+}
+
+/** A webhook's owner may need hours to repair it. Other targets get the back-off of the client's consumers. */
+export const retrySeconds = (target: Target, deliveries: number, retryAfterSeconds = 0): number => {
+  const seconds = "url" in target ? 5 * 3 ** (deliveries - 1) : Math.min(2 ** (deliveries - 1), 300);
+  return Math.min(Math.max(seconds, retryAfterSeconds), DELAY_SECONDS_MAX);
+};
+
+/** No call has succeeded since `sinceMs`. `reason` is that of the last call. */
+export type PushFailure = { readonly sinceMs: number; readonly reason: string };

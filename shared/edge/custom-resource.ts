@@ -1,0 +1,71 @@
+/** The middy stack of a function that provides CloudFormation's custom resources. */
+import { setTimeout as sleep } from "node:timers/promises";
+import middy from "@middy/core";
+import type { CloudFormationCustomResourceEvent as ResourceEvent } from "aws-lambda";
+import type { Refusal } from "../domain/refusal.ts";
+import { errorText, invocationFields, logAction } from "../telemetry/log.ts";
+import { type Drainable, type Handler, logging, type Open } from "./middlewares.ts";
+
+export interface ResourceChange {
+  readonly isDeleted: boolean;
+  /** The stack's name and the resource's logical id. */
+  readonly owner: string;
+  readonly queue: string;
+  /** Not validated. */
+  readonly settings: unknown;
+}
+
+/** A permission that the same deployment has created may take a minute to apply. */
+const RETRY_PAUSE_MS = 2_000;
+/** For one more attempt, and the response. */
+const RESERVED_MS = 40_000;
+const RESPONSE_ATTEMPTS = 3;
+
+/** `apply` must be idempotent. CloudFormation gets a response whatever it does: otherwise the deployment would hang. */
+export const customResource = <C extends Drainable>(
+  open: Open<C>,
+  apply: (context: C, change: ResourceChange) => Promise<Refusal | undefined>,
+): Handler<ResourceEvent, void> =>
+  logging(
+    (_event, invocation) => invocationFields(invocation),
+    middy<ResourceEvent, void>().handler(async (event, invocation) => {
+      const attempt = async (): Promise<Refusal | undefined> => {
+        const context = await open(invocation);
+        return apply(context, changeOf(event)).finally(() => context.drain());
+      };
+      for (;;) {
+        const refusal = await attempt().catch(
+          (error): Refusal => ({ refusal: "unavailable", detail: errorText(error) }),
+        );
+        const mayPass = refusal?.refusal === "unavailable" || refusal?.errors?.[0]?.path === "push.target";
+        if (!mayPass || invocation.getRemainingTimeInMillis() < RESERVED_MS) return respond(event, refusal);
+        await sleep(RETRY_PAUSE_MS);
+      }
+    }),
+  );
+
+/** The settings are JSON, because CloudFormation turns numbers and booleans into strings. */
+const changeOf = (event: ResourceEvent): ResourceChange => ({
+  isDeleted: event.RequestType === "Delete",
+  owner: `${event.StackId.split("/")[1]}/${event.LogicalResourceId}`,
+  queue: event.ResourceProperties.Queue,
+  settings: JSON.parse(event.ResourceProperties.Settings),
+});
+
+const respond = async (event: ResourceEvent, refusal: Refusal | undefined): Promise<void> => {
+  const { StackId, RequestId, LogicalResourceId, RequestType, ResourceType } = event;
+  const { Queue } = event.ResourceProperties;
+  // After a response with another id, CloudFormation deletes the resource of the earlier queue.
+  const keepsId = RequestType === "Delete" || (RequestType === "Update" && refusal !== undefined);
+  const PhysicalResourceId = keepsId ? event.PhysicalResourceId : Queue;
+  // A response may have 4,096 bytes.
+  const outcome = refusal ? { Status: "FAILED", Reason: refusal.detail.slice(0, 900) } : { Status: "SUCCESS" };
+  logAction({ operator: StackId, request: { RequestType, ResourceType, Queue }, outcome });
+  // As bytes, for which fetch adds no content type: the URL is signed without one.
+  const body = Buffer.from(JSON.stringify({ ...outcome, StackId, RequestId, LogicalResourceId, PhysicalResourceId }));
+  for (let attempt = 0; attempt < RESPONSE_ATTEMPTS; attempt++) {
+    const sent = fetch(event.ResponseURL, { method: "PUT", body, signal: AbortSignal.timeout(5_000) });
+    if ((await sent.catch(() => undefined))?.ok) return;
+  }
+  throw new Error("CloudFormation did not take the response");
+};

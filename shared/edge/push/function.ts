@@ -1,0 +1,83 @@
+/** Calls a function as Lambda's event source for SQS does. */
+import { hash } from "node:crypto";
+import type { SQSRecord } from "aws-lambda";
+import type { Delivered } from "../../domain/delivery.ts";
+import { PUSH_EVENT_BYTES } from "../../domain/limits.ts";
+import type { PushOutcome } from "../../domain/push.ts";
+import { contentsOf, firstFitting, pushIdOf } from "./message.ts";
+
+/** What the function returned, or the outcome of all its messages. */
+export type Invoked = { readonly result: unknown } | PushOutcome;
+
+export interface Functions {
+  readonly region: string;
+  /** Throws if the function can't be invoked. */
+  check(name: string): Promise<void>;
+  /** `event` is JSON. Throws only if the function has not run. */
+  invoke(name: string, event: string, timeoutSeconds: number): Promise<Invoked>;
+}
+
+export const callFunction = async (
+  functions: Functions,
+  name: string,
+  messages: readonly Delivered[],
+  timeoutSeconds: number,
+): Promise<readonly PushOutcome[]> => {
+  const records = messages.map((message) => recordOf(message, functions.region));
+  const texts = firstFitting(
+    records.map((record) => JSON.stringify(record)),
+    PUSH_EVENT_BYTES,
+    Buffer.byteLength,
+  );
+  const invoked = await functions.invoke(name, `{"Records":[${texts.join(",")}]}`, timeoutSeconds);
+  const ids = records.slice(0, texts.length).map(({ messageId }) => messageId);
+  const outcomes = "result" in invoked ? outcomesOf(ids, invoked.result) : ids.map(() => invoked);
+  return messages.map((_, i) => outcomes[i] ?? { kind: "untried" });
+};
+
+const outcomesOf = (ids: readonly string[], result: unknown): readonly PushOutcome[] => {
+  const failed = reportedFailures(ids, result);
+  return ids.map((id) => {
+    if (failed === undefined) return { kind: "failed", reason: "batchItemFailures must list messageIds of the event" };
+    return failed.has(id) ? { kind: "declined", reason: "the function reported a failure" } : { kind: "accepted" };
+  });
+};
+
+/** The ids that a function reported as failed. Undefined if its response is invalid: by Lambda's rules, all have failed then. */
+export const reportedFailures = (ids: readonly unknown[], result: unknown): ReadonlySet<unknown> | undefined => {
+  const failures = (result as { batchItemFailures?: unknown } | null | undefined)?.batchItemFailures ?? [];
+  if (!Array.isArray(failures)) return undefined;
+  const failed = failures.map((failure) => failure?.itemIdentifier);
+  return failed.every((id) => ids.includes(id)) ? new Set(failed) : undefined;
+};
+
+const recordOf = (delivered: Delivered, region: string): SQSRecord & { readonly cairn: object } => {
+  const { body, deliveryId, cairn } = contentsOf(delivered);
+  const { headers = {}, group, deduplicationId } = delivered.message.properties;
+  return {
+    messageId: pushIdOf(delivered),
+    receiptHandle: deliveryId,
+    body,
+    attributes: {
+      ApproximateReceiveCount: String(delivered.deliveries),
+      SentTimestamp: String(delivered.enqueuedAtMs),
+      // Cairn stores neither of these two, but parsers of SQS's events require them.
+      SenderId: "cairn",
+      ApproximateFirstReceiveTimestamp: String(delivered.enqueuedAtMs),
+      SequenceNumber: delivered.sequence,
+      ...(group !== undefined && { MessageGroupId: group }),
+      ...(deduplicationId !== undefined && { MessageDeduplicationId: deduplicationId }),
+    },
+    messageAttributes: Object.fromEntries(
+      Object.entries(headers).map(([name, value]) => {
+        const dataType = typeof value === "number" ? "Number" : "String";
+        return [name, { stringValue: String(value), stringListValues: [], binaryListValues: [], dataType }];
+      }),
+    ),
+    md5OfBody: hash("md5", body),
+    eventSource: "aws:sqs",
+    eventSourceARN: `arn:aws:sqs:${region}:000000000000:${delivered.batch.name}`,
+    awsRegion: region,
+    cairn,
+  };
+};

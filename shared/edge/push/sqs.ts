@@ -1,0 +1,105 @@
+/** Forwards messages to an SQS queue. */
+import { hash } from "node:crypto";
+import type { Delivered } from "../../domain/delivery.ts";
+import { MESSAGE_BYTES, SQS_BATCH_BYTES } from "../../domain/limits.ts";
+import type { HeaderValue } from "../../domain/message.ts";
+import type { PushOutcome } from "../../domain/push.ts";
+import { contentsOf, firstFitting, pushIdOf } from "./message.ts";
+import { reasonOf } from "./unusable.ts";
+
+interface Attribute {
+  readonly DataType: string;
+  readonly StringValue: string;
+}
+
+interface Entry {
+  readonly Id: string;
+  readonly MessageBody: string;
+  readonly MessageAttributes: Record<string, Attribute>;
+  readonly MessageGroupId?: string;
+  readonly MessageDeduplicationId?: string;
+}
+
+interface Sent {
+  readonly Successful?: readonly { readonly Id: string | undefined }[] | undefined;
+  readonly Failed?: readonly { readonly Id: string | undefined; readonly Code: string | undefined }[] | undefined;
+}
+
+export interface SqsQueue {
+  /** Throws if the queue can't be reached. */
+  check(): Promise<void>;
+  send(entries: readonly Entry[], timeoutSeconds: number): Promise<Sent>;
+}
+
+export const callSqs = async (
+  queue: SqsQueue,
+  isFifo: boolean,
+  messages: readonly Delivered[],
+  timeoutSeconds: number,
+): Promise<readonly PushOutcome[]> => {
+  const entries = messages.map((message) => entryOf(message, isFifo));
+  // SQS would refuse the whole request for some of these flaws.
+  const flaws = entries.map(flawOf);
+  const sent = firstFitting(
+    entries.filter((_, i) => flaws[i] === undefined),
+    SQS_BATCH_BYTES,
+    bytesOf,
+  );
+  const answer = sent.length === 0 ? {} : await queue.send(sent, timeoutSeconds);
+  return entries.map((entry, i) => {
+    if (flaws[i] !== undefined) return { kind: "invalid", reason: `SQS takes no message ${flaws[i]}` };
+    return sent.includes(entry) ? outcomeOf(entry, answer) : { kind: "untried" };
+  });
+};
+
+const outcomeOf = (entry: Entry, { Successful = [], Failed = [] }: Sent): PushOutcome => {
+  if (Successful.some(({ Id }) => Id === entry.Id)) return { kind: "accepted" };
+  const code = reasonOf({ code: Failed.find(({ Id }) => Id === entry.Id)?.Code });
+  const isInvalid = code === "InvalidMessageContents" || code === "InvalidParameterValue";
+  return { kind: isInvalid ? "invalid" : "failed", reason: `SQS answered with ${code}` };
+};
+
+const FORBIDDEN = /[^\t\n\r -\uD7FF\uE000-\uFFFD\u{10000}-\u{10FFFF}]/u;
+
+const flawOf = (entry: Entry): string | undefined => {
+  if (entry.MessageBody === "") return "with an empty body";
+  if (FORBIDDEN.test(entry.MessageBody)) return "with control characters";
+  return bytesOf(entry) > MESSAGE_BYTES ? "of more than 1 MiB, with its attributes" : undefined;
+};
+
+const bytesOf = ({ MessageBody, MessageAttributes }: Entry): number =>
+  Object.entries(MessageAttributes).reduce(
+    (sum, [name, { DataType, StringValue }]) => sum + Buffer.byteLength(name + DataType + StringValue),
+    Buffer.byteLength(MessageBody),
+  );
+
+/** SQS takes ten attributes. The tenth is `cairn`, which has all headers. */
+const HEADER_ATTRIBUTES = 9;
+
+const entryOf = (delivered: Delivered, isFifo: boolean): Entry => {
+  const { body, cairn } = contentsOf(delivered);
+  const { headers = {}, group } = delivered.message.properties;
+  const id = pushIdOf(delivered);
+  const attributes = Object.entries(headers).filter(isAttribute).slice(0, HEADER_ATTRIBUTES);
+  const json = JSON.stringify({ id, ...cairn, group })
+    .replaceAll("\ufffe", "\\ufffe")
+    .replaceAll("\uffff", "\\uffff");
+  return {
+    Id: id,
+    MessageBody: body,
+    MessageAttributes: {
+      ...Object.fromEntries(attributes.map(([name, value]) => [name, attributeOf(value)])),
+      cairn: attributeOf(json),
+    },
+    ...(isFifo && { MessageGroupId: group === undefined ? id : hash("sha256", group), MessageDeduplicationId: id }),
+  };
+};
+
+const isAttribute = ([name, value]: readonly [string, HeaderValue]): boolean =>
+  /^(?!aws\.|amazon\.)(?=.{1,256}$)[\w-]+(\.[\w-]+)*$/i.test(name) && value !== "" && !FORBIDDEN.test(String(value));
+
+/** A number with an exponent may be outside SQS's range. */
+const attributeOf = (value: HeaderValue): Attribute => ({
+  DataType: typeof value === "number" && !String(value).includes("e") ? "Number" : "String",
+  StringValue: String(value),
+});

@@ -1,0 +1,36 @@
+import type { Delivered } from "../../domain/delivery.ts";
+import type { Push, PushOutcome, Target } from "../../domain/push.ts";
+import type { Targets } from "../../transport/port.ts";
+import { callFunction, type Functions } from "./function.ts";
+import { callSqs, type SqsQueue } from "./sqs.ts";
+import { reasonOf } from "./unusable.ts";
+import { callWebhook, keysFor, type Webhooks } from "./webhook.ts";
+
+/** What a deployment lets the dispatcher reach. It is asked at each call, because a stored target may no longer be allowed. */
+export interface Senders {
+  readonly functions: Functions;
+  readonly webhooks: Webhooks;
+  /** Throws if the queue is not allowed. */
+  readonly sqs: (url: string) => Promise<SqsQueue>;
+}
+
+export const createTargets = (senders: Senders): Targets => ({
+  check: (target) => check(senders, target).then(() => undefined, reasonOf),
+  call: (push, messages) =>
+    call(senders, push, messages).catch((error) => messages.map(() => ({ kind: "refused", reason: reasonOf(error) }))),
+});
+
+const check = async ({ functions, webhooks, sqs }: Senders, target: Target): Promise<unknown> => {
+  if ("function" in target) return functions.check(target.function);
+  return "sqs" in target ? (await sqs(target.sqs)).check() : keysFor(webhooks, target);
+};
+
+const call = async (
+  { functions, webhooks, sqs }: Senders,
+  { target, timeoutSeconds }: Push,
+  messages: readonly Delivered[],
+): Promise<readonly PushOutcome[]> => {
+  if ("function" in target) return callFunction(functions, target.function, messages, timeoutSeconds);
+  if ("sqs" in target) return callSqs(await sqs(target.sqs), target.sqs.endsWith(".fifo"), messages, timeoutSeconds);
+  return Promise.all(messages.map((message) => callWebhook(webhooks, target, message, timeoutSeconds)));
+};

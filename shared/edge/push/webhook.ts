@@ -1,0 +1,76 @@
+/** Sends a message as the Standard Webhooks specification describes. */
+import { createHmac } from "node:crypto";
+import type { Delivered } from "../../domain/delivery.ts";
+import type { Properties } from "../../domain/message.ts";
+import type { PushOutcome, Webhook } from "../../domain/push.ts";
+import { pushIdOf } from "./message.ts";
+import { reasonOf, UnusableTarget } from "./unusable.ts";
+
+export interface Webhooks {
+  /** The value of a secret. Throws unless the deployment allows it for this origin. */
+  secretFor(origin: string, name: string): Promise<string>;
+  send(url: string, request: RequestInit): Promise<Response>;
+}
+
+export const callWebhook = async (
+  webhooks: Webhooks,
+  target: Webhook,
+  delivered: Delivered,
+  timeoutSeconds: number,
+): Promise<PushOutcome> => {
+  const keys = await keysFor(webhooks, target);
+  const { body, properties } = delivered.message;
+  // The machine's time, since the receiver compares it with its own.
+  const [id, timestamp] = [pushIdOf(delivered), String(Math.floor(Date.now() / 1000))];
+  const sign = (key: Buffer): string =>
+    createHmac("sha256", key).update(`${id}.${timestamp}.`).update(body).digest("base64");
+  const headers = {
+    "content-type": contentTypeOf(properties),
+    "webhook-id": id,
+    "webhook-timestamp": timestamp,
+    "webhook-signature": keys.map((key) => `v1,${sign(key)}`).join(" "),
+  };
+  const late = new AbortController();
+  const timer = setTimeout(() => late.abort(), timeoutSeconds * 1000);
+  try {
+    const { signal } = late;
+    const response = await webhooks.send(target.url, {
+      method: "POST",
+      headers,
+      body: Buffer.from(body),
+      redirect: "manual",
+      signal,
+    });
+    await response.body?.cancel().catch(() => {});
+    return outcomeOf(response);
+  } catch (error) {
+    const why = late.signal.aborted ? `within ${timeoutSeconds} s` : `(${reasonOf(error)})`;
+    return { kind: "failed", reason: `the webhook did not answer ${why}` };
+  } finally {
+    clearTimeout(timer);
+  }
+};
+
+/** A secret has two keys while it is rotated. Throws if the target is not allowed. */
+export const keysFor = async (webhooks: Webhooks, { url, secret }: Webhook): Promise<readonly Buffer[]> => {
+  const keys = (await webhooks.secretFor(new URL(url).origin, secret)).trim().split(/\s+/);
+  if (!keys.every((key) => /^whsec_[A-Za-z0-9+/]{32,}={0,2}$/.test(key))) {
+    throw new UnusableTarget("the value of the secret must be whsec_ and at least 24 random bytes in base64");
+  }
+  return keys.map((key) => Buffer.from(key.slice("whsec_".length), "base64"));
+};
+
+/** A message's content type may be any text, but a header may not. */
+const contentTypeOf = ({ contentType = "", bodyEncoding }: Properties): string => {
+  if (/^[ -~]+$/.test(contentType)) return contentType;
+  return bodyEncoding === "utf8" ? "text/plain; charset=utf-8" : "application/octet-stream";
+};
+
+const outcomeOf = ({ ok, status, headers }: Response): PushOutcome => {
+  if (ok) return { kind: "accepted" };
+  const reason = `the webhook answered ${status}${status < 400 ? ", and redirects are not followed" : ""}`;
+  if (status === 410) return { kind: "gone", reason };
+  const after = headers.get("retry-after") ?? "";
+  const seconds = /^\d+$/.test(after) ? Number(after) : Math.ceil((Date.parse(after) - Date.now()) / 1000);
+  return { kind: "failed", reason, retryAfterSeconds: seconds || 0 };
+};

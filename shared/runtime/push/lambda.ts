@@ -1,0 +1,66 @@
+import { InvokeCommand, LambdaClient } from "@aws-sdk/client-lambda";
+import { PUSH_CONCURRENCY_MAX } from "../../domain/limits.ts";
+import type { Functions, Invoked } from "../../edge/push/function.ts";
+import { reasonOf, UnusableTarget } from "../../edge/push/unusable.ts";
+import { newTrace } from "./new-trace.ts";
+
+const CHECK_MS = 5_000;
+/** A function's timeout does not include its cold start. */
+const COLD_START_SECONDS = 15;
+
+/** IAM decides which functions the dispatcher may invoke: its role allows none but itself, so their own policies must. */
+export const lambdaFunctions = (env: NodeJS.ProcessEnv): Functions => {
+  const client = new LambdaClient({
+    // A repeated invocation would be a delivery that nothing counts.
+    maxAttempts: 1,
+    requestHandler: { httpsAgent: { keepAlive: true, maxSockets: PUSH_CONCURRENCY_MAX } },
+    ...(env.AWS_ENDPOINT_URL !== undefined && { endpoint: env.AWS_ENDPOINT_URL }),
+  });
+  client.middlewareStack.add(newTrace, { step: "build" });
+  return {
+    region: env.AWS_REGION ?? "",
+    check: async (FunctionName) => {
+      if (FunctionName.split(":").some((part) => part === env.AWS_LAMBDA_FUNCTION_NAME)) {
+        throw new UnusableTarget("it is the dispatcher: name a function of your own");
+      }
+      const command = new InvokeCommand({ FunctionName, InvocationType: "DryRun" });
+      await client.send(command, { abortSignal: AbortSignal.timeout(CHECK_MS) }).catch(refused);
+    },
+    invoke: (FunctionName, event, timeoutSeconds) => {
+      const abortSignal = AbortSignal.timeout((timeoutSeconds + COLD_START_SECONDS) * 1000);
+      return client.send(new InvokeCommand({ FunctionName, Payload: event }), { abortSignal }).then(
+        ({ FunctionError, Payload }) => invokedOf(Payload?.transformToString() || "null", FunctionError !== undefined),
+        (error): Invoked => {
+          const status = error.$metadata?.httpStatusCode;
+          // With 502, Lambda could not set the function up.
+          if ((status >= 400 && status < 500) || status === 502) return refused(error);
+          // The function may still run.
+          return {
+            kind: "failed",
+            reason: `Lambda did not answer (${reasonOf(error)})`,
+            retryAfterSeconds: timeoutSeconds,
+          };
+        },
+      );
+    },
+  };
+};
+
+const invokedOf = (payload: string, hasFailed: boolean): Invoked => {
+  try {
+    const result = JSON.parse(payload);
+    if (!hasFailed) return { result };
+    return { kind: "failed", reason: `the function failed with ${reasonOf({ name: result?.errorType })}: see its log` };
+  } catch {
+    return { kind: "failed", reason: "the response of the function is not JSON" };
+  }
+};
+
+const refused = (error: unknown): never => {
+  const reason = reasonOf(error);
+  const advice =
+    reason === "TooManyRequestsException"
+      ? "give the function more concurrency, or the subscription less"
+      : "check that the function exists, and admit the dispatcher with a CairnSubscription";
+  throw new UnusableTarget(`Lambda refused the call with ${reason}: ${advice}`);
+};

@@ -1,0 +1,33 @@
+import {
+  GetQueueAttributesCommand,
+  SendMessageBatchCommand,
+  SQSClient,
+  type SQSClientConfig,
+} from "@aws-sdk/client-sqs";
+import type { SqsQueue } from "../../edge/push/sqs.ts";
+import { reasonOf, UnusableTarget } from "../../edge/push/unusable.ts";
+import { newTrace } from "./new-trace.ts";
+
+const CHECK_MS = 5_000;
+
+/** The queues at one endpoint. A queue's URL never decides where a request goes. */
+export const sqsQueues = (config: SQSClientConfig): ((url: string) => SqsQueue) => {
+  const client = new SQSClient({ ...config, useQueueUrlAsEndpoint: false });
+  client.middlewareStack.add(newTrace, { step: "build" });
+  return (QueueUrl) => ({
+    check: async () => {
+      const command = new GetQueueAttributesCommand({ QueueUrl, AttributeNames: ["QueueArn"] });
+      await client.send(command, { abortSignal: AbortSignal.timeout(CHECK_MS) }).catch(explain);
+    },
+    send: (entries, timeoutSeconds) => {
+      const command = new SendMessageBatchCommand({ QueueUrl, Entries: [...entries] });
+      return client.send(command, { abortSignal: AbortSignal.timeout(timeoutSeconds * 1000) }).catch(explain);
+    },
+  });
+};
+
+const explain = (error: unknown): never => {
+  throw new UnusableTarget(
+    `the call of SQS failed with ${reasonOf(error)}: check that the queue exists and admits the dispatcher`,
+  );
+};
