@@ -58,7 +58,7 @@ function singleHeaders(request: Incoming): Record<string, string> {
 /** Joins repeated parameters with commas. */
 function queryParameters(rawQuery: string): Record<string, string> {
   const parameters = new URLSearchParams(rawQuery);
-  return Object.fromEntries([...parameters.keys()].map((name) => [name, parameters.getAll(name).join(",")]));
+  return Object.fromEntries([...new Set(parameters.keys())].map((name) => [name, parameters.getAll(name).join(",")]));
 }
 
 /** Base64 for everything except valid UTF-8 text, so that no byte is lost. */

@@ -54,6 +54,23 @@ test.each(routes.filter(({ method }) => method !== "GET"))("$method $path refuse
   expectRefused(await c.call(route.method, path, { rawBody: wideEverywhere }), "invalid-argument");
 });
 
+test("work for 500 queues is refused before it is copied or written", async () => {
+  for (let i = 0; i < 500; i++) {
+    await c.declare(`q${i}`);
+    await c.bind("amq.fanout", { queue: `q${i}` });
+  }
+  for (const [targets, messages, bytes] of [
+    [90, 500, 0],
+    [500, 1, 0],
+    [1, 1, 250_000],
+  ] as const) {
+    const answer = await prepare(work(targets, messages, `{"body":"${"x".repeat(bytes)}"}`, '"exchange":"amq.fanout"'));
+    expectRefused(answer, "invalid-argument");
+    expect(answer.receipt.wru).toBe(0);
+    expect(answer.receipt.rru).toBeLessThan(1_000);
+  }
+});
+
 test("the largest work is prepared", async () => {
   expectOk(await prepare(work(18, 500, '{"body":""}')));
   expectOk(await prepare(work(78, 500, '{"body":""}', '"exchange":"amq.direct"')));

@@ -1,10 +1,13 @@
 import { checkDelays, checkLimits, mergeTargets, type Outgoing, type Routing } from "../../domain/enqueue.ts";
+import { MESSAGES_PER_CALL } from "../../domain/limits.ts";
+import type { Queue } from "../../domain/queue.ts";
 import { isRefusal, type Refusal, refuseFields } from "../../domain/refusal.ts";
 import type { SessionRef } from "../../domain/session.ts";
 import type { Xid } from "../../domain/xid.ts";
 import { newMessageIdBase } from "../core/batches.ts";
+import { splitWhile } from "../core/lists.ts";
 import { fenceCall } from "../core/sessions.ts";
-import { doWork, type Work } from "../transactions/one-call-work.ts";
+import { checkRecords, doWork, type Work } from "../transactions/one-call-work.ts";
 import type { VerbAnswer } from "../transactions/verbs.ts";
 import { commitBranch } from "../transactions/verbs.ts";
 import { countDropped, type RoutingContext, routeMessages } from "./router.ts";
@@ -27,21 +30,11 @@ export const executeWork = async (
   const callId = newMessageIdBase();
   let routings: readonly Routing[] = [];
   const route = async (): Promise<Routing | Refusal> => {
-    const found = await Promise.all(
-      enqueue.map(async (one, i) => {
-        // No partition counter is touched before the commit, which would reveal that a queue was deleted.
-        const routing = await routeMessages(context, one, one.messages, `${callId}-${i}`, "confirm");
-        if (isRefusal(routing)) return routing;
-        return renameFields(checkDelays(routing), (path) => `enqueue[${i}].${path}`) ?? routing;
-      }),
-    );
-    for (const one of found) if (isRefusal(one)) return one;
-    routings = found.flatMap((one) => (isRefusal(one) ? [] : [one]));
-    const merged = {
-      messages: routings.flatMap(({ messages }) => messages),
-      targets: mergeTargets(routings.flatMap(({ targets }) => targets)),
-    };
-    return renameFields(checkLimits(merged), () => "enqueue") ?? merged;
+    const found = await routeAll(context, enqueue, callId);
+    if (isRefusal(found)) return found;
+    routings = found;
+    const merged = merge(found);
+    return checkWork(merged) ?? merged;
   };
   const answer = await doWork(context, verb, xid, { deliveries, hash, route });
   if (isRefusal(answer)) return answer;
@@ -55,6 +48,55 @@ export const executeWork = async (
   }
   return answer;
 };
+
+const DESTINATIONS_AT_ONCE = 50;
+
+/** Routes large work in parts, and stops at the first that exceeds a limit: all copies of all messages may not fit into memory. */
+const routeAll = async (
+  context: RoutingContext,
+  enqueue: readonly Outgoing[],
+  callId: string,
+): Promise<readonly Routing[] | Refusal> => {
+  const queues = new Map<string, Promise<Queue | undefined>>();
+  const findOnce = (name: string) => {
+    // No partition counter is touched before the commit, which would reveal that a queue was deleted.
+    const queue = queues.get(name) ?? context.queues.confirm(context, name);
+    queues.set(name, queue);
+    return queue;
+  };
+  const parts = splitWhile(
+    enqueue,
+    (part, next) =>
+      part.length < DESTINATIONS_AT_ONCE &&
+      [...part, next].reduce((sum, { messages }) => sum + messages.length, 0) <= MESSAGES_PER_CALL,
+  );
+  const routings: Routing[] = [];
+  for (const part of parts) {
+    const first = routings.length;
+    const found = await Promise.all(
+      part.map((one, i) => routeMessages(context, one, one.messages, `${callId}-${first + i}`, "confirm", findOnce)),
+    );
+    for (const routing of found) {
+      if (isRefusal(routing)) return routing;
+      const late = renameFields(checkDelays(routing), (path) => `enqueue[${routings.length}].${path}`);
+      if (late !== undefined) return late;
+      routings.push(routing);
+    }
+    const refusal = checkWork(merge(routings.slice(first))) ?? checkRecords(targetsOf(routings));
+    if (refusal !== undefined) return refusal;
+  }
+  return routings;
+};
+
+const targetsOf = (routings: readonly Routing[]): Routing["targets"] =>
+  mergeTargets(routings.flatMap(({ targets }) => targets));
+
+const merge = (routings: readonly Routing[]): Routing => ({
+  messages: routings.flatMap(({ messages }) => messages),
+  targets: targetsOf(routings),
+});
+
+const checkWork = (routing: Routing): Refusal | undefined => renameFields(checkLimits(routing), () => "enqueue");
 
 /** Names the fields as they are in the body of this call. */
 const renameFields = (refusal: Refusal | undefined, rename: (path: string) => string): Refusal | undefined =>

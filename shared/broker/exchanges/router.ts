@@ -45,7 +45,7 @@ export class Router {
     const matched = messages.map(({ properties }) => found.route({ routingKey, headers: properties.headers ?? {} }));
     // A binding may outlive its queue. Such a message must go to the alternate exchange, so check that the queues exist.
     const queues = new Map<string, Queue>();
-    await forEachConcurrently([...new Map(matched.flatMap((refs) => [...refs]))], async ([id, ref]) => {
+    await forEachConcurrently([...new Map([...new Set(matched)].flatMap((refs) => [...refs]))], async ([id, ref]) => {
       const queue = await findGeneration(ref);
       if (queue !== undefined) queues.set(id, queue);
     });
@@ -95,8 +95,8 @@ export const routeMessages = async (
   messages: readonly Message[],
   callId: string,
   lookup: "find" | "findCurrent" | "confirm",
+  findQueue = (name: string) => context.queues[lookup](context, name),
 ): Promise<Routing | Refusal> => {
-  const findQueue = (name: string) => context.queues[lookup](context, name);
   if ("queue" in destination) {
     const queue = await findQueue(destination.queue);
     return queue === undefined ? missingQueue(destination.queue) : { messages, targets: [{ queue, messages }] };

@@ -14,6 +14,7 @@ import { checkNoOutcome, putOutcome } from "../../records/expiring.ts";
 import { branchKey, outcomeKey } from "../../records/keys.ts";
 import type { Write } from "../../records/write.ts";
 import { retryOnConflict } from "../../store/port.ts";
+import { splitIntoBatches } from "../core/batches.ts";
 import type { Context } from "../core/context.ts";
 import { deletePayloads } from "../core/payloads.ts";
 import { describeFull, loadQueues, reservations, retryWithCapacity } from "./allocate.ts";
@@ -125,6 +126,20 @@ const rolledBackAlready = ({ xid, state }: Branch): Refusal | undefined => {
   return undefined;
 };
 
+const tooManyRecords = refuseFields({
+  path: "",
+  message: `the work changes more than ${RECORDS_OF_OPERATIONS} records, the limit of one transaction: accept and send less in one call, or start a branch with a session`,
+});
+
+/** Refuses messages that can't fit, before their bodies are written. Those with a deduplication id may need no record. */
+export const checkRecords = (targets: Routing["targets"]): Refusal | undefined => {
+  const records = targets.reduce((sum, { messages }) => {
+    const batches = splitIntoBatches(messages.filter(({ properties }) => properties.deduplicationId === undefined));
+    return batches.length === 0 ? sum : sum + batches.length + 1;
+  }, 0);
+  return records > RECORDS_OF_OPERATIONS ? tooManyRecords : undefined;
+};
+
 const planWork = async (
   context: Context,
   verb: "prepare" | "commit",
@@ -154,10 +169,7 @@ const planWork = async (
   const operations = [...removals.operations, ...listed.flatMap(({ adds }) => adds)];
   if (!fitsOneCommit(operations, [])) {
     await deletePayloads(context, addsOf(operations));
-    return refuseFields({
-      path: "",
-      message: `the work changes more than ${RECORDS_OF_OPERATIONS} records, the limit of one transaction: accept and send less in one call, or start a branch with a session`,
-    });
+    return tooManyRecords;
   }
   const messages = operations.reduce((sum, operation) => sum + messagesIn(operation), 0);
   return { branch: { ...branch, operations, messages }, batchWrites: removals.extraWrites };
