@@ -25,12 +25,7 @@ it.each(examples)("example %# sends one message, and ends on its own: $path", as
     await using _ = await withPostgres(new Cairn({ url: service.baseUrl }), postgres.pool, { outbox: true });
     await postgres.pool.query(code);
   } else {
-    const flags = [
-      "--conditions=cairn-source",
-      "--input-type=module",
-      "--eval",
-      code.replaceAll("cairn-server/client", "cairn-client"),
-    ];
+    const flags = ["--conditions=cairn-source", "--input-type=module", "--eval", code];
     const env = { ...process.env, ...postgres.env, CAIRN_URL: service.baseUrl };
     expect(await promisify(execFile)(process.execPath, flags, { env })).toEqual({ stdout: "", stderr: "" });
   }

@@ -106,7 +106,7 @@ describe.each([
     project.env.CAIRN_URL = url;
     const [shop = "", setup = ""] = blocks(page("README.md"))
       .filter(({ language }) => language === "js")
-      .map(({ lines }) => lines.join("\n").replaceAll('"cairn-client', '"cairn-server/client'));
+      .map(({ lines }) => lines.join("\n"));
     project.write("setup.mjs", setup);
     project.write("shop.mjs", shop);
     await project.run("node", "setup.mjs");
