@@ -18,7 +18,7 @@ export interface QueueState {
 }
 
 /** The most urgent first. */
-const kinds = ["full", "held", "leased", "waiting", "throttled", "dead-letters"] as const;
+const kinds = ["full", "push", "held", "leased", "waiting", "throttled", "dead-letters"] as const;
 
 type Kind = (typeof kinds)[number];
 
@@ -61,6 +61,14 @@ const describe: Readonly<Record<Kind, (state: QueueState, nowMs: number) => stri
     const reserved = isReserved ? ", also by transactions in doubt" : "";
     return `${used.join(", ")}${reserved}: ${overflow === "ring" ? "new messages replace old ones" : "new messages are refused"}`;
   },
+  push({ listed: { depth, push, pushFailure }, stats }, nowMs) {
+    if (push === undefined || depth === "0") return undefined;
+    const failure = pushFailure && `has failed for ${age(pushFailure.since, nowMs)}: ${pushFailure.reason}`;
+    if (push.paused) return `push is paused${failure ? `, and ${failure}` : ""}`;
+    if (failure) return `push ${failure}`;
+    if (stats === undefined || stats.available === "0") return undefined;
+    return `${counted(stats.available, "message")} waiting to be pushed, ${counted(push.concurrency, "call")} at a time`;
+  },
   held({ stats, heldBy: [first, ...others] = [] }) {
     if (stats === undefined || stats.held === "0") return undefined;
     const more = others.length === 0 ? "" : ` and ${counted(others.length, "other transaction")}`;
@@ -71,7 +79,8 @@ const describe: Readonly<Record<Kind, (state: QueueState, nowMs: number) => stri
     const count = moreLeases ? `${leases.length} or more` : leases.length;
     return `${counted(count, "message")} leased by consumers, for up to ${longestLeft(leases, nowMs)} more`;
   },
-  waiting({ stats, leases = [], sources }) {
+  waiting({ listed, stats, leases = [], sources }) {
+    if (listed.push !== undefined) return undefined;
     // Dead letters wait for an operator.
     if (stats === undefined || stats.available === "0" || sources.length > 0) return undefined;
     const hint = leases.length === 0 ? ": start one" : "";

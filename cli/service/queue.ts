@@ -77,6 +77,7 @@ const factsOf = ({ listed, stats, sources }: Required<QueueState>): readonly (Fa
     maxBytes !== null && ["maxBytes", `${maxBytes}, ${Math.max(0, freeBytes ?? 0)} free`],
     Number.isFinite(expiry) && ["expiry", `after ${duration(expiry)}`],
     sources.length > 0 && ["dead letters", `from ${sources.join(", ")}`],
+    listed.push !== undefined && ["pushed to", JSON.stringify(listed.push.target)],
     ["partitions", String(listed.partitions)],
   ];
 };
@@ -125,6 +126,14 @@ const stepsFor = (
   switch (problem) {
     case "full":
       return [{ command: typed("queue", [queue], { set: larger }), does: "accept more messages for now" }, look];
+    case "push":
+      return [
+        listed.push?.paused === true && {
+          command: typed("queue", [queue], { set: "push.paused=false" }),
+          does: "push its messages again",
+        },
+        look,
+      ];
     case "held":
       return [
         holder === undefined ? seeInDoubt : { command: typed("in-doubt", [holder]), does: "see this transaction" },
@@ -182,18 +191,24 @@ async function* leasedPages(service: Service, name: string, session?: string): A
   }
 }
 
-/** `changes`: texts like `maxMessages=20`. */
-export const settingsOf = (changes: readonly string[]): Partial<QueueSettings> =>
-  Object.fromEntries(
-    changes.map((change) => {
-      const [, setting, value] = /^(\w+)=(.+)$/.exec(change) ?? [];
-      if (setting === undefined || value === undefined) {
-        throw new Failure([`--set needs SETTING=VALUE, not "${change}"`]);
-      }
-      const isText = value !== "null" && changeBody.safeParse({ [setting]: value }).success;
-      return [setting, !isText && /^(0|[1-9]\d*|true|false|null)$/.test(value) ? JSON.parse(value) : value];
-    }),
-  );
+/** `changes`: texts like `maxMessages=20` and `push.target.url=https://example.com`. */
+export const settingsOf = (changes: readonly string[]): Partial<QueueSettings> => {
+  const settings = Object.create(null);
+  for (const change of changes) {
+    const [, path = "", setting, value] = /^((?:push\.(?:target\.)?)?)(\w+)=(.+)$/.exec(change) ?? [];
+    if (setting === undefined || value === undefined) throw new Failure([`--set needs SETTING=VALUE, not "${change}"`]);
+    const isText = path === "push.target." || (value !== "null" && changeBody.safeParse({ [setting]: value }).success);
+    let parent = settings;
+    for (const name of path.match(/\w+/g) ?? []) {
+      parent[name] = { ...parent[name] };
+      parent = parent[name];
+    }
+    parent[setting] = !isText && /^(0|[1-9]\d*|true|false|null)$/.test(value) ? JSON.parse(value) : value;
+  }
+  return { ...settings };
+};
+
+const settingText = (value: unknown): string => (typeof value === "string" ? value : JSON.stringify(value ?? null));
 
 export const changeQueue = async (service: Service, name: string, changes: readonly string[]): Promise<Report> => {
   const body = settingsOf(changes);
@@ -201,7 +216,9 @@ export const changeQueue = async (service: Service, name: string, changes: reado
   return {
     data: after,
     text: [
-      ...Object.keys(body).map((setting) => `${name}: ${setting} is now ${after[setting as keyof Queue]}\n`),
+      ...Object.keys(body).map(
+        (setting) => `${name}: ${setting} is now ${settingText(after[setting as keyof Queue])}\n`,
+      ),
       ...("maxMessages" in body || "maxBytes" in body
         ? ["If no consumer takes the messages, this only gains time.\n"]
         : []),

@@ -38,6 +38,9 @@ export interface QueueOptions<T> {
 /** The service describes them at `/docs`. */
 export type QueueSettings = Omit<QueueForm, "queue">;
 
+/** A subscription, too, needs only some of its fields. `push: null` ends it. */
+type SomeSettings = Partial<Omit<QueueSettings, "push">> & { readonly push?: Partial<QueueSettings["push"]> | null };
+
 /**
  * The messages of a queue, by state.
  *
@@ -106,7 +109,7 @@ export class Queue<T = unknown> {
    * await cairn.queue("orders-failed").create();
    * await cairn.queue("orders-in").create({ deadLetterQueue: "orders-failed", maxDeliveries: 5 });
    */
-  async create(settings: Partial<QueueSettings> = {}): Promise<void> {
+  async create(settings: SomeSettings = {}): Promise<void> {
     await this.#connection.call("PUT", `/queues/${this.name}`, { body: settings });
   }
 
@@ -118,7 +121,7 @@ export class Queue<T = unknown> {
    *
    * await new Cairn().queue("receipts").change({ messageTtlSeconds: 86_400 });
    */
-  async change(settings: Partial<QueueSettings>): Promise<QueueSettings> {
+  async change(settings: SomeSettings): Promise<QueueSettings> {
     const { queue: _, ...all } = await this.#connection.call<QueueForm>("PATCH", `/queues/${this.name}`, {
       body: settings,
     });
