@@ -16,6 +16,7 @@ const slowFiles = [
   "test/api/{consumers-killed,dtx-decided,dtx-heuristic,dtx-large,dtx-restart,durability,many-at-once}.test.ts",
   "test/api/{messages-large-answers,queues-partitions,two-services}.test.ts",
   "test/docs/{operating,readme-restarts,stuck}.test.ts",
+  "test/push/{restart,sqs,waking,webhooks}.test.ts",
   "test/fuzz/wide.test.ts",
   "test/support/needs-postgres.test.ts",
   "test/history/soak.test.ts",

@@ -102,8 +102,7 @@ export class LocalDispatcher implements Dispatcher {
     }
     for (const [queue, { target }] of this.presets) {
       const refusal = await subscribe(context, queue, { target, owner });
-      if (refusal?.refusal === "not-found")
-        this.#options.log(`cairn: queue ${queue} will be pushed once it is created`);
+      if (refusal?.refusal === "not-found") this.#options.log(`queue ${queue} will be pushed once it is created`);
       else if (refusal !== undefined) throw new StartFailure(`cannot push ${queue}: ${refusal.detail}`);
     }
   }

@@ -1,4 +1,5 @@
 /** `cairn-server` in empty projects, installed as its users do it. */
+
 import { type ChildProcess, spawn } from "node:child_process";
 import { once } from "node:events";
 import { existsSync, readdirSync } from "node:fs";
@@ -7,6 +8,7 @@ import { beforeAll, describe, expect, it, onTestFinished } from "vitest";
 import client from "../../client/package.json" with { type: "json" };
 import manifest from "../../package.json" with { type: "json" };
 import { blocks, page } from "../docs/markdown.ts";
+import { ordersAt } from "../push/support.ts";
 import { usePostgres } from "../support/postgres.ts";
 import { copyRepository, jest, linters, Project, useFolder } from "./project.ts";
 
@@ -116,6 +118,17 @@ describe.each([
     await expect.poll(state).toMatchObject(["", { messages: [{ body: '{"order":1}' }] }]);
     expect(await project.npx("cairn", "queues")).toContain("receipts");
     expect(existsSync(join(project.folder, ".cairn"))).toBe(true);
+  });
+
+  it("`npx cairn start --push` calls a module", async () => {
+    project.write("handler.mjs", 'export const handler = async ({ Records }) => console.log("got", Records[0].body);');
+    const args = ["--port", "0", "--data", "pushed", "--push", "orders=./handler.mjs"];
+    const output = start(project, "npx", "--no", "--", "cairn", "start", ...args);
+    const orders = ordersAt(await urlIn(output));
+    await orders.declare();
+    await orders.send("coffee");
+
+    await expect.poll(output).toContain("got coffee");
   });
 
   it("a test with startCairn() passes under vitest", async () => {

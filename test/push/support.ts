@@ -6,6 +6,8 @@ import { expect, onTestFinished } from "vitest";
 import type { QueuePage } from "../../client/src/api.ts";
 import { Connection } from "../../client/src/connection.ts";
 import { type StartCairnOptions, startCairn } from "../../local/index.ts";
+import type { Delivered } from "../../shared/domain/delivery.ts";
+import type { Properties } from "../../shared/domain/message.ts";
 
 export const secret = `whsec_${Buffer.from("twenty-four bytes or more").toString("base64")}`;
 
@@ -55,3 +57,14 @@ export async function startReceiver(answer: (response: ServerResponse, request: 
   onTestFinished(() => server.close().closeAllConnections());
   return { url: `http://127.0.0.1:${(server.address() as AddressInfo).port}`, requests };
 }
+
+export const delivered = (index: number, body = "a", properties: Partial<Properties> = {}): Delivered => ({
+  batch: { name: "orders", generation: "g", partition: 0, position: 0 },
+  index,
+  sequence: String(index),
+  message: { body: Buffer.from(body), properties: { bodyEncoding: "utf8", deliveryMode: "persistent", ...properties } },
+  messageIdBase: "m",
+  enqueuedAtMs: 1,
+  deliveries: 1,
+  lease: { token: "t", expiresAtMs: 2 },
+});
