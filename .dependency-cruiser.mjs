@@ -45,11 +45,12 @@ const matrix = {
     pure,
     timers,
   ],
+  "shared/sqs": [domain, api, "^shared/(broker|edge/sqs)/", "^node_modules/zod/", pure],
   "shared/telemetry": ["^async_hooks$"],
   "shared/runtime": [domain, store, transport, log, resources, "^shared/(broker|edge/push)/", awsSdk, pure],
   // Handlers must recognize refusals, and return a store's status as it is exported to files.
   lambdas: [
-    "^shared/(api|broker|edge)/",
+    "^shared/(api|broker|edge|sqs)/",
     store,
     transport,
     alone,
@@ -67,7 +68,7 @@ const matrix = {
     runtime,
     openApi,
     "^shared/((broker|edge)/push/|domain/(name|push)\\.ts$)",
-    "^shared/(version|domain/queue|records/write|store/(requests|sqlite|sqlite-file|stream)|transport/(port|sqlite)|edge/http/(parsing|problem))\\.ts$",
+    "^shared/(version|domain/queue|records/write|store/(requests|sqlite|sqlite-file|stream)|transport/(port|sqlite)|edge/http/(parsing|problem)|edge/sqs/(errors|request|response))\\.ts$",
     anyPackage,
     anyNodeModule,
   ],
@@ -113,7 +114,7 @@ export default {
       name: "shared-folders",
       comment: "A folder of shared/ that has no row in the matrix may not import anything: add the row first.",
       severity: "error",
-      from: { path: "^shared/(?!(api|domain|records|store|transport|telemetry|runtime|broker|edge)/)[^/]+/" },
+      from: { path: "^shared/(?!(api|domain|records|store|transport|telemetry|runtime|broker|edge|sqs)/)[^/]+/" },
       to: {},
     },
     {

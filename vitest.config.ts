@@ -1,5 +1,6 @@
 import { defineConfig, type TestProjectConfiguration } from "vitest/config";
 import { filesThatNeedPostgres, hasPostgres } from "./test/support/needs-postgres.ts";
+import { filesThatNeedPython, hasPythonClients, pythonPackages } from "./test/support/needs-python.ts";
 
 const ci = process.env.CI !== undefined && process.env.CI !== "";
 /** `npm run test:all`. */
@@ -10,14 +11,15 @@ const isNamed = process.argv.some((argument) => /^(\.\/)?test\//.test(argument))
 /** What takes longest. `npm test` leaves it out, to answer in a minute and a half. */
 const slowFiles = [
   "test/{bench,examples,faults,interleavings,late,model,packages,protocol,replicas,restore,upgrade}/**/*.test.ts",
-  "test/cdk/{authorization,bundle,existing-table,options,package,push,rule-pack,table-access}.test.ts",
+  "test/cdk/{authorization,bundle,existing-table,options,package,push,rule-pack,sqs,table-access}.test.ts",
   "test/client/{adapters,examples,outages,outbox,outbox-kill-matrix,kill-matrix}.test.ts",
   "test/broker/{fan-out-large,lost-answers,old-records}.test.ts",
   "test/api/{consumers-killed,dtx-decided,dtx-heuristic,dtx-large,dtx-restart,durability,many-at-once}.test.ts",
   "test/api/{messages-large-answers,queues-partitions,two-services}.test.ts",
   "test/docs/{operating,readme-restarts,stuck}.test.ts",
   "test/push/{restart,sqs,waking,webhooks}.test.ts",
-  "test/fuzz/wide.test.ts",
+  "test/fuzz/{sqs,wide}.test.ts",
+  "test/sqs/{kill,python,sqs-consumer}.test.ts",
   "test/support/needs-postgres.test.ts",
   "test/history/soak.test.ts",
   "test/local/{data-folder,event-source,setup,start,stream-source}.test.ts",
@@ -32,10 +34,20 @@ const sayWhatWasLeftOut = (): void =>
   ${leftOut.join("\n  ")}
 To run them, install PostgreSQL (on Debian: apt-get install postgresql), or micromamba, with which npm test installs it.`);
 
+/** These are slow files, which `npm test` leaves out anyway. */
+const withoutPython = ci || !(isWhole || isNamed) || hasPythonClients() ? [] : filesThatNeedPython;
+
+const sayWhatNeedsPython = (): void =>
+  console.error(`Debian's SQS clients are not installed, so these tests were left out:
+  ${withoutPython.join("\n  ")}
+To run them: apt-get install ${pythonPackages}`);
+
 // vitest may load this file once for each project.
-if (leftOut.length > 0 && !process.listeners("exit").some(({ name }) => name === sayWhatWasLeftOut.name)) {
-  process.on("exit", sayWhatWasLeftOut);
-}
+const sayAtExit = (say: () => void): void => {
+  if (!process.listeners("exit").some(({ name }) => name === say.name)) process.on("exit", say);
+};
+if (leftOut.length > 0) sayAtExit(sayWhatWasLeftOut);
+if (withoutPython.length > 0) sayAtExit(sayWhatNeedsPython);
 
 /** These share processes. With a process for each file, loading modules took a third of the CPU time. */
 const quick: TestProjectConfiguration = {
@@ -64,7 +76,7 @@ const onDynamodb: TestProjectConfiguration = {
 export default defineConfig({
   test: {
     environment: "node",
-    exclude: [...leftOut],
+    exclude: [...leftOut, ...withoutPython],
     globals: false,
     // Without credentials, the AWS SDK would ask the network for those of the machine.
     // Prisma would look for updates, and download an engine that the tests don't use.

@@ -4,12 +4,14 @@ import { measureConsumers } from "./load/consumers.ts";
 import { measureContention } from "./load/contention.ts";
 import { measurePeers } from "./peers/peers.ts";
 import { measureSpeed } from "./speed.ts";
+import { measureSqs } from "./sqs.ts";
 
 const helpText = `Usage: npm run bench [-- --only <pattern>] [--chart <file.svg>]
        npm run bench -- --api
        npm run bench -- --capacity
        npm run bench -- --aws [--only <text>] [--real-time]
        npm run bench -- --postgres
+       npm run bench -- --sqs
 
 Without an option: compares Cairn with pg-boss, graphile-worker and BullMQ on this machine, in real time.
 This takes about five minutes; close other programs.
@@ -22,6 +24,8 @@ This takes about five minutes; close other programs.
                simulated time. The exit code is 1 if a limit is missed. --only: the rows whose name
                contains the text. --real-time: the speed of this machine counts, too.
   --postgres   only the comparisons that write rows in PostgreSQL.
+  --sqs        send, receive and delete in both protocols of SQS, compared with the native calls.
+               The exit code is 1 if one has less than 0.8 of their rate.
 
 Each benchmark starts its own service with temporary data. With DYNAMODB_ENDPOINT (see
 npm start -- --help) --api and --capacity use that endpoint.
@@ -41,6 +45,7 @@ async function main(): Promise<number> {
       api: { type: "boolean" },
       chart: { type: "string" },
       postgres: { type: "boolean" },
+      sqs: { type: "boolean" },
       help: { type: "boolean", short: "h" },
     },
   });
@@ -49,6 +54,7 @@ async function main(): Promise<number> {
     return 0;
   }
   if (values.capacity === true) return (await measureCapacity(print)) ? 0 : 1;
+  if (values.sqs === true) return (await measureSqs(print)) ? 0 : 1;
   if (values.aws === true) {
     const isRealTime = values["real-time"] === true;
     const isMet = await measureConsumers(print, values.only, isRealTime);

@@ -13,6 +13,7 @@ const app = new App();
 const replicas = parseReplicas(app.node.tryGetContext("replicas"));
 const stack = new CairnStack(app, "Cairn", {
   replicas,
+  sqs: String(app.node.tryGetContext("sqs")) === "true",
   alarmTarget: app.node.tryGetContext("alarmTarget"),
   deletionProtection: String(app.node.tryGetContext("deletionProtection")) !== "false",
   existingTable: parseExistingTable(app.node.tryGetContext("table"), app.node.tryGetContext("tableStream")),

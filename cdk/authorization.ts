@@ -1,5 +1,6 @@
 import type { Scope } from "../shared/api/route.ts";
 import { routes } from "../shared/api/routes.ts";
+import { sqsRoutes } from "../shared/api/sqs.ts";
 
 /** Who uses the service, with the scopes that each of them needs. */
 export const roles = {
@@ -20,7 +21,7 @@ export interface Call {
  * The calls that one of the scopes allows. In IAM `*` also matches slashes, so a scope that allows `GET /queues/{queue}` must also
  * allow each longer path that begins like it.
  */
-export const callsOf = (scopes: readonly Scope[]): readonly Call[] =>
-  routes
+export const callsOf = (scopes: readonly Scope[], hasSqs = false): readonly Call[] =>
+  [...routes, ...(hasSqs ? sqsRoutes : [])]
     .filter((route) => route.scopes !== "public" && route.scopes.some((scope) => scopes.includes(scope)))
-    .map(({ method, path }) => ({ method, path: path.replaceAll(/\{\w+\}/g, "*") }));
+    .map(({ method, path }) => ({ method, path: path.replaceAll(/\{\w+\+?\}/g, "*") }));

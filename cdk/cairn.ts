@@ -13,7 +13,7 @@ import { allowLogs } from "./constructs/logs.ts";
 import { MessageTable } from "./constructs/message-table.ts";
 import { Monitoring } from "./constructs/monitoring.ts";
 import { Push } from "./constructs/push.ts";
-import { addFunctions } from "./constructs/service-functions.ts";
+import { addFunctions, addSqsApi } from "./constructs/service-functions.ts";
 import { type AnyTable, type ExistingTable, importTable } from "./existing-table.ts";
 import { lambdas } from "./functions.ts";
 import type { Replica } from "./replicas.ts";
@@ -48,6 +48,11 @@ export interface CairnProps {
   readonly jwtAuthorizer?: JwtAuthorizer;
   /** @default - only the address that API Gateway generates */
   readonly customDomain?: CustomDomain;
+  /**
+   * Adds the routes below `/sqs/` for clients of Amazon SQS. The same authorizer and grants apply to them.
+   * @default false
+   */
+  readonly sqs?: boolean;
   /** @default RetentionDays.ONE_MONTH */
   readonly logRetention?: RetentionDays;
   /**
@@ -101,6 +106,7 @@ export class Cairn extends Construct {
   /** @internal */
   readonly _push: Push;
   private readonly api: RestrictedHttpApi;
+  private readonly hasSqs: boolean;
 
   constructor(scope: Construct, id: string, props: CairnProps = {}) {
     super(scope, id);
@@ -130,7 +136,10 @@ export class Cairn extends Construct {
     };
     this._push = new Push(this, "Push", deployment, props.webhooks);
     this.dispatcherRole = this._push.role;
-    addFunctions(this, this.api, { ...deployment, dispatcher: this._push.dispatcher });
+    const withDispatcher = { ...deployment, dispatcher: this._push.dispatcher };
+    addFunctions(this, this.api, withDispatcher);
+    this.hasSqs = props.sqs === true;
+    if (this.hasSqs) addSqsApi(this, this.api, withDispatcher);
     new Monitoring(this, "Monitoring", { table: this.table, api: this.api.api, commandQueue, alarmTarget });
     for (const [key, value] of Object.entries(props.tags ?? {})) Tags.of(this).add(key, value);
   }
@@ -161,7 +170,7 @@ export class Cairn extends Construct {
       throw new Error(`IAM does not authorize callers with tokens: give their tokens the scope ${scopes.join(" ")}`);
     }
     const { api } = this.api;
-    const resourceArns = callsOf(scopes).map(({ method, path }) => api.arnForExecuteApi(method, path));
+    const resourceArns = callsOf(scopes, this.hasSqs).map(({ method, path }) => api.arnForExecuteApi(method, path));
     acknowledgeWildcards(grantee, resourceArns);
     return Grant.addToPrincipal({ grantee, actions: ["execute-api:Invoke"], resourceArns });
   }

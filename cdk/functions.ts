@@ -1,4 +1,5 @@
 import { routes } from "../shared/api/routes.ts";
+import { sqsFunction } from "../shared/api/sqs.ts";
 import {
   consumers,
   pushDispatcher,
@@ -11,6 +12,7 @@ import {
 /** All functions. */
 export const lambdas: readonly string[] = [
   ...routes,
+  sqsFunction,
   ...schedules,
   rejoinSchedule,
   ...consumers,

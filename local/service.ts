@@ -1,4 +1,5 @@
 import { routes } from "../shared/api/routes.ts";
+import { localSqsRoutes, sqsRoutes } from "../shared/api/sqs.ts";
 import { consumers, rejoinSchedule, schedules } from "../shared/resources.ts";
 import { createService, type ServiceParts } from "../shared/runtime/service.ts";
 import { withLog } from "../shared/telemetry/log.ts";
@@ -47,7 +48,12 @@ export async function runService(storage: Storage, options: RunOptions): Promise
     };
   };
   // First, so that nothing runs yet if the port is in use.
-  const api = await serve({ ...options, routes, loadHandler, clock: storage.clock });
+  const api = await serve({
+    ...options,
+    routes: [...routes, ...sqsRoutes, ...localSqsRoutes],
+    loadHandler,
+    clock: storage.clock,
+  });
   const schedule = await startSchedule({
     schedules: storage.isReplicated ? [...schedules, rejoinSchedule] : schedules,
     everySeconds: options.scheduleSeconds,

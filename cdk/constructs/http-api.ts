@@ -71,6 +71,12 @@ const accessLogFormat = AccessLogFormat.custom(
   }),
 );
 
+const integrationOf = (handler: IFunction, scopePermissionToRoute: boolean): HttpLambdaIntegration =>
+  new HttpLambdaIntegration("Integration", handler, {
+    payloadFormatVersion: PayloadFormatVersion.VERSION_2_0,
+    scopePermissionToRoute,
+  });
+
 /** An HTTP API with authorization by IAM or JWT, throttling and access logs. */
 export class RestrictedHttpApi extends Construct {
   readonly api: HttpApi;
@@ -106,13 +112,15 @@ export class RestrictedHttpApi extends Construct {
   }
 
   serve(route: Route, handler: IFunction): void {
+    this.addRoute(route, integrationOf(handler, true));
+  }
+
+  private addRoute(route: Route, integration: HttpLambdaIntegration): void {
     const { scopes } = route;
     const routes = this.api.addRoutes({
       path: route.path,
       methods: [HttpMethod[route.method]],
-      integration: new HttpLambdaIntegration("Integration", handler, {
-        payloadFormatVersion: PayloadFormatVersion.VERSION_2_0,
-      }),
+      integration,
       ...(scopes === "public" ? { authorizer: new HttpNoneAuthorizer() } : this.inTokens(scopes)),
     });
     if (scopes !== "public") return;
@@ -126,6 +134,12 @@ export class RestrictedHttpApi extends Construct {
     stage.routeSettings = { [`${route.method} ${route.path}`]: publicThrottle };
     // API Gateway refuses settings of a route that does not exist yet.
     this.stage.node.addDependency(...routes);
+  }
+
+  /** The routes share one integration and one permission, because a stack may have only 500 resources. */
+  serveTogether(routes: readonly Route[], handler: IFunction): void {
+    const integration = integrationOf(handler, false);
+    for (const route of routes) this.addRoute(route, integration);
   }
 
   private inTokens(scopes: readonly Scope[]): { readonly authorizationScopes?: string[] } {

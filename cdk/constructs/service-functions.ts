@@ -5,6 +5,7 @@ import { StartingPosition } from "aws-cdk-lib/aws-lambda";
 import { SqsEventSource } from "aws-cdk-lib/aws-lambda-event-sources";
 import { Construct } from "constructs";
 import { routes } from "../../shared/api/routes.ts";
+import { sqsFunction, sqsRoutes } from "../../shared/api/sqs.ts";
 import {
   consumers,
   type QueueConsumer,
@@ -30,6 +31,12 @@ export function addFunctions(scope: Construct, api: RestrictedHttpApi, deploymen
   if (replicas.length > 0) addSchedule(construct(rejoinSchedule.lambda), deployment, rejoinSchedule);
   for (const consumer of consumers) addConsumer(construct(consumer.lambda), deployment, consumer);
   for (const replica of replicas) addFeed(construct(`feed-${replica.region}`), deployment, replica);
+}
+
+export function addSqsApi(scope: Construct, api: RestrictedHttpApi, deployment: Deployment): void {
+  const props = { ...sqsFunction, deployment, description: "POST /sqs/*" };
+  const handler = new HandlerFunction(scope, constructId(sqsFunction.lambda), props);
+  api.serveTogether(sqsRoutes, handler.function);
 }
 
 /** A function that runs at a fixed rate. Failed runs are not retried, because the next run does the same work. */

@@ -1,5 +1,9 @@
 import type { Route } from "../../shared/api/route.ts";
+import { sqsFunction } from "../../shared/api/sqs.ts";
 import { requestTooLarge } from "../../shared/edge/http/problem.ts";
+import { requestTooLong, type SqsRefusal } from "../../shared/edge/sqs/errors.ts";
+import { protocolOf } from "../../shared/edge/sqs/request.ts";
+import { errorResponse } from "../../shared/edge/sqs/response.ts";
 import { contextOf, type LoadHandler } from "../handlers.ts";
 import { logLine } from "../log-line.ts";
 import { oneLine } from "../start-failure.ts";
@@ -24,7 +28,10 @@ export async function openGateway(options: GatewayOptions) {
   const names = [...new Set(routes.map((route) => route.lambda))];
   const loaded = await Promise.all(names.map(async (name) => [name, await loadHandler(name)] as const));
   const patterns = routes
-    .map((route) => ({ route, pattern: new RegExp(`^${route.path.replaceAll(parameter, "(?<$1>[^/]+)")}$`) }))
+    .map((route) => ({
+      route,
+      pattern: new RegExp(`^${route.path.replaceAll(parameter, "(?<$1>[^/]+)").replace(/\{(\w+)\+\}/, "(?<$1>.*)")}$`),
+    }))
     // As in API Gateway, literal segments take precedence over parameters, whatever the order of the list.
     .toSorted((a, b) => (sortable(a.route) < sortable(b.route) ? -1 : 1));
   return { patterns, handlers: new Map(loaded), timeoutMs, log };
@@ -55,13 +62,24 @@ export async function replyTo(
     const detail = `this path does not support ${request.method}: use ${allow}`;
     return problemReply({ refusal: "method-not-allowed", detail }, { allow });
   }
+  const call = { route: match.route, request, requestId };
   const pathParameters = decoded(match.pattern.exec(rawPath)?.groups ?? {});
   if (pathParameters === undefined) {
-    return problemReply({ refusal: "invalid-argument", detail: "the path must be percent-encoded UTF-8" });
+    return refusalReply(call, { refusal: "invalid-argument", detail: "the path must be percent-encoded UTF-8" });
   }
   const body = await readBody();
-  if (body === undefined) return problemReply(requestTooLarge);
-  return invoke(gateway, { route: match.route, pathParameters, rawPath, rawQuery, body, request, requestId });
+  if (body === undefined) return refusalReply(call, requestTooLarge);
+  return invoke(gateway, { ...call, pathParameters, rawPath, rawQuery, body });
+}
+
+/** In the form that the callers of the route can read. */
+function refusalReply(
+  { route, request, requestId }: Pick<MatchedRequest, "route" | "request" | "requestId">,
+  refusal: SqsRefusal,
+): Reply {
+  if (route.lambda !== sqsFunction.lambda) return problemReply(refusal);
+  const protocol = protocolOf(request.headersDistinct);
+  return replyFrom(errorResponse(protocol, refusal === requestTooLarge ? requestTooLong : refusal, requestId));
 }
 
 /** Parameters are decoded after the path was split, so they may contain encoded slashes. Undefined if one is malformed. */
@@ -79,11 +97,11 @@ async function invoke({ handlers, timeoutMs, log }: Gateway, matched: MatchedReq
   const handler = handlers.get(lambda);
   if (handler === undefined) throw new Error(`no handler was loaded for ${lambda}`);
   const event = httpEvent(matched);
-  if (jsonBytes(event) > MAX_PAYLOAD_BYTES) return problemReply(requestTooLarge);
+  if (jsonBytes(event) > MAX_PAYLOAD_BYTES) return refusalReply(matched, requestTooLarge);
   const context = contextOf(lambda, timeoutMs, () => matched.request.socket.destroyed);
   const answered = (async () => replyFrom(await handler(event, context)))().catch((error: unknown) => {
     log(`${lambda} failed, request ${requestId}: ${oneLine(error)}`);
-    return problemReply({
+    return refusalReply(matched, {
       refusal: "internal-error",
       detail: `internal error: see the log for request ${requestId}`,
     });
@@ -91,6 +109,6 @@ async function invoke({ handlers, timeoutMs, log }: Gateway, matched: MatchedReq
   return withinMs(timeoutMs, answered, () => {
     log(`${lambda} did not respond within ${timeoutMs} ms, request ${requestId}`);
     const detail = `no response within ${timeoutMs / 1000} seconds: repeat the call`;
-    return problemReply({ refusal: "unavailable", detail });
+    return refusalReply(matched, { refusal: "unavailable", detail });
   });
 }

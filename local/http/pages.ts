@@ -5,10 +5,15 @@ import { docsPage } from "./docs-page.ts";
 import type { Reply } from "./reply.ts";
 
 /** Undefined if the request is not for one of these pages. */
-export async function pageFor({ method, headers }: IncomingMessage, path: string): Promise<Reply | undefined> {
+export async function pageFor(
+  { method, headers, url = "" }: IncomingMessage,
+  path: string,
+): Promise<Reply | undefined> {
   if (method !== "GET" && method !== "HEAD") return undefined;
   switch (path) {
     case "/":
+      // A call of an SQS client.
+      if (/[?&]Action=/.test(url)) return undefined;
       return headers.accept?.includes("text/html") ? toDocs : page("application/json", JSON.stringify(links));
     case "/openapi.json":
       return page("application/json", await openApiText());

@@ -13,7 +13,7 @@ export type Scope = "send" | "receive" | "manage" | "transact" | "operate";
  */
 export interface Route {
   readonly method: "GET" | "PUT" | "PATCH" | "POST" | "DELETE";
-  /** An HTTP API path with parameters in braces. */
+  /** An HTTP API path with parameters in braces. `{name+}` is the rest of the path. */
   readonly path: string;
   readonly lambda: string;
   /** Each of these scopes allows the call. `public`: it needs no authorization. */

@@ -74,6 +74,19 @@ export const DEAD_LETTER_DELIVERIES = 10;
 /** The largest `maxMessages` and `maxBytes`: sums stay exact in a JSON number. */
 export const CAPACITY_MAX = 1_000_000_000_000;
 
+/** For SQS clients, as in SQS: entries of a batch, and messages of a receive. */
+export const SQS_ENTRIES = 10;
+/** Queues in one response, as in SQS. Also bounds the other lists and maps of a call. */
+export const SQS_LIST_LENGTH = 1_000;
+/** Parameters of a form: enough for ten messages with 300 attributes each. */
+export const SQS_PARAMETERS = 10_000;
+/** Tags and policies have the limits of SQS, which keep the queue's record small. */
+export const SQS_TAGS = 50;
+export const SQS_ATTRIBUTE_LENGTH = 8_192;
+/** The defaults of a queue that an SQS client creates. */
+export const SQS_RETENTION_SECONDS = 4 * 86_400;
+export const SQS_DEDUPLICATION_SECONDS = 300;
+
 export const SESSION_TIMEOUT_SECONDS_DEFAULT = 300;
 export const SESSION_TIMEOUT_SECONDS_MAX = 86_400;
 /**

@@ -124,7 +124,7 @@ export type SettleOutcome = "ok" | "lease-lost" | "locked" | "not-found" | "kept
 
 /**
  * Whether the delivery can be settled now. `incarnation` is that of the caller's branch: messages that it already holds
- * are `ok`.
+ * are `ok`. `mayBeLate`: the lease counts until the message is delivered again.
  */
 export const checkSettle = (
   message: MessageState | undefined,
@@ -132,11 +132,14 @@ export const checkSettle = (
   incarnation: string | undefined,
   nowMs: number,
   isAlive: IsSessionAlive,
+  mayBeLate = false,
 ): SettleOutcome => {
   if (message === undefined || message.state === "settled") return "not-found";
   if (message.state === "held") return message.incarnation === incarnation ? "ok" : "locked";
   const ours =
-    message.state === "leased" && message.lease.token === token && isLeaseValid(message.lease, nowMs, isAlive);
+    message.state === "leased" &&
+    message.lease.token === token &&
+    isLeaseValid(message.lease, mayBeLate ? 0 : nowMs, isAlive);
   return ours ? "ok" : "lease-lost";
 };
 

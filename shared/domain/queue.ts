@@ -4,6 +4,7 @@ import { ALL_PARTITIONS, DEAD_LETTER_DELIVERIES, LEASE_SECONDS_DEFAULT, PARTITIO
 import { fnv1a } from "./name.ts";
 import { changedPush, type Push, type PushChanges, samePush } from "./push.ts";
 import { type FieldError, type Refusal, refuse } from "./refusal.ts";
+import type { SqsSettings } from "./sqs-settings.ts";
 
 export type MessageDurability = "default" | "always" | "never";
 export type Overflow = "reject" | "ring";
@@ -68,6 +69,8 @@ export interface Queue extends QueueRef {
   readonly settings: QueueSettings;
   /** Absent if the queue still has the partitions of its declaration. */
   readonly growth?: Growth;
+  /** Absent until an SQS client creates or changes the queue. */
+  readonly sqs?: SqsSettings;
 }
 
 /**

@@ -6,7 +6,7 @@ import type { Branch, RememberedOutcome } from "../domain/branch.ts";
 import type { EnqueuedCopy } from "../domain/enqueue.ts";
 import { INLINE_RECORD_BYTES, REMEMBERED_SECONDS } from "../domain/limits.ts";
 import type { Add } from "../domain/operation.ts";
-import type { QueueRef } from "../domain/queue.ts";
+import type { Queue } from "../domain/queue.ts";
 import type { Xid } from "../domain/xid.ts";
 import { bytes, integer, integerOrZero, list, text } from "./item-reader.ts";
 import { deduplicationKey, idempotencyKey, outcomeKey } from "./keys.ts";
@@ -18,7 +18,8 @@ export const expiryAttributes = (nowMs: number, seconds = REMEMBERED_SECONDS) =>
   ttl: Math.floor(nowMs / 1000) + seconds,
 });
 
-export const rememberedSince = (item: Item): number => integer(item, "until") - REMEMBERED_SECONDS * 1000;
+export const rememberedSince = (item: Item): number =>
+  integerOrZero(item, "at") || integer(item, "until") - REMEMBERED_SECONDS * 1000;
 
 export const unlessExpired = (item: Item | undefined, nowMs: number): Item | undefined =>
   item !== undefined && integer(item, "until") > nowMs ? item : undefined;
@@ -26,8 +27,19 @@ export const unlessExpired = (item: Item | undefined, nowMs: number): Item | und
 /** The first message with a deduplication id. */
 export type OriginalMessage = Required<EnqueuedCopy>;
 
-export const putDeduplication = (queue: QueueRef, id: string, first: OriginalMessage, nowMs: number): Write => {
-  const item = { id: first.messageId, q: first.sequence, ...expiryAttributes(nowMs) };
+export const putDeduplication = (
+  queue: Omit<Queue, "settings">,
+  id: string,
+  first: OriginalMessage,
+  nowMs: number,
+): Write => {
+  const seconds = queue.sqs?.deduplicationSeconds;
+  const item = {
+    id: first.messageId,
+    q: first.sequence,
+    ...expiryAttributes(nowMs, seconds),
+    ...(seconds !== undefined && { at: nowMs }),
+  };
   return put(deduplicationKey(queue, id), item, mustHaveExpired(nowMs));
 };
 

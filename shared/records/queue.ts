@@ -36,7 +36,7 @@ import {
 } from "./write.ts";
 
 export const createQueue = (queue: Queue, nowMs: number): readonly Write[] => [
-  put(settingsKey(queue.name), { ...settingsItem(queue), c: nowMs, v: 1 }, mustNotExist),
+  put(settingsKey(queue.name), { ...settingsItem(queue), ...sqsItem(queue), c: nowMs, v: 1 }, mustNotExist),
   ...partitionsOf(queue).map(createCounter),
   ...(isLimited(queue.settings) ? [createCapacity(queue)] : []),
   ...listIfPushed(queue),
@@ -55,6 +55,12 @@ const settingsItem = (queue: Queue): Item => ({
 const growthItem = ({ growth }: Queue): Readonly<Record<string, Value>> =>
   growth === undefined ? {} : { ep: growth.earlier, ee: growth.emptied, ga: growth.atMs };
 
+/** Not in `settings`, which older versions replace. As JSON, because callers choose the keys of tags. */
+const sqsItem = ({ sqs }: Queue): Readonly<Record<string, Value>> =>
+  sqs === undefined ? {} : { sqs: JSON.stringify(sqs) };
+
+export const declaredAtOf = (item: Item): number => integerOrZero(item, "c");
+
 const createCounter = (p: PartitionRef): Write => put(counterKey(p), { next: 0, settled: 0, dead: 0 }, mustNotExist);
 
 /** Incremented by each change of the settings, and when another queue or a binding begins to name this queue. */
@@ -72,6 +78,7 @@ export const readQueue = (name: string, item: Item): Queue => ({
   generation: text(item, "g"),
   settings: withDefaults(map(item, "settings")),
   ...(item.ep !== undefined && { growth: readGrowth(item) }),
+  ...(item.sqs !== undefined && { sqs: JSON.parse(text(item, "sqs")) }),
 });
 
 const readGrowth = (item: Item): Growth => ({
@@ -195,7 +202,7 @@ const grow = (queue: Queue, settings: QueueSettings, atMs: number): Queue => {
 
 /** Replaces the settings, and how the queue has grown, if it still has this version. */
 export const replaceSettings = (queue: Queue, version: number): Write => {
-  const set = attributes<Value>({ settings: { ...queue.settings }, ...growthItem(queue) });
+  const set = attributes<Value>({ settings: { ...queue.settings }, ...growthItem(queue), ...sqsItem(queue) });
   return update(settingsKey(queue.name), { set, add: [[["v"], 1]] }, hasGeneration(queue), atVersion(version));
 };
 

@@ -1,8 +1,8 @@
 import { readdirSync } from "node:fs";
 import { fileURLToPath } from "node:url";
 import { describe, expect, test } from "vitest";
+import { lambdas } from "../../cdk/functions.ts";
 import { routes } from "../../shared/api/routes.ts";
-import { consumers, rejoinSchedule, replicaFeed, schedules } from "../../shared/resources.ts";
 
 const lambdasFolder = fileURLToPath(new URL("../../lambdas/", import.meta.url));
 
@@ -11,14 +11,12 @@ describe("the list of routes", () => {
     const files = readdirSync(lambdasFolder, { recursive: true, encoding: "utf8" })
       .filter((file) => file.endsWith(".ts"))
       .map((file) => file.slice(0, -".ts".length));
-    const listed = [...routes, ...schedules, ...consumers, replicaFeed, rejoinSchedule].map((entry) => entry.lambda);
 
-    expect(files.sort()).toEqual(listed.sort());
+    expect(files.sort()).toEqual(lambdas.toSorted());
   });
 
   test("contains each method and path once, and each function once", () => {
     const keys = routes.map((route) => `${route.method} ${route.path}`);
-    const lambdas = [...routes, ...schedules, ...consumers, replicaFeed, rejoinSchedule].map((entry) => entry.lambda);
 
     expect(new Set(keys).size).toBe(keys.length);
     expect(new Set(lambdas).size).toBe(lambdas.length);

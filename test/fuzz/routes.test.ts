@@ -1,15 +1,10 @@
-/**
- * Sends all kinds of requests to every route. None may be answered with a 5xx. `npm run test:all` sends the same requests every time.
- * `FUZZ_SECONDS` sends others for so long, and `FUZZ_SEED` repeats them.
- */
+/** Sends all kinds of requests to every route. None may be answered with a 5xx. */
 import fc from "fast-check";
 import { expect, test } from "vitest";
 import { send } from "../support/http.ts";
 import { type InProcess, useInProcessService } from "../support/in-process.ts";
 import { type FuzzedRequest, requests, resolve } from "./requests.ts";
-
-const seconds = Number(process.env.FUZZ_SECONDS ?? 0);
-const seed = Number(process.env.FUZZ_SEED ?? (seconds === 0 ? 1 : Math.floor(Math.random() * 2 ** 31)));
+import { howLong, seed, timeout } from "./settings.ts";
 
 const service = useInProcessService();
 
@@ -39,7 +34,7 @@ const ask = async (one: InProcess, fuzzed: FuzzedRequest): Promise<void> => {
   if (answer.status === 202) await one.runWorker();
 };
 
-test("no request gets a 5xx response", { timeout: (seconds + 120) * 1_000 }, async () => {
+test("no request gets a 5xx response", { timeout }, async () => {
   const one = await service.process("one");
   console.log(`fuzz: FUZZ_SEED=${seed}`);
   let count = 0;
@@ -47,10 +42,6 @@ test("no request gets a 5xx response", { timeout: (seconds + 120) * 1_000 }, asy
     count += 1;
     await ask(one, request);
   });
-  const howLong =
-    seconds === 0
-      ? { numRuns: 500 }
-      : { numRuns: Number.MAX_SAFE_INTEGER, interruptAfterTimeLimit: seconds * 1_000, markInterruptAsFailure: false };
   await fc.assert(property, { seed, ...howLong });
   console.log(`fuzz: ${count} requests`);
 });

@@ -80,6 +80,9 @@ const usersTest = `test("delivers after the delay", async () => {
   }
   expect([bodies[0].length, bodies[1]]).toEqual([100_000, { order: 1 }]);
   expect((await fetch(service.url + "/openapi.json")).status).toBe(200);
+  const sqs = (body) => fetch(service.url + "/000000000000/orders", { method: "POST", body });
+  await sqs("Action=SendMessage&MessageBody=hello&MessageAttribute.1.Name=a&MessageAttribute.1.Value.DataType=Number&MessageAttribute.1.Value.StringValue=1");
+  expect(await (await sqs("Action=ReceiveMessage")).text()).toContain("<Body>hello</Body>");
   await service.stop();
 }, 120_000);`;
 

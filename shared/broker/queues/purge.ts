@@ -13,13 +13,14 @@ export interface Purged {
 }
 
 /**
- * Settles the messages that were available when the call began, or the ones with these `sequences` among them. Leased and held
- * ones stay. Expired ones are dead-lettered or dropped as usual, and don't count as purged.
+ * Settles the messages that were on the queue when the call began, or the ones with these `sequences` among them, if their state
+ * is one of `taken`. Expired ones are dead-lettered or dropped as usual, and don't count as purged.
  */
 export const purge = async (
   context: Context,
   name: string,
   sequences?: readonly string[],
+  taken: readonly EffectiveState[] = ["available"],
 ): Promise<Purged | Refusal> => {
   const queue = await context.queues.findCurrent(context, name);
   if (queue === undefined) return missingQueue(name);
@@ -29,7 +30,7 @@ export const purge = async (
     await forEachConcurrently(selected, async ({ batch, indexes }) => {
       more ||= context.now() >= context.stopAtMs;
       if (more) return;
-      const settled = await settleMatching(context, queue, batch, (states) => selectAvailable(states, indexes));
+      const settled = await settleMatching(context, queue, batch, (states) => selectPurged(states, indexes, taken));
       purged += settled?.purged ?? 0;
     });
     if (more) return { purged, more };
@@ -38,11 +39,12 @@ export const purge = async (
 };
 
 /** Also selects all expired messages of the batch. */
-const selectAvailable = (
+const selectPurged = (
   states: readonly EffectiveState[],
   indexes: readonly number[],
+  taken: readonly EffectiveState[],
 ): MessagesToSettle & { readonly purged: number } => {
   const expired = selectAllExpired(states);
-  const available = indexes.filter((index) => states[index] === "available");
-  return { ...expired, settled: [...expired.settled, ...available], purged: available.length };
+  const purged = indexes.filter((index) => taken.some((state) => states[index] === state));
+  return { ...expired, settled: [...expired.settled, ...purged], purged: purged.length };
 };

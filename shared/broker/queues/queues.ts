@@ -19,6 +19,7 @@ import {
   unchangeable,
 } from "../../domain/queue.ts";
 import { isRefusal, type Refusal, refuse, refuseFields, shortList } from "../../domain/refusal.ts";
+import type { SqsSettings } from "../../domain/sqs-settings.ts";
 import { createdAtOf, liveIn } from "../../records/batch.ts";
 import { text } from "../../records/item-reader.ts";
 import {
@@ -35,6 +36,7 @@ import {
   type Capacity,
   changeCountOf,
   createQueue,
+  declaredAtOf,
   deleteQueue as deleteQueueRecords,
   depthOf,
   isLive,
@@ -69,6 +71,7 @@ export const declareQueue = async (
   name: string,
   settings: QueueSettings,
   isDefaultDeliveries = false,
+  sqs?: SqsSettings,
 ): Promise<Declared | Refusal> => {
   if (isReserved(name)) return refuse("not-allowed", "names beginning with amq. are reserved");
   if (settings.deadLetterQueue === name) return ownDeadLetterQueue;
@@ -78,13 +81,13 @@ export const declareQueue = async (
   if (isRefusal(reference)) return reference;
   const push = settings.push ?? context.dispatcher?.presets?.get(name);
   const generation = randomBytes(6).toString("base64url");
-  const queue: Queue = { name, generation, settings: { ...settings, ...(push && { push }) } };
+  const queue: Queue = { name, generation, settings: { ...settings, ...(push && { push }) }, ...(sqs && { sqs }) };
   const commit = await context.store.commit([
     ...createQueue(queue, context.now()),
     ...reference,
     ...extraWritesFor(context, { kind: "queue-declared", queue: name, settings: queue.settings, isNew: true }),
   ]);
-  return commit.done ? { queue, isNew: true } : declareQueue(context, name, settings, isDefaultDeliveries);
+  return commit.done ? { queue, isNew: true } : declareQueue(context, name, settings, isDefaultDeliveries, sqs);
 };
 
 /**
@@ -114,6 +117,7 @@ export const changeQueue = async (
   context: Context,
   name: string,
   changes: SettingsChanges,
+  changeSqs?: (queue: Queue) => SqsSettings | Refusal,
 ): Promise<Queue | Refusal> => {
   if (changes.deadLetterQueue === name) return ownDeadLetterQueue;
   return retryOnConflict(context, async () => {
@@ -126,13 +130,16 @@ export const changeQueue = async (
     if (errors.length > 0) return refuseFields(...errors);
     const reference = await referenceTo(context, changes.deadLetterQueue ?? null);
     if (isRefusal(reference)) return reference;
-    if (sameSettings(queue.settings, settings)) return queue;
+    const sqs = changeSqs?.(queue);
+    if (isRefusal(sqs)) return sqs;
+    if (sqs === undefined && sameSettings(queue.settings, settings)) return queue;
+    const changed = { ...queue, ...(sqs && { sqs }) };
     const commit = await context.store.commit([
-      ...updateSettings(queue, versionOf(item), settings, context.now()),
+      ...updateSettings(changed, versionOf(item), settings, context.now()),
       ...reference,
     ]);
     context.queues.forget(name);
-    return commit.done ? { ...queue, settings } : "conflict";
+    return commit.done ? { ...changed, settings } : "conflict";
   });
 };
 
@@ -162,6 +169,8 @@ export interface DeleteConditions {
   readonly ifUnused: boolean;
   /** Delete it even if it is the dead-letter queue of other queues: they will drop their dead letters. */
   readonly force?: boolean;
+  /** Drop its messages, even if it has a dead-letter queue. */
+  readonly dropMessages?: boolean;
 }
 
 /** How long a deletion with `ifEmpty` waits for enqueues that have taken their positions, and not stored their messages yet. */
@@ -194,14 +203,17 @@ export const deleteQueue = async (
     const depth = depthOf(counters.filter((counter) => counter !== undefined));
     // After a crash, such a message never comes.
     if (deletedAtMs < enqueuedByMs && depth > 0 && depth > (await countStored(context, queue))) return "conflict";
+    const deleted = conditions.dropMessages
+      ? { ...queue, settings: { ...queue.settings, deadLetterQueue: null } }
+      : queue;
     const commit = await context.store.commit([
-      ...deleteQueueRecords(queue, versionOf(item), deletedAtMs, counters),
+      ...deleteQueueRecords(deleted, versionOf(item), deletedAtMs, counters),
       ...extraWritesFor(context, { kind: "deleted" }),
     ]);
     context.queues.forget(name);
     if (!commit.done) return "conflict";
     await forgetBindingsTo(context, queue);
-    await sweepDeleted(context, { ...queue, deletedAtMs });
+    await sweepDeleted(context, { ...deleted, deletedAtMs });
     return undefined;
   });
 };
@@ -230,13 +242,28 @@ const checkConditions = async (
 };
 
 /** Reads the settings of all queues, because older versions kept no list of the queues that use a dead-letter queue. */
-const queuesDeadLetteringTo = async (context: Context, deadLetterQueue: string): Promise<readonly string[]> => {
+export const queuesDeadLetteringTo = async (context: Context, deadLetterQueue: string): Promise<readonly string[]> => {
+  const names = await queueNames(context, { prefix: "", limit: Number.POSITIVE_INFINITY });
+  const queues = await readQueues(context, names);
+  return names.filter((name) => queues.get(name)?.settings.deadLetterQueue === deadLetterQueue);
+};
+
+/** The current settings, and when the queue was declared. */
+export const describeQueue = async (
+  context: Context,
+  name: string,
+): Promise<(Queue & { readonly createdAtMs: number }) | Refusal> => {
+  const item = await context.store.read(settingsKey(name));
+  return item === undefined ? missingQueue(name) : { ...readQueue(name, item), createdAtMs: declaredAtOf(item) };
+};
+
+/** Sorted. */
+export const queueNames = async (context: Context, filter: NameFilter): Promise<readonly string[]> => {
   const names = new Set<string>();
-  for await (const counter of recordsByName(context, counterPk, { prefix: "" })) {
-    if (isLive(counter)) names.add(partitionOf(counter).name);
+  for await (const counter of recordsByName(context, counterPk, filter)) {
+    if (isLive(counter) && names.add(partitionOf(counter).name).size === filter.limit) break;
   }
-  const queues = await readQueues(context, [...names]);
-  return [...names].filter((name) => queues.get(name)?.settings.deadLetterQueue === deadLetterQueue);
+  return [...names];
 };
 
 const hasMessages = async (context: Context, queue: Queue, wanted: readonly EffectiveState[]): Promise<boolean> => {
@@ -278,6 +305,8 @@ export const getQueue = async (context: Context, name: string) => {
   const unavailable = count("delayed", "leased", "held", "expired", "dropped", "exhausted");
   return {
     queue,
+    /** `leased` includes these. */
+    delayed: count("delayed"),
     stats: {
       available: String(isExact ? found : Math.max(found, depthOf(counters) - unavailable)),
       leased: String(count("leased", "delayed")),

@@ -4,6 +4,7 @@ import {
   checkSettle,
   effectiveStateOf,
   extend as extendLeases,
+  hasExpired,
   type IsSessionAlive,
   isLeaseValid,
   type Lease,
@@ -40,6 +41,8 @@ export interface SettleCall {
   readonly session: SessionRef | undefined;
   readonly xid: Xid | undefined;
   readonly extraWrites?: ExtraWritesForBatch;
+  /** A lease whose time is over counts until its message is delivered again. Ignored in a branch. */
+  readonly mayBeLate?: boolean;
 }
 
 /** Writes for the transaction that updates a batch; `outcomes` are those of the call's deliveries from that batch, in order. */
@@ -131,6 +134,26 @@ export const extend = (
     return { after: earlier.length === 0 ? batch : extendLeases(batch, earlier, expiresAtMs), dead: [] };
   });
 
+/** Lets leases end `seconds` from now, also earlier than they would. Unlike a release, this keeps their tokens. */
+export const setLeaseEnd = async (
+  context: Context,
+  call: SettleCall,
+  seconds: number,
+): Promise<readonly SettleOutcome[] | Refusal> => {
+  const outcomes = await settleDeliveries(context, call, (batch, indexes, { settings }, nowMs) => {
+    // A group does not wait for a message that has expired, so another consumer may have its next one.
+    const own = indexes.filter(
+      (index) => batch.group === undefined || !hasExpired(effectiveStateOf(batch, index, settings, nowMs, () => true)),
+    );
+    // As in `undoLease`, the version serves as a time that is long past on every clock.
+    const expiresAtMs = visibleAfter(nowMs, seconds) || batch.version + 1;
+    return { after: own.length === 0 ? batch : extendLeases(batch, own, expiresAtMs), dead: [] };
+  });
+  const partitions = call.deliveries.map(({ batch }) => batch);
+  if (seconds === 0) await announceReturned(context, partitions);
+  return outcomes;
+};
+
 /** Computes a batch's new state for the messages whose leases are valid. `after` also settles the `dead` and `dropped` ones. */
 type UpdateMessages = (
   batch: MessageBatch,
@@ -150,7 +173,7 @@ type UpdateMessages = (
  */
 export const settleDeliveries = async (
   context: Context,
-  { deliveries, session, xid, extraWrites = () => [] }: SettleCall,
+  { deliveries, session, xid, extraWrites = () => [], mayBeLate = false }: SettleCall,
   update: UpdateMessages,
 ): Promise<readonly SettleOutcome[] | Refusal> => {
   const unique = [...new Map(deliveries.map((delivery) => [deliveryId(delivery), delivery])).values()];
@@ -166,7 +189,7 @@ export const settleDeliveries = async (
   await forEachConcurrently(sequencesOf(groups), async (sequence) => {
     for (const group of sequence) {
       const counter = new SettleCounter(context, group.batch.key);
-      const settled = await settleBatch(context, group, counter, { isAlive, update, extraWrites });
+      const settled = await settleBatch(context, group, counter, { isAlive, update, extraWrites, mayBeLate });
       await counter.close();
       for (const [i, delivery] of group.deliveries.entries()) {
         outcomes.set(deliveryId(delivery), settled[i] ?? "not-found");
@@ -206,13 +229,14 @@ interface BatchSettlement {
   readonly isAlive: IsSessionAlive;
   readonly update: UpdateMessages;
   readonly extraWrites: ExtraWritesForBatch;
+  readonly mayBeLate: boolean;
 }
 
 const settleBatch = async (
   context: Context,
   { batch: first, queue, deliveries }: DeliveredBatch,
   counter: SettleCounter,
-  { isAlive, update, extraWrites }: BatchSettlement,
+  { isAlive, update, extraWrites, mayBeLate }: BatchSettlement,
 ): Promise<readonly SettleOutcome[]> => {
   const { key } = first;
   let batch: MessageBatch | undefined = first;
@@ -222,7 +246,7 @@ const settleBatch = async (
   return retryOnConflict({ ...context, maxWaitMs: MAX_BATCH_WAIT_MS }, async (retries) => {
     const nowMs = context.now();
     const checks = deliveries.map(({ index, token }) => {
-      const outcome = checkSettle(batch?.states[index], token, undefined, nowMs, isAlive);
+      const outcome = checkSettle(batch?.states[index], token, undefined, nowMs, isAlive, mayBeLate);
       return outcome === "ok" && kept.includes(index) ? "kept" : outcome;
     });
     const outcomes = checks.map((outcome, i) => {

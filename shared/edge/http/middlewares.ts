@@ -18,8 +18,16 @@ export type Outcome = RouteResponse | Refusal;
 export type HttpContext<C = HttpScope> = Scoped<C> & { call: Call | Refusal };
 
 /** The response is an `Outcome` until `encoding` has run. */
-type Request = middy.Request<HttpEvent, Outcome | LambdaResponse, Error, HttpContext, { isLogged?: true }>;
-type Middleware = Partial<Record<"before" | "after" | "onError", (request: Request) => void | Promise<void>>>;
+type Request<C extends Scoped<HttpScope> = HttpContext> = middy.Request<
+  HttpEvent,
+  Outcome | LambdaResponse,
+  Error,
+  C,
+  { isLogged?: true }
+>;
+export type Middleware<C extends Scoped<HttpScope> = HttpContext> = Partial<
+  Record<"before" | "after" | "onError", (request: Request<C>) => void | Promise<void>>
+>;
 
 /** Sets `context.call`, also to a refusal: an early response would skip the other middlewares. */
 export const validation = (description: Description): Middleware => ({
@@ -48,7 +56,7 @@ const summaryOf = (outcome: Outcome): object => {
 };
 
 /** Other refusals write nothing, but a prepare or commit refused with `other-outcome` may have ended the branch. */
-export const replication: Middleware = {
+export const replication: Middleware<Scoped<HttpScope>> = {
   after: ({ response, context }) =>
     !isRefusal(response) || response.refusal === "other-outcome" ? context.scope.waitForReplicas?.() : undefined,
 };
@@ -64,7 +72,7 @@ export const encoding: Middleware = {
 };
 
 /** The response does not contain the cause; the log does. */
-const refusalOfError = (error: unknown): Refusal => {
+export const refusalOfError = (error: unknown): Refusal => {
   const isUnavailable = error instanceof Error && error.name === "Unavailable";
   logProblem(`the call was answered ${isUnavailable ? 503 : 500}`, {}, error);
   if (isUnavailable) {
@@ -73,9 +81,9 @@ const refusalOfError = (error: unknown): Refusal => {
   return refuse("internal-error", "internal error: the call was not completed");
 };
 
-const addReceipt = ({ response, context }: Request): void => {
+const addReceipt = ({ response, context }: Request<Scoped<HttpScope>>): void => {
   const { wru = 0, rru = 0 } = context.scope?.receipt ?? {};
   (response as LambdaResponse).headers["consumed-capacity"] = `wru=${wru}, rru=${rru}`;
 };
 
-export const receipt: Middleware = { after: addReceipt, onError: addReceipt };
+export const receipt: Middleware<Scoped<HttpScope>> = { after: addReceipt, onError: addReceipt };

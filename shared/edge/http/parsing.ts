@@ -96,7 +96,7 @@ export const callerOf = (event: HttpEvent): string =>
  * The caller that an idempotency key belongs to. An assumed role's ARN ends with a session name, which changes when a client
  * restarts, so it is removed. A token's subject is encoded, because `#` separates the parts of a record's key.
  */
-const principalOf = ({ requestContext: { authorizer } }: HttpEvent): string => {
+export const principalOf = ({ requestContext: { authorizer } }: HttpEvent): string => {
   if (authorizer?.jwt !== undefined) {
     const { iss, sub = "" } = authorizer.jwt.claims;
     return `${iss}#${encodeURIComponent(sub)}`;

@@ -47,7 +47,7 @@ const outcomeOf = (result: object | undefined): Outcome => {
   return "httpStatus" in result ? (result as RouteResponse) : { httpStatus: 200, body: result };
 };
 
-const logFieldsOf = (event: HttpEvent) => {
+export const logFieldsOf = (event: HttpEvent) => {
   const { requestContext, headers, pathParameters } = event;
   return {
     requestId: requestContext.requestId,

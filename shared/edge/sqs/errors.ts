@@ -46,6 +46,8 @@ export const refuseAs = (type: ErrorType, detail: string): SqsRefusal => ({
 
 export const invalid = (detail: string): Refusal => refuseAs("InvalidParameterValueException", detail);
 
+export const missing = (detail: string): Refusal => refuseAs("MissingRequiredParameterException", detail);
+
 export const requestTooLong: Refusal = invalid("the request is too large: send at most 1 MiB of messages in one call");
 
 const typeOfRefusal: Partial<Record<RefusalCode, ErrorType>> = {

@@ -1,14 +1,70 @@
 /** Responses in either protocol of SQS. */
-import XmlBuilder from "fast-xml-builder";
+import xml from "fast-xml-builder";
+import { ANSWER_BYTES } from "../../domain/limits.ts";
 import type { Refusal } from "../../domain/refusal.ts";
 import type { LambdaResponse } from "../http/encoding.ts";
 import { errorOf } from "./errors.ts";
-import type { Protocol } from "./request.ts";
+import type { Protocol, SqsRequest } from "./request.ts";
 
 export const mediaTypes: Readonly<Record<Protocol, string>> = {
   json: "application/x-amz-json-1.0",
   query: "text/xml; charset=utf-8",
 };
+
+/** `result`: as in the JSON protocol; undefined if the action has none. */
+export function resultResponse(
+  { protocol, action }: SqsRequest,
+  result: object | undefined,
+  requestId: string,
+): LambdaResponse {
+  const body =
+    protocol === "json"
+      ? JSON.stringify(result ?? {}, (name, value) => (name !== "" && isEmpty(value) ? undefined : value))
+      : xmlOf(`${action}Response`, {
+          [`${action}Result`]: result && elementsOf(action, result),
+          ResponseMetadata: { RequestId: requestId },
+        });
+  return { statusCode: 200, headers: headersOf(protocol, requestId), body };
+}
+
+const isEmpty = (value: unknown): boolean =>
+  typeof value === "object" && value !== null && Object.keys(value).length === 0;
+
+/** XML repeats an element for each entry of a list or a map. */
+const elementsOf = (action: string, fields: object): object =>
+  Object.fromEntries(
+    Object.entries(fields).map(([name, value]) => {
+      switch (name) {
+        case "QueueUrls":
+        case "queueUrls":
+          return ["QueueUrl", value];
+        case "Messages":
+          return ["Message", value.map((message: object) => elementsOf(action, message))];
+        case "Attributes":
+        case "MessageAttributes":
+          return [name.slice(0, -1), Object.entries(value).map(([Name, Value]) => ({ Name, Value }))];
+        case "Tags":
+          return ["Tag", Object.entries(value ?? {}).map(([Key, Value]) => ({ Key, Value }))];
+        case "Successful":
+          return [`${action}ResultEntry`, value];
+        case "Failed":
+          return ["BatchResultErrorEntry", value];
+        default:
+          return [name, value];
+      }
+    }),
+  );
+
+/** The first messages that fit into a response, at least one. With Lambda's escapes or XML's, a character has up to five bytes. */
+export function fittingResponse(messages: readonly object[]): readonly object[] {
+  if (messages.length <= 1) return messages;
+  let bytes = 0;
+  return messages.filter((message, i) => {
+    const json = JSON.stringify(message);
+    bytes += Buffer.byteLength(json) + 4 * (json.length - json.replaceAll(/[&<>\\]+/g, "").length);
+    return i === 0 || bytes <= ANSWER_BYTES;
+  });
+}
 
 export function errorResponse(protocol: Protocol, refusal: Refusal, requestId: string): LambdaResponse {
   const { type, code, status, fault, message } = errorOf(refusal);
@@ -27,7 +83,10 @@ const headersOf = (protocol: Protocol, requestId: string): Record<string, string
   "x-amzn-requestid": requestId,
 });
 
-const builder = new XmlBuilder({ ignoreAttributes: false });
+/** In the CommonJS build of our package, the import is the whole module. */
+const Builder = "default" in xml ? (xml.default as typeof xml) : xml;
+
+const builder = new Builder({ ignoreAttributes: false });
 
 /** A parser would read a literal CR as LF. Quotes need no escape in text, and 1 MiB of escaped ones would exceed Lambda's limit. */
 const xmlOf = (root: string, content: object): string =>

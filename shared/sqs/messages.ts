@@ -1,0 +1,137 @@
+/** The actions on messages. A receipt handle is a delivery id, and the visibility timeout is the lease. */
+import { hash } from "node:crypto";
+import type * as z from "zod";
+import { submitMessages } from "../broker/async/submit.ts";
+import { type Idempotency, idempotencyOf, isStoredCommand } from "../broker/core/idempotency.ts";
+import { acquire } from "../broker/queues/acquire.ts";
+import { accept, release, type SettleCall, setLeaseEnd } from "../broker/queues/settle.ts";
+import { type Delivered, type Delivery, parseDelivery } from "../domain/delivery.ts";
+import { MESSAGE_BYTES } from "../domain/limits.ts";
+import { missingQueue, type Queue } from "../domain/queue.ts";
+import { ignoreUnavailable, isRefusal, type Refusal } from "../domain/refusal.ts";
+import { branchOf, type InBranch, noBranch } from "../edge/sqs/address.ts";
+import type { SqsCall } from "../edge/sqs/call.ts";
+import { invalid, refuseAs } from "../edge/sqs/errors.ts";
+import { checkFifoIds, messageOf, receivedMessage, sendResult, sizeOfMessage } from "../edge/sqs/messages.ts";
+import { deleting, hiding, parse, receiving, type Sending, sending } from "../edge/sqs/parameters.ts";
+import { attributeOf, isFifo } from "../edge/sqs/queue-attributes.ts";
+import { fittingResponse } from "../edge/sqs/response.ts";
+import { queueAction, type RunAction, type RunEntries, validOf, withValid } from "./action.ts";
+
+export const sendMessages: RunEntries = async (context, queue, entries, call) => {
+  const branch = branchOf(call);
+  if (isRefusal(branch)) return branch;
+  const parsed = entries.map((entry) => parse(sending, entry));
+  const refusal = call.action === "SendMessageBatch" ? checkBatch(queue, validOf(parsed)) : undefined;
+  if (refusal !== undefined) return refusal;
+  const converted = parsed.map((sent) => {
+    if (isRefusal(sent)) return sent;
+    const message = messageOf(queue, sent, call);
+    return isRefusal(message) ? message : { sent, message };
+  });
+  return withValid(converted, async (valid) => {
+    const answer = await submitMessages(context, {
+      request: { kind: "enqueue", queue: queue.name },
+      messages: valid.map(({ message }) => message),
+      idempotency: idempotencyIn(branch, call),
+      ...branch,
+    });
+    if (isRefusal(answer)) return refusalAt(queue, answer);
+    if (isStoredCommand(answer)) throw new Error("an SQS send was stored as a command");
+    const hasSequence = isFifo(queue) && branch.xid === undefined;
+    return answer.messages.map((enqueued, i) => valid[i] && sendResult(valid[i].sent, enqueued, hasSequence));
+  });
+};
+
+/** The mistakes that fail all entries. */
+function checkBatch(queue: Queue, entries: readonly Sending[]): Refusal | undefined {
+  if (entries.reduce((sum, sent) => sum + sizeOfMessage(sent), 0) > MESSAGE_BYTES) {
+    return refuseAs("BatchRequestTooLong", `the messages of a batch may have ${MESSAGE_BYTES} bytes: split it`);
+  }
+  const withoutId = entries.map((sent) => checkFifoIds(queue, sent)).find(isRefusal);
+  return withoutId && invalid(withoutId.detail);
+}
+
+/** The retries of an SDK keep this header, so they add a message to the branch only once. */
+function idempotencyIn(branch: InBranch, { headers, principal, action, text }: SqsCall): Idempotency | undefined {
+  const id = headers["amz-sdk-invocation-id"];
+  if (branch.xid === undefined || !id) return undefined;
+  const idempotencyKey = hash("sha256", id, "base64url");
+  return idempotencyOf({ ...branch, principal, idempotencyKey, method: "POST", rawPath: action, rawBody: text });
+}
+
+/** To a client of SQS, `not-found` means the queue, never a branch or a session. */
+const refusalAt = ({ name }: Queue, refusal: Refusal): Refusal =>
+  refusal.refusal === "not-found" && refusal.detail !== missingQueue(name).detail ? invalid(refusal.detail) : refusal;
+
+export const receiveMessage: RunAction = queueAction(
+  receiving,
+  async (context, queue, wanted, { region }) => {
+    const delivered = await acquire(context, {
+      queue: queue.name,
+      maxMessages: wanted.MaxNumberOfMessages,
+      waitSeconds: wanted.WaitTimeSeconds ?? Number(attributeOf(queue, "ReceiveMessageWaitTimeSeconds")),
+      leaseSeconds: wanted.VisibilityTimeout || undefined,
+      settle: "explicit",
+      ...noBranch,
+    });
+    if (isRefusal(delivered)) return delivered;
+    const Messages = fittingResponse(delivered.map((one) => receivedMessage(one, wanted, region)));
+    // If one of these calls fails, the leases end on their own.
+    if (Messages.length < delivered.length) {
+      await release(context, callFor(delivered.slice(Messages.length)), 0, undefined, false).catch(ignoreUnavailable);
+    }
+    if (Number(wanted.VisibilityTimeout ?? attributeOf(queue, "VisibilityTimeout")) === 0 && Messages.length > 0) {
+      await setLeaseEnd(context, callFor(delivered.slice(0, Messages.length)), 0).catch(ignoreUnavailable);
+    }
+    return { Messages };
+  },
+  "find",
+);
+
+const callFor = (delivered: readonly Delivered[]): SettleCall => ({
+  deliveries: delivered.flatMap(({ batch, index, lease }) => (lease ? { batch, index, token: lease.token } : [])),
+  ...noBranch,
+});
+
+const expired = invalid("the receipt handle has expired: the message was deleted, or its visibility timeout has ended");
+
+export const deleteMessages: RunEntries = async (context, queue, entries, call) => {
+  const branch = branchOf(call);
+  if (isRefusal(branch)) return branch;
+  return withValid(deliveriesOf(queue, deleting, entries), async (deliveries) => {
+    const outcomes = await accept(context, { deliveries, ...branch, mayBeLate: !isFifo(queue) });
+    if (isRefusal(outcomes)) return refusalAt(queue, outcomes);
+    return outcomes.map((outcome) => {
+      const isLost = branch.xid === undefined ? outcome === "lease-lost" && isFifo(queue) : outcome !== "ok";
+      return isLost ? expired : undefined;
+    });
+  });
+};
+
+export const changeVisibility: RunEntries = (context, queue, entries) =>
+  withValid(deliveriesOf(queue, hiding, entries), async (valid) => {
+    const lost = new Set<Delivery | undefined>();
+    for (const [seconds, deliveries] of Map.groupBy(valid, ({ VisibilityTimeout }) => VisibilityTimeout)) {
+      const outcomes = await setLeaseEnd(context, { deliveries, ...noBranch, mayBeLate: true }, seconds);
+      if (isRefusal(outcomes)) return outcomes;
+      for (const [i, outcome] of outcomes.entries()) {
+        if (outcome === "not-found" || (outcome === "lease-lost" && isFifo(queue))) lost.add(deliveries[i]);
+      }
+    }
+    return valid.map((delivery) => (lost.has(delivery) ? expired : undefined));
+  });
+
+const deliveriesOf = <T extends { readonly ReceiptHandle: string }>(
+  { name }: Queue,
+  schema: z.ZodType<T>,
+  entries: readonly object[],
+): readonly ((T & Delivery) | Refusal)[] =>
+  entries.map((entry) => {
+    const given = parse(schema, entry);
+    if (isRefusal(given)) return given;
+    const delivery = parseDelivery(given.ReceiptHandle);
+    return delivery?.batch.name === name
+      ? { ...given, ...delivery }
+      : refuseAs("ReceiptHandleIsInvalid", `ReceiptHandle must be one that a receive from queue ${name} returned`);
+  });
