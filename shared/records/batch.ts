@@ -102,7 +102,10 @@ const changeHolds = (item: Item, after: MessageBatch, changed: readonly number[]
       return message.state === "held" ? message.incarnation : [];
     }),
   );
-  const committed = stored.filter(({ end }) => end === "settle");
+  // A promotion may redo a transaction on a record that lacks earlier writes. Only the whole record brings those along.
+  const isReplicated = item.rv !== undefined;
+  if (isReplicated && added.size > 0) return undefined;
+  const committed = isReplicated ? [] : stored.filter(({ end }) => end === "settle");
   const settled = committed.flatMap(({ indexes }) => indexes);
   // A message is in at most one hold. Only the version shows that its hold is still the same.
   const isListed = stored.some(
