@@ -5,7 +5,7 @@ import { backOffSeconds, endedLeases, type Message } from "./message.ts";
 
 export type BatchHandler = (messages: readonly Message[]) => Promise<void> | void;
 
-/** The user's handler was not called, because something that it needs is unavailable. `probe` resolves when that is back. */
+/** The user's handler could not do its work, because something that it needs is unavailable. `probe` resolves when that is back. */
 export class NotStarted extends Error {
   readonly probe: () => Promise<unknown>;
 

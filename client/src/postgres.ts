@@ -1,9 +1,10 @@
 import type { PgClient, PgPool } from "./adapters/pg.ts";
 import type { Cairn } from "./cairn.ts";
 import type { BatchOptions, ConsumeOptions, Consumer } from "./consumer.ts";
+import { accepting } from "./coordinator/consuming.ts";
 import type { LambdaContext } from "./coordinator/coordinator.ts";
 import { OutcomeUnknownError } from "./coordinator/outcome-unknown.ts";
-import { RecoverySchedule } from "./coordinator/recovery.ts";
+import { isAnyOverdue, RecoverySchedule } from "./coordinator/recovery.ts";
 import type { Database } from "./databases/postgres/database.ts";
 import {
   commitUnderFormerIds,
@@ -18,9 +19,9 @@ import { NotStarted } from "./handling.ts";
 import type { Message } from "./message.ts";
 import { Relay } from "./outbox/relay.ts";
 import type { OutboxStatus } from "./outbox/table.ts";
+import { type HandlerOptions, type PushHandler, pushHandler } from "./pushed.ts";
 import type { Queue } from "./queue.ts";
 import { type Outgoing, senderTo } from "./transaction.ts";
-import { endsWithin } from "./waiting.ts";
 
 export { OutcomeUnknownError } from "./coordinator/outcome-unknown.ts";
 export type { Database } from "./databases/postgres/database.ts";
@@ -45,8 +46,7 @@ interface Deadline {
 }
 
 const DEADLINE_MS = 30_000;
-/** In Lambda, how long a committed transaction waits for the outbox and for a recovery that is due. */
-const CHORES_MS = 1_500;
+const CLEAN_EVERY_MS = 86_400_000;
 
 /**
  * Runs database transactions with messages: the rows and the messages are written together, or neither are.
@@ -89,6 +89,7 @@ export class Transactions<Tx> implements AsyncDisposable {
   readonly #participant: Participant<Tx>;
   readonly #recoveries: RecoverySchedule;
   readonly #relay: Relay<Tx> | undefined;
+  #cleanAtMs = 0;
 
   /** @internal */
   constructor(cairn: Cairn, participant: Participant<Tx>, { outbox, recoverEverySeconds = 30 }: PostgresOptions) {
@@ -180,22 +181,43 @@ export class Transactions<Tx> implements AsyncDisposable {
     options?: BatchOptions,
   ): Consumer {
     const source = typeof queue === "string" ? this.#cairn.queue<T>(queue) : queue;
-    return source.consumeBatch(async (messages) => {
-      let hasStarted = false;
-      const handle = (tx: Transaction<Tx>): Promise<void> => {
-        hasStarted = true;
-        return handler([...messages], tx);
-      };
-      const isBatch = messages.length > 1;
-      const signal = isBatch ? AbortSignal.any(messages.map((message) => message.signal)) : messages[0]?.signal;
-      try {
-        await this.#participant.identity.load({ signal });
-        await this.#run(handle, { accepted: messages, isBatch, signal });
-      } catch (error) {
-        throw hasStarted ? error : new NotStarted(error, () => this.transaction(async () => {}));
-      }
-    }, options);
+    return source.consumeBatch((messages) => this.#accept(messages, (tx) => handler([...messages], tx)), options);
   }
+
+  /**
+   * Like `consume`, as a Lambda function to which Cairn pushes a queue's messages.
+   *
+   * @example
+   * import { Cairn } from "cairn-client";
+   * import { withPostgres } from "cairn-client/postgres";
+   * import pg from "pg";
+   *
+   * const db = await withPostgres(new Cairn(), new pg.Pool());
+   * export const handler = db.handler<{ item: string }>(async ({ body }, tx) => {
+   *   await tx.query("insert into orders (item) values ($1)", [body.item]);
+   * });
+   */
+  handler<T = unknown>(
+    handle: (message: Message<T>, tx: Transaction<Tx>) => Promise<void>,
+    options?: HandlerOptions<T>,
+  ): PushHandler {
+    return pushHandler(
+      this.#participant.coordinator,
+      (message, context) => this.#accept([message], (tx) => handle(message, tx), context),
+      options,
+    );
+  }
+
+  /**
+   * `recover` as a Lambda function, for `CairnRecovery`. It fails if it has reported an error. Without the outbox, it uses the
+   * database only when a transaction is in doubt, and once a day.
+   */
+  readonly recoveryHandler = async (): Promise<void> => {
+    const { coordinator } = this.#participant;
+    if (this.#relay === undefined && Date.now() < this.#cleanAtMs && !(await isAnyOverdue(coordinator))) return;
+    await coordinator.background.failIfReported(() => this.recover());
+    this.#cleanAtMs = Date.now() + CLEAN_EVERY_MS;
+  };
 
   /**
    * Sends messages in a transaction that your application or framework owns. Await each send. Needs the outbox.
@@ -351,6 +373,25 @@ export class Transactions<Tx> implements AsyncDisposable {
     return this.stop();
   }
 
+  async #accept(
+    messages: readonly Message[],
+    work: (tx: Transaction<Tx>) => Promise<void>,
+    context?: LambdaContext,
+  ): Promise<void> {
+    const plan = accepting(messages, context);
+    let hasStarted = false;
+    const handle = (tx: Transaction<Tx>): Promise<void> => {
+      hasStarted = true;
+      return work(tx);
+    };
+    try {
+      await this.#participant.identity.load({ signal: plan.signal });
+      await this.#run(handle, plan);
+    } catch (error) {
+      throw hasStarted ? error : new NotStarted(error, () => this.transaction(async () => {}));
+    }
+  }
+
   async #run<R>(work: (tx: Transaction<Tx>) => Promise<R>, plan: Plan<Tx>): Promise<R> {
     const { coordinator } = this.#participant;
     const relay = this.#relay;
@@ -366,10 +407,7 @@ export class Transactions<Tx> implements AsyncDisposable {
       throw error;
     });
     const waking = hasSent ? relay?.wake() : undefined;
-    if (coordinator.background.freezes) {
-      const limitMs = Math.min(coordinator.patienceMs(plan.context), CHORES_MS);
-      await endsWithin(limitMs, Promise.all([waking, this.#recoveries.runIfDue()]));
-    }
+    await coordinator.beforeFreezing(plan.context, () => Promise.all([waking, this.#recoveries.runIfDue()]));
     return result;
   }
 

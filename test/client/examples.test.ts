@@ -6,11 +6,13 @@ import pg from "pg";
 import ts from "typescript";
 import { afterAll, afterEach, beforeAll, beforeEach, expect, it, vi } from "vitest";
 import manifest from "../../client/package.json" with { type: "json" };
+import { DynamoTransactions } from "../../client/src/dynamodb.ts";
 import { Cairn } from "../../client/src/index.ts";
 import { Transactions } from "../../client/src/postgres.ts";
 import { Queue } from "../../client/src/queue.ts";
 import { usePostgres } from "../support/postgres.ts";
 import { useService } from "../support/service.ts";
+import { useDynamo } from "./dynamo.ts";
 import { generatePrisma } from "./prisma.ts";
 
 const root = fileURLToPath(new URL("../../", import.meta.url));
@@ -77,11 +79,13 @@ const examples = documented.flatMap(({ name, example }) => {
 
 const service = useService();
 const postgres = usePostgres();
+const dynamo = useDynamo();
 const consumed: Promise<void>[] = [];
 
 beforeAll(async () => {
   vi.stubEnv("CAIRN_URL", service.baseUrl);
-  for (const [name, value] of Object.entries(postgres.env)) vi.stubEnv(name, value);
+  for (const [name, value] of Object.entries({ ...postgres.env, ...dynamo.env })) vi.stubEnv(name, value);
+  await dynamo.createTable("shop");
   const cairn = new Cairn();
   await Promise.all(["orders", "payments", "receipts"].map((name) => cairn.queue(name).create()));
   await service.client.declareExchange("events", { type: "topic" });
@@ -94,6 +98,7 @@ beforeEach(async () => {
   vi.spyOn(console, "error").mockReturnValue();
   vi.spyOn(pg, "Pool");
   vi.spyOn(Transactions.prototype, "start");
+  vi.spyOn(DynamoTransactions.prototype, "start");
   // Consumers stop after their first message.
   const { consumeBatch: consume } = Queue.prototype;
   vi.spyOn(Queue.prototype, "consumeBatch").mockImplementation(function (this: Queue, handler, options) {
@@ -131,7 +136,8 @@ it.each(examples)("the example of $name runs", async ({ file }) => {
     await listener("SIGTERM");
   }
   const databases = vi.mocked(Transactions.prototype.start).mock.contexts as Transactions<unknown>[];
-  await Promise.all(databases.map((db) => db.stop()));
+  const tables = vi.mocked(DynamoTransactions.prototype.start).mock.contexts as DynamoTransactions[];
+  await Promise.all([...databases, ...tables].map((db) => db.stop()));
   const pools = vi.mocked(pg.Pool).mock.instances;
   await Promise.all(pools.map((pool) => pool.ended || pool.end()));
 

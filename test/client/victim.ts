@@ -4,10 +4,11 @@
  */
 import pg from "pg";
 import type { PgClient, PgPool } from "../../client/src/adapters/pg.ts";
-import { Cairn } from "../../client/src/index.ts";
+import { Cairn, type Outgoing } from "../../client/src/index.ts";
 import { withPostgres } from "../../client/src/postgres.ts";
 
 export interface Scenario {
+  readonly on: "postgres" | "dynamodb";
   readonly item: string;
   readonly does: "send" | "consume";
   /** From 0. */
@@ -31,19 +32,21 @@ const die = (): Promise<never> => {
   return new Promise(() => {});
 };
 
+/** The faults that only a database has. */
+interface Faults {
+  killConnection(): Promise<unknown>;
+  readonly refusal: object;
+}
+
 /** Runs one step with what is to happen there. */
-const step = async <T>(run: () => Promise<T>, client?: pg.PoolClient): Promise<T> => {
+const step = async <T>(run: () => Promise<T>, faults?: Faults): Promise<T> => {
   if (steps === -1) return run();
   const number = steps++;
   const isHere = number === scenario.step;
   if (isHere && scenario.fault === "killed before") return die();
   if (isHere && scenario.fault === "service killed") await ask("restart");
-  if (isHere && scenario.fault === "connection killed" && client !== undefined) {
-    await pool.query("select pg_terminate_backend($1)", [(client as unknown as { processID: number }).processID]);
-  }
-  if (isHere && scenario.fault === "refused" && client !== undefined) {
-    throw Object.assign(new Error("could not serialize access"), { code: "40001" });
-  }
+  if (isHere && scenario.fault === "connection killed") await faults?.killConnection();
+  if (isHere && scenario.fault === "refused" && faults) throw Object.assign(new Error("a conflict"), faults.refusal);
   const result = await run();
   if ((isHere && scenario.fault === "killed after") || number === scenario.killedAfter) return die();
   if (isHere && scenario.fault === "answer lost") throw new Error("the answer was lost");
@@ -56,8 +59,13 @@ const stepwise: PgPool = {
   async connect(): Promise<PgClient> {
     const client = await pool.connect();
     const query = client.query.bind(client) as PgClient["query"];
+    const { processID } = client as unknown as { processID: number };
+    const faults = {
+      killConnection: () => pool.query("select pg_terminate_backend($1)", [processID]),
+      refusal: { code: "40001" },
+    };
     return {
-      query: (text, values) => step(() => query(text, values), client),
+      query: (text, values) => step(() => query(text, values), faults),
       on: (event, listener) => client.on(event, listener),
       off: (event, listener) => client.off(event, listener),
       release: (error) => client.release(error),
@@ -69,29 +77,52 @@ const ordinaryFetch = globalThis.fetch;
 globalThis.fetch = (...given) => step(() => ordinaryFetch(...given));
 
 const cairn = new Cairn({ retryForMs: 15_000 });
-const db = await withPostgres(cairn, stepwise, { recoverEverySeconds: 0, onError: () => {} });
-/** Through `tx.client`, so that the marks are steps, too. */
-const insert = (tx: { readonly client: PgClient }) =>
-  tx.client.query("insert into items (item) values ($1)", [scenario.item]);
+const options = { recoverEverySeconds: 0, onError: () => {} };
+
+/** Writes the item, and does the work in the same transaction. */
+type Transact = (work: (tx: Outgoing) => unknown) => Promise<unknown>;
+
+const onPostgres = async (): Promise<Transact> => {
+  const db = await withPostgres(cairn, stepwise, options);
+  return (work) =>
+    db.transaction(async (tx) => {
+      // Through `tx.client`, so that the marks are steps, too.
+      await tx.client.query("insert into items (item) values ($1)", [scenario.item]);
+      await work(tx);
+    });
+};
+
+const onDynamo = async (): Promise<Transact> => {
+  const { DynamoDBClient } = await import("@aws-sdk/client-dynamodb");
+  const { withDynamo } = await import("../../client/src/dynamodb.ts");
+  const client = new DynamoDBClient();
+  const send = (command: never) =>
+    step(() => client.send(command), {
+      // The request is still on its way, and races with what the client does next.
+      killConnection() {
+        client.send(command).catch(() => {});
+        throw new Error("socket hang up");
+      },
+      refusal: { CancellationReasons: [{ Code: "ConditionalCheckFailed" }] },
+    });
+  const db = await withDynamo(cairn, { send }, { ...options, table: "items" });
+  return (work) =>
+    db.transaction((tx) => {
+      tx.put({ Item: { id: scenario.item } });
+      return work(tx);
+    });
+};
+
+const transact = await (scenario.on === "postgres" ? onPostgres() : onDynamo());
 
 if (scenario.does === "send") {
   steps = 0;
-  await db
-    .transaction(async (tx) => {
-      await insert(tx);
-      await tx.send(scenario.item, scenario.item);
-    })
-    .catch(() => {});
+  await transact((tx) => tx.send(scenario.item, scenario.item)).catch(() => {});
 } else {
   // A restart for another scenario can lose the answer with the message. It returns when its lease ends.
   for await (const delivery of cairn.queue(scenario.item).deliveries({ leaseSeconds: 20 })) {
     steps = 0;
-    await db
-      .transaction(async (tx) => {
-        await insert(tx);
-        tx.accept(delivery);
-      })
-      .catch(() => {});
+    await transact((tx) => tx.accept(delivery)).catch(() => {});
     break;
   }
 }

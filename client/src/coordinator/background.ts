@@ -13,6 +13,7 @@ export class Background {
   readonly #timers = new Set<NodeJS.Timeout>();
   readonly #deadline = new AbortController();
   #isStopped = false;
+  #reports = 0;
 
   constructor(onError = (error: unknown): void => console.error(error)) {
     this.#onError = onError;
@@ -56,7 +57,16 @@ export class Background {
     return cancel;
   }
 
+  /** For a scheduled function, whose failures an alarm counts. */
+  async failIfReported(work: () => Promise<void>): Promise<void> {
+    const before = this.#reports;
+    await work();
+    if (this.#reports > before)
+      throw new Error("recovery has left work unfinished: see the errors that it has reported");
+  }
+
   report(error: unknown): void {
+    this.#reports++;
     try {
       this.#onError(error);
     } catch (failure) {

@@ -13,6 +13,8 @@ export interface CommitRecords {
   decide(gtrid: string): Promise<Decision>;
   /** Whether this error of a commit proves that nothing was committed. */
   wasRefused(error: unknown): boolean;
+  /** Cairn has ended the branch, so the record is needed only against late writers. */
+  expire?(gtrid: string): Promise<void>;
 }
 
 /** Reads how a transaction ended, and changes nothing. Undefined while it is open. */
@@ -42,6 +44,8 @@ export interface RunOptions {
 
 /** How long a transaction waits for the end of its branch, which then continues in the background. */
 const PATIENCE_MS = 1_000;
+/** In Lambda, how long a committed transaction waits for the outbox and for a recovery that is due. */
+const CHORES_MS = 1_500;
 /** What a function needs of its time to return its result. */
 const RETURN_MS = 500;
 /** Attempts to find out whether a commit without a response has succeeded. */
@@ -66,7 +70,7 @@ export class Coordinator {
     this.connection = connection;
     this.records = records;
     this.background = background;
-    this.endings = new Endings(connection, background);
+    this.endings = new Endings(connection, background, async (gtrid) => records.expire?.(gtrid));
   }
 
   /** `transact` runs the database's transaction: it prepares the branch, writes the commit record, and commits. */
@@ -94,6 +98,11 @@ export class Coordinator {
     }
     if (prepared?.lookUp !== undefined) await this.#confirm(prepared, prepared.lookUp, options);
     else if (prepared !== undefined) await this.#end(prepared, "commit", options);
+  }
+
+  /** Where nothing runs in the background, gives the chores a moment of the caller's time. */
+  async beforeFreezing(context: LambdaContext | undefined, chores: () => Promise<unknown>): Promise<void> {
+    if (this.background.freezes) await endsWithin(Math.min(this.patienceMs(context), CHORES_MS), chores());
   }
 
   /** How long a caller waits for work that could also continue in the background. */

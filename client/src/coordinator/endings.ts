@@ -33,10 +33,12 @@ interface Unfinished extends Ending {
 export class Endings {
   readonly #connection: Connection;
   readonly #background: Background;
+  readonly #onEnded: (gtrid: string) => Promise<void>;
   readonly #unfinished = new Map<string, Unfinished>();
   readonly #lastOfGroup = new Map<string, string>();
 
-  constructor(connection: Connection, background: Background) {
+  constructor(connection: Connection, background: Background, onEnded: (gtrid: string) => Promise<void>) {
+    this.#onEnded = onEnded;
     this.#connection = connection;
     this.#background = background;
   }
@@ -81,6 +83,7 @@ export class Endings {
     try {
       // The branch may not exist: it ended more than a day ago, or its prepare never arrived.
       await ifExists(verb === "rollback" && redelivery ? orOnOlderService(call(redelivery), call) : call());
+      await this.#onEnded(gtrid).catch((error) => this.#background.report(error));
     } catch (error) {
       if (!(error instanceof CairnError) || error.code !== "other-outcome") throw error;
       // An operator has decided otherwise, which no further attempt can change.

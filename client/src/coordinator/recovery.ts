@@ -36,6 +36,10 @@ export const recoverBranches = async (coordinator: Coordinator, prefix: string):
   return inDoubt;
 };
 
+/** Whether any database has a branch to recover. Not by prefix: only the database knows its present id. */
+export const isAnyOverdue = async (coordinator: Coordinator): Promise<boolean> =>
+  (await listInDoubt(coordinator, "")).branches.some(({ ageMs }) => ageMs > RECOVERED_AFTER_MS);
+
 export const listInDoubt = async ({ connection, background }: Coordinator, prefix: string): Promise<InDoubt> => {
   const query = new URLSearchParams({ xidPrefix: xidOf(prefix).slice(0, -1) });
   const pages: PreparedPage[] = [];
