@@ -11,8 +11,8 @@ const isNamed = process.argv.some((argument) => /^(\.\/)?test\//.test(argument))
 /** What takes longest. `npm test` leaves it out, to answer in a minute and a half. */
 const slowFiles = [
   "test/{bench,examples,faults,interleavings,late,model,packages,protocol,replicas,restore,upgrade}/**/*.test.ts",
-  "test/cdk/{authorization,bundle,existing-table,options,package,push,rule-pack,sqs,table-access}.test.ts",
-  "test/client/{adapters,examples,outages,outbox,outbox-kill-matrix,kill-matrix}.test.ts",
+  "test/cdk/{authorization,bundle,existing-table,options,package,push,recovery,rule-pack,sqs,table-access}.test.ts",
+  "test/client/{adapters,dynamodb,handler,pushed,examples,outages,outbox,outbox-kill-matrix,kill-matrix}.test.ts",
   "test/broker/{fan-out-large,lost-answers,old-records}.test.ts",
   "test/api/{consumers-killed,dtx-decided,dtx-heuristic,dtx-large,dtx-restart,durability,many-at-once}.test.ts",
   "test/api/{messages-large-answers,queues-partitions,two-services}.test.ts",

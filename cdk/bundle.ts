@@ -39,4 +39,15 @@ export async function bundleFunctions(folder = functionsFolder): Promise<void> {
     plugins: [loadAwsEarly],
     logLevel: "warning",
   });
+  // The client loads the whole SDK, which would enlarge the common code. So this function uses the one of Lambda's runtime.
+  await build({
+    absWorkingDir: root,
+    entryPoints: ["cdk/recover-table.ts"],
+    outfile: `${folder}/recover-table.mjs`,
+    bundle: true,
+    platform: "node",
+    format: "esm",
+    external: ["@aws-sdk/*"],
+    logLevel: "warning",
+  });
 }

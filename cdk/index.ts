@@ -5,6 +5,7 @@ export { Cairn, type CairnProps } from "./cairn.ts";
 export type { CustomDomain, JwtAuthorizer } from "./constructs/http-api.ts";
 export type { ExistingTable } from "./existing-table.ts";
 export { CairnQueue, type CairnQueueProps } from "./queue.ts";
+export { CairnRecovery, type CairnRecoveryProps } from "./recovery.ts";
 export { ReplicaStack } from "./replica-stack.ts";
 export type { Replica } from "./replicas.ts";
 export { CairnSubscription, type CairnSubscriptionProps } from "./subscription.ts";

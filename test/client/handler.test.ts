@@ -1,0 +1,112 @@
+import { expect, it, vi } from "vitest";
+import { z } from "zod";
+import type { Delivery } from "../../client/src/api.ts";
+import { Cairn, Reject } from "../../client/src/index.ts";
+import { aMinuteLater, down, insert, intercept, never, type Shop, useShops } from "./shop.ts";
+
+const newShop = useShops();
+
+/** Leases the messages, as the dispatcher does. A record's id is its body here. `pushed.test.ts` has the real dispatcher. */
+const eventOf = async ({ call, name }: Shop) => {
+  const { deliveries } = await call("POST", `/queues/${name}/deliveries`, { maxMessages: 10, leaseSeconds: 300 });
+  return {
+    Records: (deliveries as Required<Delivery>[]).map(
+      ({ body, deliveryId, deliveryCount, messageId, contentType }) => ({
+        messageId: String(JSON.parse(body)),
+        receiptHandle: deliveryId,
+        body,
+        attributes: { ApproximateReceiveCount: String(deliveryCount), SentTimestamp: "0" },
+        cairn: { queue: name, messageId, contentType },
+      }),
+    ),
+  };
+};
+
+const failed = (...ids: string[]) => ({ batchItemFailures: ids.map((itemIdentifier) => ({ itemIdentifier })) });
+const countsOn = async (shop: Shop) =>
+  (await eventOf(shop)).Records.map(({ messageId, attributes }) => messageId + attributes.ApproximateReceiveCount);
+
+it("commits each message once, names the others, and dead-letters as a consumer does", async () => {
+  const dead = await newShop();
+  const shop = await newShop({ deadLetterQueue: dead.name });
+  await shop.queue.sendAll(["a", "fails", "rejected", 5, "b"].map((body) => ({ body })));
+  const handler = (await shop.open()).handler(
+    async ({ body }, tx) => {
+      await tx.query(insert, [body]);
+      if (body.length > 1) throw body === "fails" ? new Error(body) : new Reject(body);
+    },
+    { schema: z.string() },
+  );
+  const event = await eventOf(shop);
+
+  expect(await handler(event)).toEqual(failed("fails", "rejected", "5"));
+  await handler(event);
+
+  await expect.poll(shop.both).toEqual([["a", "b"], ["fails"]]);
+  expect(await dead.bodies()).toEqual(["rejected", 5]);
+});
+
+it("answers before the function times out, and doesn't count the deliveries that it has not begun", async () => {
+  const shop = await newShop();
+  await shop.queue.sendAll([..."abc"].map((body) => ({ body })));
+  const handler = (await shop.open()).handler(({ body }, tx) => tx.query(insert, [body]).then(never), {
+    concurrency: 2,
+  });
+
+  expect(await handler(await eventOf(shop), { getRemainingTimeInMillis: () => 4_000 })).toEqual(failed(..."abc"));
+
+  expect([await shop.items(), await countsOn(shop)]).toEqual([[], ["c1"]]);
+  expect(shop.errors[0]).toContain("about to time out");
+});
+
+it("doesn't count deliveries while the database is down", async () => {
+  const shop = await newShop();
+  await shop.queue.sendAll([..."ab"].map((body) => ({ body })));
+  const pool = shop.newPool();
+  const handler = (await shop.open({}, pool)).handler(never);
+  vi.spyOn(pool, "connect").mockImplementation(down);
+
+  expect(await handler(await eventOf(shop))).toEqual(failed(..."ab"));
+
+  expect(await countsOn(shop)).toEqual(["a1", "b1"]);
+});
+
+it("refuses other events, and a wrong concurrency", async () => {
+  const db = await (await newShop()).open();
+
+  for (const event of [null, {}, { Records: [{ body: "from SQS" }] }]) {
+    await expect(db.handler(never)(event as never)).rejects.toThrow("not from Cairn");
+  }
+  expect(() => db.handler(never, { concurrency: 0 })).toThrow("an integer from 1");
+});
+
+it("the recovery handler leaves the database alone until a transaction is in doubt", async () => {
+  const shop = await newShop();
+  const pool = shop.newPool();
+  const { recoveryHandler } = await shop.open({}, pool);
+  await recoveryHandler();
+  const connect = vi.spyOn(pool, "connect");
+
+  await recoveryHandler();
+  expect(connect).not.toHaveBeenCalled();
+
+  const writer = await shop.open({}, undefined, new Cairn({ url: shop.url, retryForMs: 0 }));
+  const end = intercept(({ path }) => path.endsWith("/commit") && down());
+  await writer.transaction((tx) => tx.send(shop.name, "a"));
+  end();
+  intercept(aMinuteLater);
+  await recoveryHandler();
+  expect(await shop.bodies()).toEqual(["a"]);
+});
+
+it("the recovery handler hands over the outbox in each run", async () => {
+  const shop = await newShop();
+  const { recoveryHandler } = await shop.open({ outbox: true });
+
+  for (const body of ["1", "2"]) {
+    await shop.admin.query("insert into cairn_outbox (queue, body) values ($1, $2)", [shop.name, body]);
+    await recoveryHandler();
+  }
+
+  expect(await shop.bodies()).toEqual([1, 2]);
+});
