@@ -74,6 +74,8 @@ export const pushHandler = <T>(
     const releasing = leases.releaseUncounted(waiting.splice(0)).catch(report);
     await endsWithin(leftMs() - LAST_MS / 2, Promise.all([working, releasing]));
     leases.close();
+    // Only a failed call makes the dispatcher slow down. It can't bring back a message that is committed.
+    if (handling.isPaused) throw new Error("the database is unavailable, so the messages have returned to their queue");
     const failed = records.filter(({ receiptHandle }) => !committed.has(receiptHandle));
     return { batchItemFailures: failed.map(({ messageId }) => ({ itemIdentifier: messageId })) };
   };

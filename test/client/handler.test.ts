@@ -66,7 +66,7 @@ it("doesn't count deliveries while the database is down", async () => {
   const handler = (await shop.open({}, pool)).handler(never);
   vi.spyOn(pool, "connect").mockImplementation(down);
 
-  expect(await handler(await eventOf(shop))).toEqual(failed(..."ab"));
+  await expect(handler(await eventOf(shop))).rejects.toThrow("the database is unavailable");
 
   expect(await countsOn(shop)).toEqual(["a1", "b1"]);
 });

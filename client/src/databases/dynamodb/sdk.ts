@@ -29,7 +29,7 @@ export const openSdk = async (client: DynamoClient): Promise<Sdk> => {
   return {
     async call<R>(...[action, input, { signal, beforeAttempt } = {}]: Parameters<Sdk["call"]>) {
       signal?.throwIfAborted();
-      const command = new commands[`${action}Command`](input as never) as Commands.UpdateItemCommand;
+      const command = new commands[`${action}Command` as "UpdateItemCommand"](input as never);
       command.middlewareStack.add(
         (next) => (request) => {
           beforeAttempt?.();
