@@ -60,7 +60,15 @@ const matrix = {
     awsLambdaTypes,
   ],
   // A function that a construct adds to an application is a client.
-  cdk: [api, domain, resources, "^client/src/(index|dynamodb)\\.ts$", awsSdk, "^node_modules/(aws-cdk-lib|cdk-nag|constructs|esbuild)/", anyNodeModule],
+  cdk: [
+    api,
+    domain,
+    resources,
+    "^client/src/(index|dynamodb)\\.ts$",
+    awsSdk,
+    "^node_modules/(aws-cdk-lib|cdk-nag|constructs|esbuild)/",
+    anyNodeModule,
+  ],
   // The local service consumes the command queue, and its gateway makes the events and refusals of the service.
   local: [
     api,

@@ -9,6 +9,7 @@ export interface ServiceWanted {
   readonly dataDir?: string;
   /** Default: 0, any free port. */
   readonly port?: number;
+  readonly args?: readonly string[];
   /** Changes to the environment; `undefined` deletes a variable. */
   readonly env?: Readonly<Record<string, string | undefined>>;
 }
@@ -44,6 +45,7 @@ export async function startService(wanted: ServiceWanted = {}): Promise<Service>
     wanted.dataDir,
     env,
     /^Cairn listens on (?<baseUrl>\S+)$/m,
+    wanted.args,
   );
   return { ...running, baseUrl: said.baseUrl ?? "" };
 }
@@ -63,9 +65,10 @@ async function launch(
   givenDir: string | undefined,
   env: Readonly<Record<string, string | undefined>>,
   ready: RegExp,
+  args: readonly string[] = [],
 ): Promise<readonly [Running, Readonly<Record<string, string>>]> {
   const dataDir = resolve(givenDir ?? (await mkdtemp(join(tmpdir(), "cairn-"))));
-  const child = spawn(process.execPath, [fileURLToPath(new URL(script, import.meta.url))], {
+  const child = spawn(process.execPath, [fileURLToPath(new URL(script, import.meta.url)), ...args], {
     // Its own process group: Ctrl-C in the terminal ends the test run first, and then, because of CAIRN_PARENT, this process.
     detached: true,
     stdio: ["ignore", "pipe", "pipe"],

@@ -1,0 +1,37 @@
+/** A handler for `cairn start --push`. A message can make it kill the process, and with it the dispatcher, at its first delivery. */
+import { DynamoDBClient } from "@aws-sdk/client-dynamodb";
+import pg from "pg";
+import { withDynamo } from "../../client/src/dynamodb.ts";
+import { Cairn, type Message, type Outgoing } from "../../client/src/index.ts";
+import { withPostgres } from "../../client/src/postgres.ts";
+
+let killAt: unknown;
+
+const reach = async (step: string): Promise<void> => {
+  if (step === killAt) await new Promise(() => process.kill(process.pid, "SIGKILL"));
+};
+
+const ordinaryFetch = globalThis.fetch;
+globalThis.fetch = async (url, request) => {
+  const verb = String(url).split("/").at(-1);
+  await reach(`before ${verb}`);
+  return ordinaryFetch(url, request).finally(() => reach(`after ${verb}`));
+};
+
+const answer = ({ body, headers, deliveryCount, group }: Message, tx: Outgoing): Promise<void> => {
+  if (deliveryCount === 1) killAt ??= headers.killAt;
+  return tx.send("answers", { body, group });
+};
+
+const options = { recoverEverySeconds: 0, table: "items" };
+
+export const handler =
+  process.env.DATABASE === "postgres"
+    ? (await withPostgres(new Cairn(), new pg.Pool(), options)).handler(async (message, tx) => {
+        await tx.query("insert into items values ($1)", [message.body]);
+        await answer(message, tx);
+      })
+    : (await withDynamo(new Cairn(), new DynamoDBClient(), options)).handler((message, tx) => {
+        tx.put({ Item: { id: crypto.randomUUID(), item: message.body } });
+        return answer(message, tx);
+      });
