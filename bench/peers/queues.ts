@@ -5,7 +5,7 @@ import { type Contest, drained, type Figure, filled, type Measure, median, repea
 import { newName, order, type Stage, silent } from "./stage.ts";
 
 const AT_ONCE = 32;
-const MESSAGES = 6_000;
+const MESSAGES = 20_000;
 
 const withBull =
   (measure: (stage: Stage, queue: Queue, count: number) => Promise<Figure>): Measure =>

@@ -52,6 +52,7 @@ const sending = (callers: number, messages: number): Contest => {
         withPeer(stage, (tx) => tx.query("select graphile_worker.add_job('order', $1)", [order])).finally(() =>
           stage.pool.query("truncate graphile_worker._private_jobs"),
         ),
+      "two rows, no message": (stage) => withPeer(stage, insert),
       "Cairn, outbox": withCairn(true),
       "Cairn, two phases": withCairn(false),
     },
@@ -97,8 +98,8 @@ const consuming = (batchSize: number, concurrency: number, messages: number): Co
 });
 
 export const transactionContests: readonly Contest[] = [
-  sending(1, 600),
+  sending(1, 1_000),
   sending(20, 2_000),
   consuming(1, 20, 1_500),
-  consuming(100, 2, 10_000),
+  consuming(100, 2, 20_000),
 ];
