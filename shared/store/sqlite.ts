@@ -3,7 +3,7 @@ import type { StatementSync } from "node:sqlite";
 import { deserialize, serialize } from "node:v8";
 import { applyUpdates, meetsCondition } from "../records/evaluate.ts";
 import { isMap } from "../records/item-reader.ts";
-import { keyOf, keyText } from "../records/keys.ts";
+import { keyOf, keyText, payloadPk } from "../records/keys.ts";
 import { type Item, itemBytes, type Key, type UpdateWrite, type Write } from "../records/write.ts";
 import type { Troubles } from "./client.ts";
 import {
@@ -48,11 +48,12 @@ export class SqliteTable {
   constructor(file: SqliteFile) {
     this.#file = file;
     const { connection } = file;
+    // With rowids: without them, as in older files, a search reads each large record that it compares a key with.
     connection.exec(`
       CREATE TABLE IF NOT EXISTS records (
         pk TEXT NOT NULL, sk TEXT NOT NULL, item BLOB NOT NULL, bytes INTEGER NOT NULL, ttl INTEGER,
         PRIMARY KEY (pk, sk)
-      ) WITHOUT ROWID;
+      );
       CREATE INDEX IF NOT EXISTS expiring ON records (ttl) WHERE ttl IS NOT NULL;
     `);
     const columns = "SELECT pk, sk, item, bytes FROM records";
@@ -60,8 +61,9 @@ export class SqliteTable {
     this.#put = connection.prepare("INSERT OR REPLACE INTO records (pk, sk, item, bytes, ttl) VALUES (?, ?, ?, ?, ?)");
     this.#remove = connection.prepare("DELETE FROM records WHERE pk = ? AND sk = ?");
     this.#expire = connection.prepare("DELETE FROM records WHERE ttl <= ?");
+    // SQLite seeks by one bound on each side, and would only filter by further ones. A blob sorts after all text.
     this.#range = connection.prepare(
-      `${columns} WHERE pk = ?1 AND sk >= ?2 AND sk > ?3 AND (?4 IS NULL OR sk <= ?4) ORDER BY sk`,
+      `${columns} WHERE pk = ?1 AND sk BETWEEN max(?2, ?3) AND coalesce(?4, x'') AND sk <> ?3 ORDER BY sk`,
     );
     this.#all = connection.prepare(`${columns} WHERE (pk, sk) > (?, ?) ORDER BY pk, sk`);
   }
@@ -131,8 +133,8 @@ export class SqliteTable {
 export class SqliteStore implements ScannableStore {
   readonly receipt = new Receipt();
   readonly #table: SqliteTable;
-  #countersFlushed: Promise<void> | undefined;
-  /** Why an increment that this call has relied on did not reach the disk. */
+  #flushed: Promise<void> | undefined;
+  /** Why a write that this call has relied on did not reach the disk. */
   #lost: unknown;
 
   constructor(table: SqliteTable) {
@@ -140,7 +142,7 @@ export class SqliteStore implements ScannableStore {
   }
 
   async drain(): Promise<void> {
-    await this.#countersFlushed;
+    await this.#flushed;
   }
 
   /** A file has no limits. */
@@ -182,17 +184,25 @@ export class SqliteStore implements ScannableStore {
     const [only] = writes;
     if (only === undefined) return Promise.resolve({ done: true });
     const isAlone = writes.length === 1 && !needsToken(only);
-    return this.#table.write(() => this.#apply(writes, isAlone));
+    const apply = () => this.#apply(writes, isAlone);
+    const { pk } = only.key;
+    if (!isAlone || !pk.startsWith(payloadPk(""))) return this.#table.write(apply);
+    // A chunk counts only while a record refers to it. So no response has to wait until its deletion is on the disk.
+    return only.kind === "delete" ? this.#table.writeAhead(pk, apply).result : this.#writeAhead(pk, apply);
   }
 
-  /** Returns before the flush, so that the commit which follows shares it. If the flush fails, so do the call's later writes. */
   incrementCounter(write: UpdateWrite): Promise<Item | undefined> {
-    const { result, flushed } = this.#table.writeAhead(write.key.pk, () => {
+    return this.#writeAhead(write.key.pk, () => {
       const commit = this.#apply([write], false, 1);
       const row = commit.done ? this.#table.get(write.key) : undefined;
       return row && changedAttributes(itemOf(row), write);
     });
-    this.#countersFlushed = flushed.catch((error) => {
+  }
+
+  /** Returns before the flush, so that the commit which follows shares it. If the flush fails, so do the call's later writes. */
+  #writeAhead<T>(pk: string, run: () => T): Promise<T> {
+    const { result, flushed } = this.#table.writeAhead(pk, run);
+    this.#flushed = flushed.catch((error) => {
       this.#lost = error;
     });
     return result;

@@ -1,4 +1,5 @@
 import { expect, it, onTestFinished, vi } from "vitest";
+import { putChunk } from "../../shared/records/payload.ts";
 import { put, update } from "../../shared/records/write.ts";
 import { Unavailable } from "../../shared/store/port.ts";
 import { SqliteStore, SqliteTable } from "../../shared/store/sqlite.ts";
@@ -51,4 +52,16 @@ it("a call whose counter was lost writes nothing more, and later calls work", as
   await expect(store.commit([record("next flush")])).rejects.toThrow(Unavailable);
   expect((await call().scan()).items).toEqual([]);
   expect(await call().incrementCounter(increment)).toEqual({ n: 1 });
+});
+
+it("a chunk shares the flush of its record, and no record is written for a chunk that was lost", async () => {
+  const { call, file, flushes } = openTable();
+  const store = call();
+  await store.commit([putChunk("kept", 0, new Uint8Array(1), undefined)]);
+  await store.commit([record("kept")]);
+  expect(flushes()).toBe(1);
+  await store.commit([putChunk("lost", 0, new Uint8Array(1), undefined)]);
+  file.connection.exec("ROLLBACK");
+  await store.drain();
+  await expect(store.commit([record("lost")])).rejects.toThrow(Unavailable);
 });
