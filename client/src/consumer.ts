@@ -22,6 +22,12 @@ export interface BatchOptions extends ConsumeOptions {
   readonly concurrency?: number;
 }
 
+/** Otherwise each message would fail, and use up its deliveries. */
+export const checkHandler = (handler: unknown): void => {
+  if (typeof handler !== "function")
+    throw new TypeError("a consumer needs its handler, a function, before its options");
+};
+
 const OUTAGE_PAUSE_MS = 1_000;
 /** How long a consumer tries to release its messages after the deadline of `stop`. Otherwise their leases end on their own. */
 const RELEASE_MS = 500;

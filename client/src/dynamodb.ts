@@ -1,5 +1,5 @@
 import type { Cairn } from "./cairn.ts";
-import type { BatchOptions, ConsumeOptions, Consumer } from "./consumer.ts";
+import { type BatchOptions, type ConsumeOptions, type Consumer, checkHandler } from "./consumer.ts";
 import { Background } from "./coordinator/background.ts";
 import { accepting } from "./coordinator/consuming.ts";
 import { Coordinator, type LambdaContext } from "./coordinator/coordinator.ts";
@@ -123,6 +123,7 @@ export class DynamoTransactions implements AsyncDisposable {
    * db.consume<{ item: string }>("orders", ({ messageId, body }, tx) => tx.put({ Item: { id: messageId, ...body } }));
    */
   consume<T = unknown>(queue: string | Queue<T>, handler: Handler<Message<T>>, options?: ConsumeOptions): Consumer {
+    checkHandler(handler);
     return this.consumeBatch(queue, ([message], tx) => handler(message as Message<T>, tx), {
       ...options,
       batchSize: 1,
@@ -148,6 +149,7 @@ export class DynamoTransactions implements AsyncDisposable {
     handler: Handler<readonly Message<T>[]>,
     options?: BatchOptions,
   ): Consumer {
+    checkHandler(handler);
     const source = typeof queue === "string" ? this.#cairn.queue<T>(queue) : queue;
     return source.consumeBatch((messages) => this.#accept(messages, (tx) => handler([...messages], tx)), options);
   }

@@ -1,6 +1,6 @@
 import type { PgClient, PgPool } from "./adapters/pg.ts";
 import type { Cairn } from "./cairn.ts";
-import type { BatchOptions, ConsumeOptions, Consumer } from "./consumer.ts";
+import { type BatchOptions, type ConsumeOptions, type Consumer, checkHandler } from "./consumer.ts";
 import { accepting } from "./coordinator/consuming.ts";
 import type { LambdaContext } from "./coordinator/coordinator.ts";
 import { OutcomeUnknownError } from "./coordinator/outcome-unknown.ts";
@@ -155,6 +155,7 @@ export class Transactions<Tx> implements AsyncDisposable {
     handler: (message: Message<T>, tx: Transaction<Tx>) => Promise<void>,
     options?: ConsumeOptions,
   ): Consumer {
+    checkHandler(handler);
     return this.consumeBatch(queue, ([message], tx) => handler(message as Message<T>, tx), {
       ...options,
       batchSize: 1,
@@ -180,6 +181,7 @@ export class Transactions<Tx> implements AsyncDisposable {
     handler: (messages: readonly Message<T>[], tx: Transaction<Tx>) => Promise<void>,
     options?: BatchOptions,
   ): Consumer {
+    checkHandler(handler);
     const source = typeof queue === "string" ? this.#cairn.queue<T>(queue) : queue;
     return source.consumeBatch((messages) => this.#accept(messages, (tx) => handler([...messages], tx)), options);
   }

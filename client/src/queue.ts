@@ -3,7 +3,7 @@ import type { StandardSchemaV1 } from "@standard-schema/spec";
 import type { Enqueued, MessageInput, Purged, Queue as QueueForm, QueueWithStats } from "./api.ts";
 import { Batcher, type Share } from "./batcher.ts";
 import type { Connection } from "./connection.ts";
-import { type BatchOptions, type ConsumeOptions, Consumer, type Handler } from "./consumer.ts";
+import { type BatchOptions, type ConsumeOptions, Consumer, checkHandler, type Handler } from "./consumer.ts";
 import { deleteResource } from "./delete.ts";
 import { type DeliveriesOptions, type Delivery, deliveriesOf } from "./deliveries.ts";
 import { encodeMessage } from "./encoding.ts";
@@ -226,6 +226,7 @@ export class Queue<T = unknown> {
    * orders.consume(({ body }) => console.log("sold", body.item), { concurrency: 10 });
    */
   consume(handler: Handler<T>, options: ConsumeOptions = {}): Consumer {
+    checkHandler(handler);
     return this.consumeBatch(([message]) => handler(message as Message<T>), { ...options, batchSize: 1 });
   }
 
@@ -243,6 +244,7 @@ export class Queue<T = unknown> {
     handler: (messages: readonly Message<T>[]) => Promise<void> | void,
     options: BatchOptions = {},
   ): Consumer {
+    checkHandler(handler);
     return new Consumer(this.#leases(options.leaseSeconds), (messages) => handler(messages as Message<T>[]), options);
   }
 

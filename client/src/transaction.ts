@@ -1,4 +1,5 @@
 import { randomBytes } from "node:crypto";
+import { setImmediate as nextTurn } from "node:timers/promises";
 import { isDeepStrictEqual } from "node:util";
 import type { MessageInput } from "./api.ts";
 import type { CallOptions, Connection } from "./connection.ts";
@@ -66,7 +67,9 @@ export class Collector {
   readonly outgoing: Outgoing;
   readonly #marks: Marks | undefined;
   readonly #parts: Promise<Partial<Work> & { readonly mark?: number | undefined }>[] = [];
+  readonly #statements = new Set<Promise<unknown>>();
   #hasEnded = false;
+  #refusal: Error | undefined;
 
   /** With `outbox`, sent messages go there, and are not part of the work. */
   constructor(marks?: Marks, outbox?: Sink) {
@@ -94,6 +97,9 @@ export class Collector {
     }
     const parts = await Promise.all(this.#parts);
     const remaining = await this.#marks?.remaining();
+    // A function that was not awaited may be about to send the message for its row.
+    if (this.#statements.size > 0) await Promise.allSettled(this.#statements).then(() => nextTurn());
+    if (this.#refusal !== undefined) throw this.#refusal;
     const kept = parts.filter(({ mark }) => mark === undefined || remaining?.has(mark));
     return { accepted: kept.flatMap(({ accepted = [] }) => accepted), sent: kept.flatMap(({ sent = [] }) => sent) };
   }
@@ -108,7 +114,15 @@ export class Collector {
 
   /** A message that comes too late would be lost, and a statement would run outside the transaction. */
   refuseAfterEnd(): void {
-    if (this.#hasEnded) throw new Error("the transaction has ended: await everything that its function does");
+    if (!this.#hasEnded) return;
+    this.#refusal = new Error("the transaction has ended: await everything that its function does");
+    throw this.#refusal;
+  }
+
+  /** Makes the end of the collection wait for a statement. */
+  track<R>(statement: Promise<R>): Promise<R> {
+    this.#statements.add(statement);
+    return statement.finally(() => this.#statements.delete(statement));
   }
 
   #add(make: () => Promise<Partial<Work>>): Promise<void> {

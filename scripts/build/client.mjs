@@ -1,4 +1,4 @@
-// Builds the client: `node scripts/build/client.mjs <folder>`. This is JavaScript because the client is packed on Node 20, too.
+// Builds the client: `node scripts/build/client.mjs <folder> [its name in imports]`. This is JavaScript because the client is packed on Node 20, too.
 //
 // The code exists once, as CommonJS in `cjs/`, and the ES modules only export it again. So a process that both imports and requires
 // the client has one `CairnError`. The types exist twice, because an adapter must see its ORM's types in the format of its user.
@@ -21,7 +21,10 @@ write("cjs/package.json", '{ "type": "commonjs" }\n');
 
 for (const file of readdirSync(dist, { recursive: true }).filter((file) => file.endsWith(".d.ts"))) {
   const name = file.replace(/\.d\.ts$/, "");
-  const types = readFileSync(join(dist, file), "utf8");
+  const types = readFileSync(join(dist, file), "utf8").replaceAll(
+    'from "cairn-client',
+    `from "${process.argv[3] ?? "cairn-client"}`,
+  );
   write(file, types);
   write(`cjs/${file}`, types);
   write(`cjs/${name}.js`, commonJsOf(readFileSync(join(client, "src", `${name}.ts`), "utf8")));

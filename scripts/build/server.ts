@@ -37,4 +37,6 @@ writeFileSync("dist/index.js", `export { ${names.join(", ")} } from "./index.cjs
 const { outputText: types } = ts.transpileDeclaration(readFileSync("local/index.ts", "utf8"), {});
 for (const file of ["dist/index.d.ts", "dist/index.d.cts"]) writeFileSync(file, types);
 
-execFileSync(process.execPath, ["scripts/build/client.mjs", "dist/client"], { stdio: "inherit" });
+execFileSync(process.execPath, ["scripts/build/client.mjs", "dist/client", "cairn-server/client"], {
+  stdio: "inherit",
+});

@@ -3,20 +3,20 @@ import { type AddressInfo, connect, createServer } from "node:net";
 import { describe, expect, it, onTestFinished } from "vitest";
 import { OutcomeUnknownError, type Transaction } from "../../client/src/postgres.ts";
 import { orms } from "./orms.ts";
-import { down, intercept, useShops } from "./shop.ts";
+import { down, insert, intercept, useShops } from "./shop.ts";
 
 const newShop = useShops();
 
-/** A way to PostgreSQL that can break once, between a COMMIT and its answer. */
+/** A way to PostgreSQL that can break once, between a command and its answer. */
 async function startWire(to: number) {
-  const wire = { port: 0, losesCommit: false };
+  const wire = { port: 0, loses: "" };
   const server = createServer({ noDelay: true }, (near) => {
     const far = connect({ port: to, host: "127.0.0.1", noDelay: true });
     near.on("error", () => far.destroy()).pipe(far);
     far.on("error", () => {}).on("close", () => near.end());
     far.on("data", (chunk) => {
-      if (!wire.losesCommit || !chunk.includes("COMMIT\0")) return void near.write(chunk);
-      wire.losesCommit = false;
+      if (!wire.loses || !chunk.includes(`${wire.loses}\0`)) return void near.write(chunk);
+      wire.loses = "";
       far.destroy();
     });
   });
@@ -115,12 +115,12 @@ describe.each(ways)("$title, outbox: $outbox", ({ connect, outbox }) => {
     const { db, wire, sell, expectSold } = await start();
     const verbs = new Set(["prepare", "commit"]);
     intercept(({ path, pass }) => verbs.delete(path.split("/").at(-1) ?? "") && pass().then(down));
-    wire.losesCommit = true;
+    wire.loses = "COMMIT";
     const result = await db.transaction((tx) => sell(tx, "coffee")).catch((error) => error);
 
     expect(result).toEqual(outbox ? expect.any(OutcomeUnknownError) : undefined);
     await expectSold("coffee");
-    expect([wire.losesCommit, verbs.size]).toEqual([false, 0]);
+    expect([wire.loses, verbs.size]).toEqual(["", 0]);
   });
 
   it("goes on after PostgreSQL has ended its connections", async () => {
@@ -131,6 +131,31 @@ describe.each(ways)("$title, outbox: $outbox", ({ connect, outbox }) => {
     await db.transaction((tx) => sell(tx, "coffee"));
 
     await expectSold("coffee");
+  });
+
+  it("loses no connection of its pool when BEGIN fails", async () => {
+    const { db, wire, sell, expectSold } = await start();
+    // More than a pool has.
+    for (let left = 11; left > 0; left--) {
+      wire.loses = "BEGIN";
+      await db.transaction(async () => {}).catch(() => {});
+    }
+    wire.loses = "";
+    await db.transaction((tx) => sell(tx, "coffee"));
+
+    await expectSold("coffee");
+  });
+
+  it("commits no row whose message comes too late because its function was not awaited", async () => {
+    const { name, db, expectSold } = await start();
+    const running = db.transaction(async (tx) => {
+      tx.query(insert, ["coffee"])
+        .then(() => tx.send(name, "coffee"))
+        .catch(() => {});
+    });
+
+    await expect(running).rejects.toThrow("await everything");
+    await expectSold();
   });
 
   it("rolls back a handler that outlives stop(), and lets it write no more", async () => {
@@ -180,6 +205,7 @@ describe.each(ways)("$title, outbox: $outbox", ({ connect, outbox }) => {
           if (item === "latte") throw new Error("no milk");
         });
       await expect(sell("latte")).rejects.toThrow("no milk");
+      expect(() => db.within(database.orm)).toThrow("needs a transaction");
       await sell("coffee");
 
       await expect.poll(bodies).toEqual(["coffee"]);

@@ -22,6 +22,7 @@ it("a batch has the messages at hand, up to its size", async () => {
 
   await expect.poll(bodies).toEqual([]);
   expect(sizes.toSorted()).toEqual([10, 10, 5]);
+  expect(() => queue.consume(quick as never)).toThrow("before its options");
   expect(() => queue.consumeBatch(() => {}, { batchSize: 0 })).toThrow("batchSize must be an integer from 1");
 });
 

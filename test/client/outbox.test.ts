@@ -89,6 +89,13 @@ describe("a send", () => {
     ]);
   });
 
+  it("is handed over after stop(), too", async () => {
+    const { db, send, bodies } = await start();
+    await db.stop();
+
+    await expect.poll(() => send(1).then(bodies)).toContain(1);
+  });
+
   it("is found although a later row was committed first", async () => {
     const { name, db, admin, send, bodies } = await start();
     const client = await admin.connect();

@@ -1,6 +1,6 @@
 import type { Database, Rows } from "../databases/postgres/database.ts";
 import { withOrderedNesting } from "./nesting.ts";
-import { surviveDisconnects } from "./pg.ts";
+import { type PgPool, surviveDisconnects } from "./pg.ts";
 
 interface Runner {
   execute(query: never): PromiseLike<unknown>;
@@ -35,7 +35,17 @@ export const fromDrizzle = <Tx extends Runner, Config>(
 ): Database<Tx> => {
   surviveDisconnects(db.$client);
   return withOrderedNesting("transaction", {
-    transaction: (work) => db.transaction(work, config),
+    orm: db,
+    async transaction(work) {
+      const { session } = db as { readonly session?: { readonly client?: PgPool } };
+      if (session?.client === undefined || !("totalCount" in session.client)) return db.transaction(work, config);
+      // When BEGIN fails, drizzle doesn't return a connection that it has taken. So it gets one that is taken here.
+      const client = await session.client.connect();
+      const onClient: typeof db = Object.create(db, {
+        session: { value: Object.create(session, { client: { value: client } }) },
+      });
+      return onClient.transaction(work, config).finally(() => client.release());
+    },
     async query(tx, sql, params) {
       // A query that is already built, so that this file needn't load a second copy of drizzle.
       const built = { getSQL: () => ({ toQuery: () => ({ sql, params }) }) };

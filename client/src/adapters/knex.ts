@@ -28,6 +28,7 @@ export const fromKnex = <Tx extends Runner, Config>(
   knex: Knex<Tx, Config>,
   config?: NoInfer<Config>,
 ): Database<Tx> => ({
+  orm: knex,
   transaction: (work) => knex.transaction(work, config),
   // The options go to `pg` as they are. knex's own bindings would take each question mark for a placeholder.
   query: async (tx, text, values) => (await (tx ?? knex).raw(text).options({ text, values })) as { rows: Rows },

@@ -46,6 +46,7 @@ export const fromKysely = <Tx extends Runner>(
 ): Database<Tx> => {
   surviveDisconnects(pool);
   return {
+    orm: db,
     transaction: (work) =>
       (isolationLevel ? db.transaction().setIsolationLevel(isolationLevel) : db.transaction()).execute(work),
     async query(tx, sql, parameters) {

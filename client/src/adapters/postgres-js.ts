@@ -25,6 +25,7 @@ interface Sql<Tx> extends Runner {
  * });
  */
 export const fromPostgresJs = <Tx extends Runner>(sql: Sql<Tx>, options = ""): Database<Tx> => ({
+  orm: sql,
   transaction: <R>(work: (tx: Tx) => Promise<R>) => sql.begin(options, work) as Promise<R>,
   query: async (tx, text, values) => ({
     rows: [...((await (tx ?? sql).unsafe(text, [...values] as never[]).execute()) as Rows)],

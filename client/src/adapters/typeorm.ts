@@ -35,6 +35,7 @@ interface DataSource<Tx> {
  * });
  */
 export const fromTypeOrm = <Tx extends Manager>(source: DataSource<Tx>, isolation?: IsolationLevel): Database<Tx> => ({
+  orm: source.manager,
   transaction: (work) => (isolation ? source.transaction(isolation, work) : source.transaction(work)),
   async query(tx, text, values) {
     const runner = tx?.queryRunner ?? source.createQueryRunner();

@@ -12,7 +12,7 @@ const LONGEST_PAUSE_MS = 5_000;
 /** How long the relay looks for the commit of a transaction that it doesn't own. A later one is found by recovery. */
 const WATCH_MS = 30_000;
 const RETRY_REFUSED_MS = 2_000;
-/** How long a transaction in Lambda tries to hand over its messages. */
+/** How long a transaction in Lambda, or after `stop`, tries to hand over its messages. */
 const LAMBDA_MS = 1_000;
 
 /** Decides when this process hands over. With nothing to wait for, it doesn't poll. */
@@ -36,7 +36,8 @@ export class Relay<Tx> {
 
   /** Rows were committed. Never rejects, and waits only where no work can continue in the background. */
   async wake(): Promise<void> {
-    if (this.#background.freezes) return this.#background.run(() => this.drain(LAMBDA_MS));
+    if (this.#background.freezes || this.#background.isStopped)
+      return this.#background.run(() => this.drain(LAMBDA_MS));
     this.#isWoken = true;
     if (this.#setback === undefined) void this.#background.run(() => this.#run());
   }

@@ -30,4 +30,6 @@ export interface Database<Tx> {
    * transaction is rolled back, but keeps its connection until the function returns.
    */
   abandon?(tx: Tx): void;
+  /** @internal It looks like a transaction, but its statements commit at once. */
+  readonly orm?: unknown;
 }

@@ -60,7 +60,8 @@ export class Sql<Tx> {
     const { query, raw, isTransaction, totalCount } = Object(tx);
     if (this.isPool && raw && isTransaction)
       return async (text, values = []) => (await fromKnex(Object(tx)).query(undefined, text, values)).rows;
-    if (this.isPool ? typeof query === "function" && totalCount === undefined : tx) return this.in(tx);
+    if (this.isPool ? typeof query === "function" && totalCount === undefined : tx && tx !== this.database.orm)
+      return this.in(tx);
     throw new TypeError(
       "within() needs a transaction: a client of the pool, or one of the ORM whose adapter withPostgres has",
     );

@@ -90,7 +90,7 @@ const callUser = async <Tx, R>(
   const query = <Row>(text: string, values?: readonly unknown[]): Promise<{ readonly rows: readonly Row[] }> => {
     collector.refuseAfterEnd();
     if (!isOrdinary(text)) watch();
-    return sql.query(client, text, values).catch((error) => {
+    return collector.track(sql.query(client, text, values)).catch((error) => {
       watch();
       throw error;
     }) as Promise<{ readonly rows: readonly Row[] }>;
