@@ -3,6 +3,7 @@ import { measureCapacity } from "./capacity/capacity.ts";
 import { measureConsumers } from "./load/consumers.ts";
 import { measureContention } from "./load/contention.ts";
 import { measurePeers } from "./peers/peers.ts";
+import { measurePush } from "./push/push.ts";
 import { measureSpeed } from "./speed.ts";
 import { measureSqs } from "./sqs.ts";
 
@@ -12,6 +13,7 @@ const helpText = `Usage: npm run bench [-- --only <pattern>] [--chart <file.svg>
        npm run bench -- --aws [--only <text>] [--real-time]
        npm run bench -- --postgres
        npm run bench -- --sqs
+       npm run bench -- --push
 
 Without an option: compares Cairn with pg-boss, graphile-worker and BullMQ on this machine, in real time.
 This takes about five minutes; close other programs.
@@ -26,6 +28,8 @@ This takes about five minutes; close other programs.
   --postgres   only the comparisons that write rows in PostgreSQL.
   --sqs        send, receive and delete in both protocols of SQS, compared with the native calls.
                The exit code is 1 if one has less than 0.8 of their rate.
+  --push       pushing compared with pulling, and what it costs, on the simulated table of --aws. The exit
+               code is 1 if it reaches less than 0.8 of the rate.
 
 Each benchmark starts its own service with temporary data. With DYNAMODB_ENDPOINT (see
 npm start -- --help) --api and --capacity use that endpoint.
@@ -46,6 +50,7 @@ async function main(): Promise<number> {
       chart: { type: "string" },
       postgres: { type: "boolean" },
       sqs: { type: "boolean" },
+      push: { type: "boolean" },
       help: { type: "boolean", short: "h" },
     },
   });
@@ -55,6 +60,7 @@ async function main(): Promise<number> {
   }
   if (values.capacity === true) return (await measureCapacity(print)) ? 0 : 1;
   if (values.sqs === true) return (await measureSqs(print)) ? 0 : 1;
+  if (values.push === true) return (await measurePush(print)) ? 0 : 1;
   if (values.aws === true) {
     const isRealTime = values["real-time"] === true;
     const isMet = await measureConsumers(print, values.only, isRealTime);

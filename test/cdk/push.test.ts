@@ -16,6 +16,7 @@ function shopApp() {
   const [messages, shop] = [new Stack(app, "Messages"), new Stack(app, "Shop")];
   const cairn = new Cairn(messages, "Cairn", {
     webhooks: { "https://example.com": ["shop"] },
+    sqs: true,
     replicas: parseReplicas("eu-west-1,us-east-1"),
     jwtAuthorizer: { issuer: "https://example.com", audience: ["cairn"] },
     customDomain: {

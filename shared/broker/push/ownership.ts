@@ -10,7 +10,7 @@ const RENEW_EVERY_MS = 10_000;
 const REPORT_EVERY_MS = 1_000;
 
 export class Ownership {
-  isLost = false;
+  #isLost = false;
   readonly #queue: string;
   #stored: DispatcherState;
 
@@ -31,9 +31,13 @@ export class Ownership {
     return this.#stored.failure;
   }
 
+  isValid(nowMs: number): boolean {
+    return !this.#isLost && nowMs < this.#stored.untilMs;
+  }
+
   needsRenewal(nowMs: number, failure: PushFailure | undefined): boolean {
     const everyMs = failure?.reason === this.failure?.reason ? RENEW_EVERY_MS : REPORT_EVERY_MS;
-    return !this.isLost && nowMs >= this.#stored.untilMs - AWAKE_MS + everyMs;
+    return !this.#isLost && nowMs >= this.#stored.untilMs - AWAKE_MS + everyMs;
   }
 
   renew(context: Context, failure: PushFailure | undefined): Promise<void> {
@@ -46,7 +50,7 @@ export class Ownership {
 
   async #write({ store, now }: Context, state: DispatcherState): Promise<void> {
     const { done } = await store.commit([putDispatcher(this.#queue, state, now(), [isOwnedBy(this.#stored.owner)])]);
-    this.isLost = !done;
+    this.#isLost = !done;
     this.#stored = state;
   }
 }

@@ -1,6 +1,6 @@
 import { setTimeout as sleep } from "node:timers/promises";
 import type { Delivered } from "../../domain/delivery.ts";
-import { MESSAGES_PER_CALL, PUSH_RUNNING_BYTES } from "../../domain/limits.ts";
+import { PUSH_RUNNING_BYTES } from "../../domain/limits.ts";
 import { leaseSecondsOf, messagesPerCall, type Push, samePush } from "../../domain/push.ts";
 import { ignoreUnavailable, isRefusal } from "../../domain/refusal.ts";
 import { logProblem } from "../../telemetry/log.ts";
@@ -28,6 +28,17 @@ export interface DispatcherRun {
   readonly targets: Targets;
 }
 
+/** The messages of one call of the target. */
+interface Leased {
+  readonly push: Push;
+  readonly messages: readonly Delivered[];
+  /** Their acquire got all that it asked for. */
+  readonly mayBeMore: boolean;
+}
+
+/** An acquire leases its records one after the other, so a large one would keep its first messages waiting. */
+const MESSAGES_FOR_NEW_SLOTS = 10;
+
 /** Acquires the messages of a queue, calls its target, and settles them. */
 export class Pump {
   readonly now: () => number;
@@ -35,10 +46,11 @@ export class Pump {
   readonly #run: DispatcherRun;
   readonly #queue: string;
   readonly #health = new TargetHealth();
-  readonly #calls = new Set<Promise<void>>();
+  /** Those that are in use. Each makes one call at a time. */
+  readonly #slots = new Set<Promise<void>>();
   #runningBytes = 0;
   #push: Push | undefined;
-  #onCallEnd: () => void = () => {};
+  #onSlotEnd: () => void = () => {};
 
   constructor(run: DispatcherRun, queue: string) {
     ({ now: this.now, wakeUps: this.#wakeUps } = run.open());
@@ -70,7 +82,7 @@ export class Pump {
       await this.#loop(ownership, pollUntilMs, waiter);
     } finally {
       waiter?.close(false);
-      await Promise.all(this.#calls);
+      await Promise.all(this.#slots);
       await this.step((context) => ownership.end(context, this.#health.failure));
     }
   }
@@ -80,11 +92,11 @@ export class Pump {
     let pause: Promise<unknown> | undefined;
     for (;;) {
       // Both from before the search: a call that ends during it may free the next message of a group.
-      const wasIdle = this.#calls.size === 0;
-      const callEnd = new Promise<void>((resolve) => {
-        this.#onCallEnd = resolve;
+      const wasIdle = this.#slots.size === 0;
+      const slotEnd = new Promise<void>((resolve) => {
+        this.#onSlotEnd = resolve;
       });
-      const found = await this.step((context) => this.#startCalls(context, ownership)).catch(ignoreUnavailable);
+      const found = await this.step((context) => this.#fillSlots(context, ownership)).catch(ignoreUnavailable);
       if (found === "messages") {
         [untilMs, pauseMs] = [0, FIRST_POLL_MS];
         continue;
@@ -94,51 +106,79 @@ export class Pump {
         pause = undefined;
         pauseMs = Math.min(2 * pauseMs, LONGEST_POLL_MS);
       });
-      await Promise.race([pause, callEnd]);
+      await Promise.race([pause, slotEnd]);
     }
   }
 
-  /** One acquire serves all free slots, so that they don't compete for the oldest messages. */
-  async #startCalls(context: StepContext, ownership: Ownership): Promise<"messages" | "none" | "wait" | "stop"> {
-    const push = await this.#refresh(context, ownership);
-    if (push === undefined || push.paused || ownership.isLost || this.isOutOfTime) return "stop";
-    const [slots, size] = this.#health.isBroken ? [1, 1] : [push.concurrency, messagesPerCall(push)];
-    const free = slots - this.#calls.size;
-    if (free <= 0 || this.#runningBytes >= PUSH_RUNNING_BYTES || this.now() < this.#health.pausedUntilMs) return "wait";
+  /** Only this polls, however many slots are free. */
+  async #fillSlots(context: StepContext, ownership: Ownership): Promise<"messages" | "none" | "wait" | "stop"> {
+    if (ownership.needsRenewal(this.now(), this.#health.failure)) await ownership.renew(context, this.#health.failure);
+    const push = await this.#subscription(context, ownership);
+    if (push === undefined) return "stop";
+    const { slots, size } = this.#limits(push);
+    const wanted = Math.min((slots - this.#slots.size) * size, Math.max(size, MESSAGES_FOR_NEW_SLOTS));
+    if (wanted <= 0) return "wait";
+    const leased = await this.#acquire(context, push, wanted);
+    for (const messages of splitWhile(leased, ({ length }) => length < size)) {
+      const slot = this.#runSlot(ownership, { push, messages, mayBeMore: leased.length === wanted })
+        .catch((error) => logProblem("a push was interrupted; its messages return when their leases end", {}, error))
+        .finally(() => {
+          this.#slots.delete(slot);
+          this.#onSlotEnd();
+        });
+      this.#slots.add(slot);
+    }
+    return leased.length === 0 ? "none" : "messages";
+  }
+
+  /** While there is a backlog, each slot acquires for itself, like a consumer. */
+  async #runSlot(ownership: Ownership, first: Leased): Promise<void> {
+    for (let next: Leased | undefined = first; next !== undefined; ) {
+      const bytes = next.messages.reduce((sum, { message }) => sum + message.body.length, 0);
+      this.#runningBytes += bytes;
+      try {
+        await this.#call(next.push, next.messages);
+        next = next.mayBeMore ? await this.step((context) => this.#acquireAgain(context, ownership)) : undefined;
+      } finally {
+        this.#runningBytes -= bytes;
+      }
+    }
+  }
+
+  async #acquireAgain(context: StepContext, ownership: Ownership): Promise<Leased | undefined> {
+    const push = await this.#subscription(context, ownership);
+    if (push === undefined) return undefined;
+    const { slots, size } = this.#limits(push);
+    const messages = this.#slots.size > slots ? [] : await this.#acquire(context, push, size);
+    return messages.length === 0 ? undefined : { push, messages, mayBeMore: messages.length === size };
+  }
+
+  /** Undefined if this dispatcher must begin no more calls. */
+  async #subscription(context: Context, ownership: Ownership): Promise<Push | undefined> {
+    const push = (await context.queues.find(context, this.#queue))?.settings.push;
+    if (push !== this.#push && !samePush(push, this.#push)) this.#health.reset();
+    this.#push = push;
+    return push?.paused === false && ownership.isValid(this.now()) && !this.isOutOfTime ? push : undefined;
+  }
+
+  #limits(push: Push): { readonly slots: number; readonly size: number } {
+    if (this.#runningBytes >= PUSH_RUNNING_BYTES || this.now() < this.#health.pausedUntilMs) return { slots: 0, size: 1 };
+    return this.#health.isBroken ? { slots: 1, size: 1 } : { slots: push.concurrency, size: messagesPerCall(push) };
+  }
+
+  async #acquire(context: StepContext, push: Push, maxMessages: number): Promise<readonly Delivered[]> {
     const messages = await acquire(context, {
       queue: this.#queue,
-      maxMessages: Math.min(free * size, MESSAGES_PER_CALL),
+      maxMessages,
       waitSeconds: 0,
       leaseSeconds: leaseSecondsOf(push),
       settle: "explicit",
       session: undefined,
       xid: undefined,
     });
-    if (isRefusal(messages) || messages.length === 0) return "none";
+    if (isRefusal(messages) || messages.length === 0) return [];
     await context.waitForReplicas();
-    for (const some of splitWhile(messages, ({ length }) => length < size)) this.#start(push, some);
-    return "messages";
-  }
-
-  async #refresh(context: Context, ownership: Ownership): Promise<Push | undefined> {
-    if (ownership.needsRenewal(this.now(), this.#health.failure)) await ownership.renew(context, this.#health.failure);
-    const push = (await context.queues.find(context, this.#queue))?.settings.push;
-    if (push !== this.#push && !samePush(push, this.#push)) this.#health.reset();
-    this.#push = push;
-    return push;
-  }
-
-  #start(push: Push, messages: readonly Delivered[]): void {
-    const bytes = messages.reduce((sum, { message }) => sum + message.body.length, 0);
-    const call = this.#call(push, messages)
-      .catch((error) => logProblem("pushed messages were not settled; they return when their leases end", {}, error))
-      .finally(() => {
-        this.#calls.delete(call);
-        this.#runningBytes -= bytes;
-        this.#onCallEnd();
-      });
-    this.#calls.add(call);
-    this.#runningBytes += bytes;
+    return messages;
   }
 
   async #call(push: Push, messages: readonly Delivered[]): Promise<void> {
