@@ -54,7 +54,8 @@ export const inSimulatedTime = async <T>(work: () => Promise<T>): Promise<T> => 
         const before = performance.eventLoopUtilization();
         await real.sleep(next === undefined ? REST_MS : Math.min((next.atMs - nowMs) * PART, LONGEST_REST_MS));
         const isBusy = performance.eventLoopUtilization(before).utilization > BUSY;
-        if (next === undefined || isBusy) continue;
+        // Work that has ended during the rest may have set an earlier timer, or cancelled this one.
+        if (next === undefined || isBusy || pending[0] !== next || next.isCancelled) continue;
       }
       nowMs = Math.max(nowMs, next.atMs);
       for (const timer of pending.splice(0, pending.filter(({ atMs }) => atMs <= nowMs).length)) {
