@@ -1,5 +1,5 @@
-import { withLog } from "../../shared/telemetry/log.ts";
 import { setTimeout as sleep } from "node:timers/promises";
+import { withLog } from "../../shared/telemetry/log.ts";
 import { Deployment } from "../../test/push/deployment.ts";
 import { AwsStore } from "../../test/support/aws-store.ts";
 import { AwsTable } from "../../test/support/aws-table.ts";
@@ -33,7 +33,10 @@ export const inScene = async <T>(work: (scene: Scene) => Promise<T>): Promise<T>
   await aws.dispatch("none");
   return inSimulatedTime(() => {
     table = new AwsTable();
-    return withLog(() => {}, () => work({ aws, table, fetch, c: client(fetch) }));
+    return withLog(
+      () => {},
+      () => work({ aws, table, fetch, c: client(fetch) }),
+    );
   }).finally(() => aws.close());
 };
 

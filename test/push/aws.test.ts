@@ -97,6 +97,13 @@ test("only listed origins are called, with only their secrets, and only SQS queu
   expect(requests.map(({ body }) => String(body))).toEqual(['{"SecretId":"shop"}']);
 });
 
+test("a message that is too large for its SQS queue is invalid, and not tried forever", async () => {
+  const { targets } = await answering(400, { __type: "com.amazonaws.sqs#BatchRequestTooLong" });
+  const target = { sqs: "https://sqs.eu-west-1.amazonaws.com/1/small" };
+
+  expect(await targets.call({ ...defaultPush, target }, [delivered(0)])).toMatchObject([{ kind: "invalid" }]);
+});
+
 test("the bell does not wait for the dispatcher, and a check does", async () => {
   const { url, requests } = await answering(200, null);
   const dispatcher = dispatcherIn("dispatch", url);

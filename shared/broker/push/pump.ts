@@ -162,7 +162,8 @@ export class Pump {
   }
 
   #limits(push: Push): { readonly slots: number; readonly size: number } {
-    if (this.#runningBytes >= PUSH_RUNNING_BYTES || this.now() < this.#health.pausedUntilMs) return { slots: 0, size: 1 };
+    if (this.#runningBytes >= PUSH_RUNNING_BYTES || this.now() < this.#health.pausedUntilMs)
+      return { slots: 0, size: 1 };
     return this.#health.isBroken ? { slots: 1, size: 1 } : { slots: push.concurrency, size: messagesPerCall(push) };
   }
 

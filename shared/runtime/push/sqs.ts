@@ -21,7 +21,13 @@ export const sqsQueues = (config: SQSClientConfig): ((url: string) => SqsQueue) 
     },
     send: (entries, timeoutSeconds) => {
       const command = new SendMessageBatchCommand({ QueueUrl, Entries: [...entries] });
-      return client.send(command, { abortSignal: AbortSignal.timeout(timeoutSeconds * 1000) }).catch(explain);
+      return client.send(command, { abortSignal: AbortSignal.timeout(timeoutSeconds * 1000) }).catch((error) => {
+        // As a refused call, this message would be first again and again, and hold up all others.
+        const isTooLarge = entries.length === 1 && error.name === "BatchRequestTooLong";
+        return isTooLarge
+          ? { Failed: entries.map(({ Id }) => ({ Id, Code: "InvalidParameterValue" })) }
+          : explain(error);
+      });
     },
   });
 };
