@@ -58,6 +58,8 @@ export class Workers {
   }
 
   async stop(): Promise<void> {
+    // Their exit is no error.
+    this.#idle.clear();
     await Promise.all([...this.#all].map((worker) => worker.terminate()));
   }
 

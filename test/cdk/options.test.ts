@@ -8,7 +8,7 @@ import { describe, expect, test } from "vitest";
 import { Cairn } from "../../cdk/cairn.ts";
 import { parseReplicas } from "../../cdk/replicas.ts";
 import { routes } from "../../shared/api/routes.ts";
-import { consumers, schedules } from "../../shared/resources.ts";
+import { consumers, pushDispatcher, schedules } from "../../shared/resources.ts";
 import { emptyApp, type Resource, referenced, resourcesOf, synthesized, testApp } from "./synthesized.ts";
 
 const stack = new Stack(emptyApp(), "Shop", { env: { region: "eu-west-1" } });
@@ -56,7 +56,7 @@ describe("encryptionKey", () => {
         ({ Action, Resource }) => Action.includes("kms:GenerateDataKey") && referenced(Resource) === keyId,
       ),
     );
-    expect(users).toHaveLength(routes.length + schedules.length + consumers.length - 1);
+    expect(users).toHaveLength([...routes, ...schedules, ...consumers, pushDispatcher].length - 1);
   });
 
   test("is refused with replicas, whose tables it could not encrypt", () => {

@@ -146,7 +146,9 @@ describe("a module", () => {
         Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0);
       };`,
     );
-    const { declare, change, send, emptied, listed, log } = await startOrders({ push: { orders: `${file}#ship` } });
+    const { declare, change, send, emptied, listed, log, stop } = await startOrders({
+      push: { orders: `${file}#ship` },
+    });
     await declare();
     await change({ batchSize: 1, timeoutSeconds: 3 });
     await send("exit", "crash", "hang");
@@ -154,6 +156,9 @@ describe("a module", () => {
 
     for (const name of ["exit", "crash", "hang"]) expect(await listed(name)).toBeDefined();
     expect(log.join()).toContain("timed out after 3 s");
+    log.length = 0;
+    await stop();
+    expect(log).toEqual([]);
   });
 
   test("that is missing or has no handler fails the start", async () => {
