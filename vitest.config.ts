@@ -16,7 +16,7 @@ const slowFiles = [
   "test/broker/{fan-out-large,lost-answers,old-records}.test.ts",
   "test/api/{consumers-killed,dtx-decided,dtx-heuristic,dtx-large,dtx-restart,durability,many-at-once}.test.ts",
   "test/api/{messages-large-answers,queues-partitions,two-services}.test.ts",
-  "test/docs/{operating,readme-restarts,stuck}.test.ts",
+  "test/docs/{guides,operating,readme-restarts,stuck}.test.ts",
   "test/push/{restart,sqs,waking,webhooks}.test.ts",
   "test/fuzz/{sqs,wide}.test.ts",
   "test/sqs/{kill,python,sqs-consumer}.test.ts",

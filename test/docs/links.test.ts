@@ -6,11 +6,26 @@ import { page, tableRows } from "./markdown.ts";
 
 const root = fileURLToPath(new URL("../..", import.meta.url));
 
-const pages = globSync(["*.md", "docs/**/*.md", "{local,shared,test,bench,examples}/**/README.md"], { cwd: root });
+const pages = globSync(
+  ["*.md", "docs/**/*.md", "{local,shared,test,bench,examples}/**/README.md", "{cdk,cli,client}/README.md"],
+  { cwd: root },
+);
+
+/** As GitHub makes them from headings. */
+const anchorsOf = (text: string): readonly string[] =>
+  [...text.matchAll(/^#+ (.+)$/gm)].map(([, title = ""]) =>
+    title
+      .toLowerCase()
+      .replaceAll(/[^\w -]/g, "")
+      .replaceAll(" ", "-"),
+  );
 
 it.each(pages)("%s has no broken links", (path) => {
-  const links = [...page(path).matchAll(/\]\((?!https?:|#)([^)#\s]+)[^)]*\)/g)].map(([, link = ""]) => link);
-  for (const link of links) expect(existsSync(join(root, dirname(path), link)), `${path} → ${link}`).toBe(true);
+  for (const [link, file, anchor] of page(path).matchAll(/\]\((?!https?:)([^)#\s]*)(?:#([^)\s]+))?[^)]*\)/g)) {
+    const target = file ? join(dirname(path), file) : path;
+    expect(existsSync(join(root, target)), link).toBe(true);
+    if (anchor !== undefined) expect(anchorsOf(page(target)), link).toContain(anchor);
+  }
 });
 
 it("docs/adr/README.md lists every decision by its title", () => {

@@ -69,13 +69,3 @@ it("the code of the client's README pays an order", async () => {
   // The consumer that was killed after the previous test may still get the message. Its lease ends after 30 s.
   await eventually(async () => expect(await countPaid(), running.output()).toBe(2), { withinMs: 60_000 });
 });
-
-it("the README's code sends, receives and accepts a message", async () => {
-  const [, , drinks] = codeOf("README.md");
-  const { output, ended } = start(drinks);
-  await ended;
-
-  expect(output()).toBe("coffee\n");
-  const queue = await fetch(`${service.baseUrl}/queues/drinks`);
-  expect(await queue.json()).toMatchObject({ stats: { available: "0", leased: "0", held: "0" } });
-});

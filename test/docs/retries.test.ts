@@ -145,7 +145,7 @@ const retries: Readonly<Record<string, (on: Stage) => Promise<string>>> = {
   },
 };
 
-const rows = tableRows(section(page("docs/adr/0005-what-a-retry-answers.md"), "Decision")).slice(1);
+const rows = tableRows(section(page("docs/http-api.md"), "Repeating a call")).slice(1);
 
 describe("a call that is sent again", () => {
   it.each(rows)("%s: %s", async (call, says) => {

@@ -11,10 +11,10 @@ import { page, section, tableRows } from "./markdown.ts";
 import { type Shell, startShell } from "./shell.ts";
 import { answerOf, stepsOf } from "./steps.ts";
 
-const readme = page("README.md");
+const tour = page("docs/http-api.md");
 const running = page("docs/running.md");
 
-describe("the README's commands", () => {
+describe("the commands of docs/http-api.md", () => {
   /** Replaces the names of the page by unique ones, because other tests may use the same table. */
   const names = new Map<string, string>();
   let dataDir = "";
@@ -38,7 +38,7 @@ describe("the README's commands", () => {
   const there = (text: string) => [...names].reduce((changed, [its, own]) => changed.replaceAll(own, its), text);
 
   it("returns the responses of the page, also after the kill", async () => {
-    const steps = ["Send, receive, accept", "Kill it"].flatMap((title) => stepsOf(section(readme, title), speaks));
+    const steps = ["Send, receive, accept", "Kill it"].flatMap((title) => stepsOf(section(tour, title), speaks));
     expect(steps.filter(({ command, says }) => speaks(command) && says === undefined)).toEqual([]);
     expect(steps.map(({ command }) => command)).toContain("kill -9 %1");
     for (const { command, says = "" } of steps) {
