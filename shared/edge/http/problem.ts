@@ -10,7 +10,7 @@ interface Row {
   readonly retryable?: true;
 }
 
-/** The local gateway also refuses wrong methods, for which the API contract has no code. */
+/** The local gateway also refuses wrong methods, for which the API has no code. */
 type ProblemCode = RefusalCode | "method-not-allowed";
 
 const rows: Readonly<Record<ProblemCode, Row>> = {
