@@ -1,7 +1,7 @@
 /**
  * The delay index of a partition names spans of positions in which every message waits for a delay to end, so that consumers need
  * not read them. It is derived from the batches, and may be lost at any time. Nothing ends a delay early, so a span stays true until
- * its time.
+ * its time. It never includes a position without a batch, which a slow enqueue may still fill.
  */
 import { effectiveStateOf, hasExpired, type MessageBatch } from "./message-batch.ts";
 import type { QueueSettings } from "./queue.ts";
@@ -13,27 +13,14 @@ export interface Span {
   /** When it must be read again. */
   readonly untilMs: number;
   readonly batches: number;
-  /** Of its first batch. All earlier positions were allocated by then. */
-  readonly createdAtMs: number;
-  /** Some positions had no batch: it was deleted, or is not stored yet. */
-  readonly hasGaps: boolean;
   /** Names the record with the groups of its messages, if they have any. */
   readonly groupsId?: string | undefined;
 }
 
 /** A span of the index, or one batch that is not in it yet. */
 export interface Piece extends Span {
-  /** There was no batch between this position and `from`. */
-  readonly emptyFrom?: number | undefined;
   readonly group?: string | undefined;
 }
-
-/** A span may include gaps of this age. A batch that is stored later than `LATE_MS` cancels all such spans; the rest is a margin. */
-const GAP_AGE_MS = 60_000;
-export const LATE_MS = 20_000;
-
-/** A late writer may stop before it cancels anything. So a gap is read again after this multiple of its age. */
-const GAP_TRUST = 4;
 
 /** Shorter waits are not worth a write. */
 export const MIN_WAIT_MS = 5_000;
@@ -83,11 +70,11 @@ export interface JoinedSpan {
 }
 
 /** Joins neighbours, and leaves out what is cheaper to read than to skip. The pieces must not overlap. */
-export const joinPieces = (pieces: readonly Piece[], nowMs: number): readonly JoinedSpan[] => {
+export const joinPieces = (pieces: readonly Piece[]): readonly JoinedSpan[] => {
   const joined: JoinedSpan[] = [];
   for (const piece of pieces.toSorted((a, b) => a.from - b.from)) {
     const last = joined.at(-1);
-    const span = includeGap(last?.span, piece, nowMs);
+    const { group: _, ...span } = piece;
     if (last?.span.to === span.from && last.span.batches + span.batches <= maxBatches(joined.length)) {
       last.span = concat(last.span, span);
       last.pieces.push(piece);
@@ -105,19 +92,11 @@ export const joinPieces = (pieces: readonly Piece[], nowMs: number): readonly Jo
 const isTooSmall = ({ span }: JoinedSpan, before?: Span, after?: Span): boolean =>
   span.batches < 2 * QUERY_BATCHES && before?.to !== span.from && after?.from !== span.to;
 
-const includeGap = (before: Span | undefined, { emptyFrom, group: _, ...span }: Piece, nowMs: number): Span => {
-  const ageMs = nowMs - span.createdAtMs;
-  const isGap = before !== undefined && emptyFrom !== undefined && emptyFrom <= before.to && before.to < span.from;
-  if (!isGap || ageMs < GAP_AGE_MS) return span;
-  return { ...span, from: before.to, hasGaps: true, untilMs: Math.min(span.untilMs, nowMs + GAP_TRUST * ageMs) };
-};
-
 const concat = (a: Span, b: Span): Span => ({
   ...a,
   to: b.to,
   untilMs: Math.min(a.untilMs, b.untilMs),
   batches: a.batches + b.batches,
-  hasGaps: a.hasGaps || b.hasGaps,
 });
 
 /** Whether the new spans save every search at least the price of a query. */

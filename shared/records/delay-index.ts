@@ -3,11 +3,11 @@ import type { Span } from "../domain/delay-index.ts";
 import type { PartitionRef, QueueSettings } from "../domain/queue.ts";
 import { bytes, list } from "./item-reader.ts";
 import { delayIndexKey, spanGroupsKey } from "./keys.ts";
-import { attributes, hasValue, type Item, put, update, type Value, type Write } from "./write.ts";
+import { hasValue, type Item, put, type Write } from "./write.ts";
 
 const ttlAfter = (atMs: number): number => Math.ceil(atMs / 1000) + 86_400;
 
-type SpanTuple = readonly [number, number, number, number, number, boolean, string];
+type SpanTuple = readonly [number, number, number, number, string];
 
 /** `before`: the record as it was before the batches were read. */
 export const putDelayIndex = (
@@ -19,15 +19,7 @@ export const putDelayIndex = (
   nowMs: number,
 ): Extract<Write, { kind: "put" }> => {
   const s = spans.map(
-    ({ from, to, untilMs, batches, createdAtMs, hasGaps, groupsId = "" }): SpanTuple => [
-      from,
-      to,
-      untilMs,
-      batches,
-      createdAtMs,
-      hasGaps,
-      groupsId,
-    ],
+    ({ from, to, untilMs, batches, groupsId = "" }): SpanTuple => [from, to, untilMs, batches, groupsId],
   );
   const ttl = ttlAfter(Math.max(nowMs, ...spans.map(({ untilMs }) => untilMs)));
   return put(delayIndexKey(partition), { id, m: maxDeliveries, s, ttl }, hasValue("id", before?.id));
@@ -36,19 +28,13 @@ export const putDelayIndex = (
 /** Includes those that are no longer valid. */
 export const readSpans = (item: Item | undefined): readonly Span[] =>
   (item?.s === undefined ? [] : list(item, "s")).map((tuple) => {
-    const [from, to, untilMs, batches, createdAtMs, hasGaps, groupsId] = tuple as SpanTuple;
-    return { from, to, untilMs, batches, createdAtMs, hasGaps, groupsId: groupsId || undefined };
+    const [from, to, untilMs, batches, groupsId] = tuple as SpanTuple;
+    return { from, to, untilMs, batches, groupsId: groupsId || undefined };
   });
 
 /** With another `maxDeliveries`, a message that waits for a retry may have no delivery left. */
 export const readValidSpans = (item: Item | undefined, settings: QueueSettings, nowMs: number): readonly Span[] =>
-  item?.m === settings.maxDeliveries
-    ? readSpans(item).filter(({ untilMs, hasGaps }) => untilMs > nowMs && !(hasGaps && item.x === true))
-    : [];
-
-/** The new id also stops a caller that has seen a gap, and is about to store it. */
-export const cancelGaps = (partition: PartitionRef, id: string, nowMs: number): Write =>
-  update(delayIndexKey(partition), { set: attributes<Value>({ id, x: true, ttl: ttlAfter(nowMs) }) });
+  item?.m === settings.maxDeliveries ? readSpans(item).filter(({ untilMs }) => untilMs > nowMs) : [];
 
 /** Never changed, so processes may cache it. */
 export const putSpanGroups = (id: string, digests: Uint8Array, untilMs: number): Write =>

@@ -4,7 +4,6 @@ import { submitMessages } from "../../shared/broker/async/submit.ts";
 import { repairCounters } from "../../shared/broker/cluster/promote.ts";
 import { buildBatches } from "../../shared/broker/core/batches.ts";
 import { sweepQueue } from "../../shared/broker/core/sweep.ts";
-import { commitAdded } from "../../shared/broker/core/write-batch.ts";
 import { acquire } from "../../shared/broker/queues/acquire.ts";
 import { changeQueue } from "../../shared/broker/queues/queues.ts";
 import { release } from "../../shared/broker/queues/settle.ts";
@@ -56,13 +55,9 @@ describe("delayed messages are not read", () => {
     expect(call.store.receipt.rru).toBeLessThanOrEqual(3);
   });
 
-  it("again if they were stored without an index, between messages that are gone", async () => {
+  it("again if they were stored without an index", async () => {
     const queue = await declared(table.call());
-    for (const message of reminders(600)) {
-      await put(table.call(), queue, [message]);
-      await buildBatches(table.call(), queue, 0, [messageOf("gone")]);
-    }
-    table.wait(61_000);
+    for (const message of reminders(600)) await put(table.call(), queue, [message]);
     await receive(queue);
     table.wait(11_000);
     await expectCheapSearch(queue);
@@ -128,45 +123,17 @@ describe("a delayed message that consumers skip", () => {
   });
 });
 
-describe("a slow enqueue between delayed messages", () => {
-  const overtaken = async (forMs: number) => {
-    const queue = await declared(table.call());
-    await send(queue, ...reminders(40));
-    const batches = (await buildBatches(table.call(), queue, 0, [messageOf("slow")])) ?? [];
-    await send(queue, ...reminders(40, "other"));
-    table.wait(forMs);
-    return { queue, batches };
-  };
-
-  it.each([
-    [1_000, 2],
-    [61_000, 1],
-  ])("is delivered at once after %i ms", async (ms, spans) => {
-    const { queue, batches } = await overtaken(ms);
-    await receive(queue);
-    expect(await spansOf(queue)).toHaveLength(spans);
-    await commitAdded(table.call(), batches, [], []);
-    expect(await receive(queue)).toEqual(["slow"]);
-  });
-
-  it("is delivered if it ends between a consumer's search and its write of the index", async () => {
-    const { queue, batches } = await overtaken(61_000);
-    table.around(async (operation, next) => {
-      if (operation !== "PutItem") return next();
-      table.around((_, pass) => pass());
-      await commitAdded(table.call(), batches, [], []);
-      return next();
-    });
-    expect([await receive(queue), await receive(queue)]).toEqual([[], ["slow"]]);
-  });
-
-  it("is delivered later if its process stops right after the write", async () => {
-    const { queue, batches } = await overtaken(61_000);
-    await receive(queue);
-    await table.call().store.commit(batches.map(putNewBatch));
-    table.wait(4 * 61_000);
-    expect(await receive(queue)).toEqual(["slow"]);
-  });
+it("an enqueue between delayed messages is not overtaken, even if it freezes and then dies after its write", async () => {
+  const queue = await declared(table.call());
+  await send(queue, ...reminders(40));
+  const batches = (await buildBatches(table.call(), queue, 0, [messageOf("slow")])) ?? [];
+  await send(queue, ...reminders(40, "other"));
+  table.wait(3_600_000);
+  await receive(queue);
+  expect(await spansOf(queue)).toHaveLength(2);
+  await table.call().store.commit(batches.map(putNewBatch));
+  await send(queue, messageOf("later"));
+  expect(await receive(queue)).toEqual(["slow"]);
 });
 
 it("the repair of a backup or a replica deletes the index", async () => {

@@ -1,14 +1,12 @@
-import { LATE_MS, MIN_WAIT_MS, waitsUntil } from "../../domain/delay-index.ts";
+import { MIN_WAIT_MS, waitsUntil } from "../../domain/delay-index.ts";
 import type { MessageBatch } from "../../domain/message-batch.ts";
-import { defaultSettings, type PartitionRef } from "../../domain/queue.ts";
+import { defaultSettings } from "../../domain/queue.ts";
 import { ignoreUnavailable } from "../../domain/refusal.ts";
-import { cancelGaps } from "../../records/delay-index.ts";
 import { Unreadable } from "../../records/item-reader.ts";
 import { delayIndexKey, partitionName } from "../../records/keys.ts";
 import type { Context } from "./context.ts";
 import { forEachConcurrently } from "./lists.ts";
 import { PartitionReader } from "./partition-reader.ts";
-import { newId } from "./span-groups.ts";
 
 /** Call after batches were added to their queues: keeps the delay indexes up to date, and wakes consumers. The call's work is done, so a busy table or another's broken record is no error. */
 export const announceAdded = (context: Context, added: readonly MessageBatch[]): Promise<void> =>
@@ -18,22 +16,12 @@ export const announceAdded = (context: Context, added: readonly MessageBatch[]):
     const nowMs = context.now();
     const dueAtMs = batches.map((batch) => waitsUntil(batch, defaultSettings, nowMs));
     try {
-      await cancelGapsIfLate(context, first.key, first.createdAtMs);
       if (dueAtMs.includes(0)) context.wakeUps?.wake(first.key.name, "message");
       if (dueAtMs.every((atMs) => atMs >= nowMs + MIN_WAIT_MS)) await indexDelayed(context, first, batches);
     } catch (error) {
       if (!(error instanceof Unreadable)) ignoreUnavailable(error);
     }
   });
-
-/** Call after batches were stored at positions that were allocated at this time: consumers may have given up on them. */
-export const cancelGapsIfLate = async (
-  { store, now }: Context,
-  partition: PartitionRef,
-  allocatedAtMs: number,
-): Promise<void> => {
-  if (now() - allocatedAtMs > LATE_MS) await store.commit([cancelGaps(partition, newId(), now())]);
-};
 
 /** Producers extend the index after about this many batches, so that the first consumer need not read them all. */
 const INDEX_EVERY = 32;

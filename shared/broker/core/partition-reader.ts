@@ -32,23 +32,15 @@ export class PartitionReader {
   readonly queue: Queue;
   readonly partition: PartitionRef;
   readonly #context: Context;
-  readonly #startMs: number;
   #index: Item | undefined;
   #spans: readonly Span[];
-  /** By first position: delayed batches outside the spans, and spans that were found to follow a gap. */
+  /** By first position: delayed batches outside the spans. */
   readonly #noted = new Map<number, Piece>();
   /** All spans with groups that the search may have skipped. */
   readonly #withGroups: Span[];
 
-  /** `index` and `startMs` must be from before the first batch was read. */
-  constructor(
-    context: Context,
-    queue: Queue,
-    partition: PartitionRef,
-    index: Item | undefined,
-    startMs = context.now(),
-  ) {
-    this.#startMs = startMs;
+  /** `index` must be from before the first batch was read. */
+  constructor(context: Context, queue: Queue, partition: PartitionRef, index: Item | undefined) {
     this.#context = context;
     this.queue = queue;
     this.partition = partition;
@@ -80,14 +72,13 @@ export class PartitionReader {
     for (const item of items) {
       const batch = readBatchOf(this.partition, item);
       const { position } = batch.key;
-      if (!this.#passSpan(position, end)) {
+      if (!this.#spans.some((span) => span.from <= position && position < span.to)) {
         batches.push(batch);
-        this.#noteIfDelayed(batch, end);
+        this.#noteIfDelayed(batch);
       }
       end = position + batch.states.length;
     }
     if (hasMore || to === undefined) return { batches, next: hasMore ? end : undefined };
-    this.#passSpan(to + 1, end);
     return { batches, next: to + 1 };
   }
 
@@ -120,7 +111,7 @@ export class PartitionReader {
   async #store(): Promise<boolean> {
     const context = this.#context;
     const pieces = [...this.#spans.filter(({ from }) => !this.#noted.has(from)), ...this.#noted.values()];
-    const joined = joinPieces(pieces, this.#startMs);
+    const joined = joinPieces(pieces);
     const stored = readSpans(this.#index);
     const isObsolete = stored.length > 0 && this.#spans.length === 0;
     if (
@@ -145,27 +136,17 @@ export class PartitionReader {
     return true;
   }
 
-  /** False if no span covers the position. */
-  #passSpan(position: number, emptyFrom: number): boolean {
-    const span = this.#spans.find(({ from, to }) => from <= position && position < to);
-    if (span !== undefined && emptyFrom < span.from) this.#noted.set(span.from, { ...span, emptyFrom });
-    return span !== undefined;
-  }
-
-  #noteIfDelayed(batch: MessageBatch, emptyFrom: number): void {
+  #noteIfDelayed(batch: MessageBatch): void {
     const nowMs = this.#context.now();
     const untilMs = waitsUntil(batch, this.queue.settings, nowMs);
     if (untilMs < nowMs + MIN_WAIT_MS) return;
-    const { key, states, createdAtMs, group } = batch;
+    const { key, states, group } = batch;
     const from = key.position;
     this.#noted.set(from, {
       from,
       to: from + states.length,
       untilMs,
       batches: 1,
-      createdAtMs,
-      hasGaps: false,
-      emptyFrom,
       group,
     });
   }

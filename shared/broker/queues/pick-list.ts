@@ -27,13 +27,12 @@ export const readFront = async (
   partition: PartitionRef,
   limit: number,
 ): Promise<Front> => {
-  const startMs = context.now();
   const [pk, { withPickList }] = [batchPk(partition), context.queues];
   // With a list, the search has little use for the oldest batches.
   const wanted = withPickList.has(pk) ? MIN_FIRST_BATCHES : limit;
   const { items, next } = await context.store.query({ pk, from: delayIndexSk, limit: wanted + 1 });
   const [index, list] = [delayIndexSk, pickListSk].map((sk) => items.find((item) => item.sk === sk));
-  const reader = new PartitionReader(context, queue, partition, index, startMs);
+  const reader = new PartitionReader(context, queue, partition, index);
   const batches = items.filter((item) => item !== index && item !== list);
   const current = currentList(context, list);
   if (current === undefined) withPickList.delete(pk);
