@@ -41,7 +41,7 @@ beforeAll(() => {
 /** Packs a copy of the sources, because other tests use the folder in which the package is built. */
 function packed(): string {
   const copy = join(folder, "repository");
-  for (const name of ["cdk", "lambdas", "scripts", "shared", "package.json", "tsconfig.json"]) {
+  for (const name of ["cdk", "lambdas", "scripts", "shared", "client", "package.json", "tsconfig.json"]) {
     cpSync(join(repository, name), join(copy, name), { recursive: true, filter: (path) => !path.endsWith("/dist") });
   }
   symlinkSync(join(repository, "node_modules"), join(copy, "node_modules"));
