@@ -76,10 +76,18 @@ const matrix = {
     log,
     runtime,
     openApi,
+    "^console/(build|settings)\\.ts$",
     "^shared/((broker|edge)/push/|domain/(name|push)\\.ts$)",
     "^shared/(version|domain/queue|records/write|store/(requests|sqlite|sqlite-file|stream)|transport/(port|sqlite)|edge/http/(parsing|problem)|edge/sqs/(errors|request|response))\\.ts$",
     anyPackage,
     anyNodeModule,
+  ],
+  // The page knows only the public API, and explains it in the words of the command.
+  "console/app": [
+    "^console/settings\\.ts$",
+    "^client/src/api\\.ts$",
+    "^cli/service/(descriptions|diagnosis|pages|paths|problems|report)\\.ts$",
+    "^node_modules/preact/",
   ],
   // The command works on tables, including those of a local service.
   cli: [
@@ -91,6 +99,7 @@ const matrix = {
     "^shared/(broker/|edge/sqs/|version)",
     "^client/src/",
     "^local/",
+    "^console/build\\.ts$",
     anyPackage,
     anyNodeModule,
   ],

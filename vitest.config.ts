@@ -1,4 +1,5 @@
 import { defineConfig, type TestProjectConfiguration } from "vitest/config";
+import { chromiumPath, filesThatNeedChromium } from "./test/support/needs-chromium.ts";
 import { filesThatNeedPostgres, hasPostgres } from "./test/support/needs-postgres.ts";
 import { filesThatNeedPython, hasPythonClients, pythonPackages } from "./test/support/needs-python.ts";
 
@@ -10,7 +11,7 @@ const isNamed = process.argv.some((argument) => /^(\.\/)?test\//.test(argument))
 
 /** What takes longest. `npm test` leaves it out, to answer in a minute and a half. */
 const slowFiles = [
-  "test/{bench,examples,faults,interleavings,late,model,packages,protocol,replicas,restore,upgrade}/**/*.test.ts",
+  "test/{bench,console,examples,faults,interleavings,late,model,packages,protocol,replicas,restore,upgrade}/**/*.test.ts",
   "test/cdk/{authorization,bundle,existing-table,options,package,push,recovery,rule-pack,sqs,table-access}.test.ts",
   "test/client/{adapters,dynamodb,handler,pushed,examples,outages,outbox,outbox-kill-matrix,kill-matrix}.test.ts",
   "test/broker/{fan-out-large,lost-answers,old-records}.test.ts",
@@ -42,12 +43,20 @@ const sayWhatNeedsPython = (): void =>
   ${withoutPython.join("\n  ")}
 To run them: apt-get install ${pythonPackages}`);
 
+const withoutChromium = ci || !(isWhole || isNamed) || chromiumPath() !== undefined ? [] : filesThatNeedChromium;
+
+const sayWhatNeedsChromium = (): void =>
+  console.error(`Chromium is not installed, so these tests were left out:
+  ${withoutChromium.join("\n  ")}
+To run them: apt-get install chromium, or set CHROMIUM to the browser's path`);
+
 // vitest may load this file once for each project.
 const sayAtExit = (say: () => void): void => {
   if (!process.listeners("exit").some(({ name }) => name === say.name)) process.on("exit", say);
 };
 if (leftOut.length > 0) sayAtExit(sayWhatWasLeftOut);
 if (withoutPython.length > 0) sayAtExit(sayWhatNeedsPython);
+if (withoutChromium.length > 0) sayAtExit(sayWhatNeedsChromium);
 
 /** These share processes. With a process for each file, loading modules took a third of the CPU time. */
 const quick: TestProjectConfiguration = {
@@ -76,7 +85,7 @@ const onDynamodb: TestProjectConfiguration = {
 export default defineConfig({
   test: {
     environment: "node",
-    exclude: [...leftOut, ...withoutPython],
+    exclude: [...leftOut, ...withoutPython, ...withoutChromium],
     globals: false,
     // Without credentials, the AWS SDK would ask the network for those of the machine.
     // Prisma would look for updates, and download an engine that the tests don't use.

@@ -3,6 +3,7 @@
 import { CommanderError } from "commander";
 import { version } from "../shared/version.ts";
 import { CairnCommand } from "./command.ts";
+import { addConsoleCommand } from "./console/command.ts";
 import { addExchangeCommands } from "./everyday/exchanges.ts";
 import { addQueueCommands } from "./everyday/queues.ts";
 import { addReceiveCommand } from "./everyday/receive.ts";
@@ -43,6 +44,7 @@ addReceiveCommand(program);
 addExchangeCommands(program);
 
 program.commandsGroup("Find and fix problems:");
+addConsoleCommand(program);
 addOperatorCommands(program);
 addStoreCommands(program);
 

@@ -45,3 +45,17 @@ export const secondsOf = (text: string): number => {
 };
 
 export const portOf = (text: string): number => (text === "0" ? 0 : countUpTo(65_535)(text));
+
+/** Adds a command with the options of `serveLoopback`. */
+export const loopbackCommand = (parent: CairnCommand, name: string, port: number): CairnCommand =>
+  parent
+    .command(name)
+    .option("--port <PORT>", "0 = any free port", portOf, port)
+    .option("--url <URL>", "the service; default: CAIRN_URL, or this machine")
+    .option("--region <REGION>", "its AWS region, for a custom domain");
+
+/** As the first process of a container, Node ignores signals without a listener. */
+export function untilSignal<Server extends { close(): unknown }>(server: Server): Server {
+  for (const signal of ["SIGINT", "SIGTERM"]) process.once(signal, server.close);
+  return server;
+}

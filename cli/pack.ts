@@ -2,6 +2,7 @@
 import { rmSync } from "node:fs";
 import { fileURLToPath } from "node:url";
 import { build } from "esbuild";
+import { builtConsole } from "../console/build.ts";
 
 const dist = fileURLToPath(new URL("dist/", import.meta.url));
 
@@ -16,5 +17,6 @@ await build({
   target: "node22",
   format: "esm",
   mainFields: ["module", "main"],
+  plugins: [builtConsole],
   logLevel: "warning",
 });

@@ -29,6 +29,8 @@ export async function start(options: StartOptions = {}): Promise<void> {
     running.push(service);
     if (isOpened(settings)) logLine(warning);
     process.stdout.write(`Cairn listens on ${service.url}\n`);
+    // Not on stdout, where scripts read the address.
+    logLine(`Its console is at ${service.url}/console`);
   } catch (error) {
     shutDown(error instanceof StartFailure ? error.message : `cannot start: ${oneLine(error)}`);
   }

@@ -12,6 +12,7 @@ const useGitignore = ["--vcs-enabled=true", "--vcs-client-kind=git", "--vcs-use-
 
 const steps: readonly Step[] = [
   { name: "types", script: ["node_modules/typescript/bin/tsc", "--noEmit"] },
+  { name: "types of the console", script: ["node_modules/typescript/bin/tsc", "--project", "console"] },
   {
     name: "lint and format",
     script: ["node_modules/@biomejs/biome/bin/biome", "check", "--error-on-warnings", ...useGitignore],

@@ -8,6 +8,7 @@ export const folders: readonly string[] = [
   "shared",
   "local",
   "cli",
+  "console",
   "scripts",
   "test",
   "bench",

@@ -160,7 +160,8 @@ async function installPackages() {
   const npm = process.env.npm_execpath?.endsWith(".js")
     ? [process.execPath, process.env.npm_execpath]
     : [process.platform === "win32" ? "npm.cmd" : "npm"];
-  const which = isLean ? ["--omit=dev", "--omit=peer", "--omit=optional"] : ["--include=dev", "--include=optional"];
+  // The program of esbuild, which builds the console, is an optional package.
+  const which = isLean ? ["--omit=dev", "--omit=peer", "--include=optional"] : ["--include=dev", "--include=optional"];
   // No dependency needs its install script, and Prisma's would download a program that the tests don't use.
   await run("npm", ["ci", "--ignore-scripts", "--no-audit", "--no-fund", "--loglevel=error", ...which], npm);
 }

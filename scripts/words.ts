@@ -46,7 +46,7 @@ export const findWords = (text: string) =>
     .toSorted((a, b) => a.line - b.line);
 
 const checked = [
-  "{shared,lambdas,cdk,local,cli,scripts,bench,docs,examples,client/src,test}/**/*.{ts,mjs,md}",
+  "{shared,lambdas,cdk,local,cli,console,scripts,bench,docs,examples,client/src,test}/**/*.{ts,tsx,mjs,md}",
   "*.md",
   "client/README.md",
 ];

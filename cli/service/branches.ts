@@ -4,14 +4,12 @@ import { FORMAT_ID } from "../../client/src/transaction.ts";
 import { forEachConcurrently } from "../../shared/broker/core/lists.ts";
 import { Failure } from "../failure.ts";
 import { textTable } from "../text-table.ts";
+import { branchState, effectOf, gtridText, isUnfinished, type Unfinished } from "./descriptions.ts";
 import { activeBranches, preparedBranches } from "./pages.ts";
 import { branchPath } from "./paths.ts";
-import { age, counted, left, type Next, oneLine, paragraphs, type Report, type Steps } from "./report.ts";
+import { age, counted, type Next, oneLine, paragraphs, type Report, type Steps } from "./report.ts";
 import type { Service } from "./service.ts";
 import { typed } from "./typed.ts";
-
-/** A branch that still exists. */
-type Unfinished = Extract<Branch, { readonly associations: unknown }>;
 
 /** Their operations are read, too. */
 const SHOWN = 50;
@@ -84,50 +82,17 @@ const readUnfinished = async (
   return read.filter((branch) => branch !== undefined).filter(isUnfinished);
 };
 
-const isUnfinished = (branch: Branch): branch is Unfinished => "associations" in branch;
-
 const branchTable = (branches: readonly Unfinished[], nowMs: number): string =>
   textTable([
     ["xid", "gtrid as text", "state", "session", "its commit"],
     ...branches.map((branch) => [
       branch.xid,
-      textOf(branch.gtrid),
-      stateOf(branch, nowMs),
+      gtridText(branch.gtrid),
+      branchState(branch, nowMs),
       branch.session ?? "-",
       branch.state.startsWith("heuristically") ? "-" : effectOf(branch, "commit"),
     ]),
   ]);
-
-/** Many transaction managers begin the gtrid with their name. */
-const textOf = (gtrid: string): string => {
-  const text = Buffer.from(gtrid, "hex").toString();
-  return /[\p{C}\uFFFD]/u.test(text) ? "-" : oneLine(text, 40);
-};
-
-const stateOf = ({ state, preparedAt = "", deadline }: Unfinished, nowMs: number): string => {
-  if (state === "prepared") return `in doubt for ${age(preparedAt, nowMs)}`;
-  if (state === "heuristically-committed") return "committed by an operator";
-  if (state === "heuristically-rolled-back") return "rolled back by an operator";
-  return deadline === null ? state : `${state}, ${left(deadline, nowMs)} left`;
-};
-
-const effects = {
-  commit: { remove: "takes", from: "from", add: "puts", to: "on" },
-  rollback: { remove: "returns", from: "to", add: "discards", to: "for" },
-};
-
-/** "takes 1 from orders, puts 2 on bills". */
-const effectOf = ({ operations, more }: Unfinished, outcome: "commit" | "rollback"): string => {
-  const { remove, from, add, to } = effects[outcome];
-  const counts = new Map<string, [does: string, messages: number, where: string]>();
-  for (const { kind, queue, messages } of operations) {
-    const [does, where] = kind === "remove" ? [remove, `${from} ${queue}`] : [add, `${to} ${queue}`];
-    const before = counts.get(`${does} ${where}`)?.[1] ?? 0;
-    counts.set(`${does} ${where}`, [does, before + messages, where]);
-  }
-  const parts = [...counts.values()].map((part) => part.join(" "));
-  return parts.length === 0 ? "changes nothing" : `${parts.join(", ")}${more === true ? ", and more" : ""}`;
-};
 
 const advice = (branches: readonly Unfinished[]): string => {
   const formats = branches.filter(({ state }) => state === "prepared").map(({ formatId }) => formatId);

@@ -2,6 +2,7 @@ import { type CairnCommand, repeated, secondsOf } from "../command.ts";
 import { misuse } from "../failure.ts";
 import { onService, serviceCommand } from "./action.ts";
 import { decide, forget, showBranch, showInDoubt } from "./branches.ts";
+import { OLD_SECONDS } from "./diagnosis.ts";
 import { purge, redrive, showMessages } from "./messages.ts";
 import { changeQueue, endLeases, showQueue } from "./queue.ts";
 import { showQueues } from "./queues.ts";
@@ -26,7 +27,7 @@ export function addOperatorCommands(program: CairnCommand): void {
     .explain("Lists queues, those with problems first. Begin here.")
     .option("--old <AGE>", "when a waiting message or transaction is a problem; default: 5m", secondsOf)
     .option("--all", "show more than the first 20 queues")
-    .action(onService((service, { old = 300, all = false }: Options) => showQueues(service, old, all)));
+    .action(onService((service, { old = OLD_SECONDS, all = false }: Options) => showQueues(service, old, all)));
 
   serviceCommand(program, "queue <QUEUE> [SEQUENCE...]")
     .explain("Shows a queue's settings and messages, and who has leases.")

@@ -1,8 +1,9 @@
 import type { Message, MessagePage, Purged, QueueWithStats, Redriven } from "../../client/src/api.ts";
 import { textTable } from "../text-table.ts";
+import { messageState, whyDead } from "./descriptions.ts";
 import { firstPage } from "./pages.ts";
 import { queueOf, queuePath } from "./paths.ts";
-import { age, counted, left, oneLine, paragraphs, type Report, type Steps } from "./report.ts";
+import { age, counted, oneLine, paragraphs, type Report, type Steps } from "./report.ts";
 import type { Service } from "./service.ts";
 import { typed } from "./typed.ts";
 
@@ -63,35 +64,13 @@ const rowsOf = (messages: readonly Message[], nowMs: number): readonly (readonly
       message.sequence,
       oneLine(message.messageId, 40),
       age(message.enqueuedAt, nowMs),
-      ...(hasState ? [stateOf(message, nowMs)] : []),
+      ...(hasState ? [messageState(message, nowMs)] : []),
       ...(isDead ? whyDead(message) : []),
       message.bodyEncoding === "utf8"
         ? oneLine(message.body, BODY_WIDTH)
         : `(binary) ${oneLine(message.body, BODY_WIDTH)}`,
     ]),
   ];
-};
-
-const stateOf = (message: Message, nowMs: number): string => {
-  const { state = "available", session, deliveryCount = 0, leaseExpiresAt, availableAt, xid } = message;
-  if (leaseExpiresAt !== undefined) {
-    return `leased${session === undefined ? "" : ` by ${session}`} for another ${left(leaseExpiresAt, nowMs)}`;
-  }
-  if (availableAt !== undefined) return `delayed for another ${left(availableAt, nowMs)}`;
-  if (xid !== undefined) return `held by ${xid}`;
-  return deliveryCount === 0 ? state : `${state}, delivered ${counted(deliveryCount, "time")}`;
-};
-
-const whyDead = ({ deadLetter }: Message): readonly [string, string] => {
-  if (deadLetter === undefined) return ["-", "-"];
-  const { queue, reason, note, deliveryCount } = deadLetter;
-  const why = {
-    rejected: "rejected",
-    "max-deliveries": `failed ${counted(deliveryCount, "time")}${note === undefined ? ", no reason given" : ""}`,
-    expired: "expired",
-    "queue-deleted": "its queue was deleted",
-  }[reason];
-  return [queue, note === undefined ? why : `${why}: ${oneLine(note, 40)}`];
 };
 
 const stepsFor = (queue: string, wanted: Wanted, messages: readonly Message[]): Steps => {

@@ -2,13 +2,15 @@ import type { ActivePage, PreparedPage } from "../../client/src/api.ts";
 import { PAGE } from "./report.ts";
 import type { Service } from "./service.ts";
 
+export type Api = Pick<Service, "call" | "nowMs">;
+
 interface Page {
   readonly cursor?: string;
   readonly unreadable?: readonly { readonly key: string }[];
 }
 
 /** All pages of a list. `path` has a query. */
-export async function* pagesOf<T extends Page>(service: Service, path: string): AsyncGenerator<T> {
+export async function* pagesOf<T extends Page>(service: Api, path: string): AsyncGenerator<T> {
   let cursor: string | undefined;
   do {
     const page: T = await service.call("GET", cursor === undefined ? path : `${path}&cursor=${cursor}`);
@@ -19,7 +21,7 @@ export async function* pagesOf<T extends Page>(service: Service, path: string): 
 
 /** The first page that has entries, or the last one. A search through many records also returns empty pages. */
 export const firstPage = async <T extends Page>(
-  service: Service,
+  service: Api,
   path: string,
   entriesOf: (page: T) => readonly object[],
 ): Promise<T> => {
@@ -32,7 +34,7 @@ export const firstPage = async <T extends Page>(
 
 /** The entries of all pages, and the keys of the records that can't be read. */
 export const allOf = async <P extends Page, T>(
-  service: Service,
+  service: Api,
   path: string,
   entriesOf: (page: P) => readonly T[],
 ): Promise<{ readonly entries: readonly T[]; readonly unreadable: readonly string[] }> => {
@@ -45,8 +47,8 @@ export const allOf = async <P extends Page, T>(
   return { entries, unreadable: keys };
 };
 
-export const preparedBranches = (service: Service) =>
+export const preparedBranches = (service: Api) =>
   allOf(service, `/dtx?state=prepared&limit=${PAGE}`, (page: PreparedPage) => page.branches);
 
-export const activeBranches = (service: Service) =>
+export const activeBranches = (service: Api) =>
   allOf(service, `/dtx?state=active&limit=${PAGE}`, (page: ActivePage) => page.branches);

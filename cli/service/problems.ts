@@ -75,7 +75,8 @@ const describe: Readonly<Record<Kind, (state: QueueState, nowMs: number) => stri
     return `${counted(stats.held, "message")} held by ${first === undefined ? "transactions" : `${first}${more}`}`;
   },
   leased({ leases = [], moreLeases = false }, nowMs) {
-    if (leases.length === 0) return undefined;
+    // The console keeps the leases that it has read for a while.
+    if (leases.every(({ leaseExpiresAt }) => Date.parse(leaseExpiresAt) <= nowMs)) return undefined;
     const count = moreLeases ? `${leases.length} or more` : leases.length;
     return `${counted(count, "message")} leased by consumers, for up to ${longestLeft(leases, nowMs)} more`;
   },

@@ -1,10 +1,11 @@
-import type { EndedLeases, LeasePage, Queue } from "../../client/src/api.ts";
+import type { EndedLeases, Queue } from "../../client/src/api.ts";
 import type { QueueSettings } from "../../client/src/queue.ts";
 import { changeBody } from "../../shared/api/requests/queues.ts";
 import { Failure } from "../failure.ts";
 import { textTable } from "../text-table.ts";
 import { holdersOf, SEARCHED } from "./branches.ts";
-import { pagesOf } from "./pages.ts";
+import { queueFacts } from "./descriptions.ts";
+import { bySession, leasedPages, listQueues, messagesOf, sourcesOf } from "./diagnosis.ts";
 import { queueOf, queuePath } from "./paths.ts";
 import {
   isNearlyFull,
@@ -16,19 +17,8 @@ import {
   problemsOf,
   type QueueState,
 } from "./problems.ts";
-import { listQueues, messagesOf, seeInDoubt, sourcesOf } from "./queues.ts";
-import {
-  counted,
-  duration,
-  type Fact,
-  facts,
-  left,
-  oneLine,
-  PAGE,
-  paragraphs,
-  type Report,
-  type Steps,
-} from "./report.ts";
+import { seeInDoubt } from "./queues.ts";
+import { counted, facts, left, oneLine, paragraphs, type Report, type Steps } from "./report.ts";
 import type { Service } from "./service.ts";
 import { typed } from "./typed.ts";
 
@@ -54,7 +44,7 @@ export const showQueue = async (service: Service, name: string): Promise<Report>
         ? `${name} has no problem.`
         : [`${name}:`, ...linesOf(problems).map((line) => `  ${line}`)].join("\n"),
       onlyWaits(problems) && `Nothing to fix in Cairn: start the program that consumes ${name}, or read its logs.`,
-      facts(factsOf(state)),
+      facts(queueFacts(state)),
       moreTransactions && `Only the first ${SEARCHED} transactions were read: others may hold messages, too.`,
       leaseSummary(found, service.nowMs()),
       leases.length > 0 && leases.length <= LEASES_SHOWN && leaseTable(leases, service.nowMs()),
@@ -62,29 +52,6 @@ export const showQueue = async (service: Service, name: string): Promise<Report>
     next: problems.flatMap(({ problem }) => stepsFor(problem, state)),
   };
 };
-
-const factsOf = ({ listed, stats, sources }: Required<QueueState>): readonly (Fact | false)[] => {
-  const { available, leased, held } = stats;
-  const { maxDeliveries, maxMessages, maxBytes, freeMessages, freeBytes, messageTtlSeconds, retentionSeconds } = listed;
-  const deadLetters = listed.deadLetterQueue === null ? "dropped" : `moved to ${listed.deadLetterQueue}`;
-  const expiry = Math.min(messageTtlSeconds ?? Number.POSITIVE_INFINITY, retentionSeconds ?? Number.POSITIVE_INFINITY);
-  return [
-    ["messages", `${available} available, ${leased} leased or delayed, ${held} held by transactions`],
-    ["oldest", listed.oldestAgeSeconds === null ? "-" : duration(listed.oldestAgeSeconds)],
-    ["default lease", duration(listed.leaseSeconds)],
-    ["deliveries", maxDeliveries === 0 ? "any number" : `${maxDeliveries}, then the message is ${deadLetters}`],
-    maxMessages !== null && ["maxMessages", `${maxMessages}, ${Math.max(0, freeMessages ?? 0)} free`],
-    maxBytes !== null && ["maxBytes", `${maxBytes}, ${Math.max(0, freeBytes ?? 0)} free`],
-    Number.isFinite(expiry) && ["expiry", `after ${duration(expiry)}`],
-    sources.length > 0 && ["dead letters", `from ${sources.join(", ")}`],
-    listed.push !== undefined && ["pushed to", JSON.stringify(listed.push.target)],
-    ["partitions", String(listed.partitions)],
-  ];
-};
-
-/** The leases of each session, most leases first. Those without a session have the name undefined. */
-const bySession = (leases: readonly Lease[]): readonly (readonly [session: string | undefined, readonly Lease[]])[] =>
-  [...Map.groupBy(leases, ({ session }) => session)].toSorted(([, a], [, b]) => b.length - a.length);
 
 /** "worker-7 has 40 leases, for up to 11 h more". */
 const leaseSummary = (
@@ -183,13 +150,6 @@ export const endLeases = async (
     isOpen: others > 0,
   };
 };
-
-async function* leasedPages(service: Service, name: string, session?: string): AsyncGenerator<readonly string[]> {
-  for await (const page of pagesOf<LeasePage>(service, `${queuePath(name)}/leases?limit=${PAGE}`)) {
-    const leases = page.leases.filter((lease) => session === undefined || lease.session === session);
-    if (leases.length > 0) yield leases.map(({ sequence }) => sequence);
-  }
-}
 
 /** `changes`: texts like `maxMessages=20` and `push.target.url=https://example.com`. */
 export const settingsOf = (changes: readonly string[]): Partial<QueueSettings> => {

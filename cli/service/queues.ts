@@ -1,19 +1,18 @@
-import type { LeasePage, PreparedPage, QueuePage, QueueWithStats } from "../../client/src/api.ts";
 import { ifExists } from "../../client/src/errors.ts";
 import { forEachConcurrently } from "../../shared/broker/core/lists.ts";
 import { textTable } from "../text-table.ts";
-import { allOf, firstPage, preparedBranches } from "./pages.ts";
-import { queuePath } from "./paths.ts";
 import {
-  type ListedQueue,
-  linesOf,
-  onlyWaits,
-  type Problem,
-  problemsOf,
-  type QueueState,
-  urgencyOf,
-} from "./problems.ts";
-import { age, counted, duration, type Next, PAGE, paragraphs, type Report, type Steps } from "./report.ts";
+  byUrgency,
+  type CheckedQueue,
+  inDoubtLine,
+  isOld,
+  listQueues,
+  messagesOf,
+  oldInDoubt,
+  sourcesOf,
+} from "./diagnosis.ts";
+import { linesOf, onlyWaits, problemsOf } from "./problems.ts";
+import { counted, duration, type Next, paragraphs, type Report, type Steps } from "./report.ts";
 import type { Service } from "./service.ts";
 import { typed } from "./typed.ts";
 
@@ -34,8 +33,7 @@ export const showQueues = async (service: Service, oldSeconds: number, isAll: bo
   ]);
   const existing: CheckedQueue[] = [];
   await forEachConcurrently(queues, async (listed) => {
-    const isOld = listed.depth !== "0" && (listed.oldestAgeSeconds ?? 0) >= oldSeconds;
-    const messages = isOld ? await ifExists(messagesOf(service, listed.queue)) : {};
+    const messages = isOld(listed, oldSeconds) ? await ifExists(messagesOf(service, listed.queue)) : {};
     if (messages === undefined) return;
     const state = { listed, sources: sourcesOf(listed, queues), ...messages };
     existing.push({ listed, problems: problemsOf(state, service.nowMs()) });
@@ -72,16 +70,6 @@ export const showQueues = async (service: Service, oldSeconds: number, isAll: bo
   };
 };
 
-interface CheckedQueue {
-  readonly listed: ListedQueue;
-  readonly problems: readonly Problem[];
-}
-
-const byUrgency = (a: CheckedQueue, b: CheckedQueue): number =>
-  urgencyOf(a.problems) - urgencyOf(b.problems) ||
-  (b.listed.oldestAgeSeconds ?? -1) - (a.listed.oldestAgeSeconds ?? -1) ||
-  a.listed.queue.localeCompare(b.listed.queue);
-
 const rowsOf = ({ listed, problems }: CheckedQueue): readonly (readonly string[])[] => {
   const [first = "-", ...others] = linesOf(problems);
   const oldest = listed.oldestAgeSeconds === null ? "-" : duration(listed.oldestAgeSeconds);
@@ -97,34 +85,4 @@ const stepsFor = ({ listed: { queue }, problems }: CheckedQueue): Steps => {
     },
     isDeadLetters && { command: typed("messages", [queue]), does: "see why they failed, and send them back" },
   ];
-};
-
-const inDoubtLine = (inDoubt: PreparedPage["branches"], nowMs: number): string => {
-  const oldest = inDoubt.map(({ preparedAt }) => preparedAt).toSorted()[0];
-  if (oldest === undefined) return "";
-  return `${counted(inDoubt.length, "transaction")} in doubt, for up to ${age(oldest, nowMs)}: no consumer gets the messages before a decision.`;
-};
-
-export const listQueues = (service: Service) =>
-  allOf(service, `/queues?limit=${PAGE}`, (page: QueuePage) => page.queues);
-
-export const sourcesOf = ({ queue }: ListedQueue, all: readonly ListedQueue[]): readonly string[] =>
-  all.filter(({ deadLetterQueue }) => deadLetterQueue === queue).map((source) => source.queue);
-
-const oldInDoubt = async (service: Service, oldSeconds: number): Promise<PreparedPage["branches"]> => {
-  const { entries } = await preparedBranches(service);
-  const oldMs = service.nowMs() - oldSeconds * 1_000;
-  return entries.filter(({ state, preparedAt }) => state === "prepared" && Date.parse(preparedAt) <= oldMs);
-};
-
-/** The messages of a queue by state, and its first leases. */
-export const messagesOf = async (
-  service: Service,
-  queue: string,
-): Promise<Required<Pick<QueueState, "stats" | "leases" | "moreLeases">>> => {
-  const { stats }: QueueWithStats = await service.call("GET", queuePath(queue));
-  if (stats.leased === "0") return { stats, leases: [], moreLeases: false };
-  const path = `${queuePath(queue)}/leases?limit=${PAGE}`;
-  const { leases, cursor } = await firstPage<LeasePage>(service, path, (page) => page.leases);
-  return { stats, leases, moreLeases: cursor !== undefined };
 };

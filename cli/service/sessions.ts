@@ -1,8 +1,10 @@
-import type { Session, SessionPage } from "../../client/src/api.ts";
+import type { Session } from "../../client/src/api.ts";
 import { textTable } from "../text-table.ts";
-import { activeBranches, allOf, preparedBranches } from "./pages.ts";
+import { sessionState } from "./descriptions.ts";
+import { listSessions } from "./diagnosis.ts";
+import { activeBranches, preparedBranches } from "./pages.ts";
 import { sessionPath } from "./paths.ts";
-import { counted, facts, left, PAGE, paragraphs, type Report } from "./report.ts";
+import { counted, facts, paragraphs, type Report } from "./report.ts";
 import type { Service } from "./service.ts";
 import { typed } from "./typed.ts";
 
@@ -11,14 +13,12 @@ const ROWS = 20;
 
 /** The attached sessions, and ended ones with unfinished transactions or commands. Those with the most work come first. */
 export const showSessions = async (service: Service, isAll: boolean): Promise<Report> => {
-  const path = `/sessions?limit=${PAGE}`;
-  const { entries, unreadable } = await allOf(service, path, (page: SessionPage) => page.sessions);
-  const sessions = entries.toSorted(byWork);
+  const { sessions, unreadable } = await listSessions(service);
   const shown = isAll ? sessions : sessions.slice(0, ROWS);
   const [first] = shown;
   const rows = shown.map(({ session, state, expiresAt, unfinishedBranches, hasIncompleteCommands }) => [
     session,
-    stateOf({ state, expiresAt }, service.nowMs()),
+    sessionState({ state, expiresAt }, service.nowMs()),
     String(unfinishedBranches),
     hasIncompleteCommands ? "pending" : "-",
   ]);
@@ -36,11 +36,6 @@ export const showSessions = async (service: Service, isAll: boolean): Promise<Re
   };
 };
 
-type Listed = SessionPage["sessions"][number];
-
-const byWork = (a: Listed, b: Listed): number =>
-  Number(b.hasIncompleteCommands) - Number(a.hasIncompleteCommands) || b.unfinishedBranches - a.unfinishedBranches;
-
 /** One session, the branches that it has started, and its commands. */
 export const showSession = async (service: Service, name: string): Promise<Report> => {
   const session: Session = await service.call("GET", sessionPath(name));
@@ -50,7 +45,7 @@ export const showSession = async (service: Service, name: string): Promise<Repor
   return {
     data: { ...session, started: branches.map(({ xid, state }) => ({ xid, state })) },
     text: facts([
-      [name, stateOf(session, service.nowMs())],
+      [name, sessionState(session, service.nowMs())],
       ["pending commands", session.incompleteCommands],
       ...branches.map(({ xid, state }) => ["transaction", `${xid}  ${state}`] as const),
     ]),
@@ -72,6 +67,3 @@ export const endSession = async (service: Service, name: string): Promise<Report
     text: `Session ${name} is ended: its leases are over, and its open transactions are rolled back.\n`,
   };
 };
-
-const stateOf = ({ state, expiresAt }: Pick<Session, "state" | "expiresAt">, nowMs: number): string =>
-  state === "attached" ? `attached, ends in ${left(expiresAt, nowMs)} without a keep-alive` : state;

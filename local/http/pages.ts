@@ -1,6 +1,7 @@
-/** What only the local service answers: its front page and the description of the API. */
+/** What only the local service answers: its front page, the console and the description of the API. */
 import type { IncomingMessage } from "node:http";
 import { version } from "../../shared/version.ts";
+import { consolePage } from "./console-page.ts";
 import { docsPage } from "./docs-page.ts";
 import type { Reply } from "./reply.ts";
 
@@ -10,6 +11,7 @@ export async function pageFor(
   path: string,
 ): Promise<Reply | undefined> {
   if (method !== "GET" && method !== "HEAD") return undefined;
+  if (path.startsWith("/console")) return consolePage(path, { isReadOnly: false });
   switch (path) {
     case "/":
       // A call of an SQS client.
@@ -24,7 +26,14 @@ export async function pageFor(
   }
 }
 
-const links = { name: "Cairn", version, docs: "/docs", openapi: "/openapi.json", health: "/health" };
+const links = {
+  name: "Cairn",
+  version,
+  console: "/console",
+  docs: "/docs",
+  openapi: "/openapi.json",
+  health: "/health",
+};
 
 const toDocs: Reply = { status: 302, headers: { location: "/docs" }, body: Buffer.alloc(0) };
 

@@ -5,12 +5,19 @@ import { createRequire } from "node:module";
 import { fileURLToPath } from "node:url";
 import { type BuildOptions, build } from "esbuild";
 import ts from "typescript";
+import { builtConsole } from "../../console/build.ts";
 import manifest from "../../package.json" with { type: "json" };
 
 process.chdir(fileURLToPath(new URL("../../", import.meta.url)));
 rmSync("dist", { recursive: true, force: true });
 
-const common: BuildOptions = { bundle: true, platform: "node", target: "node22", logLevel: "warning" };
+const common: BuildOptions = {
+  bundle: true,
+  platform: "node",
+  target: "node22",
+  plugins: [builtConsole],
+  logLevel: "warning",
+};
 
 await build({
   ...common,

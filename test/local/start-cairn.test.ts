@@ -5,6 +5,7 @@ import { join } from "node:path";
 import { promisify } from "node:util";
 import { build } from "esbuild";
 import { expect, onTestFinished, test } from "vitest";
+import { builtConsole } from "../../console/build.ts";
 import { type StartCairnOptions, startCairn } from "../../local/index.ts";
 import { client } from "../support/client.ts";
 import { drain, expectOk, newQueue } from "../support/moves.ts";
@@ -81,7 +82,14 @@ test("runs from one CommonJS file without the AWS SDK, prints nothing, and leave
   onTestFinished(() => rm(folder, { recursive: true }));
   const outfile = join(folder, "index.cjs");
   const external = ["@aws-sdk/*", "@smithy/*"];
-  await build({ entryPoints: ["local/index.ts"], outfile, bundle: true, platform: "node", external });
+  await build({
+    entryPoints: ["local/index.ts"],
+    outfile,
+    bundle: true,
+    platform: "node",
+    external,
+    plugins: [builtConsole],
+  });
   const program = `require("./index.cjs").startCairn().then(async ({ url, stop }) => {
     const post = (path, body) => fetch(url + path, { method: "POST", headers: { "content-type": "application/json" }, body });
     await fetch(url + "/queues/orders", { method: "PUT" });

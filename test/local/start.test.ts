@@ -126,10 +126,12 @@ describe("a start", () => {
     expect(await response.json()).toMatchObject({ deliveries: [{ body: "coffee", deliveryCount: 1 }] });
   });
 
-  test("prints its address in one line, and listens only on this machine", async () => {
+  test("prints its address and the console's, and listens only on this machine", async () => {
     const service = await started({ dataDir: join(folder, "one") });
     expect(await listeningAddresses(service.pids())).toEqual(new Set(["127.0.0.0/8"]));
-    expect(service.output()).toBe(`Cairn listens on ${service.baseUrl}\n`);
+    await expect
+      .poll(() => service.output().trim().split("\n").sort())
+      .toEqual([`Cairn listens on ${service.baseUrl}`, `Its console is at ${service.baseUrl}/console`]);
     expect(service.baseUrl).toMatch(/^http:\/\/127\.0\.0\.1:\d+$/);
   });
 

@@ -80,6 +80,7 @@ const usersTest = `test("delivers after the delay", async () => {
   }
   expect([bodies[0].length, bodies[1]]).toEqual([100_000, { order: 1 }]);
   expect((await fetch(service.url + "/openapi.json")).status).toBe(200);
+  expect((await fetch(service.url + "/console/main.js")).status).toBe(200);
   const sqs = (body) => fetch(service.url + "/000000000000/orders", { method: "POST", body });
   await sqs("Action=SendMessage&MessageBody=hello&MessageAttribute.1.Name=a&MessageAttribute.1.Value.DataType=Number&MessageAttribute.1.Value.StringValue=1");
   expect(await (await sqs("Action=ReceiveMessage")).text()).toContain("<Body>hello</Body>");
@@ -120,6 +121,7 @@ describe.each([
     const state = async () => [output(), await (await fetch(`${url}/queues/receipts/messages`)).json()];
     await expect.poll(state).toMatchObject(["", { messages: [{ body: '{"order":1}' }] }]);
     expect(await project.npx("cairn", "queues")).toContain("receipts");
+    expect(await (await fetch(`${url}/console/main.js`)).text()).toContain("Transactions in doubt");
     expect(existsSync(join(project.folder, ".cairn"))).toBe(true);
   });
 
@@ -171,13 +173,14 @@ it("publint and arethetypeswrong find nothing", async () => {
   expect(await project.npx("attw", tarball)).toContain("No problems found");
 });
 
-it("`npm start` in a bare clone builds nothing, and installs no tools", async () => {
+it("`npm start` in a bare clone serves the API and the console, and installs no tool but esbuild", async () => {
   const clone = new Project(join(folder, "clone"));
   await clone.run("git", "clone", copy.folder, ".");
   clone.env.PORT = "0";
   const url = await urlIn(start(clone, "npm", "start"));
 
   expect((await fetch(`${url}/health`)).status).toBe(200);
-  const unwanted = ["dist", "node_modules/typescript", "node_modules/esbuild", "node_modules/aws-cdk-lib"];
+  expect(await (await fetch(`${url}/console/main.js`)).text()).toContain("Transactions in doubt");
+  const unwanted = ["dist", "node_modules/typescript", "node_modules/vitest", "node_modules/aws-cdk-lib"];
   expect(unwanted.filter((path) => existsSync(join(clone.folder, path)))).toEqual([]);
 });

@@ -35,6 +35,7 @@ it("cairn-cli needs no other package: it starts the service as its options say, 
   const url = said.replace("Cairn listens on ", "").trim();
 
   expect(cairn("queues", "--url", url)).toContain("No problem found.");
+  expect(await (await fetch(`${url}/console/main.js`)).text()).toContain("Transactions in doubt");
   expect(existsSync(join(folder, "kept", "shop.sqlite"))).toBe(true);
   for (const [host, status] of Object.entries({ "one.test": 200, "two.test": 200, "other.test": 403 })) {
     const [response] = await once(get(`${url}/health`, { headers: { host } }), "response");

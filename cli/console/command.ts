@@ -1,0 +1,18 @@
+import { type CairnCommand, loopbackCommand, untilSignal } from "../command.ts";
+import { print } from "../output.ts";
+import type { ConsoleOptions } from "./console.ts";
+
+export function addConsoleCommand(program: CairnCommand): void {
+  loopbackCommand(program, "console", 8081)
+    .explain(
+      "Serves the web console for a deployed service, until Ctrl-C.",
+      `Listens on 127.0.0.1, and signs the console's calls with your credentials, or adds CAIRN_TOKEN. Other web pages
+      can't make these calls, but every program on this machine can.`,
+    )
+    .option("--read-only", "refuse every change")
+    .action(async (options: ConsoleOptions) => {
+      const { startConsole } = await import("./console.ts");
+      const { baseUrl, serviceUrl } = untilSignal(await startConsole(options));
+      print(`The console of ${serviceUrl} is at ${baseUrl}/console\n`);
+    });
+}

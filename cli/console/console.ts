@@ -1,0 +1,55 @@
+import type { IncomingMessage } from "node:http";
+import { readBody } from "../../local/http/body.ts";
+import { consoleHeaders, consolePage } from "../../local/http/console-page.ts";
+import { MAX_PAYLOAD_BYTES, problemReply, type Reply } from "../../local/http/reply.ts";
+import { type Forward, type Loopback, type LoopbackOptions, serveLoopback } from "../loopback.ts";
+
+export interface ConsoleOptions extends LoopbackOptions {
+  readonly readOnly?: boolean;
+}
+
+/** Serves the console, and forwards its calls to the service. */
+export async function startConsole(options: ConsoleOptions): Promise<Loopback> {
+  const isReadOnly = options.readOnly === true;
+  const server: Loopback = await serveLoopback(options, async (request, forward) => {
+    // Resolves `..`, so that the path which is checked is the one which is called.
+    const url = new URL(request.url ?? "/", server.baseUrl);
+    if (request.method !== "GET") {
+      return isReadOnly
+        ? forbidden("this console is read-only: start it without --read-only")
+        : relay(request, url, forward);
+    }
+    if (url.pathname === "/") return { status: 302, headers: { location: "/console" }, body: Buffer.alloc(0) };
+    return (
+      (await consolePage(url.pathname, { isReadOnly, serviceUrl: server.serviceUrl })) ?? relay(request, url, forward)
+    );
+  });
+  return server;
+}
+
+/** The operator's credentials may allow much more than the console needs. */
+const calls: readonly RegExp[] = [
+  /^GET \/(queues|dtx|sessions|store)(\/[\w.-]+)*$/,
+  /^POST \/queues\/[\w.-]+\/(messages|redrive|purge|leases\/end)$/,
+  /^POST \/dtx\/[\w.]+\/(heuristic|forget)$/,
+  /^(PATCH \/queues|DELETE \/sessions)\/[\w.-]+$/,
+];
+
+async function relay(request: IncomingMessage, { pathname, search }: URL, forward: Forward): Promise<Reply> {
+  const { method = "" } = request;
+  const call = `${method} ${pathname}`;
+  if (!calls.some((allowed) => allowed.test(call)))
+    return forbidden(`the console does not use ${call}: call the service itself`);
+  const body = await readBody(request, MAX_PAYLOAD_BYTES);
+  if (body === undefined)
+    return problemReply({ refusal: "payload-too-large", detail: "the request is too large: send less" });
+  const reply = await forward({
+    method,
+    path: pathname + search,
+    headers: { "content-type": "application/json" },
+    body: body.length === 0 ? null : body.toString(),
+  });
+  return { ...reply, headers: { ...reply.headers, ...consoleHeaders } };
+}
+
+const forbidden = (detail: string): Reply => problemReply({ refusal: "forbidden", detail });

@@ -1,0 +1,80 @@
+/** What `cairn queues` and the console read to find problems. It also runs in a browser. */
+import type { LeasePage, PreparedPage, QueuePage, QueueWithStats, SessionPage } from "../../client/src/api.ts";
+import { type Api, allOf, firstPage, pagesOf, preparedBranches } from "./pages.ts";
+import { queuePath } from "./paths.ts";
+import { type Lease, type ListedQueue, type Problem, type QueueState, urgencyOf } from "./problems.ts";
+import { age, counted, PAGE } from "./report.ts";
+
+/** By default, a message or a prepared branch is a problem once it has waited for so long. */
+export const OLD_SECONDS = 300;
+
+/** Only then is it worth counting the queue's messages by state. */
+export const isOld = ({ depth, oldestAgeSeconds }: ListedQueue, oldSeconds: number): boolean =>
+  depth !== "0" && (oldestAgeSeconds ?? 0) >= oldSeconds;
+
+export interface CheckedQueue {
+  readonly listed: ListedQueue;
+  readonly problems: readonly Problem[];
+}
+
+export const byUrgency = (a: CheckedQueue, b: CheckedQueue): number =>
+  urgencyOf(a.problems) - urgencyOf(b.problems) ||
+  (b.listed.oldestAgeSeconds ?? -1) - (a.listed.oldestAgeSeconds ?? -1) ||
+  a.listed.queue.localeCompare(b.listed.queue);
+
+export const inDoubtLine = (inDoubt: PreparedPage["branches"], nowMs: number): string => {
+  const oldest = inDoubt.map(({ preparedAt }) => preparedAt).toSorted()[0];
+  if (oldest === undefined) return "";
+  return `${counted(inDoubt.length, "transaction")} in doubt, for up to ${age(oldest, nowMs)}: no consumer gets the messages before a decision.`;
+};
+
+export const listQueues = (service: Api) => allOf(service, `/queues?limit=${PAGE}`, (page: QueuePage) => page.queues);
+
+export const sourcesOf = ({ queue }: ListedQueue, all: readonly ListedQueue[]): readonly string[] =>
+  all.filter(({ deadLetterQueue }) => deadLetterQueue === queue).map((source) => source.queue);
+
+export const oldInDoubt = async (service: Api, oldSeconds: number): Promise<PreparedPage["branches"]> => {
+  const { entries } = await preparedBranches(service);
+  const oldMs = service.nowMs() - oldSeconds * 1_000;
+  return entries.filter(({ state, preparedAt }) => state === "prepared" && Date.parse(preparedAt) <= oldMs);
+};
+
+/** The messages of a queue by state, and its first leases. */
+export const messagesOf = async (
+  service: Api,
+  queue: string,
+): Promise<Required<Pick<QueueState, "stats" | "leases" | "moreLeases">>> => {
+  const { stats }: QueueWithStats = await service.call("GET", queuePath(queue));
+  if (stats.leased === "0") return { stats, leases: [], moreLeases: false };
+  const path = `${queuePath(queue)}/leases?limit=${PAGE}`;
+  const { leases, cursor } = await firstPage<LeasePage>(service, path, (page) => page.leases);
+  return { stats, leases, moreLeases: cursor !== undefined };
+};
+
+/** The leases of each session, most leases first. Those without a session have the name undefined. */
+export const bySession = (
+  leases: readonly Lease[],
+): readonly (readonly [session: string | undefined, readonly Lease[]])[] =>
+  [...Map.groupBy(leases, ({ session }) => session)].toSorted(([, a], [, b]) => b.length - a.length);
+
+export async function* leasedPages(service: Api, name: string, session?: string): AsyncGenerator<readonly string[]> {
+  for await (const page of pagesOf<LeasePage>(service, `${queuePath(name)}/leases?limit=${PAGE}`)) {
+    const leases = page.leases.filter((lease) => session === undefined || lease.session === session);
+    if (leases.length > 0) yield leases.map(({ sequence }) => sequence);
+  }
+}
+
+/** Those with the most work first. */
+export const listSessions = async (
+  service: Api,
+): Promise<{ readonly sessions: readonly ListedSession[]; readonly unreadable: readonly string[] }> => {
+  const path = `/sessions?limit=${PAGE}`;
+  const { entries, unreadable } = await allOf(service, path, (page: SessionPage) => page.sessions);
+  const sessions = entries.toSorted(byWork);
+  return { sessions, unreadable };
+};
+
+type ListedSession = SessionPage["sessions"][number];
+
+const byWork = (a: ListedSession, b: ListedSession): number =>
+  Number(b.hasIncompleteCommands) - Number(a.hasIncompleteCommands) || b.unfinishedBranches - a.unfinishedBranches;

@@ -1,0 +1,220 @@
+/** Everything that the console can change. */
+import { effectOf, type Unfinished } from "../../cli/service/descriptions.ts";
+import { leasedPages } from "../../cli/service/diagnosis.ts";
+import { pagesOf } from "../../cli/service/pages.ts";
+import { branchPath, queuePath, sessionPath } from "../../cli/service/paths.ts";
+import type { ListedQueue } from "../../cli/service/problems.ts";
+import { counted } from "../../cli/service/report.ts";
+import type { EndedLeases, Enqueued, MessagePage, Purged, Redriven } from "../../client/src/api.ts";
+import type { Action } from "./dialog.tsx";
+
+export const send = (queue: string): Action => ({
+  verb: "Send a message",
+  question: `Send a message to ${queue}`,
+  details: (
+    <>
+      <label>
+        Body
+        <textarea name="body" rows={7} spellcheck={false} />
+      </label>
+      <label>
+        Format
+        <select name="contentType">
+          <option value="application/json">JSON</option>
+          <option value="">Text</option>
+        </select>
+      </label>
+      <label>
+        Headers (optional, as a JSON object)
+        <input name="headers" />
+      </label>
+      <label>
+        Group (optional)
+        <input name="group" />
+      </label>
+    </>
+  ),
+  async *run(api, { body = "", contentType, headers, group }) {
+    if (contentType) parsed(body, "The body is not JSON: correct it, or choose the format Text.");
+    const message = {
+      body,
+      ...(contentType && { contentType }),
+      ...(group && { group }),
+      ...(headers && { headers: parsed(headers, 'The headers are not JSON: write them as in {"tenant":"a"}.') }),
+    };
+    const { messages } = await api.call<Enqueued>("POST", `${queuePath(queue)}/messages`, { messages: [message] });
+    yield { text: `Sent the message ${messages[0]?.messageId}.` };
+  },
+});
+
+function parsed(text: string, advice: string): unknown {
+  try {
+    return JSON.parse(text);
+  } catch {
+    throw new Error(advice);
+  }
+}
+
+export const redrive = (queue: string, sequences: readonly string[]): Action => ({
+  verb: "Redrive",
+  question: `Redrive ${counted(sequences.length, "message")}?`,
+  details: <p>Each dead letter returns to the queue that it came from. Fix the cause first, or it will fail again.</p>,
+  async *run(api) {
+    const { redriven } = await api.call<Redriven>("POST", `${queuePath(queue)}/redrive`, { sequences });
+    yield { text: moved(redriven, sequences.length) };
+  },
+});
+
+/** Moves a page at a time. It ends after `depth` messages, because those that fail again return to this queue. */
+export const redriveAll = ({ queue, depth }: ListedQueue): Action => ({
+  ...redrive(queue, []),
+  verb: "Redrive all",
+  question: `Redrive all dead letters of ${queue}?`,
+  async *run(api) {
+    const total = Number(depth);
+    let tried = 0;
+    let redriven = 0;
+    yield { text: moved(0, 0), fraction: 0 };
+    for await (const { messages } of pagesOf<MessagePage>(api, `${queuePath(queue)}/messages?limit=100`)) {
+      const sequences = messages.slice(0, total - tried).map(({ sequence }) => sequence);
+      if (sequences.length > 0)
+        redriven += (await api.call<Redriven>("POST", `${queuePath(queue)}/redrive`, { sequences })).redriven;
+      tried += sequences.length;
+      yield { text: moved(redriven, tried), fraction: tried / total };
+      if (tried === total) return;
+    }
+  },
+});
+
+const moved = (count: number, tried: number): string =>
+  `Moved ${counted(count, "message")} back.${count < tried ? ` ${tried - count} not moved: no available dead letter, or its queue is full or deleted.` : ""}`;
+
+export const remove = (queue: string, sequences: readonly string[]): Action => ({
+  verb: "Delete",
+  question: `Delete ${counted(sequences.length, "message")} of ${queue}?`,
+  details: <p>This can't be undone.</p>,
+  isDestructive: true,
+  async *run(api) {
+    const { purged } = await api.call<Purged>("POST", `${queuePath(queue)}/purge`, { sequences });
+    const others = sequences.length - purged;
+    yield {
+      text: `Deleted ${counted(purged, "message")}.${others > 0 ? ` ${others} not deleted: leased, held by a transaction, or gone.` : ""}`,
+    };
+  },
+});
+
+export const endLeases = (queue: string, sessions: readonly string[]): Action => ({
+  verb: "End leases",
+  question: `End leases of ${queue}?`,
+  details: (
+    <>
+      <p>
+        Other consumers get the messages at once, so they may be handled twice. A message with no delivery left becomes
+        a dead letter, or is dropped if there is no dead-letter queue.
+      </p>
+      <label>
+        Leases of
+        <select name="session">
+          <option value="">all consumers</option>
+          {sessions.map((name) => (
+            <option key={name}>{name}</option>
+          ))}
+        </select>
+      </label>
+    </>
+  ),
+  isDestructive: true,
+  async *run(api, { session }) {
+    let ended = 0;
+    for await (const sequences of leasedPages(api, queue, session || undefined)) {
+      ended += (await api.call<EndedLeases>("POST", `${queuePath(queue)}/leases/end`, { sequences })).ended;
+    }
+    yield { text: `Ended ${counted(ended, "lease")}.` };
+  },
+});
+
+export const changeLimits = ({ queue, maxMessages, maxBytes }: ListedQueue): Action => ({
+  verb: "Change limits",
+  question: `Change the limits of ${queue}`,
+  details: (
+    <>
+      <p>If no consumer takes the messages, a higher limit only gains time.</p>
+      {Object.entries({ maxMessages, maxBytes }).map(
+        ([name, value]) =>
+          value !== null && (
+            <label key={name}>
+              {name}
+              <input name={name} type="number" min={1} required defaultValue={String(value)} />
+            </label>
+          ),
+      )}
+    </>
+  ),
+  async *run(api, form) {
+    await api.call(
+      "PATCH",
+      queuePath(queue),
+      Object.fromEntries(Object.entries(form).map(([name, text]) => [name, Number(text)])),
+    );
+    yield { text: "Changed the limits. They apply everywhere within 30 s." };
+  },
+});
+
+export const setPaused = (queue: string, paused: boolean): Action => ({
+  verb: paused ? "Pause" : "Resume",
+  question: `${paused ? "Pause" : "Resume"} the subscription of ${queue}?`,
+  details: <p>While it is paused, the messages wait in the queue.</p>,
+  async *run(api) {
+    await api.call("PATCH", queuePath(queue), { push: { paused } });
+    yield { text: `${paused ? "Paused" : "Resumed"} the subscription.` };
+  },
+});
+
+export const decide = (branch: Unfinished, outcome: "commit" | "rollback"): Action => ({
+  verb: outcome === "commit" ? "Commit" : "Roll back",
+  question: `${outcome === "commit" ? "Commit" : "Roll back"} this transaction?`,
+  details: (
+    <>
+      <p class="notice warn">
+        Deciding a client's branch can lose or double messages, if its database ended the other way. Decide only if its
+        transaction manager is lost, and as the other participants have ended. This can't be undone.
+      </p>
+      <p>
+        The {outcome} of {branch.xid} {effectOf(branch, outcome)}.
+      </p>
+      <label>
+        Reason
+        <input name="reason" required pattern=".*\S.*" maxLength={1024} />
+      </label>
+    </>
+  ),
+  isDestructive: true,
+  async *run(api, { reason }) {
+    await api.call("POST", `${branchPath(branch.xid)}/heuristic`, { outcome, reason });
+    yield { text: "Decided. It stays listed until its transaction manager has asked for the outcome." };
+  },
+});
+
+export const forget = (xid: string): Action => ({
+  verb: "Forget",
+  question: "Forget this transaction?",
+  details: <p>Only if its transaction manager will never return: it would not learn of your decision.</p>,
+  isDestructive: true,
+  async *run(api) {
+    await api.call("POST", `${branchPath(xid)}/forget`);
+    yield { text: "The transaction is forgotten." };
+  },
+});
+
+export const endSession = (name: string): Action => ({
+  verb: "End session",
+  question: `End the session ${name}?`,
+  details: (
+    <p>Only if its client is gone. Its leases end on all queues, and what it has not prepared is rolled back.</p>
+  ),
+  isDestructive: true,
+  async *run(api) {
+    await api.call("DELETE", sessionPath(name));
+    yield { text: `Ended the session ${name}.` };
+  },
+});

@@ -1,0 +1,71 @@
+import type { VNode } from "preact";
+import { duration } from "../../cli/service/report.ts";
+import { Card, number } from "./parts.tsx";
+
+interface Sample {
+  readonly atMs: number;
+  readonly depth: number;
+}
+
+/** By queue, since the page was opened: the API has no history. */
+const history = new Map<string, readonly Sample[]>();
+const KEPT_MS = 300_000;
+
+/** No queue can have this name. */
+export const ALL_QUEUES = "all queues";
+
+export function record(queue: string, depth: number): void {
+  const atMs = Date.now();
+  history.set(queue, [...(history.get(queue) ?? []).filter((sample) => sample.atMs > atMs - KEPT_MS), { atMs, depth }]);
+}
+
+export function Chart({ queue }: { readonly queue: string }): VNode {
+  const { top, spanMs } = scaleOf(queue);
+  return (
+    <Card title={`Messages in ${queue}`}>
+      <div class="chart">
+        <div class="y">
+          <span>{number(top)}</span>
+          <span>0</span>
+        </div>
+        <Line queue={queue} />
+        <div class="x">
+          <span>{spanMs >= 1_000 && `${duration(spanMs / 1_000)} ago`}</span>
+          <span>now</span>
+        </div>
+      </div>
+    </Card>
+  );
+}
+
+export function Line({ queue }: { readonly queue: string }): VNode {
+  const { samples, first, last, top, spanMs } = scaleOf(queue);
+  const y = ({ depth }: Sample): number => 100 - (100 * depth) / top;
+  const points = `${samples.map((one) => `${(100 * (one.atMs - first.atMs)) / (spanMs || 1)},${y(one)}`).join(" ")} 100,${y(last)}`;
+  return (
+    <svg
+      viewBox="0 0 100 100"
+      preserveAspectRatio="none"
+      role="img"
+      aria-label={`${queue}: from ${first.depth} to ${last.depth} messages`}
+    >
+      <polygon points={`0,100 ${points} 100,100`} />
+      <polyline points={points} />
+    </svg>
+  );
+}
+
+function scaleOf(queue: string): {
+  samples: readonly Sample[];
+  first: Sample;
+  last: Sample;
+  top: number;
+  spanMs: number;
+} {
+  const samples = history.get(queue) ?? [];
+  const [first = { atMs: 0, depth: 0 }] = samples;
+  const last = samples.at(-1) ?? first;
+  const most = Math.max(1, ...samples.map(({ depth }) => depth));
+  const step = 10 ** Math.floor(Math.log10(most));
+  return { samples, first, last, top: (Math.floor(most / step) + 1) * step, spanMs: last.atMs - first.atMs };
+}

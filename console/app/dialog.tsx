@@ -1,0 +1,108 @@
+import { type ComponentChildren, createContext, type VNode } from "preact";
+import { useContext, useLayoutEffect, useRef, useState } from "preact/hooks";
+import type { Api } from "../../cli/service/pages.ts";
+import { apiUntil } from "./api.ts";
+import { Failed } from "./parts.tsx";
+
+/** A change to the service. It runs only after the operator has confirmed it. */
+export interface Action {
+  readonly verb: string;
+  readonly question: string;
+  /** The consequences, and the fields of the form. */
+  readonly details: ComponentChildren;
+  readonly isDestructive?: true;
+  /** Yields what it has done so far. The operator can stop it after each step that has a `fraction`. */
+  run(api: Api, form: Readonly<Record<string, string>>): AsyncIterable<Progress>;
+}
+
+interface Progress {
+  readonly text: string;
+  readonly fraction?: number;
+}
+
+/** Opens the dialog. Undefined in a read-only console. */
+export const Ask = createContext<((action: Action) => void) | undefined>(undefined);
+
+export function ActionButton({
+  action,
+  disabled = false,
+}: {
+  readonly action: Action;
+  readonly disabled?: boolean;
+}): ComponentChildren {
+  const ask = useContext(Ask);
+  return (
+    ask && (
+      <button type="button" class={action.isDestructive && "danger"} disabled={disabled} onClick={() => ask(action)}>
+        {action.verb}
+      </button>
+    )
+  );
+}
+
+interface DialogProps {
+  readonly action: Action;
+  /** `result` is undefined if nothing was tried. */
+  onClose(result: string | undefined): void;
+}
+
+export function Dialog({ action, onClose }: DialogProps): VNode {
+  const dialog = useRef<HTMLDialogElement>(null);
+  const isStopped = useRef(false);
+  const [isRunning, setRunning] = useState(false);
+  const [progress, setProgress] = useState<Progress>();
+  const [error, setError] = useState<Error>();
+  useLayoutEffect(() => dialog.current?.showModal(), []);
+
+  const close = (result: string | undefined): void => {
+    dialog.current?.close();
+    onClose(result);
+  };
+  // A running call is not aborted, so that the result says exactly what was done.
+  const cancel = (event: Event): void => {
+    event.preventDefault();
+    if (isRunning) isStopped.current = true;
+    else close(error && (progress?.text ?? ""));
+  };
+  const submit = async (event: Event): Promise<void> => {
+    event.preventDefault();
+    const form = Object.fromEntries(new FormData(event.target as HTMLFormElement)) as Record<string, string>;
+    isStopped.current = false;
+    setRunning(true);
+    setError(undefined);
+    try {
+      let result = "";
+      for await (const step of action.run(apiUntil(), form)) {
+        setProgress(step);
+        result = step.text;
+        if (isStopped.current && (step.fraction ?? 1) < 1) return close(`Stopped. ${result}`);
+      }
+      close(result);
+    } catch (failure) {
+      setError(failure as Error);
+      setRunning(false);
+      // Browsers close a dialog at the second Escape in any case.
+      dialog.current?.showModal();
+    }
+  };
+
+  return (
+    <dialog ref={dialog} aria-labelledby="question" onCancel={cancel}>
+      <form onSubmit={submit}>
+        <h2 id="question">{action.question}</h2>
+        {action.details}
+        {isRunning && progress?.fraction !== undefined && <progress aria-label="Progress" value={progress.fraction} />}
+        {progress && <p aria-live="polite">{progress.text}</p>}
+        <Failed error={error} />
+        <div class="tools">
+          <button type="button" disabled={isRunning && !progress} onClick={cancel}>
+            {isRunning && progress ? "Stop" : "Cancel"}
+          </button>
+          <button type="submit" class={action.isDestructive ? "primary danger" : "primary"} disabled={isRunning}>
+            {action.verb}
+          </button>
+        </div>
+      </form>
+    </dialog>
+  );
+}

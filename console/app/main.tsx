@@ -1,0 +1,99 @@
+import { render, type VNode } from "preact";
+import { useLayoutEffect, useState } from "preact/hooks";
+import type { Settings } from "../settings.ts";
+import { type Action, Ask, Dialog } from "./dialog.tsx";
+import { currentPlace, linkTo, type Query } from "./links.ts";
+import { Revision, useLoad } from "./load.ts";
+import { Empty, shown, View } from "./parts.tsx";
+import { MessageView } from "./views/message.tsx";
+import { QueueView } from "./views/queue.tsx";
+import { QueuesView } from "./views/queues.tsx";
+import { SessionsView } from "./views/sessions.tsx";
+import { StoreView } from "./views/store.tsx";
+import { TransactionsView, TransactionView } from "./views/transactions.tsx";
+
+const sections = { queues: "Queues", transactions: "Transactions", sessions: "Sessions", store: "Store" };
+
+function Console(): VNode {
+  const [{ path, query }, setPlace] = useState(currentPlace);
+  const [revision, setRevision] = useState(0);
+  const [action, setAction] = useState<Action>();
+  const [result, setResult] = useState("");
+  const settings = useLoad((api) => api.call<Settings>("GET", "/console/settings.json"), revision);
+  useLayoutEffect(() => {
+    addEventListener("hashchange", () => {
+      setPlace(currentPlace());
+      setResult("");
+    });
+  }, []);
+  const refresh = (): void => setRevision((last) => last + 1);
+  const onClose = (text: string | undefined): void => {
+    setAction(undefined);
+    setResult(text ?? "");
+    if (text !== undefined) refresh();
+  };
+  return (
+    <Revision.Provider value={revision}>
+      <header>
+        <a class="brand" href="#/queues">
+          <img src="/console/icon.svg" alt="" width={26} height={26} />
+          Cairn
+        </a>
+        <nav>
+          {Object.entries(sections).map(([name, title]) => (
+            <a key={name} href={linkTo([name])} aria-current={name === (path[0] ?? "queues") && "page"}>
+              {title}
+            </a>
+          ))}
+        </nav>
+        <span class="service">{settings.data?.serviceUrl ?? location.host}</span>
+        {settings.data?.isReadOnly && <span class="badge warn">Read-only</span>}
+        <button type="button" onClick={refresh}>
+          Refresh
+        </button>
+      </header>
+      <main key={path.join("/")}>
+        <Ask.Provider value={settings.data?.isReadOnly ? undefined : setAction}>
+          {settings.data ? viewOf(path, query) : shown(settings, () => null)}
+        </Ask.Provider>
+      </main>
+      <div role="status">
+        {result && (
+          <p class="toast">
+            {result}
+            <button type="button" onClick={() => setResult("")}>
+              Close
+            </button>
+          </p>
+        )}
+      </div>
+      {action && <Dialog key={action} action={action} onClose={onClose} />}
+    </Revision.Provider>
+  );
+}
+
+function viewOf([section = "queues", name, sequence]: readonly string[], query: Query): VNode {
+  switch (section) {
+    case "queues":
+      if (name === undefined) return <QueuesView query={query} />;
+      return sequence === undefined ? (
+        <QueueView name={name} query={query} />
+      ) : (
+        <MessageView queue={name} sequence={sequence} id={query.id} />
+      );
+    case "transactions":
+      return name === undefined ? <TransactionsView /> : <TransactionView xid={name} />;
+    case "sessions":
+      return <SessionsView />;
+    case "store":
+      return <StoreView />;
+    default:
+      return (
+        <View title="Not found" parent={["queues"]}>
+          <Empty title="The console has no such page">Check the address.</Empty>
+        </View>
+      );
+  }
+}
+
+render(<Console />, document.body);

@@ -1,0 +1,148 @@
+import type { ComponentChildren, VNode } from "preact";
+import { useLayoutEffect, useRef, useState } from "preact/hooks";
+import type { Problem } from "../../cli/service/problems.ts";
+import { duration } from "../../cli/service/report.ts";
+import { linkTo } from "./links.ts";
+import type { Loaded } from "./load.ts";
+
+interface Titled {
+  readonly title: string;
+  readonly tools?: ComponentChildren;
+  readonly children?: ComponentChildren;
+}
+
+/** Takes the focus, so that the keyboard and screen readers continue in the new view. `parent` is a path. */
+export function View({ title, parent, tools, children }: Titled & { readonly parent?: readonly string[] }): VNode {
+  const heading = useRef<HTMLHeadingElement>(null);
+  useLayoutEffect(() => {
+    document.title = `${title} · Cairn`;
+    scrollTo(0, 0);
+    heading.current?.focus();
+  }, [title]);
+  return (
+    <>
+      <div class="heading">
+        <div>
+          {parent && <a href={linkTo(parent)}>← {parent.at(-1)}</a>}
+          <h1 ref={heading} tabIndex={-1}>
+            {title}
+          </h1>
+        </div>
+        <div class="tools">{tools}</div>
+      </div>
+      {children}
+    </>
+  );
+}
+
+export const Card = ({ title, tools, children }: Titled): VNode => (
+  <section class="card">
+    <div class="heading">
+      <h2>{title}</h2>
+      {tools && <div class="tools">{tools}</div>}
+    </div>
+    {children}
+  </section>
+);
+
+export const Empty = ({ title, children }: Titled): VNode => (
+  <div class="empty">
+    <strong>{title}</strong>
+    <p>{children}</p>
+  </div>
+);
+
+/** Shows the last path segment. */
+export const Link = ({ to }: { readonly to: readonly string[] }): VNode => <a href={linkTo(to)}>{to.at(-1)}</a>;
+
+export const Failed = ({ error }: { readonly error: Error | undefined }): ComponentChildren =>
+  error && (
+    <p class="notice bad" role="alert">
+      {error.message}
+    </p>
+  );
+
+export const Unreadable = ({ keys }: { readonly keys: readonly string[] }): ComponentChildren =>
+  keys.length > 0 && <p class="notice bad">These records are damaged, or from a later version: {keys.join(", ")}</p>;
+
+export const shown = <T,>({ data, error }: Loaded<T>, render: (data: T) => ComponentChildren): VNode => (
+  <>
+    <Failed error={error} />
+    {data === undefined ? !error && <p class="empty">Loading…</p> : render(data)}
+  </>
+);
+
+export const Facts = ({
+  rows,
+  large,
+}: {
+  readonly rows: readonly (readonly [string, ComponentChildren] | false)[];
+  readonly large?: true;
+}): VNode => (
+  <dl class={large ? "figures" : "facts"}>
+    {rows.map(
+      (row) =>
+        row &&
+        row[1] !== undefined && (
+          <div key={row[0]}>
+            <dt>{row[0]}</dt>
+            <dd>{row[1]}</dd>
+          </div>
+        ),
+    )}
+  </dl>
+);
+
+interface TableProps<T> {
+  readonly rows: readonly T[];
+  readonly keyOf: (row: T) => string;
+  readonly columns: readonly (readonly [title: string, cell: (row: T) => ComponentChildren, style?: string] | false)[];
+}
+
+const ROWS = 50;
+
+export function Table<T>({ rows, keyOf, columns }: TableProps<T>): VNode {
+  const [limit, setLimit] = useState(ROWS);
+  const used = columns.filter((column) => column !== false);
+  return (
+    <>
+      <table>
+        <thead>
+          <tr>
+            {used.map(([title, , style]) => (
+              <th key={title} scope="col" class={style}>
+                {title}
+              </th>
+            ))}
+          </tr>
+        </thead>
+        <tbody>
+          {rows.slice(0, limit).map((row) => (
+            <tr key={keyOf(row)}>
+              {used.map(([title, cell, style]) => (
+                <td key={title} data-title={title} class={style}>
+                  {cell(row)}
+                </td>
+              ))}
+            </tr>
+          ))}
+        </tbody>
+      </table>
+      {rows.length > limit && (
+        <p class="strip">
+          {number(limit)} of {number(rows.length)}
+          <button type="button" onClick={() => setLimit(2 * limit)}>
+            Show more
+          </button>
+        </p>
+      )}
+    </>
+  );
+}
+
+export const number = (count: number | string): string => BigInt(count).toLocaleString("en");
+
+export const oldest = (seconds: number | null): string => (seconds === null ? "–" : duration(seconds));
+
+export const toneOf = (problems: readonly Problem[]): string =>
+  problems.some(({ problem }) => problem === "full" || problem === "push") ? "bad" : "warn";

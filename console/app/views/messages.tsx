@@ -1,0 +1,203 @@
+import type { VNode } from "preact";
+import { useContext, useLayoutEffect, useRef, useState } from "preact/hooks";
+import { messageState, whyDead } from "../../../cli/service/descriptions.ts";
+import { type Api, pagesOf } from "../../../cli/service/pages.ts";
+import { queuePath } from "../../../cli/service/paths.ts";
+import type { ListedQueue } from "../../../cli/service/problems.ts";
+import { age, oneLine, PAGE } from "../../../cli/service/report.ts";
+import type { Message, MessagePage } from "../../../client/src/api.ts";
+import { redrive, redriveAll, remove } from "../actions.tsx";
+import { nowMs } from "../api.ts";
+import { ActionButton, Ask } from "../dialog.tsx";
+import { linkTo, linkWith, type Query } from "../links.ts";
+import { useLoad } from "../load.ts";
+import { Card, Empty, Failed, number, Table } from "../parts.tsx";
+
+interface Props {
+  readonly listed: ListedQueue;
+  readonly query: Query;
+}
+
+/** Browses and searches a queue without taking its messages. */
+export function Messages({ listed, query }: Props): VNode {
+  const [searches, setSearches] = useState(0);
+  const select = useRef<HTMLSelectElement>(null);
+  // After Back, the form shows the search of that address.
+  useLayoutEffect(() => {
+    select.current?.form?.reset();
+    if (select.current && query.id) select.current.value = "id";
+  }, [query.id, query.text]);
+  const submit = (event: Event): void => {
+    event.preventDefault();
+    const { by, wanted } = Object.fromEntries(new FormData(event.target as HTMLFormElement));
+    const link = linkTo(["queues", listed.queue], { [String(by)]: String(wanted) });
+    if (link === location.hash) setSearches(searches + 1);
+    else location.assign(link);
+  };
+  const form = (
+    <form class="tools" onSubmit={submit}>
+      <select name="by" aria-label="Find by" ref={select}>
+        <option value="text">Text</option>
+        <option value="id">Id</option>
+      </select>
+      <input
+        name="wanted"
+        type="search"
+        aria-label="Find messages"
+        placeholder="Find messages"
+        defaultValue={query.id ?? query.text ?? ""}
+      />
+      <button type="submit">Find</button>
+    </form>
+  );
+  return (
+    <Card title="Messages" tools={form}>
+      <Results key={JSON.stringify([query, searches])} listed={listed} query={query} />
+    </Card>
+  );
+}
+
+function Results({ listed, query }: Props): VNode {
+  const { queue } = listed;
+  const { data = nothing, error, isLoading, stop } = useLoad<Found>((api, show) => find(api, queue, query, show));
+  const { messages, cursor, isComplete } = data;
+  const [marked, setMarked] = useState<readonly string[]>([]);
+  const all = messages.map(({ sequence }) => sequence);
+  const chosen = all.filter((sequence) => marked.includes(sequence));
+  const toggle = (sequence: string): void =>
+    setMarked(chosen.includes(sequence) ? chosen.filter((one) => one !== sequence) : [...chosen, sequence]);
+  const canChange = useContext(Ask) !== undefined;
+  const isSearch = Boolean(query.id || query.text);
+  const isDead = messages.some(({ deadLetter }) => deadLetter !== undefined);
+  return (
+    <>
+      <Failed error={error} />
+      {isSearch && (
+        <p class="strip">
+          {isLoading ? "Searching: " : !isComplete && "Stopped: "}
+          {messages.length} found
+          {query.id
+            ? cursor && ` up to sequence ${cursor}`
+            : ` in ${number(data.read)} of ${number(listed.depth)} messages`}
+          {isLoading && (
+            <progress aria-label="Search" {...(!query.id && { value: data.read / (Number(listed.depth) || 1) })} />
+          )}
+          {isLoading && (
+            <button type="button" onClick={stop}>
+              Stop
+            </button>
+          )}
+        </p>
+      )}
+      {canChange && messages.length > 0 && (
+        <div class="strip">
+          <label class="inline">
+            <input
+              type="checkbox"
+              checked={chosen.length === all.length}
+              onChange={({ currentTarget }) => setMarked(currentTarget.checked ? all : [])}
+            />
+            Select this page
+          </label>
+          <div class="tools">
+            {isDead && <ActionButton action={redrive(queue, chosen)} disabled={chosen.length === 0} />}
+            <ActionButton action={remove(queue, chosen)} disabled={chosen.length === 0} />
+            {isDead && !isSearch && <ActionButton action={redriveAll(listed)} />}
+          </div>
+        </div>
+      )}
+      {messages.length > 0 && (
+        <Table
+          rows={messages}
+          keyOf={({ sequence }) => sequence}
+          columns={[
+            [
+              "Message",
+              ({ sequence, messageId: id }) => (
+                <span class="inline">
+                  {canChange && (
+                    <input
+                      type="checkbox"
+                      aria-label={`Select message ${sequence}`}
+                      checked={chosen.includes(sequence)}
+                      onChange={() => toggle(sequence)}
+                    />
+                  )}
+                  <a href={linkTo(["queues", queue, sequence], { id })}>{oneLine(id, 40)}</a>
+                </span>
+              ),
+              "wide code",
+            ],
+            [
+              "Body",
+              ({ body, bodyEncoding }) =>
+                `${bodyEncoding === "utf8" ? "" : "(binary) "}${oneLine(body.slice(0, 1_000), 80)}`,
+              "wide code",
+            ],
+            Boolean(query.id) && ["State", (message) => messageState(message, nowMs())],
+            isDead && ["From", (message) => whyDead(message)[0]],
+            isDead && ["Why", (message) => whyDead(message)[1]],
+            ["Age", ({ enqueuedAt }) => age(enqueuedAt, nowMs()), "number"],
+          ]}
+        />
+      )}
+      {messages.length === 0 && isComplete && (
+        <Empty title={isSearch ? "No message found" : "No message is available"}>
+          {query.id
+            ? "It may have been settled, or moved to the dead-letter queue."
+            : "Leased, delayed and held messages are found only by their id."}
+        </Empty>
+      )}
+      {data === nothing && isLoading && !isSearch && <p class="empty">Loading…</p>}
+      {!isLoading && (query.after || cursor) && (
+        <p class="strip">
+          {query.after && <a href={linkWith({ after: undefined })}>First page</a>}
+          {cursor && <a href={linkWith({ after: cursor })}>{isSearch ? "Continue the search" : "Next page"}</a>}
+        </p>
+      )}
+    </>
+  );
+}
+
+interface Found {
+  readonly messages: readonly Message[];
+  readonly read: number;
+  readonly cursor?: string | undefined;
+  /** The page is full, or the queue has no more. */
+  readonly isComplete: boolean;
+}
+
+const nothing: Found = { messages: [], read: 0, isComplete: false };
+
+const SHOWN = 25;
+
+/** The API searches only by id, so a search for text reads the messages into the browser. It keeps only the matches. */
+async function find(
+  api: Api,
+  queue: string,
+  { id, text = "", after }: Query,
+  show: (part: Found) => void,
+): Promise<Found> {
+  const search = new URLSearchParams({
+    limit: String(text ? PAGE : SHOWN),
+    ...(id && { messageId: id }),
+    ...(after && { after }),
+  });
+  let found = nothing;
+  for await (const page of pagesOf<MessagePage>(api, `${queuePath(queue)}/messages?${search}`)) {
+    const messages = [...found.messages, ...page.messages.filter((message) => contains(message, text.toLowerCase()))];
+    const cursor = messages.length > SHOWN ? messages[SHOWN - 1]?.sequence : page.cursor;
+    found = { messages: messages.slice(0, SHOWN), read: found.read + page.messages.length, cursor, isComplete: false };
+    if (messages.length >= SHOWN) break;
+    show(found);
+  }
+  return { ...found, isComplete: true };
+}
+
+const contains = (
+  { body, messageId, correlationId, group, headers = {}, deadLetter }: Message,
+  text: string,
+): boolean =>
+  [body, messageId, correlationId, group, deadLetter?.note, ...Object.entries(headers).flat()].some((value = "") =>
+    String(value).toLowerCase().includes(text),
+  );

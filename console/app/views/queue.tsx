@@ -1,0 +1,125 @@
+import type { ComponentChildren, VNode } from "preact";
+import { queueFacts } from "../../../cli/service/descriptions.ts";
+import { bySession, listQueues, messagesOf, sourcesOf } from "../../../cli/service/diagnosis.ts";
+import { type ListedQueue, linesOf, problemsOf, type QueueState } from "../../../cli/service/problems.ts";
+import { age, duration, left } from "../../../cli/service/report.ts";
+import type { QueuePage } from "../../../client/src/api.ts";
+import { changeLimits, endLeases, send, setPaused } from "../actions.tsx";
+import { nowMs } from "../api.ts";
+import { Chart, record } from "../chart.tsx";
+import { ActionButton } from "../dialog.tsx";
+import { linkTo, type Query } from "../links.ts";
+import { useLive, useLoad } from "../load.ts";
+import { Card, Facts, Failed, number, oldest, shown, Table, toneOf, View } from "../parts.tsx";
+import { Messages } from "./messages.tsx";
+
+export function QueueView({ name, query }: { readonly name: string; readonly query: Query }): VNode {
+  const live = useLive(async (api) => {
+    const {
+      queues: [listed],
+    } = await api.call<QueuePage>("GET", `/queues?limit=1&prefix=${encodeURIComponent(name)}`);
+    if (listed?.queue !== name) throw new Error(`There is no queue ${name}: it was deleted, or the name is wrong.`);
+    record(name, Number(listed.depth));
+    return listed;
+  });
+  return (
+    <View title={name} parent={["queues"]} tools={live.data && <ActionButton action={send(name)} />}>
+      {shown(live, (listed) => (
+        <Queue listed={listed} query={query} />
+      ))}
+    </View>
+  );
+}
+
+function Queue({ listed, query }: { readonly listed: ListedQueue; readonly query: Query }): VNode {
+  const { data, error } = useLoad(async (api) => {
+    const [messages, { entries }] = await Promise.all([messagesOf(api, listed.queue), listQueues(api)]);
+    return { ...messages, sources: sourcesOf(listed, entries), atMs: nowMs() };
+  });
+  const state: QueueState = { listed, sources: [], ...data };
+  const problems = listed.depth === "0" ? problemsOf({ listed, sources: [] }, nowMs()) : problemsOf(state, nowMs());
+  const isLimited = listed.maxMessages !== null || listed.maxBytes !== null;
+  return (
+    <>
+      <Failed error={error} />
+      {problems.length > 0 && (
+        <div class={`notice ${toneOf(problems)}`}>
+          {linesOf(problems).map((line) => (
+            <p key={line}>{line}</p>
+          ))}
+          {problems.some(({ problem }) => problem === "held") && <a href="#/transactions">See the transactions</a>}
+        </div>
+      )}
+      <div class="pair">
+        <Facts
+          large
+          rows={[
+            ["Messages", number(listed.depth)],
+            ["Oldest message", oldest(listed.oldestAgeSeconds)],
+            ["Leased or delayed", data ? number(data.stats.leased) : "…"],
+            ["Held by transactions", data ? number(data.stats.held) : "…"],
+          ]}
+        />
+        <Chart queue={listed.queue} />
+      </div>
+      <p class="hint">
+        Depth and age are live.{" "}
+        {data && `The rest was read ${duration((nowMs() - data.atMs) / 1_000)} ago: Refresh reads it again.`}
+      </p>
+      <Leases {...state} />
+      <Messages listed={listed} query={query} />
+      <Subscription {...listed} />
+      {data && (
+        <Card title="Details" tools={isLimited && <ActionButton action={changeLimits(listed)} />}>
+          <Facts rows={queueFacts({ listed, ...data })} />
+        </Card>
+      )}
+    </>
+  );
+}
+
+const Leases = ({ listed: { queue }, leases = [], moreLeases }: QueueState): ComponentChildren =>
+  leases.length > 0 && (
+    <Card
+      title={moreLeases ? `The first ${leases.length} leases` : "Leases"}
+      tools={
+        <ActionButton
+          action={endLeases(
+            queue,
+            bySession(leases).flatMap(([name]) => name ?? []),
+          )}
+        />
+      }
+    >
+      <Table
+        rows={leases}
+        keyOf={({ sequence }) => sequence}
+        columns={[
+          [
+            "Message",
+            ({ sequence, messageId: id }) => <a href={linkTo(["queues", queue, sequence], { id })}>{id}</a>,
+            "wide code",
+          ],
+          ["Session", ({ session }) => session ?? "–"],
+          ["Delivery", ({ deliveryCount }) => deliveryCount, "number"],
+          ["Ends in", ({ leaseExpiresAt }) => left(leaseExpiresAt, nowMs()), "number"],
+        ]}
+      />
+    </Card>
+  );
+
+const Subscription = ({ queue, push, pushFailure }: ListedQueue): ComponentChildren =>
+  push && (
+    <Card title="Subscription" tools={<ActionButton action={setPaused(queue, !push.paused)} />}>
+      <Facts
+        rows={[
+          ["state", push.paused ? "paused" : "active"],
+          ...Object.entries(push.target),
+          ["failing", pushFailure && `for ${age(pushFailure.since, nowMs())}: ${pushFailure.reason}`],
+          ["calls at a time", push.concurrency],
+          ["batch size", push.batchSize],
+          ["timeout", duration(push.timeoutSeconds)],
+        ]}
+      />
+    </Card>
+  );

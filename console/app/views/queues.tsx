@@ -1,0 +1,183 @@
+import type { VNode } from "preact";
+import {
+  byUrgency,
+  type CheckedQueue,
+  inDoubtLine,
+  isOld,
+  listQueues,
+  messagesOf,
+  OLD_SECONDS,
+  oldInDoubt,
+  sourcesOf,
+} from "../../../cli/service/diagnosis.ts";
+import type { Api } from "../../../cli/service/pages.ts";
+import { type ListedQueue, linesOf, problemsOf, type QueueState } from "../../../cli/service/problems.ts";
+import { duration } from "../../../cli/service/report.ts";
+import { NotFound, nowMs } from "../api.ts";
+import { ALL_QUEUES, Chart, Line, record } from "../chart.tsx";
+import { type Query, replaceQuery } from "../links.ts";
+import { useLive, useLoad } from "../load.ts";
+import { Card, Empty, Facts, Failed, Link, number, oldest, shown, Table, toneOf, Unreadable, View } from "../parts.tsx";
+
+export function QueuesView({ query }: { readonly query: Query }): VNode {
+  const oldSeconds = /^\d+$/.test(query.old ?? "") ? Number(query.old) : OLD_SECONDS;
+  const live = useLive(async (api) => {
+    const [{ entries, unreadable }, inDoubt] = await Promise.all([listQueues(api), oldInDoubt(api, oldSeconds)]);
+    for (const { queue, depth } of entries) record(queue, Number(depth));
+    record(ALL_QUEUES, depthOf(entries));
+    return { entries, unreadable, inDoubt };
+  }, oldSeconds);
+  const tools = (
+    <label class="inline">
+      Waiting is a problem after
+      <select value={oldSeconds} onChange={({ currentTarget }) => replaceQuery({ old: currentTarget.value })}>
+        {[...new Set([10, 60, OLD_SECONDS, 3_600, oldSeconds])].map((seconds) => (
+          <option key={seconds} value={seconds}>
+            {duration(seconds)}
+          </option>
+        ))}
+      </select>
+    </label>
+  );
+  return (
+    <View title="Queues" tools={tools}>
+      {shown(live, ({ entries, unreadable, inDoubt }) => (
+        <>
+          <Unreadable keys={unreadable} />
+          {inDoubt.length > 0 && (
+            <p class="notice warn">
+              {inDoubtLine(inDoubt, nowMs())} <a href="#/transactions">Review</a>
+            </p>
+          )}
+          {entries.length === 0 ? (
+            <Empty title="There are no queues yet">
+              Create one with <code>cairn create orders</code>, and it appears here.
+            </Empty>
+          ) : (
+            <Overview queues={entries} oldSeconds={oldSeconds} filter={query.name ?? ""} />
+          )}
+        </>
+      ))}
+    </View>
+  );
+}
+
+interface OverviewProps {
+  readonly queues: readonly ListedQueue[];
+  readonly oldSeconds: number;
+  readonly filter: string;
+}
+
+function Overview({ queues, oldSeconds, filter }: OverviewProps): VNode {
+  const counts = useLoad<Counts>((api, show) => countOld(api, oldSeconds, show), oldSeconds);
+  const checked = queues
+    .map((listed) => {
+      const messages: Partial<QueueState> | undefined = isOld(listed, oldSeconds)
+        ? counts.data?.byQueue.get(listed.queue)
+        : {};
+      const problems = problemsOf({ listed, sources: sourcesOf(listed, queues), ...messages }, nowMs());
+      // If its leases are no problem any more, they have ended, and the count is out of date.
+      return { listed, problems, isCounted: messages !== undefined && !messages.leases?.length };
+    })
+    .toSorted(byUrgency);
+  const matching = checked.filter(({ listed }) => listed.queue.toLowerCase().includes(filter.toLowerCase()));
+  const ages = queues.flatMap(({ oldestAgeSeconds }) => oldestAgeSeconds ?? []);
+  return (
+    <>
+      <div class="pair">
+        <Facts
+          large
+          rows={[
+            ["Queues", number(queues.length)],
+            ["With problems", number(checked.filter(({ problems }) => problems.length > 0).length)],
+            ["Messages", number(depthOf(queues))],
+            ["Oldest message", oldest(ages.length === 0 ? null : Math.max(...ages))],
+          ]}
+        />
+        <Chart queue={ALL_QUEUES} />
+      </div>
+      <Failed error={counts.error} />
+      <Card
+        title="Problems first"
+        tools={
+          <input
+            type="search"
+            aria-label="Filter by name"
+            placeholder="Filter by name"
+            value={filter}
+            onInput={({ currentTarget }) => replaceQuery({ name: currentTarget.value })}
+          />
+        }
+      >
+        {matching.length === 0 ? (
+          <Empty title="No queue has such a name">Change the filter.</Empty>
+        ) : (
+          <Table
+            rows={matching}
+            keyOf={({ listed }) => listed.queue}
+            columns={[
+              ["Queue", ({ listed }) => <Link to={["queues", listed.queue]} />, "name"],
+              ["Diagnosis", (row) => <Diagnosis {...row} isCounting={counts.isLoading} />, "wide"],
+              ["Messages", ({ listed }) => number(listed.depth), "number"],
+              ["Oldest", ({ listed }) => oldest(listed.oldestAgeSeconds), "number"],
+              ["Trend", ({ listed }) => <Line queue={listed.queue} />, "trend"],
+            ]}
+          />
+        )}
+        <p class="strip">
+          {counts.isLoading && "Counting old messages…"}
+          {!counts.isLoading &&
+            counts.data &&
+            `Depths and ages are live. Old messages were counted by state ${duration((nowMs() - counts.data.atMs) / 1_000)} ago: Refresh counts them again.`}
+        </p>
+      </Card>
+    </>
+  );
+}
+
+function Diagnosis({
+  problems,
+  isCounted,
+  isCounting,
+}: CheckedQueue & Record<"isCounted" | "isCounting", boolean>): VNode {
+  if (problems.length > 0)
+    return (
+      <>
+        {linesOf(problems).map((line) => (
+          <span key={line} class={`badge ${toneOf(problems)}`}>
+            {line}
+          </span>
+        ))}
+      </>
+    );
+  if (isCounted) return <span class="badge good">no problem</span>;
+  return <span class="badge warn">{isCounting ? "counting…" : "old messages: refresh to see why"}</span>;
+}
+
+interface Counts {
+  readonly atMs: number;
+  readonly byQueue: ReadonlyMap<string, Awaited<ReturnType<typeof messagesOf>>>;
+}
+
+/** Leaves two of a browser's six connections for other calls. */
+const AT_ONCE = 4;
+
+/** This reads the messages, so it is not repeated automatically. */
+async function countOld(api: Api, oldSeconds: number, show: (part: Counts) => void): Promise<Counts> {
+  const old = (await listQueues(api)).entries.filter((listed) => isOld(listed, oldSeconds)).values();
+  const counts = { atMs: nowMs(), byQueue: new Map() };
+  const work = async (): Promise<void> => {
+    for (const { queue } of old) {
+      try {
+        counts.byQueue.set(queue, await messagesOf(api, queue));
+      } catch (error) {
+        if (!(error instanceof NotFound)) throw error;
+      }
+      if (counts.byQueue.size % 50 === 0) show(counts);
+    }
+  };
+  await Promise.all(Array.from({ length: AT_ONCE }, work));
+  return counts;
+}
+
+const depthOf = (queues: readonly ListedQueue[]): number => queues.reduce((sum, { depth }) => sum + Number(depth), 0);

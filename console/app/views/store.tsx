@@ -1,0 +1,54 @@
+import type { VNode } from "preact";
+import type { StoreStatus } from "../../../client/src/api.ts";
+import { useLive } from "../load.ts";
+import { Card, Empty, Facts, number, shown, Table, View } from "../parts.tsx";
+
+const states: Readonly<Record<StoreStatus["state"], string>> = {
+  empty: "empty: no queue was ever declared",
+  dirty: "dirty: in use, which is normal for a running service",
+  clean: "clean: unchanged since an orderly shutdown",
+};
+
+export function StoreView(): VNode {
+  const live = useLive((api) => api.call<StoreStatus>("GET", "/store/status"));
+  return (
+    <View title="Store">
+      {shown(live, (status) => (
+        <>
+          <Card title="Status">
+            <Facts
+              rows={[
+                ["state", states[status.state]],
+                ["role", status.role],
+                ["change counter", number(status.changeCounter)],
+                ["store id", status.storeId],
+                status.clusterId !== null && ["cluster id", status.clusterId],
+                status.configChange !== null && ["configuration change", status.configChange],
+                status.shutdownId !== null && ["shutdown id", status.shutdownId],
+              ]}
+            />
+          </Card>
+          <Card title="Cluster">
+            {status.members.length === 0 ? (
+              <Empty title="This store is in no cluster">It has no replicas.</Empty>
+            ) : (
+              <Table
+                rows={status.members}
+                keyOf={({ storeId }) => storeId}
+                columns={[
+                  ["Table", ({ table }) => table, "name"],
+                  ["Place", ({ endpoint, region }) => endpoint ?? region ?? "–"],
+                  ["Role", ({ role }) => role],
+                  [
+                    "State",
+                    ({ state }) => <span class={state === "in-sync" ? "badge good" : "badge warn"}>{state}</span>,
+                  ],
+                ]}
+              />
+            )}
+          </Card>
+        </>
+      ))}
+    </View>
+  );
+}

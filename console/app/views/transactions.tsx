@@ -1,0 +1,131 @@
+import type { VNode } from "preact";
+import { branchState, effectOf, gtridText, isUnfinished, type Unfinished } from "../../../cli/service/descriptions.ts";
+import { activeBranches, preparedBranches } from "../../../cli/service/pages.ts";
+import { branchPath } from "../../../cli/service/paths.ts";
+import { age, left } from "../../../cli/service/report.ts";
+import type { Branch } from "../../../client/src/api.ts";
+import { decide, forget } from "../actions.tsx";
+import { nowMs } from "../api.ts";
+import { ActionButton } from "../dialog.tsx";
+import { useLive, useLoad } from "../load.ts";
+import { Card, Empty, Facts, Link, number, shown, Table, Unreadable, View } from "../parts.tsx";
+
+export function TransactionsView(): VNode {
+  const live = useLive((api) => Promise.all([preparedBranches(api), activeBranches(api)]));
+  return (
+    <View title="Transactions in doubt">
+      {shown(live, ([prepared, active]) => (
+        <>
+          <Unreadable keys={[...new Set([...prepared.unreadable, ...active.unreadable])]} />
+          <Card title="Prepared, oldest first">
+            {prepared.entries.length === 0 ? (
+              <Empty title="No transaction is in doubt">
+                A transaction is listed here from its prepare until its commit or rollback.
+              </Empty>
+            ) : (
+              <Table
+                rows={prepared.entries.toSorted((a, b) => a.preparedAt.localeCompare(b.preparedAt))}
+                keyOf={({ xid }) => xid}
+                columns={[
+                  ["Transaction", ({ xid }) => <Link to={["transactions", xid]} />, "wide code"],
+                  [
+                    "State",
+                    (branch) => (
+                      <span class={branch.state === "prepared" ? "badge warn" : "badge"}>
+                        {branchState({ ...branch, deadline: null }, nowMs())}
+                      </span>
+                    ),
+                    "wide",
+                  ],
+                  ["Its commit", ({ xid, state }) => (state === "prepared" ? <Effect xid={xid} /> : "–")],
+                  ["Session", ({ session }) => session ?? "–"],
+                ]}
+              />
+            )}
+          </Card>
+          {active.entries.length > 0 && (
+            <Card title="Not prepared">
+              <Table
+                rows={active.entries}
+                keyOf={({ xid }) => xid}
+                columns={[
+                  ["Transaction", ({ xid }) => <Link to={["transactions", xid]} />, "wide code"],
+                  ["State", ({ state }) => state],
+                  ["Session", ({ session }) => session ?? "–"],
+                  ["Time left", ({ deadline }) => (deadline ? left(deadline, nowMs()) : "–"), "number"],
+                ]}
+              />
+            </Card>
+          )}
+        </>
+      ))}
+    </View>
+  );
+}
+
+/** The work of a prepared branch does not change, so it is read once. */
+function Effect({ xid }: { readonly xid: string }): string {
+  const { data, error } = useLoad((api) => api.call<Branch>("GET", branchPath(xid)));
+  if (data === undefined) return error?.message ?? "…";
+  return isUnfinished(data) ? effectOf(data, "commit") : "–";
+}
+
+export function TransactionView({ xid }: { readonly xid: string }): VNode {
+  const live = useLive((api) => api.call<Branch>("GET", branchPath(xid)));
+  const { data } = live;
+  const tools =
+    data?.state === "prepared" ? (
+      <>
+        <ActionButton action={decide(data, "commit")} />
+        <ActionButton action={decide(data, "rollback")} />
+      </>
+    ) : (
+      data?.state.startsWith("heuristically") && <ActionButton action={forget(xid)} />
+    );
+  return (
+    <View title="Transaction" parent={["transactions"]} tools={tools}>
+      {shown(live, (branch) => (
+        <>
+          {branch.state === "prepared" && (
+            <p class="notice warn">
+              Its transaction manager decides it: is that running? If your programs use cairn-client with a database,
+              they are the transaction manager. Start one of them before you decide here.
+            </p>
+          )}
+          <Card title="Details">
+            <Facts
+              rows={[
+                ["xid", xid],
+                ["gtrid", branch.gtrid],
+                ["gtrid as text", gtridText(branch.gtrid)],
+                [
+                  "state",
+                  isUnfinished(branch)
+                    ? branchState(branch, nowMs())
+                    : `${branch.state} ${age(branch.completedAt, nowMs())} ago`,
+                ],
+                isUnfinished(branch) && ["session", branch.session],
+                ["reason", branch.reason],
+              ]}
+            />
+          </Card>
+          {isUnfinished(branch) && branch.operations.length > 0 && <Operations {...branch} />}
+        </>
+      ))}
+    </View>
+  );
+}
+
+const Operations = ({ operations, more }: Unfinished): VNode => (
+  <Card title={more ? "Content, first part" : "Content"}>
+    <Table
+      rows={[...operations.entries()]}
+      keyOf={([i]) => String(i)}
+      columns={[
+        ["Queue", ([, { queue }]) => <Link to={["queues", queue]} />, "name"],
+        ["Its commit", ([, { kind }]) => (kind === "add" ? "puts messages on it" : "takes messages from it")],
+        ["Messages", ([, { messages }]) => number(messages), "number"],
+      ]}
+    />
+  </Card>
+);

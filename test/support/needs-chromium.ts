@@ -1,0 +1,12 @@
+import { existsSync } from "node:fs";
+import { delimiter, join } from "node:path";
+
+export const filesThatNeedChromium: readonly string[] = ["test/console/browser.test.ts"];
+
+/** `.ci/run` installs Debian's. */
+export const chromiumPath = (): string | undefined =>
+  process.env.CHROMIUM ||
+  (process.env.PATH ?? "")
+    .split(delimiter)
+    .map((folder) => join(folder, "chromium"))
+    .find(existsSync);
