@@ -40,12 +40,22 @@ export const send = (queue: string): Action => ({
       body,
       ...(contentType && { contentType }),
       ...(group && { group }),
-      ...(headers && { headers: parsed(headers, 'The headers are not JSON: write them as in {"tenant":"a"}.') }),
+      ...(headers && { headers: headersOf(headers) }),
     };
     const { messages } = await api.call<Enqueued>("POST", `${queuePath(queue)}/messages`, { messages: [message] });
     yield { text: `Sent the message ${messages[0]?.messageId}.` };
   },
 });
+
+function headersOf(text: string): unknown {
+  const headers = parsed(text, 'The headers are not JSON: write them as in {"tenant":"a"}.');
+  if (
+    Object.values(headers ?? {}).some((value) => typeof value === "number" && Math.abs(value) > Number.MAX_SAFE_INTEGER)
+  ) {
+    throw new Error("A number in the headers would be rounded: write it in quotes.");
+  }
+  return headers;
+}
 
 function parsed(text: string, advice: string): unknown {
   try {
@@ -71,7 +81,7 @@ export const redriveAll = ({ queue, depth }: ListedQueue): Action => ({
   verb: "Redrive all",
   question: `Redrive all dead letters of ${queue}?`,
   async *run(api) {
-    const total = Number(depth);
+    const total = Math.max(1, Number(depth));
     let tried = 0;
     let redriven = 0;
     yield { text: moved(0, 0), fraction: 0 };

@@ -57,7 +57,7 @@ function Queue({ listed, query }: { readonly listed: ListedQueue; readonly query
             ["Messages", number(listed.depth)],
             ["Oldest message", oldest(listed.oldestAgeSeconds)],
             ["Leased or delayed", data ? number(data.stats.leased) : "…"],
-            ["Held by transactions", data ? number(data.stats.held) : "…"],
+            ["In transactions", data ? number(data.stats.held) : "…"],
           ]}
         />
         <Chart queue={listed.queue} />
