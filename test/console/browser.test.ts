@@ -228,7 +228,8 @@ it("explains an empty service, a subscription, a wrong address and a service tha
   }
   await inspect("empty");
   expectOk(await c.declare("other"), 201);
-  expectOk(await c.declare("hooks", { push: { target: { sqs: `${url}/000000000000/other` }, paused: true } }), 201);
+  const push = { target: { sqs: `${url}/000000000000/other` }, paused: true };
+  expectOk(await c.call("PUT", "/queues/hooks", { body: { push } }), 201);
   await follow("hooks");
   await act("Resume");
   await see(/Subscription.*active.*000000000000\/other.*Resumed/s);
