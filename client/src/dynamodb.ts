@@ -60,6 +60,7 @@ export const withDynamo = async (
   client: DynamoClient,
   options: DynamoOptions,
 ): Promise<DynamoTransactions> => {
+  if (Object(options).outbox) throw new TypeError("only PostgreSQL has an outbox: leave the option out");
   const sdk = await openSdk(client);
   const table = await openTable(sdk, options);
   const background = new Background(options.onError);
@@ -168,6 +169,7 @@ export class DynamoTransactions implements AsyncDisposable {
    * });
    */
   handler<T = unknown>(handle: Handler<Message<T>>, options?: HandlerOptions<T>): PushHandler {
+    checkHandler(handle);
     return pushHandler(
       this.#participant.coordinator,
       (message, context) => this.#accept([message], (tx) => handle(message, tx), context),

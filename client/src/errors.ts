@@ -30,7 +30,7 @@ export class CairnError extends Error {
 
   constructor(problem: Pick<Problem, "code" | "detail"> & Partial<Problem>, options?: ErrorOptions) {
     const fields = (problem.errors ?? []).map(({ path, message }) => `${path} ${message}`);
-    super([...new Set([problem.detail, ...fields])].join("; "), options);
+    super([problem.detail, ...fields.filter((field) => !problem.detail?.includes(field.trim()))].join("; "), options);
     this.code = problem.code;
     this.status = problem.status ?? 0;
     this.retryable = problem.retryable ?? false;

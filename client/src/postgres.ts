@@ -203,6 +203,7 @@ export class Transactions<Tx> implements AsyncDisposable {
     handle: (message: Message<T>, tx: Transaction<Tx>) => Promise<void>,
     options?: HandlerOptions<T>,
   ): PushHandler {
+    checkHandler(handle);
     return pushHandler(
       this.#participant.coordinator,
       (message, context) => this.#accept([message], (tx) => handle(message, tx), context),

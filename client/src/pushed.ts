@@ -48,7 +48,7 @@ export const pushHandler = <T>(
     throw new TypeError(`concurrency must be an integer from 1, not ${concurrency}`);
   }
   const report = (error: unknown): void => background.report(error);
-  return async (event, given) => {
+  const handler: PushHandler = async (event, given) => {
     const records = recordsOf(event);
     const context = typeof given?.getRemainingTimeInMillis === "function" ? given : undefined;
     const leases = new Leases(connection, records[0]?.cairn?.queue ?? "", undefined, schema);
@@ -79,6 +79,13 @@ export const pushHandler = <T>(
     const failed = records.filter(({ receiptHandle }) => !committed.has(receiptHandle));
     return { batchItemFailures: failed.map(({ messageId }) => ({ itemIdentifier: messageId })) };
   };
+  // A wrapper that returns this function instead of calling it would answer with nothing, which accepts all messages.
+  const toJSON = (): never => {
+    throw new TypeError(
+      "the result of db.handler() is your handler: export it, or call it with the event and the context",
+    );
+  };
+  return Object.assign(handler, { toJSON });
 };
 
 const recordsOf = (event: Parameters<PushHandler>[0]): readonly PushedRecord[] => {

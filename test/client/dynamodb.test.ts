@@ -284,3 +284,14 @@ describe("a consumer", () => {
     await consumer.stop();
   });
 });
+
+it("refuses mistakes that would lose a condition or a message", async () => {
+  const { open } = await newShop();
+  const db = await open();
+  const misspelled = { Item: { id: "a" }, conditionExpression: "attribute_not_exists(id)" };
+
+  await expect(db.transaction((tx) => tx.put(misspelled))).rejects.toThrow("Put has no field conditionExpression");
+  await expect(open({ outbox: true } as object)).rejects.toThrow("only PostgreSQL");
+  expect(() => db.handler("orders" as never)).toThrow("needs its handler");
+  expect(() => JSON.stringify(db.handler(() => {}))).toThrow("export it");
+});

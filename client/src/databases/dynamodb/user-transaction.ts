@@ -48,6 +48,14 @@ export interface Plan extends RunOptions {
   readonly accepted?: Work["accepted"];
 }
 
+const COMMON_FIELDS = [
+  "TableName",
+  "ConditionExpression",
+  "ExpressionAttributeNames",
+  "ExpressionAttributeValues",
+  "ReturnValuesOnConditionCheckFailure",
+];
+
 /** DynamoDB takes 100, and one is the commit record. */
 const MOST_WRITES = 99;
 
@@ -86,6 +94,10 @@ const callUser = async <R>(
       if (typeof given?.[field] !== "object" || given[field] === null) {
         throw new TypeError(`${kind} needs { ${field}: { … } }, as in TransactWriteItems`);
       }
+      // The SDK would ignore a misspelled condition, and write without it.
+      const known = [field, ...(kind === "Update" ? ["UpdateExpression"] : []), ...COMMON_FIELDS];
+      const unknown = Object.keys(given).find((name) => !known.includes(name));
+      if (unknown !== undefined) throw new TypeError(`${kind} has no field ${unknown}: use ${known.join(", ")}`);
       const write = sdk.marshal({ ...given, TableName: given.TableName ?? table.name });
       writes.push({ [kind]: write });
       // The key of another table's item is unknown, so DynamoDB checks that one.
