@@ -201,7 +201,7 @@ export const decide = (branch: Unfinished, outcome: "commit" | "rollback"): Acti
   isDestructive: true,
   async *run(api, { reason }) {
     await api.call("POST", `${branchPath(branch.xid)}/heuristic`, { outcome, reason });
-    yield { text: "Decided. It stays listed until its transaction manager has asked for the outcome." };
+    yield { text: "Decided. It stays listed until its transaction manager or you forget it." };
   },
 });
 
