@@ -1,11 +1,12 @@
 /** Replicas that are evicted, join again, or are promoted without the primary's knowledge. */
 import { setTimeout as sleep } from "node:timers/promises";
-import { expect, it } from "vitest";
+import { expect, it, vi } from "vitest";
 import { pagesOf } from "../../shared/broker/cluster/apply-changes.ts";
 import { join, rejoinAll } from "../../shared/broker/cluster/membership.ts";
 import { identify } from "../../shared/domain/store-status.ts";
 import { shards } from "../../shared/records/keys.ts";
 import { fenceShard } from "../../shared/records/replication/counter.ts";
+import { putHeartbeat } from "../../shared/records/replication/metadata.ts";
 import { setJoining } from "../../shared/records/store.ts";
 import type { Item, Write } from "../../shared/records/write.ts";
 import type { DynamoStore } from "../../shared/store/dynamodb.ts";
@@ -193,6 +194,28 @@ it("a replica that joins under load has the primary's change counter from then o
   isOver = true;
   expect((await Promise.all(callers)).every((count) => count > 1)).toBe(true);
   await untilSame(primary, one);
+  expect((await status(one.store)).changeCounter).toBe((await status(primary)).changeCounter);
+});
+
+it("a join pauses writes also if they stand still during its full sync", async () => {
+  const { replicas, primary, join, status } = await cluster(1);
+  const [one] = replicas as readonly [Replica];
+  const process = await service.process("standing still");
+  await process.restart(service.tableName);
+  const queue = await newQueue(process.client, ["one"]);
+  using commit = vi.spyOn(primary, "commit");
+  const { key } = putHeartbeat(0);
+  const heartbeats = () =>
+    commit.mock.calls.filter(([[write]]) => write?.key.pk === key.pk && write.key.sk === key.sk).length;
+  const joining = join(one, 60);
+  // The join waits for this heartbeat before it syncs.
+  await expect.poll(heartbeats).toBe(1);
+  await enqueueBodies(process.client, queue, ["two"]);
+  one.start();
+  await joining;
+
+  // A pause sends a second one.
+  expect(heartbeats()).toBe(2);
   expect((await status(one.store)).changeCounter).toBe((await status(primary)).changeCounter);
 });
 

@@ -60,6 +60,8 @@ export const join = async (
   // A replica that is in sync stays so while it joins again: it must get every change of the configuration.
   const known = inSync(configuration).find((member) => member.storeId === storeId);
   const member: Member = known === undefined ? asked : { ...known, ...asked, state: "in-sync" };
+  // Before calls wait for the replica: then a busy store can stand still for the whole sync, and look idle.
+  const before = await readCounted(context);
   for (const shard of shards) await replica.commit([unfenceShard(shard)]);
   await checkStreamRuns(context, joining, replica);
   const joiningConfiguration: Configuration = {
@@ -69,7 +71,6 @@ export const join = async (
   };
   await commitOrConflict(context.store, setConfiguration(stored, joiningConfiguration), CLUSTER_CHANGED);
   if (known === undefined) await replica.commit([setJoining()]);
-  const before = await readCounted(context);
   await fullSync(context.store, replica);
   const after = await readCounted(context);
   if (after.changeCounter !== before.changeCounter) {
