@@ -353,6 +353,10 @@ export type Queue = {
     readonly paused: boolean;
     readonly owner?: string;
   };
+  readonly maxPerGroup?: number;
+  readonly priorities?: number;
+  readonly paused?: boolean;
+  readonly rateLimit?: { readonly messages: number; readonly seconds: number };
 };
 
 export type QueuePage = {
@@ -380,6 +384,10 @@ export type QueuePage = {
       readonly paused: boolean;
       readonly owner?: string;
     };
+    readonly maxPerGroup?: number;
+    readonly priorities?: number;
+    readonly paused?: boolean;
+    readonly rateLimit?: { readonly messages: number; readonly seconds: number };
     readonly depth: Counter;
     readonly oldestAgeSeconds: number | null;
     readonly mostDeliveries?: number;
@@ -416,6 +424,10 @@ export type QueueWithStats = {
     readonly paused: boolean;
     readonly owner?: string;
   };
+  readonly maxPerGroup?: number;
+  readonly priorities?: number;
+  readonly paused?: boolean;
+  readonly rateLimit?: { readonly messages: number; readonly seconds: number };
   readonly stats: {
     readonly available: Counter;
     readonly leased: Counter;

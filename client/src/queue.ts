@@ -51,8 +51,9 @@ export interface QueueOptions<T> {
 /** The service describes them at `/docs`. */
 export type QueueSettings = Omit<QueueForm, "queue">;
 
-/** A subscription, too, needs only some of its fields. `push: null` ends it. */
-export type SomeSettings = Partial<Omit<QueueSettings, "push">> & {
+/** A subscription, too, needs only some of its fields. `push: null` ends it, and `rateLimit: null` removes the limit. */
+export type SomeSettings = Partial<Omit<QueueSettings, "push" | "rateLimit">> & {
+  readonly rateLimit?: QueueSettings["rateLimit"] | null;
   readonly push?: Partial<QueueSettings["push"]> | null;
 };
 
@@ -120,7 +121,8 @@ export class Queue<T = unknown> extends Backlog {
   }
 
   /**
-   * Creates the queue, unless it exists with the same settings.
+   * Creates the queue, unless it exists with the same settings. Of `maxPerGroup`, `priorities` and `rateLimit`, it compares only
+   * those that are given, and it never compares `paused`.
    *
    * @example
    * import { Cairn } from "cairn-client";

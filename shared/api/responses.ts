@@ -6,6 +6,7 @@ import { PARTITIONS } from "../domain/limits.ts";
 import { refusalCodes } from "../domain/refusal.ts";
 import { priority } from "./requests/messages.ts";
 import { storedPush } from "./requests/push.ts";
+import { optionalFields } from "./requests/queues.ts";
 
 export const time = z.iso.datetime();
 /** An integer that can exceed 2^53. */
@@ -65,6 +66,7 @@ const settingsFields = {
   overflow: z.enum(["reject", "ring"]),
   partitions: z.int().min(1).max(PARTITIONS),
   push: storedPush.optional(),
+  ...optionalFields,
 };
 
 export const queue = z.strictObject(settingsFields);

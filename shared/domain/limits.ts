@@ -120,6 +120,14 @@ export const FAILURE_REMEMBERED_SECONDS = 7 * 86_400;
 /** Shards of the list of branches, of the partition counters, and of the list of sessions with commands. */
 export const SHARDS = 16;
 
+/** Messages of one group that a consumer gets at once: as many as one receive of SQS. */
+export const PER_GROUP_MAX = 10;
+/** Lanes of a queue with priorities. A receive that finds nothing reads each of them. */
+export const PRIORITIES_MAX = 4;
+/** Messages in one window of a rate limit, and its length. */
+export const RATE_MESSAGES_MAX = 1_000_000_000;
+export const RATE_SECONDS_MAX = 86_400;
+
 /** Queue settings may be cached this long, so a change takes this long to apply everywhere. */
 export const SETTINGS_CACHE_MS = 30_000;
 /** A deleted queue is swept for this long. No function runs longer, so none that still knows the queue is left. */

@@ -2,6 +2,13 @@
 
 import { ALL_PARTITIONS, DEAD_LETTER_DELIVERIES, LEASE_SECONDS_DEFAULT, PARTITIONS } from "./limits.ts";
 import { fnv1a } from "./name.ts";
+import {
+  differingNames,
+  givenSettings,
+  type OptionalSettings,
+  type RateLimit,
+  withoutUnused,
+} from "./optional-settings.ts";
 import { changedPush, type Push, type PushChanges, samePush } from "./push.ts";
 import { type FieldError, type Refusal, refuse } from "./refusal.ts";
 import type { SqsSettings } from "./sqs-settings.ts";
@@ -10,7 +17,7 @@ export type MessageDurability = "default" | "always" | "never";
 export type Overflow = "reject" | "ring";
 
 /** The settings of `PUT /queues/{queue}` (`docs/openapi.json`). null: no such limit. */
-export interface QueueSettings {
+export interface QueueSettings extends OptionalSettings {
   readonly messageDurability: MessageDurability;
   readonly strictOrder: boolean;
   readonly leaseSeconds: number;
@@ -28,11 +35,12 @@ export interface QueueSettings {
   readonly push?: Push | undefined;
 }
 
-/** `push: null` ends the subscription. */
+/** `push: null` ends the subscription, and `rateLimit: null` removes the limit. */
 export type SettingsChanges = {
-  readonly [Name in Exclude<keyof QueueSettings, "push">]?: QueueSettings[Name] | undefined;
+  readonly [Name in Exclude<keyof QueueSettings, "push" | "rateLimit">]?: QueueSettings[Name] | undefined;
 } & {
   readonly push?: PushChanges | null | undefined;
+  readonly rateLimit?: RateLimit | null | undefined;
 };
 
 export const defaultSettings: QueueSettings = {
@@ -100,6 +108,7 @@ export const withDefaults = (
   Object.fromEntries([
     ...settingNames.map((name) => [name, some[name] === undefined ? defaults[name] : some[name]]),
     ...(some.push === undefined ? [] : [["push", some.push]]),
+    ...Object.entries({ ...givenSettings(defaults), ...givenSettings(some) }),
   ]) as unknown as QueueSettings;
 
 const settingNames = Object.keys(defaultSettings) as readonly (keyof QueueSettings)[];
@@ -109,17 +118,20 @@ const settingNames = Object.keys(defaultSettings) as readonly (keyof QueueSettin
  * queue is added or removed.
  */
 export const changedSettings = (before: QueueSettings, given: SettingsChanges): QueueSettings => {
-  const after = withDefaults({ ...given, push: changedPush(before.push, given.push) }, before);
+  const after = withoutUnused(withDefaults({ ...given, push: changedPush(before.push, given.push) }, before));
   const isDefault = given.maxDeliveries === undefined && before.maxDeliveries === defaultDeliveries(before);
   return isDefault ? { ...after, maxDeliveries: defaultDeliveries(after) } : after;
 };
 
 /**
- * Errors for settings that cannot be changed: fewer partitions, and whether the queue has a limit at all. The queue's
+ * Errors for settings that cannot be changed: fewer partitions, priorities, and whether the queue has a limit at all. The queue's
  * records are created for these.
  */
 export const unchangeable = (queue: Queue, after: QueueSettings): readonly FieldError[] => [
   ...partitionErrors(queue, after.partitions),
+  ...(after.priorities === queue.settings.priorities
+    ? []
+    : [{ path: "priorities", message: "can only be set when a queue is created: create another queue with it" }]),
   ...(["maxMessages", "maxBytes"] as const)
     .filter((limit) => (queue.settings[limit] === null) !== (after[limit] === null))
     .map((path) => ({
@@ -148,7 +160,7 @@ export const hasHadPartitions = ({ settings, growth }: Queue, partitions: number
   settings.partitions === partitions || growth?.earlier.includes(partitions) === true;
 
 export const sameSettings = (a: QueueSettings, b: QueueSettings): boolean =>
-  settingNames.every((name) => a[name] === b[name]) && samePush(a.push, b.push);
+  settingNames.every((name) => a[name] === b[name]) && samePush(a.push, b.push) && differingNames(a, b).length === 0;
 
 /** Whether new messages still go to the same partitions. */
 export const samePartitions = (a: Queue, b: Queue): boolean =>

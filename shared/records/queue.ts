@@ -3,6 +3,7 @@
  * once it is deleted.
  */
 
+import { givenSettings, optionalNames } from "../domain/optional-settings.ts";
 import {
   type Growth,
   isLimited,
@@ -48,9 +49,21 @@ const unlistIfPushed = ({ name, settings }: Queue): readonly Write[] => (setting
 
 const settingsItem = (queue: Queue): Item => ({
   g: queue.generation,
-  settings: { ...queue.settings },
+  ...settingsAttributes(queue.settings),
   ...growthItem(queue),
 });
+
+/** The optional settings are not in `settings`, which older versions replace. */
+const settingsAttributes = (all: QueueSettings): Readonly<Record<string, Value>> => {
+  const { maxPerGroup, priorities, paused, rateLimit, ...settings } = all;
+  return {
+    settings,
+    ...(maxPerGroup !== undefined && { maxPerGroup }),
+    ...(priorities !== undefined && { priorities }),
+    ...(paused !== undefined && { paused }),
+    ...(rateLimit !== undefined && { rateLimit }),
+  };
+};
 
 const growthItem = ({ growth }: Queue): Readonly<Record<string, Value>> =>
   growth === undefined ? {} : { ep: growth.earlier, ee: growth.emptied, ga: growth.atMs };
@@ -76,7 +89,7 @@ export const recordReference = (queue: QueueRef): Write =>
 export const readQueue = (name: string, item: Item): Queue => ({
   name,
   generation: text(item, "g"),
-  settings: withDefaults(map(item, "settings")),
+  settings: withDefaults({ ...map(item, "settings"), ...givenSettings(item) }),
   ...(item.ep !== undefined && { growth: readGrowth(item) }),
   ...(item.sqs !== undefined && { sqs: JSON.parse(text(item, "sqs")) }),
   ...(item.ca !== undefined && { collidedAtMs: integer(item, "ca") }),
@@ -219,8 +232,14 @@ const grow = (queue: Queue, settings: QueueSettings, atMs: number): Queue => {
 
 /** Replaces the settings, and how the queue has grown, if it still has this version. */
 export const replaceSettings = (queue: Queue, version: number): Write => {
-  const set = attributes<Value>({ settings: { ...queue.settings }, ...growthItem(queue), ...sqsItem(queue) });
-  return update(settingsKey(queue.name), { set, add: [[["v"], 1]] }, hasGeneration(queue), atVersion(version));
+  const set = attributes<Value>({ ...settingsAttributes(queue.settings), ...growthItem(queue), ...sqsItem(queue) });
+  const unused = optionalNames.filter((name) => queue.settings[name] === undefined).map((name) => [name] as const);
+  return update(
+    settingsKey(queue.name),
+    { set, remove: unused, add: [[["v"], 1]] },
+    hasGeneration(queue),
+    atVersion(version),
+  );
 };
 
 /** Closes the partitions that got new messages until now. */

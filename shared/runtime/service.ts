@@ -53,7 +53,6 @@ export interface ServiceParts {
 export interface CallScope extends RoutingContext, Drainable {
   readonly receipt: Receipt;
   readonly metrics: Metrics | undefined;
-  readonly level: StoreLevel;
   /** For code that changes the cluster: the table without the replication layer. */
   readonly openTable: () => ScannableStore;
   readonly openMember: OpenStore;

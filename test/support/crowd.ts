@@ -1,4 +1,5 @@
 import { type Context, QueueCache, RecentlyCheckedBranches } from "../../shared/broker/core/context.ts";
+import { StoreLevel } from "../../shared/broker/core/level.ts";
 import { PartitionReader } from "../../shared/broker/core/partition-reader.ts";
 import { createPickList } from "../../shared/broker/queues/pick-list.ts";
 import { putPickList } from "../../shared/records/pick-list.ts";
@@ -20,6 +21,7 @@ export const shareList = async (store: Store, name: string, now: () => number, p
     commandQueue: { send: async () => {}, redeliverAfter: async () => {} },
     queues,
     checkedBranches: new RecentlyCheckedBranches(),
+    level: new StoreLevel(false),
     now,
     stopAtMs: now() + STOP_AFTER_MS,
   };

@@ -5,6 +5,7 @@ import { afterAll, beforeAll, beforeEach } from "vitest";
 import { awsEnvironment, setEnvironment } from "../../local/storage/credentials.ts";
 import { ensureTable } from "../../local/storage/table.ts";
 import { QueueCache, RecentlyCheckedBranches } from "../../shared/broker/core/context.ts";
+import { StoreLevel } from "../../shared/broker/core/level.ts";
 import { Router, type RoutingContext } from "../../shared/broker/exchanges/router.ts";
 import { tableClient } from "../../shared/store/client.ts";
 import { DynamoStore } from "../../shared/store/dynamodb.ts";
@@ -74,6 +75,7 @@ export function useTable(needs: "any store" | "dynamodb" = "any store"): TableUn
         queues: new QueueCache(),
         router: new Router(),
         checkedBranches: new RecentlyCheckedBranches(),
+        level: new StoreLevel(false),
         now,
         stopAtMs: nowMs + stopAfterMs,
       };

@@ -5,6 +5,10 @@ import {
   LEASE_SECONDS_MAX,
   LIFETIME_SECONDS_MAX,
   PARTITIONS,
+  PER_GROUP_MAX,
+  PRIORITIES_MAX,
+  RATE_MESSAGES_MAX,
+  RATE_SECONDS_MAX,
 } from "../../domain/limits.ts";
 import { isName } from "../../domain/name.ts";
 import { defaultDeliveries, defaultSettings, type QueueSettings } from "../../domain/queue.ts";
@@ -12,6 +16,19 @@ import { isRefusal, type Refusal } from "../../domain/refusal.ts";
 import { parseWith } from "../validation.ts";
 import { cursorText, flag, integer, listOf, nameText, pageLimit, refusingNull, shortText } from "./fields.ts";
 import { declaredPush, storedPush } from "./push.ts";
+
+const rateLimit = z.strictObject(
+  { messages: integer(1, RATE_MESSAGES_MAX), seconds: integer(1, RATE_SECONDS_MAX) },
+  { error: 'must be an object such as { "messages": 10, "seconds": 1 }' },
+);
+
+/** Without defaults: a declaration that leaves one out accepts the queue's value. */
+export const optionalFields = {
+  maxPerGroup: integer(1, PER_GROUP_MAX).optional(),
+  priorities: integer(2, PRIORITIES_MAX).optional(),
+  paused: flag.optional(),
+  rateLimit: rateLimit.optional(),
+};
 
 const fields = {
   messageDurability: z.enum(["default", "always", "never"], { error: 'must be "default", "always" or "never"' }),
@@ -41,9 +58,17 @@ export const settingsBody = z.strictObject({
   overflow: fields.overflow.default(defaultSettings.overflow),
   partitions: fields.partitions.default(defaultSettings.partitions),
   push: declaredPush.optional(),
+  ...optionalFields,
 });
 
-export const changeBody = z.strictObject({ ...fields, push: z.nullable(storedPush.partial()) }).partial();
+export const changeBody = z
+  .strictObject({
+    ...fields,
+    push: z.nullable(storedPush.partial()),
+    ...optionalFields,
+    rateLimit: z.nullable(rateLimit),
+  })
+  .partial();
 
 /** The properties of a queue or a subscription in a CloudFormation template. */
 export const parseResource = (queue: unknown, settings: unknown): z.output<typeof settingsBody> | Refusal => {

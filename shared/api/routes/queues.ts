@@ -28,13 +28,15 @@ export const queueRoutes = {
       "The `deadLetterQueue` must exist (404) and be another queue. `maxDeliveries` defaults to 10 with a dead-letter queue, and to 0 (no limit) without one.",
       "`messageDurability` selects the messages that are persisted on this queue: `always` all, `never` none, `default` those whose `deliveryMode` is `persistent`. With `strictOrder`, persistent and transient messages of one session stay in order.",
       "With `push`, Cairn delivers the messages to a function, an SQS queue or a webhook: see `docs/push.md`. A target that the deployment does not allow is refused. A declaration without `push` leaves a subscription as it is.",
+      "`maxPerGroup`: how many messages of one group a consumer may get at once (default 1). `priorities` divides the `priority` of messages into so many lanes, and higher ones are delivered first. While a queue is `paused`, no consumer gets messages. With a `rateLimit`, all consumers together get at most `messages` in each window of `seconds`.",
+      "These four settings need a store of level 2 (409 `illegal-state`), and responses have them only while the queue uses them. A declaration that leaves one out accepts the queue's value. `paused` applies only to a new queue, and is never compared.",
     ],
     headers: ["Session", "Prefer"],
     responses: {
       201: ["Created.", "queue"],
       200: ["It already exists with these settings.", "queue"],
     },
-    problems: ["not-found", "not-allowed", "precondition-failed"],
+    problems: ["not-found", "not-allowed", "precondition-failed", "illegal-state"],
   },
   "queues/change": {
     call: "PATCH /queues/{queue}",
@@ -48,9 +50,10 @@ export const queueRoutes = {
       "One partition carries about 300 small messages a second, and keeps all its messages in order. With several partitions, those of one session and those of one `group` stay in order. `partitions` can be raised, but not lowered. A queue without `maxMessages` and `maxBytes` also gets more partitions on its own while the table throttles it. New messages then go to new partitions. Consumers get the earlier messages first, so those of a session stay in order. A queue can have 64 partitions, and 85 with all that it had before.",
       "New values of `messageTtlSeconds` and `retentionSeconds` apply to messages enqueued afterwards. If `maxDeliveries` was never set, its default follows `deadLetterQueue`.",
       "`push` creates the queue's subscription, or changes the fields that it names. `push: null` ends the subscription.",
+      "`paused: false` resumes the queue, and `rateLimit: null` removes its rate limit. `priorities` can't be changed.",
     ],
     responses: { 200: ["All settings.", "queue"] },
-    problems: ["not-found"],
+    problems: ["not-found", "illegal-state"],
   },
   "queues/get": {
     call: "GET /queues/{queue}",

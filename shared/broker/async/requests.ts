@@ -7,17 +7,21 @@ import type { SessionRef } from "../../domain/session.ts";
 import type { Context } from "../core/context.ts";
 import type { Submitted } from "../core/idempotency.ts";
 import { bind, declareExchange, deleteExchange, unbind } from "../exchanges/exchanges.ts";
-import { declareQueue, deleteQueue } from "../queues/queues.ts";
+import { declareQueue, deleteQueue, requireLevel } from "../queues/queues.ts";
 import { accept, reject, release, type SettleCall } from "../queues/settle.ts";
 import { submitCommand } from "./store-command.ts";
 
 /** Executes the request or, with `asyncSession`, stores it as that session's next command. */
-export const submitRequest = (
+export const submitRequest = async (
   context: Context,
   request: Declaration,
   asyncSession: SessionRef | undefined,
-): Promise<CommandResult | Submitted> =>
-  asyncSession === undefined ? declare(context, request) : submitCommand(context, { session: asyncSession, request });
+): Promise<CommandResult | Submitted> => {
+  if (asyncSession === undefined) return declare(context, request);
+  // An older worker would declare the queue without the settings that it doesn't know.
+  const tooLow = request.kind === "declare-queue" ? await requireLevel(context, request.settings) : undefined;
+  return tooLow ?? submitCommand(context, { session: asyncSession, request });
+};
 
 type Declaration = Exclude<Request, { kind: "enqueue" | "publish" | "settle" }>;
 

@@ -7,6 +7,7 @@ import { type DeletedQueue, readDeletedQueue, readQueue } from "../../records/qu
 import type { Write } from "../../records/write.ts";
 import type { Store } from "../../store/port.ts";
 import type { CommandQueue, Dispatcher, WakeUps } from "../../transport/port.ts";
+import type { StoreLevel } from "./level.ts";
 
 /** The dependencies of the broker's functions, for one call. */
 export interface Context {
@@ -17,6 +18,7 @@ export interface Context {
   /** Without it, nothing is pushed. */
   readonly dispatcher?: Dispatcher | undefined;
   readonly queues: QueueCache;
+  readonly level: StoreLevel;
   readonly checkedBranches: RecentlyCheckedBranches;
   readonly now: () => number;
   /** When a call that may take long must stop. */

@@ -4,7 +4,9 @@ import type { Refusal } from "../../domain/refusal.ts";
 import { levelKey } from "../../records/keys.ts";
 import { putLevel, readLevel } from "../../records/level.ts";
 import type { Store } from "../../store/port.ts";
-import type { StoreContext } from "./context.ts";
+
+/** Not taken from `Context`, which has the level. */
+type StoreContext = { readonly store: Store; readonly now: () => number };
 
 /** The store's level as one process knows it. A level never goes down, so a cached one is at worst too low. */
 export class StoreLevel {

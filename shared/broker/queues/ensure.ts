@@ -1,4 +1,5 @@
-import { defaultDeliveries, type QueueSettings, type SettingsChanges } from "../../domain/queue.ts";
+import { unusedSettings } from "../../domain/optional-settings.ts";
+import { changedSettings, defaultDeliveries, type QueueSettings, type SettingsChanges } from "../../domain/queue.ts";
 import { isRefusal, type Refusal } from "../../domain/refusal.ts";
 import { changesOf, type Named } from "../../domain/template.ts";
 import type { Context } from "../core/context.ts";
@@ -19,14 +20,16 @@ export const ensureQueue = async (
 };
 
 const queueChanges = (wanted: QueueSettings, current: QueueSettings, named: Named): SettingsChanges => {
-  // A queue can't lose partitions or a limit. A refusal would also fail the rollback of the update that had named them.
+  // A queue can't lose partitions, priorities or a limit. A refusal would also fail the rollback of the update that had named them.
   const partitions = Math.max(wanted.partitions, current.partitions);
   const maxMessages = named.now.maxMessages === undefined ? current.maxMessages : wanted.maxMessages;
   const maxBytes = named.now.maxBytes === undefined ? current.maxBytes : wanted.maxBytes;
-  const possible = { ...wanted, partitions, maxMessages, maxBytes };
-  const changes = changesOf(possible, current, named);
+  const priorities = wanted.priorities ?? current.priorities;
+  const possible: SettingsChanges = { ...unusedSettings, ...wanted, partitions, maxMessages, maxBytes, priorities };
+  const stored = { ...unusedSettings, ...current };
+  const changes = changesOf(possible, stored, named);
   // The default of `maxDeliveries` follows the dead-letter queue. A value of the template must not, even if it equals that default.
   if (named.now.maxDeliveries !== undefined) return { maxDeliveries: current.maxDeliveries, ...changes };
-  const maxDeliveries = defaultDeliveries({ ...current, ...changes });
-  return changesOf({ ...possible, maxDeliveries }, current, named);
+  const maxDeliveries = defaultDeliveries(changedSettings(current, changes));
+  return changesOf<SettingsChanges>({ ...possible, maxDeliveries }, stored, named);
 };

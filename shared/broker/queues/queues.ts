@@ -8,6 +8,15 @@ import {
   unsettledCount,
 } from "../../domain/message-batch.ts";
 import { isReserved } from "../../domain/name.ts";
+import {
+  differingNames,
+  givenSettings,
+  OPTIONAL_SETTINGS_LEVEL,
+  type OptionalSettings,
+  settingText,
+  usedNames,
+  withoutUnused,
+} from "../../domain/optional-settings.ts";
 import { type PushFailure, samePush } from "../../domain/push.ts";
 import {
   changedSettings,
@@ -85,15 +94,28 @@ export const declareQueue = async (
   if (found !== undefined) return redeclare(found, isDefaultDeliveries ? withStoredDefault(found, settings) : settings);
   const reference = await referenceTo(context, settings.deadLetterQueue);
   if (isRefusal(reference)) return reference;
+  const tooLow = await requireLevel(context, settings);
+  if (tooLow !== undefined) return tooLow;
   const push = settings.push ?? context.dispatcher?.presets?.get(name);
   const generation = randomBytes(6).toString("base64url");
-  const queue: Queue = { name, generation, settings: { ...settings, ...(push && { push }) }, ...(sqs && { sqs }) };
+  const queue: Queue = {
+    name,
+    generation,
+    settings: { ...withoutUnused(settings), ...(push && { push }) },
+    ...(sqs && { sqs }),
+  };
   const commit = await context.store.commit([
     ...createQueue(queue, context.now()),
     ...reference,
     ...extraWritesFor(context, { kind: "queue-declared", queue: name, settings: queue.settings, isNew: true }),
   ]);
   return commit.done ? { queue, isNew: true } : declareQueue(context, name, settings, isDefaultDeliveries, sqs);
+};
+
+/** Refuses settings that older code, which may still use the store, would ignore. */
+export const requireLevel = async (context: Context, settings: OptionalSettings): Promise<Refusal | undefined> => {
+  const [used] = usedNames(settings);
+  return used && context.level.require(context, OPTIONAL_SETTINGS_LEVEL, `the setting ${used}`);
 };
 
 /**
@@ -110,11 +132,17 @@ const redeclare = (queue: Queue, wanted: QueueSettings): Declared | Refusal => {
   // Nor need an application know that the queue has got a subscription, or that an operator has paused it.
   const { paused = false, owner } = settings.push ?? {};
   const push = wanted.push === undefined ? settings.push : { ...wanted.push, paused, owner };
-  if (sameSettings(settings, { ...wanted, partitions, push })) return { queue, isNew: false };
+  const optional = { ...givenSettings(settings), ...givenSettings(wanted), paused: settings.paused };
+  if (sameSettings(settings, { ...wanted, partitions, push, ...optional })) return { queue, isNew: false };
   const differences = (Object.keys(defaultSettings) as (keyof QueueSettings)[])
     .filter((key) => settings[key] !== wanted[key])
     .concat(samePush(settings.push, push) ? [] : ["push"])
-    .map((key) => `${key} is ${JSON.stringify(settings[key] ?? null)}, not ${JSON.stringify(wanted[key])}`);
+    .map((key) => `${key} is ${JSON.stringify(settings[key] ?? null)}, not ${JSON.stringify(wanted[key])}`)
+    .concat(
+      differingNames(settings, optional).map(
+        (key) => `${key} is ${settingText(settings, key)}, not ${settingText(optional, key)}`,
+      ),
+    );
   return refuse("precondition-failed", `queue ${name} exists with other settings: ${differences.join("; ")}`);
 };
 
@@ -139,6 +167,8 @@ export const changeQueue = async (
     const sqs = changeSqs?.(queue);
     if (isRefusal(sqs)) return sqs;
     if (sqs === undefined && sameSettings(queue.settings, settings)) return queue;
+    const tooLow = await requireLevel(context, settings);
+    if (tooLow !== undefined) return tooLow;
     const changed = { ...queue, ...(sqs && { sqs }) };
     const commit = await context.store.commit([
       ...updateSettings(changed, versionOf(item), settings, context.now()),

@@ -6,6 +6,7 @@ import type { ScannableStore } from "../../store/port.ts";
 import { pagesOf } from "../cluster/apply-changes.ts";
 import { repairCounters } from "../cluster/promote.ts";
 import { type Context, QueueCache, RecentlyCheckedBranches, type StoreContext } from "../core/context.ts";
+import { StoreLevel } from "../core/level.ts";
 import { BranchRepair } from "./repair-branches.ts";
 import { ExchangeSurvey, repairExchanges } from "./repair-exchanges.ts";
 import { deleteExecutedCommands, repairDeadLetters, repairPayloads } from "./repair-messages.ts";
@@ -31,6 +32,7 @@ export const repair = async ({ store, now }: StoreContext & { readonly store: Sc
     commandQueue: { send: noCommandQueue, redeliverAfter: noCommandQueue },
     queues: new QueueCache(),
     checkedBranches: new RecentlyCheckedBranches(),
+    level: new StoreLevel(false),
     stopAtMs: Number.POSITIVE_INFINITY,
   };
   const survey = new TableSurvey();

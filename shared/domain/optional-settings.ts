@@ -1,0 +1,48 @@
+/**
+ * Settings that a queue has only while it uses them. Older code would ignore them, so they need a level of the store. A
+ * declaration may leave them out: a program that knows nothing of them must still start.
+ */
+
+export type RateLimit = { readonly messages: number; readonly seconds: number };
+
+export interface OptionalSettings {
+  /** Messages of one group that a consumer may get at once. Absent: 1. */
+  readonly maxPerGroup?: number | undefined;
+  /** The number of lanes. Absent if the priority of messages has no effect. */
+  readonly priorities?: number | undefined;
+  /** No consumer gets messages. */
+  readonly paused?: boolean | undefined;
+  /** Deliveries to all consumers together, in each window of `seconds`. */
+  readonly rateLimit?: RateLimit | undefined;
+}
+
+export const OPTIONAL_SETTINGS_LEVEL = 2;
+
+/** The values that a change gives to stop using a setting. A queue keeps its priorities. */
+export const unusedSettings = { maxPerGroup: 1, priorities: undefined, paused: false, rateLimit: null } as const;
+
+export const optionalNames = Object.keys(unusedSettings) as readonly (keyof OptionalSettings)[];
+
+type Given = { readonly [Name in keyof OptionalSettings]?: unknown };
+
+/** Those that are named, whatever their values. */
+export const givenSettings = (some: Given): OptionalSettings =>
+  Object.fromEntries(optionalNames.flatMap((name) => (some[name] === undefined ? [] : [[name, some[name]]])));
+
+export const usedNames = (some: Given): readonly (keyof OptionalSettings)[] =>
+  optionalNames.filter((name) => some[name] !== undefined && some[name] !== unusedSettings[name]);
+
+/** The form in which settings are stored and returned. */
+export const withoutUnused = <Settings extends OptionalSettings>(settings: Settings): Settings => {
+  const kept = { ...settings };
+  const used = usedNames(settings);
+  for (const name of optionalNames) if (!used.includes(name)) delete kept[name];
+  return kept;
+};
+
+export const differingNames = (a: OptionalSettings, b: OptionalSettings): readonly (keyof OptionalSettings)[] =>
+  optionalNames.filter((name) => settingText(a, name) !== settingText(b, name));
+
+/** As JSON, with the fields of a rate limit in one order: the table keeps none. */
+export const settingText = (settings: OptionalSettings, name: keyof OptionalSettings): string =>
+  JSON.stringify(settings[name] ?? unusedSettings[name] ?? null, ["messages", "seconds"]);
