@@ -86,14 +86,19 @@ const onDynamodb: TestProjectConfiguration = {
   },
 };
 
-/** The client's tests again, on the PostgreSQL in this folder. `.ci/run` installs the newest there. The kill matrices would double the time. */
+/**
+ * The client's tests again, on the PostgreSQL in this folder. `.ci/run` installs the newest there. The tests that kill processes or
+ * cut connections run only on the first server, because they would double the time.
+ */
 const secondPostgres = isWhole ? process.env.SECOND_POSTGRES_BIN : undefined;
 
 const onPostgres = (folder: string): TestProjectConfiguration => ({
   extends: true,
   test: {
     name: "second-postgres",
-    include: filesThatNeedPostgres().filter((file) => /^test\/client\/(?!.*kill-matrix)/.test(file)),
+    include: filesThatNeedPostgres().filter((file) =>
+      /^test\/client\/(?!.*kill-matrix|faults|silent|pushed)/.test(file),
+    ),
     env: { POSTGRES_BIN: folder },
   },
 });
