@@ -35,7 +35,7 @@ export const deliveryId = (delivery: Delivery): string => Buffer.from(deliveryTe
 export const deliveryText = ({ batch, index, token }: Delivery): string =>
   `${batch.partition}/${batch.position}/${index}/${token}/${batch.generation}/${batch.name}`;
 
-const shape = /^(\d{1,4})\/(\d{1,16})\/(\d{1,2})\/([\w-]{1,32})\/([\w-]{1,32})\/(.+)$/;
+const shape = /^(\d{1,5})\/(\d{1,16})\/(\d{1,2})\/([\w-]{1,32})\/([\w-]{1,32})\/(.+)$/;
 
 /** Undefined if the text is not a delivery id. */
 export const parseDelivery = (id: string): Delivery | undefined => {

@@ -1,4 +1,5 @@
 /** Enqueues and publishes: the queues of their messages, their limits and their answer. */
+import { DEFAULT_LANE, defaultLanePriorities, laneOfPriority } from "./lanes.ts";
 import { ANSWER_BYTES, DEDUPLICATIONS_PER_CALL, PUBLISH_BYTES, QUEUES_PER_CALL, TEXT_LENGTH } from "./limits.ts";
 import { type Message, type Properties, withMessageId } from "./message.ts";
 import type { Queue, QueueSettings } from "./queue.ts";
@@ -156,6 +157,24 @@ export const checkDelays = ({ messages, targets }: Routing): Refusal | undefined
     if (lost === undefined) continue;
     const message = `must be less than ${retention}: queue ${queue.name} drops messages after its retentionSeconds`;
     return refuseFields({ path: `messages[${messages.indexOf(lost)}].delaySeconds`, message });
+  }
+  return undefined;
+};
+
+/**
+ * Refuses a message that asks for a lane which its group keeps it from. Only for a sender who names the queue and waits for the
+ * answer. Other work may have been accepted already, as by an outbox, or may be right for another queue: it gets the default lane.
+ */
+export const checkLanes = ({ messages, targets }: Routing): Refusal | undefined => {
+  for (const { queue, messages: own } of targets) {
+    const wrong = own.find(
+      ({ properties: { group, priority } }) =>
+        group !== undefined && laneOfPriority(queue.settings, priority) !== DEFAULT_LANE,
+    );
+    if (wrong === undefined) continue;
+    const allowed = defaultLanePriorities(queue.settings);
+    const message = `must be ${allowed[0]} to ${allowed.at(-1)} for a message with a group on queue ${queue.name}, because a group stays in order: leave out the priority or the group`;
+    return refuseFields({ path: `messages[${messages.indexOf(wrong)}].priority`, message });
   }
   return undefined;
 };

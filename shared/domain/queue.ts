@@ -1,5 +1,6 @@
 /** Queues: settings, generations and partitions. */
 
+import { DEFAULT_LANE, laneIdsOf, laneOfPartition, PARTITION_NUMBERS_OF_A_LANE } from "./lanes.ts";
 import { ALL_PARTITIONS, DEAD_LETTER_DELIVERIES, LEASE_SECONDS_DEFAULT, PARTITIONS } from "./limits.ts";
 import { fnv1a } from "./name.ts";
 import {
@@ -75,8 +76,10 @@ export const queueId = (queue: QueueRef): string => `${queue.name}#${queue.gener
 
 export interface Queue extends QueueRef {
   readonly settings: QueueSettings;
-  /** Absent if the queue still has the partitions of its declaration. */
+  /** Of the default lane. Absent if it still has the partitions of the queue's declaration. */
   readonly growth?: Growth;
+  /** The other lanes, if they have more than the one partition with which they begin. */
+  readonly grownLanes?: readonly Lane[];
   /** Absent until an SQS client creates or changes the queue. */
   readonly sqs?: SqsSettings;
   /** When transactions of its consumers last kept cancelling each other: see `small-records.ts`. */
@@ -95,6 +98,30 @@ export interface Growth {
   /** When the queue grew last. */
   readonly atMs: number;
 }
+
+/** See `lanes.ts`. Each lane grows on its own, because every search reads all partitions of the higher lanes. */
+export interface Lane {
+  readonly id: number;
+  /** Those that get new messages. */
+  readonly partitions: number;
+  readonly growth?: Growth | undefined;
+}
+
+export const laneOf = ({ settings, growth, grownLanes }: Queue, id: number): Lane =>
+  id === DEFAULT_LANE
+    ? { id, partitions: settings.partitions, growth }
+    : (grownLanes?.find((lane) => lane.id === id) ?? { id, partitions: 1 });
+
+/** The highest lane first. */
+export const lanesOf = (queue: Queue): readonly Lane[] => laneIdsOf(queue.settings).map((id) => laneOf(queue, id));
+
+export const withGrowth = (queue: Queue, { id, partitions }: Lane, growth: Growth): Queue =>
+  id === DEFAULT_LANE
+    ? { ...queue, settings: { ...queue.settings, partitions }, growth }
+    : {
+        ...queue,
+        grownLanes: [...(queue.grownLanes ?? []).filter((lane) => lane.id !== id), { id, partitions, growth }],
+      };
 
 export interface PartitionRef extends QueueRef {
   readonly partition: number;
@@ -151,9 +178,9 @@ const partitionErrors = (queue: Queue, partitions: number): readonly FieldError[
   return [{ path: "partitions", message: `${message}: the queue has ${current}` }];
 };
 
-/** The number of partitions to which the queue can grow, or the current one if it can't. */
-export const mostPartitions = (queue: Queue): number =>
-  Math.max(queue.settings.partitions, Math.min(PARTITIONS, ALL_PARTITIONS - partitionsOf(queue).length));
+/** The number of partitions to which the lane can grow, or the current one if it can't. */
+export const mostPartitions = (queue: Queue, lane = DEFAULT_LANE): number =>
+  Math.max(laneOf(queue, lane).partitions, Math.min(PARTITIONS, ALL_PARTITIONS - partitionsOf(queue).length));
 
 /** Whether the queue has, or had, this number of partitions. */
 export const hasHadPartitions = ({ settings, growth }: Queue, partitions: number): boolean =>
@@ -164,33 +191,40 @@ export const sameSettings = (a: QueueSettings, b: QueueSettings): boolean =>
 
 /** Whether new messages still go to the same partitions. */
 export const samePartitions = (a: Queue, b: Queue): boolean =>
-  a.generation === b.generation && a.settings.partitions === b.settings.partitions;
+  a.generation === b.generation && lanesOf(a).every(({ id, partitions }) => laneOf(b, id).partitions === partitions);
 
 export const isLimited = (settings: QueueSettings): boolean =>
   settings.maxMessages !== null || settings.maxBytes !== null;
 
 /**
- * Partitions of the declaration are numbered from 0. Those of a growth to n partitions are numbered from 64 × n, so each
- * number tells how many there are. 0 for a partition of the declaration.
+ * Within a lane, partitions of the declaration are numbered from 0. Those of a growth to n partitions are numbered from 64 × n, so
+ * each number tells how many there are. 0 for a partition of the declaration.
  */
-export const grownTo = (partition: number): number => Math.floor(partition / PARTITIONS);
+export const grownTo = (partition: number): number => Math.floor(numberInLane(partition) / PARTITIONS);
 
-/** All partitions, the oldest first. */
-export const partitionsOf = (queue: Queue): readonly PartitionRef[] => layoutsOf(queue).flat();
+const numberInLane = (partition: number): number => partition % PARTITION_NUMBERS_OF_A_LANE;
 
-/** The partitions of the declaration, then those of each growth. The last ones get the new messages. */
-export const layoutsOf = ({ name, generation, settings, growth }: Queue): readonly (readonly PartitionRef[])[] =>
-  [...(growth?.earlier ?? []), settings.partitions].map((count, i) =>
-    Array.from({ length: count }, (_, n) => ({ name, generation, partition: i === 0 ? n : count * PARTITIONS + n })),
-  );
+/** All partitions: the highest lane first, and in each lane the oldest first. */
+export const partitionsOf = (queue: Queue): readonly PartitionRef[] =>
+  lanesOf(queue).flatMap((lane) => layoutsOf(queue, lane).flat());
+
+/** The lane's partitions of the declaration, then those of each growth. The last ones get the new messages. */
+export const layoutsOf = (
+  { name, generation }: QueueRef,
+  { id, partitions, growth }: Lane,
+): readonly (readonly PartitionRef[])[] =>
+  [...(growth?.earlier ?? []), partitions].map((count, i) => {
+    const first = id * PARTITION_NUMBERS_OF_A_LANE + (i === 0 ? 0 : count * PARTITIONS);
+    return Array.from({ length: count }, (_, n) => ({ name, generation, partition: first + n }));
+  });
 
 /**
- * The partitions where a consumer looks for messages, in this order. The earlier ones come first. Among partitions of the
- * same time, `random` selects the first one, so that consumers spread.
+ * The partitions where a consumer looks for messages, in this order. Higher lanes come first, and in a lane the earlier partitions.
+ * Among partitions of the same time, `random` selects the first one, so that consumers spread.
  */
 export const searchOrder = (queue: Queue, random: number): readonly PartitionRef[] =>
-  layoutsOf(queue)
-    .slice(queue.growth?.emptied ?? 0)
+  lanesOf(queue)
+    .flatMap((lane) => layoutsOf(queue, lane).slice(lane.growth?.emptied ?? 0))
     .flatMap((partitions) => {
       const first = random % partitions.length;
       return [...partitions.slice(first), ...partitions.slice(0, first)];
@@ -199,9 +233,12 @@ export const searchOrder = (queue: Queue, random: number): readonly PartitionRef
 /**
  * Splits a search order into the partitions that are read at once, so that a search needs few round trips. The newest layout is
  * read in waves of 1, 2, 4 …, which is less than twice the partitions that a search needs. Earlier layouts are soon empty, so
- * each is one wave. The very first partition is always alone: it may have all that the search needs.
+ * each is one wave. The first partition of a lane is always alone: it may have all that the search needs.
  */
-export const wavesOf = (partitions: readonly PartitionRef[]): readonly (readonly PartitionRef[])[] => {
+export const wavesOf = (partitions: readonly PartitionRef[]): readonly (readonly PartitionRef[])[] =>
+  [...Map.groupBy(partitions, ({ partition }) => laneOfPartition(partition)).values()].flatMap(wavesOfLane);
+
+const wavesOfLane = (partitions: readonly PartitionRef[]): readonly (readonly PartitionRef[])[] => {
   const layouts = [...Map.groupBy(partitions, ({ partition }) => grownTo(partition)).values()];
   const newest = layouts.pop() ?? [];
   const waves = layouts.flatMap((layout, i) => (i === 0 ? [layout.slice(0, 1), layout.slice(1)] : [layout]));
@@ -223,12 +260,16 @@ export const slotOf = (session: string | undefined, any: number): number =>
 export const slotOfGroup = (group: string | undefined): number | undefined =>
   group === undefined ? undefined : fnv1a(group);
 
-/** The partition that gets new messages of this slot. */
-export const partitionFor = ({ settings: { partitions }, growth }: Queue, slot: number): number =>
-  growth === undefined ? slot % partitions : partitionAfterGrowth(partitions, slot);
+/** The partition that gets new messages of this slot and lane. */
+export const partitionFor = (queue: Queue, slot: number, lane = DEFAULT_LANE): number => {
+  const { partitions, growth } = laneOf(queue, lane);
+  return growth === undefined
+    ? lane * PARTITION_NUMBERS_OF_A_LANE + (slot % partitions)
+    : partitionAfterGrowth(partitions, slot, lane);
+};
 
-export const partitionAfterGrowth = (partitions: number, slot: number): number =>
-  partitions * PARTITIONS + (slot % partitions);
+export const partitionAfterGrowth = (partitions: number, slot: number, lane = DEFAULT_LANE): number =>
+  lane * PARTITION_NUMBERS_OF_A_LANE + partitions * PARTITIONS + (slot % partitions);
 
 /**
  * Sequences of a growth to n partitions begin at n times this number, above all earlier ones. No partition lives long enough
@@ -236,14 +277,19 @@ export const partitionAfterGrowth = (partitions: number, slot: number): number =
  */
 export const SEQUENCES_OF_A_GROWTH = 10n ** 17n;
 
-/** The first sequence of a partition, and the step to the next one: partitions of the same time take turns. */
-const sequencesOf = ({ settings, growth }: Queue, partition: number) => {
+/** Each lane begins this much above the next higher one, so that lists show urgent messages first. It lasts for centuries, too. */
+const SEQUENCES_OF_A_LANE = 10n ** 15n;
+
+/** The first sequence of a partition, and the step to the next one: partitions of the same lane and time take turns. */
+const sequencesOf = (queue: Queue, partition: number) => {
+  const { id, partitions: current, growth } = laneOf(queue, laneOfPartition(partition));
+  const higherLanes = Math.max(0, laneIdsOf(queue.settings).indexOf(id));
   const partitions = grownTo(partition);
-  if (partitions === 0) {
-    return { first: BigInt(partition), step: BigInt(growth?.earlier[0] ?? settings.partitions) };
-  }
-  const first = BigInt(partitions) * SEQUENCES_OF_A_GROWTH + BigInt(partition % PARTITIONS);
-  return { first, step: BigInt(partitions) };
+  const first =
+    BigInt(partitions) * SEQUENCES_OF_A_GROWTH +
+    BigInt(higherLanes) * SEQUENCES_OF_A_LANE +
+    BigInt(numberInLane(partition) % PARTITIONS);
+  return { first, step: BigInt(partitions === 0 ? (growth?.earlier[0] ?? current) : partitions) };
 };
 
 /**
@@ -269,8 +315,9 @@ export const positionAt = (queue: Queue, partition: number, sequence: bigint): n
 export const placeOf = (queue: Queue, sequence: string): (PartitionRef & { readonly position: number }) | undefined =>
   partitionsOf(queue)
     .map((partition) => ({ ...partition, position: positionAt(queue, partition.partition, BigInt(sequence)) }))
-    // The newest partition: the sequences of earlier ones have no upper end.
-    .findLast((place) => Number.isSafeInteger(place.position) && wireSequence(queue, place) === sequence);
+    .filter((place) => Number.isSafeInteger(place.position) && wireSequence(queue, place) === sequence)
+    // The partition whose sequences begin last: those of the others have no upper end.
+    .toSorted((a, b) => Number(sequencesOf(queue, b.partition).first - sequencesOf(queue, a.partition).first))[0];
 
 export const missingQueue = (name: string): Refusal =>
   refuse("not-found", `queue ${name} does not exist: create it first`);

@@ -3,10 +3,14 @@
  * once it is deleted.
  */
 
+import { DEFAULT_LANE } from "../domain/lanes.ts";
 import { givenSettings, optionalNames } from "../domain/optional-settings.ts";
 import {
   type Growth,
   isLimited,
+  type Lane,
+  laneOf,
+  lanesOf,
   layoutsOf,
   type PartitionRef,
   partitionsOf,
@@ -14,9 +18,10 @@ import {
   type QueueRef,
   type QueueSettings,
   withDefaults,
+  withGrowth,
 } from "../domain/queue.ts";
-import { integer, integerOrZero, list, map, text, Unreadable } from "./item-reader.ts";
-import { capacityKey, counterKey, deletedQueueKey, deletedQueuePk, settingsKey } from "./keys.ts";
+import { integer, integerOrZero, isMap, list, map, text, Unreadable } from "./item-reader.ts";
+import { capacityKey, counterKey, deletedQueueKey, deletedQueuePk, keyOf, settingsKey } from "./keys.ts";
 import { listPushed, unlistPushed } from "./push.ts";
 import {
   additions,
@@ -65,7 +70,14 @@ const settingsAttributes = (all: QueueSettings): Readonly<Record<string, Value>>
   };
 };
 
-const growthItem = ({ growth }: Queue): Readonly<Record<string, Value>> =>
+const growthItem = ({ growth, grownLanes }: Queue): Readonly<Record<string, Value>> => ({
+  ...growthAttributes(growth),
+  ...(grownLanes && {
+    ln: grownLanes.map((lane) => ({ id: lane.id, p: lane.partitions, ...growthAttributes(lane.growth) })),
+  }),
+});
+
+const growthAttributes = (growth: Growth | undefined): Readonly<Record<string, Value>> =>
   growth === undefined ? {} : { ep: growth.earlier, ee: growth.emptied, ga: growth.atMs };
 
 /** Not in `settings`, which older versions replace. As JSON, because callers choose the keys of tags. */
@@ -91,6 +103,7 @@ export const readQueue = (name: string, item: Item): Queue => ({
   generation: text(item, "g"),
   settings: withDefaults({ ...map(item, "settings"), ...givenSettings(item) }),
   ...(item.ep !== undefined && { growth: readGrowth(item) }),
+  ...(item.ln !== undefined && { grownLanes: readGrownLanes(item) }),
   ...(item.sqs !== undefined && { sqs: JSON.parse(text(item, "sqs")) }),
   ...(item.ca !== undefined && { collidedAtMs: integer(item, "ca") }),
 });
@@ -101,7 +114,15 @@ const readGrowth = (item: Item): Growth => ({
   atMs: integer(item, "ga"),
 });
 
-/** The changes of each partition that gets new messages, at a time when one of them was throttled. */
+const readGrownLanes = (item: Item): readonly Lane[] =>
+  list(item, "ln").map((value) => {
+    if (!isMap(value)) throw new Unreadable(item, "ln is not a list of lanes");
+    // An error names the record by its key.
+    const lane = { ...value, ...keyOf(item) };
+    return { id: integer(lane, "id"), partitions: integer(lane, "p"), growth: readGrowth(lane) };
+  });
+
+/** The changes of each partition that gets new messages, in all lanes, at a time when one of them was throttled. */
 export interface Load {
   readonly atMs: number;
   readonly changes: readonly number[];
@@ -215,19 +236,33 @@ export const updateSettings = (
   settings: QueueSettings,
   nowMs: number,
 ): readonly Write[] => {
-  const after =
-    settings.partitions === queue.settings.partitions ? { ...queue, settings } : grow(queue, settings, nowMs);
+  const { partitions } = settings;
+  const grown = partitions === queue.settings.partitions ? queue : grow(queue, DEFAULT_LANE, partitions, nowMs);
+  const after = { ...grown, settings };
   return [
     replaceSettings(after, version),
     ...changeCapacity(queue, settings),
     ...(settings.push ? listIfPushed(after) : unlistIfPushed(queue)),
-    ...(after.growth === queue.growth ? [] : replacePartitions(after)),
+    ...(grown === queue ? [] : replacePartitions(after, DEFAULT_LANE)),
   ];
 };
 
-const grow = (queue: Queue, settings: QueueSettings, atMs: number): Queue => {
-  const { earlier, emptied } = queue.growth ?? { earlier: [], emptied: 0 };
-  return { ...queue, settings, growth: { earlier: [...earlier, queue.settings.partitions], emptied, atMs } };
+/** Gives a lane more partitions if the queue still has the version that was read. */
+export const growLane = (
+  queue: Queue,
+  version: number,
+  lane: number,
+  partitions: number,
+  nowMs: number,
+): readonly Write[] => {
+  const after = grow(queue, lane, partitions, nowMs);
+  return [replaceSettings(after, version), ...replacePartitions(after, lane)];
+};
+
+const grow = (queue: Queue, id: number, partitions: number, atMs: number): Queue => {
+  const before = laneOf(queue, id);
+  const { earlier, emptied } = before.growth ?? { earlier: [], emptied: 0 };
+  return withGrowth(queue, { id, partitions }, { earlier: [...earlier, before.partitions], emptied, atMs });
 };
 
 /** Replaces the settings, and how the queue has grown, if it still has this version. */
@@ -243,8 +278,8 @@ export const replaceSettings = (queue: Queue, version: number): Write => {
 };
 
 /** Closes the partitions that got new messages until now. */
-const replacePartitions = (queue: Queue): readonly Write[] => {
-  const [closed = [], created = []] = layoutsOf(queue).slice(-2);
+const replacePartitions = (queue: Queue, lane: number): readonly Write[] => {
+  const [closed = [], created = []] = layoutsOf(queue, laneOf(queue, lane)).slice(-2);
   const close = { set: [[["closed"], GROWN]] } as const;
   return [...closed.map((p) => update(counterKey(p), close, mustExist, isNotClosed)), ...created.map(createCounter)];
 };
@@ -257,14 +292,14 @@ export const isClosedByGrowth = (counter: Item): boolean => counter.closed === G
 export const isLive = (counter: Item): boolean => counter.closed === undefined || isClosedByGrowth(counter);
 
 /** Opens the partitions that get new messages and closes the earlier ones, whatever their counters say. */
-export const repairPartitions = (queue: Queue): readonly Write[] => {
-  const layouts = layoutsOf(queue);
-  return layouts.flatMap((partitions, i) => {
-    const change =
-      i === layouts.length - 1 ? { remove: [["closed"]] as const } : { set: [[["closed"], GROWN]] as const };
-    return partitions.map((p) => update(counterKey(p), change, mustExist));
-  });
-};
+export const repairPartitions = (queue: Queue): readonly Write[] =>
+  lanesOf(queue).flatMap((lane) =>
+    layoutsOf(queue, lane).flatMap((partitions, i, layouts) => {
+      const change =
+        i === layouts.length - 1 ? { remove: [["closed"]] as const } : { set: [[["closed"], GROWN]] as const };
+      return partitions.map((p) => update(counterKey(p), change, mustExist));
+    }),
+  );
 
 const changeCapacity = (queue: Queue, after: QueueSettings): readonly Write[] => {
   const { settings: before } = queue;

@@ -3,6 +3,7 @@ import {
   buildEnqueueAnswer,
   checkCopies,
   checkDelays,
+  checkLanes,
   checkLimits,
   type Routing,
   splitByDurability,
@@ -72,7 +73,9 @@ const enqueueOrStore = async (context: RoutingContext, call: EnqueueCall): Promi
       }
     }
     if (isRefusal(routing)) return (xid && (await fenceCall(context, session))) ?? routing;
-    const answer = checkDelays(routing) ?? (await enqueueRouted(context, call, routing, callId));
+    const isDirect = call.request.kind === "enqueue" && executingCommand === undefined;
+    const invalid = checkDelays(routing) ?? (isDirect ? checkLanes(routing) : undefined);
+    const answer = invalid ?? (await enqueueRouted(context, call, routing, callId));
     if (answer === "gone" || answer === "repeated") continue;
     if (!isRefusal(answer)) return answer;
     if (attempt === 0 && xid === undefined && mayBeStale.includes(answer.refusal)) continue;
@@ -85,7 +88,7 @@ const enqueueOrStore = async (context: RoutingContext, call: EnqueueCall): Promi
 /** Refusals that the session's pending commands may still prevent, by a declaration or a binding. */
 const pendingMayChange: readonly RefusalCode[] = ["not-found", "no-route"];
 
-/** Refusals that the cached settings of an earlier queue may have caused: its limits, or its retention. */
+/** Refusals that the cached settings of an earlier queue may have caused: its limits, its retention, or its lanes. */
 const mayBeStale: readonly RefusalCode[] = ["resource-limit-exceeded", "invalid-argument"];
 
 const findTargets = async (

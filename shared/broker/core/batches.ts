@@ -1,5 +1,6 @@
 import { randomBytes } from "node:crypto";
 import type { EnqueuedCopy } from "../../domain/enqueue.ts";
+import { DEFAULT_LANE, laneOfMessage, laneOfPartition, type Priorities, sortedByLane } from "../../domain/lanes.ts";
 import { INLINE_RECORD_BYTES, MESSAGES_PER_BATCH } from "../../domain/limits.ts";
 import { groupOf, type Message, type Properties } from "../../domain/message.ts";
 import { type BatchKey, type MessageBatch, type Payload, visibleAfter } from "../../domain/message-batch.ts";
@@ -109,24 +110,32 @@ export const buildBatch = async (
   return createBatch(queue, key, stats, base, await storeChunks(context, batchId(key), encoded, ttlSeconds), nowMs);
 };
 
+interface BuildOptions {
+  readonly enqueuedAtMs?: number;
+  readonly spareRecords?: number;
+  readonly isOneLane?: boolean;
+}
+
 /**
- * Allocates positions and builds the batches for the messages, in their order. The group of a message selects its partition;
- * `slot` selects that of the others. Returns undefined if the queue was deleted. `spareRecords`: see `divideBatches`.
+ * Allocates positions and builds the batches for the messages, in the order of `sortedByLane`. In its lane, the group of a message
+ * selects its partition; `slot` selects that of the others. Returns undefined if the queue was deleted. `spareRecords`: see
+ * `divideBatches`. `isOneLane`: all messages go to the default lane.
  */
 export const buildBatches = async (
   context: Context,
   queue: Queue,
   slot: number,
   messages: readonly Message[],
-  { enqueuedAtMs, spareRecords = 0 }: { readonly enqueuedAtMs?: number; readonly spareRecords?: number } = {},
+  { enqueuedAtMs, spareRecords = 0, isOneLane = false }: BuildOptions = {},
 ): Promise<readonly MessageBatch[] | undefined> => {
-  const batches = divideBatches(splitIntoBatches(messages), spareRecords);
+  const lanes = isOneLane ? {} : queue.settings;
+  const batches = divideBatches(splitIntoBatches(lanes, messages), spareRecords);
   const places = await allocatePositions(
     context,
     queue,
     batches.map((own) => {
       const ownSlot = slotOfGroup(groupIn(own).group) ?? slot;
-      return { slot: ownSlot, partition: partitionFor(queue, ownSlot), messages: own.length };
+      return { slot: ownSlot, partition: partitionFor(queue, ownSlot, laneOfBatch(lanes, own)), messages: own.length };
     }),
   );
   const nowMs = enqueuedAtMs ?? context.now();
@@ -178,7 +187,10 @@ export const allocatePositions = async (
   }
   const current = await context.queues.findCurrent(context, name);
   if (current?.generation !== generation) return undefined;
-  const moved = wanted.map((one) => ({ ...one, partition: partitionFor(current, one.slot) }));
+  const moved = wanted.map((one) => ({
+    ...one,
+    partition: partitionFor(current, one.slot, laneOfPartition(one.partition)),
+  }));
   const hasGrown = moved.some(({ partition }, i) => partition !== wanted[i]?.partition);
   return hasGrown ? allocatePositions(context, current, moved) : undefined;
 };
@@ -207,9 +219,18 @@ export const recordOvercount = async (
   }
 };
 
-/** Messages that follow each other share a batch, unless their groups differ. */
-export const splitIntoBatches = (messages: readonly Message[]): readonly (readonly Message[])[] =>
-  splitWhile(messages, (own, next) => own.length < MESSAGES_PER_BATCH && groupOf(own[0]) === groupOf(next));
+/** Messages that follow each other in their lane share a batch, unless their groups differ. */
+export const splitIntoBatches = (settings: Priorities, messages: readonly Message[]): readonly (readonly Message[])[] =>
+  splitWhile(
+    sortedByLane(settings, messages),
+    (own, next) =>
+      own.length < MESSAGES_PER_BATCH &&
+      groupOf(own[0]) === groupOf(next) &&
+      laneOfBatch(settings, own) === laneOfMessage(settings, next),
+  );
+
+export const laneOfBatch = (settings: Priorities, [first]: readonly Message[]): number =>
+  first === undefined ? DEFAULT_LANE : laneOfMessage(settings, first);
 
 /** The id and the sequence of each added message. `copies` have generated ids: callers may have given others. */
 export const withGivenIds = <C extends EnqueuedCopy>(

@@ -181,13 +181,13 @@ export const moveMessages = async (
   target: Queue,
   messages: readonly Message[],
 ): Promise<UpdateResult | "conflict"> => {
-  // Messages of one partition stay in one partition, and so in order.
+  // Messages of one partition stay in one partition of their lane, and so in order.
   const slot = fnv1a(partitionName(before.key));
-  const [batch] = (await buildBatches(context, target, slot, messages)) ?? [];
-  if (batch === undefined) return "conflict";
+  const batches = await buildBatches(context, target, slot, messages);
+  if (batches === undefined) return "conflict";
   await counter.use(counted);
   const write = writeBatch(before, after);
-  const commit = await commitAdded(context, [batch], evicted, [
+  const commit = await commitAdded(context, batches, evicted, [
     write,
     ...updateCapacity(queue, releasedCapacity(before, newlySettled(before, after))),
     ...updateCapacity(target, addedCapacity(messages), freedBy(evicted)),
@@ -216,7 +216,9 @@ const fitIntoTarget = async (
       ...(maxMessages !== null && { messages: maxMessages }),
       ...(maxBytes !== null && { bytes: maxBytes }),
     }).toReversed();
-    const evicted = await dropOldest(context, target, addedCapacity(newest), RECORDS_PER_COMMIT - RECORDS_OF_A_MOVE);
+    const furtherLanes = (target.settings.priorities ?? 1) - 1;
+    const records = RECORDS_PER_COMMIT - RECORDS_OF_A_MOVE - furtherLanes;
+    const evicted = await dropOldest(context, target, addedCapacity(newest), records);
     if (evicted !== undefined) return { fitting: newest, evicted };
   }
   return { fitting: await findFitting(context, target, deadLetters), evicted: [] };

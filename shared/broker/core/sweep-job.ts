@@ -2,12 +2,16 @@
 import { DELETED_QUEUE_SWEEP_MS, SWEEP_BUDGET } from "../../domain/limits.ts";
 import {
   isLimited,
+  type Lane,
+  laneOf,
+  lanesOf,
   layoutsOf,
   type PartitionRef,
   partitionsOf,
   type Queue,
   type QueueSettings,
   queueId,
+  withGrowth,
 } from "../../domain/queue.ts";
 import { text } from "../../records/item-reader.ts";
 import {
@@ -64,7 +68,9 @@ const sweepLive = async (
   const { name, generation } = partitionNamed(text(counter, "sk"));
   const queue = await context.queues.find(context, name);
   if (queue?.generation !== generation) return undefined;
-  if (isRecovered && hasEarlierPartitions(queue)) await findEmptied(context, name);
+  for (const lane of lanesOf(queue)) {
+    if (isRecovered && hasEarlierPartitions(lane)) await findEmptied(context, name, lane.id);
+  }
   return needsSweep(queue.settings) ? sweepPart(context, queue, budget) : undefined;
 };
 
@@ -92,18 +98,19 @@ const sweepPart = async (context: Context, queue: Queue, budget: Budget): Promis
 };
 
 /**
- * Finds the permanently empty partitions of a queue that has grown, so that consumers no longer search them. Call this only when
+ * Finds the permanently empty partitions of a lane that has grown, so that consumers no longer search them. Call this only when
  * all decided branches are applied: they may enqueue at positions that were allocated before the queue grew.
  */
-const findEmptied = async (context: Context, name: string): Promise<void> => {
+const findEmptied = async (context: Context, name: string, id: number): Promise<void> => {
   const item = await context.store.read(settingsKey(name));
   const queue = item && readQueue(name, item);
-  if (item === undefined || queue?.growth === undefined) return;
+  if (item === undefined || queue === undefined) return;
+  const lane = laneOf(queue, id);
+  const { growth } = lane;
   // Until then, a call that began before the growth may still store a message there.
-  if (context.now() < queue.growth.atMs + DELETED_QUEUE_SWEEP_MS) return;
-  const { growth } = queue;
+  if (growth === undefined || context.now() < growth.atMs + DELETED_QUEUE_SWEEP_MS) return;
   let { emptied } = growth;
-  for (const partitions of layoutsOf(queue).slice(emptied, -1)) {
+  for (const partitions of layoutsOf(queue, lane).slice(emptied, -1)) {
     const pages = await Promise.all(
       partitions.map((partition) => context.store.query({ pk: batchPk(partition), from: batchSk(0), limit: 1 })),
     );
@@ -111,10 +118,10 @@ const findEmptied = async (context: Context, name: string): Promise<void> => {
     emptied += 1;
   }
   if (emptied === growth.emptied) return;
-  await context.store.commit([replaceSettings({ ...queue, growth: { ...growth, emptied } }, versionOf(item))]);
+  await context.store.commit([replaceSettings(withGrowth(queue, lane, { ...growth, emptied }), versionOf(item))]);
 };
 
-const hasEarlierPartitions = ({ growth }: Queue): boolean =>
+const hasEarlierPartitions = ({ growth }: Lane): boolean =>
   growth !== undefined && growth.emptied < growth.earlier.length;
 
 /**

@@ -1,5 +1,6 @@
 import { randomInt } from "node:crypto";
 import type { EnqueueAnswer, QueueResult, QueueTarget } from "../../domain/enqueue.ts";
+import { sortedByLane } from "../../domain/lanes.ts";
 import { RECORDS_PER_COMMIT, WRITES_PER_TRANSACTION } from "../../domain/limits.ts";
 import type { Message } from "../../domain/message.ts";
 import { type MessageBatch, messageIdOf } from "../../domain/message-batch.ts";
@@ -120,7 +121,7 @@ const EXTRA_RECORDS = 3;
 /** The records of one queue in the transaction: batches, deduplication ids, capacity. */
 const recordsOf = (queue: Queue, added: readonly Message[]): number => {
   const ids = added.filter(({ properties }) => properties.deduplicationId !== undefined).length;
-  return splitIntoBatches(added).length + ids + (isLimited(queue.settings) ? 1 : 0);
+  return splitIntoBatches(queue.settings, added).length + ids + (isLimited(queue.settings) ? 1 : 0);
 };
 
 const evictOrSweep = async (
@@ -174,7 +175,7 @@ const buildFor = async (
       sequence: wireSequence(queue, key, index),
     })),
   );
-  return { ...admitted, batches, enqueued: withGivenIds(added, copies) };
+  return { ...admitted, batches, enqueued: withGivenIds(sortedByLane(queue.settings, added), copies) };
 };
 
 const writesOf = (built: BuiltEnqueue, nowMs: number): readonly Write[] => [

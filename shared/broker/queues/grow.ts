@@ -1,14 +1,14 @@
-import { isLimited, layoutsOf, mostPartitions, type PartitionRef, queueId } from "../../domain/queue.ts";
-import { counterKey, partitionAt, settingsKey } from "../../records/keys.ts";
 import {
-  changeCountOf,
-  type Load,
-  readLoad,
-  readQueue,
-  recordLoad,
-  updateSettings,
-  versionOf,
-} from "../../records/queue.ts";
+  isLimited,
+  lanesOf,
+  layoutsOf,
+  mostPartitions,
+  type PartitionRef,
+  type QueueRef,
+  queueId,
+} from "../../domain/queue.ts";
+import { counterKey, partitionAt, settingsKey } from "../../records/keys.ts";
+import { changeCountOf, growLane, type Load, readLoad, readQueue, recordLoad, versionOf } from "../../records/queue.ts";
 import type { Key } from "../../records/write.ts";
 import { Unavailable } from "../../store/port.ts";
 import { logProblem } from "../../telemetry/log.ts";
@@ -37,50 +37,64 @@ export class QueueGrower {
   async grow(context: Context, throttled: readonly Key[]): Promise<void> {
     const partitions = throttled.flatMap((key) => partitionAt(key) ?? []);
     for (const [id, own] of Map.groupBy(partitions, queueId)) {
-      // Newer partitions have higher numbers.
-      const partition = own.reduce((newest, each) => (each.partition > newest.partition ? each : newest));
+      const [queue] = own;
+      if (queue === undefined) continue;
       const nowMs = context.now();
       if (nowMs < (this.#checkedAtMs.get(id) ?? 0) + CHECK_MS) continue;
       this.#checkedAtMs.set(id, nowMs);
       try {
-        await growIfBusy(context, partition);
+        await growIfBusy(context, queue, own);
       } catch (error) {
         // The next throttled call tries again. The function that lists queues has no permission to write.
         const isExpected = error instanceof Unavailable || (error as Error).name === "AccessDeniedException";
-        if (!isExpected) logProblem("a queue could not grow", { queue: partition.name }, error);
+        if (!isExpected) logProblem("a queue could not grow", { queue: queue.name }, error);
       }
     }
   }
 }
 
-const growIfBusy = async (context: Context, throttled: PartitionRef): Promise<void> => {
-  const item = await context.store.read(settingsKey(throttled.name));
-  const queue = item && readQueue(throttled.name, item);
-  if (item === undefined || queue?.generation !== throttled.generation) return;
-  const partitions = Math.min(GROWTH_FACTOR * queue.settings.partitions, mostPartitions(queue));
+const growIfBusy = async (
+  context: Context,
+  { name, generation }: QueueRef,
+  throttled: readonly PartitionRef[],
+): Promise<void> => {
+  const item = await context.store.read(settingsKey(name));
+  const queue = item && readQueue(name, item);
   // All messages of a queue with limits change its capacity, in one record.
-  if (isLimited(queue.settings) || partitions === queue.settings.partitions) return;
-  const newest = layoutsOf(queue).at(-1) ?? [];
-  // New partitions don't help consumers that empty old ones.
-  if (!newest.some(({ partition }) => partition === throttled.partition)) return;
+  if (item === undefined || queue?.generation !== generation || isLimited(queue.settings)) return;
+  const lanes = lanesOf(queue).map((lane) => ({
+    ...lane,
+    // New partitions don't help consumers that empty old ones.
+    newest: layoutsOf(queue, lane).at(-1) ?? [],
+    wanted: Math.min(GROWTH_FACTOR * lane.partitions, mostPartitions(queue, lane.id)),
+  }));
+  const isThrottled = ({ partition }: PartitionRef): boolean => throttled.some((one) => one.partition === partition);
+  const candidates = lanes.filter(({ partitions, wanted, newest }) => wanted > partitions && newest.some(isThrottled));
+  if (candidates.length === 0) return;
   const before = readLoad(item);
   const nowMs = context.now();
   if (before !== undefined && nowMs < before.atMs + MIN_LOAD_MS) return;
-  const counters = await context.store.readAll(newest.map(counterKey), "eventual");
-  const changes = counters.map((counter) => changeCountOf(counter ?? { next: 0 }));
-  const load = { atMs: nowMs, changes };
-  if (before === undefined || !isBusy(before, load)) {
+  // One record has the load of all lanes, so that lanes which are throttled in turn don't replace each other's.
+  const measured = lanes.flatMap(({ newest }) => newest);
+  const counters = await context.store.readAll(measured.map(counterKey), "eventual");
+  const load = { atMs: nowMs, changes: counters.map((counter) => changeCountOf(counter ?? { next: 0 })) };
+  const busy = before === undefined ? [] : busyAmong(measured, before, load);
+  // At least half of its partitions are busy. Otherwise few sessions cause the load, and each of them uses one partition.
+  const lane = candidates.find(({ newest }) => 2 * newest.filter((one) => busy.includes(one)).length >= newest.length);
+  if (lane === undefined) {
     await context.store.commit([recordLoad(queue, load)]);
     return;
   }
-  await context.store.commit(updateSettings(queue, versionOf(item), { ...queue.settings, partitions }, nowMs));
-  context.queues.forget(queue.name);
+  await context.store.commit(growLane(queue, versionOf(item), lane.id, lane.wanted, nowMs));
+  context.queues.forget(name);
 };
 
-/** At least half of the partitions are busy. Otherwise few sessions cause the load, and each of them uses one partition. */
-const isBusy = (before: Load, { atMs, changes }: Load): boolean => {
+const busyAmong = (
+  measured: readonly PartitionRef[],
+  before: Load,
+  { atMs, changes }: Load,
+): readonly PartitionRef[] => {
   const elapsedMs = atMs - before.atMs;
-  if (elapsedMs > MAX_LOAD_MS || before.changes.length !== changes.length) return false;
-  const busy = changes.filter((count, i) => (count - (before.changes[i] ?? 0)) * 1000 >= BUSY_CHANGES * elapsedMs);
-  return 2 * busy.length >= changes.length;
+  if (elapsedMs > MAX_LOAD_MS || before.changes.length !== changes.length) return [];
+  return measured.filter((_, i) => ((changes[i] ?? 0) - (before.changes[i] ?? 0)) * 1000 >= BUSY_CHANGES * elapsedMs);
 };

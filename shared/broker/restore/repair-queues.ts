@@ -1,4 +1,16 @@
-import { defaultSettings, grownTo, isLimited, type PartitionRef, type Queue, queueId } from "../../domain/queue.ts";
+import { laneOfPartition } from "../../domain/lanes.ts";
+import { PARTITIONS } from "../../domain/limits.ts";
+import {
+  defaultSettings,
+  grownTo,
+  isLimited,
+  lanesOf,
+  type PartitionRef,
+  partitionsOf,
+  type Queue,
+  queueId,
+  withGrowth,
+} from "../../domain/queue.ts";
 import { capacityKey, counterKey, deletedQueuePk, keyOf, partitionNamed } from "../../records/keys.ts";
 import {
   createQueue,
@@ -55,13 +67,13 @@ export const repairQueues = async (context: Context, survey: QueueSurvey): Promi
     const hasCapacity = !isLimited(queue.settings) || survey.capacities.has(capacityKey(queue).sk);
     if (counters.some(({ item }) => !isLive(item)) || survey.deleted.has(queueId(queue))) {
       await commitEach(context, deleteQueue(queue, version, nowMs));
-    } else if (queue.growth !== undefined || counters.some(({ item }) => isClosedByGrowth(item))) {
+    } else if (lanesOf(queue).some(({ growth }) => growth) || counters.some(({ item }) => isClosedByGrowth(item))) {
       await commitEach(context, [
         replaceSettings(queue, version),
         ...createQueue(queue, nowMs),
         ...repairPartitions(queue),
       ]);
-    } else if (counters.length < queue.settings.partitions || !hasCapacity) {
+    } else if (counters.length < partitionsOf(queue).length || !hasCapacity) {
       await commitEach(context, createQueue(queue, nowMs));
     }
   }
@@ -69,8 +81,9 @@ export const repairQueues = async (context: Context, survey: QueueSurvey): Promi
   for (const [id, counters] of countersByQueue) {
     const [{ name, generation } = { name: "", generation: "" }] = counters;
     if (survey.deleted.has(id) || survey.live.get(name)?.generation === generation) continue;
-    const declared = counters.filter(({ partition }) => grownTo(partition) === 0).length;
-    const settings = { ...defaultSettings, partitions: Math.max(1, declared) };
+    const declared = counters.filter(({ partition }) => partition < PARTITIONS).length;
+    const priorities = 1 + Math.max(...counters.map(({ partition }) => laneOfPartition(partition)));
+    const settings = { ...defaultSettings, partitions: Math.max(1, declared), ...(priorities > 1 && { priorities }) };
     const queue = withGrownPartitions({ name, generation, settings }, counters, nowMs);
     // The store's record has taken over the counts.
     if (counters.some(({ item }) => item.sealed === true)) {
@@ -97,19 +110,16 @@ export const repairQueues = async (context: Context, survey: QueueSurvey): Promi
  * The queue with all growths that its counters show. Consumers look at all of its partitions again: the backup may have
  * messages that were removed before the queue's settings were written.
  */
-const withGrownPartitions = (queue: Queue, counters: readonly Counter[], nowMs: number): Queue => {
-  const earlier = [...(queue.growth?.earlier ?? []), queue.settings.partitions];
-  const all = [...new Set([...earlier, ...counters.map(({ partition }) => grownTo(partition))])]
-    .filter((count) => count > 0)
-    .toSorted((a, b) => a - b);
-  const newest = all.at(-1);
-  if (all.length === 1 || newest === undefined) return queue;
-  return {
-    ...queue,
-    settings: { ...queue.settings, partitions: newest },
-    growth: { earlier: all.slice(0, -1), emptied: 0, atMs: nowMs },
-  };
-};
+const withGrownPartitions = (stored: Queue, counters: readonly Counter[], nowMs: number): Queue =>
+  lanesOf(stored).reduce((queue, { id, partitions, growth }) => {
+    const shown = counters.flatMap(({ partition }) => (laneOfPartition(partition) === id ? grownTo(partition) : []));
+    const all = [...new Set([...(growth?.earlier ?? []), partitions, ...shown])]
+      .filter((count) => count > 0)
+      .toSorted((a, b) => a - b);
+    const newest = all.at(-1);
+    if (all.length === 1 || newest === undefined) return queue;
+    return withGrowth(queue, { id, partitions: newest }, { earlier: all.slice(0, -1), emptied: 0, atMs: nowMs });
+  }, stored);
 
 /** Each write has a condition that fails if its record is in the backup. */
 const commitEach = async (context: Context, writes: readonly Write[]): Promise<void> => {

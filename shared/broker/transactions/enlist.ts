@@ -9,6 +9,7 @@ import {
   type QueueTarget,
   type Routing,
 } from "../../domain/enqueue.ts";
+import { sortedByLane } from "../../domain/lanes.ts";
 import { BRANCH_OPERATIONS_BYTES, MESSAGES_PER_BRANCH, RECORDS_PER_COMMIT } from "../../domain/limits.ts";
 import type { Message } from "../../domain/message.ts";
 import {
@@ -36,7 +37,7 @@ import { operationBytes, operationValue } from "../../records/operation.ts";
 import { encodeMessage } from "../../records/payload.ts";
 import type { Write } from "../../records/write.ts";
 import { type Consistency, retryOnConflict, Unavailable } from "../../store/port.ts";
-import { messageStats, newMessageIdBase, splitIntoBatches, withGivenIds } from "../core/batches.ts";
+import { laneOfBatch, messageStats, newMessageIdBase, splitIntoBatches, withGivenIds } from "../core/batches.ts";
 import { type Context, findQueues } from "../core/context.ts";
 import { type Caller, findAnswer, rememberAnswer, type Submitted, withoutDuplicates } from "../core/idempotency.ts";
 import { mapConcurrently } from "../core/lists.ts";
@@ -291,7 +292,7 @@ export const listAdds = async (
   const duplicates = await findOriginals(context, target.queue, target.messages);
   const wanted = withoutDuplicates(target.messages, duplicates);
   const slot = slotOf(by?.name, randomInt(SLOTS));
-  const batches = divideBatches(splitIntoBatches(wanted).flatMap(withFewIds), spareRecords);
+  const batches = divideBatches(splitIntoBatches(target.queue.settings, wanted).flatMap(withFewIds), spareRecords);
   const adds = await mapConcurrently(batches, (own) => addFor(context, target.queue, xid, slot, own), ADDS_AT_ONCE);
   return { ...target, duplicates, wanted, adds };
 };
@@ -316,7 +317,7 @@ export const queueResult = (
       return { messageId: messageIdOf(add.messageIdBase, index), ...(sequence !== undefined && { sequence }) };
     }),
   );
-  return { queue, messages, enqueued: withGivenIds(wanted, copies), duplicates };
+  return { queue, messages, enqueued: withGivenIds(sortedByLane(queue.settings, wanted), copies), duplicates };
 };
 
 /** The operation for one batch. Its id stays the same when `enlist` tries again. */
@@ -335,7 +336,7 @@ const addFor = async (
     id,
     queue: queue.name,
     generation: queue.generation,
-    partition: partitionFor(queue, slot),
+    partition: partitionFor(queue, slot, laneOfBatch(queue.settings, messages)),
     slot,
     ...stats,
     messageIdBase: newMessageIdBase(),

@@ -150,11 +150,15 @@ const tooLargeForSteps = refuseFields({
 export const checkRecords = (targets: Routing["targets"], inSteps: boolean): Refusal | undefined => {
   if (inSteps) {
     const copies = targets.reduce((sum, { messages }) => sum + messages.length, 0);
-    const batches = targets.reduce((sum, { messages }) => sum + splitIntoBatches(messages).length, 0);
+    const batches = targets.reduce(
+      (sum, { queue, messages }) => sum + splitIntoBatches(queue.settings, messages).length,
+      0,
+    );
     return copies > MESSAGES_PER_BRANCH || batches > RECORDS_IN_STEPS ? tooLargeForSteps : undefined;
   }
-  const records = targets.reduce((sum, { messages }) => {
-    const batches = splitIntoBatches(messages.filter(({ properties }) => properties.deduplicationId === undefined));
+  const records = targets.reduce((sum, { queue, messages }) => {
+    const withoutIds = messages.filter(({ properties }) => properties.deduplicationId === undefined);
+    const batches = splitIntoBatches(queue.settings, withoutIds);
     return batches.length === 0 ? sum : sum + batches.length + 1;
   }, 0);
   return records > RECORDS_OF_OPERATIONS ? tooManyRecords : undefined;
@@ -162,9 +166,9 @@ export const checkRecords = (targets: Routing["targets"], inSteps: boolean): Ref
 
 /** What `recordsOf` counts for these messages if none is a duplicate, and no batch is divided. */
 const mostRecordsOf = ({ targets }: Routing): number =>
-  targets.reduce((sum, { messages }) => {
+  targets.reduce((sum, { queue, messages }) => {
     const ids = messages.filter(({ properties }) => properties.deduplicationId !== undefined);
-    return sum + splitIntoBatches(messages).length + ids.length + 1;
+    return sum + splitIntoBatches(queue.settings, messages).length + ids.length + 1;
   }, 0);
 
 const planWork = async (

@@ -1,6 +1,7 @@
 /** The writes that apply or undo the operations of a branch. Pure: everything that they depend on is in `ApplyInput`. */
 
 import type { BranchOutcome } from "../../domain/branch.ts";
+import { laneOfPartition } from "../../domain/lanes.ts";
 import {
   type BatchKey,
   type MessageBatch,
@@ -100,18 +101,21 @@ export const placeAdds = <Some extends Operation>(
   const partitionsAt = new Map(
     Object.keys(positions).map((name) => {
       const ref = partitionNamed(name);
-      return [queueId(ref), grownTo(ref.partition)];
+      return [laneName(ref), grownTo(ref.partition)];
     }),
   );
   return operations.map((operation) => {
     if (operation.kind === "remove" || positions[partitionName(partitionOfAdd(operation))] !== undefined)
       return operation;
-    const partitions = partitionsAt.get(queueId(partitionOfAdd(operation))) ?? 0;
+    const partitions = partitionsAt.get(laneName(partitionOfAdd(operation))) ?? 0;
+    const lane = laneOfPartition(operation.partition);
     return partitions === 0
       ? operation
-      : { ...operation, partition: partitionAfterGrowth(partitions, slotOfAdd(operation)) };
+      : { ...operation, partition: partitionAfterGrowth(partitions, slotOfAdd(operation), lane) };
   });
 };
+
+const laneName = (ref: PartitionRef): string => `${queueId(ref)}#${laneOfPartition(ref.partition)}`;
 
 /** Whether the queue of a placed add was not deleted before its position was allocated. */
 export const hasPosition = (add: Add, positions: Readonly<Record<string, number>>): boolean =>

@@ -1,0 +1,56 @@
+/**
+ * A queue with `priorities` has so many lanes. Each lane has partitions of its own, and consumers search the lanes from the highest
+ * to the lowest. A queue without `priorities` has only the default lane.
+ */
+import type { Message } from "./message.ts";
+import type { OptionalSettings } from "./optional-settings.ts";
+
+/** Of a message that has none, as in JMS. */
+const DEFAULT_PRIORITY = 4;
+
+/** The lane of the default priority, and of all messages with a group. */
+export const DEFAULT_LANE = 0;
+
+/**
+ * By the number of lanes: the lane of each priority from 0 to 9. Partition numbers contain these ids, so they must never change.
+ * They are no ranks, because the default lane must be 0 in every queue.
+ */
+const LANE_OF_PRIORITY: Readonly<Record<number, readonly number[]>> = {
+  2: [0, 0, 0, 0, 0, 1, 1, 1, 1, 1],
+  3: [2, 2, 2, 2, 0, 0, 0, 1, 1, 1],
+  4: [2, 2, 2, 0, 0, 1, 1, 1, 3, 3],
+};
+
+export type Priorities = Pick<OptionalSettings, "priorities">;
+
+const lanesByPriority = ({ priorities = 1 }: Priorities): readonly number[] =>
+  LANE_OF_PRIORITY[priorities] ?? [DEFAULT_LANE];
+
+/** The highest lane first. */
+export const laneIdsOf = (settings: Priorities): readonly number[] => [
+  ...new Set(lanesByPriority(settings).toReversed()),
+];
+
+export const laneOfPriority = (settings: Priorities, priority = DEFAULT_PRIORITY): number =>
+  lanesByPriority(settings)[priority] ?? DEFAULT_LANE;
+
+/**
+ * The messages of a group must stay in order, so they share the default lane whatever their priorities. That includes dead letters,
+ * which a redrive returns to their group in the order of their queue.
+ */
+export const laneOfMessage = (settings: Priorities, { properties: { group, priority } }: Message): number =>
+  group === undefined ? laneOfPriority(settings, priority) : DEFAULT_LANE;
+
+/** Keeps the order within each lane. A record holds messages of one lane, so alternating priorities would need one each. */
+export const sortedByLane = (settings: Priorities, messages: readonly Message[]): readonly Message[] =>
+  settings.priorities === undefined
+    ? messages
+    : laneIdsOf(settings).flatMap((lane) => messages.filter((message) => laneOfMessage(settings, message) === lane));
+
+export const defaultLanePriorities = (settings: Priorities): readonly number[] =>
+  lanesByPriority(settings).flatMap((lane, priority) => (lane === DEFAULT_LANE ? priority : []));
+
+/** The partitions of a lane are numbered from its id times this number, which is above the number of any growth. */
+export const PARTITION_NUMBERS_OF_A_LANE = 10_000;
+
+export const laneOfPartition = (partition: number): number => Math.floor(partition / PARTITION_NUMBERS_OF_A_LANE);
