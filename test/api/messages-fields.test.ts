@@ -112,7 +112,7 @@ describe("the fields of a message", () => {
     expect(delivered).toHaveLength(2);
   });
 
-  it("priority is kept and changes no order", async () => {
+  it("priority is kept, and changes no order on a queue without priorities", async () => {
     await roundTrip(Array.from({ length: 10 }, (_, priority) => ({ body: `${priority}`, priority })));
   });
 

@@ -1,4 +1,6 @@
 import { expect, it } from "vitest";
+import { submitMessages } from "../../shared/broker/async/submit.ts";
+import { raiseLevel } from "../../shared/broker/core/level.ts";
 import { dispatch } from "../../shared/broker/push/dispatch.ts";
 import { Ownership } from "../../shared/broker/push/ownership.ts";
 import { AWAKE_MS } from "../../shared/broker/push/ring.ts";
@@ -6,7 +8,7 @@ import { changeQueue } from "../../shared/broker/queues/queues.ts";
 import type { Push } from "../../shared/domain/push.ts";
 import type { Targets } from "../../shared/transport/port.ts";
 import { answered } from "../support/branches.ts";
-import { bodiesOn, declared, freshName, put } from "../support/messages.ts";
+import { bodiesOn, declared, freshName, messageOf, put } from "../support/messages.ts";
 import { useTable } from "../support/table.ts";
 
 const table = useTable();
@@ -43,6 +45,21 @@ it("a frozen dispatcher does not take its queue back from the next one", async (
   await frozen?.renew(call, undefined);
   await next?.renew(call, undefined);
   expect([frozen?.isValid(call.now()), next?.isValid(call.now())]).toEqual([false, true]);
+});
+
+it("an urgent message is pushed as soon as the running call has ended", async () => {
+  await raiseLevel(open());
+  const queue = await declared(open(), { push, priorities: 2 });
+  await put(open(), queue, ["a", "b", "c"]);
+  const messages = [messageOf("urgent", { priority: 9 })];
+  const pushed: string[] = [];
+  await dispatchTo(queue.name, async (_, [delivered]) => {
+    if (pushed.push(String(delivered?.message.body)) === 1) {
+      answered(await submitMessages(table.call(), { request: { kind: "enqueue", queue: queue.name }, messages }));
+    }
+    return [{ kind: "accepted" }];
+  });
+  expect(pushed).toEqual(["a", "urgent", "b", "c"]);
 });
 
 it("a target gets a message only when the replicas have its lease", async () => {

@@ -3,6 +3,20 @@ import type { Bug } from "../bug.ts";
 /** Queues, leases and groups. */
 export const messages: readonly Bug[] = [
   {
+    name: "group-follows-priority",
+    rule: "The messages of a group share the default lane.",
+    file: "shared/domain/lanes.ts",
+    find: "group === undefined ? laneOfPriority(settings, priority) : DEFAULT_LANE",
+    replace: "laneOfPriority(settings, priority)",
+  },
+  {
+    name: "move-stores-one-lane",
+    rule: "A move of dead letters stores the batches of all lanes.",
+    file: "shared/broker/core/dead-letters.ts",
+    find: "commitAdded(context, batches, evicted",
+    replace: "commitAdded(context, batches.slice(0, 1), evicted",
+  },
+  {
     name: "batch-replaced-unconditionally",
     rule: "An acquire requires the version of the batch that it read.",
     file: "shared/records/batch.ts",

@@ -1,4 +1,5 @@
 import { expect, test } from "vitest";
+import { raiseLevel } from "../../../shared/broker/core/level.ts";
 import { useCluster } from "../../support/cluster.ts";
 import {
   browseAll,
@@ -13,6 +14,7 @@ import {
 } from "../../support/moves.ts";
 import { newXid } from "../../support/names.ts";
 import { idsOf } from "../../support/outcomes.ts";
+import { withPriorities } from "../../support/priorities.ts";
 
 const { service, cluster } = useCluster();
 
@@ -74,4 +76,26 @@ test("a promoted replica has the reasons of failures, and the delays that were e
     { body: "streamed", lastFailure: { reason: "after the join" } },
   ]);
   expect(await after.client.stats(queue)).toMatchObject({ retrying: "1" });
+});
+
+test("a promoted replica has the lanes of a queue, and takes new messages behind those of each lane", async () => {
+  const { replicas, join, promote } = await cluster(1);
+  const [replica] = replicas;
+  if (replica === undefined) throw new Error("there is no replica");
+  await raiseLevel({ store: service.store(), now: service.now });
+  const before = await service.process("with lanes");
+  const queue = await newQueue(before.client, [], withPriorities(3));
+  const sent = (word: string) => [0, 9].map((priority) => ({ body: `${priority} ${word}`, priority }));
+  expectOk(await before.client.enqueue(queue, sent("copied")), 201);
+  replica.start();
+  await join(replica);
+  expectOk(await before.client.enqueue(queue, sent("streamed")), 201);
+  await replica.stop();
+
+  await promote(replica);
+  await before.restart(replica.table);
+  expectOk(await before.client.enqueue(queue, sent("new")), 201);
+  expect((await take(before.client, queue, 6)).map(({ body }) => body).join()).toBe(
+    "9 copied,9 streamed,9 new,0 copied,0 streamed,0 new",
+  );
 });

@@ -3,6 +3,7 @@ import { executeCommand } from "../../../shared/broker/async/execute.ts";
 import { storeCommand } from "../../../shared/broker/async/store-command.ts";
 import { submitMessages } from "../../../shared/broker/async/submit.ts";
 import { isBound } from "../../../shared/broker/core/bindings.ts";
+import { raiseLevel } from "../../../shared/broker/core/level.ts";
 import { bind, declareExchange, deleteExchange, unbind } from "../../../shared/broker/exchanges/exchanges.ts";
 import type { RoutingContext } from "../../../shared/broker/exchanges/router.ts";
 import { acquire } from "../../../shared/broker/queues/acquire.ts";
@@ -15,6 +16,7 @@ import { defaultSettings } from "../../../shared/domain/queue.ts";
 import { isRefusal } from "../../../shared/domain/refusal.ts";
 import { readCommand } from "../../../shared/records/command.ts";
 import { commandPrefix } from "../../../shared/records/keys.ts";
+import { growLane } from "../../../shared/records/queue.ts";
 import { answered, attachedSession } from "../../support/branches.ts";
 import { bodiesOn, declared, messageOf, put, take } from "../../support/messages.ts";
 import { MemoryStore } from "../replicas/memory-store.ts";
@@ -64,6 +66,34 @@ describe("A table restored from a backup taken during", () => {
       expect(found.stats, half.changes.join(", ")).toMatchObject({ available: "2", enqueued: "2" });
       const delivered = answered(await acquire(call, { ...everything, queue: "growing" }));
       expect(delivered.map(({ message }) => String(message.body)).toSorted()).toEqual(["after", "before"]);
+    }
+  });
+
+  it("the declaration of priorities and the growth of a lane has its urgent message, and a place for more", async () => {
+    const store = new MemoryStore();
+    await raiseLevel(callOn(store));
+    const urgent = (call: RoutingContext, body: string) =>
+      submitMessages(call, {
+        request: { kind: "enqueue", queue: "lanes" },
+        messages: [messageOf(body, { priority: 9 })],
+      });
+    const halves = await halvesOf(store, async () => {
+      const queue = await declared(callOn(store), { priorities: 2 }, "lanes");
+      await store.commit(growLane(queue, 1, 1, 2, Date.now()));
+      answered(await urgent(callOn(store), "before"));
+    });
+    // The counter of the message shows its lane and the growth, even if the backup has no other record of the queue.
+    const isKept = ({ changes }: (typeof halves)[number]) => changes.some((change) => change.includes(" M#"));
+    const isCounted = ({ changes }: (typeof halves)[number]) => changes.some((change) => /#1012\d \(2 of/.test(change));
+    expect(halves.filter(isCounted).filter(isKept)).not.toEqual([]);
+    for (const half of halves.filter(isCounted)) {
+      const { call } = await repairedCall(half.store);
+      answered(await enqueueOne(call, "lanes"));
+      answered(await urgent(call, "urgent"));
+      const delivered = answered(await acquire(call, { ...everything, queue: "lanes" }));
+      const bodies = delivered.map(({ message }) => String(message.body));
+      expect(bodies.pop(), half.changes.join(", ")).toBe("after");
+      expect(bodies.toSorted(), half.changes.join(", ")).toEqual(isKept(half) ? ["before", "urgent"] : ["urgent"]);
     }
   });
 

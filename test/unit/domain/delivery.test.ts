@@ -77,7 +77,7 @@ describe("a delivery id", () => {
       `${id} `,
       "",
       idOf(`x${text}`),
-      idOf(`1000${text}`),
+      idOf(`10000${text}`),
       idOf(`${text}\nx`),
     ];
     expect(others.map(parseDelivery)).toEqual(others.map(() => undefined));

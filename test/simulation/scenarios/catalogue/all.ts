@@ -4,6 +4,7 @@ import { ofCommands } from "./commands.ts";
 import { ofDeliveries } from "./deliveries.ts";
 import { ofFences } from "./fences.ts";
 import { ofOneCall } from "./one-call.ts";
+import { ofPriorities } from "./priorities.ts";
 import { ofQueues } from "./queues.ts";
 import { ofRecovery } from "./recovery.ts";
 import { ofRetries } from "./retries.ts";
@@ -15,6 +16,7 @@ export const catalogue: readonly Scenario[] = [
   ...ofQueues,
   ...ofSending,
   ...ofDeliveries,
+  ...ofPriorities,
   ...ofSessions,
   ...ofBranches,
   ...ofOneCall,
