@@ -1,4 +1,5 @@
 import { randomUUID } from "node:crypto";
+import { InvalidArgumentError } from "commander";
 import type { Enqueued, MessageInput } from "../../client/src/api.ts";
 import { MESSAGE_BYTES } from "../../shared/domain/limits.ts";
 import { type CairnCommand, repeated, secondsOf } from "../command.ts";
@@ -11,7 +12,7 @@ import { bodyOf } from "./body.ts";
 import { pairsOf } from "./pairs.ts";
 
 interface Options
-  extends Pick<MessageInput, "contentType" | "group" | "deduplicationId" | "correlationId" | "replyTo"> {
+  extends Pick<MessageInput, "contentType" | "group" | "priority" | "deduplicationId" | "correlationId" | "replyTo"> {
   readonly id?: string;
   readonly header?: readonly string[];
   readonly delay?: number;
@@ -51,12 +52,18 @@ const withMessageOptions = (command: CairnCommand): CairnCommand =>
     .option("--content-type <TYPE>", "default: JSON, text or bytes, whichever the body is")
     .option("--header <NAME=VALUE>", "a header with a text; repeatable", repeated)
     .option("--group <GROUP>", "messages of a group are handled in order, one at a time")
+    .option("--priority <0-9>", "on a queue with priorities, higher goes first; default: 4", priorityOf)
     .option("--delay <TIME>", "deliver it after this time, such as 30s or 2h", secondsOf)
     .option("--ttl <TIME>", "let it expire after this time", secondsOf)
     .option("--id <ID>", "its message id")
     .option("--deduplication-id <ID>", "don't store it if a recent message had this id")
     .option("--correlation-id <ID>", "the request that it belongs to")
     .option("--reply-to <QUEUE>", "where the consumer should answer");
+
+function priorityOf(text: string): number {
+  if (/^\d$/.test(text.trim())) return Number(text);
+  throw new InvalidArgumentError("It must be a whole number from 0 to 9.");
+}
 
 /** Not the client's `send`, which takes values: parsing the user's JSON would round its large numbers. */
 async function post({ cairn }: Service, path: string, body: object): Promise<Report> {
@@ -72,7 +79,7 @@ async function post({ cairn }: Service, path: string, body: object): Promise<Rep
 }
 
 async function messageOf(given: string | undefined, options: Options): Promise<object> {
-  const { contentType, group, deduplicationId, correlationId, replyTo, id, header, delay, ttl } = options;
+  const { contentType, group, priority, deduplicationId, correlationId, replyTo, id, header, delay, ttl } = options;
   const headers = header && pairsOf("--header", header);
   const bytes = given === undefined ? await readInput() : Buffer.from(given);
   const { warning, ...body } = bodyOf(bytes, contentType);
@@ -84,6 +91,7 @@ async function messageOf(given: string | undefined, options: Options): Promise<o
     ttlSeconds: ttl,
     headers,
     group,
+    priority,
     deduplicationId,
     correlationId,
     replyTo,

@@ -103,10 +103,12 @@ const rowsOf = (messages: readonly Message[], nowMs: number): readonly (readonly
   const isDead = messages.some(({ deadLetter }) => deadLetter !== undefined);
   const hasFailed = messages.some(({ lastFailure }) => lastFailure !== undefined);
   const hasState = messages.some(({ state }) => state !== undefined);
+  const hasPriority = messages.some(({ priority }) => priority !== undefined);
   const head = [
     "sequence",
     "id",
     "age",
+    ...(hasPriority ? ["priority"] : []),
     ...(hasState ? ["state"] : []),
     ...(isDead ? ["from", "why"] : []),
     ...(hasFailed ? ["last error"] : []),
@@ -118,6 +120,7 @@ const rowsOf = (messages: readonly Message[], nowMs: number): readonly (readonly
       message.sequence,
       oneLine(message.messageId, 40),
       age(message.enqueuedAt, nowMs),
+      ...(hasPriority ? [String(message.priority ?? "-")] : []),
       ...(hasState ? [messageState(message, nowMs)] : []),
       ...(isDead ? whyDead(message) : []),
       ...(hasFailed ? [message.lastFailure === undefined ? "-" : failureLine(message, 40)] : []),

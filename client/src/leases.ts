@@ -156,6 +156,7 @@ export class Leases<T = unknown> {
       ...(correlationId !== undefined && { correlationId }),
       ...(replyTo !== undefined && { replyTo }),
       ...(group !== undefined && { group }),
+      ...(form.priority !== undefined && { priority: form.priority }),
       ...(deadLetter !== undefined && { deadLetter }),
     };
   }

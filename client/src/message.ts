@@ -25,6 +25,8 @@ export interface Message<T = unknown> {
   readonly replyTo?: string;
   /** Messages of one group are handled one after the other. */
   readonly group?: string;
+  /** 0 to 9, if the sender gave one. */
+  readonly priority?: number;
   /** The number of deliveries so far, including this one. */
   readonly deliveryCount: number;
   readonly enqueuedAt: Date;

@@ -40,14 +40,19 @@ export const send = (queue: string): Action => ({
         Group (optional)
         <input name="group" />
       </label>
+      <label>
+        Priority (optional, 0 to 9; higher goes first on a queue with priorities)
+        <input name="priority" type="number" min={0} max={9} />
+      </label>
     </>
   ),
-  async *run(api, { body = "", contentType, headers, group }) {
+  async *run(api, { body = "", contentType, headers, group, priority }) {
     if (contentType) parsed(body, "The body is not JSON: correct it, or choose the format Text.");
     const message = {
       body,
       ...(contentType && { contentType }),
       ...(group && { group }),
+      ...(priority && { priority: Number(priority) }),
       ...(headers && { headers: headersOf(headers) }),
     };
     const { messages } = await api.call<Enqueued>("POST", `${queuePath(queue)}/messages`, { messages: [message] });

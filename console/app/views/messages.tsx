@@ -157,6 +157,11 @@ function Results({ listed, query }: Props): VNode {
                 `${bodyEncoding === "utf8" ? "" : "(binary) "}${oneLine(body.slice(0, 1_000), 80)}`,
               "wide code",
             ],
+            messages.some(({ priority }) => priority !== undefined) && [
+              "Priority",
+              ({ priority }) => String(priority ?? "–"),
+              "number",
+            ],
             Boolean(query.id ?? query.state) && ["State", (message) => messageState(message, nowMs())],
             messages.some(({ lastFailure }) => lastFailure) && [
               "Last error",

@@ -7,6 +7,7 @@ import { text } from "node:stream/consumers";
 import { afterAll, describe, expect, it } from "vitest";
 import { secondsOf } from "../../../cli/command.ts";
 import { bodiesOf, browseAll, countsOf, enqueueBodies, expectRefused, newQueue, take } from "../../support/moves.ts";
+import { withPriorities } from "../../support/priorities.ts";
 import { useService } from "../../support/service.ts";
 import { type Ran, script } from "./cairn.ts";
 
@@ -143,12 +144,19 @@ it("send sets a message's fields, and receive --json waits for it and prints the
   });
 });
 
+it("send sets a priority, and messages shows it", async () => {
+  const queue = await newQueue(c, ["plain"], withPriorities(2));
+  await output(`cairn send ${queue} urgent --priority 9`);
+  expect(await output(`cairn messages ${queue}`)).toMatch(/priority.*\n.* 9 +urgent\n.* - +plain\n/i);
+});
+
 it.each([
   ['cairn send Q {"a":1}', "begins like JSON"],
   ["cairn send Q", "there is no body"],
   ["yes | cairn send Q", "at most 1048576 bytes"],
   ["cairn send Q two words", "too many arguments"],
   ["cairn send Q a --header color", "NAME=VALUE"],
+  ["cairn send Q a --priority high", "from 0 to 9"],
   ["cairn receive Q --count 0", "whole number"],
   ["cairn receive Q/", "not the name of a queue"],
   ["cairn receive Q-other", "does not exist"],

@@ -254,6 +254,15 @@ it("shows markup in bodies, headers and reasons as text", async () => {
   await see(markup("reason"));
 });
 
+it("sends a message with a priority, and shows it", async () => {
+  const { c, url } = await stuckService();
+  await open(url, "queues/orders");
+  await act("Send a message", { Body: "1", Priority: "0" });
+  await see("Sent the message");
+  expect(await browseAll(c, "orders")).toMatchObject([{ body: "1", priority: 0 }]);
+  await page.getByRole("columnheader", { name: "Priority" }).waitFor();
+});
+
 it("asks before it deletes, works by keyboard, and offers no change if it is read-only", async () => {
   const { c, url } = await stuckService();
   const press = async (...keys: readonly string[]): Promise<void> => {
