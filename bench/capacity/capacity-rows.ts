@@ -2,11 +2,13 @@ import { branchRows } from "./branch-rows.ts";
 import { messageRows } from "./message-rows.ts";
 import { modeRows } from "./mode-rows.ts";
 import { oneCallRows } from "./one-call-rows.ts";
+import { priorityRows } from "./priority-rows.ts";
 import type { Figure, Row } from "./row.ts";
 import { sequenceRows } from "./sequence-rows.ts";
 
 export const capacityRows: readonly Row[] = [
   ...messageRows,
+  ...priorityRows,
   ...branchRows,
   ...oneCallRows,
   ...sequenceRows,

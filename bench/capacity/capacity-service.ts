@@ -45,6 +45,8 @@ export const startCapacityService = async (): Promise<CapacityService> => {
     const service = createService({
       ...onDynamodb(settings.tableName, engines.dynamodbEndpoint, client),
       ...onSqs(queues.commands.url, engines.sqsEndpoint),
+      // No older version uses the table, so a feature may raise its level.
+      isOnlyService: true,
     });
     const loadHandler = handlersOf({ service });
     const { steps, spent } = countTableCalls(client);

@@ -87,6 +87,8 @@ export class Cloud {
       store: () => new AwsStore(this.#records, this.table),
       commandQueue: () => this.#commands,
       dispatcher: { ring, check: async () => undefined },
+      // No older version uses the table, so a feature may raise its level.
+      isOnlyService: true,
     });
   }
 

@@ -25,6 +25,7 @@ export interface QueueSettings {
   readonly messageDurability?: "always" | "never";
   readonly strictOrder?: boolean;
   readonly maxMessages?: number;
+  readonly priorities?: number;
 }
 
 /** Throws if a call is refused or a delivery is not accepted. */
