@@ -128,7 +128,7 @@ export type Delivery = {
   readonly ttlSeconds?: number;
   readonly delaySeconds?: number;
   readonly group?: string;
-  /** Stored and delivered with the message. It has no effect on the order of delivery. */
+  /** On a queue with `priorities`, higher goes first, and a message without one has 4. On other queues it changes no order. */
   readonly priority?: number;
   readonly deduplicationId?: string;
   readonly deadLetter?: {
@@ -255,7 +255,7 @@ export type Message = {
   readonly ttlSeconds?: number;
   readonly delaySeconds?: number;
   readonly group?: string;
-  /** Stored and delivered with the message. It has no effect on the order of delivery. */
+  /** On a queue with `priorities`, higher goes first, and a message without one has 4. On other queues it changes no order. */
   readonly priority?: number;
   readonly deduplicationId?: string;
   readonly deadLetter?: {
@@ -564,7 +564,7 @@ export type MessageInput = {
   readonly ttlSeconds?: number;
   readonly delaySeconds?: number;
   readonly group?: string;
-  /** Stored and delivered with the message. It has no effect on the order of delivery. */
+  /** On a queue with `priorities`, higher goes first, and a message without one has 4. On other queues it changes no order. */
   readonly priority?: number;
   readonly deduplicationId?: string;
 };

@@ -19,7 +19,9 @@ const BODY_SHAPE = String.raw`must be a string: send JSON as text, as in {"body"
 
 export const priority = integer(0, 9)
   .optional()
-  .describe("Stored and delivered with the message. It has no effect on the order of delivery.");
+  .describe(
+    "On a queue with `priorities`, higher goes first, and a message without one has 4. On other queues it changes no order.",
+  );
 
 const messageBody = z.strictObject(
   {
