@@ -43,6 +43,12 @@ export const withoutUnused = <Settings extends OptionalSettings>(settings: Setti
 export const differingNames = (a: OptionalSettings, b: OptionalSettings): readonly (keyof OptionalSettings)[] =>
   optionalNames.filter((name) => settingText(a, name) !== settingText(b, name));
 
+/** Whether consumers may get the same messages at the same times. */
+export const samePace = (a: OptionalSettings, b: OptionalSettings): boolean =>
+  a.paused === b.paused &&
+  a.rateLimit?.messages === b.rateLimit?.messages &&
+  a.rateLimit?.seconds === b.rateLimit?.seconds;
+
 /** As JSON, with the fields of a rate limit in one order: the table keeps none. */
 export const settingText = (settings: OptionalSettings, name: keyof OptionalSettings): string =>
   JSON.stringify(settings[name] ?? unusedSettings[name] ?? null, ["messages", "seconds"]);

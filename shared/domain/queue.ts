@@ -189,6 +189,10 @@ export const hasHadPartitions = ({ settings, growth }: Queue, partitions: number
 export const sameSettings = (a: QueueSettings, b: QueueSettings): boolean =>
   settingNames.every((name) => a[name] === b[name]) && samePush(a.push, b.push) && differingNames(a, b).length === 0;
 
+/** The subscription, unless it or its queue is paused. */
+export const activePush = (queue: Queue | undefined): Push | undefined =>
+  queue?.settings.push?.paused === false && !queue.settings.paused ? queue.settings.push : undefined;
+
 /** Whether new messages still go to the same partitions. */
 export const samePartitions = (a: Queue, b: Queue): boolean =>
   a.generation === b.generation && lanesOf(a).every(({ id, partitions }) => laneOf(b, id).partitions === partitions);

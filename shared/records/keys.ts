@@ -4,6 +4,7 @@ import { SHARDS } from "../domain/limits.ts";
 import type { BatchKey } from "../domain/message-batch.ts";
 import { fnv1a } from "../domain/name.ts";
 import { grownTo, type PartitionRef, type QueueRef, queueId } from "../domain/queue.ts";
+import type { RateWindow } from "../domain/rate-limit.ts";
 import type { Xid } from "../domain/xid.ts";
 import type { Item, Key } from "./write.ts";
 
@@ -81,6 +82,10 @@ export const spanGroupsKey = (id: string): Key => keyAlone("SPAN", id);
 
 /** The group may contain any character, so it comes last. */
 export const groupKey = (queue: QueueRef, group: string): Key => keyAlone("GROUP", queueId(queue), group);
+
+/** Without the quota: a window continues when that is changed. */
+export const rateKey = (queue: QueueRef, { startMs, endMs }: RateWindow): Key =>
+  keyAlone("RATE", queueId(queue), String(startMs / 1000), String(endMs / 1000));
 
 export const failureKey = (batch: BatchKey, index: number): Key =>
   keyAlone("FAILURE", partitionName(batch), String(batch.position + index));

@@ -1,8 +1,9 @@
 import type { EffectiveState, MessageState } from "../../domain/message-batch.ts";
-import { type Queue, searchOrder } from "../../domain/queue.ts";
+import { activePush, type Queue, searchOrder } from "../../domain/queue.ts";
 import type { Context } from "../core/context.ts";
 import type { BatchPage, PartitionReader } from "../core/partition-reader.ts";
 import type { BatchWithStates } from "../core/sessions.ts";
+import { Allowance } from "../queues/allowance.ts";
 import { firstOfGroup } from "../queues/groups.ts";
 import { followsDelayed } from "../queues/lease.ts";
 import { MIN_FIRST_BATCHES, readFront } from "../queues/pick-list.ts";
@@ -21,8 +22,10 @@ const NEVER = Number.POSITIVE_INFINITY;
  */
 export const nextDue = async (context: Context, name: string): Promise<number | undefined> => {
   const queue = await context.queues.findCurrent(context, name);
-  if (queue?.settings.push?.paused !== false) return undefined;
-  const dueMs = await earliestIn(context, queue);
+  if (queue === undefined || activePush(queue) === undefined) return undefined;
+  const { closedUntilMs } = await Allowance.of(context, queue);
+  if (closedUntilMs > context.now() + TICK_MS) return undefined;
+  const dueMs = Math.max(closedUntilMs, await earliestIn(context, queue));
   return dueMs <= context.now() + TICK_MS ? dueMs : undefined;
 };
 

@@ -2,6 +2,7 @@ import { setTimeout as sleep } from "node:timers/promises";
 import type { Delivered } from "../../domain/delivery.ts";
 import { PUSH_RUNNING_BYTES } from "../../domain/limits.ts";
 import { leaseSecondsOf, messagesPerCall, type Push, samePush } from "../../domain/push.ts";
+import { activePush } from "../../domain/queue.ts";
 import { ignoreUnavailable, isRefusal } from "../../domain/refusal.ts";
 import { logProblem } from "../../telemetry/log.ts";
 import type { Targets, Waiter, WakeUps } from "../../transport/port.ts";
@@ -14,6 +15,7 @@ import { BlockedMessages } from "./blocked.ts";
 import { ConcurrencyLimit } from "./concurrency.ts";
 import { TargetHealth } from "./health.ts";
 import type { Ownership } from "./ownership.ts";
+import { RateWait } from "./rate-wait.ts";
 import { settlePushed } from "./settle-pushed.ts";
 import { StopCheck } from "./stop.ts";
 
@@ -50,6 +52,7 @@ export class Pump {
   readonly #queue: string;
   readonly #health = new TargetHealth();
   readonly #blocked = new BlockedMessages();
+  readonly #rateWait = new RateWait();
   readonly #stop: StopCheck;
   #concurrency = new ConcurrencyLimit();
   /** Those that are in use. Each makes one call at a time. */
@@ -113,7 +116,8 @@ export class Pump {
         continue;
       }
       if (wasIdle && (found === "stop" || (found !== "wait" && this.now() >= untilMs))) return;
-      pause ??= (waiter?.wait(pauseMs, true) ?? sleep(pauseMs)).then(() => {
+      const waitMs = this.#rateWait.pauseMs(this.now()) ?? pauseMs;
+      pause ??= (waiter?.wait(waitMs, true) ?? sleep(waitMs)).then(() => {
         pause = undefined;
         pauseMs = Math.min(2 * pauseMs, LONGEST_POLL_MS);
       });
@@ -167,14 +171,15 @@ export class Pump {
 
   /** Undefined if this dispatcher must begin no more calls. */
   async #subscription(context: Context, ownership: Ownership): Promise<Push | undefined> {
-    const push = (await context.queues.find(context, this.#queue))?.settings.push;
+    const queue = await context.queues.find(context, this.#queue);
+    const push = queue?.settings.push;
     if (push !== this.#push && !samePush(push, this.#push)) {
       this.#health.reset();
       this.#concurrency = new ConcurrencyLimit();
     }
     this.#push = push;
     const mayContinue = ownership.isValid(this.now()) && !this.isOutOfTime && !this.isStopped;
-    return push?.paused === false && mayContinue ? push : undefined;
+    return mayContinue ? activePush(queue) : undefined;
   }
 
   #limits(push: Push): { readonly slots: number; readonly size: number } {
@@ -184,6 +189,7 @@ export class Pump {
   }
 
   async #acquire(context: StepContext, push: Push, maxMessages: number): Promise<readonly Delivered[]> {
+    if (this.#rateWait.isWaiting(context, this.#queue)) return [];
     const messages = await acquire(context, {
       queue: this.#queue,
       maxMessages,
@@ -195,7 +201,10 @@ export class Pump {
       // If one message ends a function's process, the whole call has failed.
       releasesAfterCrash: "function" in push.target,
     });
-    if (isRefusal(messages) || messages.length === 0) return [];
+    if (isRefusal(messages) || messages.length === 0) {
+      await this.#rateWait.beginIfUsedUp(context, this.#queue);
+      return [];
+    }
     await context.waitForReplicas();
     return messages;
   }

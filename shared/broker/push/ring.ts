@@ -2,6 +2,7 @@
  * Wakes dispatchers. A sender writes its messages, and then reads the dispatcher's record. A dispatcher clears that record, and then
  * reads the queue. So at least one of them sees the other.
  */
+import { activePush } from "../../domain/queue.ts";
 import { dispatcherKey, pushedPk } from "../../records/keys.ts";
 import { type DispatcherState, isUnchanged, putDispatcher, readDispatcher } from "../../records/push.ts";
 import { batchKeyAt } from "../../records/queue-changes.ts";
@@ -23,7 +24,7 @@ export const noteWrites = (store: Store, queues: QueueCache, toRing: Set<string>
     for (const { kind, key } of writes) {
       if (key.pk === pushedPk && kind === "put") toRing.add(key.sk);
       const queue = batchKeyAt(key)?.name;
-      if (queue !== undefined && queues.lastRead(queue)?.settings.push?.paused === false) toRing.add(queue);
+      if (queue !== undefined && activePush(queues.lastRead(queue)) !== undefined) toRing.add(queue);
     }
     return store.commit(writes);
   },

@@ -2,6 +2,7 @@ import { randomBytes, randomInt } from "node:crypto";
 import { checkMayWork } from "../../domain/branch-verbs.ts";
 import type { Delivered } from "../../domain/delivery.ts";
 import { ANSWER_BYTES } from "../../domain/limits.ts";
+import { samePace } from "../../domain/optional-settings.ts";
 import {
   missingQueue,
   type PartitionRef,
@@ -17,13 +18,14 @@ import type { Context } from "../core/context.ts";
 import { announceNextOfGroups } from "../core/returned.ts";
 import { fenceCall } from "../core/sessions.ts";
 import { loadBranchAndSession } from "../transactions/load.ts";
-import { type Acquire, type AcquireProgress, isDone, loadLeased } from "./lease.ts";
+import { Allowance } from "./allowance.ts";
+import { type Acquire, type AcquireProgress, isDone, leasedCount, loadLeased } from "./lease.ts";
 import { GroupSet } from "./listed-groups.ts";
 import { type Front, readFront } from "./pick-list.ts";
 import { Polling } from "./polling.ts";
 import { firstLimit, leaseFromPartition } from "./search.ts";
 
-/** Leases the first available messages of a queue, in order. If there are none, waits up to `waitSeconds` for one. */
+/** Leases the first available messages of a queue, in order. If there are none, waits up to `waitSeconds` for one. A queue that is paused, or has reached its rate limit, looks empty. */
 export const acquire = async (context: Context, call: Acquire): Promise<readonly Delivered[] | Refusal> => {
   const waiter = call.waitSeconds === 0 ? undefined : context.wakeUps?.watch(call.queue);
   const polling = new Polling(context, waiter);
@@ -72,6 +74,7 @@ const checkCall = async (context: Context, call: Acquire): Promise<Refusal | und
 interface FirstPage {
   readonly front: Front | undefined;
   readonly queue: Queue;
+  readonly allowance: Allowance;
   /** Where to search, in this order. */
   readonly partitions: readonly PartitionRef[];
 }
@@ -79,10 +82,11 @@ interface FirstPage {
 const readFirstPage = async (context: Context, call: Acquire): Promise<FirstPage | undefined> => {
   const queue = await context.queues.find(context, call.queue);
   if (queue === undefined) return undefined;
-  const partitions = searchOrder(queue, randomInt(SLOTS));
+  const allowance = await Allowance.of(context, queue);
+  const partitions = allowance.closedUntilMs > 0 ? [] : searchOrder(queue, randomInt(SLOTS));
   const [first] = partitions;
   const front = first && (await readFront(context, queue, first, firstLimit(call.maxMessages)));
-  return { queue, partitions, front };
+  return { queue, allowance, partitions, front };
 };
 
 const acquireNow = async (context: Context, call: Acquire, known: FirstPage | undefined): Promise<Found | Refusal> => {
@@ -92,20 +96,24 @@ const acquireNow = async (context: Context, call: Acquire, known: FirstPage | un
   const found = await leaseAndLoad(context, call, firstPage);
   if (found.delivered.length > 0) return found;
   // The cached queue may have been deleted and declared again, or may have grown: then this call looked at old partitions.
+  // Or it may have been resumed.
   const current = await context.queues.findCurrent(context, call.queue);
   if (current === undefined) return missing;
-  if (samePartitions(current, firstPage.queue)) return found;
+  if (samePartitions(current, firstPage.queue) && samePace(current.settings, firstPage.queue.settings)) return found;
   const currentPage = await readFirstPage(context, call);
   return currentPage === undefined ? missing : leaseAndLoad(context, call, currentPage);
 };
 
 const leaseAndLoad = async (context: Context, call: Acquire, firstPage: FirstPage): Promise<Found> => {
+  const { queue, allowance } = firstPage;
+  const maxMessages = Math.min(call.maxMessages, allowance.left);
   const progress: AcquireProgress = {
-    queue: firstPage.queue,
-    call,
+    queue,
+    allowance,
+    call: { ...call, maxMessages },
     token: randomBytes(8).toString("base64url"),
     leased: [],
-    messagesLeft: call.maxMessages,
+    messagesLeft: maxMessages,
     bytesLeft: ANSWER_BYTES,
     isFull: false,
     groups: new GroupSet(),
@@ -120,6 +128,8 @@ const leaseAndLoad = async (context: Context, call: Acquire, firstPage: FirstPag
   } catch (error) {
     // Return the messages leased so far: other consumers would have to wait for their leases to expire.
     if (progress.leased.length === 0) throw error;
+  } finally {
+    await allowance.close(leasedCount(progress));
   }
   if (call.settle === "none") await announceNextOfGroups(context, progress.leased);
   return { delivered: await loadLeased(context, progress), progress };

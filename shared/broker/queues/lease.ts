@@ -24,6 +24,7 @@ import type { PartitionReader } from "../core/partition-reader.ts";
 import { loadMessages } from "../core/payloads.ts";
 import type { SettleCounter } from "../core/write-batch.ts";
 import { refreshBatches } from "../transactions/resolve.ts";
+import type { Allowance } from "./allowance.ts";
 import { claimGroup, firstOfGroup } from "./groups.ts";
 import type { GroupSet } from "./listed-groups.ts";
 import { settleDeliveries } from "./settle.ts";
@@ -46,6 +47,7 @@ export interface AcquireProgress {
   readonly queue: Queue;
   readonly call: Acquire;
   readonly token: string;
+  readonly allowance: Allowance;
   readonly leased: LeasedMessages[];
   messagesLeft: number;
   bytesLeft: number;
@@ -72,6 +74,8 @@ interface LeasedMessages {
 }
 
 export const isDone = ({ messagesLeft, isFull }: AcquireProgress): boolean => messagesLeft <= 0 || isFull;
+
+export const leasedCount = ({ call, messagesLeft }: AcquireProgress): number => call.maxMessages - messagesLeft;
 
 interface LeaseOptions {
   readonly only?: readonly number[];
@@ -158,13 +162,14 @@ const inspectBatch = async (
   const suspect = firstSuspect(progress, batch, wanted);
   const isAlone = suspect === 0 && progress.leased.length === 0;
   const allowed = suspect === -1 ? wanted : wanted.slice(0, isAlone ? 1 : suspect);
+  const permitted = await progress.allowance.permit(leasedCount(progress), allowed.length);
   return {
     batch,
     expired: selectAllExpired(states),
     claim: claim === "busy" ? undefined : claim,
     isAlone,
-    ...(await selectFitting(context, progress, batch, allowed)),
-    ...(suspect !== -1 && { isFull: true }),
+    ...(await selectFitting(context, progress, batch, allowed.slice(0, permitted))),
+    ...((suspect !== -1 || permitted < allowed.length) && { isFull: true }),
   };
 };
 

@@ -19,6 +19,9 @@ const WATCH_MS = 750;
 const WATCH_PAUSE_SHARE = 0.25;
 const MIN_WATCH_PAUSE_MS = 2;
 
+/** Calls that wait for the next window of a rate limit spread over this time, so that few compete for the same message. */
+const SPREAD_MS = 250;
+
 /** Decides when a waiting acquire searches again. */
 export class Polling {
   readonly #context: Context;
@@ -37,22 +40,33 @@ export class Polling {
   /** Yields at once, and after each pause. */
   until(untilMs: number): AsyncGenerator<undefined> {
     return pollWithBackoff(this.#context, untilMs, FIRST_POLL_MS, LONGEST_POLL_MS, async (ms) => {
-      this.#isWoken = await this.#pause(ms);
+      this.#isWoken = await this.#pause(this.#closedUntilMs === 0 ? ms : this.#whileClosedMs(untilMs));
     });
   }
 
   async mustSearch(): Promise<boolean> {
     if (this.#polls++ % POLLS_PER_SEARCH === 0 || this.#isWoken || this.#last === undefined) return true;
+    if (this.#closedUntilMs > 0) return true;
     return (await Promise.all(this.#last.readers.map((reader) => reader.isIdle()))).includes(false);
   }
 
   searched(progress: AcquireProgress): void {
     this.#last = progress;
-    this.#isWoken = this.#polls > 1 && isDone(progress);
+    this.#isWoken = this.#polls > 1 && isDone(progress) && this.#closedUntilMs === 0;
   }
 
   close(): void {
     this.#waiter?.close(this.#isWoken);
+  }
+
+  get #closedUntilMs(): number {
+    return this.#last?.allowance.closedUntilMs ?? 0;
+  }
+
+  /** Until the next window opens. Meanwhile it polls at the slowest pace, because the settings may change. */
+  #whileClosedMs(untilMs: number): number {
+    const wakeAtMs = Math.min(this.#closedUntilMs + Math.random() * SPREAD_MS, untilMs);
+    return Math.max(0, Math.min(wakeAtMs - this.#context.now(), LONGEST_POLL_MS));
   }
 
   /** True if it has ended early. */

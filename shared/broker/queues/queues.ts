@@ -13,6 +13,7 @@ import {
   givenSettings,
   OPTIONAL_SETTINGS_LEVEL,
   type OptionalSettings,
+  samePace,
   settingText,
   usedNames,
   withoutUnused,
@@ -175,6 +176,7 @@ export const changeQueue = async (
       ...reference,
     ]);
     context.queues.forget(name);
+    if (!samePace(queue.settings, settings)) context.wakeUps?.wake(name, "message");
     return commit.done ? { ...changed, settings } : "conflict";
   });
 };
