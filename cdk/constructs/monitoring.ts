@@ -95,9 +95,11 @@ export class Monitoring extends Construct {
       widgets: [
         [
           graph("Messages on the 20 fullest queues", [highest("Queue", "Depth", "Maximum")]),
-          graph("Age of the oldest message on 20 queues, in seconds", [
-            highest("Queue", "OldestMessageSeconds", "Maximum"),
-          ]),
+          graph(
+            "Age of the oldest message on 20 queues, in seconds | paused queues",
+            [highest("Queue", "OldestMessageSeconds", "Maximum")],
+            [own("PausedQueues", "Maximum")],
+          ),
         ],
         [
           graph("Transactions in doubt | age in seconds", [own("InDoubtBranches", "Maximum")], [inDoubtSeconds]),

@@ -14,9 +14,9 @@ interface Options {
   readonly force?: true;
 }
 
-const SET = "such as leaseSeconds=60, deadLetterQueue=failed or maxDeliveries=5; repeatable";
+const SET = "such as leaseSeconds=60, deadLetterQueue=failed or rateLimit=10/1s; repeatable";
 
-/** `cairn create`, `cairn change` and `cairn delete`. */
+/** `cairn create`, `cairn change`, `cairn pause`, `cairn resume` and `cairn delete`. */
 export function addQueueCommands(program: CairnCommand): void {
   serviceCommand(program, "create <QUEUE>")
     .explain("Creates a queue, unless it exists with the same settings.")
@@ -27,6 +27,14 @@ export function addQueueCommands(program: CairnCommand): void {
     .explain("Changes settings of a queue.", "The value null removes a setting.")
     .requiredOption("--set <SETTING=VALUE>", SET, repeated)
     .action(onService((service, queue: string, { set = [] }: Options) => changeQueue(service, queue, set)));
+
+  serviceCommand(program, "pause <QUEUE>")
+    .explain("Stops the deliveries of a queue to all consumers.", "It still takes new messages.")
+    .action(onService(pauseQueue));
+
+  serviceCommand(program, "resume <QUEUE>")
+    .explain("Delivers the messages of a paused queue again.")
+    .action(onService(resumeQueue));
 
   serviceCommand(program, "delete <QUEUE>")
     .explain("Deletes an empty queue.")
@@ -41,6 +49,29 @@ async function createQueue(service: Service, queue: string, { set = [] }: Option
     data: { queue },
     text: `Queue ${queue} is ready.`,
     next: [{ command: typed("send", [queue, "hello"]), does: "send a message" }],
+  };
+}
+
+async function pauseQueue(service: Service, queue: string): Promise<Report> {
+  return {
+    data: { queue, ...(await queueOf(service, queue).change({ paused: true })) },
+    text: `Queue ${queue} is paused. Consumers keep the messages that they have. In AWS, they may get more for up to 30 s.`,
+    next: [{ command: typed("resume", [queue]), does: "deliver its messages again" }],
+  };
+}
+
+async function resumeQueue(service: Service, queue: string): Promise<Report> {
+  const settings = await queueOf(service, queue).change({ paused: false });
+  const isPushPaused = settings.push?.paused === true;
+  return {
+    data: { queue, ...settings },
+    text: `Queue ${queue} is resumed${isPushPaused ? ", but its subscription is paused" : ""}.`,
+    next: [
+      isPushPaused && {
+        command: typed("change", [queue], { set: "push.paused=false" }),
+        does: "push its messages again",
+      },
+    ],
   };
 }
 

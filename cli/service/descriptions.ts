@@ -1,6 +1,6 @@
 /** Branches, messages, sessions and queues in words, for the command and the console. It also runs in a browser. */
 import type { Branch, Message, QueueWithStats, Session } from "../../client/src/api.ts";
-import type { QueueState } from "./problems.ts";
+import { type QueueState, rateText } from "./problems.ts";
 import { age, counted, duration, type Fact, left, oneLine, someQueues } from "./report.ts";
 
 /** A branch that still exists. */
@@ -110,8 +110,12 @@ export const queueFacts = ({
   return [
     ["messages", countsLine(stats)],
     ["oldest", listed.oldestAgeSeconds === null ? "-" : duration(listed.oldestAgeSeconds)],
+    listed.paused === true && ["state", "paused"],
     ["default lease", duration(listed.leaseSeconds)],
     ["deliveries", maxDeliveries === 0 ? "any number" : `${maxDeliveries}, then the message is ${deadLetters}`],
+    listed.rateLimit !== undefined && ["rate limit", rateText(listed.rateLimit)],
+    listed.maxPerGroup !== undefined && ["maxPerGroup", `${listed.maxPerGroup} messages of a group at once`],
+    listed.priorities !== undefined && ["priorities", `${listed.priorities} lanes`],
     maxMessages !== null && ["maxMessages", `${maxMessages}, ${Math.max(0, freeMessages ?? 0)} free`],
     maxBytes !== null && ["maxBytes", `${maxBytes}, ${Math.max(0, freeBytes ?? 0)} free`],
     Number.isFinite(expiry) && ["expiry", `after ${duration(expiry)}`],

@@ -1,6 +1,6 @@
 import type { LeasePage, Message, QueuePage, QueueWithStats } from "../../client/src/api.ts";
 import { failureLine, type Origins } from "./failing.ts";
-import { age, counted, left, someQueues } from "./report.ts";
+import { age, counted, duration, left, someQueues } from "./report.ts";
 
 export type ListedQueue = QueuePage["queues"][number];
 export type Lease = LeasePage["leases"][number];
@@ -22,7 +22,18 @@ export interface QueueState {
 }
 
 /** The most urgent first. */
-const kinds = ["full", "push", "failing", "held", "leased", "waiting", "throttled", "dead-letters"] as const;
+const kinds = [
+  "full",
+  "paused",
+  "push",
+  "failing",
+  "held",
+  "leased",
+  "rate-limit",
+  "waiting",
+  "throttled",
+  "dead-letters",
+] as const;
 
 type Kind = (typeof kinds)[number];
 
@@ -65,12 +76,17 @@ const describe: Readonly<Record<Kind, (state: QueueState, nowMs: number) => stri
     const reserved = isReserved ? ", also by transactions in doubt" : "";
     return `${used.join(", ")}${reserved}: ${overflow === "ring" ? "new messages replace old ones" : "new messages are refused"}`;
   },
-  push({ listed: { depth, push, pushFailure }, stats }, nowMs) {
+  paused({ listed: { paused, depth } }) {
+    return paused && depth !== "0" ? "paused: no consumer gets messages until the queue is resumed" : undefined;
+  },
+  push(state, nowMs) {
+    const { listed, stats } = state;
+    const { depth, push, pushFailure } = listed;
     if (push === undefined || depth === "0") return undefined;
     const failure = pushFailure && `has failed for ${age(pushFailure.since, nowMs)}: ${pushFailure.reason}`;
     if (push.paused) return `push is paused${failure ? `, and ${failure}` : ""}`;
     if (failure) return `push ${failure}`;
-    if (stats === undefined || stats.available === "0") return undefined;
+    if (stats === undefined || stats.available === "0" || isHeldBack(state)) return undefined;
     return `${counted(stats.available, "message")} waiting to be pushed, ${counted(push.concurrency, "call")} at a time`;
   },
   failing({ stats, failing }) {
@@ -93,8 +109,16 @@ const describe: Readonly<Record<Kind, (state: QueueState, nowMs: number) => stri
     const count = moreLeases ? `${leases.length} or more` : leases.length;
     return `${counted(count, "message")} leased by consumers, for up to ${longestLeft(leases, nowMs)} more`;
   },
-  waiting({ listed, stats, leases = [], sources, failing }) {
-    if (listed.push !== undefined) return undefined;
+  "rate-limit"(state) {
+    const { rateLimit, paused } = state.listed;
+    if (rateLimit === undefined || paused || !isHeldBack(state)) return undefined;
+    const available = Number(state.stats?.available);
+    const seconds = Math.ceil(available / rateLimit.messages) * rateLimit.seconds;
+    return `${counted(available, "message")} waiting: the rate limit of ${rateText(rateLimit)} takes about ${duration(seconds)} for that, if a consumer runs`;
+  },
+  waiting(state) {
+    const { listed, stats, leases = [], sources, failing } = state;
+    if (listed.push !== undefined || isHeldBack(state)) return undefined;
     // Dead letters wait for an operator.
     if (stats === undefined || stats.available === "0" || sources.length > 0) return undefined;
     // They may only wait for a failing message of their group.
@@ -113,6 +137,17 @@ const describe: Readonly<Record<Kind, (state: QueueState, nowMs: number) => stri
     return `${counted(depth, "dead letter")}${from}`;
   },
 };
+
+/** Whether the settings explain why messages wait. A rate limit doesn't if one window has room for all, and has passed. */
+const isHeldBack = ({ listed: { paused, rateLimit, oldestAgeSeconds }, stats }: QueueState): boolean => {
+  if (paused) return true;
+  if (rateLimit === undefined || stats === undefined || stats.available === "0") return false;
+  return Number(stats.available) > rateLimit.messages || (oldestAgeSeconds ?? 0) <= rateLimit.seconds;
+};
+
+/** "10 in 60 s". Always in seconds, because `duration` rounds. */
+export const rateText = ({ messages, seconds }: NonNullable<ListedQueue["rateLimit"]>): string =>
+  `${messages} in ${seconds} s`;
 
 export const longestLeft = (leases: readonly Lease[], nowMs: number): string => {
   const [last = ""] = leases.map(({ leaseExpiresAt }) => leaseExpiresAt).toSorted((a, b) => b.localeCompare(a));

@@ -1,6 +1,8 @@
 import type { EndedLeases, Queue } from "../../client/src/api.ts";
 import type { QueueSettings } from "../../client/src/queue.ts";
 import { changeBody } from "../../shared/api/requests/queues.ts";
+import { unusedSettings } from "../../shared/domain/optional-settings.ts";
+import { secondsOf } from "../command.ts";
 import { Failure } from "../failure.ts";
 import { textTable } from "../text-table.ts";
 import { holdersOf, SEARCHED } from "./branches.ts";
@@ -85,7 +87,7 @@ const stepsFor = (
   problem: Problem["problem"],
   { listed, leases, failing, heldBy: [holder] }: Required<QueueState>,
 ): Steps => {
-  const { queue, maxMessages, freeMessages = 0, maxBytes } = listed;
+  const { queue, maxMessages, freeMessages = 0, maxBytes, rateLimit } = listed;
   const larger =
     maxMessages !== null && isNearlyFull(maxMessages, freeMessages)
       ? `maxMessages=${2 * maxMessages}`
@@ -94,6 +96,16 @@ const stepsFor = (
   switch (problem) {
     case "full":
       return [{ command: typed("queue", [queue], { set: larger }), does: "accept more messages for now" }, look];
+    case "paused":
+      return [{ command: typed("resume", [queue]), does: "deliver its messages again" }, look];
+    case "rate-limit":
+      return [
+        rateLimit !== undefined && {
+          command: typed("change", [queue], { set: `rateLimit=${2 * rateLimit.messages}/${rateLimit.seconds}s` }),
+          does: "if its consumers may work faster: raise the limit",
+        },
+        look,
+      ];
     case "push":
       return [
         listed.push?.paused === true && {
@@ -163,7 +175,7 @@ export const endLeases = async (
   };
 };
 
-/** `changes`: texts like `maxMessages=20` and `push.target.url=https://example.com`. */
+/** `changes`: texts like `maxMessages=20`, `rateLimit=10/1s` and `push.target.url=https://example.com`. */
 export const settingsOf = (changes: readonly string[]): Partial<QueueSettings> => {
   const settings = Object.create(null);
   for (const change of changes) {
@@ -178,8 +190,20 @@ export const settingsOf = (changes: readonly string[]): Partial<QueueSettings> =
       parent = parent[part];
     }
     parent[setting] = !isText && /^(0|[1-9]\d*|true|false|null)$/.test(value) ? JSON.parse(value) : value;
+    if (setting === "rateLimit" && value !== "null") parent[setting] = rateLimitOf(value);
   }
   return { ...settings };
+};
+
+const rateLimitOf = (text: string): QueueSettings["rateLimit"] => {
+  // A time is rounded up to whole seconds, which would silently make another rate of a fraction.
+  const [, messages, count, unit] = /^(\d+)\s*\/\s*(\d{0,6})\s*([smhd])$/.exec(text) ?? [];
+  if (unit === undefined) {
+    throw new Failure([
+      `rateLimit needs whole numbers of messages and of s, m, h or d, such as 10/1s or 500/15m, not "${text}"`,
+    ]);
+  }
+  return { messages: Number(messages), seconds: secondsOf(`${count || 1}${unit}`) };
 };
 
 const settingText = (value: unknown): string => (typeof value === "string" ? value : JSON.stringify(value ?? null));
@@ -187,12 +211,11 @@ const settingText = (value: unknown): string => (typeof value === "string" ? val
 export const changeQueue = async (service: Service, name: string, changes: readonly string[]): Promise<Report> => {
   const body = settingsOf(changes);
   const after: Queue = { queue: name, ...(await queueOf(service, name).change(body)) };
+  const all: Readonly<Record<string, unknown>> = { ...unusedSettings, ...after };
   return {
     data: after,
     text: [
-      ...Object.keys(body).map(
-        (setting) => `${name}: ${setting} is now ${settingText(after[setting as keyof Queue])}\n`,
-      ),
+      ...Object.keys(body).map((setting) => `${name}: ${setting} is now ${settingText(all[setting])}\n`),
       ...("maxMessages" in body || "maxBytes" in body
         ? ["If no consumer takes the messages, this only gains time.\n"]
         : []),

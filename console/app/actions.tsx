@@ -213,6 +213,45 @@ export const setPaused = (queue: string, paused: boolean): Action => ({
   },
 });
 
+export const setQueuePaused = (queue: string, paused: boolean): Action => ({
+  verb: paused ? "Pause queue" : "Resume queue",
+  question: `${paused ? "Pause" : "Resume"} the queue ${queue}?`,
+  details: <p>While it is paused, it takes new messages, but no consumer gets any. Messages still expire.</p>,
+  async *run(api) {
+    await api.call("PATCH", queuePath(queue), { paused });
+    yield { text: paused ? "Paused the queue. That applies everywhere within 30 s." : "Resumed the queue." };
+  },
+});
+
+export const changeDelivery = ({ queue, rateLimit, maxPerGroup = 1 }: ListedQueue): Action => ({
+  verb: "Change delivery",
+  question: `Change how ${queue} delivers`,
+  details: (
+    <>
+      <p>The rate limit holds for all consumers together. Leave its messages empty to have none.</p>
+      <label>
+        Rate limit: messages
+        <input name="messages" type="number" min={1} defaultValue={String(rateLimit?.messages ?? "")} />
+      </label>
+      <label>
+        Rate limit: seconds
+        <input name="seconds" type="number" min={1} required defaultValue={String(rateLimit?.seconds ?? 1)} />
+      </label>
+      <label>
+        Messages of one group at once
+        <input name="maxPerGroup" type="number" min={1} required defaultValue={String(maxPerGroup)} />
+      </label>
+    </>
+  ),
+  async *run(api, form) {
+    await api.call("PATCH", queuePath(queue), {
+      rateLimit: form.messages ? { messages: Number(form.messages), seconds: Number(form.seconds) } : null,
+      maxPerGroup: Number(form.maxPerGroup),
+    });
+    yield { text: "Changed the delivery. It applies everywhere within 30 s." };
+  },
+});
+
 export const decide = (branch: Unfinished, outcome: "commit" | "rollback"): Action => ({
   verb: outcome === "commit" ? "Commit" : "Roll back",
   question: `${outcome === "commit" ? "Commit" : "Roll back"} this transaction?`,

@@ -8,13 +8,12 @@ import { logProblem } from "../../shared/telemetry/log.ts";
 export const handler = scheduled(openCall, async (context) => {
   const { metrics } = context;
   if (metrics === undefined) return;
-  const [{ queues, oldestAgeSeconds, deadLetters, failingSubscriptions, isCutShort }, commands] = await Promise.all([
-    findBacklogs(context),
-    findOpenCommands(context),
-  ]);
+  const [backlogs, commands] = await Promise.all([findBacklogs(context), findOpenCommands(context)]);
+  const { queues, oldestAgeSeconds, deadLetters, failingSubscriptions, pausedQueues, isCutShort } = backlogs;
   metrics.report({ OldestMessageSeconds: oldestAgeSeconds, DeadLetters: deadLetters });
   metrics.report({ OpenCommands: commands.count, OldestCommandSeconds: commands.oldestAgeSeconds });
   if (failingSubscriptions > 0) metrics.report({ FailingSubscriptions: failingSubscriptions });
+  if (pausedQueues > 0) metrics.report({ PausedQueues: pausedQueues });
   for (const queue of queues.slice(0, metrics.mostQueues)) {
     metrics.report({ Depth: queue.depth, OldestMessageSeconds: queue.oldestAgeSeconds }, { Queue: queue.name });
   }

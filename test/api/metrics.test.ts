@@ -1,4 +1,5 @@
 import { afterAll, beforeEach, describe, expect, test, vi } from "vitest";
+import { raiseLevel } from "../../shared/broker/core/level.ts";
 import { deferred } from "../support/client.ts";
 import { useInProcessService } from "../support/in-process.ts";
 import { newQueue, newQueues } from "../support/moves.ts";
@@ -84,6 +85,20 @@ describe("the metrics", () => {
       { Queue: young, Depth: 1, OldestMessageSeconds: 10 },
       { Queue: empty, Depth: 0, OldestMessageSeconds: 0 },
     ]);
+  });
+
+  test("count paused queues with messages, whose age raises no alarm", async () => {
+    const one = await inLambda();
+    await raiseLevel({ store: service.store(), now: service.now });
+    const [paused, empty] = [await newQueue(one.client, ["a"]), await newQueue(one.client)];
+    for (const queue of [paused, empty]) await one.client.call("PATCH", `/queues/${queue}`, { body: { paused: true } });
+    service.wait(7_200_000);
+    written = "";
+    await one.runSchedule();
+
+    expect(metrics()).toContainEqual({ PausedQueues: 1 });
+    expect(metrics()).toContainEqual({ OldestMessageSeconds: 0, DeadLetters: 0 });
+    expect(metrics()).toContainEqual(expect.objectContaining({ Queue: paused, Depth: 1 }));
   });
 
   test("have only as many queues as the deployment allows", async () => {

@@ -4,7 +4,7 @@ import { bySession, deadLettersOf, listQueues, messagesOf, sourcesOf } from "../
 import { type ListedQueue, linesOf, problemsOf, type QueueState } from "../../../cli/service/problems.ts";
 import { age, duration, left } from "../../../cli/service/report.ts";
 import type { QueuePage } from "../../../client/src/api.ts";
-import { changeLimits, endLeases, send, setPaused } from "../actions.tsx";
+import { changeDelivery, changeLimits, endLeases, send, setPaused, setQueuePaused } from "../actions.tsx";
 import { nowMs } from "../api.ts";
 import { Chart, record } from "../chart.tsx";
 import { ActionButton } from "../dialog.tsx";
@@ -22,8 +22,14 @@ export function QueueView({ name, query }: { readonly name: string; readonly que
     record(name, Number(listed.depth));
     return listed;
   });
+  const tools = live.data && (
+    <>
+      <ActionButton action={setQueuePaused(name, !live.data.paused)} />
+      <ActionButton action={send(name)} />
+    </>
+  );
   return (
-    <View title={name} parent={["queues"]} tools={live.data && <ActionButton action={send(name)} />}>
+    <View title={name} parent={["queues"]} tools={tools}>
       {shown(live, (listed) => (
         <Queue listed={listed} query={query} />
       ))}
@@ -78,7 +84,15 @@ function Queue({ listed, query }: { readonly listed: ListedQueue; readonly query
       <Messages listed={listed} query={query} hasStates={data?.stats.retrying !== undefined} />
       <Subscription {...listed} />
       {data && (
-        <Card title="Details" tools={isLimited && <ActionButton action={changeLimits(listed)} />}>
+        <Card
+          title="Details"
+          tools={
+            <>
+              {isLimited && <ActionButton action={changeLimits(listed)} />}
+              <ActionButton action={changeDelivery(listed)} />
+            </>
+          }
+        >
           <Facts rows={queueFacts({ listed, ...data })} />
         </Card>
       )}

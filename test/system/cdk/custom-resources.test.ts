@@ -73,6 +73,22 @@ describe("CairnQueue", () => {
     expect(await settings()).toEqual({ ...defaultSettings, ...first, ...ofOperator });
   });
 
+  test("sets and removes a rate limit and maxPerGroup, and keeps priorities and an operator's pause", async () => {
+    const { create, patch, update, settings } = await deployed();
+    const first = { priorities: 3, maxPerGroup: 5, paused: false, rateLimit: { messages: 10, seconds: 1 } };
+    const second = { ...first, rateLimit: { messages: 20, seconds: 1 } };
+    await create(first);
+    await patch({ paused: true });
+
+    await update(first, second);
+    expect(await settings()).toEqual({ ...defaultSettings, ...second, paused: true });
+    await expect(update(second, { ...second, priorities: 2 })).rejects.toThrow(
+      "can only be set when a queue is created",
+    );
+    await update(second, {});
+    expect(await settings()).toEqual({ ...defaultSettings, priorities: 3, paused: true });
+  });
+
   test("resets a setting that the template no longer names, unless an operator has changed it", async () => {
     const { declare, patch, update, settings } = await deployed();
     const template = { leaseSeconds: 5, retentionSeconds: 600, deadLetterQueue: "failed", maxDeliveries: 3 };

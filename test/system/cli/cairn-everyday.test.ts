@@ -54,6 +54,18 @@ it("a queue is created and changed, and deleted with its messages only on reques
   for (const queue of ["404", "orders", "-dl"]) expectRefused(await c.getQueue(queue), "not-found");
 });
 
+it("a queue is paused and resumed, and shows its optional settings", async () => {
+  const shown = await output(`
+    cairn create mails --set priorities=3 --set maxPerGroup=4 --set rate-limit=500/15m
+    cairn pause mails
+    cairn queue mails`);
+  expect(shown).toMatch(/state +paused.*500 in 900 s.*4 messages of a group at once.*3 lanes/s);
+  await enqueueBodies(c, "mails", ["tea"]);
+  expect(await take(c, "mails")).toEqual([]);
+  expect(await output("cairn resume mails")).toContain("Queue mails is resumed.");
+  expect(await take(c, "mails")).toHaveLength(1);
+});
+
 it("JSON, text and bytes arrive unchanged", async () => {
   const queue = await newQueue(c);
   await output(String.raw`

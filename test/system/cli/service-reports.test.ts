@@ -104,3 +104,26 @@ it("`messages` repeats its options in the command for the next page", async () =
   const { text } = await showMessages(service, "orders", { id: "it's", limit: "1" });
   expect(text).toContain("There may be more: cairn messages orders --id 'it'\\''s' --after 7 --limit 1\n");
 });
+
+it("a rate limit is given as messages in a time", () => {
+  expect(settingsOf(["rateLimit=10/s"])).toEqual({ rateLimit: { messages: 10, seconds: 1 } });
+  expect(settingsOf(["rateLimit=null"])).toEqual({ rateLimit: null });
+  for (const wrong of ["10", "10/0.5s", "1.5/1s", "10/1ms", "-1/1s"]) {
+    expect(() => settingsOf([`rateLimit=${wrong}`])).toThrow(`such as 10/1s or 500/15m, not "${wrong}"`);
+  }
+});
+
+it.each([
+  [{ paused: true }, /^orders +30 +9 s +paused: no consumer gets messages until the queue is resumed$/],
+  [{ paused: true, push: { concurrency: 5 } }, / paused: no consumer/],
+  [{ rateLimit: { messages: 2, seconds: 60 } }, /30 messages waiting: the rate limit of 2 in 60 s takes about 15 min/],
+  [{ rateLimit: { messages: 100, seconds: 1 } }, /30 messages waiting for a consumer: start one$/],
+])("`queues` gives one reason why messages wait on a queue with %j", async (settings, reason) => {
+  const service = serviceWith({
+    ...noBranches,
+    "/queues?limit=500": { queues: [{ ...listed, queue: "orders", depth: "30", ...settings }] },
+    "/queues/orders": { stats: { available: "30", leased: "0", held: "0" } },
+  });
+  const { text } = await showQueues(service, 0, false);
+  expect(text.trim().split("\n").slice(1)).toEqual([expect.stringMatching(reason)]);
+});

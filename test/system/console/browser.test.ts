@@ -310,6 +310,23 @@ it("explains an empty service, a subscription, a wrong address and a service tha
   await inspect("error");
 });
 
+it("a queue is paused and resumed, and gets a rate limit", async () => {
+  const { c, url } = await emptyService();
+  expectOk(await c.call("PUT", "/queues/mails", { body: { priorities: 3 } }), 201);
+  await enqueueBodies(c, "mails", ["a", "b"]);
+  await open(url, "queues/mails");
+  await act("Pause queue");
+  await see("paused: no consumer gets messages");
+  expect(await take(c, "mails")).toEqual([]);
+  await act("Change delivery", { "Rate limit: messages": "1", "Rate limit: seconds": "90", "at once": "4" });
+  await see(/1 in 90 s.*4 messages of a group at once.*3 lanes/s);
+  await act("Change delivery", { "Rate limit: messages": "" });
+  await expect.poll(async () => (await c.getQueue("mails")).body, { timeout: WAIT_MS }).not.toHaveProperty("rateLimit");
+  await act("Resume queue");
+  await see("Resumed the queue");
+  expect(await take(c, "mails", 2)).toHaveLength(2);
+});
+
 it("a long redrive shows its progress, and can be stopped and finished", async () => {
   const { c, url } = await stuckService();
   await enqueueBodies(c, "orders", Array(248).fill("a"));
