@@ -1,5 +1,6 @@
 import { beforeAll, describe, expect, it } from "vitest";
 import { blocks, codeRows, page } from "../../../scripts/docs/markdown.ts";
+import { raiseLevel } from "../../../shared/broker/core/level.ts";
 import { putCursor } from "../../../shared/records/cursor.ts";
 import { listPushed, putDispatcher } from "../../../shared/records/push.ts";
 import { allRecords } from "../../support/all-records.ts";
@@ -55,6 +56,7 @@ describe("shared/records/README.md", () => {
   it("describes every record of a used table, with every attribute", async () => {
     await service.newTable();
     const process = await service.process("two");
+    await raiseLevel({ store: service.store(), now: service.now });
     await use(process.client);
     await process.runWorker();
     // A pending command.
@@ -70,11 +72,13 @@ describe("shared/records/README.md", () => {
       const record = described.find(({ pk, sk }) => pk.test(String(item.pk)) && sk.test(String(item.sk)));
       expect(record, `${item.pk} / ${item.sk}`).toBeDefined();
       met.add(record?.name ?? "");
-      const attributes = Object.keys(item).filter((name) => !["pk", "sk", "w"].includes(name));
+      const attributes = Object.keys(item)
+        .filter((name) => !["pk", "sk", "w"].includes(name))
+        .map((name) => name.replace(/^g\d+$/, "g0"));
       expect(record?.attributes, `${item.pk} / ${item.sk}`).toEqual(expect.arrayContaining(attributes));
     }
     // The store's counters are written 16 minutes after a queue was deleted.
-    expect([...met, "store", "level", ...ofReplicas].toSorted()).toEqual(described.map(({ name }) => name).toSorted());
+    expect([...met, "store", ...ofReplicas].toSorted()).toEqual(described.map(({ name }) => name).toSorted());
   });
 });
 
@@ -122,6 +126,9 @@ async function use(c: Client): Promise<void> {
     "busy",
     Array.from({ length: 40 }, (_, i) => ({ body: "later", delaySeconds: 600, group: `g${i}` })),
   );
+  await c.call("PUT", "/queues/slow", { body: { maxPerGroup: 2, rateLimit: { messages: 1, seconds: 1 } } });
+  await c.enqueue("slow", [{ body: "limited" }]);
+  await c.acquire("slow");
   const other = await c.attached("other");
   await other.detach("other");
 }

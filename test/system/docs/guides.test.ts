@@ -6,7 +6,7 @@ import { useService } from "../../support/service.ts";
 
 const service = useService();
 
-it.each(["queues", "retries", "priorities", "exchanges", "sessions", "xa"])(
+it.each(["queues", "retries", "priorities", "exchanges", "sessions", "xa", "pause-and-rate-limit"])(
   "each example of docs/%s.md prints what is below it, and ends on its own",
   async (guide) => {
     expect.hasAssertions();
