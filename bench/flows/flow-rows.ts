@@ -13,6 +13,7 @@ import {
   plainSenders,
   twoPhases,
 } from "./parts.ts";
+import { rateRows } from "./rate-rows.ts";
 import { urgentRow } from "./urgent-row.ts";
 
 interface Options extends Partial<Omit<Flow, "parts">> {
@@ -66,4 +67,5 @@ export const flowRows: readonly LoadRow<undefined>[] = [
   row("plain, with maxMessages", [declared({ maxMessages: 1_000_000 }), ...plain(10)], { leastPerSecond: 120 }),
   row("plain, just grown to 64 partitions", [grownTo(64), ...plain(10)], { leastPerSecond: 170 }),
   urgentRow,
+  ...rateRows,
 ];

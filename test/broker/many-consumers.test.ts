@@ -1,6 +1,7 @@
 import { describe, expect, it, onTestFinished, vi } from "vitest";
 import { SettleCounter } from "../../shared/broker/core/write-batch.ts";
 import { acquire } from "../../shared/broker/queues/acquire.ts";
+import { Allowance } from "../../shared/broker/queues/allowance.ts";
 import { type Acquire, leaseFromBatch } from "../../shared/broker/queues/lease.ts";
 import { GroupSet } from "../../shared/broker/queues/listed-groups.ts";
 import { readFront } from "../../shared/broker/queues/pick-list.ts";
@@ -122,6 +123,7 @@ it("a call that returns to a batch and loses a race there delivers its earlier m
     queue,
     call: { queue: queue.name, maxMessages: 3, waitSeconds: 0, leaseSeconds: 60, settle: "explicit", ...nobody },
     token: "token",
+    allowance: await Allowance.of(call, queue),
     leased: [],
     messagesLeft: 3,
     bytesLeft: 1_000_000,

@@ -17,6 +17,20 @@ export const messages: readonly Bug[] = [
     replace: "commitAdded(context, batches.slice(0, 1), evicted",
   },
   {
+    name: "rate-drawn-unconditionally",
+    rule: "Permits are drawn only if the window has so many left.",
+    file: "shared/records/rate.ts",
+    find: "window.quota - permits",
+    replace: "window.quota",
+  },
+  {
+    name: "rate-returned-twice",
+    rule: "A repeated write returns no permits again.",
+    file: "shared/records/rate.ts",
+    find: "[name]: 1",
+    replace: "[name]: 0",
+  },
+  {
     name: "batch-replaced-unconditionally",
     rule: "An acquire requires the version of the batch that it read.",
     file: "shared/records/batch.ts",

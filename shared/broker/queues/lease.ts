@@ -169,7 +169,8 @@ const inspectBatch = async (
     claim: claim === "busy" ? undefined : claim,
     isAlone,
     ...(await selectFitting(context, progress, batch, allowed.slice(0, permitted))),
-    ...((suspect !== -1 || permitted < allowed.length) && { isFull: true }),
+    ...(permitted < allowed.length && { isFull: true }),
+    ...(suspect !== -1 && { isFull: true }),
   };
 };
 

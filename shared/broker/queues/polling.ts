@@ -63,7 +63,7 @@ export class Polling {
     return this.#last?.allowance.closedUntilMs ?? 0;
   }
 
-  /** Until the next window opens. Meanwhile it polls at the slowest pace, because the settings may change. */
+  /** Until the next window opens. It still polls, at the slowest pace, because the settings may change. */
   #whileClosedMs(untilMs: number): number {
     const wakeAtMs = Math.min(this.#closedUntilMs + Math.random() * SPREAD_MS, untilMs);
     return Math.max(0, Math.min(wakeAtMs - this.#context.now(), LONGEST_POLL_MS));

@@ -51,6 +51,8 @@ export class Deployment {
       commandQueue: () => this.#commands,
       clock: () => Date.now() + this.aheadMs,
       dispatcher: { ring, check: async () => undefined },
+      // No older version uses the table, so a feature may raise its level.
+      isOnlyService: true,
     });
   }
 

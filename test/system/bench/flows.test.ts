@@ -1,6 +1,7 @@
 import { expect, test } from "vitest";
 import { measureFlow } from "../../../bench/flows/flow.ts";
 import { batchConsumers, batchHandler, consumers, outbox, twoPhases } from "../../../bench/flows/parts.ts";
+import { measureRate } from "../../../bench/flows/rate-rows.ts";
 import { dollarsPerMillion } from "../../../cli/verify/cost.ts";
 import { page, section, tableRows } from "../../../scripts/docs/markdown.ts";
 
@@ -33,4 +34,10 @@ test("the outbox with batches of 100 costs less than a dollar a million, as the 
 
   expect(dollarsPerMillion({ calls, wru, rru })).toBeCloseTo(Number(row?.at(-1)), 1);
   expect(dollarsPerMillion({ calls, wru, rru })).toBeLessThan(1);
+}, 300_000);
+
+test("consumers in processes of their own reach a rate limit, and exceed it in no window", async () => {
+  const { limits } = await measureRate({ perSecond: 20, consumers: 30, warmMs: 1_000, measuredMs: 3_000 });
+
+  expect(limits).toMatchObject([{ measured: 1 }, { measured: 20 }, { measured: 0 }]);
 }, 300_000);

@@ -99,3 +99,29 @@ test("a promoted replica has the lanes of a queue, and takes new messages behind
     "9 copied,9 streamed,9 new,0 copied,0 streamed,0 new",
   );
 });
+
+test("a promoted replica has a queue's pause, and the part of its rate limit that was used", async () => {
+  const { replicas, join, primary, promote } = await cluster(1);
+  const [replica] = replicas;
+  if (replica === undefined) throw new Error("there is no replica");
+  await raiseLevel({ store: primary, now: Date.now });
+  const before = await service.process("limited");
+  // The test must not cross the end of a window.
+  before.aheadMs = 86_400_000 - (service.now() % 86_400_000);
+  const queue = await newQueue(before.client, ["a", "b", "c", "d"]);
+  const change = (body: object, { client } = before) => client.call("PATCH", `/queues/${queue}`, { body });
+  replica.start();
+  await join(replica);
+  expectOk(await change({ rateLimit: { messages: 3, seconds: 86_400 } }));
+  expect(await take(before.client, queue, 2, 3_600)).toHaveLength(2);
+  expectOk(await change({ paused: true }));
+  await replica.stop();
+
+  await promote(replica);
+  const after = await service.process("still limited");
+  await after.restart(replica.table);
+  after.aheadMs = before.aheadMs;
+  expect(await take(after.client, queue, 2)).toEqual([]);
+  expectOk(await change({ paused: false }, after));
+  expect((await take(after.client, queue, 2)).map(({ body }) => body)).toEqual(["c"]);
+});

@@ -6,6 +6,7 @@ import { ofFences } from "./fences.ts";
 import { ofOneCall } from "./one-call.ts";
 import { ofPriorities } from "./priorities.ts";
 import { ofQueues } from "./queues.ts";
+import { ofRateLimits } from "./rate-limits.ts";
 import { ofRecovery } from "./recovery.ts";
 import { ofRetries } from "./retries.ts";
 import { ofSending } from "./sending.ts";
@@ -17,6 +18,7 @@ export const catalogue: readonly Scenario[] = [
   ...ofSending,
   ...ofDeliveries,
   ...ofPriorities,
+  ...ofRateLimits,
   ...ofSessions,
   ...ofBranches,
   ...ofOneCall,
