@@ -25,7 +25,10 @@ import { type Front, readFront } from "./pick-list.ts";
 import { Polling } from "./polling.ts";
 import { firstLimit, leaseFromPartition } from "./search.ts";
 
-/** Leases the first available messages of a queue, in order. If there are none, waits up to `waitSeconds` for one. A queue that is paused, or has reached its rate limit, looks empty. */
+/**
+ * Leases the first available messages of a queue, in order. If there are none, waits up to `waitSeconds` for one. A queue that is
+ * paused, or has reached its rate limit, looks empty.
+ */
 export const acquire = async (context: Context, call: Acquire): Promise<readonly Delivered[] | Refusal> => {
   const waiter = call.waitSeconds === 0 ? undefined : context.wakeUps?.watch(call.queue);
   const polling = new Polling(context, waiter);
