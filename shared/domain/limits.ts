@@ -143,6 +143,8 @@ export const SWEEP_BUDGET = { queues: 1_000, oldestBatches: 250, laterBatches: 1
 export const SEARCHED_BATCHES = 10_000;
 /** Groups that a pick list keeps: their digests have 40 KB, which each consumer's process reads and caches. */
 export const GROUPS_PER_LIST = 5_000;
+/** Batches behind a message in which an acquire looks for the rest of its run. Among many groups, it would mostly find none. */
+export const RUN_SEARCHED_BATCHES = 50;
 /** In-doubt branches in one response of the recovery call. */
 export const IN_DOUBT_PER_ANSWER = 100;
 

@@ -1,11 +1,19 @@
-/** The record of a group of messages: which of them was delivered last. */
+/** The record of a group of messages: which of them were delivered last. */
 import type { BatchKey } from "../domain/message-batch.ts";
 import type { Queue } from "../domain/queue.ts";
-import { integer } from "./item-reader.ts";
+import { integer, json } from "./item-reader.ts";
 import { groupKey } from "./keys.ts";
 import { atVersion, type Item, mustNotExist, put, type Write } from "./write.ts";
 
-/** Kept after the lease, since a branch may hold the message. */
+export interface RunMember {
+  readonly batch: BatchKey;
+  readonly index: number;
+}
+
+/** The messages of a group that one acquire has leased, in order. They are in one partition. */
+export type Run = readonly [RunMember, ...RunMember[]];
+
+/** Kept after the lease, since a branch may hold a message. */
 const KEPT_SECONDS = 30 * 86_400;
 
 /** `before`: the record that was read. Fails if another message of the group was delivered since. */
@@ -13,20 +21,27 @@ export const putDelivered = (
   queue: Queue,
   group: string,
   before: Item | undefined,
-  { partition, position }: BatchKey,
-  index: number,
+  [first, ...rest]: Run,
   leasedUntilMs: number,
 ): Write => {
   const version = before === undefined ? 0 : integer(before, "v");
-  const ttl = Math.ceil(leasedUntilMs / 1000) + KEPT_SECONDS;
-  const item = { v: version + 1, p: partition, b: position, i: index, ttl };
+  const item = {
+    v: version + 1,
+    p: first.batch.partition,
+    b: first.batch.position,
+    i: first.index,
+    ...(rest.length > 0 && { r: JSON.stringify(rest.map(({ batch, index }) => [batch.position, index])) }),
+    ttl: Math.ceil(leasedUntilMs / 1000) + KEPT_SECONDS,
+  };
   return put(groupKey(queue, group), item, before === undefined ? mustNotExist : atVersion(version));
 };
 
-export const readDelivered = (
-  { name, generation }: Queue,
-  item: Item,
-): { readonly batch: BatchKey; readonly index: number } => ({
-  batch: { name, generation, partition: integer(item, "p"), position: integer(item, "b") },
-  index: integer(item, "i"),
-});
+export const readDelivered = ({ name, generation }: Queue, item: Item): Run => {
+  const partition = integer(item, "p");
+  const memberAt = ([position, index]: readonly [number, number]): RunMember => ({
+    batch: { name, generation, partition, position },
+    index,
+  });
+  const rest = "r" in item ? (json(item, "r") as [number, number][]) : [];
+  return [memberAt([integer(item, "b"), integer(item, "i")]), ...rest.map(memberAt)];
+};

@@ -6,7 +6,7 @@ import { type Idempotency, idempotencyOf, isStoredCommand } from "../broker/core
 import { acquire } from "../broker/queues/acquire.ts";
 import { accept, release, type SettleCall, setLeaseEnd } from "../broker/queues/settle.ts";
 import { type Delivered, type Delivery, parseDelivery } from "../domain/delivery.ts";
-import { MESSAGE_BYTES } from "../domain/limits.ts";
+import { MESSAGE_BYTES, PER_GROUP_MAX } from "../domain/limits.ts";
 import { missingQueue, type Queue } from "../domain/queue.ts";
 import { ignoreUnavailable, isRefusal, type Refusal } from "../domain/refusal.ts";
 import { branchOf, type InBranch, noBranch } from "../edge/sqs/address.ts";
@@ -70,6 +70,8 @@ export const receiveMessage: RunAction = queueAction(
     const delivered = await acquire(context, {
       queue: queue.name,
       maxMessages: wanted.MaxNumberOfMessages,
+      // Only the consumers of a FIFO queue expect an order within a response.
+      maxPerGroup: isFifo(queue) ? PER_GROUP_MAX : 1,
       waitSeconds: wanted.WaitTimeSeconds ?? Number(attributeOf(queue, "ReceiveMessageWaitTimeSeconds")),
       leaseSeconds: wanted.VisibilityTimeout || undefined,
       settle: "explicit",

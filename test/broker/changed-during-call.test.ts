@@ -88,7 +88,7 @@ it("an acquire that dead-letters a message gives up its group when another consu
   const { key } = await put(call, queue, [messageOf("expired", { group, ttlSeconds: 1 }), messageOf("a", { group })]);
   table.wait(2_000);
   before("TransactWriteItems", () =>
-    call.store.commit([putDelivered(queue, group, undefined, key, 1, call.now() + 30_000)]),
+    call.store.commit([putDelivered(queue, group, undefined, [{ batch: key, index: 1 }], call.now() + 30_000)]),
   );
   expect(await acquire(table.call(), { queue: queue.name, ...one })).toEqual([]);
 });

@@ -5,6 +5,7 @@ import { Allowance } from "../../shared/broker/queues/allowance.ts";
 import { type Acquire, leaseFromBatch } from "../../shared/broker/queues/lease.ts";
 import { GroupSet } from "../../shared/broker/queues/listed-groups.ts";
 import { readFront } from "../../shared/broker/queues/pick-list.ts";
+import { RunFinder } from "../../shared/broker/queues/runs.ts";
 import { accept, endLeases, release } from "../../shared/broker/queues/settle.ts";
 import type { Delivered, Delivery } from "../../shared/domain/delivery.ts";
 import type { Queue, QueueSettings } from "../../shared/domain/queue.ts";
@@ -131,6 +132,7 @@ it("a call that returns to a batch and loses a race there delivers its earlier m
     groups: new GroupSet(),
     areGroupsKnown: true,
     readers: [],
+    runs: new RunFinder(call.now()),
   } as const satisfies Parameters<typeof leaseFromBatch>[1];
 
   await leaseFromBatch(call, progress, batch, counter, { only: [0] });

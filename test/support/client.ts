@@ -153,6 +153,7 @@ function queueCalls(call: Call) {
       queue: string,
       body: {
         maxMessages?: number;
+        maxPerGroup?: number;
         waitSeconds?: number;
         leaseSeconds?: number;
         settle?: "explicit" | "none";

@@ -7,6 +7,7 @@ import {
   LIFETIME_SECONDS_MAX,
   MESSAGE_BYTES,
   MESSAGES_PER_CALL,
+  PER_GROUP_MAX,
   WAIT_SECONDS_MAX,
 } from "../../domain/limits.ts";
 import type { Message, Properties, TraceContext } from "../../domain/message.ts";
@@ -93,6 +94,7 @@ const withTrace = (properties: Properties, trace: TraceContext | undefined): Pro
 
 export const acquireBody = z.strictObject({
   maxMessages: integer(1, MESSAGES_PER_CALL).default(1),
+  maxPerGroup: integer(1, PER_GROUP_MAX).optional(),
   waitSeconds: integer(0, WAIT_SECONDS_MAX).default(0),
   leaseSeconds: integer(1, LEASE_SECONDS_MAX).optional(),
   settle: z.enum(["explicit", "none"], { error: 'must be "explicit" or "none"' }).default("explicit"),

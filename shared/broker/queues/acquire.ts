@@ -23,6 +23,7 @@ import { type Acquire, type AcquireProgress, isDone, leasedCount, loadLeased } f
 import { GroupSet } from "./listed-groups.ts";
 import { type Front, readFront } from "./pick-list.ts";
 import { Polling } from "./polling.ts";
+import { RunFinder } from "./runs.ts";
 import { firstLimit, leaseFromPartition } from "./search.ts";
 
 /**
@@ -76,6 +77,7 @@ const checkCall = async (context: Context, call: Acquire): Promise<Refusal | und
 /** The beginning of the partition where the search begins. */
 interface FirstPage {
   readonly front: Front | undefined;
+  readonly readAtMs: number;
   readonly queue: Queue;
   readonly allowance: Allowance;
   /** Where to search, in this order. */
@@ -88,8 +90,9 @@ const readFirstPage = async (context: Context, call: Acquire): Promise<FirstPage
   const allowance = await Allowance.of(context, queue);
   const partitions = allowance.closedUntilMs > 0 ? [] : searchOrder(queue, randomInt(SLOTS));
   const [first] = partitions;
+  const readAtMs = context.now();
   const front = first && (await readFront(context, queue, first, firstLimit(call.maxMessages)));
-  return { queue, allowance, partitions, front };
+  return { queue, allowance, partitions, front, readAtMs };
 };
 
 const acquireNow = async (context: Context, call: Acquire, known: FirstPage | undefined): Promise<Found | Refusal> => {
@@ -122,6 +125,7 @@ const leaseAndLoad = async (context: Context, call: Acquire, firstPage: FirstPag
     groups: new GroupSet(),
     areGroupsKnown: true,
     readers: [],
+    runs: new RunFinder(firstPage.readAtMs),
   };
   try {
     for (const [i, wave] of wavesOf(firstPage.partitions).entries()) {

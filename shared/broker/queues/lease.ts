@@ -15,7 +15,7 @@ import { ignoreUnavailable } from "../../domain/refusal.ts";
 import type { SessionRef } from "../../domain/session.ts";
 import type { Xid } from "../../domain/xid.ts";
 import { readBatch } from "../../records/batch.ts";
-import type { Write } from "../../records/write.ts";
+import { batchKey } from "../../records/keys.ts";
 import { deliveredBytes } from "../core/batches.ts";
 import type { Context } from "../core/context.ts";
 import { type MessagesToSettle, selectAllExpired, updateBatch } from "../core/dead-letters.ts";
@@ -25,14 +25,18 @@ import { loadMessages } from "../core/payloads.ts";
 import type { SettleCounter } from "../core/write-batch.ts";
 import { refreshBatches } from "../transactions/resolve.ts";
 import type { Allowance } from "./allowance.ts";
-import { claimGroup, firstOfGroup } from "./groups.ts";
+import { claimGroup, type FreeGroup, firstOfGroup, inspectGroup } from "./groups.ts";
 import type { GroupSet } from "./listed-groups.ts";
+import type { RunFinder } from "./runs.ts";
+import type { Selected } from "./select-messages.ts";
 import { settleDeliveries } from "./settle.ts";
 
 export interface Acquire {
   readonly queue: string;
   readonly maxMessages: number;
   readonly waitSeconds: number;
+  /** The longest run that the caller can handle. The queue's setting limits it, too. Default: 1. */
+  readonly maxPerGroup?: number | undefined;
   /** Undefined: the queue's setting. */
   readonly leaseSeconds?: number | undefined;
   /** With `none`, messages are removed when they are delivered. */
@@ -61,6 +65,7 @@ export interface AcquireProgress {
   readonly readers: PartitionReader[];
   /** The first batch in which a consumer or a branch has the current message of a group. */
   busyGroup?: MessageBatch;
+  readonly runs: RunFinder;
 }
 
 interface LeasedMessages {
@@ -77,11 +82,17 @@ export const isDone = ({ messagesLeft, isFull }: AcquireProgress): boolean => me
 
 export const leasedCount = ({ call, messagesLeft }: AcquireProgress): number => call.maxMessages - messagesLeft;
 
+/** The most messages of one group that the call gets. */
+export const runLength = ({ call, queue }: AcquireProgress): number =>
+  call.settle === "none" ? 1 : Math.min(call.maxPerGroup ?? 1, queue.settings.maxPerGroup ?? 1);
+
 interface LeaseOptions {
   readonly only?: readonly number[];
   readonly attempts?: number;
   /** The search began here, and does not know which groups have earlier messages. */
   readonly from?: number;
+  /** A run leaves room for so many messages, which the call has taken from a list. */
+  readonly reserved?: number;
 }
 
 /** After this many conflicts with other consumers, the call skips the rest of the batch. */
@@ -96,7 +107,7 @@ export const leaseFromBatch = async (
   progress: AcquireProgress,
   first: MessageBatch,
   counter: SettleCounter,
-  { only, attempts = MAX_ATTEMPTS, from = 0 }: LeaseOptions = {},
+  { attempts = MAX_ATTEMPTS, ...options }: LeaseOptions = {},
 ): Promise<boolean> => {
   if (progress.isFull) return true;
   if (first.group !== undefined) {
@@ -104,8 +115,8 @@ export const leaseFromBatch = async (
     if (groups.has(first.group) || !areGroupsKnown) return true;
   }
   let batch: MessageBatch | undefined = first;
-  for (let round = 0; batch !== undefined && round < attempts; round++) {
-    const found: BatchInspection | undefined = await inspectBatch(context, progress, batch, from, only);
+  for (let round = 0, rounds = attempts; batch !== undefined && round < rounds; round++) {
+    const found: BatchInspection | undefined = await inspectBatch(context, progress, batch, options);
     if (found === undefined) return round === 0;
     const hasWork = found.claimable.length + found.expired.settled.length > 0;
     const next: MessageBatch | "done" | undefined = hasWork
@@ -115,6 +126,8 @@ export const leaseFromBatch = async (
       progress.isFull = found.isFull;
       return round === 0;
     }
+    // Only the rest of the run has changed, so no other consumer was faster.
+    if (found.later.length > 0 && next?.version === found.batch.version) rounds = Math.min(rounds + 1, MAX_ATTEMPTS);
     batch = next;
   }
   // Its messages may have expired only by this clock.
@@ -124,8 +137,10 @@ export const leaseFromBatch = async (
 
 interface BatchInspection extends FittingMessages {
   readonly batch: MessageBatch;
-  /** Made with the lease of a message that has a group. */
-  readonly claim: Write | undefined;
+  /** Claimed with the lease of a message that has a group. */
+  readonly group: FreeGroup | undefined;
+  /** The rest of the run, in other batches. */
+  readonly later: readonly Selected[];
   readonly expired: MessagesToSettle;
   readonly isAlone: boolean;
 }
@@ -143,8 +158,7 @@ const inspectBatch = async (
   context: Context,
   progress: AcquireProgress,
   read: MessageBatch,
-  from: number,
-  only: readonly number[] = [...read.states.keys()],
+  { only = [...read.states.keys()], from = 0, reserved = 0 }: LeaseOptions,
 ): Promise<BatchInspection | undefined> => {
   const { queue } = progress;
   const [current] = await refreshBatches(context, queue, [read]);
@@ -154,24 +168,42 @@ const inspectBatch = async (
   if (batch.group !== undefined && first !== -1) progress.groups.add(batch.group);
   const available = only.filter((index) => states[index] === "available" && index === (first ?? index));
   if (first !== undefined && (states[first] === "leased" || states[first] === "held")) progress.busyGroup ??= batch;
-  const mustWait = batch.group !== undefined && available.length > 0 && (await followsDelayed(progress, batch));
-  const claim = mustWait
-    ? "busy"
-    : await claimGroup(context, queue, batch, available, leaseEnd(context, progress), from);
-  const wanted = claim === "busy" ? [] : available.slice(0, progress.messagesLeft);
+  const name = available.length > 0 ? batch.group : undefined;
+  const mustWait = name !== undefined && (await followsDelayed(progress, batch));
+  const group = mustWait ? "busy" : name === undefined ? name : await inspectGroup(context, queue, name, current, from);
+  const wanted = group === "busy" ? [] : available.slice(0, progress.messagesLeft);
   const suspect = firstSuspect(progress, batch, wanted);
   const isAlone = suspect === 0 && progress.leased.length === 0;
   const allowed = suspect === -1 ? wanted : wanted.slice(0, isAlone ? 1 : suspect);
   const permitted = await progress.allowance.permit(leasedCount(progress), allowed.length);
-  return {
+  return withRun(context, progress, reserved, {
     batch,
     expired: selectAllExpired(states),
-    claim: claim === "busy" ? undefined : claim,
+    group: group === "busy" ? undefined : group,
+    later: [],
     isAlone,
     ...(await selectFitting(context, progress, batch, allowed.slice(0, permitted))),
     ...(permitted < allowed.length && { isFull: true }),
     ...(suspect !== -1 && { isFull: true }),
-  };
+  });
+};
+
+/** Adds the messages that follow the first one of a group, if the call takes runs. */
+const withRun = async (
+  context: Context,
+  progress: AcquireProgress,
+  reserved: number,
+  found: BatchInspection,
+): Promise<BatchInspection> => {
+  const { batch, group, claimable, messages, expired } = found;
+  const [first] = claimable;
+  const room = { messages: Math.min(runLength(progress), progress.messagesLeft - reserved), bytes: progress.bytesLeft };
+  // A message that had to be measured leaves little room.
+  if (group === undefined || first === undefined || room.messages < 2 || messages !== undefined) return found;
+  // The transaction changes other messages already, which may be those of the run.
+  if (group.abandoned.length + expired.settled.length > 0) return found;
+  const { indexes, later } = await progress.runs.find(context, progress.queue, batch, first, room);
+  return { ...found, claimable: indexes, later };
 };
 
 /** The place in `wanted` of the first message that needs a response of its own, or -1. A response ends before it, to keep the order. */
@@ -244,7 +276,7 @@ const measuredBytes = (messages: ReadonlyMap<number, Message>, indexes: readonly
 const tryLease = async (
   context: Context,
   progress: AcquireProgress,
-  { batch, claimable, messages: measured, expired, claim, isAlone }: BatchInspection,
+  { batch, claimable, messages: measured, expired, group, later, isAlone }: BatchInspection,
   counter: SettleCounter,
 ): Promise<MessageBatch | "done" | undefined> => {
   const { call, queue, token } = progress;
@@ -256,7 +288,8 @@ const tryLease = async (
   const isRemoving = call.settle === "none";
   const messages =
     isRemoving && measured === undefined ? await loadMessages(context, batch.payload, claimable) : measured;
-  const delivered = leaseMessages(batch, claimable, lease);
+  const claim = group && claimGroup(queue, group, { batch, indexes: claimable, later }, lease);
+  const delivered = leaseMessages(claim?.batch ?? batch, claimable, lease);
   const settled = [...expired.settled, ...(isRemoving ? claimable : [])];
   const after = {
     ...(settled.length === 0 ? delivered : settleMessages(delivered, settled)),
@@ -266,10 +299,10 @@ const tryLease = async (
   const result = await updateBatch(context, queue, batch, after, expired.dead, {
     counter,
     isOnce: isRemoving,
-    ...(claim !== undefined && { extraWrites: [claim] }),
+    ...(claim !== undefined && { extraWrites: claim.writes }),
     dropped: expired.dropped,
   });
-  if (result.done) {
+  const done = (): "done" => {
     forgetEarlierLeases(progress, batch, [...claimable, ...expired.settled]);
     addLeased(progress, {
       batch: delivered,
@@ -278,15 +311,25 @@ const tryLease = async (
       messages,
       isAlone,
     });
+    for (const { batch, indexes } of later) {
+      const leased = leaseMessages(batch, indexes, lease);
+      addLeased(progress, { batch: leased, indexes, lease, messages: undefined, isAlone });
+    }
     return "done";
-  }
-  const current = result.found && readBatch(result.found, batch.key);
+  };
+  if (result.done) return done();
+  progress.runs.forget();
+  // The write of another batch may be the only one that has failed.
+  const hasOtherBatches = claim !== undefined && claim.writes.length > 1;
+  const item = result.found ?? (hasOtherBatches ? await context.store.read(batchKey(batch.key)) : undefined);
+  const current = item && readBatch(item, batch.key);
   if (current === undefined) return undefined;
   // The call may have leased other messages of this batch before.
   const known = progress.leased.flatMap((one) => (isSameBatch(one.batch, batch) ? one.indexes : []));
   const own = indexesLeasedUnder(current, token).filter((index) => !known.includes(index));
   if (own.length === 0) return current;
-  // An earlier attempt had succeeded, but its response was lost.
+  // An earlier attempt had succeeded, but its response was lost. A run is returned whole, so that it has no gap.
+  if (group !== undefined) return done();
   addLeased(progress, { batch: current, indexes: own, lease, messages, isAlone });
   return "done";
 };
