@@ -7,7 +7,7 @@ import type { Context } from "../core/context.ts";
 import type { BatchPage, PartitionReader } from "../core/partition-reader.ts";
 import { announceReturned } from "../core/returned.ts";
 import { SettleCounter } from "../core/write-batch.ts";
-import { type AcquireProgress, isDone, leaseFromBatch } from "./lease.ts";
+import { type AcquireProgress, isDone, leaseFromBatch, runLength } from "./lease.ts";
 import { groupsBefore } from "./listed-groups.ts";
 import {
   createPickList,
@@ -125,11 +125,14 @@ const leaseListed = async (
   let usedList = first;
   for (;;) {
     const { messagesLeft } = progress;
-    const { picks, isLast } = await takePicks(context, usedList, messagesLeft);
+    // Each pick may begin a run. If the first runs are short, single messages fill the response.
+    const wanted = progress.leased.length === 0 ? Math.ceil(messagesLeft / runLength(progress)) : messagesLeft;
+    const { picks, isLast } = await takePicks(context, usedList, wanted);
     const byBatch = Map.groupBy(picks, ({ batch }) => batch);
     for (const batch of await readListed(context, partition, [...byBatch.keys()])) {
       const only = byBatch.get(batch.key.position)?.map(({ index }) => index) ?? [];
-      await leaseFromBatch(context, progress, batch, counter, { only });
+      const reserved = picks.filter((pick) => pick.batch > batch.key.position).length;
+      await leaseFromBatch(context, progress, batch, counter, { only, reserved });
     }
     // The messages that did not fit into the response are on no list now.
     const [first] = picks;
