@@ -6,6 +6,7 @@ import { type Leased, type Leases, OUTAGE_PAUSE_MS } from "./leases.ts";
 import { SizeThatFits } from "./limits.ts";
 import type { Message } from "./message.ts";
 import type { Watched } from "./outages.ts";
+import { batchesOf, runsOf } from "./runs.ts";
 import { warnOfUnknownOptions } from "./unknown-options.ts";
 import { endsWithin, pause, unlessAborted } from "./waiting.ts";
 import { warnOnce } from "./warn.ts";
@@ -171,24 +172,27 @@ export class Consumer implements AsyncDisposable {
   async #fill(slots: number): Promise<void> {
     const { batchSize } = this.#handling;
     const { waitSeconds = 5 } = this.#options;
-    const leased = await this.#leases.receive(slots * batchSize, waitSeconds, this.#stopping.signal, this.#report);
-    const alone = leased.filter((one) => this.#failures.mustRunAlone(one));
-    await this.#start(
-      leased.filter((one) => !alone.includes(one)),
-      batchSize,
-    );
-    for (const one of alone) {
+    const { signal } = this.#stopping;
+    const leased = await this.#leases.receive(slots * batchSize, waitSeconds, signal, this.#report, batchSize);
+    const alone = runsOf(leased).filter((run) => run.some((one) => this.#failures.mustRunAlone(one)));
+    const others = leased.filter((one) => !alone.some((run) => run.includes(one)));
+    await this.#start(batchesOf(others, batchSize));
+    for (const run of alone) {
       await this.#whenIdle();
-      await this.#start([one], 1);
+      await this.#start([run]);
       await this.#whenIdle();
     }
   }
 
-  async #start(leased: readonly Leased[], batchSize: number): Promise<void> {
-    // After `stop`, another consumer can have them at once.
-    if (this.#stopping.signal.aborted) return this.#leases.releaseUncounted(leased).catch(this.#report);
-    for (let at = 0; at < leased.length; at += batchSize) {
-      const work = this.#handling.handle(leased.slice(at, at + batchSize)).finally(() => {
+  async #start(batches: readonly (readonly Leased[])[]): Promise<void> {
+    const { concurrency = 1 } = this.#options;
+    const { signal } = this.#stopping;
+    for (const [i, batch] of batches.entries()) {
+      // Runs may leave batches partly empty, so there can be more batches than free handlers.
+      if (this.#working.size >= concurrency) await unlessAborted(signal, Promise.race(this.#working)).catch(() => {});
+      // After `stop`, another consumer can have them at once.
+      if (signal.aborted) return this.#leases.releaseUncounted(batches.slice(i).flat()).catch(this.#report);
+      const work = this.#handling.handle(batch).finally(() => {
         this.#working.delete(work);
         this.#onIdleSlot();
       });

@@ -3,6 +3,7 @@ import type { Failures, Item, Report, Verdict } from "./failures.ts";
 import type { Leased, Leases } from "./leases.ts";
 import type { SizeThatFits } from "./limits.ts";
 import { endedLeases, type Message, type Redelivery } from "./message.ts";
+import { RunOrder } from "./runs.ts";
 import { inProcessSpan } from "./trace.ts";
 import { unlessAborted } from "./waiting.ts";
 
@@ -29,6 +30,15 @@ interface Parts<T> {
 
 interface Failed extends Verdict {
   readonly error: unknown;
+}
+
+/** The handling of one batch. */
+interface Progress {
+  /** The messages that have no result yet. */
+  readonly open: Set<Leased>;
+  readonly order: RunOrder;
+  /** Those that no handler may get, because an earlier message of their run has not succeeded. */
+  readonly heldBack: Item<unknown>[];
 }
 
 const DURING_OUTAGE: Failed = { error: undefined, excuse: "untried", redelivery: { countDelivery: false } };
@@ -58,11 +68,15 @@ export class Handling<T> {
   async handle(batch: readonly Leased[]): Promise<void> {
     const open = new Set(batch);
     this.#open.add(open);
+    const progress: Progress = { open, order: new RunOrder(batch), heldBack: [] };
     const items = await this.#read(batch);
-    const suspects = items.filter(({ leased }) => this.#failures.isSuspect(leased));
-    for (const part of [...suspects.map((item) => [item]), items.filter((item) => !suspects.includes(item))]) {
-      await this.#handlePart(part, open);
+    const first = progress.order.withEarlier(batch.filter((leased) => this.#failures.isSuspect(leased)));
+    const singles = items.filter(({ leased }) => first.has(leased)).map((item) => [item]);
+    for (const part of [...singles, items.filter(({ leased }) => !first.has(leased))]) {
+      await this.#handlePart(part, progress);
     }
+    const rest = progress.heldBack.filter(isUnsettled).map(({ leased }) => leased);
+    if (rest.length > 0) await this.#leases.releaseUncounted(rest).catch(this.#report);
     this.#open.delete(open);
     for (const { form } of batch) this.#leases.forget(form.deliveryId);
   }
@@ -82,13 +96,17 @@ export class Handling<T> {
     return read.filter((item): item is Item<T> => item.message !== undefined);
   }
 
-  async #handlePart(given: readonly Item<T>[], open: Set<Leased>): Promise<void> {
-    const items = given.filter(isLeased);
+  async #handlePart(given: readonly Item<T>[], progress: Progress): Promise<void> {
+    const { open, order, heldBack } = progress;
+    const candidates = given.filter(isLeased);
+    const part = candidates.map(({ leased }) => leased);
+    const items: Item<T>[] = [];
+    for (const item of candidates) (order.allows(item.leased, part) ? items : heldBack).push(item);
     if (items.length === 0) return;
     const failed = this.#failures.outages.isDown ? DURING_OUTAGE : await this.#attempt(items);
-    if (failed !== undefined && canSplit(items, failed)) return this.#split(items, open, failed.error);
+    if (failed !== undefined && canSplit(items, failed)) return this.#split(items, progress, failed.error);
     for (const { leased } of items) open.delete(leased);
-    await (failed === undefined ? this.#accept(items) : this.#giveBack(items, failed).catch(this.#report));
+    await (failed === undefined ? this.#accept(items, order) : this.#giveBack(items, failed).catch(this.#report));
   }
 
   /** Undefined if the handler has succeeded. After its timeout, it is left running. */
@@ -142,13 +160,15 @@ export class Handling<T> {
     return setTimeout(abort, timeoutSeconds * 1_000).unref();
   }
 
-  async #accept(items: readonly Item<T>[]): Promise<void> {
+  async #accept(items: readonly Item<T>[], order: RunOrder): Promise<void> {
     this.#fits.hasFit(items.length);
     await Promise.all(
       items.map(async (item) => {
         const { leased, message } = item;
         this.#failures.forget(leased);
-        if (isUnsettled(item)) await this.#leases.accept(leased).catch((error) => this.#report(error, message));
+        const settled = (): void => order.noteSettled(leased);
+        if (isUnsettled(item)) await this.#leases.accept(leased).then(settled, (error) => this.#report(error, message));
+        else if (endedLeases.get(message) === "accepted") settled();
         // Without this, nothing would say why the message returns.
         else if (leased.blockedMs !== undefined && !endedLeases.has(message))
           this.#report(message.signal.reason, message);
@@ -156,14 +176,18 @@ export class Handling<T> {
     );
   }
 
-  async #split(items: readonly Item<T>[], open: Set<Leased>, error: unknown): Promise<void> {
+  async #split(items: readonly Item<T>[], progress: Progress, error: unknown): Promise<void> {
     if (isTooMuchWork(error)) this.#fits.wasRefused(items.length);
     const reports = this.#reports;
+    // The handler may have accepted messages in a transaction of its own.
+    for (const { leased, message } of items) {
+      if (endedLeases.get(message) === "accepted") progress.order.noteSettled(leased);
+    }
     // The handler may have changed the bodies.
     const again = await this.#read(items.filter(isUnsettled).map(({ leased }) => leased));
     const half = Math.ceil(again.length / 2);
-    await this.#handlePart(again.slice(0, half), open);
-    await this.#handlePart(again.slice(half), open);
+    await this.#handlePart(again.slice(0, half), progress);
+    await this.#handlePart(again.slice(half), progress);
     // No message has failed alone, so the handler may have a bug that only batches show.
     if (this.#reports === reports && !isTooMuchWork(error)) this.#report(error);
   }

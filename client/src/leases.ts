@@ -4,7 +4,7 @@ import { Batcher } from "./batcher.ts";
 import type { CallOptions, Connection } from "./connection.ts";
 import { decodeBody, validate } from "./encoding.ts";
 import { CairnError, isUnavailable, messageOf, orOnOlderService, Reject } from "./errors.ts";
-import { MESSAGES_PER_CALL, REASON_LENGTH } from "./limits.ts";
+import { MESSAGES_PER_CALL, PER_GROUP_MAX, REASON_LENGTH } from "./limits.ts";
 import { LONGEST_BACK_OFF_SECONDS, type Message, type Redelivery } from "./message.ts";
 import { nextTurn, pause } from "./waiting.ts";
 
@@ -26,6 +26,8 @@ type Status = Accepted["outcomes"][number]["status"];
 const RENEWED_AFTER = 1 / 3;
 /** Between two tries to reach what is unavailable. */
 export const OUTAGE_PAUSE_MS = 1_000;
+/** A service that knows no runs is asked for them again after this time, because it may have been upgraded. */
+const WITHOUT_RUNS_MS = 300_000;
 
 /** The leased messages of one consumer. Renews them together while they are handled, and accepts them together. */
 export class Leases<T = unknown> {
@@ -43,6 +45,7 @@ export class Leases<T = unknown> {
   /** When a renewal last began or ended. */
   #activeAtMs = 0;
   #nextAccepts: Promise<void> | undefined;
+  #withoutRunsUntilMs = 0;
 
   constructor(
     connection: Pick<Connection, "call">,
@@ -67,10 +70,24 @@ export class Leases<T = unknown> {
    * Waits up to `waitSeconds` for messages. After `stopping`, it makes no further attempt. One that is running may lease
    * messages, so only `close` interrupts it.
    */
-  async acquire(most: number, waitSeconds: number, stopping?: AbortSignal): Promise<readonly Leased[]> {
+  async acquire(
+    most: number,
+    waitSeconds: number,
+    stopping?: AbortSignal,
+    mostOfGroup = 1,
+  ): Promise<readonly Leased[]> {
     const body = { maxMessages: Math.min(most, MESSAGES_PER_CALL), waitSeconds, leaseSeconds: this.#leaseSeconds };
-    const options = { body, waitMs: waitSeconds * 1_000, onRepeat: () => stopping?.throwIfAborted() };
-    const { deliveries } = await this.#call<Deliveries>(`/queues/${this.#queue}/deliveries`, options).catch((error) => {
+    const options = { waitMs: waitSeconds * 1_000, onRepeat: () => stopping?.throwIfAborted() };
+    const call = (more?: object): Promise<Deliveries> =>
+      this.#call(`/queues/${this.#queue}/deliveries`, { ...options, body: { ...body, ...more } });
+    const acquiring =
+      mostOfGroup === 1 || Date.now() < this.#withoutRunsUntilMs
+        ? call()
+        : orOnOlderService(call({ maxPerGroup: Math.min(mostOfGroup, PER_GROUP_MAX) }), () => {
+            this.#withoutRunsUntilMs = Date.now() + WITHOUT_RUNS_MS;
+            return call();
+          });
+    const { deliveries } = await acquiring.catch((error) => {
       if (stopping?.aborted !== true) throw error;
       return { deliveries: [] };
     });
@@ -94,9 +111,10 @@ export class Leases<T = unknown> {
     waitSeconds: number,
     stopping: AbortSignal | undefined,
     report: (error: unknown) => void,
+    mostOfGroup = 1,
   ): Promise<readonly Leased[]> {
     try {
-      return await this.acquire(most, waitSeconds, stopping);
+      return await this.acquire(most, waitSeconds, stopping, mostOfGroup);
     } catch (error) {
       if (!isUnavailable(error)) throw error;
       report(error);

@@ -1,5 +1,6 @@
 /** The service's limits, as far as the client keeps them on its own. */
 export const MESSAGES_PER_CALL = 500;
+export const PER_GROUP_MAX = 10;
 export const BRANCHES_PER_CALL = 25;
 /** The service takes 1 MiB, with their xids. */
 export const BYTES_OF_BRANCHES = 1_000_000;

@@ -217,7 +217,7 @@ export class Queue<T = unknown> extends Backlog {
 
   /**
    * Sends a JSON value or bytes. Resolves when the message is stored. Messages of one `group` are handled in the order in
-   * which they were sent, one at a time. Messages that are sent at the same time share a call.
+   * which they were sent, by one handler at a time. Messages that are sent at the same time share a call.
    *
    * @example
    * import { Cairn } from "cairn-client";
@@ -263,6 +263,7 @@ export class Queue<T = unknown> extends Backlog {
   /**
    * Like `consume`, with up to `batchSize` messages at a time. It takes those at hand, and doesn't wait for more. When the
    * handler throws, it gets each half of the batch, until the failing message is alone. Only that one uses up a delivery.
+   * A batch has up to the queue's `maxPerGroup` messages of a group: handle them in their order.
    *
    * @example
    * import { Cairn } from "cairn-client";
