@@ -14,6 +14,7 @@ const replicas = parseReplicas(app.node.tryGetContext("replicas"));
 const stack = new CairnStack(app, "Cairn", {
   replicas,
   sqs: String(app.node.tryGetContext("sqs")) === "true",
+  sqsFifoRuns: parseFlag("sqsFifoRuns", app.node.tryGetContext("sqsFifoRuns")),
   alarmTarget: app.node.tryGetContext("alarmTarget"),
   deletionProtection: String(app.node.tryGetContext("deletionProtection")) !== "false",
   existingTable: parseExistingTable(app.node.tryGetContext("table"), app.node.tryGetContext("tableStream")),

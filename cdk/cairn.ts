@@ -75,7 +75,7 @@ export class Cairn extends Construct {
     addFunctions(this, this.api, withDispatcher);
     if (props.formerLogs !== false) keepFormerLogs(this, logs);
     this.hasSqs = props.sqs === true;
-    if (this.hasSqs) addSqsApi(this, this.api, withDispatcher);
+    if (this.hasSqs) addSqsApi(this, this.api, withDispatcher, props.sqsFifoRuns === true);
     const { api, domain } = this.api;
     if (metrics) new Monitoring(this, "Monitoring", { table: this.table, api, commandQueue, alarmTarget, dashboard });
     // All that `baseUrl`, the grants and the other constructs refer to.

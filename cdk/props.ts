@@ -43,6 +43,12 @@ export interface CairnProps {
    */
   readonly sqs?: boolean;
   /**
+   * FIFO queues that SQS clients create get `maxPerGroup: 10`, so a receive returns several messages of a group, as on AWS. Needs
+   * `sqs`. After an upgrade from version 0.1, run `cairn store upgrade` first.
+   * @default false
+   */
+  readonly sqsFifoRuns?: boolean | undefined;
+  /**
    * Calls a second that API Gateway accepts for each route; it answers further ones with 429. At most the account's quota.
    * @default 2500
    */
@@ -119,11 +125,13 @@ export interface CairnProps {
 /** Refuses options with which a deployment would succeed, but not do what the user expects. */
 export function checkProps(props: CairnProps): void {
   const { metrics, dashboard, tracing, formerLogs, alarmTarget, reservedConcurrency, memoryMegabytes = {} } = props;
-  for (const [name, value] of Object.entries({ metrics, dashboard, tracing, formerLogs })) {
+  const { sqs, sqsFifoRuns } = props;
+  for (const [name, value] of Object.entries({ metrics, dashboard, tracing, formerLogs, sqsFifoRuns })) {
     if (value !== undefined && typeof value !== "boolean") {
       throw new Error(`${name} must be true or false, not ${JSON.stringify(value)}`);
     }
   }
+  if (sqsFifoRuns && sqs !== true) throw new Error("sqsFifoRuns needs the routes of SQS: add sqs: true, or omit it");
   if (metrics === false && (dashboard || alarmTarget !== undefined)) {
     throw new Error(`${dashboard ? "dashboard" : "alarmTarget"} needs metrics: omit it, or omit metrics: false`);
   }

@@ -18,6 +18,8 @@ export interface StartCairnOptions {
   readonly push?: Readonly<Record<string, string | URL | ((event: any, context: any) => unknown)>> | undefined;
   /** The secrets of webhooks by name, such as `{ shop: "whsec_…" }`. Webhooks and SQS queues must be on this machine. */
   readonly secrets?: Readonly<Record<string, string>> | undefined;
+  /** FIFO queues that SQS clients create get `maxPerGroup: 10`, so a receive returns several messages of a group. Default: false. */
+  readonly sqsFifoRuns?: boolean | undefined;
 }
 
 export interface CairnService {
@@ -37,14 +39,18 @@ const mostSeconds = 100 * 365 * 86_400;
 
 /** Starts a service for an application's tests: in this process, in memory, on 127.0.0.1. It reads no environment variables. */
 export async function startCairn(options: StartCairnOptions = {}): Promise<CairnService> {
-  const { port, push, log = () => {} } = options;
+  const { port, push, log = () => {}, sqsFifoRuns = false } = options;
+  if (typeof sqsFifoRuns !== "boolean") {
+    throw new TypeError(`sqsFifoRuns must be true or false, not ${JSON.stringify(sqsFifoRuns)}`);
+  }
   const secrets = Object.fromEntries(
     Object.entries(options.secrets ?? {}).map(([name, value]) => [secretVariable(name), value]),
   );
   let aheadSeconds = 0;
   const memory = onSqlite(":memory:", () => Date.now() + Math.round(aheadSeconds * 1_000));
   const storage = { ...memory, sources: fileSources(memory.queues) };
-  const service = await runService(storage, { port, log, push, secrets, shutdownMs: 0 }).catch((error: unknown) => {
+  const settings = { port, log, push, secrets, sqsFifoRuns, shutdownMs: 0 };
+  const service = await runService(storage, settings).catch((error: unknown) => {
     memory.close();
     throw error;
   });

@@ -20,6 +20,7 @@ export interface Storage extends ServiceParts {
 
 export interface RunOptions extends Listening, PushOptions {
   readonly scheduleSeconds?: number | undefined;
+  readonly sqsFifoRuns?: boolean | undefined;
 }
 
 export interface LocalService extends Running {
@@ -35,9 +36,9 @@ const lastPushesMs = 2_000;
 
 /** Does what API Gateway, Lambda and EventBridge do in AWS. The caller closes the storage, after `stop`. */
 export async function runService(storage: Storage, options: RunOptions): Promise<LocalService> {
-  const { log } = options;
+  const { log, sqsFifoRuns } = options;
   const dispatcher = new LocalDispatcher(options, storage.wakeUps);
-  const service = createService({ ...storage, dispatcher, checksLevel: true });
+  const service = createService({ ...storage, dispatcher, sqsFifoRuns, checksLevel: true });
   await service.checkLevel().catch((error: unknown) => {
     throw new StartFailure(`cannot use the table: ${error instanceof Error ? error.message : error}`);
   });

@@ -17,6 +17,7 @@ export interface StartOptions {
   readonly replicas?: string | undefined;
   readonly push?: readonly string[] | undefined;
   readonly allowTargets?: readonly string[] | undefined;
+  readonly sqsFifoRuns?: boolean | undefined;
 }
 
 /** Paths are absolute. */
@@ -38,6 +39,7 @@ export interface Settings {
   /** Modules by queue, as they were given. */
   readonly push: Readonly<Record<string, string>>;
   readonly allowTargets: readonly string[];
+  readonly sqsFifoRuns: boolean;
 }
 
 export interface ReplicaTable {
@@ -71,6 +73,7 @@ export function readSettings(variables: NodeJS.ProcessEnv, options: StartOptions
     replicas: replicas(options.replicas ?? env.CAIRN_REPLICAS ?? "", table),
     push: modules(options.push ?? []),
     allowTargets: ((options.allowTargets?.join(",") || env.CAIRN_ALLOW_TARGET)?.match(/[^\s,]+/g) ?? []).map(target),
+    sqsFifoRuns: options.sqsFifoRuns ?? flag("CAIRN_SQS_FIFO_RUNS", env.CAIRN_SQS_FIFO_RUNS || "0"),
   };
 }
 
@@ -117,6 +120,8 @@ Settings are environment variables:
   CAIRN_ALLOW_TARGET      or --allow-target: where queues may be
                           pushed, as ORIGIN=SECRET_NAME for a webhook
                           or the URL of an SQS queue, with commas    [loopback]
+  CAIRN_SQS_FIFO_RUNS     1 = FIFO queues that SQS clients create
+                          return up to 10 messages of a group        [0]
 
 --push calls the Lambda handler of a module with the messages of a queue.
 
@@ -134,6 +139,11 @@ function wholeNumber(name: string, text: string, max: number): number {
     throw new StartFailure(`${name} must be a whole number from 0 to ${max}, not "${text}"`);
   }
   return value;
+}
+
+function flag(name: string, text: string): boolean {
+  if (!/^([01]|true|false)$/.test(text)) throw new StartFailure(`${name} must be 1 or 0, not "${text}"`);
+  return text === "1" || text === "true";
 }
 
 function hostName(setting: string, text: string): string {

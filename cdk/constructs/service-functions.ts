@@ -33,8 +33,9 @@ export function addFunctions(scope: Construct, api: RestrictedHttpApi, deploymen
   for (const replica of replicas) addFeed(construct(`feed-${replica.region}`), deployment, replica);
 }
 
-export function addSqsApi(scope: Construct, api: RestrictedHttpApi, deployment: Deployment): void {
-  const props = { ...sqsFunction, deployment, description: "POST /sqs/*" };
+export function addSqsApi(scope: Construct, api: RestrictedHttpApi, deployment: Deployment, hasRuns: boolean): void {
+  const environment = { ...(hasRuns && { CAIRN_SQS_FIFO_RUNS: "1" }) };
+  const props = { ...sqsFunction, deployment, environment, description: "POST /sqs/*" };
   const handler = new HandlerFunction(scope, constructId(sqsFunction.lambda), props);
   api.serve(sqsRoutes, handler.function);
 }

@@ -19,6 +19,7 @@ export const serviceOf = (env: NodeJS.ProcessEnv): Service =>
     ...onSqs(env.CAIRN_COMMAND_QUEUE_URL ?? "", env.SQS_ENDPOINT),
     dispatcher: dispatcherOf(env),
     isReplicated: env.CAIRN_REPLICATED === "1",
+    sqsFifoRuns: env.CAIRN_SQS_FIFO_RUNS === "1",
     metrics: metricsOf(env),
     checksLevel: true,
   });

@@ -44,6 +44,8 @@ export interface ServiceParts {
   /** The table has replicas, and calls wait for them. */
   readonly isReplicated?: boolean;
   readonly metrics?: Metrics | undefined;
+  /** FIFO queues that SQS clients create get the largest `maxPerGroup`. */
+  readonly sqsFifoRuns?: boolean | undefined;
   /** No other service uses the table, so its level is raised when a feature first needs that. */
   readonly isOnlyService?: boolean;
   /** Refuses a store of a level that it doesn't know. Tests that count the calls to the table leave this read out. */
@@ -110,6 +112,7 @@ export const createService = (parts: ServiceParts): Service => {
         await table.drain();
       },
       isReplicated,
+      sqsFifoRuns: parts.sqsFifoRuns,
       waitForReplicas: async () => replicated?.waitForReplicas(),
     };
   };

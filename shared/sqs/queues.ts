@@ -12,7 +12,13 @@ import {
   queueNames,
   queuesDeadLetteringTo,
 } from "../broker/queues/queues.ts";
-import { SQS_DEDUPLICATION_SECONDS, SQS_LIST_LENGTH, SQS_RETENTION_SECONDS, SQS_TAGS } from "../domain/limits.ts";
+import {
+  PER_GROUP_MAX,
+  SQS_DEDUPLICATION_SECONDS,
+  SQS_LIST_LENGTH,
+  SQS_RETENTION_SECONDS,
+  SQS_TAGS,
+} from "../domain/limits.ts";
 import { isName, NAME_SHAPE } from "../domain/name.ts";
 import { defaultSettings, type Queue } from "../domain/queue.ts";
 import { isRefusal, type Refusal, refuse } from "../domain/refusal.ts";
@@ -48,7 +54,8 @@ export const createQueue: RunAction = action(newQueue, async (context, given, ca
     [...given.tags, ...given.Tags],
   );
   if (isRefusal(sqs)) return sqs;
-  const settings = { ...defaultSettings, retentionSeconds: SQS_RETENTION_SECONDS, ...changes.settings };
+  const runs = fifo && context.sqsFifoRuns === true && { maxPerGroup: PER_GROUP_MAX };
+  const settings = { ...defaultSettings, retentionSeconds: SQS_RETENTION_SECONDS, ...runs, ...changes.settings };
   const declared = await declareQueue(context, name, settings, false, sqs);
   // The broker compares all settings of an existing queue, and SQS only the given ones.
   if (isRefusal(declared) && declared.refusal !== "precondition-failed") return invalid(declared.detail);

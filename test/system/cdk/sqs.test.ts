@@ -6,6 +6,7 @@ import { expect, test } from "vitest";
 import { callsOf, roles } from "../../../cdk/authorization.ts";
 import { Cairn } from "../../../cdk/cairn.ts";
 import { routes } from "../../../shared/api/routes.ts";
+import { serviceOf } from "../../../shared/runtime/aws.ts";
 import { useSqs } from "../../api/sqs/support.ts";
 import { emptyApp, resourcesOf } from "./synthesized.ts";
 
@@ -31,6 +32,25 @@ test("with sqs, one function serves the paths behind IAM, and grants include the
     "POST/sqs/send/*",
   ]);
   expect(new AwsSolutionsChecks(stack).validateScope(stack).violations).toEqual([]);
+});
+
+test("sqsFifoRuns reaches only the function of SQS, and needs sqs", () => {
+  const stack = new Stack(emptyApp(), "Shop");
+  new Cairn(stack, "Cairn", { sqs: true, sqsFifoRuns: true });
+  const functions = resourcesOf(Template.fromStack(stack), "AWS::Lambda::Function").map(([, one]) => one.Properties);
+  const withRuns = functions.filter(
+    ({ Environment }) => Object(Environment).Variables?.CAIRN_SQS_FIFO_RUNS !== undefined,
+  );
+
+  expect(withRuns).toMatchObject([{ Handler: "sqs/actions.handler" }]);
+  const env = {
+    ...Object(withRuns[0]?.Environment).Variables,
+    DYNAMODB_ENDPOINT: service.url,
+    SQS_ENDPOINT: service.url,
+  };
+  expect(serviceOf(env).openCall(() => 30_000).sqsFifoRuns).toBe(true);
+  expect(() => new Cairn(stack, "Plain", { sqsFifoRuns: true })).toThrow("add sqs: true");
+  expect(() => new Cairn(stack, "Ten", { sqs: true, sqsFifoRuns: 10 as never })).toThrow("must be true or false");
 });
 
 test("a token needs the scope of the path", () => {

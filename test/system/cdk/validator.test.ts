@@ -49,6 +49,7 @@ const options: { [Name in keyof Required<CairnProps>]: (stack: Stack) => CairnPr
     hostedZone: HostedZone.fromHostedZoneAttributes(stack, "Zone", { hostedZoneId: "Z1234", zoneName: "example.com" }),
   }),
   sqs: () => true,
+  sqsFifoRuns: () => true,
   logRetention: () => RetentionDays.INFINITE,
   alarmTarget: () => arn("sns", "alarms"),
   queueMetrics: () => 10,
@@ -69,7 +70,9 @@ const options: { [Name in keyof Required<CairnProps>]: (stack: Stack) => CairnPr
 function withOptions(...names: readonly string[]): App {
   const app = emptyApp();
   const stack = new Stack(app, "Messages", { env });
-  const chosen = Object.entries(options).filter(([name]) => names.includes(name));
+  const chosen = Object.entries(options).filter(
+    ([name]) => names.includes(name) || (name === "sqs" && names.includes("sqsFifoRuns")),
+  );
   new Cairn(stack, "Cairn", Object.fromEntries(chosen.map(([name, value]) => [name, value(stack)])));
   return app;
 }

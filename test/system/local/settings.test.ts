@@ -20,6 +20,7 @@ test("the defaults match the help text", () => {
     replicas: [],
     push: {},
     allowTargets: [],
+    sqsFifoRuns: false,
   });
 });
 
@@ -36,6 +37,7 @@ test.each([
   ["CAIRN_ALLOW_HOST", "*"],
   ["CAIRN_TABLE", "a b"],
   ["CAIRN_SCHEDULE_SECONDS", "often"],
+  ["CAIRN_SQS_FIFO_RUNS", "10"],
   ["CAIRN_REPLICAS", "a b"],
   ["CAIRN_REPLICAS", "one,two,three"],
   ["CAIRN_REPLICAS", "one,one"],
@@ -53,6 +55,11 @@ test("arguments take precedence over variables", () => {
   const options = readArguments(["--host=::1", "--allow-host", "a,b", "--allow-host", "c"]);
   expect(readSettings(env, options)).toMatchObject({ host: "[::1]", allowHosts: ["a", "b", "c"] });
   expect(() => readArguments(["--host"])).toThrow("--host needs a value");
+});
+
+test("runs in FIFO queues are set by the variable or the option", () => {
+  expect(readSettings({ CAIRN_SQS_FIFO_RUNS: "1" }).sqsFifoRuns).toBe(true);
+  expect(readSettings({ CAIRN_SQS_FIFO_RUNS: "0" }, { sqsFifoRuns: true }).sqsFifoRuns).toBe(true);
 });
 
 test("replicas can have their own endpoint", () => {
