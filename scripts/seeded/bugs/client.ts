@@ -101,4 +101,11 @@ export const client: readonly Bug[] = [
     find: '"xa" in result',
     replace: "true",
   },
+  {
+    name: "run-continues-after-failure",
+    rule: "After a message has failed, no handler gets the rest of its run.",
+    file: "client/src/handling.ts",
+    find: "order.allows(item.leased, part) ? items : heldBack",
+    replace: "order.allows(item.leased, part) ? items : items",
+  },
 ];

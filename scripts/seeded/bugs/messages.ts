@@ -156,4 +156,18 @@ export const messages: readonly Bug[] = [
     find: ' || state === "held"',
     replace: "",
   },
+  {
+    name: "run-recorded-without-rest",
+    rule: "A group waits for each message of its run, not only for the first.",
+    file: "shared/broker/queues/groups.ts",
+    find: "[first, ...rest], lease.expiresAtMs",
+    replace: "[first], lease.expiresAtMs",
+  },
+  {
+    name: "run-leases-not-revoked",
+    rule: "An ended lease of a run can't be settled once the group was delivered again.",
+    file: "shared/broker/queues/groups.ts",
+    find: "run.length === 1 ? []",
+    replace: "run.length >= 1 ? []",
+  },
 ];

@@ -24,7 +24,7 @@ export const TABLES = `
   create table app.effects (id serial, message text not null);`;
 
 /** Consumers take the first two. The messages of `archive` stay until the end. */
-export const queues = { orders: {}, small: { maxMessages: 3 }, archive: {} } as const;
+export const queues = { orders: { maxPerGroup: 4 }, small: { maxMessages: 3 }, archive: {} } as const;
 
 export interface Surroundings {
   readonly name: string;
@@ -208,6 +208,7 @@ export class Application {
     const { chance, isOver, note } = this.#at;
     const transaction = this.#newName();
     if (messages.length > 1) this.#reach("a batch handled");
+    const hasRun = messages.filter(({ group }) => group === "g").length > 1;
     for (const { body: message, signal } of messages) {
       const { rows } = await tx.query<{ seen: boolean }>(
         "insert into app.effects (message) values ($1) returning exists (select from app.rows where message = $1) as seen",
@@ -220,6 +221,7 @@ export class Application {
     }
     if (isOver() || !chance.isOneIn(8)) return;
     if (messages.length > 1) this.#reach("a batch failed");
+    if (hasRun) this.#reach("a run failed");
     throw new Abort();
   }
 }

@@ -15,6 +15,7 @@ export const situations = [
   "a send in the application's own transaction",
   "a batch handled",
   "a batch failed",
+  "a run failed",
   "a lease renewed",
   "a lease lost during its handler",
   "a flush succeeded",

@@ -108,7 +108,9 @@ class Simulation {
     const anyService: Fetch = (path, request) => chance.of(service).fetch(path, request);
     const operator = clientOf(anyService);
     this.#connect(new Gateway(anyService, this.#network, chance, this.#note));
-    for (const [queue, settings] of Object.entries(queues)) expectOk(await operator.declare(queue, settings), 201);
+    for (const [queue, settings] of Object.entries(queues)) {
+      expectOk(await operator.call("PUT", `/queues/${queue}`, { body: settings }), 201);
+    }
     for (const hasOutbox of this.#outboxes) {
       // One after the other, so that only one creates tables.
       await new Promise<void>((onStarted) => void this.#keepRunning(hasOutbox, operator, onStarted));

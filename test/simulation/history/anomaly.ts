@@ -8,7 +8,7 @@ export const promises = {
   reordered: "guarantee 7: sessions and groups keep their order",
   "delivered too early": "docs/queues.md: a message waits until its delay ends",
   "delivered during a lease": "guarantees 5 and 12: a message that is leased or held is not delivered",
-  "group delivered concurrently": "guarantee 7: a group delivers one message at a time",
+  "group delivered concurrently": "guarantee 7: a group delivers one message or run at a time",
   "lost lease accepted": "guarantee 6: settling a delivery whose lease was lost never reports success",
   "settled twice": "guarantees 2 and 6: only one transaction removes a message",
   "not pushed": "docs/push.md: a target that works gets every message",

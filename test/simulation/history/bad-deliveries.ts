@@ -10,6 +10,9 @@ const lease = (...deliveries: readonly Delivered[]) =>
 const add = (message: string, how: Sending = {}) =>
   ({ call: "enqueue", queue: "q", messages: [message], ...how }) as const;
 const group = { group: "g" };
+const c = out("c", 3);
+const withRuns = declare("q", { maxPerGroup: 2 });
+const three = [sent("a", 1, group), sent("b", 2, group), sent("c", 3, group)];
 const swap: Work = [{ call: "accept", deliveries: [a] }, add("b")];
 const withWork = (call: "prepare" | "commit", work = swap, response: CallResponse = { xa: "XA_OK" }) =>
   [{ call, xid, work }, response] as const;
@@ -48,6 +51,25 @@ export const badDeliveries: Bad = [
     [2, 4],
   ],
   ["group delivered concurrently", "in one response", history([add("a", group)], [add("b", group)], lease(a, b)), [3]],
+  [
+    "group delivered concurrently",
+    "a run is longer than its queue allows",
+    history(withRuns, ...three, lease(a, b, c)),
+    [5],
+  ],
+  [
+    "group delivered concurrently",
+    "the first message of a run returns while the second is leased",
+    history(
+      withRuns,
+      ...three,
+      lease(a, b),
+      [{ call: "release", deliveries: [a] }, { statuses: ["released"] }],
+      lease(again),
+    ),
+    [5, 7],
+  ],
+  ["reordered", "a run has a gap", history(withRuns, ...three, acquire(a, c), acquire(b)), [3, 5, 6]],
   [
     "group delivered concurrently",
     "a slow enqueue arrives first",

@@ -9,17 +9,17 @@ export const deadLetterQueue = "soak-dead";
 
 /**
  * Four queues that lose no message except to the dead-letter queue; one whose messages expire; two with limits; one that
- * responds before messages are stored; and one with strict order.
+ * responds before messages are stored; and one with strict order. Some of them deliver runs of a group.
  */
 const rules: Readonly<Record<string, QueueRules>> = {
   [deadLetterQueue]: {},
-  "soak-a": { deadLetterQueue, maxDeliveries: 5 },
-  "soak-b": {},
+  "soak-a": { deadLetterQueue, maxDeliveries: 5, maxPerGroup: 3 },
+  "soak-b": { maxPerGroup: 10 },
   "soak-c": { deadLetterQueue, maxDeliveries: 10 },
-  "soak-d": { deadLetterQueue, maxDeliveries: 10, messageTtlSeconds: 30 },
+  "soak-d": { deadLetterQueue, maxDeliveries: 10, messageTtlSeconds: 30, maxPerGroup: 4 },
   "soak-brief": { messageTtlSeconds: 10 },
   "soak-full": { maxMessages: 20, overflow: "reject" },
-  "soak-ring": { maxMessages: 12, overflow: "ring" },
+  "soak-ring": { maxMessages: 12, overflow: "ring", maxPerGroup: 2 },
   "soak-never": { messageDurability: "never" },
   "soak-strict": { strictOrder: true },
 };

@@ -86,7 +86,7 @@ export const consume = (caller: Caller): Promise<void> =>
   paced(caller, async () => {
     const { who, to, chance } = caller;
     const queue = chance.isOneIn(12) ? deadLetterQueue : anyQueue(caller);
-    const got = await acquire(
+    const [...got] = await acquire(
       to,
       who,
       queue,
@@ -97,6 +97,11 @@ export const consume = (caller: Caller): Promise<void> =>
     );
     if (got.length === 0) return;
     if (chance.isOneIn(20)) await sleep(chance.whole(500, 2_000));
+    // So the messages of a run end in any order, and in different ways.
+    if (got.length > 1 && chance.isOneIn(4)) {
+      const one = got.splice(chance.whole(0, got.length - 1), 1);
+      await (chance.isOneIn(2) ? accept(to, who, one) : release(to, who, one, { countDelivery: chance.isOneIn(2) }));
+    }
     const dice = chance.whole(1, 12);
     if (dice <= 2) await release(to, who, got, { delaySeconds: chance.whole(0, 1), countDelivery: !chance.isOneIn(4) });
     else if (dice <= 4) await reject(to, who, queue, got);

@@ -158,7 +158,7 @@ export const acquire = async (
       method: "POST",
       path: `/queues/${queue}/deliveries`,
       headers: contextOf(session),
-      body: { maxMessages, leaseSeconds, waitSeconds },
+      body: { maxMessages, leaseSeconds, waitSeconds, maxPerGroup: Math.min(maxMessages, 10) },
     },
     (body: DeliveriesBody) => ({ deliveries: deliveriesIn(body, queue) }),
   );

@@ -72,12 +72,15 @@ const settledTwice = (facts: Facts, message: string, outs: readonly Out[]): read
   return slice.length > 1 ? [{ name: "settled twice", says: `${slice.length} calls removed ${message}`, slice }] : [];
 };
 
-/** `outs`: the deliveries of one message, or of one group. Of any two, one must have ended before the other was made. */
+/** `outs`: the deliveries of one message, or of one group. Of any two, one must have ended before the other was made, unless they are of one run. */
 const concurrent = (facts: Facts, outs: readonly Out[], isWithin: IsWithin): readonly Anomaly[] => {
   const outlasts = (a: Out, { entry }: Out): boolean => isLeased(facts, a, entry, isWithin) || isHeld(facts, a, entry);
   for (const a of outs) {
-    const b = outs.find(
-      (b) => b !== a && !isBefore(b.entry, a.entry) && outlasts(a, b) && (isBefore(a.entry, b.entry) || outlasts(b, a)),
+    const together = outs.filter(({ entry }) => entry === a.entry);
+    const run = together.length <= (rulesOf(facts, a.queue).maxPerGroup ?? 1) ? together : [];
+    const rivals = outs.filter((b) => b !== a && (!run.includes(b) || isSamePlace(a, b)));
+    const b = rivals.find(
+      (b) => !isBefore(b.entry, a.entry) && outlasts(a, b) && (isBefore(a.entry, b.entry) || outlasts(b, a)),
     );
     if (b === undefined) continue;
     const name = isSamePlace(a, b) ? "delivered during a lease" : "group delivered concurrently";

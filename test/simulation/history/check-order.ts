@@ -113,7 +113,7 @@ const withinSessions = (facts: Facts): readonly Anomaly[] => {
   });
 };
 
-/** A message of a group is only delivered when those before it have left their positions. */
+/** A message of a group is only delivered when those before it have left their positions, or in one run with them. */
 const withinGroups = (facts: Facts): readonly Anomaly[] => {
   const grouped = [...facts.sent.values()].filter(({ group }) => group !== undefined);
   return [...Map.groupBy(grouped, ({ group, queue }) => `${group} on ${queue}`)].flatMap(
@@ -126,6 +126,7 @@ const withinGroups = (facts: Facts): readonly Anomaly[] => {
           .filter(({ delivered }) => delivered.sequence === sequence)
           .flatMap((out) => [out.entry, ...removalsOf(facts, out)]);
         for (const out of all.filter((later) => isSentBefore(facts, earlier, later)).flatMap(outsOf)) {
+          if (out.entry.request.call === "acquire" && witnesses.includes(out.entry)) continue;
           const witness = witnesses.find((entry) => isBefore(out.entry, effectOf(facts, entry)));
           if (witness === undefined) continue;
           const says = `group ${group}: ${out.delivered.message} was delivered before ${earlier.message} was settled`;

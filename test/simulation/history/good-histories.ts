@@ -56,6 +56,17 @@ export const good: readonly (readonly [what: string, entries: readonly Entry[]])
     ),
   ],
   [
+    "a run whose messages are accepted out of order",
+    history(
+      declare("q", { maxPerGroup: 2 }),
+      [{ call: "enqueue", queue: "q", messages: ["a", "b", "c"], group: "g" }, { sequences: ["1", "2", "3"] }],
+      acquire(out("a", 1), out("b", 2)),
+      accept("b", 2),
+      accept("a", 1),
+      drain("q", out("c", 3)),
+    ),
+  ],
+  [
     "calls without a response",
     history(
       [{ call: "enqueue", queue: "q", messages: ["a"] }],

@@ -24,6 +24,7 @@ export interface QueueRules {
   readonly overflow?: "reject" | "ring";
   readonly messageDurability?: "default" | "always" | "never";
   readonly strictOrder?: boolean;
+  readonly maxPerGroup?: number;
   readonly push?: object;
 }
 

@@ -50,6 +50,15 @@ export const situationsIn = (entries: readonly Entry[], rows: readonly Row[]): T
     "an old epoch refused": refused("session-fenced"),
     "a command stored": entries.filter(({ response }) => response && "commandId" in response),
     "delivered in a group": sent.filter((one) => one?.group),
+    "delivered in a run of several records": outs.filter(
+      (out, i) =>
+        sent[i]?.group &&
+        !out.delivered.dead &&
+        outs.some(
+          ({ entry }, j) =>
+            entry === out.entry && sent[j]?.group === sent[i]?.group && sent[j]?.entry !== sent[i]?.entry,
+        ),
+    ),
     "delivered after a delay": sent.filter((one) => one?.delaySeconds),
     // Otherwise the second message of a call shares the record of the first.
     "delivered from a small record": outs.filter(

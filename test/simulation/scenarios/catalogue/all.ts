@@ -9,6 +9,7 @@ import { ofQueues } from "./queues.ts";
 import { ofRateLimits } from "./rate-limits.ts";
 import { ofRecovery } from "./recovery.ts";
 import { ofRetries } from "./retries.ts";
+import { ofRuns } from "./runs.ts";
 import { ofSending } from "./sending.ts";
 import { ofSessions } from "./sessions.ts";
 import { ofWaiting } from "./waiting.ts";
@@ -26,5 +27,6 @@ export const catalogue: readonly Scenario[] = [
   ...ofCommands,
   ...ofFences,
   ...ofRetries,
+  ...ofRuns,
   ...ofWaiting,
 ];
