@@ -9,6 +9,7 @@ import {
   grownTo,
   handler,
   outbox,
+  plainBatchConsumer,
   plainConsumers,
   plainSenders,
   twoPhases,
@@ -39,6 +40,8 @@ const row = (name: string, parts: readonly Part[], options: Options = {}): LoadR
 
 const plain = (processes: number): readonly Part[] => [plainConsumers(processes), plainSenders(processes)];
 
+const runs = (perSend: number): readonly Part[] => [declared({ maxPerGroup: 10 }), backlog(1_000, "customer", perSend)];
+
 export const flowRows: readonly LoadRow<undefined>[] = [
   row("db.batchHandler, events of 10", [backlog(2_000), batchHandler({}, 50)], { leastPerSecond: 250, mostWru: 3 }),
   row(
@@ -64,6 +67,9 @@ export const flowRows: readonly LoadRow<undefined>[] = [
   row("plain, 1 partition", plain(10)),
   row("plain, 8 partitions", [declared({ partitions: 8 }), ...plain(100)], { warmMs: 1_000, measuredMs: 2_000 }),
   row("plain, one group", [plainConsumers(2), plainSenders(2, "customer")]),
+  row("one group, runs of 10", [...runs(100), plainBatchConsumer(10)], { leastPerSecond: 150, mostWru: 1.5 }),
+  row("one group, runs of 10 single sends", [...runs(1), plainBatchConsumer(10)]),
+  row("one group, runs, db.consumeBatch", [...runs(100), batchConsumers(1, 100)], { isOverloaded: true }),
   row("plain, with maxMessages", [declared({ maxMessages: 1_000_000 }), ...plain(10)], { leastPerSecond: 120 }),
   row("plain, just grown to 64 partitions", [grownTo(64), ...plain(10)], { leastPerSecond: 170 }),
   urgentRow,

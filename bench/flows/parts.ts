@@ -2,6 +2,7 @@
 import { setTimeout as sleep } from "node:timers/promises";
 import type { DynamoTransactions, PushHandler } from "../../client/src/dynamodb.ts";
 import { MESSAGES_PER_CALL } from "../../client/src/limits.ts";
+import type { SomeSettings } from "../../client/src/queue.ts";
 import { Processes } from "./cloud.ts";
 import { type Order, type Part, QUEUE, type Stage } from "./flow.ts";
 
@@ -9,7 +10,7 @@ const PER_SEND = 100;
 
 /** Declares the queue again. */
 export const declared =
-  (settings: { readonly partitions?: number; readonly maxMessages?: number }): Part =>
+  (settings: SomeSettings): Part =>
   async (stage) => {
     await stage.openQueue().delete();
     await stage.openQueue().create(settings);
@@ -22,13 +23,15 @@ export const grownTo =
   };
 
 export const backlog =
-  (messages: number): Part =>
+  (messages: number, group?: string, perSend = PER_SEND): Part =>
   (stage) =>
     stage.cloud.table.prepare(async () => {
       const queue = stage.openQueue();
       stage.backlog = messages;
       while (stage.sent < messages)
-        await queue.sendAll(Array.from({ length: PER_SEND }, () => ({ body: stage.newOrder() })));
+        await queue.sendAll(
+          Array.from({ length: perSend }, () => ({ body: stage.newOrder(), ...(group && { group }) })),
+        );
     });
 
 /** The pause of an outbox's relay under load. */
@@ -64,6 +67,11 @@ export const plainSenders = (processes: number, group?: string): Part =>
 
 export const plainConsumers = (processes: number): Part =>
   each(processes, async (stage) => void stage.openQueue().consume((message) => stage.handle([message])));
+
+export const plainBatchConsumer =
+  (batchSize: number): Part =>
+  async (stage) =>
+    void stage.openQueue().consumeBatch((messages) => stage.handle(messages), { batchSize });
 
 export const consumers = (processes: number): Part =>
   each(processes, async (stage) => {
