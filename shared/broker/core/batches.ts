@@ -130,6 +130,8 @@ export const buildBatches = async (
 ): Promise<readonly MessageBatch[] | undefined> => {
   const lanes = isOneLane ? {} : queue.settings;
   const batches = divideBatches(splitIntoBatches(lanes, messages), spareRecords);
+  // Before the positions are allocated, so that `announceAdded` can tell how long they were empty.
+  const nowMs = enqueuedAtMs ?? context.now();
   const places = await allocatePositions(
     context,
     queue,
@@ -138,7 +140,6 @@ export const buildBatches = async (
       return { slot: ownSlot, partition: partitionFor(queue, ownSlot, laneOfBatch(lanes, own)), messages: own.length };
     }),
   );
-  const nowMs = enqueuedAtMs ?? context.now();
   return (
     places &&
     Promise.all(

@@ -106,12 +106,14 @@ const storeDecision = async (
     }
     full = await findFullQueues(context, adds, queues);
     if (full.length > 0) return "full";
+    // Before the positions are allocated, as in `buildBatches`.
+    const decidedAtMs = context.now();
     const positions = await allocateForAdds(context, adds);
     const placed = placeAdds(adds, positions);
     if (!placed.every((add) => hasPosition(add, positions))) return "gone";
     const branch = await storeBlocks(
       context,
-      decidedBranch(context, session, xid, adds, { outcome: "commit", positions }),
+      decidedBranch(context, session, xid, adds, { outcome: "commit", positions, decidedAtMs }),
       adds,
     );
     const sequenceOf = sequencesOf(placed, positions, queues);
@@ -168,7 +170,11 @@ const holderOf = (context: Context, adds: readonly Add[], queues: ReadonlyMap<st
     return [{ ...add, sizes: zeros.with(0, inBytes), ttlSeconds: zeros, delaySeconds: zeros, payload }];
   });
   return {
-    ...decidedBranch(context, undefined, newXid(), operations, { outcome: "rollback", positions: {} }),
+    ...decidedBranch(context, undefined, newXid(), operations, {
+      outcome: "rollback",
+      positions: {},
+      decidedAtMs: context.now(),
+    }),
     operations,
   };
 };
@@ -179,13 +185,12 @@ const decidedBranch = (
   session: SessionRef | undefined,
   xid: Xid,
   adds: readonly Add[],
-  decided: Pick<Decision, "outcome" | "positions">,
+  decided: Pick<Decision, "outcome" | "positions" | "decidedAtMs">,
 ): Branch => {
   const nowMs = context.now();
   const incarnation = randomBytes(6).toString("base64url");
   const decision: Decision = {
     ...decided,
-    decidedAtMs: nowMs,
     leaves: "none",
     reason: "more records than one transaction can write",
     isRepeatable: true,
