@@ -1,7 +1,12 @@
-import { expect, it } from "vitest";
+import { describe, expect, it, vi } from "vitest";
 import { findBacklogs } from "../../shared/broker/queues/backlogs.ts";
+import { changeQueue } from "../../shared/broker/queues/queues.ts";
 import { defaultSettings } from "../../shared/domain/queue.ts";
-import { createQueue } from "../../shared/records/queue.ts";
+import { putNewBatch } from "../../shared/records/batch.ts";
+import { batchKey } from "../../shared/records/keys.ts";
+import { countSettled, createQueue } from "../../shared/records/queue.ts";
+import { remove } from "../../shared/records/write.ts";
+import { declared, put } from "../support/messages.ts";
 import { MemoryStore } from "../system/replicas/memory-store.ts";
 import { callOn } from "../system/restore/half.ts";
 
@@ -14,6 +19,62 @@ it("the metrics have all queues, or say that there was no time to read them", as
 
   const all = await findBacklogs(context);
   expect([all.queues.length, all.isCutShort]).toEqual([1_001, false]);
-  const some = await findBacklogs({ ...context, stopAtMs: 0 });
+  const some = await findBacklogs({ ...callOn(store), stopAtMs: 0 });
   expect([some.queues.length, some.isCutShort]).toEqual([1_000, true]);
+});
+
+describe("a later run of the same process", () => {
+  const afterFirstRun = async () => {
+    const store = new MemoryStore();
+    const clock = { nowMs: Date.UTC(2030, 0, 1) };
+    const context = { ...callOn(store), now: () => clock.nowMs, stopAtMs: Number.POSITIVE_INFINITY };
+    const dead = await declared(context, {}, "dead");
+    const idle = await declared(context, { deadLetterQueue: "dead" }, "idle");
+    await findBacklogs(context);
+    const nextRun = () => {
+      clock.nowMs += 60_000;
+      return findBacklogs(context);
+    };
+    return { store, context, dead, idle, nextRun };
+  };
+
+  it("reports idle queues, and reads each of them once an hour", async () => {
+    const { store, nextRun } = await afterFirstRun();
+    const query = vi.spyOn(store, "query");
+    for (let run = 0; run < 60; run++)
+      expect((await nextRun()).queues).toMatchObject([{ name: "dead" }, { name: "idle" }]);
+    expect(query.mock.calls.filter(([{ pk }]) => pk.startsWith("QUEUE#"))).toHaveLength(2);
+  });
+
+  it("finds the dead letters of an idle queue, and a new message at once", async () => {
+    const { context, dead, idle, nextRun } = await afterFirstRun();
+    await put(context, dead, ["a", "b"]);
+    expect(await nextRun()).toMatchObject({ deadLetters: 2, oldestAgeSeconds: 0 });
+    await put(context, idle, ["c"]);
+    expect(await nextRun()).toMatchObject({ deadLetters: 2, oldestAgeSeconds: 60 });
+  });
+
+  it("finds a message that a crashed accept has counted as settled", async () => {
+    const { store, context, idle, nextRun } = await afterFirstRun();
+    await store.incrementCounter(countSettled((await put(context, idle, ["a"])).key, 1, 0));
+    await nextRun();
+    expect(await nextRun()).toMatchObject({ oldestAgeSeconds: 120 });
+  });
+
+  it("finds a message that was counted before a run, and stored after it", async () => {
+    const { store, context, idle, nextRun } = await afterFirstRun();
+    const batch = await put(context, idle, ["a"]);
+    await store.commit([remove(batchKey(batch.key))]);
+    await nextRun();
+    await store.commit([putNewBatch(batch)]);
+    expect(await nextRun()).toMatchObject({ oldestAgeSeconds: 120 });
+  });
+
+  it("follows the settings of an idle queue within an hour", async () => {
+    const { context, dead, nextRun } = await afterFirstRun();
+    await put(context, dead, ["a"]);
+    await changeQueue(context, "idle", { deadLetterQueue: null });
+    for (let run = 1; run < 60; run++) await nextRun();
+    expect(await nextRun()).toMatchObject({ deadLetters: 0, oldestAgeSeconds: 3_600 });
+  });
 });

@@ -62,6 +62,8 @@ export class QueueCache {
   readonly spanGroups = new Map<string, Buffer>();
   /** Partitions of which the last search needed only the first few batches. */
   readonly withShortFront = new Set<string>();
+  /** The queues that the last run of the job for the metrics found empty, by name, with the state of their counters. */
+  readonly idle = new Map<string, { readonly changes: string; readonly deadLetterQueue: string | null }>();
 
   async find(context: StoreContext, name: string): Promise<Queue | undefined> {
     return this.#cached(context, name) ?? this.findCurrent(context, name);

@@ -438,9 +438,16 @@ export const listQueues = async (context: Context, filter: NameFilter): Promise<
     if (known === undefined) byName.set(name, [counter]);
     else known.push(counter);
   }
-  const names = [...byName.keys()];
-  const next = names.at(-1);
-  const found = [...(await readQueues(context, names))];
+  const next = [...byName.keys()].at(-1);
+  return { ...(await listByCounters(context, byName)), ...(more && next !== undefined && { next }) };
+};
+
+/** `byName`: the live counters of each queue. */
+export const listByCounters = async (
+  context: Context,
+  byName: ReadonlyMap<string, readonly Item[]>,
+): Promise<QueuePage> => {
+  const found = [...(await readQueues(context, [...byName.keys()]))];
   const queues: ListedQueue[] = [];
   await forEachConcurrently(
     found.flatMap(([, queue]) => queue ?? []),
@@ -456,7 +463,7 @@ export const listQueues = async (context: Context, filter: NameFilter): Promise<
     },
   );
   const unreadable = found.flatMap(([name, queue]) => (queue === undefined ? [name] : []));
-  return { queues, unreadable, ...(more && next !== undefined && { next }) };
+  return { queues, unreadable };
 };
 
 const readPushFailure = async ({ store }: Context, { name, settings }: Queue): Promise<PushFailure | undefined> => {
