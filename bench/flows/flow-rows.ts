@@ -70,7 +70,8 @@ export const flowRows: readonly LoadRow<undefined>[] = [
   row("one group, runs of 10", [...runs(100), plainBatchConsumer(10)], { leastPerSecond: 150, mostWru: 1.5 }),
   row("one group, runs of 10 single sends", [...runs(1), plainBatchConsumer(10)]),
   row("one group, runs, db.consumeBatch", [...runs(100), batchConsumers(1, 100)], { isOverloaded: true }),
-  row("plain, with maxMessages", [declared({ maxMessages: 1_000_000 }), ...plain(10)], { leastPerSecond: 120 }),
+  // Each send and each accept changes the one record of the queue's capacity, so their transactions cancel each other.
+  row("plain, with maxMessages", [declared({ maxMessages: 1_000_000 }), ...plain(10)], { leastPerSecond: 25 }),
   row("plain, just grown to 64 partitions", [grownTo(64), ...plain(10)], { leastPerSecond: 170 }),
   urgentRow,
   ...rateRows,
