@@ -6,6 +6,7 @@ import type { Bug } from "./seeded/bug.ts";
 import { client } from "./seeded/bugs/client.ts";
 import { messages } from "./seeded/bugs/messages.ts";
 import { push } from "./seeded/bugs/push.ts";
+import { quiet } from "./seeded/bugs/quiet.ts";
 import { retries } from "./seeded/bugs/retries.ts";
 import { transactions } from "./seeded/bugs/transactions.ts";
 import { copyTree } from "./seeded/copy.ts";
@@ -14,7 +15,7 @@ import type { Test } from "./seeded/vitest.ts";
 
 const root = dirname(import.meta.dirname);
 const catchersFile = "scripts/seeded/catchers.json";
-const allBugs: readonly Bug[] = [...transactions, ...messages, ...retries, ...push, ...client];
+const allBugs: readonly Bug[] = [...transactions, ...messages, ...retries, ...quiet, ...push, ...client];
 
 /** The cheapest first. The other folders of `system` compile the code, so they would fail for a bug's types. */
 const usualSuites = "unit,broker,api,client,simulation,system/replicas,system/restore";

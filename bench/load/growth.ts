@@ -3,6 +3,7 @@ import { setTimeout as sleep } from "node:timers/promises";
 import { contextOf, loadLambda } from "../../local/handlers.ts";
 import { openGateway } from "../../local/http/gateway.ts";
 import { routes } from "../../shared/api/routes.ts";
+import { raiseLevel } from "../../shared/broker/core/level.ts";
 import { declareQueue } from "../../shared/broker/queues/queues.ts";
 import { defaultSettings, type QueueSettings } from "../../shared/domain/queue.ts";
 import { schedules } from "../../shared/resources.ts";
@@ -52,6 +53,8 @@ interface Row {
   readonly name: string;
   readonly given: (scene: Scene, size: number) => Promise<void>;
   readonly work: (scene: Scene) => Promise<unknown>;
+  /** The cost is the average of doing the work so many times. */
+  readonly times?: number;
   readonly atMost?: number;
 }
 
@@ -60,7 +63,8 @@ const busyGroups =
   (groups: number): Row["given"] =>
   async ({ client, fill }, size) => {
     await fill(size, (i) => ({ group: String(i % groups).padStart(36, "0") }));
-    await exactly(client, QUEUE, groups);
+    const deliveryIds = (await exactly(client, QUEUE, groups)).map(({ deliveryId }) => deliveryId);
+    await client.post("/deliveries/extend", { deliveryIds, leaseSeconds: 3_600 });
   };
 
 const scatteredDelays: Row["given"] = ({ fill }, size) =>
@@ -80,35 +84,46 @@ const passTwenty: Row["work"] = async ({ client }) => {
   }
 };
 
+/** Ten minutes of them. */
+const WAITS = 30;
+
 const wait: Row["work"] = ({ client }) => client.acquire(QUEUE, 1, 20);
 const recover: Row["work"] = ({ invoke }) => invoke("schedule/recovery");
 const reportMetrics: Row["work"] = ({ invoke }) => invoke("schedule/metrics");
+
+const manyReportedQueues: Row["given"] = async (scene, size) => {
+  await manyQueues(scene, size);
+  await reportMetrics(scene);
+};
 
 const rows: readonly Row[] = [
   { name: "backlog: 20 messages pass one busy group", given: busyGroups(1), work: passTwenty, atMost: 5_000 },
   { name: "backlog: 20 messages pass 100 busy groups", given: busyGroups(100), work: passTwenty, atMost: 5_000 },
   { name: "backlog: the recovery job, a deep queue", given: deepQueue, work: recover, atMost: 200 },
   { name: "backlog: the recovery job, many queues", given: manyQueues, work: recover, atMost: 3_000 },
-  { name: "backlog: the metrics job, many queues", given: manyQueues, work: reportMetrics },
-  { name: "backlog: wait 20 s behind scattered delays", given: scatteredDelays, work: wait },
-  { name: "backlog: wait 20 s behind a busy group", given: busyGroups(1), work: wait },
+  { name: "backlog: the metrics job, many queues, a new process", given: manyQueues, work: reportMetrics },
+  { name: "backlog: the metrics job, many idle queues", given: manyReportedQueues, work: reportMetrics, atMost: 2_000 },
+  { name: "backlog: wait 20 s behind scattered delays", given: scatteredDelays, work: wait, times: WAITS, atMost: 632 },
+  { name: "backlog: wait 20 s behind a busy group", given: busyGroups(1), work: wait, times: WAITS, atMost: 621 },
 ];
 
 /** The work begins a minute after the backlog was made, so that no list or cache of that time helps it. */
-const readUnitsOf = async ({ given, work }: Row, size: number): Promise<number> => {
+const readUnitsOf = async ({ given, work, times = 1 }: Row, size: number): Promise<number> => {
   const file = new UnbufferedFile(":memory:");
   const table = new AwsTable();
-  const scene = await sceneOn(new SqliteTable(file), table);
+  const records = new SqliteTable(file);
+  const scene = await sceneOn(records, table);
   const measure = async (): Promise<number> => {
     await table.prepare(async () => {
+      await raiseLevel({ store: new AwsStore(records, table), now: Date.now });
       await scene.declare("dead");
       await scene.declare(QUEUE, { deadLetterQueue: "dead" });
       await given(scene, size);
     });
     await sleep(MINUTE_MS);
     const before = table.counts.rru;
-    await work(scene);
-    return table.counts.rru - before;
+    for (let i = 0; i < times; i++) await work(scene);
+    return (table.counts.rru - before) / times;
   };
   // A job that runs out of time logs that.
   return new Scheduler(size).run(() => withLog(() => {}, measure)).finally(() => file.close());

@@ -3,6 +3,7 @@
  * the next one from this list, instead of competing for the oldest. A list only says where to look. Whether a message is still
  * available is decided when it is leased.
  */
+import type { Allocated, Quiet } from "./quiet-list.ts";
 
 /** A message, by the position of its batch. */
 export interface Pick {
@@ -26,6 +27,10 @@ export interface PickList {
   readonly digests?: StoredDigests;
   /** Batches before `end` with messages that have become available since, or whose group may have: a message of it was settled. */
   readonly returned: readonly number[];
+  /** From the first list that might have been quiet on. */
+  readonly allocated?: Allocated;
+  /** With it, `readAtMs` is the time of the last check. */
+  readonly quiet?: Quiet;
 }
 
 /** The groups of a list, as digests in a record of their own. */
@@ -50,9 +55,9 @@ export const isForgotten = ({ readAtMs }: PickList, nowMs: number): boolean => r
 export const isOutdated = (list: PickList, isUsedUp: boolean, nowMs: number): boolean =>
   isOld(list, nowMs) || ((list.returned.length > 0 || isUsedUp) && list.readAtMs + list.passed <= nowMs);
 
-/** The partition had few messages a moment ago, so a new list would be empty, too. */
-export const hasFew = ({ picks, readAtMs }: PickList, nowMs: number): boolean =>
-  picks.length === 0 && readAtMs + 1_000 > nowMs;
+/** The partition had few messages a moment ago, so a new list would be empty, too. A quiet list says nothing about those behind its end. */
+export const hasFew = (list: PickList, nowMs: number): boolean =>
+  list.picks.length === 0 && list.readAtMs + 1_000 > nowMs && !(list.quiet !== undefined && hasPassedMany(list));
 
 /** If fewer batches must be passed, every search begins at the oldest message. */
 export const MANY_PASSED = 100;

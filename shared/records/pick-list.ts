@@ -1,27 +1,74 @@
 /** The list of available messages that many consumers share, and the counters from which each takes its turn. */
 import type { Pick, PickList } from "../domain/pick-list.ts";
 import type { PartitionRef } from "../domain/queue.ts";
-import { decodeRanges, encodeRanges, integer, integerOrZero, list, text } from "./item-reader.ts";
+import type { Quiet } from "../domain/quiet-list.ts";
+import { decodeRanges, encodeRanges, integer, integerOrZero, list, map, text } from "./item-reader.ts";
 import { pickListKey, spanGroupsKey, turnKey } from "./keys.ts";
-import { type Item, mustExist, put, type UpdateWrite, update, type Write } from "./write.ts";
+import {
+  attributes,
+  type Condition,
+  hasValue,
+  type Item,
+  mustExist,
+  put,
+  type UpdateWrite,
+  update,
+  type Write,
+} from "./write.ts";
 
 const KEPT_SECONDS = 600;
 
 const ttlAfter = (atMs: number): number => Math.ceil(atMs / 1000) + KEPT_SECONDS;
 
 export const putPickList = (partition: PartitionRef, list: PickList): Write =>
-  put(pickListKey(partition), {
-    id: list.id,
-    p: encodePicks(list.picks),
-    e: list.end,
-    ...(list.isCut && { c: true }),
-    at: list.readAtMs,
-    n: list.passed,
-    ...(list.returned.length > 0 && { r: [...list.returned] }),
-    ...(list.groups !== undefined && { g: [...list.groups] }),
-    ...(list.digests !== undefined && { gi: list.digests.id, gh: list.digests.headsEnd }),
-    ttl: ttlAfter(list.readAtMs),
-  });
+  put(pickListKey(partition), listItem(list));
+
+/** Fails if another list has replaced `old`, or if a slow enqueue has come since. */
+export const putQuietList = (partition: PartitionRef, list: PickList, old: PickList): Write =>
+  put(pickListKey(partition), listItem(list), ...isUndisturbed(old));
+
+/** Fails in the same cases. */
+export const renewQuietList = (partition: PartitionRef, list: PickList): Write =>
+  update(
+    pickListKey(partition),
+    { set: attributes({ at: list.readAtMs, ttl: ttlAfter(list.readAtMs) }), remove: [["r"]] },
+    ...isUndisturbed(list),
+  );
+
+const isUndisturbed = ({ id }: PickList): readonly Condition[] => [hasValue("id", id), { is: "has", path: ["aa"] }];
+
+/** Also keeps a search that is running from making the next list quiet. */
+export const endQuiet = (partition: PartitionRef): Write =>
+  update(pickListKey(partition), { remove: [["ae"], ["aa"], ["q"]] }, mustExist);
+
+const listItem = (list: PickList): Item => ({
+  id: list.id,
+  p: encodePicks(list.picks),
+  e: list.end,
+  ...(list.isCut && { c: true }),
+  at: list.readAtMs,
+  n: list.passed,
+  ...(list.returned.length > 0 && { r: [...list.returned] }),
+  ...(list.groups !== undefined && { g: [...list.groups] }),
+  ...(list.digests !== undefined && { gi: list.digests.id, gh: list.digests.headsEnd }),
+  ...(list.allocated !== undefined && { ae: list.allocated.end, aa: list.allocated.atMs }),
+  ...(list.quiet !== undefined && { q: quietItem(list.quiet) }),
+  ttl: ttlAfter(list.readAtMs),
+});
+
+const quietItem = ({ untilMs, watched, indexId, maxDeliveries }: Quiet): Item => ({
+  u: untilMs,
+  w: encodeRanges(watched),
+  ...(indexId !== undefined && { i: indexId }),
+  m: maxDeliveries,
+});
+
+const readQuiet = (quiet: Item): Quiet => ({
+  untilMs: integer(quiet, "u"),
+  watched: decodeRanges(text(quiet, "w")),
+  indexId: "i" in quiet ? text(quiet, "i") : undefined,
+  maxDeliveries: integer(quiet, "m"),
+});
 
 /** Never changed, so processes may cache it. */
 export const putListGroups = (id: string, digests: Uint8Array, nowMs: number): Write =>
@@ -37,6 +84,8 @@ export const readPickList = (item: Item): PickList => ({
   returned: "r" in item ? list(item, "r").map(Number) : [],
   ...("g" in item && { groups: list(item, "g").map(String) }),
   ...("gi" in item && { digests: { id: text(item, "gi"), headsEnd: integer(item, "gh") } }),
+  ...("aa" in item && { allocated: { end: integer(item, "ae"), atMs: integer(item, "aa") } }),
+  ...("q" in item && { quiet: readQuiet(map(item, "q")) }),
 });
 
 /** Messages of these batches, or behind them, have become available. */

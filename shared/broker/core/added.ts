@@ -1,14 +1,16 @@
 import { MIN_WAIT_MS, waitsUntil } from "../../domain/delay-index.ts";
 import type { MessageBatch } from "../../domain/message-batch.ts";
-import { defaultSettings } from "../../domain/queue.ts";
+import { defaultSettings, type PartitionRef } from "../../domain/queue.ts";
+import { SLOW_ENQUEUE_MS } from "../../domain/quiet-list.ts";
 import { ignoreUnavailable } from "../../domain/refusal.ts";
 import { Unreadable } from "../../records/item-reader.ts";
-import { delayIndexKey, partitionName } from "../../records/keys.ts";
+import { delayIndexKey, partitionName, pickListKey } from "../../records/keys.ts";
+import { endQuiet, readPickList } from "../../records/pick-list.ts";
 import type { Context } from "./context.ts";
 import { forEachConcurrently } from "./lists.ts";
 import { PartitionReader } from "./partition-reader.ts";
 
-/** Call after batches were added to their queues: keeps the delay indexes up to date, and wakes consumers. The call's work is done, so a busy table or another's broken record is no error. */
+/** Call after batches were added to their queues: keeps pick lists and delay indexes up to date, and wakes consumers. The call's work is done, so a busy table or another's broken record is no error. */
 export const announceAdded = (context: Context, added: readonly MessageBatch[]): Promise<void> =>
   forEachConcurrently([...Map.groupBy(added, ({ key }) => partitionName(key)).values()], async (batches) => {
     const [first] = batches;
@@ -17,11 +19,19 @@ export const announceAdded = (context: Context, added: readonly MessageBatch[]):
     const dueAtMs = batches.map((batch) => waitsUntil(batch, defaultSettings, nowMs));
     try {
       if (dueAtMs.includes(0)) context.wakeUps?.wake(first.key.name, "message");
+      if (batches.some(({ createdAtMs }) => createdAtMs + SLOW_ENQUEUE_MS <= nowMs))
+        await announceLate(context, first.key);
       if (dueAtMs.every((atMs) => atMs >= nowMs + MIN_WAIT_MS)) await indexDelayed(context, first, batches);
     } catch (error) {
       if (!(error instanceof Unreadable)) ignoreUnavailable(error);
     }
   });
+
+/** A search may have passed the positions while they were empty. Rules: `shared/domain/quiet-list.ts`. */
+const announceLate = async ({ store }: Context, partition: PartitionRef): Promise<void> => {
+  const item = await store.read(pickListKey(partition));
+  if (item !== undefined && readPickList(item).allocated !== undefined) await store.commit([endQuiet(partition)]);
+};
 
 /** Producers extend the index after about this many batches, so that the first consumer need not read them all. */
 const INDEX_EVERY = 32;

@@ -12,6 +12,7 @@ import type { PartitionRef, Queue } from "../../domain/queue.ts";
 import { ignoreUnavailable } from "../../domain/refusal.ts";
 import { readBatchOf } from "../../records/batch.ts";
 import { putDelayIndex, readSpans, readValidSpans } from "../../records/delay-index.ts";
+import { text } from "../../records/item-reader.ts";
 import type { Item } from "../../records/write.ts";
 import { batchQuery } from "./batches.ts";
 import type { Context } from "./context.ts";
@@ -51,6 +52,11 @@ export class PartitionReader {
 
   get skipsGroups(): boolean {
     return this.#withGroups.length > 0;
+  }
+
+  /** Changes whenever a delay is ended or deleted before its time. */
+  get indexId(): string | undefined {
+    return this.#index && text(this.#index, "id");
   }
 
   /** No skipped message is available before this time. */

@@ -1,13 +1,7 @@
 /** Creates the list of available messages that many consumers share. Rules: `shared/domain/pick-list.ts`. */
 import { randomBytes } from "node:crypto";
 import { setTimeout as sleep } from "node:timers/promises";
-import {
-  type EffectiveState,
-  hasExpired,
-  type MessageBatch,
-  settleMessages,
-  unsettledCount,
-} from "../../domain/message-batch.ts";
+import { type EffectiveState, type MessageBatch, settleMessages, unsettledCount } from "../../domain/message-batch.ts";
 import {
   hasPassedMany,
   isForgotten,
@@ -19,7 +13,7 @@ import {
 } from "../../domain/pick-list.ts";
 import type { PartitionRef, Queue } from "../../domain/queue.ts";
 import { batchPk, delayIndexSk, partitionName, pickListKey, pickListSk } from "../../records/keys.ts";
-import { countTurns, encodePicks, firstTurn, putPickList, readPickList } from "../../records/pick-list.ts";
+import { countTurns, encodePicks, firstTurn, readPickList } from "../../records/pick-list.ts";
 import type { Item } from "../../records/write.ts";
 import type { Context } from "../core/context.ts";
 import { selectAllExpired, updateBatch } from "../core/dead-letters.ts";
@@ -27,6 +21,7 @@ import { type BatchPage, PartitionReader } from "../core/partition-reader.ts";
 import { refreshBatches } from "../transactions/resolve.ts";
 import { firstOfGroup } from "./groups.ts";
 import { GroupSet, groupsBefore, keepGroups } from "./listed-groups.ts";
+import { indexesToList, quietEndOf, renewIfQuiet, storePickList, Waits } from "./quiet-list.ts";
 
 /** The beginning of a partition: its list, if consumers share one, and the oldest batches. */
 export interface Front extends BatchPage {
@@ -92,7 +87,7 @@ export const refreshPickList = async (
   isUsedUp = false,
 ): Promise<PickList> =>
   isOutdated(list, isUsedUp, context.now()) && (await isElected(context, list.id))
-    ? createPickList(context, reader, list, false)
+    ? ((await renewIfQuiet(context, reader, list)) ?? createPickList(context, reader, list, false))
     : list;
 
 /** True for one caller in each second: if it stops halfway, another one takes over. */
@@ -151,7 +146,9 @@ export const createPickList = async (
   const earlier = current !== undefined && hasPassedMany(current) ? await groupsBefore(context, current) : undefined;
   const isBehind = current !== undefined && earlier !== undefined;
   const start = isBehind ? current : { end: 0, passed: 0, readAtMs: nowMs };
-  const found = await findAvailable(context, reader, start, earlier ?? new GroupSet(), left[0]);
+  const isRescan = !isCrowded && !isBehind;
+  const quietEnd = isRescan ? quietEndOf(old) : Number.POSITIVE_INFINITY;
+  const found = await findAvailable(context, reader, start, earlier ?? new GroupSet(), { until: left[0], quietEnd });
   await reader.updateIndex();
   // In a crowd, other callers are about to lease the messages that they took from the old list.
   const isInUse = isCrowded && old !== undefined && old.returned.length === 0 && !isOld(old, nowMs);
@@ -178,14 +175,14 @@ export const createPickList = async (
     passed: taken.size > 0 && picks.length === 0 ? Math.max(found.passed, MANY_PASSED) : found.passed,
     ...(!isAnyGroupUnknown && (await keepGroups(context, found.groups, { passed: found.passed, headsEnd, before }))),
   };
-  await context.store.commit([putPickList(reader.partition, list)]);
-  return list;
+  return storePickList(context, reader, list, { waits: found.waits, old, isRescan });
 };
 
 interface Found {
   readonly picks: Pick[];
   /** Groups of the messages up to `end`. */
   readonly groups: GroupSet;
+  readonly waits: Waits;
   /** See `StoredDigests`. */
   headsEnd: number;
   end: number;
@@ -195,15 +192,23 @@ interface Found {
   isCut: boolean;
 }
 
-/** Searches from the end of a list, or from the oldest message. Stops behind the batch of `until`. */
+interface SearchEnd {
+  /** The search stops behind this batch. */
+  readonly until: Pick | undefined;
+  /** It stops here if it has found nothing. */
+  readonly quietEnd: number;
+}
+
+/** Searches from the end of a list, or from the oldest message. */
 const findAvailable = async (
   context: Context,
   reader: PartitionReader,
   { end, passed }: { readonly end: number; readonly passed: number },
   groups: GroupSet,
-  until: Pick | undefined,
+  { until, quietEnd }: SearchEnd,
 ): Promise<Found> => {
-  const found: Found = { picks: [], groups, headsEnd: 0, end, passed, leased: 0, isCut: false };
+  const waits = new Waits(context, reader);
+  const found: Found = { picks: [], groups, waits, headsEnd: 0, end, passed, leased: 0, isCut: false };
   const heads = new Map<string, number>();
   const limit = until === undefined ? 500 : 100;
   for (let next: number | undefined = end; next !== undefined; ) {
@@ -211,16 +216,13 @@ const findAvailable = async (
     next = page.next;
     for (const { batch, states } of await refreshBatches(context, reader.queue, page.batches)) {
       const { group, key } = batch;
+      if (key.position >= quietEnd && waits.areFew(found)) return found;
       const isBlocked = group !== undefined && (found.groups.has(group) || (await reader.holdsBack(batch)));
       const first = firstOfGroup(batch, states);
       found.end = key.position + states.length;
       if (first === -1 && !isBlocked && (await removeExpired(context, reader, batch, states))) continue;
-      // Other expired messages are on the list, too: the consumer that takes one moves it to the dead-letter queue.
-      const available = isBlocked
-        ? []
-        : [...states.entries()].filter(([index, state]) =>
-            state === "available" ? index === (first ?? index) : hasExpired(state),
-          );
+      const available = isBlocked ? [] : indexesToList(batch, states);
+      if (!isBlocked) waits.note(batch);
       if (available.length === 0) found.passed++;
       if (group !== undefined) {
         if (!groups.has(group)) heads.set(group, key.position);
@@ -230,7 +232,7 @@ const findAvailable = async (
         groups.add(group);
       }
       found.leased += states.filter((state) => state === "leased").length;
-      found.picks.push(...available.map(([index]) => ({ batch: key.position, index })));
+      found.picks.push(...available.map((index) => ({ batch: key.position, index })));
     }
     found.isCut =
       found.picks.length >= MAX_PICKS ||
