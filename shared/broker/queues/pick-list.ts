@@ -237,7 +237,7 @@ const findAvailable = async (
     found.isCut =
       found.picks.length >= MAX_PICKS ||
       encodePicks(found.picks).length >= MAX_TEXT ||
-      context.now() >= context.stopAtMs;
+      (next !== undefined && context.now() >= context.stopAtMs);
     if (found.isCut || (until !== undefined && until.batch < found.end)) break;
   }
   return found;
