@@ -5,6 +5,7 @@ import type { Context } from "../../shared/broker/core/context.ts";
 import { sweepAll } from "../../shared/broker/core/sweep-job.ts";
 import { acquire } from "../../shared/broker/queues/acquire.ts";
 import type { Queue } from "../../shared/domain/queue.ts";
+import { pickListKey } from "../../shared/records/keys.ts";
 import { answered } from "./branches.ts";
 import { bodiesOn, declared, messageOf, put } from "./messages.ts";
 
@@ -32,12 +33,12 @@ export const storeDerivedRecords = async (call: Context, { queue }: Queues): Pro
   await sweepAll(call, false, budget);
 };
 
-/** `call` has the time at which the list was stored. Returns how many runs of the job it takes to reach the expired message. */
+/** For a repaired or promoted copy. Returns how many runs of the job it takes to reach the expired message. */
 export const useDerivedRecords = async (call: Context, { queue, dead }: Queues): Promise<number> => {
+  // A quiet one would hide new messages at positions that the copy allocates again.
+  expect(await call.store.read(pickListKey({ ...queue, partition: 0 }))).toBeUndefined();
   for (const group of ["late", "free"]) await put(call, queue, [messageOf(group, { group })]);
-  // A promotion ends the leases, so the first messages of the other groups may come again.
-  const received = await receive(call, queue, 2 * GROUPS);
-  expect(received.filter((body) => ["first", "late", "free"].includes(body))).toEqual(["free"]);
+  expect(await receive(call, queue, 5)).toEqual(["free"]);
   const later = { ...call, now: () => call.now() + 2_000 };
   for (const runs of [1, 2]) {
     await sweepAll(later, false, budget);

@@ -17,6 +17,7 @@ import {
   keyOf,
   keyText,
   partitionName,
+  pickListSk,
   shardOf,
   shards,
   storeKey,
@@ -200,9 +201,9 @@ export const repairCounters = async (
   for await (const items of pagesOf(store)) {
     for (const item of items) {
       add(repair, item);
-      // A delay index may be newer than its batches, and cover positions that are now allocated again.
+      // A delay index or a pick list may be newer than its batches, and cover positions that are now allocated again.
       const key = keyOf(item);
-      if (key.pk.startsWith("QUEUE#") && key.sk === delayIndexSk) await store.commit([remove(key)]);
+      if (key.pk.startsWith("QUEUE#") && [delayIndexSk, pickListSk].includes(key.sk)) await store.commit([remove(key)]);
     }
   }
   for (const write of repair.writes()) await store.commit([write]);

@@ -2,7 +2,6 @@ import { expect, it } from "vitest";
 import { queueId } from "../../../shared/domain/queue.ts";
 import { cursorKey, pickListKey, spanGroupsKey } from "../../../shared/records/keys.ts";
 import { createService } from "../../../shared/runtime/service.ts";
-import type { DynamoStore } from "../../../shared/store/dynamodb.ts";
 import { useCluster } from "../../support/cluster.ts";
 import { fillBehindBusyGroups, storeDerivedRecords, useDerivedRecords } from "../../support/derived-records.ts";
 import { eventually } from "../../support/poll.ts";
@@ -10,23 +9,23 @@ import { callOn } from "../restore/half.ts";
 
 const { cluster } = useCluster();
 
-it("a promoted replica continues with the digests of a pick list and the cursor of the recovery job", async () => {
+it("a replica gets a pick list, its digests and a cursor; once promoted, it keeps the order of groups and continues the sweep", async () => {
   const { primary, replicas, open, join, promote } = await cluster(1);
   const [replica] = replicas;
   if (replica === undefined) throw new Error("there is no replica");
   const nowMs = Date.now();
-  const call = (store: DynamoStore) => ({ ...callOn(store), now: () => nowMs });
-  const queues = await fillBehindBusyGroups(call(primary));
-  replica.start();
-  await join(replica, 60);
-
   const service = createService({
     store: () => primary,
     commandQueue: () => ({ ...callOn(primary).commandQueue, drain: async () => {} }),
     openMember: open,
     isReplicated: true,
   });
-  await storeDerivedRecords({ ...service.openCall(() => 120_000), now: () => nowMs }, queues);
+  const onPrimary = () => ({ ...service.openCall(() => 120_000), now: () => nowMs });
+  const queues = await fillBehindBusyGroups(onPrimary());
+  replica.start();
+  await join(replica, 60);
+
+  await storeDerivedRecords(onPrimary(), queues);
   const listKey = pickListKey({ ...queues.queue, partition: 0 });
   const keys = [listKey, spanGroupsKey(String((await primary.read(listKey))?.gi)), cursorKey(queueId(queues.queue))];
   const records = await primary.readAll(keys);
@@ -35,5 +34,5 @@ it("a promoted replica continues with the digests of a pick list and the cursor 
   await replica.stop();
 
   await promote(replica);
-  expect(await useDerivedRecords(call(replica.store), queues)).toBe(1);
+  expect(await useDerivedRecords({ ...callOn(replica.store), now: () => nowMs }, queues)).toBe(1);
 });
