@@ -25,13 +25,31 @@ const answer = ({ body, headers, deliveryCount, group }: Message, tx: Outgoing):
 
 const options = { recoverEverySeconds: 0, table: "items" };
 
-export const handler =
-  process.env.DATABASE === "postgres"
-    ? (await withPostgres(new Cairn(), new pg.Pool(), options)).handler(async (message, tx) => {
-        await tx.query("insert into items values ($1)", [message.body]);
-        await answer(message, tx);
-      })
-    : (await withDynamo(new Cairn(), new DynamoDBClient(), options)).handler((message, tx) => {
-        tx.put({ Item: { id: crypto.randomUUID(), item: message.body } });
-        return answer(message, tx);
-      });
+const onPostgres = async () => {
+  const db = await withPostgres(new Cairn(), new pg.Pool(), options);
+  const handle: Parameters<typeof db.handler>[0] = async (message, tx) => {
+    await tx.query("insert into items values ($1)", [message.body]);
+    await answer(message, tx);
+  };
+  return { single: db.handler(handle), batch: db.batchHandler(forEach(handle)) };
+};
+
+const onDynamo = async () => {
+  const db = await withDynamo(new Cairn(), new DynamoDBClient(), options);
+  const handle: Parameters<typeof db.handler>[0] = (message, tx) => {
+    tx.put({ Item: { id: crypto.randomUUID(), item: message.body } });
+    return answer(message, tx);
+  };
+  return { single: db.handler(handle), batch: db.batchHandler(forEach(handle)) };
+};
+
+const forEach =
+  <Tx>(handle: (message: Message, tx: Tx) => unknown) =>
+  async (messages: readonly Message[], tx: Tx): Promise<void> => {
+    for (const message of messages) await handle(message, tx);
+  };
+
+const { single, batch } = await (process.env.DATABASE === "postgres" ? onPostgres() : onDynamo());
+
+export const handler: typeof single = (event, context) =>
+  (JSON.stringify(event).includes("in a batch") ? batch : single)(event, context);

@@ -12,10 +12,16 @@ import { useDynamo } from "./dynamo.ts";
 
 const postgres = usePostgres();
 const dynamo = useDynamo();
-const args = ["--push", `work=${new URL("./pushed-victim.ts", import.meta.url)}`];
+const args = ["work", "batches"].flatMap((queue) => [
+  "--push",
+  `${queue}=${new URL("./pushed-victim.ts", import.meta.url)}`,
+]);
 const options = { recoverEverySeconds: 0, table: "items" };
 const steps = ["before prepare", "after prepare", "before commit", "after commit"];
+/** Each kill costs a start. These two leave a batch in doubt: without its rows, and with them. */
+const stepsOfBatches = ["after prepare", "before commit"];
 const bodiesOf = (step: string) => [1, 2, 3].map((n) => `${step} ${n}`);
+const batchOf = (step: string) => bodiesOf(`in a batch, ${step}`);
 
 it.concurrent.for([
   {
@@ -31,7 +37,7 @@ it.concurrent.for([
     rows: () => dynamo.scan("items"),
   },
 ])(
-  "db.handler writes each row once, in the order of its group, while the dispatcher is killed: $name",
+  "db.handler and db.batchHandler write each row once, and keep the order of a group, while the dispatcher is killed: $name",
   { timeout: 400_000 },
   async (database, { expect, onTestFinished }) => {
     await database.create();
@@ -45,7 +51,7 @@ it.concurrent.for([
     let service = await startService(wanted);
     onTestFinished(() => service.stop().then(() => rmSync(dataDir, { recursive: true })));
     const cairn = new Cairn({ url: service.baseUrl, retryForMs: 120_000 });
-    for (const name of ["work", "answers"]) await cairn.queue(name).create();
+    for (const name of ["work", "batches", "answers"]) await cairn.queue(name).create();
     const bodiesOn = async (queue: string) => {
       const { messages } = await cairn.connection.call<{ messages: { body: string }[] }>(
         "GET",
@@ -54,26 +60,29 @@ it.concurrent.for([
       return messages.map(({ body }) => JSON.parse(body));
     };
 
-    for (const step of steps) {
-      const messages = bodiesOf(step).map((body, at) => ({
-        body,
-        group: step,
-        ...(at === 1 && { headers: { killAt: step } }),
-      }));
-      const sending = cairn.queue("work").sendAll(messages);
+    const sends = [
+      ...steps.map((step) => ({ queue: "work", step, sent: bodiesOf(step).map((body) => ({ body, group: step })) })),
+      // Without a group, the messages of one send share an event.
+      ...stepsOfBatches.map((step) => ({ queue: "batches", step, sent: batchOf(step).map((body) => ({ body })) })),
+    ];
+    for (const { queue, step, sent } of sends) {
+      const messages = sent.map((message, at) => ({ ...message, ...(at === 1 && { headers: { killAt: step } }) }));
+      const sending = cairn.queue(queue).sendAll(messages);
       await expect.poll(service.pids, { timeout: 120_000 }).toEqual([]);
       service = await startService(wanted);
       await sending;
     }
     const db = await database.open(cairn);
+    const all = [...steps.flatMap(bodiesOf), ...stepsOfBatches.flatMap(batchOf)].sort();
     // The lease of a killed dispatcher lasts a minute.
     await expect
       .poll(() => db.recoveryHandler().then(() => bodiesOn("answers")), { interval: 2_000, timeout: 180_000 })
-      .toHaveLength(12);
+      .toHaveLength(all.length);
 
-    expect(await bodiesOn("work")).toEqual([]);
-    expect((await database.rows()).flatMap(({ item }) => item ?? []).sort()).toEqual(steps.flatMap(bodiesOf).sort());
+    expect([await bodiesOn("work"), await bodiesOn("batches")]).toEqual([[], []]);
+    expect((await database.rows()).flatMap(({ item }) => item ?? []).sort()).toEqual(all);
     const answers = await bodiesOn("answers");
+    expect(answers.map(({ body }) => body).sort()).toEqual(all);
     for (const step of steps)
       expect(answers.filter(({ group }) => group === step).map(({ body }) => body)).toEqual(bodiesOf(step));
   },
