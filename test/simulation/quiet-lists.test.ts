@@ -173,7 +173,10 @@ describe("a message before the end of a quiet list is found within 5 s", () => {
       "a delay in a span of the delay index",
       async ({ withStore, send }) => {
         await send("wanted", { delaySeconds: DUE_SECONDS });
-        await withStore((store) => enqueueApart(store, "q", 40, () => ({ delaySeconds: 900 })));
+        // Two spans, because an index without a valid one is replaced, which also ends the quiet.
+        await withStore((store) =>
+          enqueueApart(store, "q", 50, (i) => (i === 25 ? "consumed" : { delaySeconds: 900 })),
+        );
       },
     ],
   ])("when the time of %s is over", (_, given) =>
