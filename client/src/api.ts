@@ -79,6 +79,8 @@ export type Branch =
         readonly queue: string;
         readonly messages: number;
       }[];
+      /** The timers that the commit will set or cancel. */
+      readonly timers?: readonly { readonly queue: string; readonly key: string; readonly cancel: boolean }[];
       readonly more?: true;
       readonly outcome?: "commit" | "rollback";
       readonly reason?: string;
@@ -98,6 +100,8 @@ export type Branch =
     };
 
 export type BranchPage = PreparedPage | ActivePage;
+
+export type Cancelled = { readonly cancelled: boolean };
 
 export type Command = { readonly commandId: Counter };
 
@@ -481,6 +485,8 @@ export type Released = {
   readonly completed: true;
 };
 
+export type Scheduled = { readonly key: string; readonly dueAt: Time };
+
 export type Session = {
   readonly session: string;
   readonly epoch: number;
@@ -537,6 +543,60 @@ export type Time = string;
 
 export type Timeout = { readonly timeoutSeconds: number };
 
+export type Timer = {
+  readonly key: string;
+  readonly dueAt: Time;
+  readonly cron?: string;
+  readonly timeZone?: string;
+  readonly message: {
+    readonly messageId?: string;
+    readonly body: string;
+    readonly bodyEncoding: "utf8" | "base64";
+    readonly contentType?: string;
+    readonly correlationId?: string;
+    readonly replyTo?: string;
+    readonly headers?: Readonly<Record<string, string | number | boolean>>;
+    readonly deliveryMode: "persistent" | "transient";
+    readonly ttlSeconds?: number;
+    readonly group?: string;
+    /** Stored and delivered with the message. It has no effect on the order of delivery. */
+    readonly priority?: number;
+  };
+  /** The queue was full when the timer was due. The next attempt is at this time. */
+  readonly postponedUntil?: Time;
+  /** The prepared branch that holds the timer. It doesn't fire until the branch ends. */
+  readonly xid?: string;
+};
+
+export type TimerPage = {
+  readonly timers: readonly {
+    readonly key: string;
+    readonly dueAt: Time;
+    readonly cron?: string;
+    readonly timeZone?: string;
+    readonly message: {
+      readonly messageId?: string;
+      readonly body: string;
+      readonly bodyEncoding: "utf8" | "base64";
+      readonly contentType?: string;
+      readonly correlationId?: string;
+      readonly replyTo?: string;
+      readonly headers?: Readonly<Record<string, string | number | boolean>>;
+      readonly deliveryMode: "persistent" | "transient";
+      readonly ttlSeconds?: number;
+      readonly group?: string;
+      /** Stored and delivered with the message. It has no effect on the order of delivery. */
+      readonly priority?: number;
+    };
+    /** The queue was full when the timer was due. The next attempt is at this time. */
+    readonly postponedUntil?: Time;
+    /** The prepared branch that holds the timer. It doesn't fire until the branch ends. */
+    readonly xid?: string;
+  }[];
+  readonly unreadable?: readonly { readonly key: string }[];
+  readonly cursor?: string;
+};
+
 export type Verb = {
   readonly xa: "XA_OK" | "XA_RBROLLBACK" | "XA_RBTIMEOUT" | "XA_HEURCOM" | "XA_HEURRB";
   readonly state?:
@@ -567,4 +627,31 @@ export type MessageInput = {
   /** On a queue with `priorities`, higher goes first, and a message without one has 4. On other queues it changes no order. */
   readonly priority?: number;
   readonly deduplicationId?: string;
+};
+
+export type TimerInput = {
+  readonly message: {
+    readonly body: string;
+    readonly bodyEncoding?: "utf8" | "base64";
+    readonly contentType?: string;
+    readonly messageId?: string;
+    readonly correlationId?: string;
+    readonly replyTo?: string;
+    readonly headers?: Readonly<Record<string, string | number | boolean>>;
+    readonly deliveryMode?: "persistent" | "transient";
+    readonly ttlSeconds?: number;
+    readonly delaySeconds?: number;
+    readonly group?: string;
+    /** Stored and delivered with the message. It has no effect on the order of delivery. */
+    readonly priority?: number;
+    readonly deduplicationId?: string;
+  };
+  /** When the timer fires, in ISO 8601 with `Z` or an offset. A past time is due at once. */
+  readonly at?: string;
+  /** The timer fires so many seconds after this call. */
+  readonly inSeconds?: number;
+  /** The timer fires repeatedly. Five fields: minute, hour, day of the month, month, day of the week. */
+  readonly cron?: string;
+  /** Only with `cron`: an IANA name, such as `Europe/Berlin`. Default: `UTC`. */
+  readonly timeZone?: string;
 };

@@ -2,6 +2,7 @@ import * as z from "zod";
 import { headerParameters, pathParameters, queryParameters, responseHeaders } from "../../shared/api/parameters.ts";
 import { nameText } from "../../shared/api/requests/fields.ts";
 import { enqueueBody } from "../../shared/api/requests/messages.ts";
+import { timerBody } from "../../shared/api/requests/timers.ts";
 import * as responses from "../../shared/api/responses.ts";
 import { type DescribedRoute, introduction, routes } from "../../shared/api/routes.ts";
 import type { RefusalCode } from "../../shared/domain/refusal.ts";
@@ -46,6 +47,7 @@ export const openApiDocument = (): object => ({
 export const clientSchemas = (): object => ({
   ...responseSchemas(),
   MessageInput: requestSchema(enqueueBody.shape.messages.element),
+  TimerInput: requestSchema(timerBody),
 });
 
 const operationObject = (route: DescribedRoute): object => {

@@ -25,6 +25,7 @@ const inPath: Readonly<Record<string, Pick<Parameter, "description" | "schema">>
   queue: { description: NAME_SHAPE, schema: name },
   exchange: { description: NAME_SHAPE, schema: name },
   session: { description: NAME_SHAPE, schema: name },
+  key: { description: NAME_SHAPE, schema: name },
   xid: { description: XID_SHAPE, schema: xid },
 };
 

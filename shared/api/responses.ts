@@ -163,6 +163,31 @@ export const endedLeases = z.strictObject({ ended: count });
 
 export const endedDelays = z.strictObject({ ended: count });
 
+export const scheduled = z.strictObject({ key: z.string(), dueAt: time });
+
+export const cancelled = z.strictObject({ cancelled: z.boolean() });
+
+const timerFields = {
+  ...scheduled.shape,
+  cron: z.string().optional(),
+  timeZone: z.string().optional(),
+  message: z
+    .strictObject(messageFields)
+    .omit({ sequence: true, enqueuedAt: true, delaySeconds: true, deduplicationId: true, deadLetter: true })
+    .partial({ messageId: true }),
+  postponedUntil: time
+    .optional()
+    .describe("The queue was full when the timer was due. The next attempt is at this time."),
+  xid: z
+    .string()
+    .optional()
+    .describe("The prepared branch that holds the timer. It doesn't fire until the branch ends."),
+};
+
+export const timer = z.strictObject(timerFields);
+
+export const timerPage = page("timers", timerFields);
+
 export const enqueued = z.strictObject({
   messages: z.array(
     z.strictObject({
@@ -347,6 +372,10 @@ export const branch = z.union([
     timeoutSeconds: count,
     messages: count,
     operations: z.array(z.strictObject({ kind: z.enum(["add", "remove"]), queue: z.string(), messages: count })),
+    timers: z
+      .array(z.strictObject({ queue: z.string(), key: z.string(), cancel: z.boolean() }))
+      .optional()
+      .describe("The timers that the commit will set or cancel."),
     more: z.literal(true).optional(),
     outcome: z.enum(["commit", "rollback"]).optional(),
     reason: z.string().optional(),

@@ -9,10 +9,12 @@ import { queueRoutes } from "./routes/queues.ts";
 import { branchListRoutes, recoveryRoutes } from "./routes/recovery.ts";
 import { sessionRoutes } from "./routes/sessions.ts";
 import { healthRoutes, storeRoutes } from "./routes/status.ts";
+import { timerRoutes } from "./routes/timers.ts";
 
 const byTag: Readonly<Record<string, Descriptions>> = {
   health: healthRoutes,
   queues: { ...queueRoutes, ...messageRoutes },
+  timers: timerRoutes,
   exchanges: exchangeRoutes,
   deliveries: deliveryRoutes,
   sessions: sessionRoutes,

@@ -78,6 +78,11 @@ export const DEAD_LETTER_DELIVERIES = 10;
 /** The largest `maxMessages` and `maxBytes`: sums stay exact in a JSON number. */
 export const CAPACITY_MAX = 1_000_000_000_000;
 
+/** The body of a timer's message. It is stored in the timer's record, which each change writes again. */
+export const TIMER_BODY_BYTES = 16 * 1024;
+/** Timers that one prepare may set or cancel. Each is two records of its transaction. */
+export const TIMERS_PER_WORK = 45;
+
 /** For SQS clients, as in SQS: entries of a batch, and messages of a receive. */
 export const SQS_ENTRIES = 10;
 /** Queues in one response, as in SQS. Also bounds the other lists and maps of a call. */

@@ -13,6 +13,7 @@ import { isRefusal } from "../../domain/refusal.ts";
 import { publishBody } from "./exchanges.ts";
 import { flag, integer, isObject, nameText, reasonText } from "./fields.ts";
 import { deliveryIds, enqueueBody, messagesOf, redelivery } from "./messages.ts";
+import { timerChanges, timerChangesOf } from "./timers.ts";
 
 const isSet = flag.default(false);
 const timeoutSeconds = integer(0, BRANCH_TIMEOUT_SECONDS_MAX);
@@ -69,6 +70,7 @@ const targetList = (entries: number) => {
 export const work = {
   accept: deliveryIds.or(z.tuple([])).optional(),
   enqueue: targetList(MESSAGES_PER_CALL),
+  timers: timerChanges.optional(),
 };
 
 export const prepareBody = z
@@ -81,18 +83,18 @@ export const prepareBody = z
 
 export const commitBody = z
   .strictObject({ onePhase: isSet, ...work })
-  .refine(({ onePhase, accept, enqueue }) => onePhase || (accept ?? enqueue) === undefined, {
-    error: "must be true with accept or enqueue",
+  .refine(({ onePhase, accept, enqueue, timers }) => onePhase || (accept ?? enqueue ?? timers) === undefined, {
+    error: "must be true with accept, enqueue or timers",
     path: ["onePhase"],
   })
   .meta({ examples: [{ onePhase: true, ...example }] });
 
 /** Undefined when the call brings no work. */
 export const workOf = (
-  { accept, enqueue }: Omit<z.infer<typeof prepareBody>, "inSteps">,
+  { accept, enqueue, timers: given }: Omit<z.infer<typeof prepareBody>, "inSteps">,
   trace: TraceContext | undefined,
 ) => {
-  if (accept === undefined && enqueue === undefined) return undefined;
+  if ((accept ?? enqueue ?? given) === undefined) return undefined;
   const deliveries: readonly Delivery[] = accept ?? [];
   const sends: Outgoing[] = [];
   for (const [i, { messages: bodies, ...to }] of (enqueue ?? []).entries()) {
@@ -100,6 +102,9 @@ export const workOf = (
     if (isRefusal(messages)) return messages;
     sends.push({ ...to, messages });
   }
-  const text = JSON.stringify([deliveries.map(deliveryId), enqueue ?? []]);
-  return { deliveries, enqueue: sends, hash: createHash("sha256").update(text).digest("base64url") };
+  const timers = timerChangesOf(given ?? []);
+  if (isRefusal(timers)) return timers;
+  // Work without timers has the same hash in all versions, so that another version recognizes a repeated call.
+  const text = JSON.stringify([deliveries.map(deliveryId), enqueue ?? [], ...(given ?? [])]);
+  return { deliveries, enqueue: sends, timers, hash: createHash("sha256").update(text).digest("base64url") };
 };

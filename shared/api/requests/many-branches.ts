@@ -17,7 +17,7 @@ const withinOneCall = (branches: unknown, context: z.RefinementCtx): unknown => 
   if (!Array.isArray(branches)) return branches;
   let count = 0;
   for (const one of branches) {
-    count += listIn(one, "accept").length;
+    count += listIn(one, "accept").length + listIn(one, "timers").length;
     for (const to of listIn(one, "enqueue")) count += listIn(to, "messages").length || 1;
   }
   if (count <= MESSAGES_PER_CALL) return branches;

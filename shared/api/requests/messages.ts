@@ -11,7 +11,7 @@ import {
   WAIT_SECONDS_MAX,
 } from "../../domain/limits.ts";
 import type { Message, Properties, TraceContext } from "../../domain/message.ts";
-import { type Refusal, refuse, refuseFields } from "../../domain/refusal.ts";
+import { isRefusal, type Refusal, refuse, refuseFields } from "../../domain/refusal.ts";
 import { flag, integer, isScalar, listOf, parsedText, reasonText, scalars, shortText, unicode } from "./fields.ts";
 
 const headers = scalars(isScalar, "a string, a number, true or false");
@@ -24,7 +24,7 @@ export const priority = integer(0, 9)
     "On a queue with `priorities`, higher goes first, and a message without one has 4. On other queues it changes no order.",
   );
 
-const messageBody = z.strictObject(
+export const messageBody = z.strictObject(
   {
     body: unicode(z.string({ error: BODY_SHAPE })),
     bodyEncoding: z.enum(["utf8", "base64"], { error: 'must be "utf8" or "base64"' }).default("utf8"),
@@ -69,15 +69,21 @@ export const messagesOf = (
 ): readonly Message[] | Refusal => {
   const messages: Message[] = [];
   for (const [i, one] of bodies.entries()) {
-    const body = Buffer.from(one.body, one.bodyEncoding);
-    if (one.bodyEncoding === "base64" && body.toString("base64") !== one.body) {
-      return refuseFields({ path: `${path}[${i}].body`, message: "must be base64 with padding" });
-    }
-    if (body.length > MESSAGE_BYTES)
-      return refuse("payload-too-large", `${path}[${i}].body has more than ${MESSAGE_BYTES} bytes after decoding`);
-    messages.push({ body, properties: withTrace(propertiesOf(one), trace) });
+    const message = messageOf(one, `${path}[${i}]`);
+    if (isRefusal(message)) return message;
+    messages.push({ body: message.body, properties: withTrace(message.properties, trace) });
   }
   return messages;
+};
+
+export const messageOf = (one: MessageBody, path: string, mostBytes = MESSAGE_BYTES): Message | Refusal => {
+  const body = Buffer.from(one.body, one.bodyEncoding);
+  if (one.bodyEncoding === "base64" && body.toString("base64") !== one.body) {
+    return refuseFields({ path: `${path}.body`, message: "must be base64 with padding" });
+  }
+  return body.length > mostBytes
+    ? refuse("payload-too-large", `${path}.body has more than ${mostBytes} bytes after decoding`)
+    : { body, properties: propertiesOf(one) };
 };
 
 const propertiesOf = ({ body: _, ...one }: MessageBody): Properties =>

@@ -1,0 +1,105 @@
+import * as z from "zod";
+import { HEADERS_BYTES, LIFETIME_SECONDS_MAX, TIMER_BODY_BYTES, TIMERS_PER_WORK } from "../../domain/limits.ts";
+import type { Message } from "../../domain/message.ts";
+import { isName } from "../../domain/name.ts";
+import { isRefusal, type Refusal, refuseFields } from "../../domain/refusal.ts";
+import { firedMessage, type TimerChange, type When } from "../../domain/timer.ts";
+import { cursorText, integer, nameText, pageLimit, shortText } from "./fields.ts";
+import { messageBody, messageOf } from "./messages.ts";
+
+const EXAMPLE_TIME = "2030-01-31T09:00:00Z or 2030-01-31T09:00:00+01:00";
+
+/** A date, or a date and a time, that ends without `Z` or an offset. */
+const WITHOUT_ZONE = /^\d{4}-\d\d-\d\d([T ][\d:.]+)?$/;
+
+const at = z.iso.datetime({
+  offset: true,
+  error: ({ input }) =>
+    typeof input === "string" && WITHOUT_ZONE.test(input)
+      ? `is ambiguous, because it has no time zone: write it like ${EXAMPLE_TIME}`
+      : `must be a date that exists, and a time with seconds and a zone, like ${EXAMPLE_TIME}`,
+});
+
+const timerFields = {
+  message: messageBody,
+  at: at.optional().describe("When the timer fires, in ISO 8601 with `Z` or an offset. A past time is due at once."),
+  inSeconds: integer(0, LIFETIME_SECONDS_MAX).optional().describe("The timer fires so many seconds after this call."),
+  cron: shortText
+    .optional()
+    .describe("The timer fires repeatedly. Five fields: minute, hour, day of the month, month, day of the week."),
+  timeZone: shortText.optional().describe("Only with `cron`: an IANA name, such as `Europe/Berlin`. Default: `UTC`."),
+};
+
+export const timerBody = z
+  .strictObject(timerFields)
+  .meta({ examples: [{ message: { body: "hello" }, inSeconds: 3600 }] });
+
+const named = { queue: nameText, key: nameText };
+
+const timerChange = z.union([
+  z.strictObject({ ...named, ...timerFields }, { error: "must be an object" }),
+  z.strictObject({ ...named, cancel: z.literal(true, { error: "must be true" }) }, { error: "must be an object" }),
+]);
+
+const TOO_MANY = `must be a list with at most ${TIMERS_PER_WORK} entries: set and cancel fewer timers in one transaction`;
+
+export const timerChanges = z.array(timerChange, { error: TOO_MANY }).max(TIMERS_PER_WORK, { error: TOO_MANY });
+
+export const timersQuery = z.strictObject({
+  prefix: z
+    .string()
+    .regex(/^[A-Za-z0-9._-]{0,127}$/, { error: "must be the beginning of a key: at most 127 of A-Z a-z 0-9 . _ -" })
+    .default(""),
+  limit: pageLimit,
+  cursor: cursorText((key) => (isName(key) ? key : undefined)).optional(),
+});
+
+export const timerChangesOf = (entries: z.infer<typeof timerChanges>): readonly TimerChange[] | Refusal => {
+  const changes: TimerChange[] = [];
+  for (const [i, { queue, key, ...body }] of entries.entries()) {
+    const path = `timers[${i}].`;
+    const change = "cancel" in body ? { queue, key, path } : timerChangeOf(queue, key, body, path);
+    if (isRefusal(change)) return change;
+    changes.push(change);
+  }
+  return changes;
+};
+
+type TimerBody = z.infer<typeof timerBody>;
+
+export const timerChangeOf = (queue: string, key: string, body: TimerBody, path = ""): TimerChange | Refusal => {
+  const when = whenOf(body, path);
+  if (isRefusal(when)) return when;
+  const message = messageOf(body.message, `${path}message`, TIMER_BODY_BYTES);
+  if (isRefusal(message)) return message;
+  return checkMessage(message, key, `${path}message`) ?? { queue, key, set: { message, when }, path };
+};
+
+const whenOf = ({ at, inSeconds, cron, timeZone }: TimerBody, path: string): When | Refusal => {
+  const [when, second]: readonly When[] = [
+    ...(at === undefined ? [] : [{ atMs: Date.parse(at) }]),
+    ...(inSeconds === undefined ? [] : [{ inSeconds }]),
+    ...(cron === undefined ? [] : [{ cron: { expression: cron.trim(), timeZone: timeZone ?? "UTC" } }]),
+  ];
+  if (when === undefined || second !== undefined) {
+    const message = "needs exactly one of at, inSeconds and cron";
+    return refuseFields(path === "" ? { path, message: `a timer ${message}` } : { path: path.slice(0, -1), message });
+  }
+  return timeZone !== undefined && cron === undefined
+    ? refuseFields({ path: `${path}timeZone`, message: "applies only to cron: leave it out, and give at an offset" })
+    : when;
+};
+
+const checkMessage = (message: Message, key: string, path: string): Refusal | undefined => {
+  const { delaySeconds, deduplicationId, deliveryMode } = message.properties;
+  const wrong = (field: string, why: string): Refusal => refuseFields({ path: `${path}.${field}`, message: why });
+  if (delaySeconds !== undefined) return wrong("delaySeconds", "can't be used in a timer: set the timer later instead");
+  if (deduplicationId !== undefined) {
+    return wrong("deduplicationId", "can't be used in a timer: leave it out, because a key has only one timer");
+  }
+  if (deliveryMode === "transient") return wrong("deliveryMode", 'must be "persistent": a timer is always stored');
+  // A consumer must be able to send the headers again.
+  return Buffer.byteLength(JSON.stringify(firedMessage(message, key, 0).properties.headers)) > HEADERS_BYTES
+    ? wrong("headers", `must have at most ${HEADERS_BYTES} bytes as JSON, with the two headers that a timer adds`)
+    : undefined;
+};

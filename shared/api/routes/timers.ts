@@ -1,0 +1,54 @@
+import type { Descriptions } from "../description.ts";
+import { timerBody, timersQuery } from "../requests/timers.ts";
+
+const whileHeld = "While a prepared branch holds the key, the call is refused with 503: repeat it.";
+
+// In IAM, the right to PUT or DELETE `/queues/*` includes these paths, so `manage` allows those calls too.
+export const timerRoutes = {
+  "timers/set": {
+    call: "PUT /queues/{queue}/timers/{key}",
+    scopes: ["send", "manage"],
+    body: timerBody,
+    summary: "Set or move a timer",
+    description: [
+      "The message is enqueued when the timer is due: at most about a minute late in AWS, and a second on one machine. Give exactly one of `at`, `inSeconds` and `cron`. A key has one timer, so the call replaces an earlier one.",
+      "The fired message has two more `headers`: `cairn-timer` is the key, and `cairn-scheduled-at` the time for which it was scheduled. Its body may have 16 KiB. It can't be transient, nor have `delaySeconds` or `deduplicationId`. While the queue is full, the timer is postponed.",
+      "**Cron.** Each occurrence enqueues one message. Occurrences that were missed for more than two minutes become one, with the time of the first. Setting the same `cron` and `timeZone` again keeps the due time, so each process can declare its schedules when it starts.",
+      "Without `Idempotency-Key`, a call that is repeated after its timer has fired sets it again.",
+      `${whileHeld} Timers need a store of level 2; below that, the call is 409.`,
+    ],
+    headers: ["Idempotency-Key"],
+    responses: { 200: ["The timer is set.", "scheduled"] },
+    problems: ["not-found", "illegal-state", "idempotency-key-reused"],
+  },
+  "timers/get": {
+    call: "GET /queues/{queue}/timers/{key}",
+    scopes: ["operate"],
+    tableAccess: "read",
+    summary: "Get a timer",
+    description: "A timer without `cron` is gone once it has fired. Changes of a prepared branch are not shown.",
+    responses: { 200: ["The timer.", "timer"] },
+    problems: ["not-found"],
+  },
+  "timers/cancel": {
+    call: "DELETE /queues/{queue}/timers/{key}",
+    scopes: ["send", "manage"],
+    summary: "Cancel a timer",
+    description: [
+      "Succeeds also if the key has no timer; 404 means that the queue does not exist. A message that has fired is not recalled.",
+      whileHeld,
+    ],
+    responses: { 200: ["The key has no timer any more. `cancelled`: it had one until this call.", "cancelled"] },
+    problems: ["not-found"],
+  },
+  "timers/list": {
+    call: "GET /queues/{queue}/timers",
+    scopes: ["operate"],
+    tableAccess: "read",
+    query: timersQuery,
+    summary: "List a queue's timers",
+    description: "Sorted by key. A page can be shorter than `limit` although there are more.",
+    responses: { 200: ["A page. `cursor` is present if there may be more.", "timerPage"] },
+    problems: ["not-found"],
+  },
+} as const satisfies Descriptions;
