@@ -27,13 +27,14 @@ import { enqueueAsBranch } from "./enqueue-large.ts";
 /**
  * Stores messages on queues, all or none, together with the context's extra writes. `targets` names each queue once, and
  * `answerOf` makes the answer from the results there. `gone`: a queue was deleted, and nothing was stored. Throws
- * `AlreadyProcessed` if another attempt has made the extra writes.
+ * `AlreadyProcessed` if another attempt has made the extra writes. `extraRecords`: the most of those.
  */
 export const enqueue = async (
   context: Context,
   targets: readonly QueueTarget[],
   session: SessionRef | undefined,
   answerOf: (results: readonly QueueResult[]) => EnqueueAnswer,
+  extraRecords = EXTRA_RECORDS,
 ): Promise<EnqueueAnswer | Refusal | "gone"> => {
   // An attempt fails if another call has used a deduplication id or the capacity first.
   return retryOnConflict(context, async () => {
@@ -49,7 +50,7 @@ export const enqueue = async (
     );
     if (!(await queuesAreCurrent(context, allDuplicates))) return "gone";
     // Before positions are allocated: rejected messages and duplicates take none.
-    const admitted = await admit(context, attempts);
+    const admitted = await admit(context, attempts, extraRecords);
     if (admitted === "large") return enqueueAsBranch(context, targets, session, answerOf);
     if (isRefusal(admitted)) return admitted;
     const built = await buildAll(context, session, admitted);
@@ -94,13 +95,14 @@ interface BuiltEnqueue extends AdmittedEnqueue {
 const admit = async (
   context: Context,
   attempts: readonly Attempt[],
+  extraRecords: number,
 ): Promise<readonly AdmittedEnqueue[] | Refusal | "large"> => {
   const wanted = attempts.map((one) => ({ ...one, added: withoutDuplicates(one.messages, one.duplicates) }));
   const full = await findFull(
     context,
     wanted.map(({ queue, added }) => [queue, addedCapacity(added)]),
   );
-  let records = wanted.reduce((sum, { queue, added }) => sum + recordsOf(queue, added), EXTRA_RECORDS);
+  let records = wanted.reduce((sum, { queue, added }) => sum + recordsOf(queue, added), extraRecords);
   // An eviction changes at least one record. All are counted here, so the transaction needs no reserve.
   if (records + full.length > WRITES_PER_TRANSACTION) return "large";
   const evictions = new Map<Queue, readonly Eviction[]>();
