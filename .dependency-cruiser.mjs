@@ -35,7 +35,7 @@ const matrix = {
   "shared/records": [domain],
   "shared/store": [domain, records, awsErrors, awsSdk, pure, timers, sqlite],
   "shared/transport": [domain, awsErrors, awsSdk, pure, timers, sqlite],
-  "shared/broker": [domain, records, ports, log, pure, timers],
+  "shared/broker": [domain, records, ports, log, pure, timers, "^node_modules/croner/"],
   "shared/api": [domain, "^node_modules/zod/", pure],
   "shared/edge": [
     domain,
@@ -89,7 +89,7 @@ const matrix = {
     runtime,
     openApi,
     "^console/(build|settings)\\.ts$",
-    "^shared/((broker|edge)/push/|(broker/core/level|domain/(name|push))\\.ts$)",
+    "^shared/((broker|edge)/push/|(broker/(core/level|timers/job)|domain/(name|push))\\.ts$)",
     "^shared/(version|domain/queue|records/write|store/(requests|sqlite|sqlite-file|stream)|transport/(port|sqlite)|edge/http/(parsing|problem)|edge/sqs/(errors|request|response))\\.ts$",
     anyPackage,
     anyNodeModule,
@@ -126,7 +126,7 @@ const layers = Object.entries(matrix).map(([folder, allowed]) => ({
 }));
 
 /** The layers of the broker, from the bottom up. A lower layer never imports a higher one. */
-const broker = ["core", "transactions", "queues|sessions", "exchanges|push", "async", "cluster|restore"];
+const broker = ["core", "transactions", "queues|sessions", "timers", "exchanges|push", "async", "cluster|restore"];
 
 const brokerLayers = broker.slice(0, -1).map((folders, i) => ({
   name: `broker-${folders}`,

@@ -11,6 +11,7 @@ import type { Running } from "./shutdown.ts";
 import { StartFailure } from "./start-failure.ts";
 import { type EventSourcesWanted, startEventSources } from "./triggers/event-source.ts";
 import { startSchedule } from "./triggers/schedule.ts";
+import { startTimers } from "./triggers/timers.ts";
 import { withinMs } from "./within.ts";
 
 /** A table and a command queue, with the side of the queue that its consumers read. */
@@ -65,6 +66,7 @@ export async function runService(storage: Storage, options: RunOptions): Promise
     loadHandler,
     log,
   });
+  const timers = options.scheduleSeconds === 0 ? undefined : startTimers(service, log);
   const eventSources = await startEventSources({ consumers, queues: storage.sources, loadHandler, log });
   const running: LocalService = {
     url: api.baseUrl,
@@ -72,7 +74,7 @@ export async function runService(storage: Storage, options: RunOptions): Promise
     stop: async () => {
       // First, because its targets may need the API.
       await dispatcher.stop(options.shutdownMs ?? lastPushesMs);
-      await Promise.all([api.close(), schedule.stop(), eventSources.stop()]);
+      await Promise.all([api.close(), schedule.stop(), timers?.stop(), eventSources.stop()]);
       await withinMs<unknown>(lastCallsMs, Promise.allSettled(calls), () => {});
     },
   };

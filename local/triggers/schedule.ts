@@ -39,7 +39,8 @@ export async function startSchedule({
   };
 }
 
-function repeat(periodMs: number, work: () => Promise<void>): Running {
+/** Runs never overlap. */
+export function repeat(periodMs: number, work: () => Promise<void>): Running {
   let running: Promise<void> | undefined;
   const interval = setInterval(() => {
     running ??= work().finally(() => {

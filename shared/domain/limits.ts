@@ -80,8 +80,18 @@ export const CAPACITY_MAX = 1_000_000_000_000;
 
 /** The body of a timer's message. It is stored in the timer's record, which each change writes again. */
 export const TIMER_BODY_BYTES = 16 * 1024;
-/** Timers that one prepare may set or cancel. Each is two records of its transaction. */
-export const TIMERS_PER_WORK = 45;
+/** The most records that one change of a timer writes: its own, and two pointers or a pointer and a tombstone. */
+export const RECORDS_PER_TIMER = 3;
+/** Timers that one prepare or commit may set or cancel: their records fit one transaction. */
+export const TIMERS_PER_WORK = 30;
+/** Timers that one transaction fires. Each may also need a batch of its own. */
+export const TIMERS_PER_TRANSACTION = 20;
+/** Shards of the timers of a queue, and of the pointers to all timers. Each takes 500 a second, and costs the job a query. */
+export const TIMER_SHARDS = 4;
+/** The job runs once a minute, but not evenly. Occurrences of a cron timer that is later than this become one. */
+export const MISSED_AFTER_MS = 120_000;
+/** How long a timer waits for its next attempt when its queue is full. */
+export const POSTPONED_MS = { least: 1_000, most: 15 * 60_000 };
 
 /** For SQS clients, as in SQS: entries of a batch, and messages of a receive. */
 export const SQS_ENTRIES = 10;

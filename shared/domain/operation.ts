@@ -1,5 +1,6 @@
 /** The operations of a branch, in order. Commit applies them, rollback undoes them. */
 import type { BatchKey, Payload } from "./message-batch.ts";
+import type { TimerRef } from "./timer.ts";
 
 /** Up to 100 messages that commit appends to a queue as one batch. */
 export interface Add {
@@ -42,7 +43,22 @@ export interface Remove {
   readonly payload?: Extract<Payload, { kind: "chunks" }>;
 }
 
-export type Operation = Add | Remove;
+/** A key that the branch holds. The timer that commit sets is in the key's record, so that the branch stays small. */
+export interface TimerOperation {
+  readonly kind: "timer";
+  readonly id: string;
+  readonly ref: TimerRef;
+  readonly cancels: boolean;
+  /** Of the key's record before the prepare. It shows whether a backup lacks the hold. */
+  readonly versionBefore: string | undefined;
+}
 
-export const messagesIn = (operation: Operation): number =>
-  operation.kind === "add" ? operation.sizes.length : operation.indexes.length;
+export type Operation = Add | Remove | TimerOperation;
+
+export const messagesIn = (operation: Operation): number => {
+  if (operation.kind === "timer") return 0;
+  return operation.kind === "add" ? operation.sizes.length : operation.indexes.length;
+};
+
+export const timersOf = (operations: readonly Operation[]): readonly TimerOperation[] =>
+  operations.filter((operation) => operation.kind === "timer");

@@ -1,5 +1,7 @@
 /** Timers: messages that are enqueued later, once or by a cron expression. Until then they can be changed by their key. */
 import type { Message } from "./message.ts";
+import type { QueueRef } from "./queue.ts";
+import type { Xid } from "./xid.ts";
 
 export interface Cron {
   readonly expression: string;
@@ -15,6 +17,50 @@ export interface TimerChange {
   readonly set?: { readonly message: Message; readonly when: When };
   /** What precedes the names of its fields in the request, such as `timers[2].`. */
   readonly path: string;
+}
+
+/** A key on one generation of a queue. */
+export interface TimerRef extends QueueRef {
+  readonly key: string;
+}
+
+export interface Timer {
+  readonly message: Message;
+  readonly dueAtMs: number;
+  readonly cron?: Cron;
+  /** The queue was full, and the next attempt is at this time. */
+  readonly postponedUntilMs?: number;
+}
+
+export type Scheduled = Pick<Timer, "dueAtMs">;
+
+/** A prepared branch has changed a key. Until it ends, the timer doesn't fire, and nothing else can change the key. */
+export interface TimerHold {
+  readonly xid: Xid;
+  readonly incarnation: string;
+  /** The timer after a commit. Undefined if the branch cancels it. */
+  readonly next: Timer | undefined;
+}
+
+/** What is stored for a key. Only a key with a timer or a hold has a record. */
+export interface TimerState {
+  readonly ref: TimerRef;
+  /** Random, and new with each write. Undefined without a record. */
+  readonly version?: string | undefined;
+  readonly timer?: Timer | undefined;
+  readonly hold?: TimerHold | undefined;
+}
+
+export interface SetTimer extends TimerState {
+  readonly timer: Timer;
+}
+
+export const isSet = (state: TimerState): state is SetTimer => state.timer !== undefined;
+
+/** A change of a key that no branch holds. Without `after`, its timer is cancelled. */
+export interface PlannedTimer {
+  readonly before: TimerState;
+  readonly after: Timer | undefined;
 }
 
 /** The message that a timer enqueues. Headers reach every consumer: also push targets, SQS clients and older clients. */

@@ -1,10 +1,11 @@
 /** The keys of all records. `README.md` in this folder lists the records. */
 
-import { SHARDS } from "../domain/limits.ts";
+import { SHARDS, TIMER_SHARDS } from "../domain/limits.ts";
 import type { BatchKey } from "../domain/message-batch.ts";
 import { fnv1a } from "../domain/name.ts";
 import { grownTo, type PartitionRef, type QueueRef, queueId } from "../domain/queue.ts";
 import type { RateWindow } from "../domain/rate-limit.ts";
+import type { TimerRef } from "../domain/timer.ts";
 import type { Xid } from "../domain/xid.ts";
 import type { Item, Key } from "./write.ts";
 
@@ -193,3 +194,40 @@ export const pushedPk = "PUSHED";
 export const pushedKey = (queue: string): Key => ({ pk: pushedPk, sk: queue });
 
 export const dispatcherKey = (queue: string): Key => keyAlone("PUSH", queue);
+
+export const timerShards: readonly string[] = shards.slice(0, TIMER_SHARDS);
+
+const shardOfTimer = ({ name, key }: TimerRef): string => shardName(fnv1a(`${name}#${key}`) % TIMER_SHARDS);
+
+export const timerPk = (queue: QueueRef, shard: string): string => `TIMER#${queueId(queue)}#${shard}`;
+
+/** Some records are recognized by their sort key alone, and a timer may be named `SETTINGS` or `OUTCOME`. */
+export const timerPrefix = "T#";
+
+export const timerKey = (ref: TimerRef): Key => ({
+  pk: timerPk(ref, shardOfTimer(ref)),
+  sk: `${timerPrefix}${ref.key}`,
+});
+
+/** Undefined if this is another kind of record. */
+export const timerAt = ({ pk, sk }: Key): TimerRef | undefined => {
+  const [kind, name = "", generation = ""] = pk.split("#");
+  return kind === "TIMER" ? { name, generation, key: sk.slice(timerPrefix.length) } : undefined;
+};
+
+export const pointerPk = (shard: string): string => `DUE#${shard}`;
+
+export const isPointer = ({ pk }: Key): boolean => pk.startsWith(pointerPk(""));
+
+export const pointerTime = (atMs: number): string => String(Math.floor(atMs)).padStart(15, "0");
+
+/** With the timer's version, so that the key is never used again. */
+export const pointerKey = (ref: TimerRef, atMs: number, version: string): Key => ({
+  pk: pointerPk(shardOfTimer(ref)),
+  sk: `${pointerTime(atMs)}#${queueId(ref)}#${ref.key}#${version}`,
+});
+
+export const timerOfPointer = ({ sk }: Key): TimerRef => {
+  const [, name = "", generation = "", key = ""] = sk.split("#");
+  return { name, generation, key };
+};

@@ -1,9 +1,9 @@
 /**
  * Stored operations of a branch: `j` a JSON tuple, `b` inline bodies, `d` the queue's dead-letter queue, `y` delays, `s`
- * slot.
+ * slot. The tuple of a timer is in `t`: version 36adadd refuses an operation without `j`, and would take any other for a removal.
  */
 import type { Payload } from "../domain/message-batch.ts";
-import type { Add, Operation, Remove } from "../domain/operation.ts";
+import type { Add, Operation, Remove, TimerOperation } from "../domain/operation.ts";
 import { decodeRanges, decodeRunLength, encodeRanges, encodeRunLength, isMap, Unreadable } from "./item-reader.ts";
 import type { Item, Value } from "./write.ts";
 
@@ -31,11 +31,15 @@ const removeTuple = ({ id, batch, indexes, bytes, holdsAllUnsettled, payload }: 
   return ["r", id, name, generation, partition, position, encodeRanges(indexes), bytes, whole, ...chunks] as const;
 };
 
+const timerTuple = ({ id, ref, cancels, versionBefore }: TimerOperation) =>
+  [id, ref.name, ref.generation, ref.key, cancels ? 1 : 0, versionBefore ?? ""] as const;
+
 /** Only of a payload that is stored in chunks. */
 const chunksTuple = (payload: Payload | undefined): readonly [owner?: string, firsts?: string] =>
   payload?.kind === "chunks" ? [payload.owner, encodeRunLength(payload.firsts)] : [];
 
 export const operationValue = (operation: Operation): Value => {
+  if (operation.kind === "timer") return { t: JSON.stringify(timerTuple(operation)) };
   if (operation.kind === "remove") return { j: JSON.stringify(removeTuple(operation)) };
   const { payload, slot, group, deadLetterQueue, delaySeconds } = operation;
   return {
@@ -55,7 +59,8 @@ const NUMBER_BYTES = 8;
 export const operationBytes = (values: readonly Value[]): number =>
   values.reduce<number>((sum, value) => {
     if (!isMap(value)) return sum;
-    const json = typeof value.j === "string" ? Buffer.byteLength(value.j) : 0;
+    const tuple = value.j ?? value.t;
+    const json = typeof tuple === "string" ? Buffer.byteLength(tuple) : 0;
     const d = typeof value.d === "string" ? value.d.length + 2 : 0;
     const y = typeof value.y === "string" ? value.y.length + 2 : 0;
     const s = value.s === undefined ? 0 : NUMBER_BYTES;
@@ -65,6 +70,7 @@ export const operationBytes = (values: readonly Value[]): number =>
 
 export const readOperation = (item: Item, value: Value): Operation => {
   try {
+    if (isMap(value) && typeof value.t === "string") return readTimerOperation(JSON.parse(value.t));
     if (!isMap(value) || typeof value.j !== "string") throw new Error("is not an operation");
     const tuple = JSON.parse(value.j) as ReturnType<typeof addTuple | typeof removeTuple>;
     return tuple[0] === "a" ? readAdd(tuple, value) : readRemove(tuple);
@@ -111,6 +117,12 @@ const readRemove = (tuple: ReturnType<typeof removeTuple>): Remove => {
     holdsAllUnsettled: whole === 1,
     ...(payload !== undefined && { payload }),
   };
+};
+
+const readTimerOperation = (tuple: ReturnType<typeof timerTuple>): TimerOperation => {
+  const [id, name, generation, key, cancels, version] = tuple;
+  const ref = { name, generation, key };
+  return { kind: "timer", id, ref, cancels: cancels === 1, versionBefore: version === "" ? undefined : version };
 };
 
 const readChunks = (owner: string | undefined, firsts: string | undefined) =>

@@ -156,6 +156,7 @@ export interface SessionView {
 /** What a prepare or a one-phase commit may bring along. */
 export interface Work {
   readonly inSteps?: boolean;
+  readonly timers?: readonly object[];
   readonly accept?: readonly string[];
   readonly enqueue?: readonly ((
     | { readonly queue: string }

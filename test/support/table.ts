@@ -7,6 +7,7 @@ import { ensureTable } from "../../local/storage/table.ts";
 import { QueueCache, RecentlyCheckedBranches } from "../../shared/broker/core/context.ts";
 import { StoreLevel } from "../../shared/broker/core/level.ts";
 import { Router, type RoutingContext } from "../../shared/broker/exchanges/router.ts";
+import type { TimerContext } from "../../shared/broker/timers/plan.ts";
 import { tableClient } from "../../shared/store/client.ts";
 import { DynamoStore } from "../../shared/store/dynamodb.ts";
 import type { ScannableStore } from "../../shared/store/port.ts";
@@ -18,7 +19,7 @@ import { ObservedStore } from "./observed-store.ts";
 import { isOnDynamodb, openTableEndpoint } from "./table-endpoint.ts";
 
 /** The context of a call, with the capacity that the call consumed. */
-export interface TestCall extends RoutingContext {
+export interface TestCall extends RoutingContext, TimerContext {
   readonly store: ScannableStore & { readonly receipt: Receipt };
 }
 

@@ -65,6 +65,15 @@ export const timerChangesOf = (entries: z.infer<typeof timerChanges>): readonly 
   return changes;
 };
 
+/** Ignoring the header would change the timer at once, also if the branch is rolled back. */
+export const refuseInBranch = (xid: string | undefined): Refusal | undefined =>
+  xid === undefined
+    ? undefined
+    : refuseFields({
+        path: "headers.Xid",
+        message: "can't be used here: send timers with the work of a prepare or commit",
+      });
+
 type TimerBody = z.infer<typeof timerBody>;
 
 export const timerChangeOf = (queue: string, key: string, body: TimerBody, path = ""): TimerChange | Refusal => {

@@ -2,8 +2,9 @@ import { createHash } from "node:crypto";
 import type { EnqueueAnswer } from "../../domain/enqueue.ts";
 import type { Message } from "../../domain/message.ts";
 import type { QueueRef } from "../../domain/queue.ts";
-import { type Refusal, refuse } from "../../domain/refusal.ts";
+import { isRefusal, type Refusal, refuse } from "../../domain/refusal.ts";
 import type { SessionRef } from "../../domain/session.ts";
+import type { Scheduled } from "../../domain/timer.ts";
 import type { Xid } from "../../domain/xid.ts";
 import {
   type OriginalMessage,
@@ -64,12 +65,22 @@ export type Submitted = EnqueueAnswer | StoredCommandRef | Refusal;
 export const isStoredCommand = (answer: Submitted): answer is StoredCommandRef => "commandId" in answer;
 
 /** The answer to the same request in the last 24 h. A refusal if another request has used the key. */
-export const findAnswer = async (context: Context, request: Idempotency): Promise<Submitted | undefined> => {
+export const findRemembered = async <Answer>(
+  context: Context,
+  request: Idempotency,
+): Promise<Answer | Refusal | undefined> => {
   const item = unlessExpired(await context.store.read(idempotencyKey(request.principal, request.key)), context.now());
   if (item === undefined) return undefined;
   const { hash, answer } = readIdempotency(item);
   if (hash !== request.hash) return refuse("idempotency-key-reused", "the key belongs to another request");
-  const { branch, ...known } = decompress(answer) as Remembered;
+  return decompress(answer) as Answer;
+};
+
+/** The same for an enqueue. */
+export const findAnswer = async (context: Context, request: Idempotency): Promise<Submitted | undefined> => {
+  const remembered = await findRemembered<Remembered>(context, request);
+  if (remembered === undefined || isRefusal(remembered)) return remembered;
+  const { branch, ...known } = remembered;
   // Until the branch has ended, some queues lack their messages.
   const isApplied = branch === undefined || (await context.store.read(branchKey(branch))) === undefined;
   return isApplied ? known : { ...known, completed: false };
@@ -78,7 +89,7 @@ export const findAnswer = async (context: Context, request: Idempotency): Promis
 /** `branch` enqueues the messages, if they are too many for one transaction. */
 type Remembered = (EnqueueAnswer | StoredCommandRef) & { readonly branch?: Xid | undefined };
 
-export const rememberAnswer = (request: Idempotency, answer: Remembered, nowMs: number): Write =>
+export const rememberAnswer = (request: Idempotency, answer: Remembered | Scheduled, nowMs: number): Write =>
   putIdempotency(request.principal, request.key, { hash: request.hash, answer: compress(answer) }, nowMs);
 
 /** Makes an enqueue remember its answer in the transaction that stores the messages. */

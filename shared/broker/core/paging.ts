@@ -30,16 +30,25 @@ export interface NameFilter {
 }
 
 /** Records of all shards, in the order of the names that their sort keys begin with. */
-export async function* recordsByName(
-  { store }: Context,
+export const recordsByName = (
+  context: Context,
   pkOf: (shard: string) => string,
-  { prefix, after }: Omit<NameFilter, "limit">,
-): AsyncGenerator<Item> {
+  filter: Omit<NameFilter, "limit">,
+): AsyncGenerator<Item> => recordsInShards(context, shards.map(pkOf), rangeOfNames(filter));
+
+type Range = Omit<Query, "pk"> & { readonly from: string; readonly to: string };
+
+/** `start` precedes the name in each sort key. */
+export const rangeOfNames = ({ prefix, after }: Omit<NameFilter, "limit">, start = ""): Range => ({
   // `#` and `$` sort before every character of a name, `~` after.
-  const from = after !== undefined && after >= prefix ? `${after}$` : prefix || FIRST_NAME;
-  const to = `${prefix}~`;
-  if (from > to) return;
-  const sources = shards.map((shard) => itemsOf(queryPages(store, { pk: pkOf(shard), from, to })));
+  from: start + (after !== undefined && after >= prefix ? `${after}$` : prefix || FIRST_NAME),
+  to: `${start}${prefix}~`,
+});
+
+/** The records of several partitions, in the order of their sort keys. */
+export async function* recordsInShards({ store }: Context, pks: readonly string[], range: Range): AsyncGenerator<Item> {
+  if (range.from > range.to) return;
+  const sources = pks.map((pk) => itemsOf(queryPages(store, { pk, ...range })));
   yield* mergeSorted(sources, (a, b) => text(a, "sk") < text(b, "sk"));
 }
 

@@ -32,6 +32,7 @@ import { type Context, findDeletedQueue } from "./context.ts";
 import { type DeadLetterRef, type MessagesToSettle, selectAllExpired, settleMatching } from "./dead-letters.ts";
 import { forEachConcurrently } from "./lists.ts";
 import { queryPages } from "./paging.ts";
+import { deleteTimersOf } from "./stored-timers.ts";
 
 /**
  * Removes expired messages from a full queue, which use capacity until then. Returns false, without reading messages, if none
@@ -207,6 +208,7 @@ export const sweepAfterRollback = async (context: Context, operations: readonly 
 const finalizeDeletion = async (context: Context, queue: DeletedQueue): Promise<void> => {
   // An interrupted delete may have left bindings.
   if (!(await forgetBindingsTo(context, queue))) return;
+  if (!(await deleteTimersOf(context, queue))) return;
   if (!(await absorbQueue(context, queue))) return;
   const writes = deleteQueueRecords(queue, partitionsOf(queue), isLimited(queue.settings));
   await context.store.commit([...writes, recordCountersDeleted(queue, context.now())]);

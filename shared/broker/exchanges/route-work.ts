@@ -10,27 +10,30 @@ import { MESSAGES_PER_CALL } from "../../domain/limits.ts";
 import type { Queue } from "../../domain/queue.ts";
 import { isRefusal, type Refusal, refuseFields } from "../../domain/refusal.ts";
 import type { SessionRef } from "../../domain/session.ts";
+import type { PlannedTimer, TimerChange } from "../../domain/timer.ts";
 import type { Xid } from "../../domain/xid.ts";
 import { newMessageIdBase } from "../core/batches.ts";
 import { splitWhile } from "../core/lists.ts";
 import { fenceCall } from "../core/sessions.ts";
+import { planTimers, requireTimers, type TimerContext } from "../timers/plan.ts";
 import { checkRecords, doWork, type Work } from "../transactions/one-call-work.ts";
 import type { VerbAnswer } from "../transactions/verbs.ts";
 import { commitBranch } from "../transactions/verbs.ts";
 import { countDropped, type RoutingContext, routeMessages } from "./router.ts";
 
 /** A whole branch in one call, before its messages are routed. */
-export interface UnroutedWork extends Omit<Work, "route"> {
+export interface UnroutedWork extends Omit<Work, "route" | "planTimers"> {
   readonly enqueue: readonly Outgoing[];
+  readonly timers?: readonly TimerChange[];
 }
 
 /** Prepares or commits a branch with all of its work. `session`: only its epoch is checked, as with every verb that names one. */
 export const executeWork = async (
-  context: RoutingContext,
+  context: RoutingContext & TimerContext,
   verb: "prepare" | "commit",
   xid: Xid,
   session: SessionRef | undefined,
-  { enqueue, ...work }: UnroutedWork,
+  { enqueue, timers = [], ...work }: UnroutedWork,
 ): Promise<VerbAnswer | Refusal> => {
   const fenced = await fenceCall(context, session);
   if (fenced !== undefined) return fenced;
@@ -44,7 +47,11 @@ export const executeWork = async (
     const merged = merge(found);
     return checkWork(merged, inSteps) ?? merged;
   };
-  const answer = await doWork(context, verb, xid, { ...work, route });
+  const plan = async (): Promise<readonly PlannedTimer[] | Refusal> => {
+    const planned = await planTimers(context, timers);
+    return isRefusal(planned) || planned.length === 0 ? planned : ((await requireTimers(context)) ?? planned);
+  };
+  const answer = await doWork(context, verb, xid, { ...work, route, planTimers: plan });
   if (isRefusal(answer)) return answer;
   // An earlier prepare brought this work.
   if (verb === "commit" && answer.state !== undefined) return commitBranch(context, xid, session, false);

@@ -40,7 +40,7 @@ export const finishBranch = async (
 ): Promise<boolean> => {
   const isCommit = end.outcome === "commit";
   const adds = isCommit ? await selectMissing(context, found.adds, survey.recentBatches()) : found.adds;
-  const removes = removesOf(survey, found.branch);
+  const held = holdsOf(survey, found.branch);
   if (isCommit) {
     await restoreDeduplication(context, found.adds, survey.recentBatches());
     // The messages would be duplicates of themselves.
@@ -48,7 +48,7 @@ export const finishBranch = async (
       for (const key of await ownDeduplicationKeys(context, survey, add)) await context.store.commit([remove(key)]);
     }
   }
-  if (found.isEndRecorded && adds.length + removes.length === 0) return false;
+  if (found.isEndRecorded && adds.length + held.length === 0) return false;
   const nowMs = context.now();
   const decision: Decision = {
     leaves: "none",
@@ -60,7 +60,7 @@ export const finishBranch = async (
     isReserved: true,
   };
   const state = { name: "deciding", preparedAtMs: preparedAtOf(found.branch, nowMs), decision } as const;
-  await finishDecided(context, await replaceOperations(context, survey, found, [...adds, ...removes], state));
+  await finishDecided(context, await replaceOperations(context, survey, found, [...adds, ...held], state));
   return true;
 };
 
@@ -111,8 +111,14 @@ const selectMissing = async (
   return missing.filter((_, i) => hasPayload[i]);
 };
 
-/** Releases everything that is still held. The end of the branch reads each batch again, so `bytes` is not needed. */
-export const removesOf = (survey: TableSurvey, { incarnation }: Branch): readonly Remove[] =>
+/** The operations that end all holds which the backup shows. */
+export const holdsOf = (survey: TableSurvey, branch: Branch): readonly Operation[] => [
+  ...removesOf(survey, branch),
+  ...survey.timersHeldBy(branch.incarnation),
+];
+
+/** The end of the branch reads each batch again, so `bytes` is not needed. */
+const removesOf = (survey: TableSurvey, { incarnation }: Branch): readonly Remove[] =>
   survey
     .heldBy(incarnation)
     .filter(({ end }) => end === undefined)

@@ -16,10 +16,11 @@ import {
   type BranchEnd,
   type FoundBranch,
   finishBranch,
+  holdsOf,
   ownDeduplicationKeys,
-  removesOf,
   replaceOperations,
 } from "./finish.ts";
+import { restoreTimerHolds } from "./repair-timers.ts";
 import type { TableSurvey } from "./survey.ts";
 
 /** If a branch's deadline passed less than this before the backup, the record of its outcome has not expired. */
@@ -46,6 +47,10 @@ export class BranchRepair {
     for (const { xid, item } of this.#survey.recentOutcomes()) {
       const incarnation = String(item.inc);
       await this.#repairOnce(xid, incarnation, () => this.#repairGone(xid, incarnation, item));
+    }
+    for (const [incarnation, { xid }] of this.#survey.timerHolds) {
+      const outcome = await this.#readOutcome(xid, incarnation);
+      await this.#repairOnce(xid, incarnation, () => this.#repairGone(xid, incarnation, outcome));
     }
     for (const [incarnation, [first]] of this.#survey.holds) {
       if (first === undefined) continue;
@@ -77,13 +82,17 @@ export class BranchRepair {
 
   async #repairStored(branch: Branch): Promise<void> {
     const { xid, incarnation, state } = branch;
-    if (state.name === "heuristic" && !this.#survey.isVeryRecent(state.completedAtMs)) return;
+    const isOver = state.name === "heuristic" && !this.#survey.isVeryRecent(state.completedAtMs);
+    if (isOver && !this.#survey.timerHolds.has(incarnation)) return;
     const isDecided = state.name === "deciding";
     // While a large branch is applied, its record may be older or newer than its blocks and the messages on the queues.
     const numbers = isDecided ? this.#survey.blocksOf(branch) : branch.blocks;
     const blocks = await this.#context.store.readAll(numbers.map((block) => blockKey(xid, incarnation, block)));
     const all = [...blocks.flatMap((item) => (item === undefined ? [] : readBlock(item))), ...branch.operations];
     const operations = [...new Map(all.map((operation) => [operation.id, operation])).values()];
+    for (const problem of await restoreTimerHolds(this.#context, this.#survey, branch, operations)) {
+      this.#report(xid, problem);
+    }
     const end = await this.#findEnd(branch, operations);
     // The end of a branch deletes its blocks.
     const isComplete = !isDecided && state.name !== "heuristic" && !blocks.includes(undefined);
@@ -124,7 +133,7 @@ export class BranchRepair {
   async #finish(found: FoundBranch, end: BranchEnd | undefined, isComplete: boolean): Promise<void> {
     const { branch, adds } = found;
     if (end === undefined) {
-      const operations = [...adds, ...removesOf(this.#survey, branch)];
+      const operations = [...adds, ...holdsOf(this.#survey, branch)];
       await replaceOperations(this.#context, this.#survey, found, operations, branch.state);
       this.#report(
         branch.xid,
@@ -159,6 +168,7 @@ export class BranchRepair {
     if (end !== undefined) return end;
     const batches = this.#survey.recentBatches();
     for (const operation of operations) {
+      if (operation.kind === "timer") continue;
       const isCommitted =
         operation.kind === "remove"
           ? await this.#isSettled(operation)

@@ -12,6 +12,7 @@ import { ExchangeSurvey, repairExchanges } from "./repair-exchanges.ts";
 import { deleteExecutedCommands, repairDeadLetters, repairPayloads } from "./repair-messages.ts";
 import { QueueSurvey, repairQueues } from "./repair-queues.ts";
 import { repairSessions, SessionSurvey } from "./repair-sessions.ts";
+import { PointerSurvey, repairPointers } from "./repair-timers.ts";
 import { TableSurvey } from "./survey.ts";
 
 export interface Repaired {
@@ -39,11 +40,12 @@ export const repair = async ({ store, now }: StoreContext & { readonly store: Sc
   const queues = new QueueSurvey();
   const exchanges = new ExchangeSurvey();
   const sessions = new SessionSurvey();
+  const pointers = new PointerSurvey();
   const unreadable: string[] = [];
   for await (const items of pagesOf(store)) {
     for (const item of items) {
       const problem = skipUnreadable(() => {
-        for (const each of [survey, queues, exchanges, sessions]) each.add(item);
+        for (const each of [survey, queues, exchanges, sessions, pointers]) each.add(item);
       });
       if (problem !== undefined) unreadable.push(problem);
     }
@@ -52,6 +54,7 @@ export const repair = async ({ store, now }: StoreContext & { readonly store: Sc
   const queueReports = await repairQueues(context, queues);
   await repairExchanges(context, exchanges);
   await repairSessions(context, sessions);
+  const timerReports = await repairPointers(context, pointers);
   // Finished branches get positions from these counters, and change the capacity again.
   await repairReadableCounters(store);
   const branches = new BranchRepair(context, survey);
@@ -62,7 +65,7 @@ export const repair = async ({ store, now }: StoreContext & { readonly store: Sc
   await repairReadableCounters(store);
   return {
     finished: branches.finished,
-    reports: [...unreadable, ...queueReports, ...branches.reports, ...payloadReports],
+    reports: [...unreadable, ...queueReports, ...timerReports, ...branches.reports, ...payloadReports],
   };
 };
 

@@ -1,12 +1,16 @@
 import type { Branch } from "../../domain/branch.ts";
 import type { BatchKey } from "../../domain/message-batch.ts";
+import type { TimerOperation } from "../../domain/operation.ts";
+import type { TimerHold, TimerState } from "../../domain/timer.ts";
 import { parseXid, type Xid } from "../../domain/xid.ts";
 import { readAllHolds, readBatch, type StoredHold } from "../../records/batch.ts";
 import { readBranch } from "../../records/branch.ts";
 import { integer } from "../../records/item-reader.ts";
-import { branchPrefix, keyOf } from "../../records/keys.ts";
+import { branchPrefix, keyOf, timerAt } from "../../records/keys.ts";
 import { batchKeyAt } from "../../records/queue-changes.ts";
+import { readTimerState } from "../../records/timer.ts";
 import type { Item } from "../../records/write.ts";
+import { timerOperation } from "../transactions/timer-holds.ts";
 
 /** A backup may read records up to a minute before or after its nominal time, as AWS documents. */
 const MAX_SKEW_MS = 120_000;
@@ -24,6 +28,8 @@ export class TableSurvey {
   readonly branches = new Map<Xid, Branch>();
   /** By incarnation. */
   readonly holds = new Map<string, Held[]>();
+  /** The keys of timers that branches hold, by incarnation. */
+  readonly timerHolds = new Map<string, { readonly xid: Xid; readonly operations: readonly TimerOperation[] }>();
   /** Block numbers by `<xid>#<incarnation>`. */
   readonly blocks = new Map<string, number[]>();
   readonly #batches: { readonly atMs: number; readonly messageIdBase: string; readonly key: BatchKey }[] = [];
@@ -34,7 +40,9 @@ export class TableSurvey {
   add(item: Item): void {
     const { pk, sk } = keyOf(item);
     const batch = batchKeyAt({ pk, sk });
+    const timer = timerAt({ pk, sk });
     if (batch !== undefined) this.#addBatch(item, batch);
+    else if (timer !== undefined) this.#addTimer(readTimerState(timer, item));
     else if (sk === "OUTCOME") this.#addOutcome(item, pk);
     else if (sk.startsWith(branchPrefix)) {
       const branch = readBranch(item);
@@ -44,6 +52,15 @@ export class TableSurvey {
       const id = `${xid}#${incarnation}`;
       this.blocks.set(id, [...(this.blocks.get(id) ?? []), Number(block)]);
     }
+  }
+
+  addTimerHold(before: TimerState, { xid, incarnation, next }: TimerHold): void {
+    const operations = [...this.timersHeldBy(incarnation), timerOperation({ before, after: next })];
+    this.timerHolds.set(incarnation, { xid, operations });
+  }
+
+  timersHeldBy(incarnation: string): readonly TimerOperation[] {
+    return this.timerHolds.get(incarnation)?.operations ?? [];
   }
 
   heldBy(incarnation: string): readonly Held[] {
@@ -93,6 +110,10 @@ export class TableSurvey {
     for (const hold of readAllHolds(item)) {
       this.holds.set(hold.incarnation, [...this.heldBy(hold.incarnation), { ...hold, batch: key }]);
     }
+  }
+
+  #addTimer(state: TimerState): void {
+    if (state.hold !== undefined) this.addTimerHold(state, state.hold);
   }
 
   #addOutcome(item: Item, pk: string): void {

@@ -10,10 +10,12 @@ import { isLimited } from "../../domain/queue.ts";
 import { isRefusal, type Refusal, refuse, refuseFields } from "../../domain/refusal.ts";
 import { noSession } from "../../domain/session.ts";
 import { shareSpareRecords } from "../../domain/small-records.ts";
+import type { PlannedTimer } from "../../domain/timer.ts";
 import type { Xid } from "../../domain/xid.ts";
 import { checkNoBranch, putNewBranch } from "../../records/branch.ts";
 import { checkNoOutcome, putOutcome } from "../../records/expiring.ts";
 import { branchKey, outcomeKey, partitionName } from "../../records/keys.ts";
+import { writeTimer } from "../../records/timer.ts";
 import type { Write } from "../../records/write.ts";
 import { retryOnConflict } from "../../store/port.ts";
 import { splitIntoBatches } from "../core/batches.ts";
@@ -26,6 +28,7 @@ import { deleteBlocks, storeBlocks } from "./blocks.ts";
 import { listAdds, planRemovals } from "./enlist.ts";
 import { addsOf, partitionOfAdd } from "./plan-apply.ts";
 import { loadOutcome, readStoredBranch } from "./stored.ts";
+import { holdTimer, timerOperation } from "./timer-holds.ts";
 import type { VerbAnswer } from "./verbs.ts";
 
 /** All the work of a branch, in the call that prepares or commits it. */
@@ -33,6 +36,8 @@ export interface Work {
   readonly deliveries: readonly Delivery[];
   /** Finds the queues of the messages, as they are now. */
   readonly route: () => Promise<Routing | Refusal>;
+  /** Reads the timers that it changes, as they are now. */
+  readonly planTimers?: () => Promise<readonly PlannedTimer[] | Refusal>;
   /** Tells a repeated call from another one with the same xid. */
   readonly hash: string;
   /** Of a prepare: work that doesn't fit one transaction is stored in blocks, and committed in steps. */
@@ -43,7 +48,7 @@ interface Plan {
   readonly branch: Branch;
   /** Also those in the branch's blocks. */
   readonly operations: readonly Operation[];
-  /** They hold or settle the accepted messages. */
+  /** They hold or settle the accepted messages, and hold or change the timers. */
   readonly batchWrites: readonly Write[];
 }
 
@@ -175,12 +180,13 @@ const planWork = async (
   context: Context,
   verb: "prepare" | "commit",
   xid: Xid,
-  { deliveries, route, hash, inSteps }: Work,
+  { deliveries, route, planTimers, hash, inSteps }: Work,
 ): Promise<Plan | VerbAnswer | Refusal> => {
   const opened = open(xid, randomBytes(6).toString("base64url"), noSession, 0, context.now());
   const branch = { ...opened, associations: [], workers: [], work: hash };
-  const [routing, removals, known] = await Promise.all([
+  const [routing, timers = [], removals, known] = await Promise.all([
     route(),
+    planTimers?.(),
     planRemovals(context, branch, undefined, deliveries, "strong", verb === "commit" ? settleMessages : undefined),
     // A commit counts its messages first, and a repeated one must not count them again. Large work takes long to store.
     verb === "commit" || inSteps ? context.store.readAll([branchKey(xid), outcomeKey(xid)], "eventual") : [],
@@ -188,6 +194,7 @@ const planWork = async (
   const earlier = known.some((item) => item !== undefined) ? await answerBefore(context, xid, hash) : undefined;
   if (earlier !== undefined) return earlier;
   if (isRefusal(routing)) return routing;
+  if (isRefusal(timers)) return timers;
   const lost = deliveries.flatMap((delivery, i) => {
     const outcome = removals.result.get(delivery);
     return outcome === "ok" ? [] : [{ path: `accept[${i}]`, message: outcome ?? "not-found" }];
@@ -196,29 +203,35 @@ const planWork = async (
     const detail = `${lost.length} of the deliveries can't be accepted any more: their leases were lost, or their messages were settled`;
     return { ...refuse("delivery-lost", detail), errors: lost };
   }
-  const spare = RECORDS_OF_OPERATIONS - recordsOf(removals.operations) - mostRecordsOf(routing);
+  const taken = [...removals.operations, ...timers.map(timerOperation)];
+  const spare = RECORDS_OF_OPERATIONS - recordsOf(taken) - mostRecordsOf(routing);
   const spareOf = shareSpareRecords(routing.targets, spare, context.now());
   const list = (target: Routing["targets"][number]) => listAdds(context, target, xid, undefined, spareOf(target.queue));
   const listed = await mapConcurrently(routing.targets, list, RECORDS_OF_OPERATIONS);
-  const operations = [...removals.operations, ...listed.flatMap(({ adds }) => adds)];
+  const operations = [...taken, ...listed.flatMap(({ adds }) => adds)];
   const messages = operations.reduce((sum, operation) => sum + messagesIn(operation), 0);
-  const plan = { operations, batchWrites: removals.extraWrites };
-  if (fitsOneCommit(operations, [])) return { ...plan, branch: { ...branch, operations, messages } };
-  const refusal = inSteps ? checkSteps(operations, routing, removals.operations) : tooManyRecords;
+  const timerWrites = timers.flatMap((one) =>
+    verb === "prepare" ? holdTimer(branch, one) : writeTimer(one.before, one.after),
+  );
+  const plan = { operations, batchWrites: [...removals.extraWrites, ...timerWrites] };
+  // A commit changes its timers at once, so it has no holds to end.
+  const own = verb === "prepare" ? operations : operations.filter(({ kind }) => kind !== "timer");
+  if (fitsOneCommit(operations, [])) return { ...plan, branch: { ...branch, operations: own, messages } };
+  const refusal = inSteps ? checkSteps(operations, routing, taken) : tooManyRecords;
   if (refusal === undefined)
     return { ...plan, branch: await storeBlocks(context, { ...branch, messages }, operations) };
   await deletePayloads(context, addsOf(operations));
   return refusal;
 };
 
-/** One transaction still holds the accepted messages and reserves capacity, and one record has the positions of the commit. */
+/** One transaction still holds the accepted messages and the timers, and reserves capacity, and one record has the positions of the commit. */
 const checkSteps = (
   operations: readonly Operation[],
   { targets }: Routing,
-  removals: readonly Operation[],
+  held: readonly Operation[],
 ): Refusal | undefined => {
   const limited = targets.filter(({ queue }) => isLimited(queue.settings));
-  if (recordsOf(removals) + limited.length > RECORDS_OF_OPERATIONS) return tooManyRecords;
+  if (recordsOf(held) + limited.length > RECORDS_OF_OPERATIONS) return tooManyRecords;
   const partitions = new Set(addsOf(operations).map((add) => partitionName(partitionOfAdd(add))));
   return recordsOf(operations) > RECORDS_IN_STEPS || partitions.size > QUEUES_PER_CALL ? tooLargeForSteps : undefined;
 };

@@ -19,6 +19,7 @@ import {
   queueId,
   wireSequence,
 } from "../../domain/queue.ts";
+import type { TimerState } from "../../domain/timer.ts";
 import { finishHold, putNewBatch } from "../../records/batch.ts";
 import { putDeduplication } from "../../records/expiring.ts";
 import { batchId, partitionName, partitionNamed } from "../../records/keys.ts";
@@ -26,6 +27,7 @@ import { addDelta, type CapacityDelta, noDelta, updateCapacity } from "../../rec
 import type { Write } from "../../records/write.ts";
 import { createBatch } from "../core/batches.ts";
 import type { WithPayload } from "../core/payloads.ts";
+import { endTimerHold } from "./timer-holds.ts";
 
 /** The messages of one batch that the branch has accepted. */
 export interface Removal {
@@ -60,6 +62,8 @@ export interface ApplyInput extends ApplyOptions {
   readonly operations: readonly Operation[];
   /** By batch, in the order of the operations. */
   readonly removals: ReadonlyMap<string, Removal>;
+  /** The keys that the operations hold. */
+  readonly timers: readonly TimerState[];
   /** The next position of each partition that gets messages; the partitions of a deleted queue have none. */
   readonly positions: Readonly<Record<string, number>>;
   /** Existing queues by name and generation. */
@@ -105,8 +109,7 @@ export const placeAdds = <Some extends Operation>(
     }),
   );
   return operations.map((operation) => {
-    if (operation.kind === "remove" || positions[partitionName(partitionOfAdd(operation))] !== undefined)
-      return operation;
+    if (operation.kind !== "add" || positions[partitionName(partitionOfAdd(operation))] !== undefined) return operation;
     const partitions = partitionsAt.get(laneName(partitionOfAdd(operation))) ?? 0;
     const lane = laneOfPartition(operation.partition);
     return partitions === 0
@@ -142,6 +145,7 @@ export const planApply = (given: ApplyInput): ApplyPlan => {
       finishHold(key, incarnation, held, isCommit ? "settle" : "release", holdsAllUnsettled, released),
     ),
     ...capacityWrites(input, adds, isCommit ? current : []),
+    ...input.timers.flatMap((state) => endTimerHold(state, incarnation, isCommit, input.queues)),
   ];
   if (!isCommit) return { writes, batches: [], positions, orphans: adds, dropped: 0, uncounted: [] };
   const added = applyAdds(input, adds);
@@ -170,7 +174,7 @@ export const repeatsIn = (adds: readonly Add[]): readonly string[] => {
 export const removalsOf = (operations: readonly Operation[]): ReadonlyMap<string, Removal> => {
   const removals = new Map<string, Removal>();
   for (const operation of operations) {
-    if (operation.kind === "add") continue;
+    if (operation.kind !== "remove") continue;
     const name = batchId(operation.batch);
     removals.set(name, mergeRemoval(removals.get(name), operation));
   }

@@ -235,6 +235,7 @@ const replay = async (context: Context, branch: Branch, preparedAtMs: number): P
 type Mappings = Pick<InDoubt, "enqueues" | "dequeues">;
 
 const mappingsOf = async (context: Context, branch: Branch, operation: Operation): Promise<Mappings> => {
+  if (operation.kind === "timer") return { enqueues: [], dequeues: [] };
   if (operation.kind === "add") {
     const ids = await messageIds(context, branch, operation, [...operation.sizes.keys()]);
     return { enqueues: ids.map((messageId) => ({ queue: operation.queue, messageId })), dequeues: [] };

@@ -1,6 +1,7 @@
 /**
  * Adds the replication metadata to the writes of a commit: versions for all records, and tombstones for deleted ones.
  */
+import { timerPrefix } from "../../records/keys.ts";
 import {
   metadataAttributes,
   olderThan,
@@ -99,7 +100,7 @@ const replicatedWrites = (
 };
 
 /** Keys that may be created again soon after a deletion, by a process that has not read the deleted record. */
-const isUsedAgain = ({ sk }: Key): boolean => sk === "SETTINGS" || sk.startsWith("XID#");
+const isUsedAgain = ({ sk }: Key): boolean => sk === "SETTINGS" || sk.startsWith("XID#") || sk.startsWith(timerPrefix);
 
 /**
  * Versions of replicated records: this process's clock in µs, raised above every version that it has read. A process

@@ -10,6 +10,7 @@ export async function callRoutes(rehearsal: Rehearsal): Promise<void> {
   await rehearsal.call("PUT /queues/dead");
   await rehearsal.call("PUT /queues/tour", { deadLetterQueue: "dead", leaseSeconds: 3_600 });
   await useQueues(rehearsal);
+  await useTimers(rehearsal);
   await useExchanges(rehearsal);
   await useCommands(rehearsal);
   await useBranches(rehearsal);
@@ -35,6 +36,18 @@ async function useQueues(rehearsal: Rehearsal): Promise<void> {
   await rehearsal.call("POST /queues/tour/delays/end", { sequences: ["0"] });
   await rehearsal.call("POST /queues/dead/redrive", {});
   await rehearsal.call("POST /queues/tour/purge", {});
+}
+
+async function useTimers(rehearsal: Rehearsal): Promise<void> {
+  await rehearsal.call("PUT /queues/tour/timers/nightly", {
+    message: { body: "tea" },
+    cron: "0 3 * * *",
+    timeZone: "Asia/Tokyo",
+  });
+  for (const path of ["", "/nightly"]) await rehearsal.call(`GET /queues/tour/timers${path}`);
+  await rehearsal.call("DELETE /queues/tour/timers/nightly");
+  // For the scheduled job.
+  await rehearsal.call("PUT /queues/dead/timers/due", { message: { body: "tea" }, inSeconds: 0 });
 }
 
 async function useExchanges(rehearsal: Rehearsal): Promise<void> {

@@ -1,7 +1,7 @@
 import type { Body } from "../../../api/description.ts";
 import { type Branch, type RememberedOutcome, stateNameOf } from "../../../domain/branch.ts";
 import { ENTRIES_PER_ANSWER } from "../../../domain/limits.ts";
-import { messagesIn, type Operation } from "../../../domain/operation.ts";
+import { messagesIn, type Operation, timersOf } from "../../../domain/operation.ts";
 import type { Recovery } from "../../../domain/recovery.ts";
 import { type Xid, xidParts } from "../../../domain/xid.ts";
 import { isoTime } from "./fields.ts";
@@ -24,14 +24,25 @@ export const branchResponse = (branch: Branch, operations: readonly Operation[])
   deadline: "preparedAtMs" in branch.state ? null : isoTime(branch.deadlineMs),
   timeoutSeconds: branch.timeoutSeconds,
   messages: branch.messages,
-  operations: operations.slice(0, ENTRIES_PER_ANSWER).map((operation) => ({
-    kind: operation.kind,
-    queue: operation.kind === "add" ? operation.queue : operation.batch.name,
-    messages: messagesIn(operation),
-  })),
+  operations: operations
+    .slice(0, ENTRIES_PER_ANSWER)
+    .filter((operation) => operation.kind !== "timer")
+    .map((operation) => ({
+      kind: operation.kind,
+      queue: operation.kind === "add" ? operation.queue : operation.batch.name,
+      messages: messagesIn(operation),
+    })),
+  ...timersResponse(operations),
   ...(operations.length > ENTRIES_PER_ANSWER && { more: true }),
   ...stateResponse(branch),
 });
+
+const timersResponse = (
+  operations: readonly Operation[],
+): Pick<Extract<Body<"branch">, { messages: number }>, "timers"> => {
+  const timers = timersOf(operations).map(({ ref, cancels }) => ({ queue: ref.name, key: ref.key, cancel: cancels }));
+  return timers.length === 0 ? {} : { timers };
+};
 
 export const outcomeResponse = (xid: Xid, { outcome, reason, completedAtMs, dropped }: RememberedOutcome) => ({
   ...xidResponse(xid),

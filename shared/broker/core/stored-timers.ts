@@ -1,0 +1,42 @@
+import { TIMERS_PER_TRANSACTION } from "../../domain/limits.ts";
+import type { QueueRef } from "../../domain/queue.ts";
+import type { TimerRef, TimerState } from "../../domain/timer.ts";
+import { keyOf, timerAt, timerKey, timerPk, timerShards } from "../../records/keys.ts";
+import { readTimerState, writeTimer } from "../../records/timer.ts";
+import { remove, type Write } from "../../records/write.ts";
+import type { Context } from "./context.ts";
+import { forEachConcurrently, splitWhile } from "./lists.ts";
+import { pagesOfNames, tryRead } from "./paging.ts";
+
+export const loadTimers = async ({ store }: Context, refs: readonly TimerRef[]): Promise<readonly TimerState[]> => {
+  const items = refs.length === 0 ? [] : await store.readAll(refs.map(timerKey));
+  return refs.map((ref, i) => readTimerState(ref, items[i]));
+};
+
+/** Makes the writes of many timers. False if another call has changed one: then that one and some others stay as they are. */
+export const writeTimers = async (context: Context, byTimer: readonly (readonly Write[])[]): Promise<boolean> => {
+  let isDone = true;
+  await forEachConcurrently(
+    splitWhile(byTimer, (some) => some.length < TIMERS_PER_TRANSACTION),
+    async (some) => {
+      if (!(await context.store.commit(some.flat())).done) isDone = false;
+    },
+  );
+  return isDone;
+};
+
+/** Deletes the timers of a deleted queue. A held one is deleted when its branch ends. False if others may be left. */
+export const deleteTimersOf = async (context: Context, queue: QueueRef): Promise<boolean> => {
+  for (const shard of timerShards) {
+    for await (const items of pagesOfNames(context, timerPk(queue, shard))) {
+      const deletions = items.flatMap((item) => {
+        const ref = timerAt(keyOf(item));
+        const state = ref && tryRead(() => readTimerState(ref, item));
+        if (state === undefined) return [[remove(keyOf(item))]];
+        return state.hold === undefined ? [writeTimer(state, undefined)] : [];
+      });
+      if (context.now() >= context.stopAtMs || !(await writeTimers(context, deletions))) return false;
+    }
+  }
+  return true;
+};

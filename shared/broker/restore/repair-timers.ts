@@ -1,0 +1,64 @@
+import type { Branch } from "../../domain/branch.ts";
+import { type Operation, timersOf } from "../../domain/operation.ts";
+import type { TimerRef } from "../../domain/timer.ts";
+import { isPointer, keyOf, keyText, timerAt, timerKey, timerOfPointer } from "../../records/keys.ts";
+import { pointerOf, readTimerState } from "../../records/timer.ts";
+import { type Item, type Key, put, remove } from "../../records/write.ts";
+import type { Context } from "../core/context.ts";
+import { loadTimers } from "../core/stored-timers.ts";
+import { holdTimer } from "../transactions/timer-holds.ts";
+import type { TableSurvey } from "./survey.ts";
+
+/** Keeps only the pointers whose counterpart it has not seen yet. */
+export class PointerSurvey {
+  /** Those that timers need. */
+  readonly missing = new Map<string, Key>();
+  /** Those in the backup. */
+  readonly stale = new Map<string, Key>();
+
+  add(item: Item): void {
+    const key = keyOf(item);
+    if (isPointer(key) && !this.missing.delete(keyText(key))) this.stale.set(keyText(key), key);
+    const ref = timerAt(key);
+    const wanted = ref && pointerOf(readTimerState(ref, item));
+    if (wanted !== undefined && !this.stale.delete(keyText(wanted))) this.missing.set(keyText(wanted), wanted);
+  }
+}
+
+/** Gives each timer its pointer, and deletes all others. Returns reports for the operator. */
+export const repairPointers = async ({ store }: Context, survey: PointerSurvey): Promise<readonly string[]> => {
+  const reports: string[] = [];
+  for (const pointer of survey.missing.values()) await store.commit([put(pointer, {})]);
+  for (const pointer of survey.stale.values()) {
+    const ref = timerOfPointer(pointer);
+    if ((await store.read(timerKey(ref))) === undefined) {
+      reports.push(`${nameOf(ref)}: was being set, cancelled or fired, and is gone; its message may be missing`);
+    }
+    await store.commit([remove(pointer)]);
+  }
+  return reports;
+};
+
+/**
+ * Holds the keys again whose records are from before the branch's prepare, so that its commit cancels their timers. Returns a
+ * problem for each timer that the branch sets: only the missing hold had its message.
+ */
+export const restoreTimerHolds = async (
+  context: Context,
+  survey: TableSurvey,
+  branch: Branch,
+  operations: readonly Operation[],
+): Promise<readonly string[]> => {
+  const problems: string[] = [];
+  for (const { ref, cancels, versionBefore } of timersOf(operations)) {
+    const [before] = await loadTimers(context, [ref]);
+    if (before === undefined || before.version !== versionBefore) continue;
+    if (cancels) {
+      await context.store.commit(holdTimer(branch, { before, after: undefined }));
+      survey.addTimerHold(before, { xid: branch.xid, incarnation: branch.incarnation, next: undefined });
+    } else problems.push(`${nameOf(ref)}, which it sets, may be missing: set it again if the branch commits`);
+  }
+  return problems;
+};
+
+const nameOf = ({ name, key }: TimerRef): string => `timer ${key} of queue ${name}`;

@@ -1,0 +1,47 @@
+/** Sets and cancels one timer, outside a transaction. */
+import { isRefusal, type Refusal } from "../../domain/refusal.ts";
+import type { PlannedTimer, Scheduled, TimerChange } from "../../domain/timer.ts";
+import { isSameTimer, writeTimer } from "../../records/timer.ts";
+import type { Write } from "../../records/write.ts";
+import { retryOnConflict } from "../../store/port.ts";
+import type { Context } from "../core/context.ts";
+import { findRemembered, type Idempotency, rememberAnswer } from "../core/idempotency.ts";
+import { planTimers, requireTimers, type TimerContext } from "./plan.ts";
+
+export const setTimer = (
+  context: TimerContext,
+  change: TimerChange,
+  idempotency: Idempotency | undefined,
+): Promise<Scheduled | Refusal> =>
+  retryOnConflict<Scheduled | Refusal>(context, async () => {
+    const known = idempotency && (await findRemembered<Scheduled>(context, idempotency));
+    if (known !== undefined) return known;
+    const planned = await planOne(context, change);
+    if (isRefusal(planned)) return planned;
+    if (planned.after === undefined) throw new Error("the change sets no timer");
+    const answer = { dueAtMs: planned.after.dueAtMs };
+    const remembered = idempotency === undefined ? [] : [rememberAnswer(idempotency, answer, context.now())];
+    return (await requireTimers(context)) ?? ((await store(context, planned, remembered)) ? answer : "conflict");
+  });
+
+/** Needs no level: a store below it has no timers. */
+export const cancelTimer = (context: Context, queue: string, key: string): Promise<{ cancelled: boolean } | Refusal> =>
+  retryOnConflict<{ cancelled: boolean } | Refusal>(context, async () => {
+    const planned = await planOne(context, { queue, key, path: "" });
+    if (isRefusal(planned)) return planned;
+    return (await store(context, planned, [])) ? { cancelled: planned.before.timer !== undefined } : "conflict";
+  });
+
+const planOne = async (context: Context, change: TimerChange): Promise<PlannedTimer | Refusal> => {
+  const planned = await planTimers(context, [change]);
+  if (isRefusal(planned)) return planned;
+  const [only] = planned;
+  if (only === undefined) throw new Error("a change of a timer has no plan");
+  return only;
+};
+
+/** A change without effect writes nothing, so that many processes can declare the same schedule at once. */
+const store = async (context: Context, { before, after }: PlannedTimer, others: readonly Write[]): Promise<boolean> => {
+  const writes = [...(isSameTimer(before.timer, after) ? [] : writeTimer(before, after)), ...others];
+  return writes.length === 0 || (await context.store.commit(writes)).done;
+};

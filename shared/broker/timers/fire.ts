@@ -1,0 +1,106 @@
+/** Fires the due timers of one queue. One transaction enqueues their messages and changes their records. */
+import { MISSED_AFTER_MS, POSTPONED_MS, RECORDS_PER_TIMER, TIMERS_PER_TRANSACTION } from "../../domain/limits.ts";
+import type { Message } from "../../domain/message.ts";
+import { isLimited, type Queue } from "../../domain/queue.ts";
+import { isRefusal } from "../../domain/refusal.ts";
+import { firedMessage, type SetTimer, type Timer } from "../../domain/timer.ts";
+import { writeTimer } from "../../records/timer.ts";
+import type { Write } from "../../records/write.ts";
+import { deliveredBytes } from "../core/batches.ts";
+import type { Context } from "../core/context.ts";
+import { AlreadyProcessed } from "../core/guarded-store.ts";
+import { mapConcurrently, splitWhile } from "../core/lists.ts";
+import { writeTimers } from "../core/stored-timers.ts";
+import { enqueue } from "../queues/enqueue.ts";
+import { nextOccurrence } from "./cron.ts";
+
+export interface Firing {
+  readonly before: SetTimer;
+  readonly messages: readonly Message[];
+  /** The next occurrence of a cron timer. */
+  readonly after: Timer | undefined;
+}
+
+/** What a timer that is due does now. */
+export const firingOf = (before: SetTimer, nowMs: number): Firing => {
+  const { message, dueAtMs, cron } = before.timer;
+  const messages = [firedMessage(message, before.ref.key, dueAtMs)];
+  if (cron === undefined) return { before, messages, after: undefined };
+  let next = nextOccurrence(cron, nowMs - dueAtMs > MISSED_AFTER_MS ? nowMs : dueAtMs);
+  for (; next !== undefined && next <= nowMs; next = nextOccurrence(cron, next)) {
+    messages.push(firedMessage(message, before.ref.key, next));
+  }
+  return { before, messages, after: next === undefined ? undefined : { message, dueAtMs: next, cron } };
+};
+
+/** With replicas, one record of 400 KB has all writes of a transaction. */
+const BYTES_PER_TRANSACTION = 256 * 1024;
+
+/** False if another call has changed one of the timers. Others are then left unfired too, so read them again. */
+export const fireOn = async (context: Context, queue: Queue, firings: readonly Firing[]): Promise<boolean> => {
+  const { settings } = queue;
+  // Transactions that use the same capacity would cancel each other.
+  const isOneByOne =
+    isLimited(settings) ||
+    settings.strictOrder ||
+    firings.some(({ before }) => before.timer.message.properties.group !== undefined);
+  const postponed: Firing[] = [];
+  // A queue that has refused one message also refuses larger ones.
+  let refusedBytes = Number.POSITIVE_INFINITY;
+  let isDone = true;
+  const fire = async (all: readonly Firing[]): Promise<void> => {
+    const some = all.filter((one) => bodyBytes(one) < refusedBytes);
+    postponed.push(...all.filter((one) => !some.includes(one)));
+    const [first] = some;
+    if (first === undefined || (isOneByOne && !isDone) || context.now() >= context.stopAtMs) return;
+    const result = await enqueueFired(context, queue, some);
+    if (result === "conflict") isDone = false;
+    if (result !== "full") return;
+    if (some.length === 1) refusedBytes = bodyBytes(first);
+    const half = Math.ceil(some.length / 2);
+    await fire(some.slice(0, half));
+    await fire(some.slice(half));
+  };
+  await mapConcurrently(inTransactions(firings), fire, isOneByOne ? 1 : undefined);
+  const nowMs = context.now();
+  const later = postponed.map(({ before }) => postpone(before, nowMs));
+  return (await writeTimers(context, later)) && isDone;
+};
+
+const bodyBytes = ({ messages }: Firing): number => messages.reduce((sum, { body }) => sum + body.length, 0);
+
+const inTransactions = (firings: readonly Firing[]): readonly (readonly Firing[])[] => {
+  const sized = firings.map((firing) => ({ firing, bytes: deliveredBytes(firing.before.timer.message) }));
+  return splitWhile(
+    sized,
+    (some, next) =>
+      some.length < TIMERS_PER_TRANSACTION &&
+      some.reduce((sum, { bytes }) => sum + bytes, next.bytes) <= BYTES_PER_TRANSACTION,
+  ).map((some) => some.map(({ firing }) => firing));
+};
+
+/** A deleted queue is a `conflict`: the next attempt finds it gone. */
+const enqueueFired = async (
+  context: Context,
+  queue: Queue,
+  firings: readonly Firing[],
+): Promise<"done" | "full" | "conflict"> => {
+  const targets = [{ queue, messages: firings.flatMap(({ messages }) => messages) }];
+  const extraWrites = (): readonly Write[] => firings.flatMap(({ before, after }) => writeTimer(before, after));
+  const answerOf = () => ({ messages: [], completed: true });
+  try {
+    const records = firings.length * RECORDS_PER_TIMER;
+    const answer = await enqueue({ ...context, extraWrites }, targets, undefined, answerOf, records);
+    if (answer === "gone") return "conflict";
+    return isRefusal(answer) ? "full" : "done";
+  } catch (error) {
+    if (error instanceof AlreadyProcessed) return "conflict";
+    throw error;
+  }
+};
+
+/** The wait doubles with each attempt, so that the timers of a queue that stays full cost little. */
+const postpone = (state: SetTimer, nowMs: number): readonly Write[] => {
+  const waitMs = Math.min(Math.max(nowMs - state.timer.dueAtMs, POSTPONED_MS.least), POSTPONED_MS.most);
+  return writeTimer(state, { ...state.timer, postponedUntilMs: Math.ceil(nowMs + waitMs) });
+};

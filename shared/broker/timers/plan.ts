@@ -1,0 +1,65 @@
+/** Decides what setting and cancelling do, alone and in the work of a branch. */
+import { LIFETIME_SECONDS_MAX } from "../../domain/limits.ts";
+import { missingQueue } from "../../domain/queue.ts";
+import { isRefusal, type Refusal, refuse, refuseFields } from "../../domain/refusal.ts";
+import type { PlannedTimer, Timer, TimerChange, TimerRef } from "../../domain/timer.ts";
+import type { Context } from "../core/context.ts";
+import type { StoreLevel } from "../core/level.ts";
+import { loadTimers } from "../core/stored-timers.ts";
+import { firstOccurrence } from "./cron.ts";
+
+export interface TimerContext extends Context {
+  readonly level: StoreLevel;
+}
+
+/** Call before a timer or a hold is written. */
+export const requireTimers = (context: TimerContext): Promise<Refusal | undefined> =>
+  context.level.require(context, 2, "a timer");
+
+/** One result for each key: of several changes, the last one counts. Writes nothing. */
+export const planTimers = async (
+  context: Context,
+  changes: readonly TimerChange[],
+): Promise<readonly PlannedTimer[] | Refusal> => {
+  const names = [...new Set(changes.map(({ queue }) => queue))];
+  // No partition counter is touched, which would reveal that a queue was deleted.
+  const queues = await Promise.all(names.map((name) => context.queues.findCurrent(context, name)));
+  const byKey = new Map<string, { readonly ref: TimerRef; readonly timer: Timer | undefined }>();
+  for (const { queue: name, key, set, path } of changes) {
+    const timer = set && timerOf(set, context.now(), path);
+    if (isRefusal(timer)) return timer;
+    const queue = queues[names.indexOf(name)];
+    if (queue === undefined) return missingQueue(name);
+    byKey.set(`${name}#${key}`, { ref: { name, generation: queue.generation, key }, timer });
+  }
+  const wanted = [...byKey.values()];
+  const states = await loadTimers(
+    context,
+    wanted.map(({ ref }) => ref),
+  );
+  for (const { ref, hold } of states) {
+    if (hold === undefined) continue;
+    const detail = `timer ${ref.key} of queue ${ref.name} is held by the prepared branch ${hold.xid}`;
+    return refuse("unavailable", `${detail}: repeat the call when that has ended`);
+  }
+  return states.map((before, i) => ({ before, after: keepingDueTime(before.timer, wanted[i]?.timer) }));
+};
+
+const timerOf = ({ message, when }: NonNullable<TimerChange["set"]>, nowMs: number, path: string): Timer | Refusal => {
+  if ("inSeconds" in when) return { message, dueAtMs: nowMs + when.inSeconds * 1000 };
+  if ("atMs" in when) {
+    return when.atMs >= 0 && when.atMs <= nowMs + LIFETIME_SECONDS_MAX * 1000
+      ? { message, dueAtMs: when.atMs }
+      : refuseFields({ path: `${path}at`, message: "must not be before 1970, nor more than ten years from now" });
+  }
+  const dueAtMs = firstOccurrence(when.cron, nowMs, path);
+  return isRefusal(dueAtMs) ? dueAtMs : { message, dueAtMs, cron: when.cron };
+};
+
+/** Processes declare their schedules when they start. That must neither skip an occurrence that is due, nor repeat one. */
+const keepingDueTime = (before: Timer | undefined, after: Timer | undefined): Timer | undefined =>
+  after?.cron !== undefined &&
+  after.cron.expression === before?.cron?.expression &&
+  after.cron.timeZone === before.cron.timeZone
+    ? { ...before, message: after.message }
+    : after;

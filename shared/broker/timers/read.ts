@@ -1,0 +1,51 @@
+import { ANSWER_BYTES } from "../../domain/limits.ts";
+import { missingQueue } from "../../domain/queue.ts";
+import { type Refusal, refuse } from "../../domain/refusal.ts";
+import { isSet, type SetTimer } from "../../domain/timer.ts";
+import { keyOf, timerPk, timerPrefix, timerShards } from "../../records/keys.ts";
+import { readTimerState } from "../../records/timer.ts";
+import { deliveredBytes } from "../core/batches.ts";
+import type { Context } from "../core/context.ts";
+import { type NameFilter, rangeOfNames, recordsInShards, tryRead } from "../core/paging.ts";
+import { loadTimers } from "../core/stored-timers.ts";
+
+export const getTimer = async (context: Context, name: string, key: string): Promise<SetTimer | Refusal> => {
+  const queue = await context.queues.findCurrent(context, name);
+  if (queue === undefined) return missingQueue(name);
+  const states = await loadTimers(context, [{ name, generation: queue.generation, key }]);
+  return (
+    states.find(isSet) ??
+    refuse("not-found", `queue ${name} has no timer ${key}: it was never set, has fired or was cancelled`)
+  );
+};
+
+export interface TimerPage {
+  readonly timers: readonly SetTimer[];
+  readonly unreadable: readonly string[];
+  /** The last key of the page, if there are more. */
+  readonly next?: string | undefined;
+}
+
+/** More than the key, the expression, the zone and the xid of a timer take in a response. */
+const FIELDS_BYTES = 1024;
+
+export const listTimers = async (context: Context, name: string, filter: NameFilter): Promise<TimerPage | Refusal> => {
+  const queue = await context.queues.findCurrent(context, name);
+  if (queue === undefined) return missingQueue(name);
+  const { limit } = filter;
+  const pks = timerShards.map((shard) => timerPk(queue, shard));
+  const timers: SetTimer[] = [];
+  const unreadable: string[] = [];
+  let bytes = 0;
+  let next: string | undefined;
+  for await (const item of recordsInShards(context, pks, { ...rangeOfNames(filter, timerPrefix), limit: limit + 1 })) {
+    const key = keyOf(item).sk.slice(timerPrefix.length);
+    const state = tryRead(() => readTimerState({ name, generation: queue.generation, key }, item));
+    bytes += FIELDS_BYTES + (state?.timer === undefined ? 0 : deliveredBytes(state.timer.message));
+    if (timers.length + unreadable.length === limit || bytes > ANSWER_BYTES) return { timers, unreadable, next };
+    if (state === undefined) unreadable.push(key);
+    else if (isSet(state)) timers.push(state);
+    next = key;
+  }
+  return { timers, unreadable };
+};

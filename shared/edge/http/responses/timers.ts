@@ -1,0 +1,16 @@
+import type { Body } from "../../../api/description.ts";
+import type { SetTimer } from "../../../domain/timer.ts";
+import { isoTime } from "./fields.ts";
+
+export const timerResponse = ({ ref, timer, hold }: SetTimer): Body<"timer"> => {
+  const { message, dueAtMs, cron, postponedUntilMs } = timer;
+  const { deadLetter: _, ...properties } = message.properties;
+  return {
+    key: ref.key,
+    dueAt: isoTime(dueAtMs),
+    ...(cron !== undefined && { cron: cron.expression, timeZone: cron.timeZone }),
+    message: { body: Buffer.from(message.body).toString(properties.bodyEncoding), ...properties },
+    ...(postponedUntilMs !== undefined && { postponedUntil: isoTime(postponedUntilMs) }),
+    ...(hold !== undefined && { xid: hold.xid }),
+  };
+};

@@ -1,0 +1,78 @@
+/**
+ * The record of a timer, and its pointer in the list of all timers by time. One transaction writes both, so each timer that no
+ * branch holds has exactly one pointer.
+ */
+import { randomBytes } from "node:crypto";
+import type { Timer, TimerHold, TimerRef, TimerState } from "../domain/timer.ts";
+import { parseXid } from "../domain/xid.ts";
+import { bytes, integer, map, text, Unreadable } from "./item-reader.ts";
+import { keyOf, pointerKey, timerKey } from "./keys.ts";
+import { decode, encodeMessage } from "./payload.ts";
+import { check, hasValue, type Item, type Key, mustNotExist, put, remove, type Write } from "./write.ts";
+
+/** Replaces what a key has, if it is unchanged since it was read. With neither a timer nor a hold, its record is deleted. */
+export const writeTimer = (before: TimerState, timer: Timer | undefined, hold?: TimerHold): readonly Write[] => {
+  const { ref } = before;
+  const unchanged = checkTimer(before);
+  const oldPointer = pointerOf(before);
+  const deletions = oldPointer === undefined ? [] : [remove(oldPointer)];
+  if (timer === undefined && hold === undefined) {
+    return [before.version === undefined ? unchanged : remove(unchanged.key, ...unchanged.require), ...deletions];
+  }
+  const version = randomBytes(6).toString("base64url");
+  const item = { v: version, ...(timer && { t: timerValue(timer) }), ...(hold && { h: holdValue(hold) }) };
+  const pointer = pointerOf({ ref, version, timer, hold });
+  return [put(unchanged.key, item, ...unchanged.require), ...deletions, ...(pointer ? [put(pointer, {})] : [])];
+};
+
+export const checkTimer = ({ ref, version }: TimerState): Write =>
+  check(timerKey(ref), version === undefined ? mustNotExist : hasValue("v", version));
+
+/** A held timer has none, so that the job which fires timers never reads it. */
+export const pointerOf = ({ ref, version, timer, hold }: TimerState): Key | undefined =>
+  version === undefined || timer === undefined || hold !== undefined
+    ? undefined
+    : pointerKey(ref, timer.postponedUntilMs ?? timer.dueAtMs, version);
+
+export const isSameTimer = (a: Timer | undefined, b: Timer | undefined): boolean =>
+  JSON.stringify(a && timerValue(a)) === JSON.stringify(b && timerValue(b));
+
+const timerValue = ({ message, dueAtMs, cron, postponedUntilMs }: Timer): Item => ({
+  b: encodeMessage(message),
+  at: dueAtMs,
+  ...(cron !== undefined && { c: cron.expression, z: cron.timeZone }),
+  ...(postponedUntilMs !== undefined && { p: postponedUntilMs }),
+});
+
+const holdValue = ({ xid, incarnation, next }: TimerHold): Item => ({
+  x: xid,
+  inc: incarnation,
+  ...(next !== undefined && { t: timerValue(next) }),
+});
+
+export const readTimerState = (ref: TimerRef, item: Item | undefined): TimerState =>
+  item === undefined ? { ref } : { ref, version: text(item, "v"), timer: readTimer(item), hold: readHold(item) };
+
+/** A map, with the key of its record for errors. */
+const partOf = (item: Item, attribute: string): Item => ({ ...map(item, attribute), ...keyOf(item) });
+
+const readTimer = (item: Item): Timer | undefined => {
+  if (item.t === undefined) return undefined;
+  const part = partOf(item, "t");
+  const message = decode({ kind: "inline", bytes: bytes(part, "b") }, new Map()).get(0);
+  if (message === undefined) throw new Unreadable(item, "it has no message");
+  return {
+    message,
+    dueAtMs: integer(part, "at"),
+    ...("c" in part && { cron: { expression: text(part, "c"), timeZone: text(part, "z") } }),
+    ...("p" in part && { postponedUntilMs: integer(part, "p") }),
+  };
+};
+
+const readHold = (item: Item): TimerHold | undefined => {
+  if (item.h === undefined) return undefined;
+  const part = partOf(item, "h");
+  const xid = parseXid(text(part, "x"));
+  if (xid === undefined) throw new Unreadable(item, "x is not an xid");
+  return { xid, incarnation: text(part, "inc"), next: readTimer(part) };
+};
