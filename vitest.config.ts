@@ -11,7 +11,7 @@ const isNamed = process.argv.some((argument) => /^(\.\/)?test\//.test(argument))
 
 /** What takes longest. `npm test` leaves it out, to answer in a minute and a half. */
 const slowFiles = [
-  "test/simulation/{model,scenarios,scheduler}/**/*.test.ts",
+  "test/simulation/{model,scenarios,scheduler,timers}/**/*.test.ts",
   "test/system/{bench,console,examples,packages,replicas,restore,upgrade,rehearsal}/**/*.test.ts",
   "test/system/cdk/{authorization,bundle,existing-table,options,package,push,recovery,rule-pack,sqs,table-access,reserved,other-stacks,validator}.test.ts",
   "test/client/{adapters,batch-handler,blocking,controls,faults,traces,dynamodb,handler,pushed,runs,examples,outages,outbox,outbox-kill-matrix,kill-matrix,starved,silent,own-statements,error-kinds,fan-out,unknown-options}.test.ts",

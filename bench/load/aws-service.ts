@@ -11,6 +11,8 @@ import { MemoryBackend } from "../../test/support/memory-backend.ts";
 /** A service whose table behaves like AWS's. */
 export interface AwsService {
   readonly fetch: Fetch;
+  /** Runs a scheduled function once. */
+  readonly invoke: (lambda: string) => Promise<unknown>;
   readonly table: AwsTable;
   /** The same table without AWS's latencies, limits and bills. */
   readonly store: Store;
@@ -35,7 +37,8 @@ export const withAwsService = async <T>(table: AwsTable, work: (service: AwsServ
       return (event: unknown) => handler(event, contextOf(lambda, TIMEOUT_MS));
     };
     const gateway = await openGateway({ routes, loadHandler });
-    return await work({ fetch: fetchThrough(gateway), table, store: backend.store(TABLE) });
+    const invoke = async (lambda: string): Promise<unknown> => (await loadHandler(lambda))({});
+    return await work({ fetch: fetchThrough(gateway), invoke, table, store: backend.store(TABLE) });
   } finally {
     console.error = error;
     await backend.close();

@@ -6,12 +6,14 @@ import { handlerRows } from "./handler-rows.ts";
 import type { Limit, LoadRow, Result } from "./load-row.ts";
 import { LIMITS_DIVISOR, partitionRows } from "./partition-rows.ts";
 import { inSimulatedTime } from "./simulated-time.ts";
+import { timerRows } from "./timer-rows.ts";
 import { waitingRows } from "./waiting-rows.ts";
 
 /** The rows of each kind of table, which share a service. */
 const groups: readonly (readonly [() => AwsTable, readonly LoadRow<AwsService>[]])[] = [
   [() => new AwsTable(), [...drainRows, ...waitingRows, ...handlerRows]],
   [() => new AwsTable(1, LIMITS_DIVISOR), partitionRows],
+  [() => new AwsTable(), timerRows],
 ];
 
 /** Measures the rows whose name contains `only`. Returns whether all limits are met. */

@@ -26,7 +26,7 @@ const newTimers = async (settings: QueueSettings = {}) => {
   const queue = await newQueue(c, [], settings);
   return { queue, ...timersOn(c, queue) };
 };
-const after = async (seconds: number) => {
+const pass = async (seconds: number) => {
   service.wait(seconds * 1000);
   await one.runSchedule();
 };
@@ -42,11 +42,11 @@ describe("a timer", () => {
     const message = { body: "AAEC", bodyEncoding: "base64", group: "g", headers: { own: 1 }, messageId: "m" };
     const { dueAt } = expectOk(await t.set("cart-1", { message, inSeconds: HOUR }));
 
-    await after(HOUR - 300);
+    await pass(HOUR - 300);
     expect(await c.stats(t.queue)).toMatchObject({ enqueued: "0", changeCounter: "0" });
     expect(expectOk(await t.get("cart-1"))).toMatchObject({ key: "cart-1", dueAt, message });
-    await after(300);
-    await after(HOUR);
+    await pass(300);
+    await pass(HOUR);
 
     expect(await c.stats(t.queue)).toMatchObject({ enqueued: "1", changeCounter: "1" });
     const headers = { own: 1, "cairn-timer": "cart-1", "cairn-scheduled-at": dueAt };
@@ -65,9 +65,9 @@ describe("a timer", () => {
     expect(expectOk(await t.cancel("cancelled"))).toEqual({ cancelled: false });
     expect(expectOk(await t.get("earlier")).dueAt).toBe("2001-01-01T00:00:00.000Z");
     expect(await recordsOf(t.queue)).toHaveLength(4);
-    await after(2 * HOUR);
+    await pass(2 * HOUR);
     expect(await t.fired()).toEqual(["earlier"]);
-    await after(HOUR);
+    await pass(HOUR);
     expect(await t.fired()).toEqual(["new"]);
   });
 
@@ -75,11 +75,11 @@ describe("a timer", () => {
     const t = await newTimers();
     const set = (inSeconds: number) => t.set("k", { inSeconds }, { "idempotency-key": t.queue });
     const first = expectOk(await set(0));
-    await after(1);
+    await pass(1);
 
     expect(expectOk(await set(0))).toEqual(first);
     expectRefused(await set(5), "idempotency-key-reused");
-    await after(10);
+    await pass(10);
     expect(await t.fired()).toEqual(["k"]);
   });
 
@@ -89,7 +89,7 @@ describe("a timer", () => {
     for (const [i, body] of [...keys.entries()].toReversed()) {
       expectOk(await t.set(body, { at: new Date(i).toISOString(), message: { body, group: "g" } }));
     }
-    await after(0);
+    await pass(0);
 
     expect((await consume(c, t.queue, 45)).map(({ body }) => body)).toEqual(keys);
   });
@@ -99,13 +99,13 @@ describe("a timer", () => {
     expectOk(await c.enqueue(t.queue, [{ body: "filler" }]), 201);
     for (const key of ["large-one", "fit"]) expectOk(await t.set(key, { inSeconds: 0 }));
     expectOk(await other.set("free", { inSeconds: 1 }));
-    await after(100);
+    await pass(100);
 
     expect(await other.fired()).toEqual(["free"]);
     const { dueAt, postponedUntil = "" } = expectOk(await t.get("large-one"));
     expect(Date.parse(postponedUntil) - Date.parse(dueAt)).toBeGreaterThanOrEqual(200_000);
     expect(await t.fired()).toEqual(["filler", "fit"]);
-    await after(900);
+    await pass(900);
     expect(await drain(c, t.queue)).toMatchObject([{ body: "large-one", headers: { "cairn-scheduled-at": dueAt } }]);
   });
 
@@ -116,7 +116,7 @@ describe("a timer", () => {
       expectOk(await c.enqueue(t.queue, [{ body: "old" }]), 201);
       expectOk(await t.set(key, { cron: "0 0 1 1 *", message: { body: key, group: key } }));
     }
-    await after(366 * 24 * HOUR);
+    await pass(366 * 24 * HOUR);
 
     expect((await t.fired()).toSorted()).toEqual(keys);
     expectOk(await c.deleteQueue(t.queue), 204);
@@ -133,8 +133,8 @@ describe("a timer", () => {
     expectOk(await c.declare(t.queue), 201);
 
     expect(await keysOf(t)).toEqual([]);
-    await after(60);
-    await after(HOUR);
+    await pass(60);
+    await pass(HOUR);
     expect(await recordsOf(t.queue)).toMatchObject([{ sk: "T#held" }]);
     expectXa(await c.commit(xid), "XA_OK");
     expect(await recordsOf(t.queue)).toEqual([]);
@@ -152,14 +152,14 @@ describe("a timer", () => {
         put(timerKey({ ...ref, key: "broken" }), { v: 1 }),
         put(pointerKey({ ...ref, key: "none" }, 0, "v"), {}),
       ]);
-    await after(0);
+    await pass(0);
 
     expect(await t.fired()).toEqual(["whole"]);
     expect(expectOk(await t.list())).toEqual({ timers: [], unreadable: [{ key: "broken" }] });
     expect((await recordsOf(t.queue)).filter(({ sk }) => `${sk}`.includes("#none#"))).toEqual([]);
     expectOk(await c.deleteQueue(t.queue), 204);
-    await after(HOUR);
-    await after(60);
+    await pass(HOUR);
+    await pass(60);
     expect(await recordsOf(t.queue)).toEqual([]);
   });
 });
@@ -262,7 +262,7 @@ describe("timers in a transaction", () => {
     const { t, xid, work } = await prepared();
     expectXa(await c.prepare(xid, work), "XA_OK");
     expect(expectOk(await c.prepare(xid, work))).toMatchObject({ remembered: true });
-    await after(600);
+    await pass(600);
     expectOk(await c.recovery());
 
     expect(await t.fired()).toEqual([]);
@@ -280,9 +280,9 @@ describe("timers in a transaction", () => {
       expectRefused(await c.prepare(newXid(), { timers: [cancelling(t.queue, key)] }), "unavailable");
     }
     expectXa(await c[verb](xid), "XA_OK");
-    await after(0);
+    await pass(0);
     expect(await t.fired()).toEqual(first);
-    await after(HOUR);
+    await pass(HOUR);
     expect(await t.fired()).toEqual(later);
     expect(await recordsOf(t.queue)).toEqual([]);
   });
@@ -291,12 +291,12 @@ describe("timers in a transaction", () => {
     const { t, xid, work } = await prepared();
     expectXa(await c.commit(xid, { onePhase: true, ...work }), "XA_OK");
     expectOk(await t.cancel("moved"));
-    await after(0);
+    await pass(0);
 
     expect(expectOk(await c.commit(xid, { onePhase: true, ...work }))).toMatchObject({ remembered: true });
     expect(expectOk(await c.prepare(xid, work))).toMatchObject({ remembered: true });
     expectRefused(await c.prepare(xid, { ...work, timers: [] }), "not-allowed");
-    await after(2 * HOUR);
+    await pass(2 * HOUR);
     expect(await t.fired()).toEqual(["sent", "new"]);
   });
 
@@ -307,7 +307,7 @@ describe("timers in a transaction", () => {
     expectOk(await c.accept(accept));
 
     expectRefused(await c.prepare(xid, { ...work, accept }), "delivery-lost");
-    await after(60);
+    await pass(60);
     expect(await t.fired()).toEqual(["cancelled", "moved"]);
   });
 
@@ -322,7 +322,7 @@ describe("timers in a transaction", () => {
     const body = { timers: timers.slice(1), enqueue, inSteps: true };
     expectXa(await c.call("POST", `/dtx/${xid}/prepare`, { body }), "XA_OK");
     expectXa(await c.commit(xid), "XA_OK");
-    await after(0);
+    await pass(0);
     expect(await t.fired()).toHaveLength(30);
   });
 
@@ -341,7 +341,7 @@ describe("timers in a transaction", () => {
       "XA_OK",
       "not-found",
     ]);
-    await after(0);
+    await pass(0);
     expect((await t.fired()).toSorted()).toEqual(["a", "b", "sent", "sent"]);
   });
 });

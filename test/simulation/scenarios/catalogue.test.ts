@@ -27,6 +27,8 @@ const exchanges = [
   "DELETE /exchanges/{exchange}/bindings",
 ];
 
+const timers = ["PUT /queues/{queue}/timers/{key}", "DELETE /queues/{queue}/timers/{key}"];
+
 const sessions = ["PUT /sessions/{session}", "DELETE /sessions/{session}", "POST /sessions/{session}/sync"];
 
 const verbsWithoutWork = [
@@ -48,6 +50,7 @@ const notApplicable: Readonly<Record<string, Readonly<Record<string, readonly st
       "POST /queues/{queue}/redrive",
       "POST /queues/{queue}/leases/end",
       "POST /queues/{queue}/delays/end",
+      ...timers,
       "POST /recovery",
     ],
   },
@@ -66,6 +69,7 @@ const notApplicable: Readonly<Record<string, Readonly<Record<string, readonly st
       ...exchanges,
       ...sessions,
       ...verbsWithoutWork,
+      ...timers,
       "POST /recovery",
     ],
   },
@@ -77,6 +81,7 @@ const notApplicable: Readonly<Record<string, Readonly<Record<string, readonly st
       "POST /queues/{queue}/delays/end",
       ...exchanges,
       ...sessions,
+      ...timers,
       "POST /recovery",
     ],
     "its lease is not part of the branch, and the association is checked by the session's epoch": [
@@ -93,6 +98,7 @@ const notApplicable: Readonly<Record<string, Readonly<Record<string, readonly st
       "PATCH /queues/{queue}",
       "POST /queues/{queue}/leases/end",
       "POST /queues/{queue}/delays/end",
+      "DELETE /queues/{queue}/timers/{key}",
       "POST /deliveries/extend",
       "PUT /dtx/{xid}/timeout",
     ],

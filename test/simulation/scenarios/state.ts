@@ -2,6 +2,7 @@
 import type { Client } from "../../support/client.ts";
 import { drain, expectOk } from "../../support/moves.ts";
 import type { BranchView } from "../../support/shapes.ts";
+import { timersOn } from "../../support/timers.ts";
 import type { Outcome } from "./judge.ts";
 import type { Scenario, Stage } from "./scenario.ts";
 import { deliverySummary, detailsOf, summaryOf } from "./summary.ts";
@@ -39,8 +40,9 @@ export const readFinal = async (stage: Stage): Promise<Outcome> => {
   for (const xid of branchesOf(stage)) await abandon(client, xid);
   scheduler.nowMs += PAST_DELAYS_MS;
   await sweep();
+  if (hasTimers(stage)) await process.invoke("schedule/wake", {});
   messages.push(await drainAll());
-  const left = namesIn(stage, /^PAYLOAD#|(?<=^TPL#.*)(XID|OPS)#|(?<= )(M|COMMAND)#/);
+  const left = namesIn(stage, /^(PAYLOAD|TIMER|DUE)#|(?<=^TPL#.*)(XID|OPS)#|(?<= )(M|COMMAND)#/);
   const limited = namesIn(stage, /(?<=^QUEUE#)\w+(?= CAPACITY#)/).filter((queue) => queuesOf(stage).includes(queue));
   return { ...state, messages, left, freeCapacity: await each(limited, (queue) => freeCapacityOf(client, queue)) };
 };
@@ -56,6 +58,15 @@ export const namesIn = ({ table }: Stage, pattern: RegExp): readonly string[] =>
 export const queuesOf = (stage: Stage): readonly string[] =>
   namesIn(stage, /(?<=^QUEUE#)\w+(?= SETTINGS)/).toSorted((a, b) => Number(a === "d") - Number(b === "d"));
 
+const hasTimers = (stage: Stage): boolean => namesIn(stage, /^(TIMER|DUE)#/).length > 0;
+
+const readTimers = async (stage: Stage, queue: string): Promise<string> => {
+  const { timers } = hasTimers(stage) ? expectOk(await timersOn(stage.client, queue).list()) : { timers: [] };
+  return timers
+    .map(({ key, message, xid = "no branch" }) => `; timer ${key}: ${message.body}, held by ${xid}`)
+    .join("");
+};
+
 const branchesOf = (stage: Stage): readonly string[] => {
   const known = namesIn(stage, /(?<=(XID|OUTCOME)#)\S+/);
   return [X, Y].filter((xid) => known.includes(xid));
@@ -70,7 +81,7 @@ const readState = async (stage: Stage): Promise<Outcome> => {
     );
     for (const name of ["enqueued", "settled", "deadLettered", "changeCounter"] as const)
       counters[`${name} of ${queue}`] = Number(stats[name]);
-    return `${detailsOf({ stats })}; ${[maxMessages, deadLetterQueue, leaseSeconds, maxDeliveries, partitions]}`;
+    return `${detailsOf({ stats })}; ${[maxMessages, deadLetterQueue, leaseSeconds, maxDeliveries, partitions]}${await readTimers(stage, queue)}`;
   });
   const readExchange = async (name: string) =>
     [await client.getExchange(name), await client.listBindings(name)].map(summaryOf);

@@ -45,6 +45,7 @@ const FIELDS = [
   "purged",
   "more",
   "ended",
+  "cancelled",
   "type",
   "unreadable",
 ];

@@ -7,6 +7,7 @@ import { allRecords } from "../../support/all-records.ts";
 import { type Client, deferred } from "../../support/client.ts";
 import { useInProcessService } from "../../support/in-process.ts";
 import { newXid } from "../../support/names.ts";
+import { scheduling, timersOn } from "../../support/timers.ts";
 
 type Item = Readonly<Record<string, unknown>>;
 
@@ -67,6 +68,9 @@ describe("shared/records/README.md", () => {
     await service.store().commit([listPushed("orders"), putDispatcher("orders", failing, Date.now(), [])]);
     // Only a large store needs one.
     await service.store().commit([putCursor("pushed", { PUSHED: "orders" }, Date.now())]);
+    await raiseLevel({ store: service.store(), now: service.now });
+    await timersOn(process.client, "letters").set("nightly", { cron: "0 3 * * *" });
+    await process.client.prepare(newXid(), { timers: [scheduling("letters", "held", 60)] });
     const met = new Set<string>();
     for (const item of await itemsNow()) {
       const record = described.find(({ pk, sk }) => pk.test(String(item.pk)) && sk.test(String(item.sk)));

@@ -10,6 +10,7 @@ import { type StartCairnOptions, startCairn } from "../../../local/index.ts";
 import { client } from "../../support/client.ts";
 import { drain, expectOk, newQueue } from "../../support/moves.ts";
 import { expectBack, swapped } from "../../support/swapped.ts";
+import { timersOn } from "../../support/timers.ts";
 import { exchange } from "./raw-http.ts";
 
 async function started(options?: StartCairnOptions) {
@@ -34,6 +35,21 @@ test("services in one process share neither data, clock nor log, and leave the e
   await one.stop();
   expect(await aheadMsOf(two.url)).toBeLessThanOrEqual(0);
   expect({ ...process.env }).toEqual(environment);
+});
+
+test("timers fire on their own, and follow advanceTime", async () => {
+  const { c, advanceTime } = await started();
+  const queue = await newQueue(c);
+  const timers = timersOn(c, queue);
+  expectOk(await timers.set("soon", { inSeconds: 0 }));
+  expectOk(await timers.set("tomorrow", { inSeconds: 86_400 }));
+  expect(expectOk(await c.acquire(queue, { waitSeconds: 20, settle: "none" })).deliveries).toMatchObject([
+    { body: "soon" },
+  ]);
+  await advanceTime(80_000);
+  expect(await timers.fired()).toEqual([]);
+  await advanceTime(6_400);
+  expect(await timers.fired()).toEqual(["tomorrow"]);
 });
 
 test("advanceTime ends delays, leases and transactions", async () => {

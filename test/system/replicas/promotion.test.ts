@@ -15,6 +15,7 @@ import {
 import { newXid } from "../../support/names.ts";
 import { idsOf } from "../../support/outcomes.ts";
 import { withPriorities } from "../../support/priorities.ts";
+import { cancelling, scheduling, timersOn } from "../../support/timers.ts";
 
 const { service, cluster } = useCluster();
 
@@ -124,4 +125,34 @@ test("a promoted replica has a queue's pause, and the part of its rate limit tha
   expect(await take(after.client, queue, 2)).toEqual([]);
   expectOk(await change({ paused: false }, after));
   expect((await take(after.client, queue, 2)).map(({ body }) => body)).toEqual(["c"]);
+});
+
+test("a promoted replica has the timers and their holds, also of keys that were used again", async () => {
+  const { primary, replicas, join, promote } = await cluster(1);
+  const [replica] = replicas;
+  if (replica === undefined) throw new Error("there is no replica");
+  await raiseLevel({ store: primary, now: Date.now });
+  const [one, slow] = [await service.process("timers"), await service.process("timers, with a slow clock")];
+  slow.aheadMs = -60_000;
+  const queue = await newQueue(one.client);
+  const timers = timersOn(one.client, queue);
+  expectOk(await timers.set("copied", { inSeconds: 3_600 }));
+  replica.start();
+  await join(replica);
+  for (const key of ["again", "cancelled"]) expectOk(await timers.set(key, { inSeconds: 3_600 }));
+  expectOk(await timers.cancel("again"));
+  expectOk(await timersOn(slow.client, queue).set("again", { inSeconds: 3_600 }));
+  expectOk(await timers.set("fired", { inSeconds: 0 }));
+  await one.runSchedule();
+  const xid = newXid();
+  const work = { timers: [cancelling(queue, "cancelled"), scheduling(queue, "held", 3_600)] };
+  expectXa(await one.client.prepare(xid, work), "XA_OK");
+  await replica.stop();
+
+  await promote(replica);
+  await one.restart(replica.table);
+  expectXa(await one.client.commit(xid), "XA_OK");
+  one.aheadMs = 7_200_000;
+  await one.runSchedule();
+  expect((await timers.fired()).toSorted()).toEqual(["again", "copied", "fired", "held"]);
 });

@@ -25,6 +25,7 @@ import {
 } from "../../support/moves.ts";
 import { usePostgres } from "../../support/postgres.ts";
 import { startEngines, startService } from "../../support/servers/service.ts";
+import { scheduling, timersOn } from "../../support/timers.ts";
 import { today, useLastRelease } from "./last-release.ts";
 
 const old = useLastRelease();
@@ -146,6 +147,26 @@ describe.each(["table", "SQLite file"])("on one %s", (kind) => {
     expect(expectOk(await c.recovery()).unreadable).toEqual([]);
     expect(service.output()).not.toContain('"problem"');
   });
+});
+
+it("if the last release still runs at level 2, it refuses timers, and keeps a branch that holds one", async () => {
+  const env = await sharedTable();
+  const serve = async (root: string) => {
+    const service = await startService({ root, env: { ...env, CAIRN_SCHEDULE_SECONDS: "3600" } });
+    onTestFinished(async () => void (await service.stop()));
+    return client(service.baseUrl);
+  };
+  const [c, earlier] = [await serve(today), await serve(old)];
+  expectOk(await c.declare("reminders"), 201);
+  const work = { timers: [scheduling("reminders", "k", 0)] };
+  expectXa(await c.prepare("1.01.", work), "XA_OK");
+
+  expect((await earlier.prepare("1.02.", work)).problem?.detail).toContain("timers is not a known field");
+  for (const verb of ["commit", "rollback"] as const) expect((await earlier[verb]("1.01.")).status).toBe(500);
+  expect(expectOk(await earlier.recovery()).unreadable).toHaveLength(1);
+  expectXa(await c.commit("1.01."), "XA_OK");
+  await expect.poll(() => bodiesOf(earlier, "reminders"), patiently).toEqual(["k"]);
+  expect(expectOk(await timersOn(c, "reminders").list()).timers).toEqual([]);
 });
 
 /** Leaves each kind of unfinished work behind. The function that it returns finishes and checks it. */

@@ -12,6 +12,7 @@ import { ofRetries } from "./retries.ts";
 import { ofRuns } from "./runs.ts";
 import { ofSending } from "./sending.ts";
 import { ofSessions } from "./sessions.ts";
+import { ofTimers } from "./timers.ts";
 import { ofWaiting } from "./waiting.ts";
 
 export const catalogue: readonly Scenario[] = [
@@ -29,4 +30,5 @@ export const catalogue: readonly Scenario[] = [
   ...ofRetries,
   ...ofRuns,
   ...ofWaiting,
+  ...ofTimers,
 ];

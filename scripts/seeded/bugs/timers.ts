@@ -1,0 +1,25 @@
+import type { Bug } from "../bug.ts";
+
+export const timers: readonly Bug[] = [
+  {
+    name: "timer-ignores-hold",
+    rule: "No other call changes a key that a prepared branch holds.",
+    file: "shared/broker/timers/plan.ts",
+    find: "if (hold === undefined) continue;",
+    replace: "continue;",
+  },
+  {
+    name: "timer-fires-after-change",
+    rule: "A timer fires only if it is unchanged since the job read it.",
+    file: "shared/records/timer.ts",
+    find: "remove(unchanged.key, ...unchanged.require)",
+    replace: "remove(unchanged.key)",
+  },
+  {
+    name: "timer-cron-declared-anew",
+    rule: "Declaring a schedule again keeps its due time.",
+    file: "shared/broker/timers/plan.ts",
+    find: "? { ...before, message: after.message }",
+    replace: "? after",
+  },
+];
