@@ -128,6 +128,7 @@ describe("a timer", () => {
     for (const key of ["far", "held"]) expectOk(await t.set(key, { inSeconds: 1000 * HOUR }));
     const xid = newXid();
     expectXa(await c.prepare(xid, { timers: [scheduling(t.queue, "held", 1000 * HOUR)] }), "XA_OK");
+    expectRefused(await c.deleteQueue(t.queue, { ifEmpty: true }), "precondition-failed");
     expectOk(await c.deleteQueue(t.queue), 204);
     expectRefused(await t.cancel("far"), "not-found");
     expectOk(await c.declare(t.queue), 201);

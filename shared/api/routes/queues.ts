@@ -74,7 +74,7 @@ export const queueRoutes = {
     query: deleteQuery,
     summary: "Delete a queue",
     description: [
-      "The name can be used again at once; a new queue of that name shares nothing with the old one. All messages, leased ones too, go to the dead-letter queue, or are dropped if there is none. Messages held by a branch follow when the branch ends.",
+      "The name can be used again at once; a new queue of that name shares nothing with the old one. All messages, leased ones too, go to the dead-letter queue, or are dropped if there is none. Messages held by a branch follow when the branch ends. Its timers are dropped; with `ifEmpty`, a queue that has one is not deleted.",
       "Refused with 409 `not-allowed` while other queues use this one as their `deadLetterQueue`. With `force` it is deleted anyway; those queues then drop and count their dead letters.",
     ],
     headers: ["Session", "Prefer"],

@@ -1,9 +1,10 @@
 import { TIMERS_PER_TRANSACTION } from "../../domain/limits.ts";
 import type { QueueRef } from "../../domain/queue.ts";
 import type { TimerRef, TimerState } from "../../domain/timer.ts";
-import { keyOf, timerAt, timerKey, timerPk, timerShards } from "../../records/keys.ts";
+import { keyOf, timerAt, timerKey, timerPk, timerPrefix, timerShards } from "../../records/keys.ts";
 import { readTimerState, writeTimer } from "../../records/timer.ts";
 import { remove, type Write } from "../../records/write.ts";
+import type { Page } from "../../store/port.ts";
 import type { Context } from "./context.ts";
 import { forEachConcurrently, splitWhile } from "./lists.ts";
 import { pagesOfNames, tryRead } from "./paging.ts";
@@ -11,6 +12,13 @@ import { pagesOfNames, tryRead } from "./paging.ts";
 export const loadTimers = async ({ store }: Context, refs: readonly TimerRef[]): Promise<readonly TimerState[]> => {
   const items = refs.length === 0 ? [] : await store.readAll(refs.map(timerKey));
   return refs.map((ref, i) => readTimerState(ref, items[i]));
+};
+
+/** A key that is only held counts, too: its commit may set a timer. */
+export const hasTimers = async ({ store }: Context, queue: QueueRef): Promise<boolean> => {
+  const firstOf = (shard: string): Promise<Page> =>
+    store.query({ pk: timerPk(queue, shard), from: timerPrefix, limit: 1 });
+  return (await Promise.all(timerShards.map(firstOf))).some(({ items }) => items.length > 0);
 };
 
 /** Makes the writes of many timers. False if another call has changed one: then that one and some others stay as they are. */

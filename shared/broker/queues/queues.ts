@@ -71,6 +71,7 @@ import { readFreeCapacity } from "../core/capacity.ts";
 import { type Context, extraWritesFor } from "../core/context.ts";
 import { forEachConcurrently } from "../core/lists.ts";
 import { type NameFilter, recordsByName, tryRead } from "../core/paging.ts";
+import { hasTimers } from "../core/stored-timers.ts";
 import { sweepDeleted } from "../core/sweep.ts";
 import { refreshedBatchesOf } from "../transactions/resolve.ts";
 
@@ -265,6 +266,9 @@ const checkConditions = async (
   const sources = force === true ? [] : await queuesDeadLetteringTo(context, name);
   if (ifEmpty && (await hasMessages(context, queue, ["available", "delayed", "leased", "held"]))) {
     return refuse("precondition-failed", `queue ${name} is not empty`);
+  }
+  if (ifEmpty && (await hasTimers(context, queue))) {
+    return refuse("precondition-failed", `queue ${name} is not empty: it has timers`);
   }
   if (ifUnused && (await hasMessages(context, queue, ["leased", "held"]))) {
     return refuse("precondition-failed", `queue ${name} has messages that are leased or held`);
