@@ -57,6 +57,10 @@ export interface SetTimer extends TimerState {
 
 export const isSet = (state: TimerState): state is SetTimer => state.timer !== undefined;
 
+/** Infinite while the key has no timer, or is held. */
+export const firesAtMs = ({ timer, hold }: TimerState): number =>
+  timer === undefined || hold !== undefined ? Number.POSITIVE_INFINITY : (timer.postponedUntilMs ?? timer.dueAtMs);
+
 /** A change of a key that no branch holds. Without `after`, its timer is cancelled. */
 export interface PlannedTimer {
   readonly before: TimerState;

@@ -3,7 +3,7 @@
  * branch holds has exactly one pointer.
  */
 import { randomBytes } from "node:crypto";
-import type { Timer, TimerHold, TimerRef, TimerState } from "../domain/timer.ts";
+import { firesAtMs, type Timer, type TimerHold, type TimerRef, type TimerState } from "../domain/timer.ts";
 import { parseXid } from "../domain/xid.ts";
 import { bytes, integer, map, text, Unreadable } from "./item-reader.ts";
 import { keyOf, pointerKey, timerKey } from "./keys.ts";
@@ -29,10 +29,10 @@ export const checkTimer = ({ ref, version }: TimerState): Write =>
   check(timerKey(ref), version === undefined ? mustNotExist : hasValue("v", version));
 
 /** A held timer has none, so that the job which fires timers never reads it. */
-export const pointerOf = ({ ref, version, timer, hold }: TimerState): Key | undefined =>
-  version === undefined || timer === undefined || hold !== undefined
-    ? undefined
-    : pointerKey(ref, timer.postponedUntilMs ?? timer.dueAtMs, version);
+export const pointerOf = (state: TimerState): Key | undefined => {
+  const atMs = firesAtMs(state);
+  return state.version !== undefined && Number.isFinite(atMs) ? pointerKey(state.ref, atMs, state.version) : undefined;
+};
 
 export const isSameTimer = (a: Timer | undefined, b: Timer | undefined): boolean =>
   JSON.stringify(a && timerValue(a)) === JSON.stringify(b && timerValue(b));

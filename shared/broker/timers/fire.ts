@@ -38,12 +38,9 @@ const BYTES_PER_TRANSACTION = 256 * 1024;
 
 /** False if another call has changed one of the timers. Others are then left unfired too, so read them again. */
 export const fireOn = async (context: Context, queue: Queue, firings: readonly Firing[]): Promise<boolean> => {
-  const { settings } = queue;
-  // Transactions that use the same capacity would cancel each other.
+  // Transactions that use the same capacity would cancel each other, and a group should get its messages in order.
   const isOneByOne =
-    isLimited(settings) ||
-    settings.strictOrder ||
-    firings.some(({ before }) => before.timer.message.properties.group !== undefined);
+    isLimited(queue.settings) || firings.some(({ before }) => before.timer.message.properties.group !== undefined);
   const postponed: Firing[] = [];
   // A queue that has refused one message also refuses larger ones.
   let refusedBytes = Number.POSITIVE_INFINITY;

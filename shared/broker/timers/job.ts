@@ -1,7 +1,7 @@
 /** The job that fires timers. It reads only the pointers that are due, and any number of jobs may run at once. */
 import { queueId } from "../../domain/queue.ts";
-import { isSet, type TimerRef, type TimerState } from "../../domain/timer.ts";
-import { keyOf, pointerPk, pointerTime, sameKey, timerKey, timerOfPointer, timerShards } from "../../records/keys.ts";
+import { firesAtMs, isSet, type TimerState } from "../../domain/timer.ts";
+import { keyOf, pointerPk, pointerTime, timerKey, timerOfPointer, timerShards } from "../../records/keys.ts";
 import { checkTimer, pointerOf, readTimerState, writeTimer } from "../../records/timer.ts";
 import { type Key, remove } from "../../records/write.ts";
 import { retryOnConflict } from "../../store/port.ts";
@@ -24,8 +24,7 @@ export const fireTimers = async (context: Context): Promise<number | undefined> 
   let earliestMs = Number.POSITIVE_INFINITY;
   for await (const pointers of duePointers(context, nowMs)) {
     const byQueue = Map.groupBy(pointers, (pointer) => queueId(timerOfPointer(pointer)));
-    await forEachConcurrently([...byQueue.values()], async (own) => {
-      const [{ name: queue }] = own.map(timerOfPointer) as [TimerRef];
+    await forEachConcurrently([...byQueue], async ([queue, own]) => {
       try {
         const dueAtMs = await fireQueue(context, own);
         earliestMs = Math.min(earliestMs, dueAtMs);
@@ -41,10 +40,7 @@ export const fireTimers = async (context: Context): Promise<number | undefined> 
 async function* duePointers(context: Context, nowMs: number): AsyncGenerator<readonly Key[]> {
   const range = { from: pointerTime(0), to: `${pointerTime(nowMs)}$`, limit: TIMERS_PER_ROUND };
   const round: Key[] = [];
-  for await (const item of recordsInShards(context, timerShards.map(pointerPk), {
-    ...range,
-    consistency: "eventual",
-  })) {
+  for await (const item of recordsInShards(context, timerShards.map(pointerPk), range)) {
     if (round.push(keyOf(item)) === TIMERS_PER_ROUND) yield round.splice(0);
   }
   if (round.length > 0) yield round;
@@ -69,29 +65,28 @@ const fireQueue = async (context: Context, pointers: readonly Key[]): Promise<nu
   });
 };
 
-/** Leaves out the timers that have changed since their pointers were read. */
+/** The timers as they are now: one that has changed since its pointer was read may not be due any more. */
 const loadFirings = async (
   context: Context,
   pointers: readonly Key[],
   isFirst: boolean,
 ): Promise<readonly Firing[]> => {
   const items = await context.store.readAll(pointers.map((pointer) => timerKey(timerOfPointer(pointer))));
-  const firings: Firing[] = [];
+  const nowMs = context.now();
+  const byKey = new Map<string, Firing>();
   const stale = new Map<Key, TimerState>();
   for (const [i, pointer] of pointers.entries()) {
     const ref = timerOfPointer(pointer);
     try {
       const state = readTimerState(ref, items[i]);
-      const current = pointerOf(state);
-      if (isSet(state) && current !== undefined && sameKey(current, pointer))
-        firings.push(firingOf(state, context.now()));
-      else stale.set(pointer, state);
+      if (pointerOf(state)?.sk !== pointer.sk) stale.set(pointer, state);
+      if (isSet(state) && firesAtMs(state) <= nowMs) byKey.set(ref.key, firingOf(state, nowMs));
     } catch (error) {
       logProblem("a timer is unreadable, and doesn't fire", { queue: ref.name, key: ref.key }, error);
     }
   }
   if (isFirst && stale.size > 0) await deleteStale(context, stale);
-  return firings;
+  return [...byKey.values()];
 };
 
 /**

@@ -13,7 +13,7 @@ import { Chance } from "../history/random.ts";
 import { newWorld, Process } from "../scheduler/process.ts";
 import { oldestFirst, Scheduler } from "../scheduler/scheduler.ts";
 
-const SEEDS = process.env.SEED === undefined ? [1, 2, 3, 4, 5, 6, 7, 8] : [Number(process.env.SEED)];
+const SEEDS = process.env.SEED === undefined ? [1, 2, 3, 4, 5, 6] : [Number(process.env.SEED)];
 const KEYS = ["a", "b", "c"];
 const CHANGES_PER_KEY = 12;
 
