@@ -23,7 +23,8 @@ export const timerRoutes = {
   },
   "timers/get": {
     call: "GET /queues/{queue}/timers/{key}",
-    scopes: ["operate"],
+    // In IAM, a consumer's right to `GET /queues/*/messages` includes the timer of that name.
+    scopes: ["receive", "operate"],
     tableAccess: "read",
     summary: "Get a timer",
     description: "A timer without `cron` is gone once it has fired. Changes of a prepared branch are not shown.",

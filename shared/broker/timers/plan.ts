@@ -6,7 +6,6 @@ import type { PlannedTimer, Timer, TimerChange, TimerRef } from "../../domain/ti
 import type { Context } from "../core/context.ts";
 import type { StoreLevel } from "../core/level.ts";
 import { loadTimers } from "../core/stored-timers.ts";
-import { firstOccurrence } from "./cron.ts";
 
 export interface TimerContext extends Context {
   readonly level: StoreLevel;
@@ -26,7 +25,7 @@ export const planTimers = async (
   const queues = await Promise.all(names.map((name) => context.queues.findCurrent(context, name)));
   const byKey = new Map<string, { readonly ref: TimerRef; readonly timer: Timer | undefined }>();
   for (const { queue: name, key, set, path } of changes) {
-    const timer = set && timerOf(set, context.now(), path);
+    const timer = set && (await timerOf(set, context.now(), path));
     if (isRefusal(timer)) return timer;
     const queue = queues[names.indexOf(name)];
     if (queue === undefined) return missingQueue(name);
@@ -45,13 +44,19 @@ export const planTimers = async (
   return states.map((before, i) => ({ before, after: keepingDueTime(before.timer, wanted[i]?.timer) }));
 };
 
-const timerOf = ({ message, when }: NonNullable<TimerChange["set"]>, nowMs: number, path: string): Timer | Refusal => {
+const timerOf = async (
+  { message, when }: NonNullable<TimerChange["set"]>,
+  nowMs: number,
+  path: string,
+): Promise<Timer | Refusal> => {
   if ("inSeconds" in when) return { message, dueAtMs: nowMs + when.inSeconds * 1000 };
   if ("atMs" in when) {
     return when.atMs >= 0 && when.atMs <= nowMs + LIFETIME_SECONDS_MAX * 1000
       ? { message, dueAtMs: when.atMs }
       : refuseFields({ path: `${path}at`, message: "must not be before 1970, nor more than ten years from now" });
   }
+  // On demand, so that it doesn't lengthen the cold start of each prepare and commit.
+  const { firstOccurrence } = await import("./cron.ts");
   const dueAtMs = firstOccurrence(when.cron, nowMs, path);
   return isRefusal(dueAtMs) ? dueAtMs : { message, dueAtMs, cron: when.cron };
 };

@@ -17,6 +17,7 @@ test.each(functionNames)("a cold start of %s loads the SDK, and nothing for one 
   expect(Buffer.byteLength(code)).toBeGreaterThan(100_000);
   expect(code).toContain("DynamoDB_20120810");
   expect(code).not.toContain("node:sqlite");
+  expect(code.includes("CronPattern")).toBe(lambda === "schedule/wake");
 });
 
 test("Lambda can load the handler of every function", () => {

@@ -4,6 +4,7 @@ import { routes } from "../../../shared/api/routes.ts";
 import type { Answer } from "../../support/http.ts";
 import { newXid, unique } from "../../support/names.ts";
 import { useService } from "../../support/service.ts";
+import { cancelling, timersOn } from "../../support/timers.ts";
 
 const service = useService();
 const schemas = { ...responses };
@@ -83,6 +84,23 @@ describe("responses match docs/openapi.json:", () => {
     documented("queues/delete", await c.deleteQueue(letters));
     documented("queues/delete", await c.deleteQueue(letters, { force: true }));
     documented("queues/get", await c.getQueue(letters));
+  });
+
+  it("timers", async () => {
+    const c = service.client;
+    const [queue, xid] = [unique("reminders"), newXid()];
+    const timers = timersOn(c, queue);
+    documented("timers/cancel", await timers.cancel("a"));
+    await c.declare(queue);
+    documented("timers/set", await timers.set("a", { cron: "0 3 * * *", timeZone: "Asia/Tokyo" }));
+    documented("timers/set", await timers.set("b", { inSeconds: 600, message: { body: "", group: "g", priority: 1 } }));
+    documented("dtx/prepare", await c.prepare(xid, { timers: [cancelling(queue, "a")] }));
+    documented("dtx/get", await c.getBranch(xid));
+    documented("timers/list", await timers.list("?limit=1"));
+    documented("timers/get", await timers.get("b"));
+    documented("dtx/commit", await c.commit(xid));
+    documented("timers/get", await timers.get("a"));
+    documented("timers/cancel", await timers.cancel("b"));
   });
 
   it("exchanges and bindings", async () => {
