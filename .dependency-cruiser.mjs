@@ -32,7 +32,8 @@ const anyNodeModule = "^[^./]+(/promises)?$";
 
 const matrix = {
   "shared/domain": [],
-  "shared/records": [domain],
+  // The version of a timer is random.
+  "shared/records": [domain, "^crypto$"],
   "shared/store": [domain, records, awsErrors, awsSdk, pure, timers, sqlite],
   "shared/transport": [domain, awsErrors, awsSdk, pure, timers, sqlite],
   "shared/broker": [domain, records, ports, log, pure, timers, "^node_modules/croner/"],

@@ -16,7 +16,7 @@ export const timers: readonly Bug[] = [
     replace: "remove(unchanged.key)",
   },
   {
-    name: "timer-cron-declared-anew",
+    name: "timer-cron-declared-again",
     rule: "Declaring a schedule again keeps its due time.",
     file: "shared/broker/timers/plan.ts",
     find: "? { ...before, message: after.message }",

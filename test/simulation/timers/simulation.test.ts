@@ -67,9 +67,9 @@ const play = async (scheduler: Scheduler, chance: Chance): Promise<readonly stri
     }
   };
   let isOver = false;
-  const repeat = (name: string, longestMs: number, work: () => unknown) =>
+  const repeat = (name: string, longestMs: number, work: () => Promise<unknown>) =>
     scheduler.spawn(name, async () => {
-      for (; !isOver; await sleep(chance.whole(0, longestMs))) await Promise.try(work).catch(ignoreUnavailable);
+      for (; !isOver; await sleep(chance.whole(0, longestMs))) await work().catch(ignoreUnavailable);
     });
 
   await any().run((service) => raiseLevel(service.openCall(() => 30_000)));
@@ -78,7 +78,7 @@ const play = async (scheduler: Scheduler, chance: Chance): Promise<readonly stri
   const background = [
     ...[1, 2, 3].map((i) => repeat(`job ${i}`, 6_000, () => any().invoke("schedule/wake", {}))),
     repeat("recovery", 20_000, () => c.recovery()),
-    repeat("crashes", 10_000, () => any().crash()),
+    repeat("crashes", 10_000, async () => any().crash()),
     repeat("cron", 10_000, () => answered(() => timers.set("cron", { cron: "* * * * *" }))),
   ];
   await Promise.all(KEYS.map((key) => scheduler.spawn(key, () => own(key))));
