@@ -559,7 +559,7 @@ export type Timer = {
     readonly deliveryMode: "persistent" | "transient";
     readonly ttlSeconds?: number;
     readonly group?: string;
-    /** Stored and delivered with the message. It has no effect on the order of delivery. */
+    /** On a queue with `priorities`, higher goes first, and a message without one has 4. On other queues it changes no order. */
     readonly priority?: number;
   };
   /** The queue was full when the timer was due. The next attempt is at this time. */
@@ -585,7 +585,7 @@ export type TimerPage = {
       readonly deliveryMode: "persistent" | "transient";
       readonly ttlSeconds?: number;
       readonly group?: string;
-      /** Stored and delivered with the message. It has no effect on the order of delivery. */
+      /** On a queue with `priorities`, higher goes first, and a message without one has 4. On other queues it changes no order. */
       readonly priority?: number;
     };
     /** The queue was full when the timer was due. The next attempt is at this time. */
@@ -642,7 +642,7 @@ export type TimerInput = {
     readonly ttlSeconds?: number;
     readonly delaySeconds?: number;
     readonly group?: string;
-    /** Stored and delivered with the message. It has no effect on the order of delivery. */
+    /** On a queue with `priorities`, higher goes first, and a message without one has 4. On other queues it changes no order. */
     readonly priority?: number;
     readonly deduplicationId?: string;
   };
