@@ -93,12 +93,16 @@ export async function startProcesses(wanted: number): Promise<Processes> {
     },
     async count() {
       const { rows } = await pool.query(countOrders);
-      const queues = await Promise.all(["payments", "receipts"].map((name) => get<QueueAnswer>(`/queues/${name}`)));
+      const { timers } = await get<{ timers: readonly unknown[] }>("/queues/overdue/timers");
+      const queues = await Promise.all(
+        ["payments", "receipts", "overdue"].map((name) => get<QueueAnswer>(`/queues/${name}`)),
+      );
       const { branches } = await get<{ branches: readonly unknown[] }>("/dtx?state=prepared");
       const messages = queues.flatMap(({ stats }) => [stats.available, stats.leased, stats.held]);
       return {
         ...rows[0],
         messages: messages.reduce((sum, count) => sum + Number(count), 0),
+        timers: timers.length,
         inDoubt: branches.length,
       };
     },
@@ -119,7 +123,8 @@ interface QueueAnswer {
 const countOrders = `
   select
     count(*)::int as orders,
-    count(*) filter (where payments = 1)::int as paid,
+    count(*) filter (where payments = 1 and cancels = 0)::int as paid,
+    count(*) filter (where payments = 0 and cancels = 1)::int as cancelled,
     (select count(*)::int from receipts) as receipts,
-    (select count(*)::int from (select from receipts group by order_id having count(*) = 1) as single) as receipted
+    count(*) filter (where payments = 1 and id in (select order_id from receipts group by 1 having count(*) = 1))::int as receipted
   from orders`;

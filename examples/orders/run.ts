@@ -7,8 +7,9 @@ import { type Counts, findMistakes } from "./proof.ts";
 const helpText = `Usage: npm run example -- [--orders N] [--kills N]
 
 Starts PostgreSQL, Cairn and a small shop (examples/orders/shop.ts) on temporary data, and waits
-until the shop has sold N orders (default: 1000). Then it counts: each order must have exactly one
-payment and one receipt, and no message may be left. Only then is the exit code 0.
+until the shop has taken N orders (default: 1000). Then it counts: each order must have exactly one
+payment and one receipt, or be cancelled by its timer, and no message or timer may be left.
+Only then is the exit code 0.
 
   --kills N   kills N times at random moments, in turn: the shop, Cairn, PostgreSQL's connections
 
@@ -40,11 +41,13 @@ async function main(): Promise<void> {
   progress.stop();
   process.stdin.pause();
   const mistakes = findMistakes(counts, orders);
-  const { paid, receipts, messages } = counts;
-  process.stdout.write(`${counts.orders} orders, ${paid} paid once, ${receipts} receipts, ${messages} messages left\n`);
+  const { paid, receipts, cancelled, messages } = counts;
+  process.stdout.write(
+    `${counts.orders} orders, ${paid} paid once, ${receipts} receipts, ${cancelled} cancelled, ${messages} messages left\n`,
+  );
   for (const mistake of mistakes) process.stdout.write(`wrong: ${mistake}\n`);
   if (mistakes.length > 0) process.stdout.write(`the shop's last output:\n${processes.shopOutput()}\n`);
-  else process.stdout.write("proved: every order has exactly one payment and one receipt\n");
+  else process.stdout.write("proved: every order has exactly one payment and one receipt, or was cancelled once\n");
   await processes.stop();
   process.exitCode = mistakes.length > 0 ? 1 : 0;
 }
@@ -52,7 +55,16 @@ async function main(): Promise<void> {
 /** Returns the counts when the work is done, or when they have not changed for too long. */
 async function watch(processes: Processes, progress: Progress, wanted: number, kills: number): Promise<Counts> {
   const moments = Array.from({ length: kills }, () => Math.random() * wanted).toSorted((a, b) => a - b);
-  let counts: Counts = { orders: 0, paid: 0, receipts: 0, receipted: 0, messages: 0, inDoubt: 0 };
+  let counts: Counts = {
+    orders: 0,
+    paid: 0,
+    cancelled: 0,
+    receipts: 0,
+    receipted: 0,
+    messages: 0,
+    timers: 0,
+    inDoubt: 0,
+  };
   let changedAtMs = performance.now();
   let killed = 0;
   while (performance.now() - changedAtMs < STUCK_AFTER_MS) {
@@ -64,7 +76,7 @@ async function watch(processes: Processes, progress: Progress, wanted: number, k
     counts = now;
     progress.show(counts);
     const moment = moments[killed];
-    if (moment !== undefined && counts.receipts >= moment) {
+    if (moment !== undefined && counts.receipts + counts.cancelled >= moment) {
       await kill(processes, progress, victims[killed % victims.length] ?? "the shop");
       killed += 1;
     } else if (moment === undefined && findMistakes(counts, wanted).length === 0) break;

@@ -11,39 +11,43 @@ const pool = new pg.Pool({ max: 30 });
 // Without a listener, a connection that breaks while it is idle ends the process.
 pool.on("error", console.error);
 await pool.query(`
-  create table if not exists orders (id serial primary key, item text not null, payments int not null default 0);
+  create table if not exists orders (id serial primary key, item text, payments int default 0, cancels int default 0);
   create table if not exists receipts (order_id int not null references orders);
 `);
 // After a crash, the next round finishes what was left behind. Every 5 s suits an example; the default is 30 s.
 const db = await withPostgres(cairn, pool, { schema: "cairn", recoverEverySeconds: 5 });
 const payments = cairn.queue<{ order: number }>("payments");
 const receipts = cairn.queue<{ order: number }>("receipts");
-await Promise.all([payments.create(), receipts.create()]);
+const overdue = cairn.queue<{ order: number }>("overdue");
+await Promise.all([payments.create(), receipts.create(), overdue.create()]);
 const options = { concurrency: 10, leaseSeconds: 5 };
 
-// Takes the payment. The message is removed, the payment counted and the receipt ordered together, or not at all.
+// Takes the payment. The message is removed, the payment counted, the timer cancelled and the receipt ordered, all or none.
 db.consume(
   payments,
   async ({ body }, tx) => {
-    await tx.query("update orders set payments = payments + 1 where id = $1", [body.order]);
+    const pay = "update orders set payments = payments + 1 where id = $1 and cancels = 0 returning id";
+    if ((await tx.query(pay, [body.order])).rows.length === 0) return;
+    await tx.cancel(overdue, `order-${body.order}`);
     await tx.send(receipts, { order: body.order });
   },
   options,
 );
 
 // Writes the receipt. Nothing here prevents a second one for the same order, and yet there is none.
-db.consume(
-  receipts,
-  async ({ body }, tx) => {
-    await tx.query("insert into receipts (order_id) values ($1)", [body.order]);
-  },
-  options,
-);
+db.consume(receipts, ({ body }, tx) => tx.query("insert into receipts (order_id) values ($1)", [body.order]), options);
+
+// Cancels an order whose time is over. It checks the row, because a payment may have come just after the timer fired.
+const cancel = "update orders set cancels = cancels + 1 where id = $1 and payments = 0";
+db.consume(overdue, ({ body }, tx) => tx.query(cancel, [body.order]), options);
 
 async function placeOrder(): Promise<void> {
   await db.transaction(async (tx) => {
     const { rows } = await tx.query("insert into orders (item) values ('coffee') returning id");
-    await tx.send(payments, { order: rows[0].id });
+    const order = rows[0].id;
+    await tx.schedule(overdue, `order-${order}`, { order }, { inSeconds: 10 });
+    // Every tenth customer never pays.
+    if (order % 10 !== 0) await tx.send(payments, { order });
   });
 }
 

@@ -20,15 +20,18 @@ const run = (...args: readonly string[]) =>
   });
 
 describe("the shop", () => {
-  test("has one payment and one receipt for each order, despite kills", async () => {
+  test("has one payment and one receipt for each order, or cancels it by its timer, despite kills", async () => {
     const { code, stdout, stderr } = await run("--orders", "60", "--kills", "3");
 
     expect({ code, stderr }, stdout).toEqual({ code: 0, stderr: "" });
     for (const victim of ["the shop", "Cairn", "PostgreSQL's connections"]) {
       expect(stdout).toContain(`kill -9: ${victim}\n`);
     }
-    expect(stdout).toMatch(/^(6\d) orders, \1 paid once, \1 receipts, 0 messages left$/m);
-    expect(stdout).toContain("proved: every order has exactly one payment and one receipt\n");
+    const counts = /^(6\d) orders, (\d+) paid once, \2 receipts, ([1-9]\d*) cancelled, 0 messages left$/m;
+    expect(stdout).toMatch(counts);
+    const [orders, paid = 0, cancelled = 0] = counts.exec(stdout)?.slice(1).map(Number) ?? [];
+    expect(paid + cancelled).toBe(orders);
+    expect(stdout).toContain("proved: every order has exactly one payment and one receipt, or was cancelled once\n");
   });
 
   test("leaves no process and no data behind after Ctrl-C", async () => {
@@ -62,21 +65,32 @@ describe("the shop", () => {
 });
 
 describe("the proof", () => {
-  const good: Counts = { orders: 5, paid: 5, receipts: 5, receipted: 5, messages: 0, inDoubt: 0 };
+  const good: Counts = {
+    orders: 6,
+    paid: 5,
+    cancelled: 1,
+    receipts: 5,
+    receipted: 5,
+    messages: 0,
+    timers: 0,
+    inDoubt: 0,
+  };
 
   test("finds no mistake if orders, payments and receipts agree", () => {
-    expect(findMistakes(good, 5)).toEqual([]);
+    expect(findMistakes(good, 6)).toEqual([]);
   });
 
   test.each<[string, Partial<Counts>]>([
-    ["a lost order", { orders: 4, paid: 4, receipts: 4, receipted: 4 }],
-    ["an order that was not paid, or paid twice", { paid: 4 }],
+    ["a lost order", { orders: 5, paid: 4, receipts: 4, receipted: 4 }],
+    ["an order that was not paid, or paid twice", { paid: 4, receipts: 4, receipted: 4 }],
+    ["an unpaid order that was not cancelled, or cancelled twice", { cancelled: 0 }],
+    ["a timer that is left", { timers: 1 }],
     ["a lost receipt", { receipts: 4, receipted: 4 }],
     ["a second receipt", { receipts: 6, receipted: 4 }],
     ["a second receipt for one order and none for another", { receipted: 3 }],
     ["a message that is left", { messages: 1 }],
     ["a transaction in doubt", { inDoubt: 1 }],
   ])("finds %s", (_, change) => {
-    expect(findMistakes({ ...good, ...change }, 5)).toHaveLength(1);
+    expect(findMistakes({ ...good, ...change }, 6)).toHaveLength(1);
   });
 });
