@@ -91,7 +91,7 @@ export class Backlog {
     for (;;) {
       const listing = this.#connection.call<MessagePage>("GET", `${this.#path}/messages?${query}`);
       const { messages, cursor } = await ofNewService(listing, "list messages by their state");
-      yield* messages.map(listedOf);
+      yield* messages.map(withDecodedBody);
       if (cursor === undefined) return;
       query.set("cursor", cursor);
     }
@@ -120,23 +120,26 @@ export class Backlog {
   }
 }
 
-const listedOf = (form: MessageForm): ListedMessage => {
-  const { bodyEncoding: _, ...fields } = form;
+/** @internal */
+export const withDecodedBody = <Form extends Parameters<typeof decodeBody>[0]>(
+  form: Form,
+): Omit<Form, "body" | "bodyEncoding"> & { readonly body: unknown } => {
+  const { body, bodyEncoding: _, ...fields } = form;
   try {
     return { ...fields, body: decodeBody(form) };
   } catch {
-    return fields;
+    return { ...fields, body };
   }
 };
 
-/** @internal Version 0.1 refuses the field `state` as unknown, and has no route that ends delays. */
+/** @internal Version 0.1 refuses the fields `state` and `timers` as unknown, and has no routes for delays and timers. */
 export const ofNewService = async <T>(answer: Promise<T>, does: string, isNewRoute = false): Promise<T> => {
   try {
     return await answer;
   } catch (error) {
     if (!(error instanceof CairnError)) throw error;
     const lacksField = error.errors.some(
-      ({ path, message }) => /^(query\.)?state$/.test(path) && message.includes("not a known field"),
+      ({ path, message }) => /^((query\.)?state|timers)$/.test(path) && message.includes("not a known field"),
     );
     const lacksRoute = error.code === "not-found" && (error.isFromGateway || error.message.includes("no route"));
     throw (isNewRoute ? lacksRoute : lacksField) ? tooOld(does, error) : error;

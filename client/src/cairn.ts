@@ -57,7 +57,7 @@ export class Cairn {
   }
 
   /**
-   * Sends and accepts messages together, all or nothing, in one call. With your own database: `cairn-client/postgres`.
+   * Sends and accepts messages and changes timers, all or nothing, in one call. With your own database: `cairn-client/postgres`.
    *
    * @example
    * import { Cairn } from "cairn-client";

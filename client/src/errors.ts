@@ -70,7 +70,8 @@ export const isUnavailable = (error: unknown): boolean =>
 /** The service has refused the work of a transaction as a whole, not one of its fields: less of it may fit. */
 export const isTooMuchWork = (error: unknown): boolean =>
   isRefusal(error) &&
-  (error.code === "payload-too-large" || error.errors.some(({ path }) => /^$|^enqueue$|\.messages$/.test(path)));
+  (error.code === "payload-too-large" ||
+    error.errors.some(({ path }) => /^$|^(enqueue|timers)$|\.messages$/.test(path)));
 
 /** Anything can be thrown, also an object that can't be converted to a string. */
 export const messageOf = (error: unknown): string => {

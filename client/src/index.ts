@@ -7,4 +7,6 @@ export { CairnError, HandlerTimeoutError, Reject, RetryLater } from "./errors.ts
 export type { Exchange, ExchangeSettings, PublishOptions } from "./exchange.ts";
 export type { Message, SendOptions } from "./message.ts";
 export type { DeleteOptions, Queue, QueueOptions, QueueSettings, QueueStats, Sent, SomeSettings } from "./queue.ts";
+export type { ScheduleOptions } from "./timer-options.ts";
+export type { Timer } from "./timers.ts";
 export type { Outgoing } from "./transaction.ts";

@@ -32,11 +32,20 @@ export interface Message<T = unknown> {
   readonly enqueuedAt: Date;
   /** Why it is on a dead-letter queue. */
   readonly deadLetter?: DeliveryForm["deadLetter"];
+  /** The timer that has sent it, and the time for which that was set. With cron, that is the time of the occurrence. */
+  readonly timer?: { readonly key: string; readonly scheduledAt: Date };
   /** Identifies this delivery to the service. */
   readonly deliveryId: string;
   /** Aborts when the lease is lost, at `handlerTimeoutSeconds`, or when a consumer that stops no longer waits for the handler. */
   readonly signal: AbortSignal;
 }
+
+/** The service names the timer of a message in two headers. */
+export const timerIn = ({
+  "cairn-timer": key,
+  "cairn-scheduled-at": at,
+}: Message["headers"]): Pick<Message, "timer"> =>
+  typeof key === "string" && typeof at === "string" ? { timer: { key, scheduledAt: new Date(at) } } : {};
 
 /** Messages whose leases a transaction has ended: it has removed them from their queue, or its rollback has returned them. */
 export const endedLeases = new WeakMap<object, "accepted" | "returned">();

@@ -146,7 +146,7 @@ export class Transactions<Tx> implements AsyncDisposable {
 
   /**
    * Runs a database transaction. Its messages are sent and removed exactly if it commits. If the function throws, nothing has
-   * happened. A rollback to a savepoint also undoes the sends and accepts since that savepoint.
+   * happened. A rollback to a savepoint also undoes the sends, accepts and changes of timers since that savepoint.
    *
    * @example
    * import { Cairn } from "cairn-client";
@@ -272,7 +272,8 @@ export class Transactions<Tx> implements AsyncDisposable {
   };
 
   /**
-   * Sends messages in a transaction that your application or framework owns. Await each send. Needs the outbox.
+   * Sends messages in a transaction that your application or framework owns. Await each send. Needs the outbox. It has no
+   * timers, because their keys must be held between the last statement and the commit, and the client sees neither.
    *
    * @example
    * import { Cairn } from "cairn-client";
@@ -289,7 +290,8 @@ export class Transactions<Tx> implements AsyncDisposable {
    */
   within(tx: Tx): Pick<Outgoing, "send" | "publish"> {
     const relay = this.#relayFor("within");
-    return senderTo(relay.table.sink(this.#participant.sql.inForeign(tx), () => relay.watch()));
+    const sender = senderTo(relay.table.sink(this.#participant.sql.inForeign(tx), () => relay.watch()));
+    return Object.assign(sender, { schedule: refuseTimer, cancel: refuseTimer });
   }
 
   /**
@@ -468,3 +470,10 @@ export class Transactions<Tx> implements AsyncDisposable {
     throw new TypeError(`${method}() needs the outbox: call withPostgres(cairn, database, { outbox: true })`);
   }
 }
+
+const refuseTimer = (): never => {
+  throw new TypeError(
+    "within() can't set or cancel a timer, because that needs two phases, and your application commits this transaction itself: " +
+      "use db.transaction(), or send a message whose handler changes the timer",
+  );
+};

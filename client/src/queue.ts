@@ -22,6 +22,8 @@ import { Leases } from "./leases.ts";
 import { BYTES_PER_CALL, DEDUPLICATION_IDS_PER_CALL, MESSAGES_PER_CALL, withWholeSeconds } from "./limits.ts";
 import type { Message, SendOptions } from "./message.ts";
 import type { Watched } from "./outages.ts";
+import { encodeTimer, type ScheduleOptions } from "./timer-options.ts";
+import { QueueTimers, type Timer } from "./timers.ts";
 import { warnOfUnknownOptions } from "./unknown-options.ts";
 
 /**
@@ -110,6 +112,7 @@ export class Queue<T = unknown> extends Backlog {
   readonly #connection: Connection;
   readonly #schema: StandardSchemaV1<unknown, T> | undefined;
   readonly #sends: Batcher<readonly MessageInput[], readonly Sent[]>;
+  readonly #timers: QueueTimers;
 
   constructor(connection: Connection, name: string, options: QueueOptions<T> = {}) {
     super(connection, checkName(name));
@@ -118,6 +121,7 @@ export class Queue<T = unknown> extends Backlog {
     this.#connection = connection;
     this.#schema = options.schema;
     this.#sends = new Batcher((groups) => this.#enqueue(groups), sharesOfCall);
+    this.#timers = new QueueTimers(connection, name);
   }
 
   /**
@@ -243,6 +247,63 @@ export class Queue<T = unknown> extends Backlog {
     if (messages.length === 0) return [];
     const encoded = messages.map(async ({ body, ...options }) => this.encode(body, options));
     return this.#sends.add(await Promise.all(encoded));
+  }
+
+  /**
+   * Sets a timer that sends a message later: at a time, after some seconds, or repeatedly by a cron expression. It replaces the
+   * timer that has this key. Setting the same `cron` and `timeZone` again keeps the due time. The body may have 16 KiB.
+   *
+   * @example
+   * import { Cairn } from "cairn-client";
+   *
+   * const receipts = new Cairn().queue("receipts");
+   * await receipts.schedule("reminder-17", { order: 17 }, { inSeconds: 86_400 });
+   * const { dueAt } = await receipts.schedule("nightly", { kind: "sales" }, { cron: "0 3 * * *", timeZone: "Europe/Berlin" });
+   * console.log("the next report is due at", dueAt);
+   */
+  async schedule(key: string, body: T, options: ScheduleOptions): Promise<Pick<Timer, "key" | "dueAt">> {
+    return this.#timers.set(
+      key,
+      encodeTimer(options, (fields) => this.encode(body, fields)),
+    );
+  }
+
+  /**
+   * Cancels a timer. A message that it has sent is not recalled. Returns whether the key had a timer, which is false also if
+   * the call had to be repeated because its answer was lost.
+   *
+   * @example
+   * import { Cairn } from "cairn-client";
+   *
+   * await new Cairn().queue("receipts").cancel("reminder-17");
+   */
+  cancel(key: string): Promise<boolean> {
+    return this.#timers.cancel(key);
+  }
+
+  /**
+   * Reads a timer. Undefined if the key has none, for example because it has fired. It needs the scope `operate`.
+   *
+   * @example
+   * import { Cairn } from "cairn-client";
+   *
+   * const timer = await new Cairn().queue("receipts").timer("reminder-17");
+   * console.log(timer?.dueAt ?? "no reminder");
+   */
+  timer(key: string): Promise<Timer | undefined> {
+    return this.#timers.get(key);
+  }
+
+  /**
+   * Yields the timers in the order of their keys: all, or those whose keys begin with `prefix`. It needs the scope `operate`.
+   *
+   * @example
+   * import { Cairn } from "cairn-client";
+   *
+   * for await (const { key, dueAt } of new Cairn().queue("receipts").timers({ prefix: "reminder-" })) console.log(key, dueAt);
+   */
+  timers(options: { readonly prefix?: string } = {}): AsyncGenerator<Timer> {
+    return this.#timers.list(options);
   }
 
   /**

@@ -1,15 +1,17 @@
 import { randomBytes } from "node:crypto";
 import { setImmediate as nextTurn } from "node:timers/promises";
 import { isDeepStrictEqual } from "node:util";
-import type { MessageInput } from "./api.ts";
+import type { MessageInput, TimerInput } from "./api.ts";
+import { ofNewService } from "./backlog.ts";
 import type { CallOptions, Connection } from "./connection.ts";
 import { encodeMessage } from "./encoding.ts";
 import { MESSAGES_PER_CALL } from "./limits.ts";
 import { endedLeases, type Message, type SendOptions } from "./message.ts";
 import { checkName, Queue } from "./queue.ts";
+import { checkKey, encodeTimer, type ScheduleOptions } from "./timer-options.ts";
 
 /**
- * Sends and removes messages with a transaction: all of them if it commits, otherwise none.
+ * Sends and removes messages, and changes timers, with a transaction: all of that if it commits, otherwise nothing.
  *
  * @example
  * import { Cairn, type Message, type Outgoing } from "cairn-client";
@@ -18,6 +20,8 @@ import { checkName, Queue } from "./queue.ts";
  *   tx.accept(order);
  *   await tx.send("receipts", order.body);
  *   await tx.publish("events", "orders.confirmed", order.body);
+ *   await tx.cancel("receipts", `reminder-${order.messageId}`);
+ *   await tx.schedule("receipts", `survey-${order.messageId}`, order.body, { inSeconds: 7 * 86_400 });
  * };
  * const cairn = new Cairn();
  * cairn.queue("orders").consume((order) => cairn.transaction((tx) => confirm(tx, order)));
@@ -29,6 +33,15 @@ export interface Outgoing {
   publish(exchange: string, routingKey: string, body: unknown, options?: SendOptions): Promise<void>;
   /** Removes a received message from its queue. */
   accept(message: Pick<Message, "deliveryId">): void;
+  /** Sets or moves a timer, like `Queue.schedule`. The last change of a key counts. It needs Cairn, also with the outbox. */
+  schedule<T = unknown>(
+    queue: string | Queue<T>,
+    key: string,
+    body: NoInfer<T>,
+    options: ScheduleOptions,
+  ): Promise<void>;
+  /** Cancels a timer, if there is one. A message that it has sent is not recalled. It needs Cairn, also with the outbox. */
+  cancel<T = unknown>(queue: string | Queue<T>, key: string): Promise<void>;
 }
 
 export type Target = { readonly queue: string } | { readonly exchange: string; readonly routingKey: string };
@@ -38,22 +51,32 @@ export interface Addressed {
   readonly message: MessageInput;
 }
 
+type TimerChange = { readonly queue: string; readonly key: string } & (TimerInput | { readonly cancel: true });
+
 /** Everything that a transaction does in Cairn. */
 export interface Work {
   readonly accepted: readonly (Pick<Message, "deliveryId"> & Partial<Message>)[];
   readonly sent: readonly Addressed[];
+  /** At most one for each timer. */
+  readonly timers?: readonly TimerChange[];
 }
 
 /** Takes a message of a transaction. `encode` fails if the message can't be sent or does not fit its schema. */
 export type Sink = (target: Target, encode: () => MessageInput | Promise<MessageInput>) => Promise<void>;
 
 export const senderTo = (sink: Sink): Pick<Outgoing, "send" | "publish"> => ({
-  send: (queue, body, options) =>
-    sink({ queue: typeof queue === "object" ? queue.name : checkName(queue) }, () =>
-      queue instanceof Queue ? queue.encode(body, options) : encodeMessage(body, options),
-    ),
+  send: (queue, body, options) => sink({ queue: nameOf(queue) }, () => encodeFor(queue, body, options)),
   publish: (exchange, routingKey, body, options) => sink({ exchange, routingKey }, () => encodeMessage(body, options)),
 });
+
+const nameOf = <T>(queue: string | Queue<T>): string => (typeof queue === "object" ? queue.name : checkName(queue));
+
+const encodeFor = <T>(
+  queue: string | Queue<T>,
+  body: unknown,
+  options?: SendOptions,
+): MessageInput | Promise<MessageInput> =>
+  queue instanceof Queue ? queue.encode(body, options) : encodeMessage(body, options);
 
 /** Tells which parts of a transaction the database has undone. */
 export interface Marks {
@@ -72,7 +95,7 @@ export class Collector {
   #hasEnded = false;
   #refusal: Error | undefined;
 
-  /** With `outbox`, sent messages go there, and are not part of the work. */
+  /** With `outbox`, sent messages go there, and are not part of the work. Timers always are: only a prepare can hold their keys. */
   constructor(marks?: Marks, outbox?: Sink) {
     this.#marks = marks;
     const collect: Sink = (target, encode) =>
@@ -81,9 +104,22 @@ export class Collector {
         const [message, mark] = await Promise.all([encode(), marks?.set()]);
         return { sent: [{ target, message }], mark };
       });
+    const change = <T>(
+      queue: string | Queue<T>,
+      key: string,
+      encode: () => TimerInput | Promise<TimerInput> | { readonly cancel: true },
+    ): Promise<void> =>
+      this.#add(async () => {
+        const named = { queue: nameOf(queue), key: checkKey(key) };
+        const [timer, mark] = await Promise.all([encode(), marks?.set()]);
+        return { timers: [{ ...named, ...timer }], mark };
+      });
     this.outgoing = {
       ...senderTo(collect),
       accept: (message) => void this.#add(async () => ({ accepted: [message], mark: await marks?.set() })),
+      schedule: (queue, key, body, options) =>
+        change(queue, key, () => encodeTimer(options, (fields) => encodeFor(queue, body, fields))),
+      cancel: (queue, key) => change(queue, key, () => ({ cancel: true })),
     };
   }
 
@@ -102,7 +138,12 @@ export class Collector {
     if (this.#statements.size > 0) await Promise.allSettled(this.#statements).then(() => nextTurn());
     if (this.#refusal !== undefined) throw this.#refusal;
     const kept = parts.filter(({ mark }) => mark === undefined || remaining?.has(mark));
-    return { accepted: kept.flatMap(({ accepted = [] }) => accepted), sent: kept.flatMap(({ sent = [] }) => sent) };
+    const changes = kept.flatMap(({ timers = [] }) => timers);
+    return {
+      accepted: kept.flatMap(({ accepted = [] }) => accepted),
+      sent: kept.flatMap(({ sent = [] }) => sent),
+      timers: [...new Map(changes.map((change) => [`${change.queue}/${change.key}`, change])).values()],
+    };
   }
 
   get hasEnded(): boolean {
@@ -137,7 +178,9 @@ export class Collector {
   }
 }
 
-export const isEmpty = ({ accepted, sent }: Work): boolean => accepted.length + sent.length === 0;
+export const sizeOf = ({ accepted, sent, timers = [] }: Work): number => accepted.length + sent.length + timers.length;
+
+export const isEmpty = (work: Work): boolean => sizeOf(work) === 0;
 
 /** Tells consumers not to settle these messages again. */
 export const markEnded = ({ accepted }: Work, how: "accepted" | "returned"): void => {
@@ -145,7 +188,7 @@ export const markEnded = ({ accepted }: Work, how: "accepted" | "returned"): voi
 };
 
 /** The body of a prepare or of a one-phase commit. */
-export const bodyOf = ({ accepted, sent }: Work): object => {
+export const bodyOf = ({ accepted, sent, timers = [] }: Work): object => {
   const runs: { readonly target: Target; readonly messages: MessageInput[] }[] = [];
   for (const { target, message } of sent) {
     const last = runs.at(-1);
@@ -156,6 +199,8 @@ export const bodyOf = ({ accepted, sent }: Work): object => {
   return {
     accept: [...new Set(accepted.map(({ deliveryId }) => deliveryId))],
     enqueue: runs.map(({ target, messages }) => ({ ...target, messages })),
+    // An older service refuses the field even if it is empty.
+    ...(timers.length > 0 && { timers }),
   };
 };
 
@@ -174,4 +219,5 @@ export const callBranch = (
   verb: "prepare" | "commit" | "rollback" | "forget",
   body?: object,
   options?: CallOptions,
-): Promise<void> => connection.call("POST", `/dtx/${xidOf(gtrid)}/${verb}`, { ...options, body });
+): Promise<void> =>
+  ofNewService(connection.call("POST", `/dtx/${xidOf(gtrid)}/${verb}`, { ...options, body }), "keep timers");

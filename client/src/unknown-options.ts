@@ -29,7 +29,7 @@ export const warnOfUnknownOptions = <Options extends object, const Names extends
 };
 
 /** A name with a few slips of the keyboard, or else one that is longer or shorter by a word. */
-const nearest = (given: string, names: readonly string[]): string | undefined => {
+export const nearest = (given: string, names: readonly string[]): string | undefined => {
   const word = given.toLowerCase();
   const ranked = names
     .map((name) => ({ name, other: name.toLowerCase(), edits: editDistance(word, name.toLowerCase()) }))

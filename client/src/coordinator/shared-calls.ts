@@ -5,7 +5,7 @@ import type { CallOptions, Connection } from "../connection.ts";
 import { CairnError, isTooMuchWork } from "../errors.ts";
 import { refuseIfOlder } from "../in-steps.ts";
 import { BRANCHES_PER_CALL, BYTES_OF_BRANCHES, MESSAGES_PER_CALL } from "../limits.ts";
-import { bodyOf, callBranch, type Work, xidOf } from "../transaction.ts";
+import { bodyOf, callBranch, sizeOf, type Work, xidOf } from "../transaction.ts";
 import { unlessAborted } from "../waiting.ts";
 import { TransactionAbortedError } from "./aborted.ts";
 
@@ -116,6 +116,6 @@ export class SharedCalls {
 }
 
 /** Whether a full call of such branches stays within the limits. */
-const isSmall = ({ accepted, sent }: Work = { accepted: [], sent: [] }, body: object = {}): boolean =>
-  (accepted.length + sent.length) * BRANCHES_PER_CALL <= MESSAGES_PER_CALL &&
+const isSmall = (work: Work = { accepted: [], sent: [] }, body: object = {}): boolean =>
+  sizeOf(work) * BRANCHES_PER_CALL <= MESSAGES_PER_CALL &&
   Buffer.byteLength(JSON.stringify(body)) * BRANCHES_PER_CALL <= BYTES_OF_BRANCHES;

@@ -43,8 +43,10 @@ export class Identity<Tx> {
   }
 
   newGtrid(): string {
-    if (this.id === "") throw new Error("Cairn was down at the start: call recover() before accepting messages");
-    return newGtrid(this.id);
+    if (this.id !== "") return newGtrid(this.id);
+    throw new Error(
+      "nothing was committed: timers and accepts need Cairn, which this process has not reached since its start. Try again when Cairn is running",
+    );
   }
 
   refuseCopy(): void {

@@ -3,7 +3,7 @@ import type { RunOptions } from "../../coordinator/coordinator.ts";
 import { OutcomeUnknownError } from "../../coordinator/outcome-unknown.ts";
 import { endedLeases } from "../../message.ts";
 import { Collector, isEmpty, newGtrid, type Outgoing, type Sink, type Work } from "../../transaction.ts";
-import { unlessAborted } from "../../waiting.ts";
+import { endsWithin, unlessAborted } from "../../waiting.ts";
 import { isConflict, unlessFailedBefore, wasRefused } from "./errors.ts";
 import { isOrdinary } from "./marks.ts";
 import type { Participant } from "./participant.ts";
@@ -40,6 +40,8 @@ export interface Plan<Tx> extends RunOptions {
   readonly outbox?: (open: Open<Tx>) => Sink;
 }
 
+const LOAD_MS = 5_000;
+
 /** Runs a user's function in a transaction, and again after a conflict. */
 export const runTransaction = async <Tx, R>(
   { sql, records, identity, coordinator }: Participant<Tx>,
@@ -54,7 +56,11 @@ export const runTransaction = async <Tx, R>(
         (branch) =>
           sql.transaction(async (open) => {
             done = await callUser(sql, open, userFunction, plan);
-            if (!isEmpty(done.work)) await records.prepareAndRecord(open, branch, identity.newGtrid(), done.work);
+            if (isEmpty(done.work)) return;
+            // With the outbox, a process can start while Cairn is down. The wait is limited, because loading the id needs a
+            // second connection, and this transaction may have the pool's only one.
+            if (identity.id === "") await endsWithin(LOAD_MS, identity.load({ signal: plan.signal }));
+            await records.prepareAndRecord(open, branch, identity.newGtrid(), done.work);
           }),
         plan,
       );
