@@ -5,7 +5,7 @@ import type { CallOptions, Connection } from "./connection.ts";
 import { decodeBody, validate } from "./encoding.ts";
 import { CairnError, isUnavailable, messageOf, orOnOlderService, Reject } from "./errors.ts";
 import { MESSAGES_PER_CALL, PER_GROUP_MAX, REASON_LENGTH } from "./limits.ts";
-import { LONGEST_BACK_OFF_SECONDS, type Message, type Redelivery } from "./message.ts";
+import { LONGEST_BACK_OFF_SECONDS, type Message, type Redelivery, timerIn } from "./message.ts";
 import { nextTurn, pause } from "./waiting.ts";
 
 /** A message that is leased to this process. */
@@ -171,6 +171,7 @@ export class Leases<T = unknown> {
       deliveryCount,
       enqueuedAt: new Date(form.enqueuedAt),
       signal: lost.signal,
+      ...timerIn(headers),
       ...(correlationId !== undefined && { correlationId }),
       ...(replyTo !== undefined && { replyTo }),
       ...(group !== undefined && { group }),
