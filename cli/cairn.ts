@@ -8,6 +8,7 @@ import { addExchangeCommands } from "./everyday/exchanges.ts";
 import { addQueueCommands } from "./everyday/queues.ts";
 import { addReceiveCommand } from "./everyday/receive.ts";
 import { addSendCommands } from "./everyday/send.ts";
+import { addTimerCommands } from "./everyday/timers.ts";
 import { Failure } from "./failure.ts";
 import { printable } from "./output.ts";
 import { addProxyCommand } from "./proxy/command.ts";
@@ -43,6 +44,7 @@ addQueueCommands(program);
 addSendCommands(program);
 addReceiveCommand(program);
 addExchangeCommands(program);
+addTimerCommands(program);
 
 program.commandsGroup("Find and fix problems:");
 addVerifyCommand(program);

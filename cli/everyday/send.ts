@@ -20,12 +20,12 @@ interface Options
   readonly key?: string;
 }
 
-const BODY =
+export const BODY =
   "Without BODY, the standard input is the body. It is sent unchanged, as JSON if it is JSON. JSON in UTF-16 becomes UTF-8.";
 
 /** `cairn send` and `cairn publish`. */
 export function addSendCommands(program: CairnCommand): void {
-  withMessageOptions(serviceCommand(program, "send <QUEUE> [BODY]"))
+  withSendOptions(serviceCommand(program, "send <QUEUE> [BODY]"))
     .explain("Sends a message to a queue.", BODY)
     .action(
       onService(async (service, queue: string, body: string | undefined, options: Options) =>
@@ -33,7 +33,7 @@ export function addSendCommands(program: CairnCommand): void {
       ),
     );
 
-  withMessageOptions(serviceCommand(program, "publish <EXCHANGE> [BODY]"))
+  withSendOptions(serviceCommand(program, "publish <EXCHANGE> [BODY]"))
     .explain("Sends a message through an exchange.", `Fails if it would reach no queue. ${BODY}`)
     .option("--key <KEY>", "the routing key")
     .action(
@@ -47,16 +47,20 @@ export function addSendCommands(program: CairnCommand): void {
     );
 }
 
-const withMessageOptions = (command: CairnCommand): CairnCommand =>
+const withSendOptions = (command: CairnCommand): CairnCommand =>
+  withMessageOptions(command)
+    .option("--delay <TIME>", "deliver it after this time, such as 30s or 2h", secondsOf)
+    .option("--deduplication-id <ID>", "don't store it if a recent message had this id");
+
+/** The options that the message of a timer has, too. */
+export const withMessageOptions = (command: CairnCommand): CairnCommand =>
   command
     .option("--content-type <TYPE>", "default: JSON, text or bytes, whichever the body is")
     .option("--header <NAME=VALUE>", "a header with a text; repeatable", repeated)
     .option("--group <GROUP>", "messages of a group are handled in order, one at a time")
     .option("--priority <0-9>", "on a queue with priorities, higher goes first; default: 4", priorityOf)
-    .option("--delay <TIME>", "deliver it after this time, such as 30s or 2h", secondsOf)
     .option("--ttl <TIME>", "let it expire after this time", secondsOf)
     .option("--id <ID>", "its message id")
-    .option("--deduplication-id <ID>", "don't store it if a recent message had this id")
     .option("--correlation-id <ID>", "the request that it belongs to")
     .option("--reply-to <QUEUE>", "where the consumer should answer");
 
@@ -78,7 +82,7 @@ async function post({ cairn }: Service, path: string, body: object): Promise<Rep
   };
 }
 
-async function messageOf(given: string | undefined, options: Options): Promise<object> {
+export async function messageOf(given: string | undefined, options: Options): Promise<object> {
   const { contentType, group, priority, deduplicationId, correlationId, replyTo, id, header, delay, ttl } = options;
   const headers = header && pairsOf("--header", header);
   const bytes = given === undefined ? await readInput() : Buffer.from(given);

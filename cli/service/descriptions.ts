@@ -48,7 +48,7 @@ const effects = {
 };
 
 /** "takes 1 from orders, puts 2 on bills". */
-export const effectOf = ({ operations, more }: Unfinished, outcome: "commit" | "rollback"): string => {
+export const effectOf = ({ operations, timers = [], more }: Unfinished, outcome: "commit" | "rollback"): string => {
   const { remove, from, add, to } = effects[outcome];
   const counts = new Map<string, [does: string, messages: number, where: string]>();
   for (const { kind, queue, messages } of operations) {
@@ -57,6 +57,13 @@ export const effectOf = ({ operations, more }: Unfinished, outcome: "commit" | "
     counts.set(`${does} ${where}`, [does, before + messages, where]);
   }
   const parts = [...counts.values()].map((part) => part.join(" "));
+  const changes = timers.map(({ queue, cancel }) => ({
+    queue,
+    does: outcome === "rollback" ? "releases" : cancel ? "cancels" : "sets",
+  }));
+  for (const same of Map.groupBy(changes, ({ does, queue }) => `${does} ${queue}`).values()) {
+    parts.push(`${same[0]?.does} ${counted(same.length, "timer")} of ${same[0]?.queue}`);
+  }
   return parts.length === 0 ? "changes nothing" : `${parts.join(", ")}${more === true ? ", and more" : ""}`;
 };
 

@@ -10,6 +10,9 @@ export const queuePath = (name: string): string => `/queues/${checkedName("a que
 
 export const queueOf = ({ cairn }: Service, name: string): Queue => cairn.queue(checkedName("a queue", name));
 
+export const timerPath = (queue: string, key: string): string =>
+  `${queuePath(queue)}/timers/${checkedName("a timer", key)}`;
+
 export const exchangePath = (name: string): string => `/exchanges/${checkedName("an exchange", name)}`;
 
 export const exchangeOf = ({ cairn }: Service, name: string): Exchange =>

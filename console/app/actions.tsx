@@ -2,10 +2,11 @@
 import { effectOf, type Unfinished } from "../../cli/service/descriptions.ts";
 import { leasedPages } from "../../cli/service/diagnosis.ts";
 import { pagesOf } from "../../cli/service/pages.ts";
-import { branchPath, queuePath, sessionPath } from "../../cli/service/paths.ts";
+import { branchPath, queuePath, sessionPath, timerPath } from "../../cli/service/paths.ts";
 import type { ListedQueue } from "../../cli/service/problems.ts";
 import { counted } from "../../cli/service/report.ts";
 import type {
+  Cancelled,
   EndedDelays,
   EndedLeases,
   Enqueued,
@@ -13,6 +14,7 @@ import type {
   MessagePage,
   Purged,
   Redriven,
+  Timer,
 } from "../../client/src/api.ts";
 import type { Action } from "./dialog.tsx";
 
@@ -298,5 +300,21 @@ export const endSession = (name: string): Action => ({
   async *run(api) {
     await api.call("DELETE", sessionPath(name));
     yield { text: `Ended the session ${name}.` };
+  },
+});
+
+export const cancelTimer = (queue: string, { key, cron }: Timer): Action => ({
+  verb: "Cancel timer",
+  question: `Cancel the timer ${key}?`,
+  details: (
+    <p>
+      Its message is not sent, and this can't be undone.
+      {cron && " That ends all occurrences, until a program or a deployment declares the schedule again."}
+    </p>
+  ),
+  isDestructive: true,
+  async *run(api) {
+    const { cancelled } = await api.call<Cancelled>("DELETE", timerPath(queue, key));
+    yield { text: cancelled ? `Cancelled the timer ${key}.` : `The timer ${key} had already fired, or was cancelled.` };
   },
 });

@@ -25,11 +25,12 @@ export const apiUntil = (...signals: readonly AbortSignal[]): Api => ({
     // The header has whole seconds.
     aheadMs = Date.parse(response.headers.get("date") ?? "") + 999 - Date.now() || 0;
     if (response.ok) return response.status === 204 ? undefined : response.json();
-    const { detail, code, message = response.statusText } = await response.json().catch(() => ({}));
-    if (code === "not-found") throw new NotFound(detail);
+    const { detail, message = response.statusText } = await response.json().catch(() => ({}));
     const advice = [401, 403].includes(response.status)
       ? "renew your credentials, or start cairn console with others"
       : "check the URL of the service, or try again later";
-    throw new Error(detail ?? `HTTP ${response.status} ${message}: ${advice}`);
+    const text = detail ?? `HTTP ${response.status} ${message}: ${advice}`;
+    // The gateway of an older service answers for the routes that it lacks.
+    throw response.status === 404 ? new NotFound(text) : new Error(text);
   },
 });

@@ -12,6 +12,7 @@ import { linkTo, type Query } from "../links.ts";
 import { useLive, useLoad } from "../load.ts";
 import { Card, Facts, Failed, number, oldest, shown, Table, toneOf, View } from "../parts.tsx";
 import { Messages } from "./messages.tsx";
+import { Timers } from "./timers.tsx";
 
 export function QueueView({ name, query }: { readonly name: string; readonly query: Query }): VNode {
   const live = useLive(async (api) => {
@@ -82,6 +83,7 @@ function Queue({ listed, query }: { readonly listed: ListedQueue; readonly query
       </p>
       <Leases {...state} />
       <Messages listed={listed} query={query} hasStates={data?.stats.retrying !== undefined} />
+      <Timers queue={listed.queue} query={query} />
       <Subscription {...listed} />
       {data && (
         <Card

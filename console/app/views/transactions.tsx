@@ -118,6 +118,7 @@ export function TransactionView({ xid }: { readonly xid: string }): VNode {
             />
           </Card>
           {isUnfinished(branch) && branch.operations.length > 0 && <Operations {...branch} />}
+          {isUnfinished(branch) && branch.timers && <HeldTimers {...branch} />}
         </>
       ))}
     </View>
@@ -133,6 +134,20 @@ const Operations = ({ operations, more }: Unfinished): VNode => (
         ["Queue", ([, { queue }]) => <Link to={["queues", queue]} />, "name"],
         ["Its commit", ([, { kind }]) => (kind === "add" ? "puts messages on it" : "takes messages from it")],
         ["Messages", ([, { messages }]) => number(messages), "number"],
+      ]}
+    />
+  </Card>
+);
+
+const HeldTimers = ({ timers = [] }: Unfinished): VNode => (
+  <Card title="Timers">
+    <Table
+      rows={timers}
+      keyOf={({ queue, key }) => `${queue}/${key}`}
+      columns={[
+        ["Queue", ({ queue }) => <Link to={["queues", queue]} />, "name"],
+        ["Key", ({ key }) => key, "wide"],
+        ["Its commit", ({ cancel }) => (cancel ? "cancels the timer" : "sets the timer")],
       ]}
     />
   </Card>

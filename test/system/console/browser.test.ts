@@ -3,6 +3,7 @@ import axe from "axe-core";
 import { type Browser, chromium, type Locator, type Page } from "playwright-core";
 import { afterAll, afterEach, beforeAll, beforeEach, expect, it, onTestFinished } from "vitest";
 import { startConsole } from "../../../cli/console/console.ts";
+import { Cairn } from "../../../client/src/index.ts";
 import { bodiesOf, browseAll, countsOf, enqueueBodies, expectOk, take } from "../../support/moves.ts";
 import { chromiumPath } from "../../support/needs-chromium.ts";
 import { idsOf } from "../../support/outcomes.ts";
@@ -261,6 +262,39 @@ it("sends a message with a priority, and shows it", async () => {
   await see("Sent the message");
   expect(await browseAll(c, "orders")).toMatchObject([{ body: "1", priority: 0 }]);
   await page.getByRole("columnheader", { name: "Priority" }).waitFor();
+});
+
+it("lists a queue's timers as text, finds one by its key, and cancels it through `cairn console`", async () => {
+  const { url } = await emptyService();
+  const { baseUrl, close } = await startConsole({ url, port: 0 });
+  onTestFinished(close);
+  const cairn = new Cairn({ url });
+  const queue = cairn.queue("mails");
+  await queue.create();
+  const markup = '<i>body</i><img src=x onerror="throw 1">';
+  await queue.schedule("a-nightly", markup, {
+    cron: "0 3 1 7 *",
+    timeZone: "Europe/Berlin",
+    contentType: "text/plain",
+  });
+  await Promise.all(Array.from({ length: 51 }, (_, i) => queue.schedule(`cart-${100 + i}`, i, { inSeconds: 86_400 })));
+  const timers = [{ queue: "mails", key: "cart-100", cancel: true }];
+  await cairn.connection.call("POST", `/dtx/${xid}/prepare`, { body: { timers } });
+
+  await open(baseUrl, "queues/mails");
+  await see(/The first 50 timers.*0 3 1 7 \* \(Europe\/Berlin\)/s);
+  await see(markup);
+  await page.getByLabel("Find timers").fill("cart-150");
+  await page.keyboard.press("Enter");
+  await expect.poll(() => rows().count()).toBe(1);
+  await inspect("timers");
+  await act("Cancel timer");
+  await see(/No timer has such a key.*Cancelled the timer cart-150/s);
+  expect(await Array.fromAsync(queue.timers({ prefix: "cart-" }))).toHaveLength(50);
+
+  await open(baseUrl, "queues/mails?timer=cart-100");
+  await follow("held by a transaction");
+  await see(/cart-100\s+cancels the timer/);
 });
 
 it("asks before it deletes, works by keyboard, and offers no change if it is read-only", async () => {

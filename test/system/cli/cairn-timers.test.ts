@@ -1,0 +1,56 @@
+import { expect, it } from "vitest";
+import { Cairn } from "../../../client/src/index.ts";
+import { useService } from "../../support/service.ts";
+import { runCairn } from "./cairn.ts";
+
+const service = useService();
+const cairn = (...args: string[]) => runCairn(args, { CAIRN_URL: service.baseUrl });
+
+async function newQueue(name: string) {
+  const client = new Cairn({ url: service.baseUrl });
+  await client.queue(name).create();
+  return { queue: client.queue(name), connection: client.connection };
+}
+
+it("sets a body unchanged, lists by pages, and shows users' text without its control characters", async () => {
+  const { queue } = await newQueue("mails");
+  const body = '{"id":12345678901234567890}';
+  const set = await cairn("timer", "set", "mails", "a", body, "--at=2099-01-31T09:00:00+01:00", "--group=g", "--json");
+  expect(JSON.parse(set.out)).toEqual({ key: "a", dueAt: "2099-01-31T08:00:00.000Z" });
+  await queue.schedule("b", "\u001b[2Jgone", { inSeconds: 600, contentType: "text/plain", group: "x\ny" });
+
+  const listed = await cairn("timer", "list", "mails", "--limit=1", "--json");
+  expect(JSON.parse(listed.out)).toMatchObject({ timers: [{ key: "a", message: { body, group: "g" } }], more: true });
+  expect((await cairn("timer", "show", "mails", "b")).out).toMatch(/^group +x y\nbody +\[2Jgone\n/m);
+  expect(JSON.parse((await cairn("timer", "cancel", "mails", "c", "--json")).out)).toEqual({
+    key: "c",
+    cancelled: false,
+  });
+});
+
+it("refuses a wrong time or key with its cause", async () => {
+  const { queue } = await newQueue("wrong");
+  for (const [cause, ...args] of [
+    ["exactly one of --at, --in and --cron", "a", "1", "--in=1h", "--cron=* * * * *"],
+    ["ambiguous, because it has no time zone", "a", "1", "--at=2099-01-31 09:00"],
+    ["is not the name of a timer", "..", "1", "--in=1h"],
+  ] as const) {
+    expect(await cairn("timer", "set", "wrong", ...args)).toEqual({
+      code: 1,
+      out: "",
+      err: expect.stringContaining(cause),
+    });
+  }
+  expect(await Array.fromAsync(queue.timers())).toEqual([]);
+});
+
+it("shows which transaction holds a timer, and what its decision would do", async () => {
+  const { queue, connection } = await newQueue("held");
+  await queue.schedule("a", 1, { inSeconds: 600 });
+  await connection.call("POST", "/dtx/1.aa./prepare", {
+    body: { timers: [{ queue: "held", key: "a", cancel: true }] },
+  });
+
+  expect((await cairn("timer", "show", "held", "a")).out).toMatch(/held by a transaction.*cairn.* in-doubt 1\.aa\./s);
+  expect((await cairn("in-doubt", "1.aa.")).out).toMatch(/cancels 1 timer of held.*releases 1 timer of held/s);
+});
