@@ -78,6 +78,8 @@ const matrix = {
     domain,
     resources,
     "^client/src/(index|dynamodb)\\.ts$",
+    // A wrong schedule fails at synthesis, by the service's own check.
+    "^shared/broker/timers/cron\\.ts$",
     awsSdk,
     "^node_modules/(aws-cdk-lib|cdk-nag|constructs|esbuild)/",
     anyNodeModule,
@@ -99,7 +101,7 @@ const matrix = {
   "console/app": [
     "^console/settings\\.ts$",
     "^client/src/api\\.ts$",
-    "^cli/service/(descriptions|diagnosis|failing|pages|paths|problems|report)\\.ts$",
+    "^cli/service/(descriptions|diagnosis|failing|pages|paths|problems|report|timers)\\.ts$",
     "^node_modules/preact/",
   ],
   // The command works on tables, including those of a local service.

@@ -8,4 +8,5 @@ export { CairnQueue, type CairnQueueProps } from "./queue.ts";
 export { CairnRecovery, type CairnRecoveryProps } from "./recovery.ts";
 export { ReplicaStack } from "./replica-stack.ts";
 export type { Replica } from "./replicas.ts";
+export { CairnSchedule, type CairnScheduleProps } from "./schedule.ts";
 export { CairnSubscription, type CairnSubscriptionProps } from "./subscription.ts";

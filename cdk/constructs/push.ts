@@ -13,7 +13,7 @@ import { MessageTable } from "./message-table.ts";
 /** The names of secrets, by the origin that they may be used for. */
 export type AllowedWebhooks = Readonly<Record<string, readonly string[]>>;
 
-/** The dispatcher, and the function that deploys queues and subscriptions. */
+/** The dispatcher, and the function that deploys queues, subscriptions and schedules. */
 export class Push extends Construct {
   readonly dispatcher: IFunction;
   readonly role: IRole;
@@ -21,7 +21,7 @@ export class Push extends Construct {
   readonly provider: IFunction;
   /** Only for a table of the stack. */
   private readonly firstLevel: CustomResource | undefined;
-  /** Paths of constructs, by their type and queue. */
+  /** Paths of constructs, by their type and subject. */
   private readonly resources = new Map<string, string>();
 
   constructor(scope: Construct, id: string, deployment: Deployment, webhooks: AllowedWebhooks = {}) {
@@ -72,15 +72,20 @@ export class Push extends Construct {
     settings: object,
   ): CustomResource {
     checkSettings(scope, queue, settings);
-    const other = this.resources.get(`${type} ${queue}`);
-    if (other !== undefined)
-      throw new Error(`${scope.node.path}: queue ${queue} can have one ${type}, and has ${other}`);
-    this.resources.set(`${type} ${queue}`, scope.node.path);
+    const properties = { Queue: queue, Settings: Stack.of(scope).toJsonString(settings) };
+    return this.addToProvider(scope, type, `queue ${queue}`, properties);
+  }
+
+  /** `subject` is what the resource declares, such as "queue orders". */
+  addToProvider(scope: Construct, type: string, subject: string, properties: Record<string, string>): CustomResource {
+    const other = this.resources.get(`${type} ${subject}`);
+    if (other !== undefined) throw new Error(`${scope.node.path}: ${subject} can have one ${type}, and has ${other}`);
+    this.resources.set(`${type} ${subject}`, scope.node.path);
     const resource = new CustomResource(scope, "Resource", {
       resourceType: `Custom::${type}`,
       serviceToken: this.provider.functionArn,
       serviceTimeout: Duration.minutes(10),
-      properties: { Queue: queue, Settings: Stack.of(scope).toJsonString(settings) },
+      properties,
     });
     // A setting may need the level.
     if (this.firstLevel !== undefined) resource.node.addDependency(this.firstLevel);

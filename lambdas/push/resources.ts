@@ -1,17 +1,32 @@
 import { declaredSettings, parseResource } from "../../shared/api/requests/queues.ts";
+import { parseSchedule } from "../../shared/api/requests/schedules.ts";
 import type { Context } from "../../shared/broker/core/context.ts";
 import { raiseLevel } from "../../shared/broker/core/level.ts";
 import { subscribe, unsubscribe } from "../../shared/broker/push/subscriptions.ts";
 import { ensureQueue } from "../../shared/broker/queues/ensure.ts";
+import type { TimerContext } from "../../shared/broker/timers/plan.ts";
+import { declareSchedule, OWNER_HEADER, removeSchedule } from "../../shared/broker/timers/schedules.ts";
 import { isRefusal, type Refusal } from "../../shared/domain/refusal.ts";
 import { customResource, type QueueChange, type TableChange } from "../../shared/edge/custom-resource.ts";
 import { openCall } from "../../shared/runtime/invocation.ts";
 import { logProblem } from "../../shared/telemetry/log.ts";
 
-/** Deploys `CairnQueue` and `CairnSubscription`, and the level of a new table. It never deletes a queue. */
-export const handler = customResource(openCall, (context, change) =>
-  "queue" in change ? deployQueue(context, change) : setFirstLevel(context, change),
-);
+/** Deploys `CairnQueue`, `CairnSubscription` and `CairnSchedule`, and the level of a new table. It never deletes a queue. */
+export const handler = customResource(openCall, (context, change) => {
+  if (!("queue" in change)) return setFirstLevel(context, change);
+  return change.key === undefined ? deployQueue(context, change) : deploySchedule(context, change, change.key);
+});
+
+const deploySchedule = async (
+  context: TimerContext,
+  change: QueueChange,
+  key: string,
+): Promise<Refusal | undefined> => {
+  const { isDeleted, owner, queue, now } = change;
+  if (isDeleted) return removeSchedule(context, queue, key, owner);
+  const wanted = parseSchedule({ ...now, queue, key }, { [OWNER_HEADER]: owner });
+  return isRefusal(wanted) ? wanted : declareSchedule(context, wanted, owner);
+};
 
 const deployQueue = async (context: Context, change: QueueChange): Promise<Refusal | undefined> => {
   const { isDeleted, owner, queue, now, before } = change;

@@ -13,6 +13,8 @@ export interface QueueChange extends Named {
   /** The stack's name and the resource's logical id. */
   readonly owner: string;
   readonly queue: string;
+  /** Only a schedule has one. */
+  readonly key: string | undefined;
 }
 
 /** Of the resource that gives a new table its level. */
@@ -64,6 +66,7 @@ const queueChangeOf = (event: ResourceEvent): QueueChange => ({
   isDeleted: event.RequestType === "Delete",
   owner: `${event.StackId.split("/")[1]}/${event.LogicalResourceId}`,
   queue: event.ResourceProperties.Queue,
+  key: event.ResourceProperties.Key,
   now: JSON.parse(event.ResourceProperties.Settings),
   before:
     event.RequestType === "Update" && event.OldResourceProperties.Queue === event.ResourceProperties.Queue
@@ -73,13 +76,15 @@ const queueChangeOf = (event: ResourceEvent): QueueChange => ({
 
 const respond = async (event: ResourceEvent, refusal: Refusal | undefined): Promise<void> => {
   const { StackId, RequestId, LogicalResourceId, RequestType, ResourceType } = event;
-  const { Queue, Table } = event.ResourceProperties;
-  // After a response with another id, CloudFormation deletes the resource of the earlier queue.
+  const { Queue, Key, Table } = event.ResourceProperties;
+  // After a response with another id, CloudFormation deletes the resource of the earlier queue or key.
   const keepsId = RequestType === "Delete" || (RequestType === "Update" && refusal !== undefined);
-  const PhysicalResourceId = keepsId ? event.PhysicalResourceId : (Queue ?? Table);
+  const PhysicalResourceId = keepsId
+    ? event.PhysicalResourceId
+    : (Table ?? (Key === undefined ? Queue : `${Queue}/${Key}`));
   // A response may have 4,096 bytes.
   const outcome = refusal ? { Status: "FAILED", Reason: refusal.detail.slice(0, 900) } : { Status: "SUCCESS" };
-  logAction({ operator: StackId, request: { RequestType, ResourceType, Queue }, outcome });
+  logAction({ operator: StackId, request: { RequestType, ResourceType, Queue, Key }, outcome });
   // As bytes, for which fetch adds no content type: the URL is signed without one.
   const body = Buffer.from(JSON.stringify({ ...outcome, StackId, RequestId, LogicalResourceId, PhysicalResourceId }));
   for (let attempt = 0; attempt < RESPONSE_ATTEMPTS; attempt++) {

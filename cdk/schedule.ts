@@ -1,0 +1,59 @@
+import { Stack, Token } from "aws-cdk-lib";
+import { Construct } from "constructs";
+import { parseSchedule } from "../shared/api/requests/schedules.ts";
+import { firstOccurrence } from "../shared/broker/timers/cron.ts";
+import { isRefusal } from "../shared/domain/refusal.ts";
+import type { Cairn } from "./cairn.ts";
+import { type CairnQueue, useQueue } from "./queue.ts";
+
+export interface CairnScheduleProps {
+  readonly cairn: Cairn;
+  /** A queue that is given by its name must exist. */
+  readonly queue: CairnQueue | string;
+  /** Names the timer among those of its queue: 1 to 127 characters of `A-Z a-z 0-9 . _ -`. */
+  readonly key: string;
+  /** Five fields: minute, hour, day of the month, month, day of the week. */
+  readonly cron: string;
+  /**
+   * An IANA name, such as `Europe/Berlin`.
+   * @default "UTC"
+   */
+  readonly timeZone?: string;
+  /** The body of each message: a JSON value of up to 16 KiB. */
+  readonly body: unknown;
+  /** This and the next three are the fields of a message, as in `send`. */
+  readonly headers?: Readonly<Record<string, string | number | boolean>>;
+  readonly group?: string;
+  readonly priority?: number;
+  readonly ttlSeconds?: number;
+}
+
+/**
+ * Declares a cron timer, which sends a message at each occurrence. A deployment keeps its due time unless `cron` or `timeZone` has
+ * changed. Deleting the construct, or changing its key or queue, cancels the former timer.
+ */
+export class CairnSchedule extends Construct {
+  constructor(scope: Construct, id: string, { cairn, queue, key, ...settings }: CairnScheduleProps) {
+    super(scope, id);
+    const queueName = useQueue(this, queue);
+    checkSchedule(this, { queue: queueName, key, ...settings });
+    const properties = { Queue: queueName, Key: key, Settings: Stack.of(this).toJsonString(settings) };
+    cairn._push.addToProvider(this, "CairnSchedule", `timer ${key} of queue ${queueName}`, properties);
+  }
+}
+
+/** Values that only a deployment knows are checked then. Until then, valid ones take their place. */
+function checkSchedule(scope: Construct, declared: Omit<CairnScheduleProps, "cairn">): void {
+  const known = Object.entries(declared).map(([name, value]) => [
+    name,
+    Token.isUnresolved(value) ? STAND_INS[name] : value,
+  ]);
+  const parsed = parseSchedule(Object.fromEntries(known));
+  const when = isRefusal(parsed) ? undefined : parsed.set?.when;
+  const checked = when !== undefined && "cron" in when ? firstOccurrence(when.cron, Date.now(), "") : parsed;
+  if (!isRefusal(checked)) return;
+  const [error] = checked.errors ?? [];
+  throw new Error(`${scope.node.path}: ${error === undefined ? checked.detail : `${error.path} ${error.message}`}`);
+}
+
+const STAND_INS: Readonly<Record<string, string>> = { queue: "queue", key: "key", cron: "* * * * *", body: "" };

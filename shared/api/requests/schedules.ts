@@ -1,0 +1,41 @@
+import * as z from "zod";
+import { isRefusal, type Refusal } from "../../domain/refusal.ts";
+import type { TimerChange } from "../../domain/timer.ts";
+import { parseWith } from "../validation.ts";
+import { nameText, shortText } from "./fields.ts";
+import { messageBody } from "./messages.ts";
+import { timerChangeOf } from "./timers.ts";
+
+const { headers, group, priority, ttlSeconds } = messageBody.shape;
+
+const schedule = z.strictObject({
+  queue: nameText,
+  key: nameText,
+  cron: shortText,
+  timeZone: shortText.optional(),
+  body: z.unknown().refine((body) => JSON.stringify(body) !== undefined, { error: "must be a JSON value" }),
+  headers,
+  group,
+  priority,
+  ttlSeconds,
+});
+
+/** The properties of a schedule in a CloudFormation template. `ownHeaders` are added to those of its message. */
+export const parseSchedule = (
+  properties: object,
+  ownHeaders: Readonly<Record<string, string>> = {},
+): TimerChange | Refusal => {
+  const parsed = parseWith(schedule, properties);
+  if (isRefusal(parsed)) return parsed;
+  const { queue, key, cron, timeZone, body, ...fields } = parsed;
+  const message = messageBody.parse({
+    ...fields,
+    body: JSON.stringify(body),
+    contentType: "application/json",
+  });
+  return timerChangeOf(queue, key, {
+    cron,
+    timeZone,
+    message: { ...message, headers: { ...message.headers, ...ownHeaders } },
+  });
+};
