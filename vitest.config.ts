@@ -15,6 +15,7 @@ const slowFiles = [
   "test/system/{bench,console,examples,packages,replicas,restore,upgrade,rehearsal}/**/*.test.ts",
   "test/system/cdk/{authorization,bundle,existing-table,options,package,push,recovery,rule-pack,sqs,table-access,reserved,other-stacks,validator}.test.ts",
   "test/client/{adapters,batch-handler,blocking,controls,faults,traces,dynamodb,handler,pushed,runs,examples,outages,outbox,outbox-kill-matrix,kill-matrix,starved,silent,own-statements,error-kinds,fan-out,unknown-options}.test.ts",
+  "test/{client/timers-in-databases,system/docs/timers,system/cli/cairn-timers,system/cdk/schedule}.test.ts",
   "test/broker/{fan-out-large,lost-answers,old-records}.test.ts",
   "test/api/{consumers-killed,dtx-decided,dtx-heuristic,dtx-large,dtx-restart,durability,many-at-once}.test.ts",
   "test/api/{messages-large-answers,queues-partitions,two-services}.test.ts",

@@ -110,6 +110,8 @@ export function useBenches() {
   };
   return {
     newBench,
+    newShop,
+    dynamo,
     /** Runs a test with all these kinds at the same time, because most of its time is spent waiting. */
     async forEach(
       kinds: readonly string[],

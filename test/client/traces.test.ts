@@ -126,3 +126,15 @@ it("a failure and a timeout are errors of the span, and RetryLater is none", asy
   expect((await spanOf("hangs")).attributes["error.type"]).toBe("HandlerTimeoutError");
   expect((await spanOf("waits")).status).toEqual({ code: SpanStatusCode.UNSET });
 });
+
+it("the message of a timer continues the trace in which it was set", async () => {
+  const bench = await newBench("queue: consume");
+  const { cairn, service } = bench;
+  const sender = await inSpan(async () => {
+    await cairn.queue("out").schedule("a", 1, { inSeconds: 60 });
+    await cairn.transaction((tx) => tx.schedule("out", "b", 2, { inSeconds: 60 }));
+  });
+  await service.advanceTime(61);
+
+  expect(await tracesOut(bench)).toEqual([headerOf(sender), headerOf(sender)]);
+});

@@ -3,6 +3,20 @@ import type { Bug } from "../bug.ts";
 /** The client's coordinator, its databases and the outbox. */
 export const client: readonly Bug[] = [
   {
+    name: "client-timer-survives-savepoint",
+    rule: "A rollback to a savepoint undoes the changes of timers since then.",
+    file: "client/src/transaction.ts",
+    find: "kept.flatMap(({ timers = [] }) => timers)",
+    replace: "parts.flatMap(({ timers = [] }) => timers)",
+  },
+  {
+    name: "client-repeats-fired-timer",
+    rule: "A call that is repeated after its timer has fired doesn't set it again.",
+    file: "client/src/timers.ts",
+    find: "{ body: await timer, headers }",
+    replace: "{ body: await timer }",
+  },
+  {
     name: "coordinator-guesses-rollback",
     rule: "After a commit without an answer, the commit record decides.",
     file: "client/src/coordinator/coordinator.ts",
