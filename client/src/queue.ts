@@ -282,7 +282,7 @@ export class Queue<T = unknown> extends Backlog {
   }
 
   /**
-   * Reads a timer. Undefined if the key has none, for example because it has fired. It needs the scope `operate`.
+   * Reads a timer. Undefined if the key has none, for example because it has fired. It needs the scope `receive` or `operate`.
    *
    * @example
    * import { Cairn } from "cairn-client";

@@ -82,7 +82,7 @@ async function deployed() {
     if (old && old.PhysicalResourceId !== PhysicalResourceId) await remove();
   };
   const timers = async (queue = "reports") =>
-    ((await (await call("GET", `${queue}/timers`)).json()) as TimerPage).timers;
+    (JSON.parse(await (await call("GET", `${queue}/timers`)).text()) as TimerPage).timers;
   return { aws, call, deploy, timers };
 }
 

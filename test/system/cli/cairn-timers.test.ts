@@ -15,8 +15,9 @@ async function newQueue(name: string) {
 it("sets a body unchanged, lists by pages, and shows users' text without its control characters", async () => {
   const { queue } = await newQueue("mails");
   const body = '{"id":12345678901234567890}';
-  const set = await cairn("timer", "set", "mails", "a", body, "--at=2099-01-31T09:00:00+01:00", "--group=g", "--json");
-  expect(JSON.parse(set.out)).toEqual({ key: "a", dueAt: "2099-01-31T08:00:00.000Z" });
+  const day = `${new Date().getFullYear() + 2}-01-31`;
+  const set = await cairn("timer", "set", "mails", "a", body, `--at=${day}T09:00:00+01:00`, "--group=g", "--json");
+  expect(JSON.parse(set.out)).toEqual({ key: "a", dueAt: `${day}T08:00:00.000Z` });
   await queue.schedule("b", "\u001b[2Jgone", { inSeconds: 600, contentType: "text/plain", group: "x\ny" });
 
   const listed = await cairn("timer", "list", "mails", "--limit=1", "--json");
