@@ -149,7 +149,8 @@ export const resume = (branch: Branch, by: SessionRef): VerbDecision => {
   const association = associationOf(branch, by);
   if (association?.isSuspended !== true) {
     if (state.name === "open" && association !== undefined) return nothing("XA_OK");
-    return refuse("command-invalid", `session ${by.name} is not suspended in branch ${branch.xid}`);
+    const detail = `session ${by.name} is not suspended in branch ${branch.xid}`;
+    return { ...refuse("command-invalid", detail), xa: "XAER_PROTO" };
   }
   if (state.name === "timed-out") return nothing("XA_RBTIMEOUT", TIMED_OUT);
   if (state.name === "rollback-only") return nothing("XA_RBROLLBACK", state.reason);

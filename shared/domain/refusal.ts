@@ -39,7 +39,7 @@ export interface Refusal {
   readonly errors?: readonly FieldError[];
   /** Only with `other-outcome`: how the branch ended or will end. */
   readonly state?: string;
-  /** Only with `other-outcome`: the XA status, where there is one for that state. */
+  /** The XA status, where it does not follow from the code. With `other-outcome`, that of the state, if it has one. */
   readonly xa?: string;
 }
 

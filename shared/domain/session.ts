@@ -69,7 +69,10 @@ export const sessionFate = (
 
 /** Refuses the call unless the session is alive at the epoch. */
 export const fence = (session: Session | undefined, ref: SessionRef, nowMs: number): Refusal | undefined => {
-  if (session === undefined) return refuse("not-found", `session ${ref.name} does not exist`);
+  if (session === undefined) {
+    // XAER_NOTA would tell a transaction manager that its branch is gone.
+    return { ...refuse("not-found", `session ${ref.name} does not exist`), xa: "XAER_RMFAIL" };
+  }
   if (session.epoch !== ref.epoch) {
     return refuse("session-fenced", `epoch ${ref.epoch} is not the current one of session ${ref.name}`);
   }
