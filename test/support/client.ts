@@ -189,7 +189,8 @@ function exchangeCalls(call: Call) {
 
 function deliveryCalls(call: Call) {
   return {
-    accept: (deliveryIds: readonly string[]) => call<Settled>("POST", "/deliveries/accept", { body: { deliveryIds } }),
+    accept: (deliveryIds: readonly string[], more: { failIfLost?: boolean } = {}) =>
+      call<Settled>("POST", "/deliveries/accept", { body: { deliveryIds, ...more } }),
     release: (
       deliveryIds: readonly string[],
       more: { delaySeconds?: number; countDelivery?: boolean; reason?: string } = {},

@@ -10,6 +10,13 @@ export const transactions: readonly Bug[] = [
     replace: "]",
   },
   {
+    name: "lost-delivery-leaves-branch-open",
+    rule: "With failIfLost, a branch that could not accept a delivery cannot commit.",
+    file: "shared/broker/transactions/enlist.ts",
+    find: "[writeBranch(branch, failed)]",
+    replace: "[]",
+  },
+  {
     name: "join-unfenced",
     rule: "A join checks its session in the transaction that stores the association.",
     file: "shared/broker/transactions/verbs.ts",

@@ -115,7 +115,13 @@ const settling = { deliveryIds: ["<deliveryId>"] };
 
 const reason = reasonText.optional();
 
-export const acceptBody = z.strictObject({ deliveryIds }).meta({ examples: [settling] });
+const failIfLost = flag
+  .default(false)
+  .describe(
+    "Only with `Xid`. If a delivery can't be accepted, the branch becomes `rollback-only`, and the call is refused with `delivery-lost`.",
+  );
+
+export const acceptBody = z.strictObject({ deliveryIds, failIfLost }).meta({ examples: [settling] });
 
 /** How a release or a rollback returns messages. */
 export const redelivery = {

@@ -2,7 +2,7 @@ import type { CommandResult, Request, Result, SettleVerb } from "../../domain/co
 import { type Delivery, deliveryId } from "../../domain/delivery.ts";
 import type { SettleOutcome } from "../../domain/message-batch.ts";
 import { withDefaults } from "../../domain/queue.ts";
-import { isRefusal, type Refusal } from "../../domain/refusal.ts";
+import { isRefusal, type Refusal, refuse } from "../../domain/refusal.ts";
 import type { SessionRef } from "../../domain/session.ts";
 import type { Context } from "../core/context.ts";
 import type { Submitted } from "../core/idempotency.ts";
@@ -56,6 +56,7 @@ interface SettleRoute {
     readonly reason?: string | undefined;
     readonly countDelivery?: boolean;
     readonly drop?: boolean;
+    readonly failIfLost?: boolean;
   };
 }
 
@@ -64,7 +65,10 @@ export const submitSettle = async (
   verb: SettleVerb,
   { session, xid, asyncSession, body }: SettleRoute,
 ): Promise<CommandResult | Submitted> => {
-  const { deliveryIds: deliveries, delaySeconds = 0, reason, countDelivery, drop } = body;
+  const { deliveryIds: deliveries, delaySeconds = 0, reason, countDelivery, drop, failIfLost = false } = body;
+  if (failIfLost && xid === undefined) {
+    return refuse("command-invalid", "failIfLost fails a branch: name it in the header Xid, or leave failIfLost out");
+  }
   const how = {
     verb,
     delaySeconds,
@@ -73,7 +77,7 @@ export const submitSettle = async (
     ...(drop === false && { drop }),
   };
   if (asyncSession === undefined) {
-    return settledResult(verb, deliveries, await settle(context, how, { deliveries, session, xid }));
+    return settledResult(verb, deliveries, await settle(context, how, { deliveries, session, xid, failIfLost }));
   }
   const request = { kind: "settle", ...how, deliveryIds: deliveries.map(deliveryId) } as const;
   return submitCommand(context, { session: asyncSession, request });

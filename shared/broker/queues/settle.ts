@@ -45,6 +45,8 @@ export interface SettleCall {
   readonly extraWrites?: ExtraWritesForBatch;
   /** A lease whose time is over counts until its message is delivered again. Ignored in a branch. */
   readonly mayBeLate?: boolean;
+  /** Only for an accept in a branch: see `acceptInBranch`. */
+  readonly failIfLost?: boolean;
 }
 
 /** Writes for the transaction that updates a batch; `outcomes` are those of the call's deliveries from that batch, in order. */
@@ -54,7 +56,7 @@ type ExtraWritesForBatch = (batch: BatchKey, outcomes: readonly SettleOutcome[])
 export const accept = (context: Context, call: SettleCall): Promise<readonly SettleOutcome[] | Refusal> =>
   call.xid === undefined
     ? settleDeliveries(context, call, (batch, indexes) => ({ after: settleMessages(batch, indexes), dead: [] }))
-    : acceptInBranch(context, call.deliveries, call.xid, call.session);
+    : acceptInBranch(context, call.deliveries, call.xid, call.session, call.failIfLost);
 
 /**
  * Returns the messages to their original positions, available after `delaySeconds`. Messages that have expired or have

@@ -1,5 +1,5 @@
 import { randomBytes, randomInt } from "node:crypto";
-import { type Branch, withNextVersion } from "../../domain/branch.ts";
+import { type Branch, markRollbackOnly, withNextVersion } from "../../domain/branch.ts";
 import { checkMayWork, unknownBranch } from "../../domain/branch-verbs.ts";
 import type { Delivery } from "../../domain/delivery.ts";
 import {
@@ -25,7 +25,7 @@ import {
 } from "../../domain/message-batch.ts";
 import { type Add, messagesIn, type Operation, type Remove } from "../../domain/operation.ts";
 import { partitionFor, type Queue, queueId, SLOTS, slotOf, slotOfGroup } from "../../domain/queue.ts";
-import { isRefusal, type Refusal, refuse } from "../../domain/refusal.ts";
+import { ignoreUnavailable, isRefusal, type Refusal, refuse } from "../../domain/refusal.ts";
 import { fence, noSession, type Session, type SessionRef } from "../../domain/session.ts";
 import { divideBatches } from "../../domain/small-records.ts";
 import type { Xid } from "../../domain/xid.ts";
@@ -45,7 +45,8 @@ import { deletePayloads, storeChunks } from "../core/payloads.ts";
 import { announceNextOfGroups } from "../core/returned.ts";
 import { leaseSessions, livenessOf } from "../core/sessions.ts";
 import { orphanedPayload } from "../core/write-batch.ts";
-import { loadBranchAndSession, refuseOtherIncarnation } from "./load.ts";
+import { loadBranch, loadBranchAndSession, refuseOtherIncarnation } from "./load.ts";
+import { refuseLost } from "./lost.ts";
 import { findOriginals } from "./originals.ts";
 import { deleteOrphanedBlock, loadOperations } from "./stored.ts";
 
@@ -143,23 +144,33 @@ const BATCHES_PER_COMMIT = RECORDS_PER_COMMIT - 5;
 /**
  * Accepts deliveries in a branch: their messages change from leased to held, in the transaction that lists them in the branch.
  * Returns one outcome for each delivery, in order. A message that the branch holds already is `ok` again.
+ * `failIfLost`: any other outcome makes the branch rollback-only, and the call is refused.
  */
 export const acceptInBranch = async (
   context: Context,
   deliveries: readonly Delivery[],
   xid: Xid,
   by: SessionRef | undefined,
+  failIfLost = false,
 ): Promise<readonly SettleOutcome[] | Refusal> => {
   if (by === undefined) return refuseWithoutSession(xid);
   const byBatch = [...Map.groupBy(deliveries, ({ batch }) => batchId(batch)).values()];
   const outcomes = new Map<Delivery, SettleOutcome>();
   for (let at = 0; at < byBatch.length; at += BATCHES_PER_COMMIT) {
     const some = byBatch.slice(at, at + BATCHES_PER_COMMIT).flat();
-    const enlisted = await enlist(context, xid, by, (branch, consistency, session) =>
-      planRemovals(context, branch, session, some, consistency),
-    );
+    const enlisted = await enlist(context, xid, by, async (branch, consistency, session) => {
+      const plan = await planRemovals(context, branch, session, some, consistency);
+      if (!failIfLost || some.every((delivery) => plan.result.get(delivery) === "ok")) return plan;
+      const failed = markRollbackOnly(branch, "a delivery that it was to accept is lost");
+      return { ...plan, operations: [], extraWrites: [writeBranch(branch, failed)] };
+    });
     if (isRefusal(enlisted)) return enlisted;
-    for (const [delivery, outcome] of enlisted) outcomes.set(delivery, outcome);
+    for (const delivery of some) outcomes.set(delivery, enlisted.get(delivery) ?? "not-found");
+    const lost = failIfLost ? refuseLost("deliveryIds", deliveries, (one) => outcomes.get(one) ?? "ok") : undefined;
+    if (lost === undefined) continue;
+    // Reading a rollback-only branch undoes its work. If that fails, the next reader does it.
+    await loadBranch(context, xid).catch(ignoreUnavailable);
+    return { ...lost, detail: `${lost.detail}. Branch ${xid} can only be rolled back` };
   }
   return deliveries.map((delivery) => outcomes.get(delivery) ?? "not-found");
 };

@@ -26,6 +26,7 @@ import { describeFull, loadQueues, reservations, retryWithCapacity } from "./all
 import { type ApplyResult, applyInOneTransaction, fitsOneCommit, recordsOf } from "./apply.ts";
 import { deleteBlocks, storeBlocks } from "./blocks.ts";
 import { listAdds, planRemovals } from "./enlist.ts";
+import { refuseLost } from "./lost.ts";
 import { addsOf, partitionOfAdd } from "./plan-apply.ts";
 import { loadOutcome, readStoredBranch } from "./stored.ts";
 import { holdTimer, timerOperation } from "./timer-holds.ts";
@@ -195,14 +196,8 @@ const planWork = async (
   if (earlier !== undefined) return earlier;
   if (isRefusal(routing)) return routing;
   if (isRefusal(timers)) return timers;
-  const lost = deliveries.flatMap((delivery, i) => {
-    const outcome = removals.result.get(delivery);
-    return outcome === "ok" ? [] : [{ path: `accept[${i}]`, message: outcome ?? "not-found" }];
-  });
-  if (lost.length > 0) {
-    const detail = `${lost.length} of the deliveries can't be accepted any more: their leases were lost, or their messages were settled`;
-    return { ...refuse("delivery-lost", detail), errors: lost };
-  }
+  const lost = refuseLost("accept", deliveries, (delivery) => removals.result.get(delivery) ?? "not-found");
+  if (lost !== undefined) return lost;
   const taken = [...removals.operations, ...timers.map(timerOperation)];
   const spare = RECORDS_OF_OPERATIONS - recordsOf(taken) - mostRecordsOf(routing);
   const spareOf = shareSpareRecords(routing.targets, spare, context.now());

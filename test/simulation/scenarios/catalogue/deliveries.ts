@@ -4,6 +4,7 @@ import { MANY_PASSED } from "../../../../shared/domain/pick-list.ts";
 import type { QueueSettings } from "../../../support/shapes.ts";
 import {
   accept,
+  acceptOrFail,
   acquire,
   attach,
   endLeases,
@@ -117,6 +118,12 @@ const races: readonly Scenario[] = [
   orders("accept in branch / accept in another branch", inBranches, [hold, inBranch(accept, Y)]),
   orders("accept in branch / the same again", inBranches, [hold, hold]),
   orders("accept in branch / release", inBranches, [hold, release]),
+  orders("accept with failIfLost / release", inBranches, [inBranch(acceptOrFail), release]),
+  orders(
+    "accept with failIfLost, of a lost delivery / enqueue in the same branch",
+    [inBranches, endLeases("q")],
+    [inBranch(acceptOrFail), inBranch(enqueue("q"))],
+  ),
   orders("accept in branch / end of the lease", inBranches, [hold, endLeases("q")]),
   orders("accept in branch / lease expiry, and an acquire", inBranches, [hold, expiry]),
   orders("accept in branch / enqueue in the same branch", inBranches, [hold, inBranch(enqueue("q"))]),
