@@ -1,5 +1,6 @@
 import { defineConfig, type TestProjectConfiguration } from "vitest/config";
 import { chromiumPath, filesThatNeedChromium } from "./test/support/needs-chromium.ts";
+import { filesThatNeedJava, hasJavaPackages, javaPackages } from "./test/support/needs-java.ts";
 import { filesThatNeedPostgres, hasPostgres } from "./test/support/needs-postgres.ts";
 import { filesThatNeedPython, hasPythonClients, pythonPackages } from "./test/support/needs-python.ts";
 
@@ -48,6 +49,13 @@ const sayWhatNeedsPython = (): void =>
   ${withoutPython.join("\n  ")}
 To run them: apt-get install ${pythonPackages}`);
 
+const withoutJava = ci || !(isWhole || isNamed) || hasJavaPackages() ? [] : filesThatNeedJava;
+
+const sayWhatNeedsJava = (): void =>
+  console.error(`Debian's JDK and Java libraries are not installed, so these tests were left out:
+  ${withoutJava.join("\n  ")}
+To run them: apt-get install ${javaPackages}`);
+
 const withoutChromium = ci || !(isWhole || isNamed) || chromiumPath() !== undefined ? [] : filesThatNeedChromium;
 
 const sayWhatNeedsChromium = (): void =>
@@ -61,6 +69,7 @@ const sayAtExit = (say: () => void): void => {
 };
 if (leftOut.length > 0) sayAtExit(sayWhatWasLeftOut);
 if (withoutPython.length > 0) sayAtExit(sayWhatNeedsPython);
+if (withoutJava.length > 0) sayAtExit(sayWhatNeedsJava);
 if (withoutChromium.length > 0) sayAtExit(sayWhatNeedsChromium);
 
 /** These share processes. With a process for each file, loading modules took a third of the CPU time. */
@@ -107,7 +116,7 @@ const onPostgres = (folder: string): TestProjectConfiguration => ({
 export default defineConfig({
   test: {
     environment: "node",
-    exclude: [...leftOut, ...withoutPython, ...withoutChromium],
+    exclude: [...leftOut, ...withoutPython, ...withoutJava, ...withoutChromium],
     globals: false,
     // Without credentials, the AWS SDK would ask the network for those of the machine.
     // Prisma would look for updates, and download an engine that the tests don't use.

@@ -8,12 +8,12 @@ export interface PostgresUnderTest {
   readonly env: Readonly<Record<string, string>>;
 }
 
-/** A real PostgreSQL for the tests of a file. */
-export function usePostgres(): PostgresUnderTest {
+/** A real PostgreSQL for the tests of a file. `settings` are those of `postgresql.conf`. */
+export function usePostgres(...settings: readonly string[]): PostgresUnderTest {
   let server: PostgresServer | undefined;
   let pool: pg.Pool | undefined;
   beforeAll(async () => {
-    server = await startPostgres("fsync=off");
+    server = await startPostgres("fsync=off", ...settings);
     pool = new pg.Pool({ ...server.connection, max: 50 });
     // Tests end connections on purpose.
     pool.on("error", () => {});

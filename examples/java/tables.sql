@@ -1,0 +1,2 @@
+create table orders (item text primary key);
+create table shipments (item text);

@@ -1,0 +1,193 @@
+/** Bitronix drives PostgreSQL and Cairn through `examples/java/`, unchanged. A proxy before Cairn causes the faults. */
+import { type ChildProcess, execFile, spawn } from "node:child_process";
+import { EventEmitter, once } from "node:events";
+import { globSync, mkdtempSync, readFileSync, rmSync } from "node:fs";
+import { createServer } from "node:http";
+import type { AddressInfo } from "node:net";
+import { tmpdir } from "node:os";
+import { join } from "node:path";
+import { text } from "node:stream/consumers";
+import { promisify } from "node:util";
+import { afterAll, beforeAll, beforeEach, expect, it, onTestFinished } from "vitest";
+import { bodiesOf, countsOf, drain, enqueueBodies, expectOk } from "../../support/moves.ts";
+import { usePostgres } from "../../support/postgres.ts";
+import { useService } from "../../support/service.ts";
+
+const example = join(import.meta.dirname, "../../../examples/java");
+const service = useService();
+const postgres = usePostgres("max_prepared_transactions=10");
+const c = service.client;
+const quickStart = ["-XX:TieredStopAtLevel=1", "-XX:+UseSerialGC"];
+/** As the README gives it. */
+const classPath = /^export CLASSPATH=(\S+)$/m
+  .exec(readFileSync(join(example, "README.md"), "utf8"))?.[1]
+  ?.replaceAll("$jars", "/usr/share/java");
+let folder = "";
+
+beforeAll(async () => {
+  folder = mkdtempSync(join(tmpdir(), "cairn-java-"));
+  const flags = [...quickStart.map((flag) => `-J${flag}`), "-cp", `${classPath}`, "-d", "classes"];
+  await promisify(execFile)("javac", [...flags, ...globSync(join(example, "*.java"))], { cwd: folder });
+  await postgres.pool.query(readFileSync(join(example, "tables.sql"), "utf8"));
+  expectOk(await c.declare("orders"), 201);
+});
+afterAll(() => rmSync(folder, { recursive: true, force: true }));
+beforeEach(async () => {
+  await postgres.pool.query("delete from orders; delete from shipments");
+  await drain(c, "orders");
+});
+
+interface Reply {
+  readonly status: number;
+  readonly body: string;
+}
+
+interface Call {
+  /** The last part of the path, such as `prepare`. A call of the session is `attach`, `renew` or `detach`. */
+  readonly name: string;
+  readonly isFirst: boolean;
+  forward(): Promise<Reply>;
+  kill(): Promise<undefined>;
+}
+
+/** Runs the shop to its end. If `intercept` returns no reply, the connection breaks. */
+async function shop(args: string, intercept = (call: Call): Promise<Reply | undefined> => call.forward()) {
+  const seen = new Set<string>();
+  let child: ChildProcess | undefined;
+  const proxy = createServer(async (request, response) => {
+    const { method = "", url = "" } = request;
+    const headers = Object.entries(request.headers).flatMap(([name, value]): [string, string][] =>
+      /^(content-type|session|xid|idempotency)/.test(name) ? [[name, `${value}`]] : [],
+    );
+    const body = (await text(request)) || null;
+    const ofSession = method === "DELETE" ? "detach" : "session" in request.headers ? "renew" : "attach";
+    const name = url.startsWith("/sessions/") ? ofSession : url.replace(/.*\//, "");
+    const isFirst = !seen.has(name);
+    seen.add(name);
+    const forward = async () => {
+      const answer = await fetch(service.baseUrl + url, { method, headers, body });
+      return { status: answer.status, body: await answer.text() };
+    };
+    const kill = async () => {
+      child?.kill("SIGKILL");
+      await closed;
+      return undefined;
+    };
+    const reply = await intercept({ name, isFirst, forward, kill });
+    if (reply === undefined) response.destroy();
+    else response.writeHead(reply.status).end(reply.body);
+  }).listen(0, "127.0.0.1");
+  await once(proxy, "listening");
+  onTestFinished(() => {
+    child?.kill("SIGKILL");
+    proxy.close().closeAllConnections();
+  });
+  const env = {
+    PATH: process.env.PATH,
+    CLASSPATH: classPath,
+    CAIRN_URL: `http://127.0.0.1:${(proxy.address() as AddressInfo).port}`,
+    JDBC_URL: `jdbc:postgresql://127.0.0.1:${postgres.env.PGPORT}/postgres?user=postgres`,
+  };
+  const java = spawn("java", [...quickStart, "Shop", ...args.split(" ")], { cwd: folder, env });
+  child = java;
+  const closed = once(java, "close");
+  const [stdout, stderr, [code, signal]] = await Promise.all([text(java.stdout), text(java.stderr), closed]);
+  // Only a failed test shows this.
+  console.log(stdout, stderr);
+  return { exit: code ?? signal, stdout };
+}
+
+const column = async (query: string) => (await postgres.pool.query({ text: query, rowMode: "array" })).rows.flat();
+
+const state = async () => ({
+  orders: await column("select item from orders order by item"),
+  shipments: await column("select item from shipments order by item"),
+  messages: await bodiesOf(c, "orders"),
+  taken: await countsOf(c, "orders").then(({ leased, held }) => leased + held),
+  preparedInPostgres: (await column("select gid from pg_prepared_xacts")).length,
+  preparedInCairn: (await c.recover()).length,
+  unprepared: expectOk(await c.call<{ branches: unknown[] }>("GET", "/dtx?state=active")).branches.length,
+});
+const nothing = {
+  orders: [],
+  shipments: [],
+  messages: [],
+  taken: 0,
+  preparedInPostgres: 0,
+  preparedInCairn: 0,
+  unprepared: 0,
+};
+
+it("commits a row with its message, and rolls the message back with a refused row", async () => {
+  const { exit, stdout } = await shop("order tea tea milk");
+
+  expect(stdout).toMatch(/^ordered tea\nfailed: .*duplicate key.*\nordered milk\n$/s);
+  expect(exit).toBe(1);
+  expect(await state()).toEqual({ ...nothing, orders: ["milk", "tea"], messages: ["tea", "milk"] });
+});
+
+it("rolls both back in its recovery if the manager is killed before its decision", async () => {
+  const killed = await shop("order tea", async ({ name, forward, kill }) => {
+    const reply = await forward();
+    return name === "prepare" ? kill() : reply;
+  });
+  expect(killed.exit).toBe("SIGKILL");
+  expect(await state()).toEqual({ ...nothing, preparedInPostgres: 1, preparedInCairn: 1 });
+
+  expect(await shop("recover")).toEqual({ exit: 0, stdout: "" });
+  expect(await state()).toEqual(nothing);
+});
+
+it.each([
+  { command: "order tea", queued: [], after: { orders: ["tea"], messages: ["tea"] } },
+  { command: "ship", queued: ["tea"], after: { shipments: ["tea"] } },
+])("commits both in its recovery if the manager is killed after its decision to $command", async (row) => {
+  await enqueueBodies(c, "orders", row.queued);
+  const killed = await shop(row.command, ({ name, forward, kill }) => (name === "commit" ? kill() : forward()));
+  expect(killed.exit).toBe("SIGKILL");
+  expect(await state()).toMatchObject({ preparedInCairn: 1 });
+
+  expect(await shop("recover")).toEqual({ exit: 0, stdout: "" });
+  expect(await state()).toEqual({ ...nothing, ...row.after });
+});
+
+it("writes one row for a message whose first lease is lost", async () => {
+  await enqueueBodies(c, "orders", ["tea"]);
+  const late = await shop("ship", async ({ name, forward }) => {
+    const reply = await forward();
+    if (name === "deliveries") await c.endLeases("orders", [JSON.parse(reply.body).deliveries[0].sequence]);
+    return reply;
+  });
+
+  expect(await shop("ship")).toEqual({ exit: 0, stdout: "shipped tea\n" });
+  expect(await state()).toEqual({ ...nothing, shipments: ["tea"] });
+  expect(late).toEqual({ exit: 1, stdout: expect.stringContaining("can't be accepted any more") });
+});
+
+it("repeats each call whose answer is lost, or is a gateway's error, and sends the message once", async () => {
+  const ordered = await shop("order tea", async ({ name, isFirst, forward }) => {
+    const reply = await forward();
+    if (!isFirst) return reply;
+    return name === "prepare" ? { status: 502, body: "<html>Bad Gateway</html>" } : undefined;
+  });
+
+  expect(ordered).toEqual({ exit: 0, stdout: "ordered tea\n" });
+  expect(await state()).toEqual({ ...nothing, orders: ["tea"], messages: ["tea"] });
+});
+
+it("attaches a session again that has ended, and keeps it alive during the work", async () => {
+  const renewals = new EventEmitter();
+  const ordered = await shop("order tea", async ({ name, isFirst, forward }) => {
+    if (name === "start" && isFirst) await c.detach("shop");
+    if (name === "messages") await once(renewals, "200");
+    const reply = await forward();
+    if (name === "renew") renewals.emit(`${reply.status}`);
+    // The shop then renews often, and yet its session does not expire on a busy machine.
+    return name === "attach"
+      ? { ...reply, body: JSON.stringify({ ...JSON.parse(reply.body), timeoutSeconds: 1 }) }
+      : reply;
+  });
+
+  expect(ordered).toEqual({ exit: 0, stdout: "ordered tea\n" });
+  expect(await state()).toEqual({ ...nothing, orders: ["tea"], messages: ["tea"] });
+});
