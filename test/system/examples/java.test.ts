@@ -27,7 +27,8 @@ let folder = "";
 beforeAll(async () => {
   folder = mkdtempSync(join(tmpdir(), "cairn-java-"));
   const flags = [...quickStart.map((flag) => `-J${flag}`), "-cp", `${classPath}`, "-d", "classes"];
-  await promisify(execFile)("javac", [...flags, ...globSync(join(example, "*.java"))], { cwd: folder });
+  const sources = globSync([join(example, "*.java"), join(import.meta.dirname, "*.java")]);
+  await promisify(execFile)("javac", [...flags, ...sources], { cwd: folder });
   await postgres.pool.query(readFileSync(join(example, "tables.sql"), "utf8"));
   expectOk(await c.declare("orders"), 201);
 });
@@ -59,13 +60,15 @@ async function shop(args: string, intercept = (call: Call): Promise<Reply | unde
     const headers = Object.entries(request.headers).flatMap(([name, value]): [string, string][] =>
       /^(content-type|session|xid|idempotency)/.test(name) ? [[name, `${value}`]] : [],
     );
-    const body = (await text(request)) || null;
+    // The shop may end in the middle of a keep-alive.
+    const body = await text(request).catch(() => undefined);
+    if (body === undefined) return;
     const ofSession = method === "DELETE" ? "detach" : "session" in request.headers ? "renew" : "attach";
     const name = url.startsWith("/sessions/") ? ofSession : url.replace(/.*\//, "");
     const isFirst = !seen.has(name);
     seen.add(name);
     const forward = async () => {
-      const answer = await fetch(service.baseUrl + url, { method, headers, body });
+      const answer = await fetch(service.baseUrl + url, { method, headers, body: body || null });
       return { status: answer.status, body: await answer.text() };
     };
     const kill = async () => {
@@ -190,4 +193,26 @@ it("attaches a session again that has ended, and keeps it alive during the work"
 
   expect(ordered).toEqual({ exit: 0, stdout: "ordered tea\n" });
   expect(await state()).toEqual({ ...nothing, orders: ["tea"], messages: ["tea"] });
+});
+
+it("the resource passes on XA's other flags, and throws the codes of Cairn's refusals", async () => {
+  expectOk(await c.prepare("9.ff.", { enqueue: [{ queue: "orders", messages: [{ body: "never" }] }] }));
+  expectOk(await c.call("POST", "/dtx/9.ff./heuristic", { body: { outcome: "rollback" } }));
+  const env = { PATH: process.env.PATH, CLASSPATH: classPath, CAIRN_URL: service.baseUrl };
+
+  const { stdout } = await promisify(execFile)("java", [...quickStart, "Verbs"], { cwd: folder, env });
+
+  const XA = { OK: 0, HEURRB: 6, RBROLLBACK: 100, NOTA: -4, INVAL: -5, DUPID: -8, OUTSIDE: -9 };
+  expect(stdout.trimEnd().split("\n")).toEqual([
+    `suspend, resume, join and one phase: ${XA.OK}`,
+    `a send outside a transaction: ${XA.OUTSIDE}`,
+    `a second start: ${XA.DUPID}`,
+    `a send to a missing queue: ${XA.NOTA}`,
+    `the end after it: ${XA.RBROLLBACK}`,
+    `the end of an unknown branch: ${XA.NOTA}`,
+    `a negative format id: ${XA.INVAL}`,
+    `a commit after an operator's rollback: ${XA.HEURRB}`,
+    `forget: ${XA.OK}`,
+  ]);
+  expect(await state()).toEqual({ ...nothing, messages: Array(3).fill('"thé"') });
 });
