@@ -115,7 +115,14 @@ export type Completions = {
 
 export type Counter = string;
 
-export type Deliveries = { readonly deliveries: readonly Delivery[] };
+export type Deliveries = {
+  readonly deliveries: readonly Delivery[];
+  readonly outcomes?: readonly {
+    readonly deliveryId: string;
+    readonly status: "accepted" | "lease-lost" | "locked" | "not-found";
+    readonly completed: true;
+  }[];
+};
 
 export type Delivery = {
   readonly deliveryId?: string;

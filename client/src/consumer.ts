@@ -135,6 +135,7 @@ export class Consumer implements AsyncDisposable {
    */
   async stop(options?: DeadlineOptions): Promise<void> {
     this.#stopping.abort();
+    this.#onIdleSlot();
     if (await endsWithin(deadlineOf("stop()", options), this.done)) return;
     this.#abandoning ??= endsWithin(RELEASE_MS, this.#handling.abandon());
     await this.#abandoning;
@@ -154,6 +155,7 @@ export class Consumer implements AsyncDisposable {
     try {
       while (!signal.aborted) {
         if (this.#working.size >= concurrency) {
+          this.#leases.refills.allow(signal);
           await new Promise<void>((resolve) => {
             this.#onIdleSlot = resolve;
           });
@@ -164,6 +166,7 @@ export class Consumer implements AsyncDisposable {
         } else await this.#fill(concurrency - this.#working.size);
       }
     } finally {
+      await this.#leases.releaseUncounted(await this.#leases.refills.take(0, async () => [])).catch(this.#report);
       await Promise.all(this.#working);
       await this.#abandoning;
     }

@@ -6,6 +6,7 @@ import { decodeBody, validate } from "./encoding.ts";
 import { CairnError, isUnavailable, messageOf, orOnOlderService, Reject } from "./errors.ts";
 import { MESSAGES_PER_CALL, PER_GROUP_MAX, REASON_LENGTH } from "./limits.ts";
 import { LONGEST_BACK_OFF_SECONDS, type Message, type Redelivery, timerIn } from "./message.ts";
+import { Refills } from "./refills.ts";
 import { nextTurn, pause } from "./waiting.ts";
 
 /** A message that is leased to this process. */
@@ -31,6 +32,7 @@ const WITHOUT_RUNS_MS = 300_000;
 
 /** The leased messages of one consumer. Renews them together while they are handled, and accepts them together. */
 export class Leases<T = unknown> {
+  readonly refills = new Refills<Leased>();
   readonly #connection: Pick<Connection, "call">;
   readonly #queue: string;
   readonly #leaseSeconds: number;
@@ -46,6 +48,8 @@ export class Leases<T = unknown> {
   #activeAtMs = 0;
   #nextAccepts: Promise<void> | undefined;
   #withoutRunsUntilMs = 0;
+  /** The fields of the last acquire. */
+  #request: object = {};
 
   constructor(
     connection: Pick<Connection, "call">,
@@ -78,8 +82,10 @@ export class Leases<T = unknown> {
   ): Promise<readonly Leased[]> {
     const body = { maxMessages: Math.min(most, MESSAGES_PER_CALL), waitSeconds, leaseSeconds: this.#leaseSeconds };
     const options = { waitMs: waitSeconds * 1_000, onRepeat: () => stopping?.throwIfAborted() };
-    const call = (more?: object): Promise<Deliveries> =>
-      this.#call(`/queues/${this.#queue}/deliveries`, { ...options, body: { ...body, ...more } });
+    const call = (more?: object): Promise<Deliveries> => {
+      this.#request = { ...body, ...more };
+      return this.#call(`/queues/${this.#queue}/deliveries`, { ...options, body: this.#request });
+    };
     const acquiring =
       mostOfGroup === 1 || Date.now() < this.#withoutRunsUntilMs
         ? call()
@@ -91,6 +97,10 @@ export class Leases<T = unknown> {
       if (stopping?.aborted !== true) throw error;
       return { deliveries: [] };
     });
+    return this.#hold(deliveries);
+  }
+
+  #hold(deliveries: readonly DeliveryForm[]): readonly Leased[] {
     const confirmedAtMs = Date.now();
     const leased = deliveries.map((form) => ({
       form: form as Leased["form"],
@@ -114,7 +124,8 @@ export class Leases<T = unknown> {
     mostOfGroup = 1,
   ): Promise<readonly Leased[]> {
     try {
-      return await this.acquire(most, waitSeconds, stopping, mostOfGroup);
+      const acquire = (): Promise<readonly Leased[]> => this.acquire(most, waitSeconds, stopping, mostOfGroup);
+      return await this.refills.take(Math.min(most, MESSAGES_PER_CALL), acquire);
     } catch (error) {
       if (!isUnavailable(error)) throw error;
       report(error);
@@ -234,13 +245,26 @@ export class Leases<T = unknown> {
     const onRepeat = (): void => {
       isRepeated = true;
     };
-    const { outcomes } = await this.#settle<Accepted>(leased, "accept", {}, onRepeat);
+    const refill = this.refills.isDue() ? await this.#acceptAndRefill(leased, onRepeat) : undefined;
+    const outcomes = refill?.outcomes ?? (await this.#settle<Accepted>(leased, "accept", {}, onRepeat)).outcomes;
     // If the lease can't have ended, an earlier attempt has removed the message, and its response was lost.
     const leasedSinceMs = Date.now() - 2 * this.#renewEveryMs;
     return outcomes.map(({ status }, i) => {
       const isOurs = isRepeated && (leased[i]?.confirmedAtMs ?? 0) > leasedSinceMs;
       return isOurs && status === "not-found" ? "accepted" : status;
     });
+  }
+
+  /** Only a first attempt. After a failure, the accept is repeated alone, with its own retries and errors. */
+  async #acceptAndRefill(leased: readonly Leased[], onFailure: () => void): Promise<Deliveries | undefined> {
+    const accept = leased.map(({ form }) => form.deliveryId);
+    const body = { ...this.#request, accept, maxMessages: accept.length, waitSeconds: 0 };
+    const call = this.#call<Deliveries>(`/queues/${this.#queue}/deliveries`, { body, repeatForMs: 0 });
+    await this.refills.add(
+      accept.length,
+      call.then(({ deliveries }) => this.#hold(deliveries)),
+    );
+    return call.catch(() => void onFailure());
   }
 
   /** Returns whether a dead-letter queue has taken the message. */

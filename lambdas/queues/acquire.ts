@@ -1,10 +1,18 @@
 import { messageRoutes } from "../../shared/api/routes/messages.ts";
 import { acquire } from "../../shared/broker/queues/acquire.ts";
-import { deliveryResponse } from "../../shared/edge/http/responses/messages.ts";
+import { accept } from "../../shared/broker/queues/settle.ts";
+import { isRefusal } from "../../shared/domain/refusal.ts";
+import { acceptedOutcomes, deliveryResponse } from "../../shared/edge/http/responses/messages.ts";
 import { route } from "../../shared/route.ts";
 
-export const handler = route(
-  messageRoutes["queues/acquire"],
-  (context, { name, session, xid, body }) => acquire(context, { queue: name("queue"), ...body, session, xid }),
-  (delivered) => ({ deliveries: delivered.map(deliveryResponse) }),
-);
+export const handler = route(messageRoutes["queues/acquire"], async (context, { name, session, xid, body }) => {
+  const { accept: deliveries, ...wanted } = body;
+  const settled = deliveries && (await accept(context, { deliveries, session, xid }));
+  if (isRefusal(settled)) return settled;
+  const outcomes = deliveries && settled && acceptedOutcomes(deliveries, settled);
+  const reservedBytes = outcomes && JSON.stringify(outcomes).length;
+  const delivered = await acquire(context, { queue: name("queue"), ...wanted, session, xid, reservedBytes });
+  return isRefusal(delivered)
+    ? delivered
+    : { deliveries: delivered.map(deliveryResponse), ...(outcomes && { outcomes }) };
+});

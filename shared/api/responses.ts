@@ -256,8 +256,6 @@ export const delivery = z.strictObject({
   alone: z.literal(true).optional(),
 });
 
-export const deliveries = z.strictObject({ deliveries: z.array(delivery) });
-
 /** One outcome for each delivery; `done` are the statuses of a valid lease. */
 const settled = <Done extends string>(...done: Done[]) =>
   z.strictObject({
@@ -275,6 +273,11 @@ export const accepted = settled("accepted");
 export const released = settled("released");
 export const rejected = settled("rejected", "kept");
 export const extended = settled("extended");
+
+export const deliveries = z.strictObject({
+  deliveries: z.array(delivery),
+  outcomes: accepted.shape.outcomes.optional(),
+});
 
 const enlisted = { queue: z.string(), messageId: z.string() };
 

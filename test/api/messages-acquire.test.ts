@@ -40,6 +40,25 @@ describe("acquire", () => {
     expect(await take(c, queue, 500)).toEqual([]);
   });
 
+  it("accepts deliveries first, so that the next message of their group is available", async () => {
+    const queue = await newQueue(c);
+    expectOk(
+      await c.enqueue(
+        queue,
+        ["a", "b"].map((body) => ({ body, group: "one" })),
+      ),
+      201,
+    );
+    const accept = idsOf(await take(c, queue));
+    const refill = () => c.call("POST", `/queues/${queue}/deliveries`, { body: { accept } });
+    expect(expectOk(await refill())).toMatchObject({
+      deliveries: [{ body: "b" }],
+      outcomes: [{ deliveryId: accept[0], status: "accepted" }],
+    });
+    expect(expectOk(await refill())).toMatchObject({ deliveries: [], outcomes: [{ status: "not-found" }] });
+    expect(await countsOf(c, queue)).toMatchObject({ available: 0, leased: 1 });
+  });
+
   it("needs no body at all", async () => {
     const queue = await newQueue(c, ["a"]);
     const answer = await c.call<{ deliveries: Delivery[] }>("POST", `/queues/${queue}/deliveries`);

@@ -98,18 +98,19 @@ const withTrace = (properties: Properties, trace: TraceContext | undefined): Pro
   return Buffer.byteLength(JSON.stringify(headers)) > HEADERS_BYTES ? properties : { ...properties, headers };
 };
 
+export const deliveryIds = listOf(
+  parsedText(parseDelivery, "must be a delivery id that an acquire returned"),
+  "delivery ids",
+);
+
 export const acquireBody = z.strictObject({
   maxMessages: integer(1, MESSAGES_PER_CALL).default(1),
   maxPerGroup: integer(1, PER_GROUP_MAX).optional(),
   waitSeconds: integer(0, WAIT_SECONDS_MAX).default(0),
   leaseSeconds: integer(1, LEASE_SECONDS_MAX).optional(),
   settle: z.enum(["explicit", "none"], { error: 'must be "explicit" or "none"' }).default("explicit"),
+  accept: deliveryIds.optional(),
 });
-
-export const deliveryIds = listOf(
-  parsedText(parseDelivery, "must be a delivery id that an acquire returned"),
-  "delivery ids",
-);
 
 const settling = { deliveryIds: ["<deliveryId>"] };
 

@@ -57,11 +57,12 @@ export const messageRoutes = {
       "With `Xid` the session must be actively associated with the branch, as for every call on messages. The lease itself is not part of the transaction: only an accept is.",
       "A message whose lease has run out, and whose next delivery is the last of `maxDeliveries`, is the only one in its response, and has `alone: true`. It may have ended its consumer's process. Handle it while the process handles no other message, so that only the cause is dead-lettered. With `Xid` this holds for every last delivery that is not the first. A response therefore may have fewer than `maxMessages` although more are available.",
       'A response has one message of each group. With `maxPerGroup` it has a run of up to so many, in order, as far as the queue\'s `maxPerGroup` allows. Handle them in that order, and after a failure release the rest with `countDelivery: false`. The group waits until none of them is leased or held. A message that was delivered before is the only one of its group, and so is one with `settle: "none"`.',
+      "With `accept`, the call first accepts these deliveries, as `POST /deliveries/accept` does, and the response has their `outcomes`. That saves a consumer every second call. The two steps are not atomic: if the call fails, the deliveries may have been accepted.",
       "`enqueuedAt` is the time at which the message arrived on this queue: for a branch its commit, for a dead letter or a redriven message the time of the move.",
     ],
     headers: ["Session", "Xid"],
     responses: { 200: ["The deliveries; an empty list if no message is available.", "deliveries"] },
-    problems: ["not-found", "command-invalid", "illegal-state"],
+    problems: ["not-found", "command-invalid", "illegal-state", "resource-limit-exceeded"],
   },
   "queues/leases": {
     call: "GET /queues/{queue}/leases",

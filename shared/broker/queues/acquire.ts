@@ -120,7 +120,7 @@ const leaseAndLoad = async (context: Context, call: Acquire, firstPage: FirstPag
     token: randomBytes(8).toString("base64url"),
     leased: [],
     messagesLeft: maxMessages,
-    bytesLeft: ANSWER_BYTES,
+    bytesLeft: ANSWER_BYTES - (call.reservedBytes ?? 0),
     isFull: false,
     groups: new GroupSet(),
     areGroupsKnown: true,

@@ -45,6 +45,8 @@ export interface Acquire {
   readonly xid: Xid | undefined;
   /** The caller releases messages when their process ends, so a last delivery is alone after a release, too. */
   readonly releasesAfterCrash?: boolean;
+  /** What the response contains beside the messages. */
+  readonly reservedBytes?: number | undefined;
 }
 
 export interface AcquireProgress {

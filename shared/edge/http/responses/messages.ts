@@ -1,5 +1,5 @@
 import type { Body } from "../../../api/description.ts";
-import { type Delivered, deliveryId } from "../../../domain/delivery.ts";
+import { type Delivered, type Delivery, deliveryId } from "../../../domain/delivery.ts";
 import type { Failure } from "../../../domain/failure.ts";
 import type { DeadLetter, Message } from "../../../domain/message.ts";
 import {
@@ -9,6 +9,7 @@ import {
   type Lease,
   type MessageState,
   messageIdOf,
+  type SettleOutcome,
 } from "../../../domain/message-batch.ts";
 import { isoTime } from "./fields.ts";
 
@@ -82,3 +83,14 @@ const repeatedTime = (): typeof isoTime => {
 };
 
 const [enqueueTime, leaseTime] = [repeatedTime(), repeatedTime()];
+
+export const acceptedOutcomes = (
+  deliveries: readonly Delivery[],
+  outcomes: readonly SettleOutcome[],
+): Body<"accepted">["outcomes"] =>
+  deliveries.map((delivery, i) => {
+    const outcome = outcomes[i] ?? "not-found";
+    // Only a reject keeps a message.
+    const status = outcome === "ok" || outcome === "kept" ? "accepted" : outcome;
+    return { deliveryId: deliveryId(delivery), status, completed: true };
+  });
