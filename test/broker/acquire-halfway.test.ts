@@ -49,10 +49,26 @@ const queueOf = async (...bodies: readonly string[]): Promise<Queue> => {
 describe("an acquire that the table throttles halfway", () => {
   it.each(["explicit", "none"] as const)("answers what it has taken so far (settle: %s)", async (settle) => {
     const queue = await queueOf("a", "b", "c");
-    throttleAfter(2, () => true);
-    expect(await acquireAll(queue, settle)).toEqual(["a", "b"]);
+    throttleAfter(1, () => true);
+    expect(await acquireAll(queue, settle)).toEqual(["a"]);
     pass();
-    expect(await acquireAll(queue, settle)).toEqual(["c"]);
+    expect(await acquireAll(queue, settle)).toEqual(["b", "c"]);
+  });
+
+  it("leases single messages side by side, and gives back those behind one that it can't lease", async () => {
+    const queue = await queueOf("a", "b", "c", "d", "e");
+    const allBegun = Promise.withResolvers<void>();
+    let writes = 0;
+    table.around(async (command, send) => {
+      const write = command === "PutItem" ? ++writes : 0;
+      if (write === 5) allBegun.resolve();
+      if (write > 1) await allBegun.promise;
+      if (write === 3) throw new Unavailable("too fast");
+      return send();
+    });
+    expect(await acquireAll(queue)).toEqual(["a", "b"]);
+    pass();
+    expect(await acquireAll(queue)).toEqual(["c", "d", "e"]);
   });
 
   it("fails when it has taken nothing", async () => {

@@ -376,7 +376,7 @@ export const loadLeased = async (
     );
 };
 
-const undoLeases = async (context: Context, leased: readonly LeasedMessages[]): Promise<void> => {
+export const undoLeases = async (context: Context, leased: readonly LeasedMessages[]): Promise<void> => {
   const deliveries = leased.flatMap(({ batch, indexes, lease }) =>
     lease === undefined ? [] : indexes.map((index) => ({ batch: batch.key, index, token: lease.token })),
   );

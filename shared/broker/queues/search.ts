@@ -18,6 +18,7 @@ import {
   refreshPickList,
   takePicks,
 } from "./pick-list.ts";
+import { leadingSingles, leaseSingles } from "./singles.ts";
 
 /** The first query reads few batches; later queries read more, up to this many. */
 const MAX_BATCHES = 100;
@@ -129,7 +130,10 @@ const leaseListed = async (
     const wanted = progress.leased.length === 0 ? Math.ceil(messagesLeft / runLength(progress)) : messagesLeft;
     const { picks, isLast } = await takePicks(context, usedList, wanted);
     const byBatch = Map.groupBy(picks, ({ batch }) => batch);
-    for (const batch of await readListed(context, partition, [...byBatch.keys()])) {
+    const listed = await readListed(context, partition, [...byBatch.keys()]);
+    const singles = leadingSingles(context, progress, listed);
+    await leaseSingles(context, progress, singles, counter);
+    for (const batch of listed.slice(singles.length)) {
       const only = byBatch.get(batch.key.position)?.map(({ index }) => index) ?? [];
       const reserved = picks.filter((pick) => pick.batch > batch.key.position).length;
       await leaseFromBatch(context, progress, batch, counter, { only, reserved });
@@ -184,14 +188,21 @@ const leaseInOrder = async (
   let { batches, next }: BatchPage = "batches" in start ? start : await reader.read(from, limit);
   let passed = 0;
   for (;;) {
+    let doneUntil = 0;
     for (const [i, batch] of batches.entries()) {
+      if (i < doneUntil) continue;
       const { messagesLeft } = progress;
+      // The first lease is made alone: if other consumers want the same messages, only one write fails.
+      const singles = progress.leased.length > 0 ? leadingSingles(context, progress, batches.slice(i)) : [];
+      doneUntil = i + Math.max(singles.length, 1);
       const mustWait = batch.group !== undefined && earlierGroups?.has(batch.group) === true;
       const isFirst =
-        mustWait || (await leaseFromBatch(context, progress, batch, counter, mayShare ? { attempts: 1 } : {}));
+        singles.length > 0
+          ? await leaseSingles(context, progress, singles, counter)
+          : mustWait || (await leaseFromBatch(context, progress, batch, counter, mayShare ? { attempts: 1 } : {}));
       if (isDone(progress)) return "end";
       passed = progress.messagesLeft < messagesLeft ? 0 : passed + 1;
-      const hasMore = i + 1 < batches.length || batch.states.length > 1;
+      const hasMore = doneUntil < batches.length || batch.states.length > 1;
       if (mayShare && (passed >= MANY_PASSED || (!isFirst && hasMore))) return "crowded";
     }
     if (next === undefined) return "end";
