@@ -93,12 +93,13 @@ export const encodeRanges = (indexes: readonly number[]): string => {
   return ranges.map(([first, last]) => (first === last ? String(first) : `${first}-${last}`)).join(",");
 };
 
-export const decodeRanges = (packed: string): readonly number[] =>
-  packed === ""
-    ? []
-    : packed.split(",").flatMap((part) => {
-        const match = /^(\d+)(?:-(\d+))?$/.exec(part);
-        if (match === null) throw new Error(`"${part}" is not an index or a range`);
-        const first = Number(match[1]);
-        return Array.from({ length: Number(match[2] ?? first) - first + 1 }, (_, i) => first + i);
-      });
+export const decodeRanges = (packed: string): readonly number[] => {
+  const indexes: number[] = [];
+  for (const part of packed === "" ? [] : packed.split(",")) {
+    const match = /^(\d+)(?:-(\d+))?$/.exec(part);
+    if (match === null) throw new Error(`"${part}" is not an index or a range`);
+    const last = Number(match[2] ?? match[1]);
+    for (let index = Number(match[1]); index <= last; index++) indexes.push(index);
+  }
+  return indexes;
+};

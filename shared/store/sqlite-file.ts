@@ -38,6 +38,8 @@ export class SqliteFile {
     this.connection = new sqlite.DatabaseSync(path, { timeout: BUSY_MS });
     // FULL makes a commit wait until the data is on the disk. macOS needs `fullfsync` for that.
     this.connection.exec("PRAGMA journal_mode = WAL; PRAGMA synchronous = FULL; PRAGMA fullfsync = ON;");
+    // Most writes change the same few pages, which a checkpoint copies only once. With 4,000 pages, the log has 16 MB.
+    this.connection.exec("PRAGMA wal_autocheckpoint = 4000");
   }
 
   /**
