@@ -1,12 +1,15 @@
 import { messageRoutes } from "../../shared/api/routes/messages.ts";
 import { acquire } from "../../shared/broker/queues/acquire.ts";
 import { accept } from "../../shared/broker/queues/settle.ts";
-import { isRefusal } from "../../shared/domain/refusal.ts";
+import { isRefusal, refuse } from "../../shared/domain/refusal.ts";
 import { acceptedOutcomes, deliveryResponse } from "../../shared/edge/http/responses/messages.ts";
 import { route } from "../../shared/route.ts";
 
 export const handler = route(messageRoutes["queues/acquire"], async (context, { name, session, xid, body }) => {
   const { accept: deliveries, ...wanted } = body;
+  if (deliveries !== undefined && xid !== undefined) {
+    return refuse("command-invalid", "an acquire can't accept in a branch: call POST /deliveries/accept with the Xid");
+  }
   const settled = deliveries && (await accept(context, { deliveries, session, xid }));
   if (isRefusal(settled)) return settled;
   const outcomes = deliveries && settled && acceptedOutcomes(deliveries, settled);

@@ -57,6 +57,8 @@ describe("acquire", () => {
     });
     expect(expectOk(await refill())).toMatchObject({ deliveries: [], outcomes: [{ status: "not-found" }] });
     expect(await countsOf(c, queue)).toMatchObject({ available: 0, leased: 1 });
+    const inBranch = { body: { accept }, headers: { xid: newXid() } };
+    expectRefused(await c.call("POST", `/queues/${queue}/deliveries`, inBranch), "command-invalid");
   });
 
   it("needs no body at all", async () => {

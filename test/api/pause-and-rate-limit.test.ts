@@ -46,6 +46,22 @@ describe("on one machine", () => {
     expect((await take(c, "mails", 9)).map(({ deliveryCount }) => deliveryCount)).toEqual([1, 1, 1, 1, 1]);
   });
 
+  test("each message of a run uses a permit", async () => {
+    const { c, mails } = await started();
+    await mails.create({ maxPerGroup: 10, ...perDay(5) });
+    await mails.sendAll([..."abc"].map((body) => ({ body, group: "one" })));
+    await mails.sendAll([..."defg"].map((body) => ({ body, group: "two" })));
+    await mails.send("h");
+    const receive = async (maxMessages: number) => {
+      const body = { maxMessages, maxPerGroup: 10 };
+      return expectOk(await c.call<{ deliveries: unknown[] }>("POST", "/queues/mails/deliveries", { body })).deliveries;
+    };
+
+    expect(await receive(3)).toHaveLength(3);
+    expect(await receive(10)).toHaveLength(2);
+    expect(await receive(10)).toEqual([]);
+  });
+
   test("a resume wakes a waiting receive", async () => {
     const { c, mails } = await started();
     await mails.create({ paused: true });

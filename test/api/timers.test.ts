@@ -37,6 +37,17 @@ const recordsOf = async (queue: string) =>
 const keysOf = async (t: ReturnType<typeof timersOn>) => expectOk(await t.list()).timers.map(({ key }) => key);
 
 describe("a timer", () => {
+  it("fires into the lane of its priority, or with a group into the default lane", async () => {
+    const t = await newTimers({ priorities: 3 });
+    const messages = [{ priority: 0 }, { priority: 9, group: "g" }, { priority: 9 }];
+    for (const [i, fields] of messages.entries()) {
+      expectOk(await t.set(`k${i}`, { message: { body: `${i}`, ...fields }, inSeconds: 1 }));
+    }
+    await pass(60);
+
+    expect((await take(c, t.queue, 10)).map(({ body }) => body)).toEqual(["2", "1", "0"]);
+  });
+
   it("is not on its queue until it is due, and then enqueues its message once, with its key and time", async () => {
     const t = await newTimers();
     const message = { body: "AAEC", bodyEncoding: "base64", group: "g", headers: { own: 1 }, messageId: "m" };

@@ -25,7 +25,7 @@ import { loadMessages } from "../core/payloads.ts";
 import type { SettleCounter } from "../core/write-batch.ts";
 import { refreshBatches } from "../transactions/resolve.ts";
 import type { Allowance } from "./allowance.ts";
-import { claimGroup, type FreeGroup, firstOfGroup, inspectGroup } from "./groups.ts";
+import { type Claim, claimGroup, type FreeGroup, firstOfGroup, inspectGroup } from "./groups.ts";
 import type { GroupSet } from "./listed-groups.ts";
 import type { RunFinder } from "./runs.ts";
 import type { Selected } from "./select-messages.ts";
@@ -204,7 +204,14 @@ const withRun = async (
   if (group === undefined || first === undefined || room.messages < 2 || messages !== undefined) return found;
   // The transaction changes other messages already, which may be those of the run.
   if (group.abandoned.length + expired.settled.length > 0) return found;
-  const { indexes, later } = await progress.runs.find(context, progress.queue, batch, first, room);
+  const find = (most: number): Promise<Claim> =>
+    progress.runs.find(context, progress.queue, batch, first, { ...room, messages: most });
+  const whole = await find(room.messages);
+  const length = [whole, ...whole.later].reduce((sum, { indexes }) => sum + indexes.length, 0);
+  const permitted = await progress.allowance.permit(leasedCount(progress), length);
+  // The permit of the first message was for a window that has just ended.
+  if (permitted === 0) return { ...found, claimable: [], isFull: true };
+  const { indexes, later } = permitted < length ? await find(permitted) : whole;
   return { ...found, claimable: indexes, later };
 };
 
