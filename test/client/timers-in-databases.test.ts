@@ -77,7 +77,7 @@ describe.each(["PostgreSQL", "the outbox", "DynamoDB"])("with %s", (kind) => {
   it.each([
     ["its prepare", "rolls back", /\/prepare$/, unpaid],
     ["the database's commit", "commits", undefined, paid],
-  ])("when a process is cut off after %s, the recovery of another %s", async (_, __, lostAnswer, expected) => {
+  ])("when a process is interrupted after %s, the recovery of another %s", async (_, __, lostAnswer, expected) => {
     const { queue, db, open, pay, state } = await ordered();
     const end = intercept(({ path, pass }) =>
       lostAnswer?.test(path) ? pass().then(down) : /(commit|rollback)$/.test(path) && down(),
