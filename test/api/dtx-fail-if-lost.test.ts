@@ -35,11 +35,11 @@ it.each([
   ["lease-lost", async () => {}],
   ["not-found", ({ c, queue }: Scene) => consume(c, queue)],
   ["locked", async ({ c, queue }: Scene) => consume(await begin(await newSession(c), newXid()), queue)],
-])("a delivery that is %s fails the branch", async (message, meanwhile) => {
+])("a delivery that is %s fails the branch", async (message, takeOver) => {
   const scene = await leasedForBranch();
   const { s, xid, work, ids } = scene;
   service.wait(6_000);
-  await meanwhile(scene);
+  await takeOver(scene);
 
   const { problem } = await work.accept(ids, { failIfLost });
 
