@@ -70,8 +70,8 @@ export class Stage {
   }
 
   /** The queue in a new process. */
-  openQueue(): Queue<Order> {
-    return new Cairn({ url }).queue<Order>(QUEUE);
+  openQueue(name = QUEUE): Queue<Order> {
+    return new Cairn({ url }).queue<Order>(name);
   }
 
   /** The database in a new process. */

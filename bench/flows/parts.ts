@@ -8,6 +8,8 @@ import { type Order, type Part, QUEUE, type Stage } from "./flow.ts";
 
 const PER_SEND = 100;
 
+const RECEIPTS = "receipts";
+
 /** Declares the queue again. */
 export const declared =
   (settings: SomeSettings): Part =>
@@ -77,6 +79,19 @@ export const consumers = (processes: number): Part =>
   each(processes, async (stage) => {
     (await stage.openDb()).consume<Order>(QUEUE, (message, tx) => stage.handle([message], tx));
   });
+
+/** As in the README's first example, each transaction also sends a message. It stays on its queue. */
+export const forwardingConsumers =
+  (processes: number): Part =>
+  async (stage) => {
+    await stage.openQueue(RECEIPTS).create();
+    for (let i = 0; i < processes; i++) {
+      (await stage.openDb()).consume<Order>(QUEUE, (message, tx) => {
+        stage.handle([message], tx);
+        return tx.send(RECEIPTS, message.body);
+      });
+    }
+  };
 
 export const batchConsumers = (processes: number, batchSize: number): Part =>
   each(processes, async (stage) => {
