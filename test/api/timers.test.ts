@@ -22,7 +22,7 @@ beforeAll(async () => {
   c = one.client;
 });
 
-const newTimers = async (settings: QueueSettings = {}) => {
+const newTimers = async (settings: QueueSettings & { priorities?: number } = {}) => {
   const queue = await newQueue(c, [], settings);
   return { queue, ...timersOn(c, queue) };
 };
