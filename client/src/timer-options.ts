@@ -40,10 +40,16 @@ const OPTIONS: readonly string[] = [
   "priority",
 ] satisfies (keyof ScheduleOptions)[];
 
-const OF_SENDS = new Map([
+/** For the options of a send, and for the names that other queues use. */
+const ADVICE = new Map([
   ["delaySeconds", "use inSeconds"],
   ["deduplicationId", "leave it out, because a key has only one timer"],
   ["deliveryMode", "leave it out, because a timer is always stored"],
+  ["delay", "use inSeconds"],
+  ["startAfter", "use at or inSeconds"],
+  ["pattern", "use cron"],
+  ["repeat", "use cron"],
+  ["tz", "use timeZone"],
 ]);
 
 /** Throws a `TypeError` for wrong options. Only the service checks a cron expression, its zone, and whether a date exists. */
@@ -78,7 +84,7 @@ const checkNames = (options: ScheduleOptions): void => {
   for (const [name, value] of Object.entries(options)) {
     if (value === undefined || OPTIONS.includes(name)) continue;
     const meant = nearest(name, OPTIONS);
-    const advice = OF_SENDS.get(name) ?? (meant ? `did you mean ${meant}?` : `its options are ${OPTIONS.join(", ")}`);
+    const advice = ADVICE.get(name) ?? (meant ? `did you mean ${meant}?` : `its options are ${OPTIONS.join(", ")}`);
     throw new TypeError(`a timer has no option ${inspect(name)}: ${advice}`);
   }
   const given = WHEN.filter((name) => options[name] !== undefined);

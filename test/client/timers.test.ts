@@ -135,6 +135,7 @@ it("wrong options and keys are refused with their cause, and change nothing", as
     [{ cron: "0 3 * * *", timezone: "UTC" }, "did you mean timeZone?"],
     [{ inSeconds: 1, timeZone: "UTC" }, "timeZone applies only to cron"],
     [{ delaySeconds: 1 }, "use inSeconds"],
+    [{ pattern: "0 3 * * *" }, "use cron"],
     [{ inSeconds: 1, priority: 10 }, /priority must be .*9/],
     [{ cron: "0 3 * *" }, "cron must have five fields"],
     [{ cron: "0 0 30 2 *" }, "cron never occurs"],
