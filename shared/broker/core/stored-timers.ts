@@ -43,6 +43,7 @@ export const deleteTimersOf = async (context: Context, queue: QueueRef): Promise
         if (state === undefined) return [[remove(keyOf(item))]];
         return state.hold === undefined ? [writeTimer(state, undefined)] : [];
       });
+      if (deletions.length === 0) continue;
       if (context.now() >= context.stopAtMs || !(await writeTimers(context, deletions))) return false;
     }
   }
