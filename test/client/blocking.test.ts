@@ -45,7 +45,10 @@ describe("a handler that blocks the thread", () => {
   it("doesn't keep those that end together from sharing an accept", async () => {
     const { queue, quick } = await newShop();
     const sizes: number[] = [];
-    intercept(({ path, body }) => void (path.endsWith("/accept") && sizes.push(JSON.parse(body).deliveryIds.length)));
+    intercept(({ body }) => {
+      const { accept, deliveryIds = accept } = JSON.parse(body || "{}");
+      if (deliveryIds !== undefined) sizes.push(deliveryIds.length);
+    });
     await queue.sendAll(numbers(10));
     await using _ = queue.consume(() => {}, { ...quick, concurrency: 10 });
 
@@ -123,12 +126,13 @@ describe("an answer with the status 500", () => {
   const failOnce = (...verbs: string[]) => {
     const left = new Set(verbs);
     const failed = async () => Response.json({ code: "internal-error", detail: "a bug" }, { status: 500 });
-    intercept(({ path }) => left.delete(path.split("/").at(-1) ?? "") && failed());
+    const verbOf = (path: string, body = "") => (body.includes('"accept":') ? "refill" : path.split("/").at(-1));
+    intercept(({ path, body }) => left.delete(verbOf(path, body) ?? "") && failed());
   };
 
   it("ends no consumer, and costs no delivery", async () => {
     const { queue, quick, errors } = await newShop({ maxDeliveries: 2 });
-    failOnce("deliveries", "release", "accept");
+    failOnce("deliveries", "release", "refill", "accept");
     await queue.send("a");
     const handler = vi.fn().mockRejectedValueOnce(new Error("no milk"));
     await using _ = queue.consume(handler, { ...quick, leaseSeconds: 600 });

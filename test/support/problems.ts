@@ -45,7 +45,7 @@ export const problemTable = {
   "no-route": { httpStatuses: [422] },
   "too-many-requests": { httpStatuses: [429], xa: "XAER_RMFAIL" },
   unavailable: { httpStatuses: [503], amqp: 541, xa: "XAER_RMFAIL" },
-  "internal-error": { httpStatuses: [500], amqp: 541, xa: "XAER_RMFAIL" },
+  "internal-error": { httpStatuses: [500], amqp: 541, xa: "XAER_RMFAIL", otherXa: ["XAER_RMERR"] },
   // Only on one machine: what HTTP itself has for a path that is there under another method.
   "method-not-allowed": { httpStatuses: [405] },
 } as const satisfies Record<string, ProblemRow>;
