@@ -1,6 +1,7 @@
 /** Runs a load with one replica. Afterwards the replica must have the primary's records and the same change counter. */
 import { expect, it } from "vitest";
 import { pagesOf } from "../../../shared/broker/cluster/apply-changes.ts";
+import { raiseLevel } from "../../../shared/broker/core/level.ts";
 import type { Item } from "../../../shared/records/write.ts";
 import type { DynamoStore } from "../../../shared/store/dynamodb.ts";
 import { declareAll } from "../../simulation/history/broker.ts";
@@ -24,6 +25,8 @@ it("after a load, a replica has the primary's records and has counted its change
   const { primary, replicas, join, status } = await cluster(1);
   const [replica] = replicas;
   if (replica === undefined) throw new Error("there is no replica");
+  // Some queues of the load deliver runs.
+  await raiseLevel({ store: primary, now: Date.now });
   const feed = new WildFeed(replica, new Chance(seed));
   feed.start();
   await join(replica, 60);
