@@ -9,11 +9,11 @@ import { declared, messageOf, put } from "../../support/messages.ts";
 import { MemoryStore } from "../replicas/memory-store.ts";
 import { callOn, halvesOf } from "./half.ts";
 
-const nobody = { session: undefined, xid: undefined };
+const outsideSession = { session: undefined, xid: undefined };
 
 const takeRun = async (call: Context, queue: string) => {
   const wanted = { maxMessages: 10, maxPerGroup: 10, waitSeconds: 0, leaseSeconds: 3_600 };
-  const delivered = await acquire(call, { queue, ...wanted, settle: "explicit", ...nobody });
+  const delivered = await acquire(call, { queue, ...wanted, settle: "explicit", ...outsideSession });
   return isRefusal(delivered) ? expect.unreachable(delivered.detail) : delivered;
 };
 
@@ -35,7 +35,7 @@ it("a backup that has only a part of a run's lease gives each message once, in o
       const delivered = await takeRun(later, queue.name);
       got.push(...delivered.map(({ message }) => String(Buffer.from(message.body))));
       const deliveries = delivered.map(({ batch, index, lease }) => ({ batch, index, token: lease?.token ?? "" }));
-      await accept(later, { deliveries, ...nobody });
+      await accept(later, { deliveries, ...outsideSession });
     }
     expect(got, changes.join()).toEqual(bodies);
   }
