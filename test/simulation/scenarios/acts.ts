@@ -84,6 +84,10 @@ export const acquire = (queue: string, maxMessages = 1, settle: "explicit" | "no
     return answer;
   });
 export const accept: Act = call("POST /deliveries/accept", (c, { ids }) => c.accept(ids));
+export const acceptAndAcquire = (queue: string, maxMessages: number): Act =>
+  call("POST /queues/{queue}/deliveries", (c, { ids }) =>
+    c.call("POST", `/queues/${queue}/deliveries`, { body: { accept: ids, maxMessages } }),
+  );
 export const acceptOrFail: Act = call("POST /deliveries/accept", (c, { ids }) => c.accept(ids, { failIfLost: true }));
 export const release: Act = call("POST /deliveries/release", (c, { ids }) => c.release(ids));
 export const releaseLater: Act = call("POST /deliveries/release", (c, { ids }) => c.release(ids, { delaySeconds: 55 }));

@@ -4,6 +4,7 @@ import { MANY_PASSED } from "../../../../shared/domain/pick-list.ts";
 import type { QueueSettings } from "../../../support/shapes.ts";
 import {
   accept,
+  acceptAndAcquire,
   acceptOrFail,
   acquire,
   attach,
@@ -19,6 +20,7 @@ import {
   start,
   wait,
 } from "../acts.ts";
+import type { Tolerance } from "../judge.ts";
 import { type Act, type Acts, faults, type Options, orders, type Scenario } from "../scenario.ts";
 import { branch, branchAlone, consumed, dead, having, large, leased, messages, queue, sharedList } from "../scenes.ts";
 import { Y } from "../state.ts";
@@ -32,11 +34,26 @@ const fourLarge = (settings?: QueueSettings): Acts => queue("q", [2, 2], setting
 const expiring = { messageTtlSeconds: 10 };
 const retained = { retentionSeconds: 3600 };
 const three = queue("q", [2, 1, 1]);
+const singles = queue("q", [1, 1, 1, 1]);
 const sharing: Options = { tolerates: [shared] };
+
+const twoSteps: Tolerance = {
+  because:
+    "the acquire is a step after the accept, so its leases may outlast a freeze: q01 is gone, and the others are kept",
+  allows: ({ queues, messages = [] }) => {
+    const names: string[] = JSON.stringify(messages).match(/\bq\d\d\b/g) ?? [];
+    // A single list is that of a browse, which leaves out leased messages.
+    const isWhole = messages.length === 1 ? !names.includes("q01") : names.toSorted().join() === "q02,q03,q04";
+    return isWhole && /(1 available, 2|2 available, 1) leased, 0 held/.test(JSON.stringify(queues));
+  },
+};
 
 const acquires: readonly Scenario[] = [
   each("one", four, acquire("q")),
   each("two batches", fourLarge(), acquire("q", 4)),
+  each("single messages, side by side", singles, acquire("q", 4)),
+  faults("with an accept", [four, leased("q")], acceptAndAcquire("q", 2), { tolerates: [byMessage, twoSteps] }),
+  orders("acquire / acquire, of single messages", singles, [acquire("q", 3), acquire("q", 3)], sharing),
   each("removing one message of a batch", four, acquire("q", 1, "none")),
   each("removing two batches", fourLarge(), acquire("q", 4, "none")),
   each("from a queue whose messages have expired", [queue("q", [2, 2], expiring), wait(11)], acquire("q", 4)),
