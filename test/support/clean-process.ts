@@ -1,6 +1,8 @@
 /** Test files share a process: each must leave it as it found it. */
 import fc from "fast-check";
 import { afterAll, vi } from "vitest";
+// A module that imports `setTimeout` keeps the one that it found, so the virtual one must be there before any is loaded.
+import "../simulation/scheduler/virtual.ts";
 
 // A rare failure would refuse someone else's change. Another SEED tests other values.
 fc.configureGlobal({ seed: Number(process.env.SEED ?? 1) });
