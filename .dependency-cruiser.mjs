@@ -98,7 +98,7 @@ const matrix = {
     "^console/(build|settings)\\.ts$",
     "^shared/((broker|edge)/push/|(broker/(core/level|timers/job)|domain/(name|push))\\.ts$)",
     // What the checks of tokens and `/metrics` need.
-    "^shared/(domain/refusal|broker/(async/open-commands|queues/backlogs|transactions/list))\\.ts$",
+    "^shared/(domain/refusal|broker/(async/open-commands|queues/inspect/backlogs|transactions/list))\\.ts$",
     "^shared/(version|domain/queue|records/write|store/(requests|sqlite|sqlite-file|sqlite-room|stream)|transport/(port|sqlite)|edge/http/(parsing|problem)|edge/sqs/(errors|request|response))\\.ts$",
     anyPackage,
     anyNodeModule,
@@ -158,14 +158,15 @@ const programLayers = programs.slice(0, -1).map((folder, i) => ({
 const client = {
   http: [],
   sending: [],
-  consuming: ["http", "sending", "queues", "coordinator"],
-  queues: ["http", "sending", "consuming"],
-  coordinator: ["http", "sending", "queues", "consuming"],
+  coordinator: ["http", "sending"],
+  consuming: ["http", "sending", "coordinator"],
+  queues: ["http", "sending", "coordinator", "consuming"],
+  db: ["http", "sending", "coordinator", "consuming", "queues"],
   outbox: ["coordinator"],
-  "databases/sql": ["consuming", "coordinator", "outbox"],
-  "databases/postgres": ["http", "consuming", "coordinator", "outbox", "databases/sql"],
-  "databases/mysql": ["http", "consuming", "coordinator", "outbox", "databases/sql"],
-  "databases/dynamodb": ["consuming", "coordinator"],
+  "databases/sql": ["db", "queues", "consuming", "coordinator", "outbox"],
+  "databases/postgres": ["db", "queues", "http", "consuming", "coordinator", "outbox", "databases/sql"],
+  "databases/mysql": ["db", "queues", "http", "consuming", "coordinator", "outbox", "databases/sql"],
+  "databases/dynamodb": ["db", "queues", "consuming", "coordinator"],
 };
 
 const clientLayers = Object.entries(client).map(([folder, allowed]) => ({
@@ -227,7 +228,7 @@ export default {
       name: "no-circular",
       comment: "Modules that need each other can only be read together. In these folders, circles of types count too.",
       severity: "error",
-      from: { path: "^(shared|lambdas|cdk|local|cli|scripts|bench)/" },
+      from: { path: "^(shared|lambdas|cdk|local|cli|scripts|bench|client)/" },
       to: { circular: true },
     },
     {

@@ -5,19 +5,19 @@ import { version } from "../shared/version.ts";
 import { addBackupCommands } from "./backup/command.ts";
 import { CairnCommand } from "./command.ts";
 import { addConsoleCommand } from "./console/command.ts";
-import { addExchangeCommands } from "./everyday/exchanges.ts";
-import { addQueueCommands } from "./everyday/queues.ts";
-import { addReceiveCommand } from "./everyday/receive.ts";
-import { addSendCommands } from "./everyday/send.ts";
-import { addTimerCommands } from "./everyday/timers.ts";
+import { addExchangeCommands } from "./exchange/command.ts";
 import { Failure } from "./failure.ts";
+import { addReceiveCommand } from "./messages/receive.ts";
+import { addSendCommands } from "./messages/send.ts";
+import { addOperatorCommands } from "./operator-commands.ts";
 import { printable } from "./output.ts";
 import { addProxyCommand } from "./proxy/command.ts";
+import { addQueueCommands } from "./queues/create-change-delete.ts";
 import { addRelayCommand } from "./relay/command.ts";
 import { withoutPasswords } from "./relay/database-url.ts";
-import { addOperatorCommands } from "./service/command.ts";
 import { addStartCommand } from "./start.ts";
 import { addStoreCommands } from "./store/command.ts";
+import { addTimerCommands } from "./timer/command.ts";
 import { addVerifyCommand } from "./verify/command.ts";
 
 const program = new CairnCommand("cairn")

@@ -1,8 +1,8 @@
 /** One client with many handlers: it asks for more messages while it still works on others. */
 
+import { newGtrid } from "../../client/src/coordinator/branch.ts";
 import { SharedCalls } from "../../client/src/coordinator/shared-calls.ts";
 import type { Connection } from "../../client/src/http/connection.ts";
-import { newGtrid } from "../../client/src/transaction.ts";
 import { type Client, client, type Delivery } from "../support/client.ts";
 import { bodies, newXid } from "../support/material.ts";
 import type { AwsService } from "./aws-service.ts";

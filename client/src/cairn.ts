@@ -1,7 +1,8 @@
+import { bodyOf, callBranch, isEmpty, markEnded, newGtrid } from "./coordinator/branch.ts";
 import { Connection, type ConnectionOptions } from "./http/connection.ts";
+import { Collector, type Outgoing } from "./queues/collector.ts";
 import { Exchange } from "./queues/exchange.ts";
 import { Queue, type QueueOptions } from "./queues/queue.ts";
-import { bodyOf, Collector, callBranch, isEmpty, markEnded, newGtrid, type Outgoing } from "./transaction.ts";
 import { warnOfUnknownOptions } from "./unknown-options.ts";
 
 /**

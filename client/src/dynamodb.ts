@@ -2,18 +2,18 @@ import type { Cairn } from "./cairn.ts";
 import { Background } from "./coordinator/background.ts";
 import { Coordinator } from "./coordinator/coordinator.ts";
 import { recoverBranches } from "./coordinator/recovery.ts";
-import { DatabaseTransactions, type Driver } from "./coordinator/transactions.ts";
 import { DynamoRecords } from "./databases/dynamodb/commit-records.ts";
 import type { DynamoClient } from "./databases/dynamodb/inputs.ts";
 import { openSdk } from "./databases/dynamodb/sdk.ts";
 import { openTable, type TableOptions } from "./databases/dynamodb/table.ts";
 import { type DynamoTransaction, runTransaction } from "./databases/dynamodb/user-transaction.ts";
+import { DatabaseTransactions, type Driver } from "./db/transactions.ts";
 import { warnOfUnknownOptions } from "./unknown-options.ts";
 
-export type { BatchHandlerOptions, HandlerOptions, PushHandler } from "./consuming/pushed.ts";
 export { TransactionAbortedError } from "./coordinator/aborted.ts";
 export { OutcomeUnknownError } from "./coordinator/outcome-unknown.ts";
-export type { TransactionOptions } from "./coordinator/transactions.ts";
+export type { BatchHandlerOptions, HandlerOptions, PushHandler } from "./db/pushed.ts";
+export type { TransactionOptions } from "./db/transactions.ts";
 export type { DynamoTransaction };
 
 export interface DynamoOptions extends TableOptions {

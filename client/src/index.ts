@@ -5,6 +5,7 @@ export { CairnError, HandlerTimeoutError, Reject, RetryLater } from "./errors.ts
 export type { AwsCredentials, ConnectionOptions } from "./http/connection.ts";
 export type { Message, SendOptions } from "./message.ts";
 export type { Backlog, ListedMessage, MessageState } from "./queues/backlog.ts";
+export type { Outgoing } from "./queues/collector.ts";
 export type { Exchange, ExchangeSettings, PublishOptions } from "./queues/exchange.ts";
 export type {
   DeleteOptions,
@@ -17,4 +18,3 @@ export type {
 } from "./queues/queue.ts";
 export type { Timer } from "./queues/timers.ts";
 export type { ScheduleOptions } from "./sending/timer-options.ts";
-export type { Outgoing } from "./transaction.ts";

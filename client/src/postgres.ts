@@ -6,15 +6,15 @@ import type { Transaction } from "./databases/postgres/user-transaction.ts";
 import { SqlTransactions } from "./databases/sql/transactions.ts";
 import { warnOfUnknownOptions } from "./unknown-options.ts";
 
-export type { BatchHandlerOptions, HandlerOptions, PushHandler } from "./consuming/pushed.ts";
 export { TransactionAbortedError } from "./coordinator/aborted.ts";
 export { OutcomeUnknownError } from "./coordinator/outcome-unknown.ts";
-export type { TransactionOptions } from "./coordinator/transactions.ts";
 export type { Database } from "./databases/postgres/database.ts";
 export type { PostgresOptions } from "./databases/postgres/participant.ts";
 export { tables } from "./databases/postgres/tables.ts";
 export type { Transaction } from "./databases/postgres/user-transaction.ts";
 export { DatabaseTimeoutError } from "./databases/sql/errors.ts";
+export type { BatchHandlerOptions, HandlerOptions, PushHandler } from "./db/pushed.ts";
+export type { TransactionOptions } from "./db/transactions.ts";
 export type { OutboxStatus } from "./outbox/port.ts";
 
 /**

@@ -1,6 +1,6 @@
 import { messageRoutes } from "../../shared/api/routes/messages.ts";
-import { acquire } from "../../shared/broker/queues/acquire.ts";
-import { accept } from "../../shared/broker/queues/settle.ts";
+import { acquire } from "../../shared/broker/queues/receive/acquire.ts";
+import { accept } from "../../shared/broker/queues/settle/settle.ts";
 import { isRefusal, refuse } from "../../shared/domain/refusal.ts";
 import { acceptedOutcomes, deliveryResponse } from "../../shared/edge/http/responses/messages.ts";
 import { route } from "../../shared/route.ts";

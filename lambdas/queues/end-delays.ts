@@ -1,5 +1,5 @@
 import { messageRoutes } from "../../shared/api/routes/messages.ts";
-import { endDelays } from "../../shared/broker/queues/end-delays.ts";
+import { endDelays } from "../../shared/broker/queues/settle/end-delays.ts";
 import { route } from "../../shared/route.ts";
 
 export const handler = route(

@@ -1,5 +1,5 @@
 import { messageRoutes } from "../../shared/api/routes/messages.ts";
-import { endLeases } from "../../shared/broker/queues/settle.ts";
+import { endLeases } from "../../shared/broker/queues/settle/settle.ts";
 import { route } from "../../shared/route.ts";
 
 export const handler = route(

@@ -1,5 +1,5 @@
 import { queueRoutes } from "../../shared/api/routes/queues.ts";
-import { getQueue } from "../../shared/broker/queues/statistics.ts";
+import { getQueue } from "../../shared/broker/queues/inspect/statistics.ts";
 import { route } from "../../shared/route.ts";
 
 export const handler = route(

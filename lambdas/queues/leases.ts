@@ -1,5 +1,5 @@
 import { messageRoutes } from "../../shared/api/routes/messages.ts";
-import { browse } from "../../shared/broker/queues/browse.ts";
+import { browse } from "../../shared/broker/queues/inspect/browse.ts";
 import { leaseResponse } from "../../shared/edge/http/responses/messages.ts";
 import { route } from "../../shared/route.ts";
 

@@ -1,5 +1,5 @@
 import { queueRoutes } from "../../shared/api/routes/queues.ts";
-import { listQueues } from "../../shared/broker/queues/list.ts";
+import { listQueues } from "../../shared/broker/queues/inspect/list.ts";
 import { isoTime, listEnd } from "../../shared/edge/http/responses/fields.ts";
 import { route } from "../../shared/route.ts";
 

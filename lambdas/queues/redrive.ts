@@ -1,5 +1,5 @@
 import { queueRoutes } from "../../shared/api/routes/queues.ts";
-import { redrive } from "../../shared/broker/queues/redrive.ts";
+import { redrive } from "../../shared/broker/queues/settle/redrive.ts";
 import { route } from "../../shared/route.ts";
 
 export const handler = route(queueRoutes["queues/redrive"], (context, call) =>

@@ -1,5 +1,5 @@
 import { findOpenCommands } from "../../shared/broker/async/open-commands.ts";
-import { findBacklogs } from "../../shared/broker/queues/backlogs.ts";
+import { findBacklogs } from "../../shared/broker/queues/inspect/backlogs.ts";
 import { scheduled } from "../../shared/edge/triggers.ts";
 import { openCall } from "../../shared/runtime/invocation.ts";
 import { logProblem } from "../../shared/telemetry/log.ts";

@@ -1,5 +1,5 @@
 import { findOpenCommands } from "../../shared/broker/async/open-commands.ts";
-import { findBacklogs } from "../../shared/broker/queues/backlogs.ts";
+import { findBacklogs } from "../../shared/broker/queues/inspect/backlogs.ts";
 import { listBranches } from "../../shared/broker/transactions/list.ts";
 import type { Service } from "../../shared/runtime/service.ts";
 import { logProblem } from "../../shared/telemetry/log.ts";

@@ -28,7 +28,7 @@ export interface Docstrings {
 const root = join(import.meta.dirname, "../..");
 
 /** No entry point exports these files' classes, but the classes of transactions inherit all their methods from them. */
-const bases = ["client/src/coordinator/transactions.ts", "client/src/databases/sql/transactions.ts"];
+const bases = ["client/src/db/transactions.ts", "client/src/databases/sql/transactions.ts"];
 
 export async function readDocstrings(): Promise<Docstrings> {
   const app = await Application.bootstrap(

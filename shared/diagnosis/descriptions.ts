@@ -24,7 +24,7 @@ export const branchState = (
   return deadline === null ? state : `${state}, ${left(deadline, nowMs)} left`;
 };
 
-/** As in `client/src/transaction.ts`, which a browser can't load. */
+/** As in `client/src/queues/collector.ts`, which a browser can't load. */
 const FORMAT_ID = 0x43524e01;
 
 /** Who decides a prepared branch, and how an operator can. An xid doesn't say which kind of database a client has. */

@@ -2,10 +2,10 @@
 import type * as z from "zod";
 import { encodeCursor } from "../api/requests/fields.ts";
 import type { Context } from "../broker/core/context.ts";
-import { queueNames, queuesDeadLetteringTo } from "../broker/queues/list.ts";
-import { purge } from "../broker/queues/purge.ts";
+import { queueNames, queuesDeadLetteringTo } from "../broker/queues/inspect/list.ts";
+import { getQueue } from "../broker/queues/inspect/statistics.ts";
 import { changeQueue, declareQueue, deleteQueue, describeQueue } from "../broker/queues/queues.ts";
-import { getQueue } from "../broker/queues/statistics.ts";
+import { purge } from "../broker/queues/settle/purge.ts";
 import {
   PER_GROUP_MAX,
   SQS_DEDUPLICATION_SECONDS,

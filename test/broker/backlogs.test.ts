@@ -1,5 +1,5 @@
 import { describe, expect, it, vi } from "vitest";
-import { findBacklogs } from "../../shared/broker/queues/backlogs.ts";
+import { findBacklogs } from "../../shared/broker/queues/inspect/backlogs.ts";
 import { changeQueue } from "../../shared/broker/queues/queues.ts";
 import { defaultSettings } from "../../shared/domain/queue.ts";
 import { putNewBatch } from "../../shared/records/batch.ts";

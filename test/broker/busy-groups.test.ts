@@ -1,8 +1,8 @@
 import { expect, it } from "vitest";
 import { enqueueApart } from "../../bench/load/backlog.ts";
-import { acquire } from "../../shared/broker/queues/acquire.ts";
 import { changeQueue } from "../../shared/broker/queues/queues.ts";
-import { accept } from "../../shared/broker/queues/settle.ts";
+import { acquire } from "../../shared/broker/queues/receive/acquire.ts";
+import { accept } from "../../shared/broker/queues/settle/settle.ts";
 import type { Delivered } from "../../shared/domain/delivery.ts";
 import { partitionAfterGrowth, type Queue } from "../../shared/domain/queue.ts";
 import { isRefusal } from "../../shared/domain/refusal.ts";

@@ -2,8 +2,8 @@
 import { setTimeout } from "node:timers/promises";
 import { expect, it } from "vitest";
 import { bind } from "../../shared/broker/exchanges/exchanges.ts";
-import { acquire } from "../../shared/broker/queues/acquire.ts";
 import { deleteQueue } from "../../shared/broker/queues/queues.ts";
+import { acquire } from "../../shared/broker/queues/receive/acquire.ts";
 import { detachSession } from "../../shared/broker/sessions/sessions.ts";
 import { doWork } from "../../shared/broker/transactions/one-call-work.ts";
 import { commitBranch, rollbackBranch, startBranch } from "../../shared/broker/transactions/verbs.ts";

@@ -8,7 +8,7 @@ import { settleMatching } from "../../shared/broker/core/dead-letters.ts";
 import { bind } from "../../shared/broker/exchanges/exchanges.ts";
 import { executeWork } from "../../shared/broker/exchanges/route-work.ts";
 import { deleteQueue } from "../../shared/broker/queues/queues.ts";
-import { redrive } from "../../shared/broker/queues/redrive.ts";
+import { redrive } from "../../shared/broker/queues/settle/redrive.ts";
 import { commitBranch } from "../../shared/broker/transactions/verbs.ts";
 import type { Destination } from "../../shared/domain/enqueue.ts";
 import type { Queue, QueueSettings } from "../../shared/domain/queue.ts";

@@ -1,9 +1,9 @@
 import { describe, expect, it } from "vitest";
 import type { Context } from "../../shared/broker/core/context.ts";
 import { merging } from "../../shared/broker/core/merging-store.ts";
-import { acquire } from "../../shared/broker/queues/acquire.ts";
-import { createPickList, readFront } from "../../shared/broker/queues/pick-list.ts";
-import { release } from "../../shared/broker/queues/settle.ts";
+import { acquire } from "../../shared/broker/queues/receive/acquire.ts";
+import { createPickList, readFront } from "../../shared/broker/queues/receive/pick-list.ts";
+import { release } from "../../shared/broker/queues/settle/settle.ts";
 import { batchSk } from "../../shared/records/keys.ts";
 import { answered } from "../support/steps/branches.ts";
 import { declared, messageOf, put, take } from "../support/steps/messages.ts";

@@ -1,6 +1,6 @@
 import { describe, expect, it, vi } from "vitest";
-import { browse } from "../../shared/broker/queues/browse.ts";
-import { release } from "../../shared/broker/queues/settle.ts";
+import { browse } from "../../shared/broker/queues/inspect/browse.ts";
+import { release } from "../../shared/broker/queues/settle/settle.ts";
 import { putNewBatch } from "../../shared/records/batch.ts";
 import { batchKey } from "../../shared/records/keys.ts";
 import { remove } from "../../shared/records/write.ts";

@@ -3,7 +3,7 @@ import { type CommandCompletion, listCompletions } from "../../shared/broker/asy
 import { submitCommand } from "../../shared/broker/async/store-command.ts";
 import { runCommands } from "../../shared/broker/async/worker.ts";
 import { countPending } from "../../shared/broker/core/sessions.ts";
-import { browse } from "../../shared/broker/queues/browse.ts";
+import { browse } from "../../shared/broker/queues/inspect/browse.ts";
 import { isRefusal } from "../../shared/domain/refusal.ts";
 import { answered, attachedSession } from "../support/steps/branches.ts";
 import { declared, messageOf } from "../support/steps/messages.ts";

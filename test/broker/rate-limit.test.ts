@@ -1,7 +1,7 @@
 import { describe, expect, it } from "vitest";
 import { raiseLevel } from "../../shared/broker/core/level.ts";
-import { acquire } from "../../shared/broker/queues/acquire.ts";
 import { changeQueue } from "../../shared/broker/queues/queues.ts";
+import { acquire } from "../../shared/broker/queues/receive/acquire.ts";
 import { repair } from "../../shared/broker/restore/repair.ts";
 import type { UpdateWrite } from "../../shared/records/write.ts";
 import { answered } from "../support/steps/branches.ts";

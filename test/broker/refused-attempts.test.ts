@@ -1,6 +1,6 @@
 import { describe, expect, it } from "vitest";
 import { recordOvercount } from "../../shared/broker/core/batches.ts";
-import { accept, endLeases, reject, release } from "../../shared/broker/queues/settle.ts";
+import { accept, endLeases, reject, release } from "../../shared/broker/queues/settle/settle.ts";
 import { attachSession } from "../../shared/broker/sessions/sessions.ts";
 import { counterKey } from "../../shared/records/keys.ts";
 import { Unavailable } from "../../shared/store/port.ts";

@@ -1,6 +1,6 @@
 import { describe, expect, it } from "vitest";
 import { deleteQueue } from "../../shared/broker/queues/queues.ts";
-import { reject, release } from "../../shared/broker/queues/settle.ts";
+import { reject, release } from "../../shared/broker/queues/settle/settle.ts";
 import type { Delivery } from "../../shared/domain/delivery.ts";
 import { parseXid } from "../../shared/domain/xid.ts";
 import { batchId, payloadPk } from "../../shared/records/keys.ts";

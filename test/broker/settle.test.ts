@@ -1,6 +1,6 @@
 import { describe, expect, it } from "vitest";
 import { deleteQueue } from "../../shared/broker/queues/queues.ts";
-import { accept, extend, release } from "../../shared/broker/queues/settle.ts";
+import { accept, extend, release } from "../../shared/broker/queues/settle/settle.ts";
 import { attachSession } from "../../shared/broker/sessions/sessions.ts";
 import type { Delivery } from "../../shared/domain/delivery.ts";
 import { isRefusal } from "../../shared/domain/refusal.ts";

@@ -1,7 +1,7 @@
 import { setImmediate as turn } from "node:timers/promises";
 import { expect, it } from "vitest";
-import { acquire } from "../../shared/broker/queues/acquire.ts";
 import { changeQueue } from "../../shared/broker/queues/queues.ts";
+import { acquire } from "../../shared/broker/queues/receive/acquire.ts";
 import { partitionAfterGrowth, type Queue } from "../../shared/domain/queue.ts";
 import { isRefusal } from "../../shared/domain/refusal.ts";
 import { Unavailable } from "../../shared/store/port.ts";

@@ -1,6 +1,6 @@
 import { expect, it, onTestFinished, vi } from "vitest";
+import { newGtrid } from "../../client/src/coordinator/branch.ts";
 import { SharedCalls } from "../../client/src/coordinator/shared-calls.ts";
-import { newGtrid } from "../../client/src/transaction.ts";
 import { down, insert, intercept, useShops } from "./shop.ts";
 
 const newShop = useShops();

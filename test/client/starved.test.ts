@@ -1,7 +1,7 @@
 /** `db.handler` while Cairn or the database is overloaded or down. */
 import { randomUUID } from "node:crypto";
 import { describe, expect, it, onTestFinished, vi } from "vitest";
-import type { PushHandler } from "../../client/src/consuming/pushed.ts";
+import type { PushHandler } from "../../client/src/db/pushed.ts";
 import { withDynamo } from "../../client/src/dynamodb.ts";
 import { Cairn, type Outgoing, Reject } from "../../client/src/index.ts";
 import { startCairn } from "../../local/index.ts";

@@ -1,6 +1,6 @@
 import { setTimeout as sleep } from "node:timers/promises";
 import { describe, expect, it } from "vitest";
-import { xidOf } from "../../client/src/transaction.ts";
+import { xidOf } from "../../client/src/coordinator/branch.ts";
 import { handOver, insert, intercept, useShops } from "./shop.ts";
 import { byDialect, driver, isPostgres } from "./sql/database.ts";
 import { secondsAgo, series } from "./sql/statements.ts";

@@ -1,8 +1,8 @@
 import { CairnError, ifExists, orOnOlderService } from "../errors.ts";
 import type { Connection } from "../http/connection.ts";
 import type { Redelivery } from "../message.ts";
-import { callBranch, xidOf } from "../transaction.ts";
 import type { Background } from "./background.ts";
+import { callBranch, xidOf } from "./branch.ts";
 import { SharedCalls } from "./shared-calls.ts";
 
 export type Decision = "commit" | "rollback";

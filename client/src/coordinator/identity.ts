@@ -2,7 +2,7 @@ import { randomBytes } from "node:crypto";
 import type { Session, StoreStatus } from "../api.ts";
 import { ifExists } from "../errors.ts";
 import type { CallOptions, Connection } from "../http/connection.ts";
-import { newGtrid } from "../transaction.ts";
+import { newGtrid } from "./branch.ts";
 
 /** The database may not be the one that Cairn knows. Only `adopt()` or `resume()` ends that. */
 export class CopyError extends Error {}

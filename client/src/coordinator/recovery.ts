@@ -1,7 +1,7 @@
 import type { PreparedPage } from "../api.ts";
 import { CairnError, ifExists } from "../errors.ts";
-import { callBranch, xidOf } from "../transaction.ts";
 import type { Background } from "./background.ts";
+import { callBranch, xidOf } from "./branch.ts";
 import type { Coordinator } from "./coordinator.ts";
 import type { Decision } from "./endings.ts";
 

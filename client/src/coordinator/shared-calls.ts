@@ -3,11 +3,11 @@ import { clearTimeout, setTimeout } from "node:timers";
 import type { ManyResults } from "../api.ts";
 import { CairnError, isTooMuchWork } from "../errors.ts";
 import type { CallOptions, Connection } from "../http/connection.ts";
-import { refuseIfOlder } from "../queues/in-steps.ts";
+import { refuseIfOlder } from "../http/older-service.ts";
 import { BRANCHES_PER_CALL, BYTES_OF_BRANCHES, MESSAGES_PER_CALL } from "../sending/limits.ts";
-import { bodyOf, callBranch, sizeOf, type Work, xidOf } from "../transaction.ts";
 import { unlessAborted } from "../waiting.ts";
 import { TransactionAbortedError } from "./aborted.ts";
+import { bodyOf, callBranch, sizeOf, type Work, xidOf } from "./branch.ts";
 
 /** How long a branch waits for a running call, to share the next one with others. */
 const COLLECT_MS = 50;

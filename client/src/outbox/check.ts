@@ -1,5 +1,5 @@
 import type { MessageInput } from "../api.ts";
-import type { Addressed } from "../transaction.ts";
+import type { Addressed } from "../coordinator/branch.ts";
 
 /** Throws a `TypeError` for a message that Cairn would refuse on any queue: after the commit, its sender could not be told. */
 export const checkMessage = ({ target, message }: Addressed): void => {

@@ -1,7 +1,7 @@
+import type { Addressed } from "../coordinator/branch.ts";
 import type { Branch } from "../coordinator/coordinator.ts";
 import { type CairnError, isRefusal, isTooMuchWork, messageOf } from "../errors.ts";
 import { MESSAGES_PER_CALL, SizeThatFits } from "../sending/limits.ts";
-import type { Addressed } from "../transaction.ts";
 import type { HeldOutbox, Outbox, Source } from "./port.ts";
 import { messageIn, type Row, sorted } from "./rows.ts";
 

@@ -1,6 +1,6 @@
+import type { Work } from "../coordinator/branch.ts";
 import type { Branch, Coordinator } from "../coordinator/coordinator.ts";
 import type { Identity } from "../coordinator/identity.ts";
-import type { Work } from "../transaction.ts";
 import type { Row } from "./rows.ts";
 
 /** A database whose outbox is handed over. */

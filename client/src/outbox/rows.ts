@@ -1,6 +1,6 @@
 import type { MessageInput } from "../api.ts";
+import type { Addressed, Target } from "../coordinator/branch.ts";
 import { withWholeSeconds } from "../sending/limits.ts";
-import type { Addressed, Target } from "../transaction.ts";
 import { checkMessage } from "./check.ts";
 
 /** The columns that hold a message. `bytes` is in base64, and `options` is the JSON of its other fields. */

@@ -1,6 +1,6 @@
 import type { EndedDelays, Message as MessageForm, MessagePage, QueueWithStats } from "../api.ts";
-import { CairnError } from "../errors.ts";
 import type { Connection } from "../http/connection.ts";
+import { ofNewService, tooOld } from "../http/older-service.ts";
 import { decodeBody } from "../sending/encoding.ts";
 import { MESSAGES_PER_CALL } from "../sending/limits.ts";
 
@@ -131,27 +131,3 @@ export const withDecodedBody = <Form extends Parameters<typeof decodeBody>[0]>(
     return { ...fields, body };
   }
 };
-
-/** @internal Version 0.1 refuses the fields `state` and `timers` as unknown, and has no routes for delays and timers. */
-export const ofNewService = async <T>(answer: Promise<T>, does: string, isNewRoute = false): Promise<T> => {
-  try {
-    return await answer;
-  } catch (error) {
-    if (!(error instanceof CairnError)) throw error;
-    const lacksField = error.errors.some(
-      ({ path, message }) => /^((query\.)?state|timers)$/.test(path) && message.includes("not a known field"),
-    );
-    const lacksRoute = error.code === "not-found" && (error.isFromGateway || error.message.includes("no route"));
-    throw (isNewRoute ? lacksRoute : lacksField) ? tooOld(does, error) : error;
-  }
-};
-
-const tooOld = (does: string, cause?: CairnError): CairnError =>
-  new CairnError(
-    {
-      code: cause?.code ?? "invalid-argument",
-      status: cause?.status ?? 200,
-      detail: `this service is too old to ${does}: upgrade it to version 0.2 or later`,
-    },
-    cause && { cause },
-  );

@@ -15,15 +15,15 @@ import type { Runner } from "../consuming/handling.ts";
 import { Leases } from "../consuming/leases.ts";
 import type { Watched } from "../consuming/outages.ts";
 import type { Connection } from "../http/connection.ts";
+import { ofNewService, refuseIfOlder } from "../http/older-service.ts";
 import type { Message, SendOptions } from "../message.ts";
 import { Batcher, type Share } from "../sending/batcher.ts";
 import { encodeMessage } from "../sending/encoding.ts";
 import { BYTES_PER_CALL, DEDUPLICATION_IDS_PER_CALL, MESSAGES_PER_CALL, withWholeSeconds } from "../sending/limits.ts";
 import { encodeTimer, type ScheduleOptions } from "../sending/timer-options.ts";
 import { warnOfUnknownOptions } from "../unknown-options.ts";
-import { Backlog, ofNewService } from "./backlog.ts";
+import { Backlog } from "./backlog.ts";
 import { deleteResource } from "./delete.ts";
-import { refuseIfOlder } from "./in-steps.ts";
 import { QueueTimers, type Timer } from "./timers.ts";
 
 /**

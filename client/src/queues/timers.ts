@@ -2,8 +2,9 @@ import { randomUUID } from "node:crypto";
 import type { Cancelled, Scheduled, Timer as TimerForm, TimerInput, TimerPage } from "../api.ts";
 import { CairnError } from "../errors.ts";
 import type { CallOptions, Connection } from "../http/connection.ts";
+import { ofNewService } from "../http/older-service.ts";
 import { checkKey } from "../sending/timer-options.ts";
-import { ofNewService, withDecodedBody } from "./backlog.ts";
+import { withDecodedBody } from "./backlog.ts";
 
 /**
  * A timer that waits.

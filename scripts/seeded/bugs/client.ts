@@ -5,7 +5,7 @@ export const client: readonly Bug[] = [
   {
     name: "client-timer-survives-savepoint",
     rule: "A rollback to a savepoint undoes the changes of timers since then.",
-    file: "client/src/transaction.ts",
+    file: "client/src/queues/collector.ts",
     find: "kept.flatMap(({ timers = [] }) => timers)",
     replace: "parts.flatMap(({ timers = [] }) => timers)",
   },

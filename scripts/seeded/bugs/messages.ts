@@ -75,7 +75,7 @@ export const messages: readonly Bug[] = [
   {
     name: "acquire-takes-held",
     rule: "A message that a branch holds is delivered to no other consumer.",
-    file: "shared/broker/queues/lease.ts",
+    file: "shared/broker/queues/receive/lease.ts",
     find: 'states[index] === "available"',
     replace: '(states[index] === "available" || states[index] === "held")',
   },
@@ -96,7 +96,7 @@ export const messages: readonly Bug[] = [
   {
     name: "removal-without-token",
     rule: "After a lost answer, two consumers cannot both take a removal for their own.",
-    file: "shared/broker/queues/lease.ts",
+    file: "shared/broker/queues/receive/lease.ts",
     find: "isOnce: isRemoving",
     replace: "isOnce: false",
   },
@@ -152,21 +152,21 @@ export const messages: readonly Bug[] = [
   {
     name: "group-ignores-held",
     rule: "A group waits while a branch holds the message that was delivered last.",
-    file: "shared/broker/queues/groups.ts",
+    file: "shared/broker/queues/receive/groups.ts",
     find: ' || state === "held"',
     replace: "",
   },
   {
     name: "run-recorded-without-rest",
     rule: "A group waits for each message of its run, not only for the first.",
-    file: "shared/broker/queues/groups.ts",
+    file: "shared/broker/queues/receive/groups.ts",
     find: "[first, ...rest], lease.expiresAtMs",
     replace: "[first], lease.expiresAtMs",
   },
   {
     name: "run-leases-not-revoked",
     rule: "An ended lease of a run can't be settled once the group was delivered again.",
-    file: "shared/broker/queues/groups.ts",
+    file: "shared/broker/queues/receive/groups.ts",
     find: "run.length === 1 ? []",
     replace: "run.length >= 1 ? []",
   },

@@ -5,14 +5,14 @@ export const retries: readonly Bug[] = [
   {
     name: "retry-suspect-not-alone",
     rule: "A last delivery after a lease that ran out has its response to itself.",
-    file: "shared/broker/queues/lease.ts",
+    file: "shared/broker/queues/receive/lease.ts",
     find: "...(suspect !== -1 && { isFull: true }),",
     replace: "",
   },
   {
     name: "retry-list-adds-to-suspect",
     rule: "That also holds if consumers share a list of messages.",
-    file: "shared/broker/queues/lease.ts",
+    file: "shared/broker/queues/receive/lease.ts",
     find: "if (progress.isFull) return true;",
     replace: "",
   },
@@ -40,14 +40,14 @@ export const retries: readonly Bug[] = [
   {
     name: "retry-end-keeps-index",
     rule: "A message whose delay was ended is not skipped.",
-    file: "shared/broker/queues/end-delays.ts",
+    file: "shared/broker/queues/settle/end-delays.ts",
     find: "[emptyDelayIndex(context, batch.key)]",
     replace: "[emptyDelayIndex(context, batch.key)].slice(1)",
   },
   {
     name: "retry-purge-keeps-index",
     rule: "A delayed message that was deleted does not hold back its group.",
-    file: "shared/broker/queues/purge.ts",
+    file: "shared/broker/queues/settle/purge.ts",
     find: 'states[index] === "delayed"',
     replace: "index < 0",
   },

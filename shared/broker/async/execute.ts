@@ -24,7 +24,7 @@ import { isStoredCommand } from "../core/idempotency.ts";
 import { compress, decompress, deletePayloads, loadAllMessages } from "../core/payloads.ts";
 import { loadSession } from "../core/sessions.ts";
 import type { RoutingContext } from "../exchanges/router.ts";
-import type { SettleCall } from "../queues/settle.ts";
+import type { SettleCall } from "../queues/settle/settle.ts";
 import { finishDecided } from "../transactions/complete.ts";
 import { loadBranch } from "../transactions/load.ts";
 import { declare, settle } from "./requests.ts";

@@ -8,7 +8,7 @@ import type { Context } from "../core/context.ts";
 import type { Submitted } from "../core/idempotency.ts";
 import { bind, declareExchange, deleteExchange, unbind } from "../exchanges/exchanges.ts";
 import { declareQueue, deleteQueue, requireLevel } from "../queues/queues.ts";
-import { accept, reject, release, type SettleCall } from "../queues/settle.ts";
+import { accept, reject, release, type SettleCall } from "../queues/settle/settle.ts";
 import { submitCommand } from "./store-command.ts";
 
 /** Executes the request or, with `asyncSession`, stores it as that session's next command. */

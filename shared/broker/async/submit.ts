@@ -27,7 +27,7 @@ import {
 } from "../core/idempotency.ts";
 import { fenceCall, hasPendingCommands, loadSession } from "../core/sessions.ts";
 import { countDropped, type RoutingContext, routeMessages } from "../exchanges/router.ts";
-import { enqueue } from "../queues/enqueue.ts";
+import { enqueue } from "../queues/send/enqueue.ts";
 import { enqueueInBranch } from "../transactions/enlist.ts";
 import { awaitResult, storeCommand } from "./store-command.ts";
 import { answerBeforeSending, enqueueTransient } from "./transient.ts";

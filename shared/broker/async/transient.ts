@@ -34,7 +34,7 @@ import {
 import { splitWhile } from "../core/lists.ts";
 import { deletePayloads, loadMessages, storeChunks } from "../core/payloads.ts";
 import type { RoutingContext } from "../exchanges/router.ts";
-import { enqueue } from "../queues/enqueue.ts";
+import { enqueue } from "../queues/send/enqueue.ts";
 import { findOriginals } from "../transactions/originals.ts";
 
 /**

@@ -29,7 +29,7 @@ import { retryOnConflict, Unavailable } from "../../store/port.ts";
 import { bindingItems, bindingsOf, findExchange, forgetBindings } from "../core/bindings.ts";
 import { type Context, extraWritesFor } from "../core/context.ts";
 import { tryRead } from "../core/paging.ts";
-import { readQueues } from "../queues/list.ts";
+import { readQueues } from "../queues/inspect/list.ts";
 
 const deleted: Result = { kind: "deleted" };
 

@@ -3,10 +3,10 @@ import { activePush, type Queue, searchOrder } from "../../domain/queue.ts";
 import type { Context } from "../core/context.ts";
 import type { BatchPage, PartitionReader } from "../core/partition-reader.ts";
 import type { BatchWithStates } from "../core/sessions.ts";
-import { Allowance } from "../queues/allowance.ts";
-import { firstOfGroup } from "../queues/groups.ts";
-import { followsDelayed } from "../queues/lease.ts";
-import { MIN_FIRST_BATCHES, readFront } from "../queues/pick-list.ts";
+import { Allowance } from "../queues/receive/allowance.ts";
+import { firstOfGroup } from "../queues/receive/groups.ts";
+import { followsDelayed } from "../queues/receive/lease.ts";
+import { MIN_FIRST_BATCHES, readFront } from "../queues/receive/pick-list.ts";
 import { refreshBatches } from "../transactions/resolve.ts";
 
 /** Later messages are left to the next tick. */

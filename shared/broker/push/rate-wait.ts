@@ -1,7 +1,7 @@
 import { type OptionalSettings, samePace } from "../../domain/optional-settings.ts";
 import type { Context } from "../core/context.ts";
-import { Allowance } from "../queues/allowance.ts";
-import { LONGEST_POLL_MS } from "../queues/polling.ts";
+import { Allowance } from "../queues/receive/allowance.ts";
+import { LONGEST_POLL_MS } from "../queues/receive/polling.ts";
 
 /** Keeps a dispatcher from reading its queue between the last permit of a rate limit's window and the next window. */
 export class RateWait {

@@ -46,7 +46,7 @@ import { type Context, extraWritesFor } from "../core/context.ts";
 import { hasTimers } from "../core/stored-timers.ts";
 import { sweepDeleted } from "../core/sweep.ts";
 import { refreshedBatchesOf } from "../transactions/resolve.ts";
-import { queuesDeadLetteringTo } from "./list.ts";
+import { queuesDeadLetteringTo } from "./inspect/list.ts";
 
 export interface Declared {
   readonly queue: Queue;

@@ -11,7 +11,7 @@ import type { Context } from "../core/context.ts";
 import { AlreadyProcessed } from "../core/guarded-store.ts";
 import { mapConcurrently, splitWhile } from "../core/lists.ts";
 import { writeTimers } from "../core/stored-timers.ts";
-import { enqueue } from "../queues/enqueue.ts";
+import { enqueue } from "../queues/send/enqueue.ts";
 import { nextOccurrence } from "./cron.ts";
 
 export interface Firing {

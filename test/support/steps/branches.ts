@@ -2,7 +2,7 @@ import { submitMessages } from "../../../shared/broker/async/submit.ts";
 import type { Context } from "../../../shared/broker/core/context.ts";
 import { isStoredCommand } from "../../../shared/broker/core/idempotency.ts";
 import type { RoutingContext } from "../../../shared/broker/exchanges/router.ts";
-import { accept } from "../../../shared/broker/queues/settle.ts";
+import { accept } from "../../../shared/broker/queues/settle/settle.ts";
 import { attachSession } from "../../../shared/broker/sessions/sessions.ts";
 import { endBranch, prepareBranch, startBranch } from "../../../shared/broker/transactions/verbs.ts";
 import type { Delivery } from "../../../shared/domain/delivery.ts";

@@ -3,7 +3,7 @@ import { expect } from "vitest";
 import { enqueueApart } from "../../../bench/load/backlog.ts";
 import type { Context } from "../../../shared/broker/core/context.ts";
 import { sweepAll } from "../../../shared/broker/core/sweep-job.ts";
-import { acquire } from "../../../shared/broker/queues/acquire.ts";
+import { acquire } from "../../../shared/broker/queues/receive/acquire.ts";
 import type { Queue } from "../../../shared/domain/queue.ts";
 import { pickListKey } from "../../../shared/records/keys.ts";
 import { answered } from "../steps/branches.ts";

@@ -1,10 +1,10 @@
 /** What the command line makes of responses that a real service seldom gives. */
 import { expect, it } from "vitest";
-import { showMessages } from "../../../cli/service/messages.ts";
-import { settingsOf, showQueue } from "../../../cli/service/queue.ts";
-import { showQueues } from "../../../cli/service/queues.ts";
+import { showMessages } from "../../../cli/messages/list-redrive-purge.ts";
+import { showQueues } from "../../../cli/queues/list.ts";
+import { settingsOf, showQueue } from "../../../cli/queues/show.ts";
 import type { Service } from "../../../cli/service/service.ts";
-import { showSession } from "../../../cli/service/sessions.ts";
+import { showSession } from "../../../cli/sessions/list-show-end.ts";
 import { Cairn, CairnError } from "../../../client/src/index.ts";
 
 /** Answers GET requests by their path. Every other path does not exist. */

@@ -3,7 +3,7 @@ import { describe, expect, it } from "vitest";
 import { submitMessages } from "../../../shared/broker/async/submit.ts";
 import { readStoreStatus } from "../../../shared/broker/cluster/status.ts";
 import type { RoutingContext } from "../../../shared/broker/exchanges/router.ts";
-import { acquire } from "../../../shared/broker/queues/acquire.ts";
+import { acquire } from "../../../shared/broker/queues/receive/acquire.ts";
 import { repair } from "../../../shared/broker/restore/repair.ts";
 import { loadBranch } from "../../../shared/broker/transactions/load.ts";
 import { recoverAll } from "../../../shared/broker/transactions/recovery.ts";

@@ -1,8 +1,8 @@
 import { expect, it } from "vitest";
 import type { Context } from "../../../shared/broker/core/context.ts";
 import { raiseLevel } from "../../../shared/broker/core/level.ts";
-import { acquire } from "../../../shared/broker/queues/acquire.ts";
-import { accept } from "../../../shared/broker/queues/settle.ts";
+import { acquire } from "../../../shared/broker/queues/receive/acquire.ts";
+import { accept } from "../../../shared/broker/queues/settle/settle.ts";
 import { repair } from "../../../shared/broker/restore/repair.ts";
 import { isRefusal } from "../../../shared/domain/refusal.ts";
 import { declared, messageOf, put } from "../../support/steps/messages.ts";

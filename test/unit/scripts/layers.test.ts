@@ -70,6 +70,13 @@ describe("the layer check", () => {
     expect(exitCode).toBe(1);
   });
 
+  test("refuses a circle in the client, even one of types", () => {
+    write("client/src/queues/a.ts", 'import type { B } from "./b.ts"; export type A = B[];');
+    write("client/src/queues/b.ts", 'import type { A } from "./a.ts"; export type B = { a: A };');
+
+    expect(layers()).toEqual({ exitCode: 1, output: expect.stringContaining("error no-circular: client/src/queues/") });
+  });
+
   test("fails if it finds no module", () => {
     rmSync(join(folder, "shared"), { recursive: true });
     mkdirSync(join(folder, "shared"));

@@ -1,9 +1,9 @@
 import type { TransactionCanceledException, UpdateItemOutput } from "@aws-sdk/client-dynamodb";
 import type { DatabaseHealth } from "../../consuming/outages.ts";
 import { TransactionAbortedError } from "../../coordinator/aborted.ts";
+import { isEmpty, newGtrid, type Work } from "../../coordinator/branch.ts";
 import type { Branch, CommitRecords } from "../../coordinator/coordinator.ts";
 import type { Decision } from "../../coordinator/endings.ts";
-import { isEmpty, newGtrid, type Work } from "../../transaction.ts";
 import { pause } from "../../waiting.ts";
 import type { Sdk } from "./sdk.ts";
 import type { Table } from "./table.ts";

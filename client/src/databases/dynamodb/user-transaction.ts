@@ -1,7 +1,8 @@
+import type { Work } from "../../coordinator/branch.ts";
 import type { Coordinator } from "../../coordinator/coordinator.ts";
-import type { Plan } from "../../coordinator/transactions.ts";
+import type { Plan } from "../../db/transactions.ts";
 import { CairnError } from "../../errors.ts";
-import { Collector, type Outgoing, type Work } from "../../transaction.ts";
+import { Collector, type Outgoing } from "../../queues/collector.ts";
 import { unlessAborted } from "../../waiting.ts";
 import { type DynamoRecords, isConflict } from "./commit-records.ts";
 import type { ConditionCheck, Delete, Put, Update } from "./inputs.ts";

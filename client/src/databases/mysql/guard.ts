@@ -1,4 +1,5 @@
-import { type Marks, newGtrid } from "../../transaction.ts";
+import { newGtrid } from "../../coordinator/branch.ts";
+import type { Marks } from "../../queues/collector.ts";
 import { endedEarly, hasNumber, isConflict, NO_SUCH_SAVEPOINT } from "./errors.ts";
 import type { MysqlConnection, Query } from "./pool.ts";
 import type { Session } from "./sql.ts";

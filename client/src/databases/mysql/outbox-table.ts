@@ -1,8 +1,8 @@
 import { otherStore } from "../../coordinator/identity.ts";
 import type { HeldOutbox, Outbox, OutboxStatus, Progress, Remainder } from "../../outbox/port.ts";
 import { EXPIRED, type Row } from "../../outbox/rows.ts";
+import type { Sink } from "../../queues/collector.ts";
 import { BYTES_PER_CALL } from "../../sending/limits.ts";
-import type { Sink } from "../../transaction.ts";
 import type { MysqlRecords } from "./commit-records.ts";
 import { DUPLICATE_KEY, hasNumber, isConflict, LOCK_WAIT_TIMEOUT } from "./errors.ts";
 import type { Query, Result } from "./pool.ts";

@@ -1,5 +1,5 @@
 import { type Columns, columnsOf } from "../../outbox/rows.ts";
-import type { Sink } from "../../transaction.ts";
+import type { Sink } from "../../queues/collector.ts";
 import { orderedSink } from "../sql/sink.ts";
 import { type Query, queryOn, resultOf } from "./pool.ts";
 import { literal } from "./text.ts";

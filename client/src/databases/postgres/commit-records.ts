@@ -1,7 +1,7 @@
 import { TransactionAbortedError } from "../../coordinator/aborted.ts";
+import type { Work } from "../../coordinator/branch.ts";
 import type { Branch, CommitRecords } from "../../coordinator/coordinator.ts";
 import type { Decision } from "../../coordinator/endings.ts";
-import type { Work } from "../../transaction.ts";
 import { CLEAN_MS, KEPT_HOURS, LONGEST_HOURS } from "../sql/retention.ts";
 import { hasCode, wasRefused, withGrants } from "./errors.ts";
 import { IS_INSIDE } from "./marks.ts";

@@ -1,6 +1,6 @@
 import type { DatabaseHealth } from "../../consuming/outages.ts";
+import { newGtrid } from "../../coordinator/branch.ts";
 import type { Identity } from "../../coordinator/identity.ts";
-import { newGtrid } from "../../transaction.ts";
 import { isServerFault, withGrants } from "./errors.ts";
 import type { Sql } from "./sql.ts";
 import type { Tables } from "./tables.ts";

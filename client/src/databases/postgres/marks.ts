@@ -1,4 +1,4 @@
-import type { Marks } from "../../transaction.ts";
+import type { Marks } from "../../queues/collector.ts";
 import { endsWithin } from "../../waiting.ts";
 import type { Rows } from "../sql/connection.ts";
 import { hasCode, statementFailed, unlessFailedBefore } from "./errors.ts";

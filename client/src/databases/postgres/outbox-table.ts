@@ -1,9 +1,10 @@
 import type { MessageInput } from "../../api.ts";
+import type { Target } from "../../coordinator/branch.ts";
 import { otherStore } from "../../coordinator/identity.ts";
 import type { HeldOutbox, Outbox, OutboxStatus, Progress, Remainder } from "../../outbox/port.ts";
 import { columnsOf, EXPIRED, type Row } from "../../outbox/rows.ts";
+import type { Sink } from "../../queues/collector.ts";
 import { BYTES_PER_CALL } from "../../sending/limits.ts";
-import type { Sink, Target } from "../../transaction.ts";
 import { orderedSink } from "../sql/sink.ts";
 import type { PostgresRecords } from "./commit-records.ts";
 import { withGrants } from "./errors.ts";

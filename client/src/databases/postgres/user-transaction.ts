@@ -1,7 +1,7 @@
 import type { Coordinator } from "../../coordinator/coordinator.ts";
 import type { Identity } from "../../coordinator/identity.ts";
-import type { Plan as AnyPlan } from "../../coordinator/transactions.ts";
-import { Collector, type Outgoing, type Sink } from "../../transaction.ts";
+import type { Plan as AnyPlan } from "../../db/transactions.ts";
+import { Collector, type Outgoing, type Sink } from "../../queues/collector.ts";
 import { unlessAborted } from "../../waiting.ts";
 import { type Done, runAttempts } from "../sql/attempts.ts";
 import type { PostgresRecords } from "./commit-records.ts";

@@ -1,10 +1,10 @@
 import { TransactionAbortedError } from "../../coordinator/aborted.ts";
+import { isEmpty, newGtrid, type Work } from "../../coordinator/branch.ts";
 import type { Branch, Coordinator } from "../../coordinator/coordinator.ts";
 import type { Identity } from "../../coordinator/identity.ts";
 import { OutcomeUnknownError } from "../../coordinator/outcome-unknown.ts";
-import type { Plan } from "../../coordinator/transactions.ts";
+import type { Plan } from "../../db/transactions.ts";
 import { endedLeases } from "../../message.ts";
-import { isEmpty, newGtrid, type Work } from "../../transaction.ts";
 import { endsWithin } from "../../waiting.ts";
 
 /** What a user's function has returned, and what it does in Cairn. */

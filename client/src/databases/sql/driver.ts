@@ -1,10 +1,10 @@
 import { DEADLINE_MS } from "../../consuming/consumer.ts";
 import type { DatabaseHealth } from "../../consuming/outages.ts";
-import { STARVED_MS } from "../../consuming/pushed-event.ts";
 import type { Coordinator } from "../../coordinator/coordinator.ts";
 import { OutcomeUnknownError } from "../../coordinator/outcome-unknown.ts";
 import { isAnyOverdue } from "../../coordinator/recovery.ts";
-import type { Driver, Plan } from "../../coordinator/transactions.ts";
+import { STARVED_MS } from "../../db/pushed-event.ts";
+import type { Driver, Plan } from "../../db/transactions.ts";
 import { isRefusal, isUnavailable } from "../../errors.ts";
 import { Relay } from "../../outbox/relay.ts";
 import { recover, type SqlParticipant } from "./participant.ts";

@@ -2,9 +2,9 @@ import type { Watched } from "../../consuming/outages.ts";
 import type { Decision } from "../../coordinator/endings.ts";
 import type { Identity } from "../../coordinator/identity.ts";
 import { listInDoubt, recoverBranches } from "../../coordinator/recovery.ts";
-import type { Plan } from "../../coordinator/transactions.ts";
+import type { Plan } from "../../db/transactions.ts";
 import type { Outbox } from "../../outbox/port.ts";
-import type { Sink } from "../../transaction.ts";
+import type { Sink } from "../../queues/collector.ts";
 
 /**
  * An SQL database that takes part in transactions with one Cairn service. `Tx` is what a transaction's function gets, and `Foreign`

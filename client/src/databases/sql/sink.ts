@@ -1,5 +1,6 @@
 import type { MessageInput } from "../../api.ts";
-import type { Sink, Target } from "../../transaction.ts";
+import type { Target } from "../../coordinator/branch.ts";
+import type { Sink } from "../../queues/collector.ts";
 
 /** Inserts messages in the order of their sends, also if a schema checks some of them asynchronously. */
 export const orderedSink = (insert: (target: Target, message: MessageInput) => Promise<void>): Sink => {

@@ -1,9 +1,9 @@
 import type { Cairn } from "../../cairn.ts";
 import { type DeadlineOptions, deadlineOf } from "../../consuming/consumer.ts";
-import { DatabaseTransactions } from "../../coordinator/transactions.ts";
+import { DatabaseTransactions } from "../../db/transactions.ts";
 import type { OutboxStatus, Remainder } from "../../outbox/port.ts";
 import type { Relay } from "../../outbox/relay.ts";
-import { type Outgoing, senderTo } from "../../transaction.ts";
+import { type Outgoing, senderTo } from "../../queues/collector.ts";
 import { SqlDriver } from "./driver.ts";
 import { commitUnderFormerIds, recover, type SqlParticipant } from "./participant.ts";
 

@@ -1,0 +1,223 @@
+import type { Message, MessagePage, Purged, QueueWithStats, Redriven } from "../../client/src/api.ts";
+import { ifExists } from "../../client/src/errors.ts";
+import { ofNewService } from "../../client/src/http/older-service.ts";
+import { countsLine, messageState, whyDead } from "../../shared/diagnosis/descriptions.ts";
+import { failureLine, findDeadLetters } from "../../shared/diagnosis/failing.ts";
+import { firstPage } from "../../shared/diagnosis/pages.ts";
+import { queuePath } from "../../shared/diagnosis/paths.ts";
+import { age, counted, oneLine } from "../../shared/diagnosis/words.ts";
+import { paragraphs, type Report, type Steps } from "../service/report.ts";
+import type { Service } from "../service/service.ts";
+import { queueOf } from "../service/service.ts";
+import { typed } from "../service/typed.ts";
+import { textTable } from "../text-table.ts";
+
+export interface Wanted {
+  /** Finds messages in any state; without it or `state`, only available ones are listed. */
+  readonly id?: string | undefined;
+  readonly state?: string | undefined;
+  readonly after?: string | undefined;
+  readonly limit?: string | undefined;
+}
+
+/** Reads messages without taking them. */
+export const showMessages = async (service: Service, queue: string, wanted: Wanted): Promise<Report> => {
+  const { id, state, after, limit = "20" } = wanted;
+  const query = new URLSearchParams({
+    limit,
+    ...(id !== undefined && { messageId: id }),
+    ...(state !== undefined && { state }),
+    ...(after !== undefined && { after }),
+  });
+  const path = `${queuePath(queue)}/messages?${query}`;
+  const page = await ofNewService(
+    firstPage<MessagePage>(service, path, (one) => one.messages),
+    "list messages by their state",
+  );
+  return page.messages.length === 0
+    ? nothingFound(service, queue, page, wanted)
+    : reportOf(service, queue, page, wanted);
+};
+
+const reportOf = (service: Service, queue: string, page: MessagePage, wanted: Wanted): Report => {
+  const { messages, cursor } = page;
+  return {
+    data: page,
+    text: paragraphs(
+      textTable(rowsOf(messages, service.nowMs())),
+      wholeError(messages, service.nowMs()),
+      cursor !== undefined && `There may be more: ${commandFor(queue, { ...wanted, after: cursor })}`,
+    ),
+    next: stepsFor(queue, wanted, messages),
+  };
+};
+
+/** Of the first message that has one. Its lines are marked, so that none can pass for the command's own. */
+const wholeError = (messages: readonly Message[], nowMs: number): string => {
+  const { sequence, lastFailure } = messages.find((message) => message.lastFailure !== undefined) ?? {};
+  if (lastFailure === undefined) return "";
+  const { reason, deliveryCount, failedAt } = lastFailure;
+  const lines = reason.split(/\r?\n/).map((line) => `  | ${line}`);
+  return [`Delivery ${deliveryCount} of message ${sequence} failed ${age(failedAt, nowMs)} ago:`, ...lines].join("\n");
+};
+
+const commandFor = (queue: string, { id, state, after, limit }: Wanted, json?: true): string =>
+  typed("messages", [queue], { id, state, after, limit, json });
+
+const nothingFound = async (service: Service, queue: string, data: MessagePage, wanted: Wanted): Promise<Report> => {
+  const { id, state } = wanted;
+  if (id !== undefined && state === undefined) return notOnQueue(service, queue, data, id);
+  const { stats }: QueueWithStats = await service.call("GET", queuePath(queue));
+  const isEmpty = stats.available === "0" && stats.leased === "0" && stats.held === "0";
+  return {
+    data,
+    text: `${queue} has no ${state ?? "available"} message${id === undefined ? "" : " with this id"}${isEmpty ? "" : `: ${countsLine(stats)}`}.`,
+    next: [
+      Number(stats.delayed) > 0 && {
+        command: typed("messages", [queue], { state: "delayed" }),
+        does: "see the delayed ones",
+      },
+      !isEmpty && { command: typed("queue", [queue]), does: "see who has them" },
+    ],
+  };
+};
+
+/** The message may have become a dead letter. */
+const notOnQueue = async (service: Service, queue: string, data: MessagePage, id: string): Promise<Report> => {
+  const { deadLetterQueue }: QueueWithStats = await service.call("GET", queuePath(queue));
+  const missing = `${queue} has no message with the messageId ${id}`;
+  if (deadLetterQueue === null) return { data, text: `${missing}.\n` };
+  const messages = (await ifExists(findDeadLetters(service, queue, deadLetterQueue, id))) ?? [];
+  if (messages.length === 0) return { data, text: `${missing}, and no such dead letter in ${deadLetterQueue}.\n` };
+  const report = reportOf(service, deadLetterQueue, { messages }, { id });
+  return {
+    ...report,
+    // Not in `messages`: a script would use their sequences on the wrong queue.
+    data: { ...data, deadLetterQueue, deadLetters: messages },
+    text: paragraphs(`${missing}. It is a dead letter in ${deadLetterQueue}:`, report.text),
+  };
+};
+
+/** A body has what is left of a wide terminal. */
+const BODY_WIDTH = 60;
+
+const rowsOf = (messages: readonly Message[], nowMs: number): readonly (readonly string[])[] => {
+  const isDead = messages.some(({ deadLetter }) => deadLetter !== undefined);
+  const hasFailed = messages.some(({ lastFailure }) => lastFailure !== undefined);
+  const hasState = messages.some(({ state }) => state !== undefined);
+  const hasPriority = messages.some(({ priority }) => priority !== undefined);
+  const head = [
+    "sequence",
+    "id",
+    "age",
+    ...(hasPriority ? ["priority"] : []),
+    ...(hasState ? ["state"] : []),
+    ...(isDead ? ["from", "why"] : []),
+    ...(hasFailed ? ["last error"] : []),
+    "body",
+  ];
+  return [
+    head,
+    ...messages.map((message) => [
+      message.sequence,
+      oneLine(message.messageId, 40),
+      age(message.enqueuedAt, nowMs),
+      ...(hasPriority ? [String(message.priority ?? "-")] : []),
+      ...(hasState ? [messageState(message, nowMs)] : []),
+      ...(isDead ? whyDead(message) : []),
+      ...(hasFailed ? [message.lastFailure === undefined ? "-" : failureLine(message, 40)] : []),
+      message.bodyEncoding === "utf8"
+        ? oneLine(message.body, BODY_WIDTH)
+        : `(binary) ${oneLine(message.body, BODY_WIDTH)}`,
+    ]),
+  ];
+};
+
+const stepsFor = (queue: string, wanted: Wanted, messages: readonly Message[]): Steps => {
+  const [{ sequence, deadLetter, state, xid } = { sequence: "" }] = messages;
+  if (state === "leased")
+    return [{ command: typed("queue", [queue, sequence], { "end-leases": true }), does: "give it to other consumers" }];
+  if (xid !== undefined) return [{ command: typed("in-doubt", [xid]), does: "see this transaction" }];
+  const isDelayed = state === "delayed";
+  return [
+    { command: commandFor(queue, wanted, true), does: "see the whole messages" },
+    isDelayed && { command: typed("run-now", [queue, sequence]), does: `deliver message ${sequence} at once` },
+    isDelayed && { command: typed("purge", [queue, sequence], { state }), does: `delete message ${sequence}` },
+    deadLetter && {
+      command: typed("redrive", [queue, sequence]),
+      does: `once the cause is fixed: back to ${deadLetter.queue}`,
+    },
+    deadLetter && { command: typed("purge", [queue, sequence]), does: `delete message ${sequence}` },
+  ];
+};
+
+/** Without `sequences`, all available messages. Without `to`, each returns to the queue that it came from. */
+export const redrive = async (
+  service: Service,
+  queue: string,
+  sequences: readonly string[],
+  to: string | undefined,
+): Promise<Report> => {
+  const body = { ...(to !== undefined && { to }), ...(sequences.length > 0 && { sequences }) };
+  const redriven: Redriven = await service.call("POST", `${queuePath(queue)}/redrive`, body);
+  const isMissing = !redriven.more && redriven.redriven + redriven.left < sequences.length;
+  return {
+    data: redriven,
+    text: paragraphs(
+      `Moved ${counted(redriven.redriven, "message")} from ${queue} ${to === undefined ? "back" : `to ${to}`}.`,
+      redriven.left > 0 &&
+        `${counted(redriven.left, "message")} stayed: the queue they came from is deleted or full. To use another: --to QUEUE`,
+      isMissing && notAvailable(sequences.length - redriven.redriven - redriven.left),
+      redriven.more && goOn,
+    ),
+    isOpen: redriven.left > 0 || redriven.more || isMissing,
+  };
+};
+
+/** Without `sequences`, ends the delays of all messages that wait for a retry. */
+export const runNow = async (service: Service, name: string, sequences: readonly string[]): Promise<Report> => {
+  const queue = queueOf(service, name);
+  const chosen = [...sequences];
+  if (chosen.length === 0) {
+    for await (const { sequence } of queue.messages({ state: "retrying" })) chosen.push(sequence);
+  }
+  const ended = await queue.runNow(chosen);
+  const others = sequences.length - ended;
+  return {
+    data: { ended },
+    text: paragraphs(
+      `Ended ${counted(ended, "delay")} of ${name}.${ended > 0 ? " Consumers can have the messages now, each in the order of its group." : ""}`,
+      others > 0 && `${counted(others, "message is", "messages are")} not delayed.`,
+    ),
+    isOpen: others > 0,
+  };
+};
+
+type PurgedState = "available" | "delayed" | "retrying";
+
+/** Without `sequences`, deletes all messages in this state, by default the available ones. */
+export const purge = async (
+  service: Service,
+  queue: string,
+  sequences: readonly string[],
+  state: PurgedState | undefined,
+): Promise<Report> => {
+  const purged = await queueOf(service, queue).purge(sequences.length > 0 ? sequences : undefined, state && { state });
+  const isMissing = purged < sequences.length;
+  return {
+    data: { purged, more: false } satisfies Purged,
+    text: paragraphs(
+      `Deleted ${counted(purged, "message")} of ${queue}.`,
+      isMissing &&
+        (state === "delayed" || state === "retrying"
+          ? `${counted(sequences.length - purged, "message is", "messages are")} not ${state}.`
+          : `${notAvailable(sequences.length - purged)} A delayed one needs --state delayed.`),
+    ),
+    isOpen: isMissing,
+  };
+};
+
+const goOn = "The time was too short for all: type the command again.";
+
+const notAvailable = (count: number): string =>
+  `${counted(count, "message is", "messages are")} not available: leased, held by a transaction, or gone.`;

@@ -1,0 +1,118 @@
+import { randomUUID } from "node:crypto";
+import { InvalidArgumentError } from "commander";
+import type { Enqueued, MessageInput } from "../../client/src/api.ts";
+import { exchangePath, queuePath } from "../../shared/diagnosis/paths.ts";
+import { MESSAGE_BYTES } from "../../shared/domain/limits.ts";
+import { type CairnCommand, repeated, secondsOf } from "../command.ts";
+import { Failure, misuse } from "../failure.ts";
+import { pairsOf } from "../pairs.ts";
+import { onService, serviceCommand } from "../service/action.ts";
+import type { Report } from "../service/report.ts";
+import type { Service } from "../service/service.ts";
+import { bodyOf } from "./body.ts";
+
+interface Options
+  extends Pick<MessageInput, "contentType" | "group" | "priority" | "deduplicationId" | "correlationId" | "replyTo"> {
+  readonly id?: string;
+  readonly header?: readonly string[];
+  readonly delay?: number;
+  readonly ttl?: number;
+  readonly key?: string;
+}
+
+export const BODY =
+  "Without BODY, the standard input is the body. It is sent unchanged, as JSON if it is JSON. JSON in UTF-16 becomes UTF-8.";
+
+/** `cairn send` and `cairn publish`. */
+export function addSendCommands(program: CairnCommand): void {
+  withSendOptions(serviceCommand(program, "send <QUEUE> [BODY]"))
+    .explain("Sends a message to a queue.", BODY)
+    .action(
+      onService(async (service, queue: string, body: string | undefined, options: Options) =>
+        post(service, queuePath(queue), { messages: [await messageOf(body, options)] }),
+      ),
+    );
+
+  withSendOptions(serviceCommand(program, "publish <EXCHANGE> [BODY]"))
+    .explain("Sends a message through an exchange.", `Fails if it would reach no queue. ${BODY}`)
+    .option("--key <KEY>", "the routing key")
+    .action(
+      onService(async (service, exchange: string, body: string | undefined, options: Options) =>
+        post(service, exchangePath(exchange), {
+          messages: [await messageOf(body, options)],
+          routingKey: options.key,
+          mandatory: true,
+        }),
+      ),
+    );
+}
+
+const withSendOptions = (command: CairnCommand): CairnCommand =>
+  withMessageOptions(command)
+    .option("--delay <TIME>", "deliver it after this time, such as 30s or 2h", secondsOf)
+    .option("--deduplication-id <ID>", "don't store it if a recent message had this id");
+
+/** The options that the message of a timer has, too. */
+export const withMessageOptions = (command: CairnCommand): CairnCommand =>
+  command
+    .option("--content-type <TYPE>", "default: JSON, text or bytes, whichever the body is")
+    .option("--header <NAME=VALUE>", "a header with a text; repeatable", repeated)
+    .option("--group <GROUP>", "messages of a group are handled in order, one at a time")
+    .option("--priority <0-9>", "on a queue with priorities, higher goes first; default: 4", priorityOf)
+    .option("--ttl <TIME>", "let it expire after this time", secondsOf)
+    .option("--id <ID>", "its message id")
+    .option("--correlation-id <ID>", "the request that it belongs to")
+    .option("--reply-to <QUEUE>", "where the consumer should answer");
+
+function priorityOf(text: string): number {
+  if (/^\d$/.test(text.trim())) return Number(text);
+  throw new InvalidArgumentError("It must be a whole number from 0 to 9.");
+}
+
+/** Not the client's `send`, which takes values: parsing the user's JSON would round its large numbers. */
+async function post({ cairn }: Service, path: string, body: object): Promise<Report> {
+  const headers = { "idempotency-key": randomUUID() };
+  const { messages } = await cairn.connection.call<Enqueued>("POST", `${path}/messages`, { body, headers });
+  const sent = messages[0] as Enqueued["messages"][number];
+  return {
+    data: sent,
+    text: sent.duplicate
+      ? `Not sent again: it is a duplicate of message ${sent.messageId}.`
+      : `Sent message ${sent.messageId} to ${sent.queues.map(({ queue }) => queue).join(", ")}.`,
+  };
+}
+
+export async function messageOf(given: string | undefined, options: Options): Promise<object> {
+  const { contentType, group, priority, deduplicationId, correlationId, replyTo, id, header, delay, ttl } = options;
+  const headers = header && pairsOf("--header", header);
+  const bytes = given === undefined ? await readInput() : Buffer.from(given);
+  const { warning, ...body } = bodyOf(bytes, contentType);
+  if (warning !== undefined) process.stderr.write(`cairn: ${warning}\n`);
+  return {
+    ...body,
+    messageId: id,
+    delaySeconds: delay,
+    ttlSeconds: ttl,
+    headers,
+    group,
+    priority,
+    deduplicationId,
+    correlationId,
+    replyTo,
+  };
+}
+
+async function readInput(): Promise<Buffer> {
+  const chunks: Buffer[] = [];
+  let bytes = 0;
+  for await (const chunk of process.stdin.isTTY ? [] : process.stdin) {
+    chunks.push(chunk);
+    bytes += chunk.length;
+    if (bytes > MESSAGE_BYTES)
+      throw new Failure([
+        `a message has at most ${MESSAGE_BYTES} bytes: store the data elsewhere, and send its address`,
+      ]);
+  }
+  if (bytes === 0) throw misuse("there is no body: give it as an argument, or on the standard input");
+  return Buffer.concat(chunks);
+}

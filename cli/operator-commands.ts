@@ -1,0 +1,145 @@
+import { OLD_SECONDS } from "../shared/diagnosis/diagnosis.ts";
+import { type CairnCommand, repeated, secondsOf } from "./command.ts";
+import { misuse } from "./failure.ts";
+import { purge, redrive, runNow, showMessages } from "./messages/list-redrive-purge.ts";
+import { showQueues } from "./queues/list.ts";
+import { changeQueue, endLeases, showQueue } from "./queues/show.ts";
+import { onService, serviceCommand } from "./service/action.ts";
+import type { Report } from "./service/report.ts";
+import type { Service } from "./service/service.ts";
+import { endSession, showSession, showSessions } from "./sessions/list-show-end.ts";
+import { decide, forget, showBranch, showInDoubt } from "./transactions/in-doubt-decide.ts";
+
+interface Options {
+  readonly all?: boolean;
+  readonly old?: number;
+  readonly set?: readonly string[];
+  readonly endLeases?: boolean;
+  readonly session?: string;
+  readonly state?: string;
+  readonly to?: string;
+  readonly reason?: string;
+  readonly end?: boolean;
+}
+
+/** The commands that find out why messages are stuck, and fix it. */
+export function addOperatorCommands(program: CairnCommand): void {
+  serviceCommand(program, "queues")
+    .explain("Lists queues, those with problems first. Begin here.")
+    .option("--old <AGE>", "when a waiting message or transaction is a problem; default: 5m", secondsOf)
+    .option("--all", "show more than the first 20 queues")
+    .action(onService((service, { old = OLD_SECONDS, all = false }: Options) => showQueues(service, old, all)));
+
+  serviceCommand(program, "queue <QUEUE> [SEQUENCE...]")
+    .explain("Shows a queue's settings and messages, and who has leases.")
+    .option("--set <SETTING=VALUE>", "change a setting, such as maxMessages=1000; repeatable", repeated)
+    .option("--end-leases", "take all leased messages, or those with the given sequences, from their consumers")
+    .option("--session <SESSION>", "end only the leases of this session")
+    .action(onService(onQueue));
+
+  serviceCommand(program, "messages <QUEUE>")
+    .explain("Shows the messages of a queue without taking them.", "--json shows whole bodies and errors.")
+    .option("--state <STATE>", "available (the default), retrying, delayed, leased or held")
+    .option("--id <ID>", "find messages by their id, in any state, or else in the dead-letter queue")
+    .option("--after <SEQUENCE>", "begin after this message")
+    .option("--limit <N>", "at most 500; default: 20")
+    .action(onService(showMessages));
+
+  serviceCommand(program, "run-now <QUEUE> [SEQUENCE...]")
+    .explain(
+      "Ends the delays of messages, such as the wait for a retry.",
+      "A message of a group still waits for its turn.",
+    )
+    .option("--all", "all that wait for a retry; those that were sent with a delay stay")
+    .action(onService(onRunNow));
+
+  serviceCommand(program, "redrive <QUEUE> [SEQUENCE...]")
+    .explain(
+      "Returns dead letters to the queues that they came from.",
+      "Moves all available messages, or those with the given sequences.",
+    )
+    .option("--to <QUEUE>", "move them to this queue instead")
+    .action(
+      onService((service, queue: string, sequences: string[], { to }: Options) =>
+        redrive(service, queue, unique(sequences), to),
+      ),
+    );
+
+  serviceCommand(program, "purge <QUEUE> [SEQUENCE...]")
+    .explain("Deletes messages.", "Leased and held ones stay.")
+    .option("--state <STATE>", "available (the default), retrying, or delayed, which includes retrying")
+    .option("--all", "delete all messages in that state")
+    .action(onService(onPurge));
+
+  serviceCommand(program, "in-doubt [XID]")
+    .explain(
+      "Lists the transactions that are prepared and wait for a decision.",
+      "With an XID, shows this transaction, or for 24 h after its end the outcome.",
+    )
+    .option("--all", "add those that are not prepared; they are rolled back when their time is over")
+    .action(onService(onInDoubt));
+
+  serviceCommand(program, "decide <XID> <commit|rollback|forget>")
+    .explain(
+      "Decides a transaction in doubt whose transaction manager is lost.",
+      `The decision is applied at once and can't be undone. The transaction stays listed, so that its transaction
+      manager can ask for the outcome. If that will never return, "forget" removes it from the list.`,
+    )
+    .option("--reason <TEXT>", "why; commit and rollback need it")
+    .action(onService(onDecide));
+
+  serviceCommand(program, "sessions")
+    .explain("Lists the attached sessions, and ended ones with unfinished work.", "Those with work come first.")
+    .option("--all", "show more than the first 20 sessions")
+    .action(onService((service, { all = false }: Options) => showSessions(service, all)));
+
+  serviceCommand(program, "session <SESSION>")
+    .explain("Shows a session's transactions and commands.")
+    .option("--end", "for a client that is gone: end its leases, and roll back what it has not prepared")
+    .action(onService((service, name: string, { end }: Options) => (end ? endSession : showSession)(service, name)));
+}
+
+function onQueue(service: Service, queue: string, sequences: string[], options: Options): Promise<Report> {
+  const { set, session } = options;
+  if (session !== undefined && !options.endLeases) throw misuse("--session needs --end-leases");
+  if (session !== undefined && sequences.length > 0) throw misuse("sequences and --session can't be combined");
+  if (options.endLeases && set) throw misuse("--set and --end-leases can't be combined");
+  if (options.endLeases) return endLeases(service, queue, unique(sequences), session);
+  if (sequences.length > 0) throw misuse(`unexpected argument ${sequences[0]}`);
+  return set ? changeQueue(service, queue, set) : showQueue(service, queue);
+}
+
+function onRunNow(service: Service, queue: string, sequences: string[], { all }: Options): Promise<Report> {
+  return runNow(service, queue, chosen(sequences, all));
+}
+
+function onPurge(service: Service, queue: string, sequences: string[], { all, state }: Options): Promise<Report> {
+  if (state !== undefined && state !== "available" && state !== "retrying" && state !== "delayed") {
+    throw misuse(`--state must be available, retrying or delayed, not ${state}`);
+  }
+  return purge(service, queue, chosen(sequences, all), state);
+}
+
+/** None with --all. */
+function chosen(sequences: readonly string[], all: boolean | undefined): readonly string[] {
+  if (sequences.length > 0 && all) throw misuse("sequences and --all can't be combined");
+  if (sequences.length > 0 || all) return unique(sequences);
+  throw misuse("say which messages: the sequences that `cairn messages` shows, or --all");
+}
+
+function onInDoubt(service: Service, xid: string | undefined, { all = false }: Options): Promise<Report> {
+  if (xid === undefined) return showInDoubt(service, all);
+  if (all) throw misuse("an XID and --all can't be combined");
+  return showBranch(service, xid);
+}
+
+function onDecide(service: Service, xid: string, verb: string, { reason }: Options): Promise<Report> {
+  if (verb === "forget" && reason === undefined) return forget(service, xid);
+  if (verb === "forget") throw misuse("forget takes no --reason");
+  if (verb !== "commit" && verb !== "rollback") throw misuse(`decide commit, rollback or forget, not ${verb}`);
+  if (!reason?.trim()) throw misuse(`${verb} needs a --reason, which is stored with the transaction`);
+  return decide(service, xid, verb, reason);
+}
+
+/** A repeated sequence would be reported as a message that is not available. */
+const unique = (sequences: readonly string[]): readonly string[] => [...new Set(sequences)];

@@ -1,0 +1,88 @@
+import { ifExists } from "../../client/src/errors.ts";
+import { forEachConcurrently } from "../../shared/broker/core/lists.ts";
+import {
+  byUrgency,
+  type CheckedQueue,
+  detailsOf,
+  inDoubtLine,
+  listQueues,
+  oldInDoubt,
+  sourcesOf,
+} from "../../shared/diagnosis/diagnosis.ts";
+import { linesOf, onlyWaits, problemsOf } from "../../shared/diagnosis/problems.ts";
+import { counted, duration } from "../../shared/diagnosis/words.ts";
+import { type Next, paragraphs, type Report, type Steps } from "../service/report.ts";
+import type { Service } from "../service/service.ts";
+import { typed } from "../service/typed.ts";
+import { textTable } from "../text-table.ts";
+
+/** With more, the first ones would leave the screen. */
+const ROWS = 20;
+const STEPS = 5;
+
+export const seeInDoubt: Next = { command: typed("in-doubt"), does: "see the transactions in doubt, and decide them" };
+
+/** A healthy queue may have messages that have waited for a shorter time. */
+const RECENT_SECONDS = 10;
+
+/** The queues with problems first. A message or a prepared branch that waits is a problem after `oldSeconds`. */
+export const showQueues = async (service: Service, oldSeconds: number, isAll: boolean): Promise<Report> => {
+  const [{ entries: queues, unreadable }, inDoubt] = await Promise.all([
+    listQueues(service),
+    oldInDoubt(service, oldSeconds),
+  ]);
+  const existing: CheckedQueue[] = [];
+  await forEachConcurrently(queues, async (listed) => {
+    const sources = sourcesOf(listed, queues);
+    const details = await ifExists(detailsOf(service, listed, sources, oldSeconds));
+    if (details === undefined) return;
+    existing.push({ listed, problems: problemsOf({ listed, sources, ...details }, service.nowMs()) });
+  });
+  const checked = existing.toSorted(byUrgency);
+  const troubled = checked.filter(({ problems }) => problems.length > 0);
+  const shown = isAll ? checked : checked.slice(0, ROWS);
+  const hasProblem = troubled.length + unreadable.length + inDoubt.length > 0;
+  return {
+    data: {
+      queues: checked.map(({ listed, problems }) => ({ ...listed, problems })),
+      unreadable,
+      inDoubt,
+    },
+    text: paragraphs(
+      checked.length === 0
+        ? "There are no queues."
+        : textTable([["queue", "messages", "oldest", "problem"], ...shown.flatMap(rowsOf)]),
+      shown.length < checked.length &&
+        `${counted(checked.length - shown.length, "more queue")}, ${Math.max(0, troubled.length - ROWS)} with problems: ${typed("queues", [], { old: `${oldSeconds}s`, all: true })}`,
+      unreadable.length > 0 && `The settings of these queues can't be read: ${unreadable.join(", ")}`,
+      inDoubtLine(inDoubt, service.nowMs()),
+      !hasProblem && "No problem found.",
+    ),
+    next: [
+      ...troubled.slice(0, STEPS).flatMap(stepsFor),
+      inDoubt.length > 0 && seeInDoubt,
+      oldSeconds > RECENT_SECONDS && {
+        command: typed("queues", [], { old: `${RECENT_SECONDS}s` }),
+        does: `see messages that have waited for less than ${duration(oldSeconds)}, too`,
+      },
+    ],
+    isOpen: hasProblem,
+  };
+};
+
+const rowsOf = ({ listed, problems }: CheckedQueue): readonly (readonly string[])[] => {
+  const [first = "-", ...others] = linesOf(problems);
+  const oldest = listed.oldestAgeSeconds === null ? "-" : duration(listed.oldestAgeSeconds);
+  return [[listed.queue, listed.depth, oldest, first], ...others.map((text) => ["", "", "", text])];
+};
+
+const stepsFor = ({ listed: { queue }, problems }: CheckedQueue): Steps => {
+  const isDeadLetters = problems.some(({ problem }) => problem === "dead-letters");
+  return [
+    problems.length > (isDeadLetters ? 1 : 0) && {
+      command: typed("queue", [queue]),
+      does: onlyWaits(problems) ? "see the details, and start its consumer" : "see the details, and fix it",
+    },
+    isDeadLetters && { command: typed("messages", [queue]), does: "see why they failed, and send them back" },
+  ];
+};

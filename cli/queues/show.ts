@@ -1,0 +1,233 @@
+import type { EndedLeases, Queue } from "../../client/src/api.ts";
+import type { QueueSettings } from "../../client/src/queues/queue.ts";
+import { changeBody } from "../../shared/api/requests/queues.ts";
+import { queueFacts } from "../../shared/diagnosis/descriptions.ts";
+import {
+  bySession,
+  deadLettersOf,
+  leasedPages,
+  listQueues,
+  messagesOf,
+  sourcesOf,
+} from "../../shared/diagnosis/diagnosis.ts";
+import { queuePath } from "../../shared/diagnosis/paths.ts";
+import {
+  isNearlyFull,
+  type Lease,
+  linesOf,
+  longestLeft,
+  onlyWaits,
+  type Problem,
+  problemsOf,
+  type QueueState,
+} from "../../shared/diagnosis/problems.ts";
+import { counted, left, oneLine } from "../../shared/diagnosis/words.ts";
+import { unusedSettings } from "../../shared/domain/optional-settings.ts";
+import { secondsOf } from "../command.ts";
+import { Failure } from "../failure.ts";
+import { facts, paragraphs, type Report, type Steps } from "../service/report.ts";
+import type { Service } from "../service/service.ts";
+import { queueOf } from "../service/service.ts";
+import { typed } from "../service/typed.ts";
+import { textTable } from "../text-table.ts";
+import { holdersOf, SEARCHED } from "../transactions/in-doubt-decide.ts";
+import { seeInDoubt } from "./list.ts";
+
+/** A longer table would hide the summary. */
+const LEASES_SHOWN = 20;
+
+/** One queue: its problems, its settings, and who has leases. */
+export const showQueue = async (service: Service, name: string): Promise<Report> => {
+  // First, because this call refuses an unknown queue.
+  const found = await messagesOf(service, name);
+  const { entries: queues } = await listQueues(service);
+  const listed = queues.find(({ queue }) => queue === name);
+  if (listed === undefined) throw new Failure([`queue ${name} was deleted just now`]);
+  const { heldBy, moreTransactions } =
+    found.stats.held === "0" ? { heldBy: [], moreTransactions: false } : await holdersOf(service, name);
+  const sources = sourcesOf(listed, queues);
+  const state = { listed, sources, ...found, ...(await deadLettersOf(service, listed, sources)), heldBy };
+  const problems = problemsOf(state, service.nowMs());
+  const { leases } = found;
+  return {
+    data: { ...listed, ...found, heldBy, moreTransactions, problems },
+    text: paragraphs(
+      problems.length === 0
+        ? `${name} has no problem.`
+        : [`${name}:`, ...linesOf(problems).map((line) => `  ${line}`)].join("\n"),
+      onlyWaits(problems) && `Nothing to fix in Cairn: start the program that consumes ${name}, or read its logs.`,
+      facts(queueFacts(state)),
+      moreTransactions && `Only the first ${SEARCHED} transactions were read: others may hold messages, too.`,
+      leaseSummary(found, service.nowMs()),
+      leases.length > 0 && leases.length <= LEASES_SHOWN && leaseTable(leases, service.nowMs()),
+    ),
+    next: problems.flatMap(({ problem }) => stepsFor(problem, state)),
+  };
+};
+
+/** "worker-7 has 40 leases, for up to 11 h more". */
+const leaseSummary = (
+  { leases, moreLeases }: Pick<Required<QueueState>, "leases" | "moreLeases">,
+  nowMs: number,
+): string =>
+  bySession(leases)
+    .map(([session, some]) => {
+      const who = session === undefined ? "Consumers without a session have" : `${session} has`;
+      const atLeast = moreLeases ? "at least " : "";
+      return `${who} ${atLeast}${counted(some.length, "lease")}, for up to ${longestLeft(some, nowMs)} more`;
+    })
+    .concat(moreLeases ? `Only the first ${leases.length} leases were read: other sessions may have some, too.` : [])
+    .join("\n");
+
+const leaseTable = (leases: readonly Lease[], nowMs: number): string =>
+  textTable([
+    ["sequence", "message", "session", "delivery", "lease ends in"],
+    ...leases.map(({ sequence, messageId, session = "-", deliveryCount, leaseExpiresAt }) => [
+      sequence,
+      oneLine(messageId, 40),
+      session,
+      String(deliveryCount),
+      left(leaseExpiresAt, nowMs),
+    ]),
+  ]);
+
+/** What the operator can do about a problem of this queue. */
+const stepsFor = (
+  problem: Problem["problem"],
+  { listed, leases, failing, heldBy: [holder] }: Required<QueueState>,
+): Steps => {
+  const { queue, maxMessages, freeMessages = 0, maxBytes, rateLimit } = listed;
+  const larger =
+    maxMessages !== null && isNearlyFull(maxMessages, freeMessages)
+      ? `maxMessages=${2 * maxMessages}`
+      : `maxBytes=${2 * (maxBytes ?? 0)}`;
+  const look = { command: typed("messages", [queue]), does: "look at the messages" };
+  switch (problem) {
+    case "full":
+      return [{ command: typed("queue", [queue], { set: larger }), does: "accept more messages for now" }, look];
+    case "paused":
+      return [{ command: typed("resume", [queue]), does: "deliver its messages again" }, look];
+    case "rate-limit":
+      return [
+        rateLimit !== undefined && {
+          command: typed("change", [queue], { set: `rateLimit=${2 * rateLimit.messages}/${rateLimit.seconds}s` }),
+          does: "if its consumers may work faster: raise the limit",
+        },
+        look,
+      ];
+    case "push":
+      return [
+        listed.push?.paused === true && {
+          command: typed("queue", [queue], { set: "push.paused=false" }),
+          does: "push its messages again",
+        },
+        look,
+      ];
+    case "failing": {
+      const isRetrying = failing?.state === "delayed";
+      const wanted = isRetrying ? { state: "retrying" } : { id: failing?.messageId };
+      return [
+        { command: typed("messages", [queue], wanted), does: "see what fails, and the whole error" },
+        isRetrying && {
+          command: typed("run-now", [queue], { all: true }),
+          does: "once the cause is fixed: retry at once",
+        },
+      ];
+    }
+    case "held":
+      return [
+        holder === undefined ? seeInDoubt : { command: typed("in-doubt", [holder]), does: "see this transaction" },
+      ];
+    case "leased": {
+      const [session] = bySession(leases).flatMap(([name]) => name ?? []);
+      return [
+        session !== undefined && {
+          command: typed("queue", [queue], { "end-leases": true, session }),
+          does: "if it hangs: give its messages to other consumers",
+        },
+        session !== undefined && {
+          command: typed("session", [session]),
+          does: "see its transactions, and end it if its client is gone",
+        },
+        { command: typed("queue", [queue], { "end-leases": true }), does: "take the messages from all consumers" },
+      ];
+    }
+    case "waiting":
+      return [look];
+    case "dead-letters":
+      return [{ command: typed("messages", [queue]), does: "see why they failed" }];
+    case "throttled":
+      return [];
+  }
+};
+
+/** Without `sequences`, ends all leases of the queue, or those of one session. */
+export const endLeases = async (
+  service: Service,
+  name: string,
+  sequences: readonly string[],
+  session?: string,
+): Promise<Report> => {
+  let ended = 0;
+  for await (const some of sequences.length > 0 ? [sequences] : leasedPages(service, name, session)) {
+    const answer: EndedLeases = await service.call("POST", `${queuePath(name)}/leases/end`, { sequences: some });
+    ended += answer.ended;
+  }
+  const others = sequences.length - ended;
+  return {
+    data: { ended },
+    text: paragraphs(
+      `Ended ${counted(ended, "lease")} of ${name}.${ended > 0 ? " Other consumers can have the messages now." : ""}`,
+      others > 0 && `${counted(others, "message is", "messages are")} not leased.`,
+    ),
+    isOpen: others > 0,
+  };
+};
+
+/** `changes`: texts like `maxMessages=20`, `rateLimit=10/1s` and `push.target.url=https://example.com`. */
+export const settingsOf = (changes: readonly string[]): Partial<QueueSettings> => {
+  const settings = Object.create(null);
+  for (const change of changes) {
+    const [, path = "", name, value] = /^((?:push\.(?:target\.)?)?)([\w-]+)\s*=\s*(.+)$/.exec(change.trim()) ?? [];
+    // Options are written as `max-deliveries`, so people write settings like that, too.
+    const setting = name?.replaceAll(/(?<=[a-z])[-_]([a-z])/g, (_, letter: string) => letter.toUpperCase());
+    if (setting === undefined || value === undefined) throw new Failure([`--set needs SETTING=VALUE, not "${change}"`]);
+    const isText = path === "push.target." || (value !== "null" && changeBody.safeParse({ [setting]: value }).success);
+    let parent = settings;
+    for (const part of path.match(/\w+/g) ?? []) {
+      parent[part] = { ...parent[part] };
+      parent = parent[part];
+    }
+    parent[setting] = !isText && /^(0|[1-9]\d*|true|false|null)$/.test(value) ? JSON.parse(value) : value;
+    if (setting === "rateLimit" && value !== "null") parent[setting] = rateLimitOf(value);
+  }
+  return { ...settings };
+};
+
+const rateLimitOf = (text: string): QueueSettings["rateLimit"] => {
+  // A time is rounded up to whole seconds, which would silently make another rate of a fraction.
+  const [, messages, count, unit] = /^(\d+)\s*\/\s*(\d{0,6})\s*([smhd])$/.exec(text) ?? [];
+  if (unit === undefined) {
+    throw new Failure([
+      `rateLimit needs whole numbers of messages and of s, m, h or d, such as 10/1s or 500/15m, not "${text}"`,
+    ]);
+  }
+  return { messages: Number(messages), seconds: secondsOf(`${count || 1}${unit}`) };
+};
+
+const settingText = (value: unknown): string => (typeof value === "string" ? value : JSON.stringify(value ?? null));
+
+export const changeQueue = async (service: Service, name: string, changes: readonly string[]): Promise<Report> => {
+  const body = settingsOf(changes);
+  const after: Queue = { queue: name, ...(await queueOf(service, name).change(body)) };
+  const all: Readonly<Record<string, unknown>> = { ...unusedSettings, ...after };
+  return {
+    data: after,
+    text: [
+      ...Object.keys(body).map((setting) => `${name}: ${setting} is now ${settingText(all[setting])}\n`),
+      ...("maxMessages" in body || "maxBytes" in body
+        ? ["If no consumer takes the messages, this only gains time.\n"]
+        : []),
+    ].join(""),
+  };
+};

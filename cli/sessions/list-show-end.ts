@@ -1,0 +1,70 @@
+import type { Session } from "../../client/src/api.ts";
+import { sessionState } from "../../shared/diagnosis/descriptions.ts";
+import { listSessions } from "../../shared/diagnosis/diagnosis.ts";
+import { activeBranches, preparedBranches } from "../../shared/diagnosis/pages.ts";
+import { sessionPath } from "../../shared/diagnosis/paths.ts";
+import { counted } from "../../shared/diagnosis/words.ts";
+import { facts, paragraphs, type Report } from "../service/report.ts";
+import type { Service } from "../service/service.ts";
+import { typed } from "../service/typed.ts";
+import { textTable } from "../text-table.ts";
+
+/** Without `isAll`, a longer table would hide the first ones. */
+const ROWS = 20;
+
+/** The attached sessions, and ended ones with unfinished transactions or commands. Those with the most work come first. */
+export const showSessions = async (service: Service, isAll: boolean): Promise<Report> => {
+  const { sessions, unreadable } = await listSessions(service);
+  const shown = isAll ? sessions : sessions.slice(0, ROWS);
+  const [first] = shown;
+  const rows = shown.map(({ session, state, expiresAt, unfinishedBranches, hasIncompleteCommands }) => [
+    session,
+    sessionState({ state, expiresAt }, service.nowMs()),
+    String(unfinishedBranches),
+    hasIncompleteCommands ? "pending" : "-",
+  ]);
+  return {
+    data: { sessions, unreadable },
+    text: paragraphs(
+      rows.length === 0
+        ? "No session is attached, and none has unfinished transactions or commands."
+        : textTable([["session", "state", "transactions", "commands"], ...rows]),
+      shown.length < sessions.length &&
+        `${counted(sessions.length - shown.length, "more session")}: ${typed("sessions", [], { all: true })}`,
+      unreadable.length > 0 && `These sessions can't be read: ${unreadable.join(", ")}`,
+    ),
+    next: [first && { command: typed("session", [first.session]), does: "see its transactions, or end it" }],
+  };
+};
+
+/** One session, the branches that it has started, and its commands. */
+export const showSession = async (service: Service, name: string): Promise<Report> => {
+  const session: Session = await service.call("GET", sessionPath(name));
+  const [prepared, active] = await Promise.all([preparedBranches(service), activeBranches(service)]);
+  const branches = [...prepared.entries, ...active.entries].filter((branch) => branch.session === name);
+  const [first] = branches;
+  return {
+    data: { ...session, started: branches.map(({ xid, state }) => ({ xid, state })) },
+    text: facts([
+      [name, sessionState(session, service.nowMs())],
+      ["pending commands", session.incompleteCommands],
+      ...branches.map(({ xid, state }) => ["transaction", `${xid}  ${state}`] as const),
+    ]),
+    next: [
+      first && { command: typed("in-doubt", [first.xid]), does: "see what this transaction does" },
+      session.state === "attached" && {
+        command: typed("session", [name], { end: true }),
+        does: "only if its client is gone: end its leases on all queues, and roll back what it has not prepared",
+      },
+    ],
+  };
+};
+
+/** Ends a session whose process is gone, before its timeout does. */
+export const endSession = async (service: Service, name: string): Promise<Report> => {
+  await service.call("DELETE", sessionPath(name));
+  return {
+    data: { session: name, ended: true },
+    text: `Session ${name} is ended: its leases are over, and its open transactions are rolled back.\n`,
+  };
+};

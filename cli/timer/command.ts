@@ -1,0 +1,129 @@
+import { randomUUID } from "node:crypto";
+import type { Cancelled, Scheduled, Timer } from "../../client/src/api.ts";
+import { ofNewService } from "../../client/src/http/older-service.ts";
+import { timerPath } from "../../shared/diagnosis/paths.ts";
+import { listTimers, scheduleOf, timerState } from "../../shared/diagnosis/timers.ts";
+import { oneLine } from "../../shared/diagnosis/words.ts";
+import { type CairnCommand, countUpTo, secondsOf } from "../command.ts";
+import { misuse } from "../failure.ts";
+import { BODY, messageOf, withMessageOptions } from "../messages/send.ts";
+import { onService, serviceCommand } from "../service/action.ts";
+import { facts, paragraphs, type Report } from "../service/report.ts";
+import type { Service } from "../service/service.ts";
+import { typed } from "../service/typed.ts";
+import { textTable } from "../text-table.ts";
+
+type MessageOptions = Parameters<typeof messageOf>[1];
+
+interface SetOptions extends MessageOptions {
+  readonly at?: string;
+  readonly in?: number;
+  readonly cron?: string;
+  readonly timeZone?: string;
+}
+
+interface ListOptions {
+  readonly prefix?: string;
+  readonly limit: number;
+}
+
+const MOST_LISTED = 100_000;
+
+/** `cairn timer …`. */
+export function addTimerCommands(program: CairnCommand): void {
+  const group = program
+    .command("timer")
+    .explain("Sets, lists and cancels timers, which send messages later or by cron.");
+
+  const setting = serviceCommand(group, "set <QUEUE> <KEY> [BODY]")
+    .explain("Sets a timer, or replaces the one with this key.", `Give one of --at, --in and --cron. ${BODY}`)
+    .option("--at <DATE>", "a time with its zone, such as 2030-01-31T09:00:00+01:00")
+    .option("--in <TIME>", "after this time, such as 30s or 2h", secondsOf)
+    .option("--cron <EXPRESSION>", "repeatedly: five fields in quotes, such as '0 3 * * *'")
+    .option("--time-zone <ZONE>", "of --cron, such as Europe/Berlin; default: UTC");
+  withMessageOptions(setting).action(onService(set));
+
+  serviceCommand(group, "list <QUEUE>")
+    .explain("Lists the timers of a queue, by key.", "--json shows whole messages.")
+    .option("--prefix <TEXT>", "only keys that begin with this")
+    .option("--limit <N>", "the most timers to list", countUpTo(MOST_LISTED), 20)
+    .action(onService(list));
+
+  serviceCommand(group, "show <QUEUE> <KEY>").explain("Shows a timer and its message.").action(onService(show));
+
+  serviceCommand(group, "cancel <QUEUE> <KEY>")
+    .explain("Cancels a timer.", "A message that it has already sent stays on the queue.")
+    .action(onService(cancel));
+}
+
+async function set(
+  service: Service,
+  queue: string,
+  key: string,
+  given: string | undefined,
+  options: SetOptions,
+): Promise<Report> {
+  const { at, in: inSeconds, cron, timeZone } = options;
+  if ([at, inSeconds, cron].filter((one) => one !== undefined).length !== 1) {
+    throw misuse("say when the timer fires, with exactly one of --at, --in and --cron");
+  }
+  if (timeZone !== undefined && cron === undefined) throw misuse("--time-zone needs --cron");
+  const path = timerPath(queue, key);
+  const body = { at, inSeconds, cron, timeZone, message: await messageOf(given, options) };
+  const headers = { "idempotency-key": randomUUID() };
+  const data = await orTooOld(service.cairn.connection.call<Scheduled>("PUT", path, { body, headers }));
+  return { data, text: `Timer ${key} of ${queue} is due at ${data.dueAt}.` };
+}
+
+async function list(service: Service, queue: string, { prefix = "", limit }: ListOptions): Promise<Report> {
+  const data = await orTooOld(listTimers(service, queue, prefix, limit));
+  const { timers, unreadable, more } = data;
+  const rows = timers.map((timer) => [
+    timer.key,
+    timer.dueAt,
+    timerState(timer, service.nowMs()),
+    oneLine(scheduleOf(timer)),
+    oneLine(timer.message.body),
+  ]);
+  return {
+    data,
+    text: paragraphs(
+      rows.length === 0
+        ? `Queue ${queue} has no timers${prefix && ` whose keys begin with ${prefix}`}.`
+        : textTable([["key", "due at", "state", "schedule", "body"], ...rows]),
+      more && "There may be more: raise --limit, or narrow the list with --prefix.",
+      unreadable.length > 0 && `These timers can't be read: ${unreadable.join(", ")}`,
+    ),
+  };
+}
+
+async function show(service: Service, queue: string, key: string): Promise<Report> {
+  const timer = await orTooOld(service.call<Timer>("GET", timerPath(queue, key)));
+  const { body, bodyEncoding, deliveryMode: _, headers, ...fields } = timer.message;
+  return {
+    data: timer,
+    text: facts([
+      ["due at", timer.dueAt],
+      ["state", timerState(timer, service.nowMs())],
+      ["schedule", oneLine(scheduleOf(timer))],
+      ...Object.entries(fields).map(([name, value]) => [name, oneLine(String(value), 255)] as const),
+      headers !== undefined && ["headers", oneLine(JSON.stringify(headers), 255)],
+      [bodyEncoding === "utf8" ? "body" : "body in base64", oneLine(body, 255)],
+    ]),
+    next: [
+      timer.xid !== undefined && { command: typed("in-doubt", [timer.xid]), does: "see the transaction that holds it" },
+    ],
+  };
+}
+
+async function cancel(service: Service, queue: string, key: string): Promise<Report> {
+  const { cancelled } = await orTooOld(service.call<Cancelled>("DELETE", timerPath(queue, key)));
+  return {
+    data: { key, cancelled },
+    text: cancelled
+      ? `Timer ${key} of ${queue} is cancelled.`
+      : `Queue ${queue} has no timer ${key}: it was never set, has fired or was cancelled.`,
+  };
+}
+
+const orTooOld = <T>(answer: Promise<T>): Promise<T> => ofNewService(answer, "keep timers", true);

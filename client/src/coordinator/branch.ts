@@ -1,0 +1,68 @@
+import { randomBytes } from "node:crypto";
+import { isDeepStrictEqual } from "node:util";
+import type { MessageInput, TimerInput } from "../api.ts";
+import type { CallOptions, Connection } from "../http/connection.ts";
+import { ofNewService } from "../http/older-service.ts";
+import { endedLeases, type Message } from "../message.ts";
+import { MESSAGES_PER_CALL } from "../sending/limits.ts";
+
+export type Target = { readonly queue: string } | { readonly exchange: string; readonly routingKey: string };
+
+export interface Addressed {
+  readonly target: Target;
+  readonly message: MessageInput;
+}
+
+type TimerChange = { readonly queue: string; readonly key: string } & (TimerInput | { readonly cancel: true });
+
+/** Everything that a transaction does in Cairn. */
+export interface Work {
+  readonly accepted: readonly (Pick<Message, "deliveryId"> & Partial<Message>)[];
+  readonly sent: readonly Addressed[];
+  /** At most one for each timer. */
+  readonly timers?: readonly TimerChange[];
+}
+
+export const sizeOf = ({ accepted, sent, timers = [] }: Work): number => accepted.length + sent.length + timers.length;
+
+export const isEmpty = (work: Work): boolean => sizeOf(work) === 0;
+
+/** Tells consumers not to settle these messages again. */
+export const markEnded = ({ accepted }: Work, how: "accepted" | "returned"): void => {
+  for (const message of accepted) endedLeases.set(message, how);
+};
+
+/** The body of a prepare or of a one-phase commit. */
+export const bodyOf = ({ accepted, sent, timers = [] }: Work): object => {
+  const runs: { readonly target: Target; readonly messages: MessageInput[] }[] = [];
+  for (const { target, message } of sent) {
+    const last = runs.at(-1);
+    if (last !== undefined && last.messages.length < MESSAGES_PER_CALL && isDeepStrictEqual(last.target, target))
+      last.messages.push(message);
+    else runs.push({ target, messages: [message] });
+  }
+  return {
+    accept: [...new Set(accepted.map(({ deliveryId }) => deliveryId))],
+    enqueue: runs.map(({ target, messages }) => ({ ...target, messages })),
+    // An older service refuses the field even if it is empty.
+    ...(timers.length > 0 && { timers }),
+  };
+};
+
+/** Marks the branches of this package: "CRN" and a version. */
+export const FORMAT_ID = 0x43524e01;
+
+/** The branch of a transaction; `gtrid` is hex. */
+export const xidOf = (gtrid: string): string => `${FORMAT_ID}.${gtrid}.`;
+
+export const newGtrid = (prefix = ""): string => prefix + randomBytes(12).toString("hex");
+
+/** Calls a verb of a transaction. Each can be repeated. */
+export const callBranch = (
+  connection: Connection,
+  gtrid: string,
+  verb: "prepare" | "commit" | "rollback" | "forget",
+  body?: object,
+  options?: CallOptions,
+): Promise<void> =>
+  ofNewService(connection.call("POST", `/dtx/${xidOf(gtrid)}/${verb}`, { ...options, body }), "keep timers");

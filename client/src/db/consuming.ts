@@ -1,0 +1,24 @@
+import type { Runner } from "../consuming/handling.ts";
+import type { Watched } from "../consuming/outages.ts";
+import type { RunOptions } from "../coordinator/coordinator.ts";
+import type { Message } from "../message.ts";
+
+/** What a consumer needs of its database. */
+export interface ConsumerDatabase<Tx> extends Watched {
+  /** Runs the work in a transaction that removes the `accepted` messages. */
+  run(work: (tx: Tx) => Promise<void>, plan: RunOptions & { readonly accepted: readonly Message[] }): Promise<void>;
+}
+
+/** Runs a handler in a transaction that removes its messages. It is rolled back when one of their signals aborts. */
+export const inTransaction =
+  <T, Tx>(
+    database: ConsumerDatabase<Tx>,
+    handler: (messages: readonly Message<T>[], tx: Tx) => unknown,
+    options?: RunOptions,
+  ): Runner<T> =>
+  (messages, { call, redeliveryAfter }) => {
+    const isBatch = messages.length > 1;
+    const signal = isBatch ? AbortSignal.any(messages.map((message) => message.signal)) : messages[0]?.signal;
+    const plan = { ...options, accepted: messages, isBatch, signal, redeliveryAfter };
+    return database.run((tx) => call(() => handler([...messages], tx)), plan);
+  };

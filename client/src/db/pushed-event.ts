@@ -1,0 +1,208 @@
+import type { Failures, Verdict } from "../consuming/failures.ts";
+import { type Attempt, Handling } from "../consuming/handling.ts";
+import { type Leased, Leases } from "../consuming/leases.ts";
+import type { Excuse } from "../consuming/outages.ts";
+import type { LambdaContext } from "../coordinator/coordinator.ts";
+import { isUnavailable, RetryLater } from "../errors.ts";
+import type { Connection } from "../http/connection.ts";
+import type { Message } from "../message.ts";
+import type { QueueOptions } from "../queues/queue.ts";
+import type { SizeThatFits } from "../sending/limits.ts";
+import { endsWithin } from "../waiting.ts";
+import { type ConsumerDatabase, inTransaction } from "./consuming.ts";
+
+export type Result = "committed" | "failed" | Excuse;
+
+/** What all events of a function share. */
+interface Parts<T, Tx> {
+  readonly database: ConsumerDatabase<Tx>;
+  readonly failures: Failures<T>;
+  readonly handle: (messages: readonly Message<T>[], tx: Tx) => unknown;
+  readonly fits: SizeThatFits;
+  readonly concurrency: number;
+  readonly schema: QueueOptions<T>["schema"];
+}
+
+interface Pushed {
+  readonly leased: Leased;
+  run?: Run | undefined;
+  isHandled?: boolean;
+  isReleased?: boolean;
+  result?: Result;
+}
+
+/** One transaction. */
+interface Run {
+  readonly batch: readonly Pushed[];
+  /** The function's remaining time when it began. */
+  readonly beganWithMs: number;
+  isInUserCode: boolean;
+}
+
+/** So long a function repeats a call that Cairn doesn't take. It may hold the very execution that Cairn needs to answer. */
+export const STARVED_MS = 1_500;
+/** A commit waits longer: it outlasts the functions that give up their prepares, and would otherwise need a recovery. */
+const STARVED_COMMIT_MS = 5_000;
+/** So long before the function's timeout, handlers are aborted. Half of it is for cleaning up. */
+const LAST_MS = 600;
+
+/** The handling of one event. */
+export class PushedEvent<T, Tx> {
+  readonly #parts: Parts<T, Tx>;
+  readonly #all: readonly Pushed[];
+  readonly #context: LambdaContext | undefined;
+  /** The dispatcher returns excused messages. For an older one the function must do that, and so wait for Cairn. */
+  readonly #canExcuse: boolean;
+  readonly #leases: Leases<T>;
+  readonly #handling: Handling<T>;
+  #isCairnBusy = false;
+  #hasExcused = false;
+
+  constructor(parts: Parts<T, Tx>, queue: string, messages: readonly Pushed[], context: LambdaContext | undefined) {
+    const { connection } = parts.database.coordinator;
+    this.#parts = parts;
+    this.#all = messages;
+    this.#context = context;
+    this.#canExcuse = messages.every(({ leased }) => leased.countsIfBlocked !== undefined);
+    this.#leases = new Leases(this.#canExcuse ? impatient(connection) : connection, queue, undefined, parts.schema);
+    this.#handling = new Handling({
+      leases: this.#leases,
+      failures: parts.failures,
+      run: (messages, attempt) => this.#transact(messages, attempt),
+      fits: parts.fits,
+      report: this.#report,
+      tellDispatcher: (leased, verdict, error) => this.#noteFailure(leased, verdict, error),
+    });
+  }
+
+  /** Returns the result of each message. */
+  async handle(): Promise<readonly Result[]> {
+    const allMs = this.#leftMs() - LAST_MS;
+    const waiting = [...this.#all];
+    const working = this.#parts.failures.outages
+      .checkAgain()
+      .catch(this.#report)
+      .then(() => Promise.all(this.#all.slice(0, this.#parts.concurrency).map(() => this.#work(waiting))));
+    const isInTime = await endsWithin(allMs, working);
+    const left = waiting.splice(0);
+    const untried = isInTime ? left : this.#abort(LAST_MS + allMs / 2);
+    for (const one of untried) one.result = "untried";
+    // An excuse lowers the dispatcher's concurrency, which a lack of time is no reason for.
+    const releasing = this.#canExcuse && this.#isHeldUp ? undefined : this.#release(untried);
+    await endsWithin(this.#leftMs() - LAST_MS / 2, Promise.all([working, releasing]));
+    this.#leases.close();
+    // Only a failed call makes an older dispatcher slow down. It can't bring back a message that is committed.
+    if (this.#parts.failures.outages.isDown && !this.#canExcuse) {
+      throw new Error("Cairn or the database is unavailable, so the messages have returned to their queue");
+    }
+    return this.#all.map(({ result, isReleased }) => {
+      if (isReleased && result === "untried") return "failed";
+      // A message without a result can't be read, or must wait. It must not pay if Cairn could not move or keep it.
+      return result ?? (this.#isCairnBusy ? "untried" : "failed");
+    });
+  }
+
+  get #isHeldUp(): boolean {
+    return this.#parts.failures.outages.isDown || this.#hasExcused || this.#isCairnBusy;
+  }
+
+  async #work(waiting: Pushed[]): Promise<void> {
+    while (waiting.length > 0 && !this.#isHeldUp) {
+      const batch = this.#takeBatch(waiting);
+      await this.#handling.handle(batch.map(({ leased }) => leased));
+      for (const one of batch) one.isHandled = true;
+    }
+  }
+
+  /** Suspects come last, one at a time, so that they can't use up the time of the others. An event has one message of a group. */
+  #takeBatch(waiting: Pushed[]): readonly Pushed[] {
+    const { failures, fits } = this.#parts;
+    const batch = waiting.filter(({ leased }) => !failures.isSuspect(leased)).slice(0, fits.size);
+    if (batch.length < 2) return waiting.splice(0, 1);
+    for (const one of batch) waiting.splice(waiting.indexOf(one), 1);
+    return batch;
+  }
+
+  async #transact(messages: readonly Message<T>[], attempt: Attempt): Promise<void> {
+    const { database, handle } = this.#parts;
+    const batch = messages.map(({ deliveryId }) => this.#find(deliveryId));
+    const run: Run = { batch, beganWithMs: this.#leftMs(), isInUserCode: false };
+    for (const one of batch) one.run = run;
+    const work = async (given: readonly Message<T>[], tx: Tx): Promise<void> => {
+      run.isInUserCode = true;
+      try {
+        await handle(given, tx);
+      } catch (error) {
+        // A message that asks to wait has not failed, even if the time runs out before its release.
+        run.isInUserCode = !(error instanceof RetryLater);
+        throw error;
+      }
+      run.isInUserCode = false;
+    };
+    const limits = this.#canExcuse && { repeatForMs: STARVED_MS, patienceMs: STARVED_COMMIT_MS };
+    try {
+      await inTransaction(database, work, { context: this.#context, ...limits })(messages, attempt);
+    } catch (error) {
+      // They wait for the runs of their halves.
+      if (batch.length > 1) for (const one of batch) one.run = undefined;
+      throw error;
+    }
+    for (const one of batch) one.result = "committed";
+  }
+
+  /** Returns whether the answer to the dispatcher is enough to return the messages. */
+  #noteFailure(leased: readonly Leased[], { excuse }: Verdict, error: unknown): boolean {
+    const isExcused = this.#canExcuse && excuse !== undefined;
+    this.#hasExcused ||= isExcused;
+    if (error instanceof RetryLater || (leased.length > 1 && !isExcused)) return isExcused;
+    // The timeout may have given a message its result.
+    for (const { form } of leased) this.#find(form.deliveryId).result ??= isExcused ? excuse : "failed";
+    return isExcused;
+  }
+
+  #find(deliveryId: string): Pushed {
+    return this.#all.find(({ leased }) => leased.form.deliveryId === deliveryId) as Pushed;
+  }
+
+  /** Aborts the running transactions. Returns the messages that don't count: only one that ran alone, with a fair time, does. */
+  #abort(fairMs: number): readonly Pushed[] {
+    const untried = this.#all.filter((one) => {
+      if (one.isHandled || one.result !== undefined) return false;
+      if (one.run === undefined || one.run.beganWithMs < fairMs) return true;
+      const { batch, isInUserCode } = one.run;
+      if (isInUserCode && batch.length > 1) {
+        // One of them hangs, or they are too many for the function's time.
+        this.#parts.failures.suspect(one.leased);
+        this.#parts.fits.wasRefused(batch.length);
+        return true;
+      }
+      one.result = isInUserCode ? "failed" : "blocked";
+      return false;
+    });
+    const reason = new Error("the function is about to time out: raise its timeout, or lower the batchSize");
+    for (const { leased } of this.#all) leased.lost.abort(reason);
+    return untried;
+  }
+
+  async #release(untried: readonly Pushed[]): Promise<void> {
+    try {
+      await this.#leases.releaseUncounted(untried.map(({ leased }) => leased));
+      for (const one of untried) one.isReleased = true;
+    } catch (error) {
+      this.#report(error);
+    }
+  }
+
+  #leftMs(): number {
+    return this.#context?.getRemainingTimeInMillis() ?? Number.POSITIVE_INFINITY;
+  }
+
+  readonly #report = (error: unknown): void => {
+    this.#isCairnBusy ||= isUnavailable(error);
+    this.#parts.database.coordinator.background.report(error);
+  };
+}
+
+const impatient = (connection: Connection): Pick<Connection, "call"> => ({
+  call: (method, path, options) => connection.call(method, path, { ...options, repeatForMs: STARVED_MS }),
+});

@@ -1,0 +1,126 @@
+import type { Delivery } from "../api.ts";
+import type { HandlerControls } from "../consuming/controls.ts";
+import { Failures } from "../consuming/failures.ts";
+import type { Leased } from "../consuming/leases.ts";
+import type { LambdaContext } from "../coordinator/coordinator.ts";
+import type { Message } from "../message.ts";
+import type { QueueOptions } from "../queues/queue.ts";
+import { SizeThatFits } from "../sending/limits.ts";
+import { warnOfUnknownOptions } from "../unknown-options.ts";
+import type { ConsumerDatabase } from "./consuming.ts";
+import { PushedEvent, type Result } from "./pushed-event.ts";
+
+export interface HandlerOptions<T = unknown> extends QueueOptions<T>, HandlerControls<T> {
+  /** How many messages of an event are handled at the same time. Default: 1. */
+  readonly concurrency?: number;
+}
+
+export interface BatchHandlerOptions<T = unknown> extends HandlerOptions<T> {
+  /** The most messages in one transaction. The subscription's `batchSize` limits the event. Default: 100. */
+  readonly batchSize?: number;
+  /** How many transactions run at the same time, if an event needs several. Default: 1. */
+  readonly concurrency?: number;
+}
+
+/** A Lambda function for the events of a subscription. */
+export type PushHandler = (
+  event: { readonly Records: readonly PushedRecord[] },
+  context?: LambdaContext,
+) => Promise<{
+  batchItemFailures: { itemIdentifier: string }[];
+  /** The failures that are not the fault of their messages, by `messageId`. */
+  cairn?: { blocked: string[]; untried: string[] };
+}>;
+
+/** A record of SQS's event, with what Cairn adds. */
+interface PushedRecord {
+  readonly messageId: string;
+  readonly receiptHandle: string;
+  readonly body: string;
+  readonly attributes: {
+    readonly ApproximateReceiveCount: string;
+    readonly SentTimestamp: string;
+    readonly MessageGroupId?: string | undefined;
+  };
+  readonly cairn?: Partial<Delivery> & { readonly queue: string; readonly countsIfBlocked?: boolean };
+}
+
+/**
+ * Handles the messages of each event as a consumer would, each in a transaction that accepts it. The dispatcher then settles it again
+ * by the answer, which changes nothing.
+ */
+const OPTIONS = ["concurrency", "schema", "handlerTimeoutSeconds", "retryDelaySeconds"] as const;
+
+export const pushHandler = <T, Tx>(
+  database: ConsumerDatabase<Tx>,
+  handle: (message: Message<T>, tx: Tx) => unknown,
+  options?: HandlerOptions<T>,
+): PushHandler => {
+  warnOfUnknownOptions("db.handler()", options, OPTIONS);
+  return handlerOf(database, ([message], tx) => handle(message as Message<T>, tx), { ...options, batchSize: 1 });
+};
+
+export const pushBatchHandler = <T, Tx>(
+  database: ConsumerDatabase<Tx>,
+  handle: (messages: readonly Message<T>[], tx: Tx) => unknown,
+  options: BatchHandlerOptions<T> = {},
+): PushHandler => {
+  warnOfUnknownOptions("db.batchHandler()", options, [...OPTIONS, "batchSize"]);
+  return handlerOf(database, handle, options);
+};
+
+const handlerOf = <T, Tx>(
+  database: ConsumerDatabase<Tx>,
+  handle: (messages: readonly Message<T>[], tx: Tx) => unknown,
+  options: BatchHandlerOptions<T>,
+): PushHandler => {
+  const { concurrency = 1, batchSize = 100, schema } = options;
+  for (const [name, value] of Object.entries({ concurrency, batchSize })) {
+    if (!Number.isInteger(value) || value < 1) throw new TypeError(`${name} must be an integer from 1, not ${value}`);
+  }
+  const failures = new Failures(options, database);
+  const parts = { database, handle, concurrency, schema, failures, fits: new SizeThatFits(batchSize) };
+  const handler: PushHandler = async (event, given) => {
+    const records = recordsOf(event);
+    const context = typeof given?.getRemainingTimeInMillis === "function" ? given : undefined;
+    const messages = records.map((record) => ({ leased: leasedOf(record) }));
+    const results = await new PushedEvent(parts, records[0]?.cairn?.queue ?? "", messages, context).handle();
+    const idsOf = (...wanted: readonly Result[]): string[] =>
+      records.filter((_, i) => wanted.includes(results[i] as Result)).map(({ messageId }) => messageId);
+    const [blocked, untried] = [idsOf("blocked"), idsOf("untried")];
+    return {
+      batchItemFailures: idsOf("failed", "blocked", "untried").map((itemIdentifier) => ({ itemIdentifier })),
+      ...(blocked.length + untried.length > 0 && { cairn: { blocked, untried } }),
+    };
+  };
+  // A wrapper that returns this function instead of calling it would answer with nothing, which accepts all messages.
+  const toJSON = (): never => {
+    throw new TypeError(
+      "the result of db.handler() is your handler: export it, or call it with the event and the context",
+    );
+  };
+  return Object.assign(handler, { toJSON });
+};
+
+const recordsOf = (event: Parameters<PushHandler>[0]): readonly PushedRecord[] => {
+  if (Array.isArray(event?.Records) && event.Records.every((record) => record?.cairn)) return event.Records;
+  throw new TypeError(
+    "this event is not from Cairn: connect the function with a queue by CairnSubscription, or by cairn start --push",
+  );
+};
+
+const leasedOf = ({ messageId, receiptHandle, body, attributes, cairn }: PushedRecord): Leased => ({
+  form: {
+    ...(attributes.MessageGroupId !== undefined && { group: attributes.MessageGroupId }),
+    ...cairn,
+    body,
+    deliveryId: receiptHandle,
+    // Like a sequence, this id is unique and the same at each delivery.
+    sequence: messageId,
+    deliveryCount: Number(attributes.ApproximateReceiveCount),
+    enqueuedAt: new Date(Number(attributes.SentTimestamp)).toISOString(),
+  } as Leased["form"],
+  lost: new AbortController(),
+  confirmedAtMs: Date.now(),
+  countsIfBlocked: cairn?.countsIfBlocked,
+});

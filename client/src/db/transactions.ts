@@ -1,0 +1,262 @@
+import type { Cairn } from "../cairn.ts";
+import {
+  type BatchOptions,
+  type ConsumeOptions,
+  type Consumer,
+  checkHandler,
+  type DeadlineOptions,
+  deadlineOf,
+  singly,
+} from "../consuming/consumer.ts";
+import type { Watched } from "../consuming/outages.ts";
+import type { Work } from "../coordinator/branch.ts";
+import type { LambdaContext, RunOptions } from "../coordinator/coordinator.ts";
+import { RecoverySchedule } from "../coordinator/recovery.ts";
+import type { Message } from "../message.ts";
+import type { Queue } from "../queues/queue.ts";
+import { warnOfUnknownOptions } from "../unknown-options.ts";
+import { type ConsumerDatabase, inTransaction } from "./consuming.ts";
+import {
+  type BatchHandlerOptions,
+  type HandlerOptions,
+  type PushHandler,
+  pushBatchHandler,
+  pushHandler,
+} from "./pushed.ts";
+
+export interface TransactionOptions {
+  /**
+   * How often the function runs again after a serialization failure, a deadlock or a `TransactionAbortedError`, or in DynamoDB after
+   * a failed condition or a conflict. A failure of the commit itself returns accepted messages to their queues instead. Default: 0.
+   */
+  readonly retries?: number;
+  /** Rolls the transaction back, unless it has begun to commit. Default: none. */
+  readonly signal?: AbortSignal;
+  /** In Lambda, the handler's context: after the database's commit, the call waits for Cairn only while time remains. Default: none. */
+  readonly context?: LambdaContext;
+}
+
+export interface Plan extends RunOptions {
+  readonly retries?: number;
+  /** Messages that the transaction removes, whatever its function does. */
+  readonly accepted?: Work["accepted"];
+}
+
+/** What differs between databases. `Tx` is what a transaction's function gets. */
+export interface Driver<Tx> extends Watched {
+  /** Runs before the first transaction. */
+  start?(): Promise<void>;
+  /** Runs before each transaction of a consumer, so that no handler begins a transaction that cannot commit. */
+  beforeConsuming?(plan: Plan): Promise<void>;
+  /** Runs the work in a transaction, and after its commit the `chores`. */
+  run<R>(work: (tx: Tx) => Promise<R> | R, plan: Plan, chores: () => Promise<void>): Promise<R>;
+  /** One round of recovery. */
+  recover(by: "caller" | "timer" | "function"): Promise<void>;
+  /** Finishes the database's own background work. */
+  drain?(withinMs: number): Promise<void>;
+}
+
+/** Transactions with messages, in any database. */
+export class DatabaseTransactions<Tx> implements AsyncDisposable {
+  readonly #cairn: Cairn;
+  readonly #driver: Driver<Tx>;
+  readonly #recoveries: RecoverySchedule;
+
+  /** @internal */
+  constructor(cairn: Cairn, driver: Driver<Tx>, recoverEverySeconds = 30) {
+    this.#cairn = cairn;
+    this.#driver = driver;
+    this.#recoveries = new RecoverySchedule(driver.coordinator.background, recoverEverySeconds, () =>
+      driver.recover("timer"),
+    );
+  }
+
+  /** @internal */
+  async start(): Promise<void> {
+    await this.#driver.start?.();
+    if (!this.#driver.coordinator.background.freezes) void this.#recoveries.runIfDue();
+  }
+
+  /**
+   * Runs a database transaction. Its messages are sent and removed exactly if it commits. If the function throws, nothing has
+   * happened. A rollback to a savepoint also undoes the sends, accepts and changes of timers since that savepoint.
+   *
+   * @example
+   * import { Cairn } from "cairn-client";
+   * import { withPostgres } from "cairn-client/postgres";
+   * import pg from "pg";
+   *
+   * const db = await withPostgres(new Cairn(), new pg.Pool(), { schema: "cairn" });
+   * const order = await db.transaction(
+   *   async (tx) => {
+   *     const { rows } = await tx.query("insert into orders (item) values ($1) returning id", ["coffee"]);
+   *     await tx.send("payments", { order: rows[0].id });
+   *     return rows[0].id;
+   *   },
+   *   { retries: 3 },
+   * );
+   * console.log("sold", order);
+   */
+  transaction<R>(work: (tx: Tx) => Promise<R> | R, options: TransactionOptions = {}): Promise<R> {
+    warnOfUnknownOptions("transaction()", options, ["retries", "signal", "context"]);
+    return this.#run(work, options);
+  }
+
+  /**
+   * Handles messages, each in a transaction of its own: the message is removed exactly when its rows are written. While the
+   * database is down or read-only, the consumer takes no messages.
+   *
+   * @example
+   * import { Cairn } from "cairn-client";
+   * import { withPostgres } from "cairn-client/postgres";
+   * import pg from "pg";
+   *
+   * const db = await withPostgres(new Cairn(), new pg.Pool(), { schema: "cairn" });
+   * db.consume<{ item: string }>("orders", async ({ body }, tx) => {
+   *   await tx.query("insert into orders (item) values ($1)", [body.item]);
+   *   await tx.send("payments", body);
+   * });
+   */
+  consume<T = unknown>(
+    queue: string | Queue<T>,
+    handler: (message: Message<T>, tx: Tx) => unknown,
+    options?: ConsumeOptions<T>,
+  ): Consumer {
+    checkHandler(handler);
+    return this.consumeBatch(queue, ([message], tx) => handler(message as Message<T>, tx), singly(options));
+  }
+
+  /**
+   * Like `consume`, with up to `batchSize` messages in one transaction. When the handler throws, the transaction is rolled back,
+   * and the handler gets each half of the batch, until the failing message is alone. Only that one uses up a delivery.
+   *
+   * @example
+   * import { Cairn } from "cairn-client";
+   * import { withPostgres } from "cairn-client/postgres";
+   * import pg from "pg";
+   *
+   * const db = await withPostgres(new Cairn(), new pg.Pool(), { schema: "cairn" });
+   * db.consumeBatch<{ item: string }>("orders", async (messages, tx) => {
+   *   await tx.query("insert into orders (item) select unnest($1::text[])", [messages.map(({ body }) => body.item)]);
+   * });
+   */
+  consumeBatch<T = unknown>(
+    queue: string | Queue<T>,
+    handler: (messages: readonly Message<T>[], tx: Tx) => unknown,
+    options?: BatchOptions<T>,
+  ): Consumer {
+    checkHandler(handler);
+    const source = typeof queue === "string" ? this.#cairn.queue<T>(queue) : queue;
+    const database = this.#forConsumers();
+    return source.consumeWith(inTransaction(database, handler), options, database);
+  }
+
+  /**
+   * Like `consume`, as a Lambda function to which Cairn pushes a queue's messages.
+   *
+   * @example
+   * import { Cairn } from "cairn-client";
+   * import { withPostgres } from "cairn-client/postgres";
+   * import pg from "pg";
+   *
+   * const db = await withPostgres(new Cairn(), new pg.Pool(), { schema: "cairn" });
+   * export const handler = db.handler<{ item: string }>(async ({ body }, tx) => {
+   *   await tx.query("insert into orders (item) values ($1)", [body.item]);
+   * });
+   */
+  handler<T = unknown>(handle: (message: Message<T>, tx: Tx) => unknown, options?: HandlerOptions<T>): PushHandler {
+    checkHandler(handle);
+    return pushHandler(this.#forConsumers(), handle, options);
+  }
+
+  /**
+   * Like `consumeBatch`, as a Lambda function: the messages of an event share one transaction.
+   *
+   * @example
+   * import { Cairn } from "cairn-client";
+   * import { withPostgres } from "cairn-client/postgres";
+   * import pg from "pg";
+   *
+   * const db = await withPostgres(new Cairn(), new pg.Pool(), { schema: "cairn" });
+   * export const handler = db.batchHandler<{ item: string }>(async (messages, tx) => {
+   *   await tx.query("insert into orders (item) select unnest($1::text[])", [messages.map(({ body }) => body.item)]);
+   * });
+   */
+  batchHandler<T = unknown>(
+    handle: (messages: readonly Message<T>[], tx: Tx) => unknown,
+    options?: BatchHandlerOptions<T>,
+  ): PushHandler {
+    checkHandler(handle);
+    return pushBatchHandler(this.#forConsumers(), handle, options);
+  }
+
+  /**
+   * `recover` as a Lambda function, for `CairnRecovery`. It fails if it has reported an error. Without the outbox, it uses an SQL
+   * database only when a transaction is in doubt, and once a day.
+   */
+  readonly recoveryHandler = (): Promise<void> => this.#driver.recover("function");
+
+  /**
+   * Finishes the transactions and outbox rows that dead processes left behind. This also runs in the background every 30 s; call
+   * it in programs that end sooner. Any number may run at the same time.
+   *
+   * @example
+   * import { Cairn } from "cairn-client";
+   * import { withPostgres } from "cairn-client/postgres";
+   * import pg from "pg";
+   *
+   * const db = await withPostgres(new Cairn(), new pg.Pool(), { schema: "cairn", recoverEverySeconds: 0 });
+   * await db.recover();
+   */
+  recover(): Promise<void> {
+    return this.#driver.recover("caller");
+  }
+
+  /**
+   * Finishes the background work, and hands over the outbox. What is left after `withinMs` (default: 30,000) waits
+   * for the recovery of another process. Stop the consumers first.
+   *
+   * @example
+   * import { Cairn } from "cairn-client";
+   * import { withPostgres } from "cairn-client/postgres";
+   * import pg from "pg";
+   *
+   * const pool = new pg.Pool();
+   * const db = await withPostgres(new Cairn(), pool, { schema: "cairn" });
+   * const consumer = db.consume("orders", async ({ body }, tx) => tx.send("payments", body));
+   * process.once("SIGTERM", async () => {
+   *   await consumer.stop();
+   *   await db.stop();
+   *   await pool.end();
+   * });
+   */
+  async stop(options?: DeadlineOptions): Promise<void> {
+    const withinMs = deadlineOf("stop()", options);
+    const { background } = this.#driver.coordinator;
+    if (!background.isStopped) void background.run(async () => this.#driver.drain?.(withinMs));
+    await background.stop(withinMs);
+  }
+
+  [Symbol.asyncDispose](): Promise<void> {
+    return this.stop();
+  }
+
+  #forConsumers(): ConsumerDatabase<Tx> {
+    const { coordinator, health } = this.#driver;
+    return {
+      coordinator,
+      health,
+      run: async (work, plan) => {
+        await this.#driver.beforeConsuming?.(plan);
+        await this.#run(work, plan);
+      },
+    };
+  }
+
+  #run<R>(work: (tx: Tx) => Promise<R> | R, plan: Plan): Promise<R> {
+    const { coordinator } = this.#driver;
+    return this.#driver.run(work, plan, () =>
+      coordinator.beforeFreezing(plan.context, () => this.#recoveries.runIfDue()),
+    );
+  }
+}

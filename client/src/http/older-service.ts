@@ -1,0 +1,37 @@
+import { CairnError } from "../errors.ts";
+
+/**
+ * For a call with `inSteps`, which lets the service store more than fits one transaction of its table. A service that doesn't know
+ * that field would only name it.
+ */
+export const refuseIfOlder = (error: unknown): never => {
+  if (!(error instanceof CairnError && error.code === "invalid-argument" && error.message.includes("inSteps")))
+    throw error;
+  const detail =
+    "this version of the service takes about 90 groups, deduplication ids and queues at a time: upgrade it, or send fewer together";
+  throw new CairnError({ code: error.code, status: error.status, detail, errors: [{ path: "", message: detail }] });
+};
+
+/** @internal Version 0.1 refuses the fields `state` and `timers` as unknown, and has no routes for delays and timers. */
+export const ofNewService = async <T>(answer: Promise<T>, does: string, isNewRoute = false): Promise<T> => {
+  try {
+    return await answer;
+  } catch (error) {
+    if (!(error instanceof CairnError)) throw error;
+    const lacksField = error.errors.some(
+      ({ path, message }) => /^((query\.)?state|timers)$/.test(path) && message.includes("not a known field"),
+    );
+    const lacksRoute = error.code === "not-found" && (error.isFromGateway || error.message.includes("no route"));
+    throw (isNewRoute ? lacksRoute : lacksField) ? tooOld(does, error) : error;
+  }
+};
+
+export const tooOld = (does: string, cause?: CairnError): CairnError =>
+  new CairnError(
+    {
+      code: cause?.code ?? "invalid-argument",
+      status: cause?.status ?? 200,
+      detail: `this service is too old to ${does}: upgrade it to version 0.2 or later`,
+    },
+    cause && { cause },
+  );

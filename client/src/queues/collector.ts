@@ -1,0 +1,158 @@
+import { setImmediate as nextTurn } from "node:timers/promises";
+import type { MessageInput, TimerInput } from "../api.ts";
+import type { Target, Work } from "../coordinator/branch.ts";
+import type { Message, SendOptions } from "../message.ts";
+import { encodeMessage } from "../sending/encoding.ts";
+import { checkKey, encodeTimer, type ScheduleOptions } from "../sending/timer-options.ts";
+import { checkName, Queue } from "./queue.ts";
+
+/**
+ * Sends and removes messages, and changes timers, with a transaction: all of that if it commits, otherwise nothing.
+ *
+ * @example
+ * import { Cairn, type Message, type Outgoing } from "cairn-client";
+ *
+ * const confirm = async (tx: Outgoing, order: Message) => {
+ *   tx.accept(order);
+ *   await tx.send("receipts", order.body);
+ *   await tx.publish("events", "orders.confirmed", order.body);
+ *   await tx.cancel("receipts", `reminder-${order.messageId}`);
+ *   await tx.schedule("receipts", `survey-${order.messageId}`, order.body, { inSeconds: 7 * 86_400 });
+ * };
+ * const cairn = new Cairn();
+ * cairn.queue("orders").consume((order) => cairn.transaction((tx) => confirm(tx, order)));
+ */
+export interface Outgoing {
+  /** Sends a message to a queue. */
+  send<T = unknown>(queue: string | Queue<T>, body: NoInfer<T>, options?: SendOptions): Promise<void>;
+  /** Sends a message to the queues that an exchange routes it to. */
+  publish(exchange: string, routingKey: string, body: unknown, options?: SendOptions): Promise<void>;
+  /** Removes a received message from its queue. */
+  accept(message: Pick<Message, "deliveryId">): void;
+  /** Sets or moves a timer, like `Queue.schedule`. The last change of a key counts. It needs Cairn, also with the outbox. */
+  schedule<T = unknown>(
+    queue: string | Queue<T>,
+    key: string,
+    body: NoInfer<T>,
+    options: ScheduleOptions,
+  ): Promise<void>;
+  /** Cancels a timer, if there is one. A message that it has sent is not recalled. It needs Cairn, also with the outbox. */
+  cancel<T = unknown>(queue: string | Queue<T>, key: string): Promise<void>;
+}
+
+/** Takes a message of a transaction. `encode` fails if the message can't be sent or does not fit its schema. */
+export type Sink = (target: Target, encode: () => MessageInput | Promise<MessageInput>) => Promise<void>;
+
+export const senderTo = (sink: Sink): Pick<Outgoing, "send" | "publish"> => ({
+  send: (queue, body, options) => sink({ queue: nameOf(queue) }, () => encodeFor(queue, body, options)),
+  publish: (exchange, routingKey, body, options) => sink({ exchange, routingKey }, () => encodeMessage(body, options)),
+});
+
+const nameOf = <T>(queue: string | Queue<T>): string => (typeof queue === "object" ? queue.name : checkName(queue));
+
+const encodeFor = <T>(
+  queue: string | Queue<T>,
+  body: unknown,
+  options?: SendOptions,
+): MessageInput | Promise<MessageInput> =>
+  queue instanceof Queue ? queue.encode(body, options) : encodeMessage(body, options);
+
+/** Tells which parts of a transaction the database has undone. */
+export interface Marks {
+  /** Marks the present point of the transaction. */
+  set(): Promise<number>;
+  /** The marks that no rollback to a savepoint has removed. */
+  remaining(): Promise<ReadonlySet<number>>;
+}
+
+/** Collects the work of one transaction. */
+export class Collector {
+  readonly outgoing: Outgoing;
+  readonly #marks: Marks | undefined;
+  readonly #parts: Promise<Partial<Work> & { readonly mark?: number | undefined }>[] = [];
+  readonly #statements = new Set<Promise<unknown>>();
+  #hasEnded = false;
+  #refusal: Error | undefined;
+
+  /** With `outbox`, sent messages go there, and are not part of the work. Timers always are: only a prepare can hold their keys. */
+  constructor(marks?: Marks, outbox?: Sink) {
+    this.#marks = marks;
+    const collect: Sink = (target, encode) =>
+      this.#add(async () => {
+        if (outbox !== undefined) return outbox(target, encode).then(() => ({}));
+        const [message, mark] = await Promise.all([encode(), marks?.set()]);
+        return { sent: [{ target, message }], mark };
+      });
+    const change = <T>(
+      queue: string | Queue<T>,
+      key: string,
+      encode: () => TimerInput | Promise<TimerInput> | { readonly cancel: true },
+    ): Promise<void> =>
+      this.#add(async () => {
+        const named = { queue: nameOf(queue), key: checkKey(key) };
+        const [timer, mark] = await Promise.all([encode(), marks?.set()]);
+        return { timers: [{ ...named, ...timer }], mark };
+      });
+    this.outgoing = {
+      ...senderTo(collect),
+      accept: (message) => void this.#add(async () => ({ accepted: [message], mark: await marks?.set() })),
+      schedule: (queue, key, body, options) =>
+        change(queue, key, () => encodeTimer(options, (fields) => encodeFor(queue, body, fields))),
+      cancel: (queue, key) => change(queue, key, () => ({ cancel: true })),
+    };
+  }
+
+  /** Runs the transaction's function. Rejects if a message can't be sent, also if the function has not awaited it. */
+  async collect(run: () => Promise<void> | void): Promise<Work> {
+    try {
+      await run();
+    } finally {
+      this.end();
+      // No statement may run after the transaction.
+      await Promise.allSettled(this.#parts);
+    }
+    const parts = await Promise.all(this.#parts);
+    const remaining = await this.#marks?.remaining();
+    // A function that was not awaited may be about to send the message for its row.
+    if (this.#statements.size > 0) await Promise.allSettled(this.#statements).then(() => nextTurn());
+    if (this.#refusal !== undefined) throw this.#refusal;
+    const kept = parts.filter(({ mark }) => mark === undefined || remaining?.has(mark));
+    const changes = kept.flatMap(({ timers = [] }) => timers);
+    return {
+      accepted: kept.flatMap(({ accepted = [] }) => accepted),
+      sent: kept.flatMap(({ sent = [] }) => sent),
+      timers: [...new Map(changes.map((change) => [`${change.queue}/${change.key}`, change])).values()],
+    };
+  }
+
+  get hasEnded(): boolean {
+    return this.#hasEnded;
+  }
+
+  end(): void {
+    this.#hasEnded = true;
+  }
+
+  /** A message that comes too late would be lost, and a statement would run outside the transaction. */
+  refuseAfterEnd(): void {
+    if (!this.#hasEnded) return;
+    this.#refusal = new Error("the transaction has ended: await everything that its function does");
+    throw this.#refusal;
+  }
+
+  /** Makes the end of the collection wait for a statement. */
+  track<R>(statement: Promise<R>): Promise<R> {
+    this.#statements.add(statement);
+    return statement.finally(() => this.#statements.delete(statement));
+  }
+
+  #add(make: () => Promise<Partial<Work>>): Promise<void> {
+    this.refuseAfterEnd();
+    const part = make();
+    this.#parts.push(part);
+    const added = part.then(() => {});
+    // A caller that does not await it still gets the error, from the transaction.
+    added.catch(() => {});
+    return added;
+  }
+}

@@ -1,0 +1,83 @@
+import { SEARCHED_BATCHES } from "../../../domain/limits.ts";
+import { type EffectiveState, isInState, messageStateAt } from "../../../domain/message-batch.ts";
+import { missingQueue, type PartitionRef, partitionsOf, type Queue } from "../../../domain/queue.ts";
+import { counterKey } from "../../../records/keys.ts";
+import { changeCountOf, depthOf, totalsOf } from "../../../records/queue.ts";
+import type { Item } from "../../../records/write.ts";
+import type { Context } from "../../core/context.ts";
+import { forEachConcurrently } from "../../core/lists.ts";
+import { refreshedBatchesOf } from "../../transactions/resolve.ts";
+
+/**
+ * A queue's settings and its messages by state, as decimal strings. Expired messages are not counted, since they can't be delivered
+ * any more. `exact` is false if the queue is too deep to count its messages: then `available` is computed from the counters.
+ */
+export const getQueue = async (context: Context, name: string) => {
+  const queue = await context.queues.findCurrent(context, name);
+  if (queue === undefined) return missingQueue(name);
+  const partitions = partitionsOf(queue);
+  const counts = { states: new Map(), retrying: 0, oldestMs: Number.POSITIVE_INFINITY, batches: 0, isTimedOut: false };
+  await forEachConcurrently(partitions, (partition) => countMessages(context, queue, partition, counts));
+  const items = await context.store.readAll(partitions.map(counterKey));
+  const counters = items.filter((item) => item !== undefined);
+  const isExact = !counts.isTimedOut && counts.batches <= SEARCHED_BATCHES;
+  const count = (...states: readonly EffectiveState[]): number =>
+    states.reduce((total, state) => total + (counts.states.get(state) ?? 0), 0);
+  const sum = (countOf: (counter: Item) => number): string =>
+    String(counters.reduce((total, counter) => total + BigInt(countOf(counter)), 0n));
+  const found = count("available");
+  const unavailable = count("delayed", "leased", "held", "expired", "dropped", "exhausted");
+  return {
+    queue,
+    stats: {
+      available: String(isExact ? found : Math.max(found, depthOf(counters) - unavailable)),
+      leased: String(count("leased", "delayed")),
+      delayed: String(count("delayed")),
+      retrying: String(counts.retrying),
+      held: String(count("held")),
+      enqueued: sum((counter) => totalsOf(counter).enqueued),
+      settled: sum((counter) => totalsOf(counter).settled),
+      deadLettered: sum((counter) => totalsOf(counter).deadLettered),
+      dropped: sum((counter) => totalsOf(counter).dropped),
+      changeCounter: sum(changeCountOf),
+      oldestAgeSeconds: found === 0 ? null : ageSeconds(counts.oldestMs, context.now()),
+      ...(!isExact && { exact: false as const }),
+    },
+  };
+};
+
+interface MessageCounts {
+  readonly states: Map<EffectiveState, number>;
+  retrying: number;
+  /** When the oldest available message was enqueued. */
+  oldestMs: number;
+  batches: number;
+  isTimedOut: boolean;
+}
+
+/** Between two queries, the count of a deep queue may stop. */
+const BATCHES_PER_QUERY = 1_000;
+
+const countMessages = async (
+  context: Context,
+  queue: Queue,
+  partition: PartitionRef,
+  counts: MessageCounts,
+): Promise<void> => {
+  if (counts.batches > SEARCHED_BATCHES) return;
+  for await (const page of refreshedBatchesOf(context, queue, partition, { limit: BATCHES_PER_QUERY })) {
+    counts.batches += page.length;
+    for (const { batch, states } of page) {
+      for (const [index, state] of states.entries()) {
+        counts.states.set(state, (counts.states.get(state) ?? 0) + 1);
+        if (isInState("retrying", state, messageStateAt(batch, index))) counts.retrying++;
+        if (state === "available") counts.oldestMs = Math.min(counts.oldestMs, batch.createdAtMs);
+      }
+    }
+    counts.isTimedOut ||= context.now() >= context.stopAtMs;
+    if (counts.isTimedOut || counts.batches > SEARCHED_BATCHES) return;
+  }
+};
+
+/** Never negative, although the clocks of writer and reader differ. */
+export const ageSeconds = (sinceMs: number, nowMs: number): number => Math.max(0, Math.floor((nowMs - sinceMs) / 1000));

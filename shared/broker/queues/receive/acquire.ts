@@ -1,0 +1,162 @@
+import { randomBytes, randomInt } from "node:crypto";
+import { checkMayWork } from "../../../domain/branch-verbs.ts";
+import type { Delivered } from "../../../domain/delivery.ts";
+import { ANSWER_BYTES } from "../../../domain/limits.ts";
+import { samePace } from "../../../domain/optional-settings.ts";
+import {
+  missingQueue,
+  type PartitionRef,
+  type Queue,
+  SLOTS,
+  samePartitions,
+  searchOrder,
+  wavesOf,
+} from "../../../domain/queue.ts";
+import { isRefusal, type Refusal, refuse } from "../../../domain/refusal.ts";
+import { fence } from "../../../domain/session.ts";
+import type { Context } from "../../core/context.ts";
+import { announceNextOfGroups } from "../../core/returned.ts";
+import { fenceCall } from "../../core/sessions.ts";
+import { loadBranchAndSession } from "../../transactions/load.ts";
+import { Allowance } from "./allowance.ts";
+import { type Acquire, type AcquireProgress, isDone, leasedCount, loadLeased } from "./lease.ts";
+import { GroupSet } from "./listed-groups.ts";
+import { type Front, readFront } from "./pick-list.ts";
+import { Polling } from "./polling.ts";
+import { RunFinder } from "./runs.ts";
+import { firstLimit, leaseFromPartition } from "./search.ts";
+
+/**
+ * Leases the first available messages of a queue, in order. If there are none, waits up to `waitSeconds` for one. A queue that is
+ * paused, or has reached its rate limit, looks empty.
+ */
+export const acquire = async (context: Context, call: Acquire): Promise<readonly Delivered[] | Refusal> => {
+  const waiter = call.waitSeconds === 0 ? undefined : context.wakeUps?.watch(call.queue);
+  const polling = new Polling(context, waiter);
+  try {
+    // Both only read, so they can run in parallel: nothing is leased before the call is allowed.
+    const [refusal, firstPage] = await Promise.all([checkCall(context, call), readFirstPage(context, call)]);
+    if (refusal !== undefined) return refusal;
+    let isFirst = true;
+    for await (const _ of polling.until(context.now() + call.waitSeconds * 1000)) {
+      // The session or the branch may have ended while the call waited.
+      const ended = isFirst ? undefined : await checkCall(context, call);
+      if (ended !== undefined) return ended;
+      if (!(await polling.mustSearch())) continue;
+      const found = await acquireNow(context, call, isFirst ? firstPage : undefined);
+      if (isRefusal(found)) return found;
+      polling.searched(found.progress);
+      if (found.delivered.length > 0) return found.delivered;
+      isFirst = false;
+    }
+    return [];
+  } finally {
+    polling.close();
+  }
+};
+
+interface Found {
+  readonly delivered: readonly Delivered[];
+  readonly progress: AcquireProgress;
+}
+
+const checkCall = async (context: Context, call: Acquire): Promise<Refusal | undefined> => {
+  const { xid, session: by, settle } = call;
+  if (xid !== undefined && by !== undefined && settle !== "none") {
+    const { branch, session } = await loadBranchAndSession(context, xid, by);
+    return fence(session, by, context.now()) ?? checkMayWork(branch, xid, by);
+  }
+  const fenced = await fenceCall(context, by);
+  if (fenced !== undefined || xid === undefined) return fenced;
+  if (settle === "none") {
+    return refuse("command-invalid", "settle=none cannot be used in a branch: leave out the Xid, or settle explicitly");
+  }
+  return refuse("illegal-state", `work in branch ${xid} needs a session that is associated with it`);
+};
+
+/** The beginning of the partition where the search begins. */
+interface FirstPage {
+  readonly front: Front | undefined;
+  readonly readAtMs: number;
+  readonly queue: Queue;
+  readonly allowance: Allowance;
+  /** Where to search, in this order. */
+  readonly partitions: readonly PartitionRef[];
+}
+
+const readFirstPage = async (context: Context, call: Acquire): Promise<FirstPage | undefined> => {
+  const queue = await context.queues.find(context, call.queue);
+  if (queue === undefined) return undefined;
+  const allowance = await Allowance.of(context, queue);
+  const partitions = allowance.closedUntilMs > 0 ? [] : searchOrder(queue, randomInt(SLOTS));
+  const [first] = partitions;
+  const readAtMs = context.now();
+  const front = first && (await readFront(context, queue, first, firstLimit(call.maxMessages)));
+  return { queue, allowance, partitions, front, readAtMs };
+};
+
+const acquireNow = async (context: Context, call: Acquire, known: FirstPage | undefined): Promise<Found | Refusal> => {
+  const missing = missingQueue(call.queue);
+  const firstPage = known ?? (await readFirstPage(context, call));
+  if (firstPage === undefined) return missing;
+  const found = await leaseAndLoad(context, call, firstPage);
+  if (found.delivered.length > 0) return found;
+  // The cached queue may have been deleted and declared again, or may have grown: then this call looked at old partitions.
+  // Or it may have been resumed.
+  const current = await context.queues.findCurrent(context, call.queue);
+  if (current === undefined) return missing;
+  if (samePartitions(current, firstPage.queue) && samePace(current.settings, firstPage.queue.settings)) return found;
+  const currentPage = await readFirstPage(context, call);
+  return currentPage === undefined ? missing : leaseAndLoad(context, call, currentPage);
+};
+
+const leaseAndLoad = async (context: Context, call: Acquire, firstPage: FirstPage): Promise<Found> => {
+  const { queue, allowance } = firstPage;
+  const maxMessages = Math.min(call.maxMessages, allowance.left);
+  const progress: AcquireProgress = {
+    queue,
+    allowance,
+    call: { ...call, maxMessages },
+    token: randomBytes(8).toString("base64url"),
+    leased: [],
+    messagesLeft: maxMessages,
+    bytesLeft: ANSWER_BYTES - (call.reservedBytes ?? 0),
+    isFull: false,
+    groups: new GroupSet(),
+    areGroupsKnown: true,
+    readers: [],
+    runs: new RunFinder(firstPage.readAtMs),
+  };
+  try {
+    for (const [i, wave] of wavesOf(firstPage.partitions).entries()) {
+      if (isDone(progress)) break;
+      await leaseFromWave(context, progress, wave, i === 0 ? firstPage.front : undefined);
+    }
+  } catch (error) {
+    // Return the messages leased so far: other consumers would have to wait for their leases to expire.
+    if (progress.leased.length === 0) throw error;
+  } finally {
+    await allowance.close(leasedCount(progress));
+  }
+  if (call.settle === "none") await announceNextOfGroups(context, progress.leased);
+  return { delivered: await loadLeased(context, progress), progress };
+};
+
+/** Reads the beginnings of the partitions at once, and searches them in order. `known`: that of the only one. */
+const leaseFromWave = async (
+  context: Context,
+  progress: AcquireProgress,
+  wave: readonly PartitionRef[],
+  known: Front | undefined,
+): Promise<void> => {
+  const limit = firstLimit(progress.messagesLeft);
+  const fronts = await Promise.allSettled(
+    wave.map((partition) => known ?? readFront(context, progress.queue, partition, limit)),
+  );
+  for (const front of fronts) {
+    if (isDone(progress)) return;
+    // A throttled or unreadable partition fails only the calls that need it.
+    if (front.status === "rejected") throw front.reason;
+    await leaseFromPartition(context, progress, front.value);
+  }
+};

@@ -1,0 +1,122 @@
+/**
+ * Messages of one group are delivered in order, the next ones only when those before are settled. The record of a group names the
+ * messages that were delivered last, and changes in the transaction that leases messages. So two consumers never have messages of
+ * one group at the same time, whatever they have read before.
+ */
+import {
+  type EffectiveState,
+  extend,
+  type Lease,
+  leaseMessages,
+  type MessageBatch,
+  messageStateAt,
+} from "../../../domain/message-batch.ts";
+import type { Queue } from "../../../domain/queue.ts";
+import { readBatch, writeBatch } from "../../../records/batch.ts";
+import { putDelivered, type Run, readDelivered } from "../../../records/group.ts";
+import { batchId, batchKey, groupKey } from "../../../records/keys.ts";
+import type { Item, Write } from "../../../records/write.ts";
+import type { Context } from "../../core/context.ts";
+import type { BatchWithStates } from "../../core/sessions.ts";
+import { refreshBatches } from "../../transactions/resolve.ts";
+import type { Selected } from "../settle/select-messages.ts";
+
+/** A group of which no consumer or branch has a message. */
+export interface FreeGroup {
+  readonly name: string;
+  readonly record: Item | undefined;
+  /** Messages of its last run whose leases have ended without a settle. */
+  readonly abandoned: readonly Selected[];
+}
+
+/**
+ * Call before leasing a message of `known`. `busy`: another one of the group is leased or held, or may be before `from`, where the
+ * search began.
+ */
+export const inspectGroup = async (
+  context: Context,
+  queue: Queue,
+  name: string,
+  known: BatchWithStates,
+  from: number,
+): Promise<FreeGroup | "busy"> => {
+  const record = await context.store.read(groupKey(queue, name));
+  if (record === undefined) return from === 0 ? { name, record, abandoned: [] } : "busy";
+  const run = readDelivered(queue, record);
+  // All messages before the run are settled, and so are those between its members.
+  const { partition, position } = (run.at(-1) ?? run[0]).batch;
+  if (from > 0 && (partition !== known.batch.key.partition || position < from)) return "busy";
+  const members = await loadRun(context, queue, run, known);
+  const isBusy = members.some(({ batch, states, indexes }) =>
+    indexes.some((index) => isOut(states[index]) || (batch.key.position < from && states[index] !== "settled")),
+  );
+  return isBusy ? "busy" : { name, record, abandoned: run.length === 1 ? [] : members.flatMap(abandonedOf) };
+};
+
+const isOut = (state: EffectiveState | undefined): boolean => state === "leased" || state === "held";
+
+/** Leaves out the batches that are gone. */
+const loadRun = async (
+  context: Context,
+  queue: Queue,
+  run: Run,
+  known: BatchWithStates,
+): Promise<readonly (BatchWithStates & Selected)[]> => {
+  const byBatch = Map.groupBy(run, ({ batch }) => batchId(batch));
+  const keys = [...byBatch].flatMap(([id, [first]]) => (id === batchId(known.batch.key) ? [] : (first?.batch ?? [])));
+  const items = keys.length === 0 ? [] : await context.store.readAll(keys.map(batchKey));
+  const others = keys.flatMap((key, i) => (items[i] === undefined ? [] : readBatch(items[i], key)));
+  return [known, ...(await refreshBatches(context, queue, others))].map((one) => ({
+    ...one,
+    indexes: byBatch.get(batchId(one.batch.key))?.map(({ index }) => index) ?? [],
+  }));
+};
+
+const abandonedOf = ({ batch, indexes }: Selected): readonly Selected[] => {
+  const leased = indexes.filter((index) => messageStateAt(batch, index).state === "leased");
+  return leased.length === 0 ? [] : [{ batch, indexes: leased }];
+};
+
+/** Messages that one transaction leases: those of a batch, and the rest of their run in later batches. */
+export interface Claim extends Selected {
+  readonly later: readonly Selected[];
+}
+
+/**
+ * Returns the batch as it must be before its messages are leased, and the other writes of that transaction.
+ *
+ * The abandoned leases are revoked. Otherwise their consumer could still settle or extend one, by a slower clock or as SQS allows,
+ * while the next consumer has an earlier message.
+ */
+export const claimGroup = (
+  queue: Queue,
+  { name, record, abandoned }: FreeGroup,
+  claim: Claim,
+  lease: Lease,
+): { readonly batch: MessageBatch; readonly writes: readonly Write[] } => {
+  const [first, ...rest] = [claim, ...claim.later].flatMap(({ batch, indexes }) =>
+    indexes.map((index) => ({ batch: batch.key, index })),
+  );
+  if (first === undefined) return { batch: claim.batch, writes: [] };
+  const own = abandoned.find(({ batch }) => batch === claim.batch);
+  return {
+    batch: own === undefined ? claim.batch : revoked(own),
+    writes: [
+      putDelivered(queue, name, record, [first, ...rest], lease.expiresAtMs),
+      ...claim.later.map(({ batch, indexes }) => writeBatch(batch, leaseMessages(batch, indexes, lease))),
+      ...abandoned.flatMap((one) => (one === own ? [] : writeBatch(one.batch, revoked(one)))),
+    ],
+  };
+};
+
+/** Not even a late settle counts a lease that has ended at 0. A release would hide that the consumer may have crashed. */
+const revoked = ({ batch, indexes }: Selected): MessageBatch => extend(batch, indexes, 0);
+
+/**
+ * The message that the other ones of its batch wait for. Undefined if the batch has no group; -1 if all messages are settled or have
+ * expired, so that later batches of the group only wait for its removal.
+ */
+export const firstOfGroup = ({ group }: MessageBatch, states: readonly EffectiveState[]): number | undefined =>
+  group === undefined ? undefined : states.findIndex((state) => unsettled.has(state));
+
+const unsettled: ReadonlySet<EffectiveState> = new Set(["available", "delayed", "leased", "held"]);

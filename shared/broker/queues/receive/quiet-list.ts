@@ -1,0 +1,118 @@
+/** Saves the search from the beginning of a partition while nothing changes there. Rules: `shared/domain/quiet-list.ts`. */
+import { waitsUntil } from "../../../domain/delay-index.ts";
+import { type EffectiveState, hasExpired, type MessageBatch } from "../../../domain/message-batch.ts";
+import { hasPassedMany, MANY_PASSED, type PickList } from "../../../domain/pick-list.ts";
+import { GAPS_SETTLE_MS, isWorthWatching, MAX_QUIET_MS, QUIET_LEVEL } from "../../../domain/quiet-list.ts";
+import { readBatch } from "../../../records/batch.ts";
+import { batchKey } from "../../../records/keys.ts";
+import { putPickList, putQuietList, readPickList, renewQuietList } from "../../../records/pick-list.ts";
+import type { Context } from "../../core/context.ts";
+import type { PartitionReader } from "../../core/partition-reader.ts";
+import { refreshBatches } from "../../transactions/resolve.ts";
+import { firstOfGroup } from "./groups.ts";
+
+/** What the batches that a search passes are waiting for. */
+export class Waits {
+  readonly watched: number[] = [];
+  untilMs: number;
+  readonly #context: Context;
+  readonly #reader: PartitionReader;
+
+  constructor(context: Context, reader: PartitionReader) {
+    this.#context = context;
+    this.#reader = reader;
+    this.untilMs = Math.min(context.now() + MAX_QUIET_MS, reader.skipsUntilMs);
+  }
+
+  /** Not for a batch behind another one of its group: it waits for that one. */
+  note(batch: MessageBatch): void {
+    const untilMs = waitsUntil(batch, this.#reader.queue.settings, this.#context.now());
+    if (untilMs === 0) this.watched.push(batch.key.position);
+    else this.untilMs = Math.min(this.untilMs, untilMs);
+  }
+
+  /** Whether checking them costs far less than the search. */
+  areFew({ picks, passed }: Pick<PickList, "picks" | "passed">): boolean {
+    return picks.length === 0 && passed >= MANY_PASSED && isWorthWatching(this.watched.length, passed);
+  }
+}
+
+/** Expired messages belong on a list, too: the consumer that takes one moves it to the dead-letter queue. */
+export const indexesToList = (batch: MessageBatch, states: readonly EffectiveState[]): readonly number[] => {
+  const first = firstOfGroup(batch, states);
+  return states.flatMap((state, index) =>
+    (state === "available" ? index === (first ?? index) : hasExpired(state)) ? [index] : [],
+  );
+};
+
+/** Where a search that has found nothing stops: a list whose end moved on with each new message could never become quiet. */
+export const quietEndOf = (old: PickList | undefined): number =>
+  old?.allocated !== undefined && old.picks.length === 0 && old.end <= old.allocated.end
+    ? old.allocated.end
+    : Number.POSITIVE_INFINITY;
+
+interface Searched {
+  readonly waits: Waits;
+  readonly old: PickList | undefined;
+  /** The search began at the oldest message, and may make the list quiet. */
+  readonly isRescan: boolean;
+}
+
+/** Stores a new list, as a quiet one if it can be. Returns the list to use. */
+export const storePickList = async (
+  context: Context,
+  reader: PartitionReader,
+  found: PickList,
+  { waits, old, isRescan }: Searched,
+): Promise<PickList> => {
+  const { partition, indexId, queue } = reader;
+  const isEmpty = waits.areFew(found) && !found.isCut && hasPassedMany(found);
+  const mayBeQuiet = isEmpty && (await context.level.recent(context)) >= QUIET_LEVEL;
+  const known = old?.allocated;
+  const isKnown = known !== undefined && found.end <= known.end;
+  const allocated = mayBeQuiet && !isKnown ? { end: found.end, atMs: context.now() } : known;
+  const list = { ...found, ...(allocated !== undefined && { allocated }) };
+  const areGapsSettled = isKnown && known.atMs + GAPS_SETTLE_MS <= found.readAtMs;
+  if (mayBeQuiet && isRescan && areGapsSettled && old !== undefined) {
+    const { untilMs, watched } = waits;
+    const quiet = { ...list, quiet: { untilMs, watched, indexId, maxDeliveries: queue.settings.maxDeliveries } };
+    const commit = await context.store.commit([putQuietList(partition, quiet, old)]);
+    if (commit.done) return quiet;
+    // Long searches overlap. If the later one always replaced the list, it would never stay quiet.
+    const item = commit.failures[0]?.found;
+    const other = item && readPickList(item);
+    if (other?.quiet !== undefined) return other;
+  }
+  await context.store.commit([putPickList(partition, list)]);
+  return list;
+};
+
+/** Returns the list as if the partition had just been read, or undefined if that may find a message. */
+export const renewIfQuiet = async (
+  context: Context,
+  reader: PartitionReader,
+  list: PickList,
+): Promise<PickList | undefined> => {
+  const { quiet } = list;
+  const readAtMs = context.now();
+  if (quiet === undefined || quiet.untilMs <= readAtMs) return undefined;
+  if (quiet.indexId !== reader.indexId) return undefined;
+  if (quiet.maxDeliveries !== reader.queue.settings.maxDeliveries) return undefined;
+  if (!(await areStillWaiting(context, reader, quiet.watched))) return undefined;
+  const renewed = { ...list, readAtMs, returned: [] };
+  return (await context.store.commit([renewQuietList(reader.partition, renewed)])).done ? renewed : undefined;
+};
+
+const areStillWaiting = async (
+  context: Context,
+  { queue, partition }: PartitionReader,
+  positions: readonly number[],
+): Promise<boolean> => {
+  const keys = positions.map((position) => ({ ...partition, position }));
+  const items = await context.store.readAll(keys.map(batchKey));
+  const batches = keys.flatMap((key, i) => (items[i] === undefined ? [] : readBatch(items[i], key)));
+  const waiting = (await refreshBatches(context, queue, batches)).filter(
+    ({ batch, states }) => firstOfGroup(batch, states) !== -1 && indexesToList(batch, states).length === 0,
+  );
+  return waiting.length === positions.length;
+};

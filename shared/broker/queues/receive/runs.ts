@@ -1,0 +1,98 @@
+/** A run: consecutive messages of one group that a consumer gets at once. This finds the messages that follow its first one. */
+import { RUN_SEARCHED_BATCHES } from "../../../domain/limits.ts";
+import { deliveriesOf, effectiveStateOf, type MessageBatch, messageStateAt } from "../../../domain/message-batch.ts";
+import type { PartitionRef, Queue } from "../../../domain/queue.ts";
+import { readBatchOf } from "../../../records/batch.ts";
+import { batchQuery } from "../../core/batches.ts";
+import type { Context } from "../../core/context.ts";
+import type { Claim } from "./groups.ts";
+
+/** What a run may take, with its first message. */
+interface Room {
+  readonly messages: number;
+  readonly bytes: number;
+}
+
+/** Consecutive batches of a partition, of all groups. */
+interface Window {
+  readonly partition: number;
+  readonly from: number;
+  readonly batches: MessageBatch[];
+  /** Where to read on. */
+  end: number;
+  hasMore: boolean;
+}
+
+/** Finds the runs of one search. Groups that take turns in the queue share its reads. */
+export class RunFinder {
+  readonly #beganAtMs: number;
+  #window: Window | undefined;
+
+  /** `beganAtMs`: before the search has read anything. */
+  constructor(beganAtMs: number) {
+    this.#beganAtMs = beganAtMs;
+  }
+
+  /**
+   * The run that begins with this available message. It ends before the first message that is not available, or that was delivered
+   * before: such a message goes alone, so that one that keeps failing uses up no deliveries of others.
+   */
+  async find(context: Context, queue: Queue, head: MessageBatch, first: number, room: Room): Promise<Claim> {
+    const taken = new Map<MessageBatch, number[]>();
+    let { messages, bytes } = room;
+    /** False if the run ends in this batch. */
+    const takeFrom = (batch: MessageBatch, start: number): boolean => {
+      for (let index = start; index < batch.states.length; index++) {
+        const state = effectiveStateOf(batch, index, queue.settings, context.now(), () => true);
+        if (state === "settled") continue;
+        bytes -= (batch.sizes[index] ?? 0) + batch.overheadBytes;
+        if (state !== "available" || deliveriesOf(messageStateAt(batch, index)) > 0 || bytes < 0) return false;
+        taken.set(batch, [...(taken.get(batch) ?? []), index]);
+        if (--messages === 0) return false;
+      }
+      return true;
+    };
+    if (takeFrom(head, first)) {
+      for await (const batch of this.#batchesAfter(context, head, messages)) {
+        if (batch.group !== head.group) continue;
+        // A new message may follow one that a slow enqueue has put where the search had been already.
+        if (batch.createdAtMs > this.#beganAtMs || !takeFrom(batch, 0)) break;
+      }
+    }
+    const later = [...taken].slice(1).map(([batch, indexes]) => ({ batch, indexes }));
+    return { batch: head, indexes: taken.get(head) ?? [first], later };
+  }
+
+  /** Call after a conflict: any of the batches may have changed. */
+  forget(): void {
+    this.#window = undefined;
+  }
+
+  /** Includes the delayed batches that a search skips, because they end a run. `fewest`: what the first query reads. */
+  async *#batchesAfter(context: Context, { key, states }: MessageBatch, fewest: number): AsyncGenerator<MessageBatch> {
+    const from = key.position + states.length;
+    if (this.#window?.partition !== key.partition || from < this.#window.from || from > this.#window.end) {
+      this.#window = { partition: key.partition, from, batches: [], end: from, hasMore: true };
+    }
+    const window = this.#window;
+    const start = window.batches.findLastIndex((batch) => batch.key.position < from) + 1;
+    for (let at = start; at < start + RUN_SEARCHED_BATCHES; at++) {
+      if (at === window.batches.length && window.hasMore) {
+        await readOn(context, key, window, window.batches.length === 0 ? fewest : RUN_SEARCHED_BATCHES);
+      }
+      const batch = window.batches[at];
+      if (batch === undefined) return;
+      yield batch;
+    }
+  }
+}
+
+const readOn = async ({ store }: Context, partition: PartitionRef, window: Window, limit: number): Promise<void> => {
+  const { items, next } = await store.query(batchQuery(partition, { from: window.end, limit }));
+  for (const item of items) {
+    const batch = readBatchOf(partition, item);
+    window.batches.push(batch);
+    window.end = batch.key.position + batch.states.length;
+  }
+  window.hasMore = next !== undefined;
+};

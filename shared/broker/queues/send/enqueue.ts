@@ -1,0 +1,188 @@
+import { randomInt } from "node:crypto";
+import type { EnqueueAnswer, QueueResult, QueueTarget } from "../../../domain/enqueue.ts";
+import { sortedByLane } from "../../../domain/lanes.ts";
+import { RECORDS_PER_COMMIT, WRITES_PER_TRANSACTION } from "../../../domain/limits.ts";
+import type { Message } from "../../../domain/message.ts";
+import { type MessageBatch, messageIdOf } from "../../../domain/message-batch.ts";
+import { isLimited, type Queue, SLOTS, slotOf, wireSequence } from "../../../domain/queue.ts";
+import { isRefusal, type Refusal, refuse } from "../../../domain/refusal.ts";
+import type { SessionRef } from "../../../domain/session.ts";
+import { shareSpareRecords } from "../../../domain/small-records.ts";
+import { type OriginalMessage, putDeduplications } from "../../../records/expiring.ts";
+import { type CapacityDelta, updateCapacity } from "../../../records/queue.ts";
+import type { Write } from "../../../records/write.ts";
+import { retryOnConflict } from "../../../store/port.ts";
+import { buildBatches, splitIntoBatches, withGivenIds } from "../../core/batches.ts";
+import { addedCapacity, dropOldest, findFull, hasCapacity } from "../../core/capacity.ts";
+import { type Context, extraWritesFor, queuesAreCurrent } from "../../core/context.ts";
+import { AlreadyProcessed } from "../../core/guarded-store.ts";
+import { withoutDuplicates } from "../../core/idempotency.ts";
+import { mapConcurrently } from "../../core/lists.ts";
+import { deletePayloads } from "../../core/payloads.ts";
+import { deadLetterExpiredHead, sweepExpired } from "../../core/sweep.ts";
+import { commitAdded, type Eviction, freedBy } from "../../core/write-batch.ts";
+import { findOriginals } from "../../transactions/originals.ts";
+import { enqueueAsBranch } from "./enqueue-large.ts";
+
+/**
+ * Stores messages on queues, all or none, together with the context's extra writes. `targets` names each queue once, and
+ * `answerOf` makes the answer from the results there. `gone`: a queue was deleted, and nothing was stored. Throws
+ * `AlreadyProcessed` if another attempt has made the extra writes. `extraRecords`: the most of those.
+ */
+export const enqueue = async (
+  context: Context,
+  targets: readonly QueueTarget[],
+  session: SessionRef | undefined,
+  answerOf: (results: readonly QueueResult[]) => EnqueueAnswer,
+  extraRecords = EXTRA_RECORDS,
+): Promise<EnqueueAnswer | Refusal | "gone"> => {
+  // An attempt fails if another call has used a deduplication id or the capacity first.
+  return retryOnConflict(context, async () => {
+    const attempts: readonly Attempt[] = await Promise.all(
+      targets.map(async (target) => ({
+        ...target,
+        duplicates: await findOriginals(context, target.queue, target.messages),
+      })),
+    );
+    // A queue that gets only duplicates allocates no position, so nothing else would show that it was deleted.
+    const allDuplicates = attempts.filter(
+      ({ messages, duplicates }) => duplicates.size > 0 && withoutDuplicates(messages, duplicates).length === 0,
+    );
+    if (!(await queuesAreCurrent(context, allDuplicates))) return "gone";
+    // Before positions are allocated: rejected messages and duplicates take none.
+    const admitted = await admit(context, attempts, extraRecords);
+    if (admitted === "large") return enqueueAsBranch(context, targets, session, answerOf);
+    if (isRefusal(admitted)) return admitted;
+    const built = await buildAll(context, session, admitted);
+    if (built === "gone") return "gone";
+    const answer = answerOf(built);
+    const extraWrites = extraWritesFor(context, { kind: "enqueued", answer });
+    const writes = [...built.flatMap((one) => writesOf(one, context.now())), ...extraWrites];
+    const evicted = built.flatMap((one) => one.evicted);
+    const commit = await commitAdded(context, batchesIn(built), evicted, writes);
+    if (commit.done) return answer;
+    if (commit.failures.some(({ write }) => extraWrites.includes(write))) {
+      throw new AlreadyProcessed("another attempt has stored the messages");
+    }
+    return "conflict";
+  });
+};
+
+interface Attempt extends QueueTarget {
+  /** The messages that the queue already has, by deduplication id. */
+  readonly duplicates: ReadonlyMap<string, OriginalMessage>;
+}
+
+interface AdmittedEnqueue extends Attempt {
+  /** The messages without duplicates. */
+  readonly added: readonly Message[];
+  /** Messages that the same transaction removes from a full queue. */
+  readonly evicted: readonly Eviction[];
+  /** Records that it may use beyond those that it needs. */
+  readonly spareRecords: number;
+}
+
+interface BuiltEnqueue extends AdmittedEnqueue {
+  readonly batches: readonly MessageBatch[];
+  /** The id and the sequence of each added message. */
+  readonly enqueued: ReadonlyMap<Message, OriginalMessage>;
+}
+
+/**
+ * Leaves out duplicates, and frees capacity on full queues: by dropping the oldest messages of drop-oldest queues, and by removing
+ * expired messages from the others. `large`: one transaction is not enough.
+ */
+const admit = async (
+  context: Context,
+  attempts: readonly Attempt[],
+  extraRecords: number,
+): Promise<readonly AdmittedEnqueue[] | Refusal | "large"> => {
+  const wanted = attempts.map((one) => ({ ...one, added: withoutDuplicates(one.messages, one.duplicates) }));
+  const full = await findFull(
+    context,
+    wanted.map(({ queue, added }) => [queue, addedCapacity(added)]),
+  );
+  let records = wanted.reduce((sum, { queue, added }) => sum + recordsOf(queue, added), extraRecords);
+  // An eviction changes at least one record. All are counted here, so the transaction needs no reserve.
+  if (records + full.length > WRITES_PER_TRANSACTION) return "large";
+  const evictions = new Map<Queue, readonly Eviction[]>();
+  for (const [i, [queue, inflow]] of full.entries()) {
+    const free = RECORDS_PER_COMMIT - records - (full.length - i - 1);
+    const evicted = await evictOrSweep(context, queue, inflow, Math.max(1, free));
+    if (isRefusal(evicted)) return evicted;
+    records += evicted.length;
+    evictions.set(queue, evicted);
+  }
+  const spareOf = shareSpareRecords(wanted, RECORDS_PER_COMMIT - records, context.now());
+  return wanted.map((one) => ({ ...one, evicted: evictions.get(one.queue) ?? [], spareRecords: spareOf(one.queue) }));
+};
+
+/** The remembered answer, and the two records that complete a command. */
+const EXTRA_RECORDS = 3;
+
+/** The records of one queue in the transaction: batches, deduplication ids, capacity. */
+const recordsOf = (queue: Queue, added: readonly Message[]): number => {
+  const ids = added.filter(({ properties }) => properties.deduplicationId !== undefined).length;
+  return splitIntoBatches(queue.settings, added).length + ids + (isLimited(queue.settings) ? 1 : 0);
+};
+
+const evictOrSweep = async (
+  context: Context,
+  queue: Queue,
+  inflow: CapacityDelta,
+  records: number,
+): Promise<readonly Eviction[] | Refusal> => {
+  const full = refuse("resource-limit-exceeded", `queue ${queue.name} is full`);
+  if (queue.settings.overflow === "ring") {
+    await deadLetterExpiredHead(context, queue, inflow);
+    return (await dropOldest(context, queue, inflow, records)) ?? full;
+  }
+  // Expired messages use capacity until a call or the recovery job removes them.
+  const isFree = (await sweepExpired(context, queue)) && (await hasCapacity(context, queue, inflow));
+  return isFree ? [] : full;
+};
+
+const BYTES_AT_ONCE = 16 * 1024 * 1024;
+
+const QUEUES_AT_ONCE = 4;
+
+const buildAll = async (
+  context: Context,
+  session: SessionRef | undefined,
+  admitted: readonly AdmittedEnqueue[],
+): Promise<readonly BuiltEnqueue[] | "gone"> => {
+  // The copies of large bodies for all queues would not fit in memory.
+  const bytes = admitted.reduce((sum, { added }) => sum + addedCapacity(added).inBytes, 0);
+  const atOnce = bytes > BYTES_AT_ONCE ? QUEUES_AT_ONCE : admitted.length;
+  const built = await mapConcurrently(admitted, (one) => buildFor(context, session, one), atOnce);
+  const found = built.filter((one) => one !== undefined);
+  if (found.length === built.length) return found;
+  await deletePayloads(context, batchesIn(found));
+  return "gone";
+};
+
+/** Undefined if the queue was deleted. */
+const buildFor = async (
+  context: Context,
+  session: SessionRef | undefined,
+  admitted: AdmittedEnqueue,
+): Promise<BuiltEnqueue | undefined> => {
+  const { queue, added, spareRecords } = admitted;
+  if (added.length === 0) return { ...admitted, batches: [], enqueued: new Map() };
+  const batches = await buildBatches(context, queue, slotOf(session?.name, randomInt(SLOTS)), added, { spareRecords });
+  if (batches === undefined) return undefined;
+  const copies = batches.flatMap(({ key, states, messageIdBase }) =>
+    states.map((_, index) => ({
+      messageId: messageIdOf(messageIdBase, index),
+      sequence: wireSequence(queue, key, index),
+    })),
+  );
+  return { ...admitted, batches, enqueued: withGivenIds(sortedByLane(queue.settings, added), copies) };
+};
+
+const writesOf = (built: BuiltEnqueue, nowMs: number): readonly Write[] => [
+  ...putDeduplications(built, nowMs),
+  ...updateCapacity(built.queue, addedCapacity(built.added), freedBy(built.evicted)),
+];
+
+const batchesIn = (built: readonly BuiltEnqueue[]) => built.flatMap(({ batches }) => batches);

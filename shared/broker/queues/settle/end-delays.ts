@@ -1,0 +1,49 @@
+import { endDelay, type MessageBatch } from "../../../domain/message-batch.ts";
+import { missingQueue, type Queue } from "../../../domain/queue.ts";
+import type { Refusal } from "../../../domain/refusal.ts";
+import { readBatch } from "../../../records/batch.ts";
+import { retryOnConflict } from "../../../store/port.ts";
+import { MAX_BATCH_WAIT_MS } from "../../core/batches.ts";
+import type { Context } from "../../core/context.ts";
+import { emptyDelayIndex, sharingDelayIndex } from "../../core/early-delays.ts";
+import { mapConcurrently } from "../../core/lists.ts";
+import { announceReturned } from "../../core/returned.ts";
+import { statesNow } from "../../core/sessions.ts";
+import { writeSettled } from "../../core/write-batch.ts";
+import { type Selected, selectMessages } from "./select-messages.ts";
+
+/** Makes delayed messages available at once, and returns how many. Each still waits for the earlier messages of its group. */
+export const endDelays = async (
+  context: Context,
+  name: string,
+  sequences: readonly string[],
+): Promise<number | Refusal> => {
+  const queue = await context.queues.findCurrent(context, name);
+  if (queue === undefined) return missingQueue(name);
+  const sharing = sharingDelayIndex(context);
+  let ended = 0;
+  for await (const selected of selectMessages(context, queue, sequences)) {
+    const counts = await mapConcurrently(selected, (one) => endInBatch(sharing, queue, one));
+    ended += counts.reduce((sum, count) => sum + count, 0);
+    await announceReturned(
+      context,
+      selected.flatMap(({ batch }, i) => (counts[i] === 0 ? [] : batch.key)),
+    );
+  }
+  return ended;
+};
+
+const endInBatch = (context: Context, queue: Queue, { batch: first, indexes }: Selected): Promise<number> => {
+  let batch: MessageBatch = first;
+  return retryOnConflict({ ...context, maxWaitMs: MAX_BATCH_WAIT_MS }, async () => {
+    const states = await statesNow(context, queue, batch);
+    const delayed = indexes.filter((index) => states[index] === "delayed");
+    if (delayed.length === 0) return 0;
+    const extraWrites = [emptyDelayIndex(context, batch.key)];
+    const result = await writeSettled(context, queue, batch, endDelay(batch, delayed), { extraWrites });
+    if (result.done) return delayed.length;
+    if (result.found === undefined) return 0;
+    batch = readBatch(result.found, batch.key);
+    return "conflict";
+  });
+};

@@ -1,0 +1,72 @@
+import {
+  type BatchKey,
+  type EffectiveState,
+  isInState,
+  type MessageBatch,
+  messageStateAt,
+  type WantedState,
+} from "../../../domain/message-batch.ts";
+import { missingQueue } from "../../../domain/queue.ts";
+import type { Refusal } from "../../../domain/refusal.ts";
+import type { Write } from "../../../records/write.ts";
+import type { Context } from "../../core/context.ts";
+import { type MessagesToSettle, selectAllExpired, settleMatching } from "../../core/dead-letters.ts";
+import { emptyDelayIndex, sharingDelayIndex } from "../../core/early-delays.ts";
+import { forEachConcurrently } from "../../core/lists.ts";
+import { announceReturned } from "../../core/returned.ts";
+import { selectMessages } from "./select-messages.ts";
+
+export interface Purged {
+  readonly purged: number;
+  /** The call ran out of time: purge again for the rest. */
+  readonly more: boolean;
+}
+
+/**
+ * Settles the messages that were on the queue when the call began, or the ones with these `sequences` among them, if their state
+ * is one of `taken`. Expired ones are dead-lettered or dropped as usual, and don't count as purged.
+ */
+export const purge = async (
+  context: Context,
+  name: string,
+  sequences?: readonly string[],
+  taken: readonly WantedState[] = ["available"],
+): Promise<Purged | Refusal> => {
+  const queue = await context.queues.findCurrent(context, name);
+  if (queue === undefined) return missingQueue(name);
+  const settling = taken.includes("delayed") || taken.includes("retrying") ? sharingDelayIndex(context) : context;
+  let purged = 0;
+  for await (const selected of selectMessages(context, queue, sequences)) {
+    let more = false;
+    const ofGroups: BatchKey[] = [];
+    await forEachConcurrently(selected, async ({ batch, indexes }) => {
+      more ||= context.now() >= context.stopAtMs;
+      if (more) return;
+      const settled = await settleMatching(settling, queue, batch, (states, current) =>
+        selectPurged(context, current, states, indexes, taken),
+      );
+      purged += settled?.purged ?? 0;
+      if (settled !== undefined && batch.group !== undefined) ofGroups.push(batch.key);
+    });
+    // The next message of each group can be delivered now.
+    await announceReturned(context, ofGroups);
+    if (more) return { purged, more };
+  }
+  return { purged, more: false };
+};
+
+/** Also selects all expired messages of the batch. */
+const selectPurged = (
+  context: Context,
+  batch: MessageBatch,
+  states: readonly EffectiveState[],
+  indexes: readonly number[],
+  taken: readonly WantedState[],
+): MessagesToSettle & { readonly purged: number; readonly extraWrites: readonly Write[] } => {
+  const expired = selectAllExpired(states);
+  const purged = indexes.filter((index) =>
+    taken.some((state) => isInState(state, states[index], messageStateAt(batch, index))),
+  );
+  const extraWrites = purged.some((index) => states[index] === "delayed") ? [emptyDelayIndex(context, batch.key)] : [];
+  return { ...expired, settled: [...expired.settled, ...purged], purged: purged.length, extraWrites };
+};

@@ -1,0 +1,161 @@
+import type { Message } from "../../../domain/message.ts";
+import { type MessageBatch, messageIdOf, settleMessages } from "../../../domain/message-batch.ts";
+import { missingQueue, type Queue } from "../../../domain/queue.ts";
+import { type Refusal, refuseFields } from "../../../domain/refusal.ts";
+import { readBatch } from "../../../records/batch.ts";
+import { batchKey } from "../../../records/keys.ts";
+import { Backoff } from "../../../store/port.ts";
+import { MAX_BATCH_WAIT_MS } from "../../core/batches.ts";
+import { findFitting } from "../../core/capacity.ts";
+import { type Context, queuesAreCurrent } from "../../core/context.ts";
+import { moveMessages } from "../../core/dead-letters.ts";
+import { loadMessages } from "../../core/payloads.ts";
+import { statesNow } from "../../core/sessions.ts";
+import { sweepExpired } from "../../core/sweep.ts";
+import { SettleCounter } from "../../core/write-batch.ts";
+import { type Selected, selectMessages } from "./select-messages.ts";
+
+export interface Redriven {
+  readonly redriven: number;
+  /** Available dead letters that stay, because their original queue is deleted or full. */
+  readonly left: number;
+  /** The call ran out of time: redrive again for the rest. */
+  readonly more: boolean;
+}
+
+export interface Redrive {
+  /** Without it, each dead letter returns to its original queue. */
+  readonly to?: string | undefined;
+  /** Only these messages. */
+  readonly sequences?: readonly string[] | undefined;
+}
+
+/**
+ * Moves the available dead letters of a queue back to their original queues or, with `to`, all of its available messages to
+ * that queue. Order and message ids are kept. Each move is one transaction. Deduplication ids are ignored: a redriven message
+ * would be a duplicate of itself.
+ */
+export const redrive = async (
+  context: Context,
+  name: string,
+  { to, sequences }: Redrive,
+): Promise<Redriven | Refusal> => {
+  if (to === name) return refuseFields({ path: "to", message: "must be another queue than this one" });
+  const queue = await context.queues.findCurrent(context, name);
+  if (queue === undefined) return missingQueue(name);
+  if (to !== undefined && (await context.queues.findCurrent(context, to)) === undefined) {
+    return missingQueue(to);
+  }
+  const call = { context, queue, to, skipped: new Set<string>() };
+  let [redriven, left] = [0, 0];
+  for await (const page of selectMessages(context, queue, sequences)) {
+    for (const selected of page) {
+      if (context.now() >= context.stopAtMs) return { redriven, left, more: true };
+      const part = await redriveBatch(call, selected);
+      redriven += part.redriven;
+      left += part.left;
+    }
+  }
+  return { redriven, left, more: false };
+};
+
+interface RedriveCall {
+  readonly context: Context;
+  readonly queue: Queue;
+  readonly to: string | undefined;
+  /** Target queues that are deleted or full. They get no more messages, or later ones would overtake those left behind. */
+  readonly skipped: Set<string>;
+}
+
+const redriveBatch = async (call: RedriveCall, selected: Selected): Promise<Pick<Redriven, "redriven" | "left">> => {
+  const { context, skipped } = call;
+  let { batch } = selected;
+  let redriven = 0;
+  const backoff = new Backoff(context.stopAtMs, context.now, MAX_BATCH_WAIT_MS);
+  for (;;) {
+    const { groups, available } = await findDeadLetters(call, { ...selected, batch });
+    const group = groups.find(({ target }) => !skipped.has(target));
+    if (group === undefined) return { redriven, left: available };
+    const moved = await moveToTarget(call, batch, group);
+    if (moved === "conflict") await backoff.wait();
+    else {
+      redriven += moved;
+      if (moved < group.letters.length) skipped.add(group.target);
+    }
+    const item = await context.store.read(batchKey(batch.key));
+    if (item === undefined) return { redriven, left: 0 };
+    batch = readBatch(item, batch.key);
+  }
+};
+
+/** Messages of one batch that go to the same queue, in order. */
+interface TargetGroup {
+  readonly target: string;
+  readonly letters: readonly (readonly [index: number, message: Message])[];
+}
+
+const findDeadLetters = async (
+  { context, queue, to, skipped }: RedriveCall,
+  { batch, indexes: selected }: Selected,
+): Promise<{ readonly groups: readonly TargetGroup[]; readonly available: number }> => {
+  const states = await statesNow(context, queue, batch);
+  const indexes = selected.filter((index) => states[index] === "available");
+  const messages = await loadMessages(context, batch.payload, indexes);
+  const found = indexes.flatMap((index) => {
+    const message = messages.get(index);
+    const target = to ?? message?.properties.deadLetter?.queue;
+    return message === undefined || target === undefined ? [] : [{ target, letter: [index, message] as const }];
+  });
+  const groups: TargetGroup[] = [];
+  for (const [target, own] of Map.groupBy(found, (each) => each.target)) {
+    const exists = target !== queue.name && (await context.queues.find(context, target)) !== undefined;
+    if (!exists) skipped.add(target);
+    groups.push({ target, letters: own.map(({ letter }) => letter) });
+  }
+  return { groups, available: found.length };
+};
+
+/** Returns how many messages were moved; `conflict` if the batch or the target queue was changed concurrently. */
+const moveToTarget = async (
+  { context, queue }: RedriveCall,
+  batch: MessageBatch,
+  { target: name, letters }: TargetGroup,
+): Promise<number | "conflict"> => {
+  const target = await context.queues.find(context, name);
+  if (target === undefined) return 0;
+  const fitting = await takeWhileCapacity(context, target, letters);
+  // The limit may be that of a deleted queue with the same name.
+  if (fitting.length === 0) return (await queuesAreCurrent(context, [{ queue: target }])) ? 0 : "conflict";
+  const indexes = fitting.map(([index]) => index);
+  const messages = fitting.map(([index, message]) => toNewMessage(message, messageIdOf(batch.messageIdBase, index)));
+  const counter = new SettleCounter(context, batch.key);
+  const counted = { settled: indexes.length, deadLettered: 0, dropped: 0 };
+  const after = settleMessages(batch, indexes);
+  const moved = await moveMessages(context, { queue, before: batch, after, counter, counted }, target, messages);
+  if (moved !== "conflict" && moved.done) return indexes.length;
+  await counter.close();
+  // It may have been deleted.
+  context.queues.forget(name);
+  return "conflict";
+};
+
+/** Redrive never evicts messages, not even from a drop-oldest queue. */
+const takeWhileCapacity = async (
+  context: Context,
+  target: Queue,
+  letters: TargetGroup["letters"],
+): Promise<TargetGroup["letters"]> => {
+  const messages = letters.map(([, message]) => message);
+  let fitting = await findFitting(context, target, messages);
+  // Expired messages use capacity until they are swept.
+  if (fitting.length < letters.length && (await sweepExpired(context, target))) {
+    fitting = await findFitting(context, target, messages);
+  }
+  return letters.slice(0, fitting.length);
+};
+
+/** The message's delay is over, so it is not delayed again. */
+const toNewMessage = ({ body, properties }: Message, messageId: string): Message => {
+  const { deadLetter: _letter, delaySeconds: _delay, ...kept } = properties;
+  return { body, properties: { messageId, ...kept } };
+};

@@ -1,0 +1,365 @@
+import { type Delivery, deliveryText } from "../../../domain/delivery.ts";
+import {
+  type BatchKey,
+  checkSettle,
+  effectiveStateOf,
+  extend as extendLeases,
+  hasExpired,
+  type IsSessionAlive,
+  isLeaseValid,
+  type Lease,
+  type MessageBatch,
+  type MessageState,
+  messageStateAt,
+  releaseMessages,
+  type SettleOutcome,
+  settleMessages,
+  undoLease,
+  visibleAfter,
+} from "../../../domain/message-batch.ts";
+import { missingQueue, type Queue } from "../../../domain/queue.ts";
+import { isRefusal, type Refusal, refuse } from "../../../domain/refusal.ts";
+import { fence, type SessionRef } from "../../../domain/session.ts";
+import type { Xid } from "../../../domain/xid.ts";
+import { readBatch } from "../../../records/batch.ts";
+import { batchId, batchKey, counterKey } from "../../../records/keys.ts";
+import { leasesEndedAt, noteEndedLeases } from "../../../records/queue.ts";
+import type { Write } from "../../../records/write.ts";
+import { retryOnConflict, Unavailable } from "../../../store/port.ts";
+import { MAX_BATCH_WAIT_MS } from "../../core/batches.ts";
+import type { Context } from "../../core/context.ts";
+import { type DeadLetterRef, selectExpired, updateBatch } from "../../core/dead-letters.ts";
+import { type MessageOfBatch, recordFailures } from "../../core/failures.ts";
+import { forEachConcurrently } from "../../core/lists.ts";
+import { announceNextOfGroups, announceReturned } from "../../core/returned.ts";
+import { livenessOf, loadSession } from "../../core/sessions.ts";
+import { SettleCounter } from "../../core/write-batch.ts";
+import { acceptInBranch, loadDelivered } from "../../transactions/enlist.ts";
+import { resolveHolders } from "../../transactions/resolve.ts";
+import { selectMessages } from "./select-messages.ts";
+
+export interface SettleCall {
+  readonly deliveries: readonly Delivery[];
+  readonly session: SessionRef | undefined;
+  readonly xid: Xid | undefined;
+  readonly extraWrites?: ExtraWritesForBatch;
+  /** A lease whose time is over counts until its message is delivered again. Ignored in a branch. */
+  readonly mayBeLate?: boolean;
+  /** Only for an accept in a branch: see `acceptInBranch`. */
+  readonly failIfLost?: boolean;
+}
+
+/** Writes for the transaction that updates a batch; `outcomes` are those of the call's deliveries from that batch, in order. */
+type ExtraWritesForBatch = (batch: BatchKey, outcomes: readonly SettleOutcome[]) => readonly Write[];
+
+/** Removes the messages; in a branch, they are held until it commits. */
+export const accept = (context: Context, call: SettleCall): Promise<readonly SettleOutcome[] | Refusal> =>
+  call.xid === undefined
+    ? settleDeliveries(context, call, (batch, indexes) => ({ after: settleMessages(batch, indexes), dead: [] }))
+    : acceptInBranch(context, call.deliveries, call.xid, call.session, call.failIfLost);
+
+/**
+ * Returns the messages to their original positions, available after `delaySeconds`. Messages that have expired or have
+ * reached `maxDeliveries` are dead-lettered or dropped instead, but only if the delivery counts. `note` says why it has failed.
+ */
+export const release = async (
+  context: Context,
+  call: SettleCall,
+  delaySeconds: number,
+  note: string | undefined,
+  countDelivery = true,
+): Promise<readonly SettleOutcome[] | Refusal> => {
+  const retried = new Map<string, readonly MessageOfBatch[]>();
+  const outcomes = await settleDeliveries(context, call, (batch, indexes, queue, nowMs) => {
+    const visibleAtMs = visibleAfter(nowMs, delaySeconds);
+    if (!countDelivery) return { after: undoLease(batch, indexes, visibleAtMs), dead: [] };
+    const released = releaseMessages(batch, indexes, visibleAtMs);
+    const states = indexes.map((index) => effectiveStateOf(released, index, queue.settings, nowMs, () => true));
+    const { settled, dead, dropped } = selectExpired(indexes, states, note);
+    retried.set(
+      batchId(batch.key),
+      indexes.flatMap((index) => (settled.includes(index) ? [] : { batch, index })),
+    );
+    return {
+      after: settled.length === 0 ? released : { ...settleMessages(released, settled), version: released.version },
+      dead,
+      dropped,
+    };
+  });
+  const partitions = call.deliveries.map(({ batch }) => batch);
+  if (delaySeconds === 0) await announceReturned(context, partitions);
+  if (!note || isRefusal(outcomes)) return outcomes;
+  const released = new Set(
+    call.deliveries.flatMap(({ batch, index }, i) => (outcomes[i] === "ok" ? `${batchId(batch)}/${index}` : [])),
+  );
+  const failed = [...retried].flatMap(([id, own]) => own.filter(({ index }) => released.has(`${id}/${index}`)));
+  await recordFailures(context, failed, note);
+  return outcomes;
+};
+
+/**
+ * Releases messages although their consumers have not. Returns how many. Leases that consumers or branches have settled or taken
+ * over by then are left alone.
+ */
+export const endLeases = async (
+  context: Context,
+  name: string,
+  sequences: readonly string[],
+): Promise<number | Refusal> => {
+  const queue = await context.queues.findCurrent(context, name);
+  if (queue === undefined) return missingQueue(name);
+  const deliveries: Delivery[] = [];
+  for await (const selected of selectMessages(context, queue, sequences)) {
+    for (const { batch, indexes } of selected) {
+      for (const index of indexes) {
+        const message = batch.states[index];
+        if (message?.state === "leased") deliveries.push({ batch: batch.key, index, token: message.lease.token });
+      }
+    }
+  }
+  const partitions = new Map(deliveries.map(({ batch }) => [batch.partition, batch]));
+  // For `confirmAttempts`.
+  await forEachConcurrently([...partitions.values()], (one) =>
+    context.store.incrementCounter(noteEndedLeases(one, context.now())),
+  );
+  const outcomes = await release(context, { deliveries, session: undefined, xid: undefined }, 0, undefined);
+  return isRefusal(outcomes) ? outcomes : outcomes.filter((outcome) => outcome === "ok").length;
+};
+
+/** Moves the messages to the dead-letter queue, with the caller's note. Those that it can't take are dropped, or else kept. */
+export const reject = (
+  context: Context,
+  call: SettleCall,
+  note: string | undefined,
+  mayDrop = true,
+): Promise<readonly SettleOutcome[] | Refusal> =>
+  settleDeliveries(context, call, (batch, indexes) => ({
+    mayDrop,
+    after: settleMessages(batch, indexes),
+    dead: indexes.map((index): DeadLetterRef => ({ index, reason: "rejected", ...(note !== undefined && { note }) })),
+  }));
+
+/** Extends leases to `leaseSeconds` from now; never shortens one. */
+export const extend = (
+  context: Context,
+  call: SettleCall,
+  leaseSeconds: number,
+): Promise<readonly SettleOutcome[] | Refusal> =>
+  settleDeliveries(context, call, (batch, indexes, _queue, nowMs) => {
+    const expiresAtMs = nowMs + leaseSeconds * 1000;
+    const earlier = indexes.filter((index) => {
+      const message = messageStateAt(batch, index);
+      return message.state === "leased" && message.lease.expiresAtMs < expiresAtMs;
+    });
+    return { after: earlier.length === 0 ? batch : extendLeases(batch, earlier, expiresAtMs), dead: [] };
+  });
+
+/** Lets leases end `seconds` from now, also earlier than they would. Unlike a release, this keeps their tokens. */
+export const setLeaseEnd = async (
+  context: Context,
+  call: SettleCall,
+  seconds: number,
+): Promise<readonly SettleOutcome[] | Refusal> => {
+  const outcomes = await settleDeliveries(context, call, (batch, indexes, { settings }, nowMs) => {
+    // A group does not wait for a message that has expired, so another consumer may have its next one.
+    const own = indexes.filter(
+      (index) => batch.group === undefined || !hasExpired(effectiveStateOf(batch, index, settings, nowMs, () => true)),
+    );
+    // As in `undoLease`, the version serves as a time that is long past on every clock.
+    const expiresAtMs = visibleAfter(nowMs, seconds) || batch.version + 1;
+    return { after: own.length === 0 ? batch : extendLeases(batch, own, expiresAtMs), dead: [] };
+  });
+  const partitions = call.deliveries.map(({ batch }) => batch);
+  if (seconds === 0) await announceReturned(context, partitions);
+  return outcomes;
+};
+
+/** Computes a batch's new state for the messages whose leases are valid. `after` also settles the `dead` and `dropped` ones. */
+type UpdateMessages = (
+  batch: MessageBatch,
+  indexes: readonly number[],
+  queue: Queue,
+  nowMs: number,
+) => {
+  readonly after: MessageBatch;
+  readonly dead: readonly DeadLetterRef[];
+  readonly dropped?: number;
+  readonly mayDrop?: boolean;
+};
+
+/**
+ * Settles deliveries outside a branch, each independently; the outcomes are in the order of the deliveries. Only the lease
+ * counts: any caller that has a delivery's id may settle it, from any session.
+ */
+export const settleDeliveries = async (
+  context: Context,
+  { deliveries, session, xid, extraWrites = () => [], mayBeLate = false }: SettleCall,
+  update: UpdateMessages,
+): Promise<readonly SettleOutcome[] | Refusal> => {
+  const unique = [...new Map(deliveries.map((delivery) => [deliveryText(delivery), delivery])).values()];
+  const [own, groups] = await Promise.all([
+    session && loadSession(context, session.name),
+    loadDelivered(context, unique),
+  ]);
+  const fenced = session && fence(own, session, context.now());
+  if (fenced !== undefined) return fenced;
+  if (xid !== undefined) return refuse("command-invalid", "inside a branch deliveries can only be accepted");
+  const isAlive = await livenessOf(context, groups.flatMap(leaseSessionsOf), own);
+  const outcomes = new Map<string, SettleOutcome>();
+  await forEachConcurrently(sequencesOf(groups), async (sequence) => {
+    for (const group of sequence) {
+      const counter = new SettleCounter(context, group.batch.key);
+      const settled = await settleBatch(context, group, counter, { isAlive, update, extraWrites, mayBeLate });
+      await counter.close();
+      for (const [i, delivery] of group.deliveries.entries()) {
+        outcomes.set(deliveryText(delivery), settled[i] ?? "not-found");
+      }
+    }
+  });
+  // The next message of the group can be delivered now.
+  await announceNextOfGroups(context, groups);
+  return deliveries.map((delivery) => outcomes.get(deliveryText(delivery)) ?? "not-found");
+};
+
+/** A batch, and the call's deliveries from it. */
+type DeliveredBatch = Awaited<ReturnType<typeof loadDelivered>>[number];
+
+const leaseSessionsOf = ({ batch, deliveries }: DeliveredBatch): readonly SessionRef[] =>
+  deliveries.flatMap(({ index, token }) => {
+    const message = batch.states[index];
+    if (message?.state !== "leased" || message.lease.token !== token) return [];
+    return message.lease.session ?? [];
+  });
+
+/**
+ * Batches of a queue with a dead-letter queue are settled sequentially, so that dead letters keep their order. All other
+ * batches are sequences of their own, which run concurrently.
+ */
+const sequencesOf = (groups: readonly DeliveredBatch[]): readonly (readonly DeliveredBatch[])[] => [
+  ...Map.groupBy(
+    groups.toSorted((a, b) => a.batch.key.position - b.batch.key.position),
+    (group) => (group.queue.settings.deadLetterQueue === null ? group : group.queue.name),
+  ).values(),
+];
+
+/** In the first attempts, checks whether the branches that hold messages are still alive. */
+const HOLDER_CHECKS = 5;
+
+interface BatchSettlement {
+  readonly isAlive: IsSessionAlive;
+  readonly update: UpdateMessages;
+  readonly extraWrites: ExtraWritesForBatch;
+  readonly mayBeLate: boolean;
+}
+
+const settleBatch = async (
+  context: Context,
+  { batch: first, queue, deliveries }: DeliveredBatch,
+  counter: SettleCounter,
+  { isAlive, update, extraWrites, mayBeLate }: BatchSettlement,
+): Promise<readonly SettleOutcome[]> => {
+  const { key } = first;
+  let batch: MessageBatch | undefined = first;
+  // Attempts that may have succeeded although their response was lost, by the delivery's place in the call.
+  let uncertain = new Map<number, UncertainAttempt>();
+  const kept: number[] = [];
+  return retryOnConflict({ ...context, maxWaitMs: MAX_BATCH_WAIT_MS }, async (retries) => {
+    const nowMs = context.now();
+    const checks = deliveries.map(({ index, token }) => {
+      const outcome = checkSettle(batch?.states[index], token, undefined, nowMs, isAlive, mayBeLate);
+      return outcome === "ok" && kept.includes(index) ? "kept" : outcome;
+    });
+    const presumed = new Map([...uncertain].filter(([i, attempt]) => mayHaveSucceeded(attempt, checks[i])));
+    if (presumed.size > 0) await confirmAttempts(context, key, [...presumed.values()]);
+    const outcomes = checks.map((outcome, i) => (presumed.has(i) ? "ok" : outcome));
+    if (batch === undefined) return outcomes;
+    if (retries < HOLDER_CHECKS && checks.includes("locked") && (await resolveHoldersOf(context, deliveries, batch))) {
+      const item = await context.store.read(batchKey(key));
+      batch = item && readBatch(item, key);
+      return "conflict";
+    }
+    const indexes = deliveries.flatMap(({ index }, i) => (checks[i] === "ok" ? [index] : []));
+    if (indexes.length === 0) return outcomes;
+    const { after, dead, dropped = 0, mayDrop = true } = update(batch, indexes, queue, nowMs);
+    if (after === batch) return outcomes;
+    const result = await updateBatch(context, queue, batch, after, dead, {
+      counter,
+      extraWrites: extraWrites(key, outcomes),
+      dropped,
+      mayDrop,
+    });
+    if (result.done && result.isPresumed) {
+      await confirmAttempts(
+        context,
+        key,
+        attemptsOn(deliveries, batch, after, checks).map(([, attempt]) => attempt),
+      );
+    }
+    if (result.done) return outcomes;
+    if (result.wouldDrop !== undefined) {
+      kept.push(...result.wouldDrop);
+      return "conflict";
+    }
+    if (result.repeated) uncertain = new Map([...uncertain, ...attemptsOn(deliveries, batch, after, checks)]);
+    batch = result.found && readBatch(result.found, key);
+    return "conflict";
+  });
+};
+
+/** True if a branch has released some of these messages, so that the batch must be read again. */
+const resolveHoldersOf = (context: Context, deliveries: readonly Delivery[], batch: MessageBatch): Promise<boolean> => {
+  const holds = deliveries.flatMap(({ index }) => {
+    const message = batch.states[index];
+    const hold = message?.state === "held" ? batch.holds[message.incarnation] : undefined;
+    return message?.state === "held" && hold !== undefined ? [[message.incarnation, hold] as const] : [];
+  });
+  return resolveHolders(context, Object.fromEntries(holds));
+};
+
+interface UncertainAttempt {
+  /** The lease that the message had before the attempt. */
+  readonly lease: Lease;
+  /** The message's state if the attempt succeeded. */
+  readonly newState: MessageState["state"];
+}
+
+const attemptsOn = (
+  deliveries: readonly Delivery[],
+  batch: MessageBatch,
+  after: MessageBatch,
+  checks: readonly SettleOutcome[],
+): readonly [number, UncertainAttempt][] =>
+  deliveries.flatMap(({ index }, i): [number, UncertainAttempt][] => {
+    const message = batch.states[index];
+    if (checks[i] !== "ok" || message?.state !== "leased") return [];
+    return [[i, { lease: message.lease, newState: messageStateAt(after, index).state }]];
+  });
+
+/** A settled message stays settled, so one that is still there proves that the attempt failed. */
+const mayHaveSucceeded = ({ newState }: UncertainAttempt, outcome: SettleOutcome | undefined): boolean =>
+  newState === "settled" ? outcome === "not-found" : newState === "available" && outcome !== "ok";
+
+/** A lease with less time left may have ended by the clock of another process. */
+const SKEW_MS = 10_000;
+/** Longer than an operator's call and this one take together. */
+const RECENT_MS = 120_000;
+
+/**
+ * Attempts got no response, and their messages have changed. That proves their success only if no other caller can have had these
+ * messages. Otherwise this throws `Unavailable`.
+ */
+const confirmAttempts = async (
+  context: Context,
+  key: BatchKey,
+  attempts: readonly UncertainAttempt[],
+): Promise<void> => {
+  const sessions = attempts.flatMap(({ lease }) => lease.session ?? []);
+  const [isAlive, counter = {}] = await Promise.all([
+    livenessOf(context, sessions),
+    context.store.read(counterKey(key)),
+  ]);
+  const nowMs = context.now();
+  const areValid = attempts.every(({ lease }) => isLeaseValid(lease, nowMs + SKEW_MS, isAlive));
+  if (areValid && leasesEndedAt(counter) < nowMs - RECENT_MS) return;
+  throw new Unavailable("it is unknown whether this call settled its messages before their leases ended: repeat it");
+};
