@@ -4,7 +4,14 @@ import { Certificate } from "aws-cdk-lib/aws-certificatemanager";
 import { Table } from "aws-cdk-lib/aws-dynamodb";
 import { Code, Function as LambdaFunction, Runtime } from "aws-cdk-lib/aws-lambda";
 import { Queue } from "aws-cdk-lib/aws-sqs";
-import { Cairn, type CairnProps, CairnQueue, CairnRecovery, CairnSubscription } from "../../../cdk/index.ts";
+import {
+  Cairn,
+  type CairnProps,
+  CairnQueue,
+  CairnRecovery,
+  CairnSchedule,
+  CairnSubscription,
+} from "../../../cdk/index.ts";
 import { parseReplicas } from "../../../cdk/replicas.ts";
 import { emptyApp, testApp } from "../cdk/synthesized.ts";
 
@@ -28,6 +35,17 @@ export const apps: Record<string, () => Record<string, Stack>> = {
   weakService: () => {
     const { service, application } = withApplication({ references: "weak", hasDomain: true });
     return { weakService: service, weakApplication: application };
+  },
+  jobs: () => {
+    const app = emptyApp();
+    const [jobService, jobs] = [new Stack(app, "Messages"), new Stack(app, "Jobs")];
+    const options = { sqs: true, sqsFifoRuns: true, formerLogs: false, accessLogPrefix: "/aws/vendedlogs/cairn" };
+    const cairn = new Cairn(jobService, "Cairn", options);
+    const settings = { priorities: 3, maxPerGroup: 10, paused: true, rateLimit: { messages: 10, seconds: 1 } };
+    const queue = new CairnQueue(jobs, "Reports", { cairn, queueName: "reports", ...settings });
+    const schedule = { key: "nightly", cron: "0 4 * * *", timeZone: "Europe/Berlin", body: { kind: "sales" } };
+    new CairnSchedule(jobs, "Nightly", { cairn, queue, ...schedule });
+    return { jobService, jobs };
   },
 };
 
