@@ -94,8 +94,7 @@ export function typeBreaks(program: ts.Program, old: string, now: string): strin
     const values = before.getStringIndexType();
     if (values) yield* compare(`${at}[]`, values, after.getStringIndexType() ?? checker.getUndefinedType(), direction);
     for (const kind of [ts.SignatureKind.Call, ts.SignatureKind.Construct]) {
-      // An internal constructor has no declaration.
-      for (const call of checker.getSignaturesOfType(before, kind).filter(({ declaration }) => declaration)) {
+      for (const call of checker.getSignaturesOfType(before, kind).filter(isDeclared)) {
         const attempts = checker
           .getSignaturesOfType(after, kind)
           .map((other) => [...callBreaks(at, call, other, direction)]);
@@ -129,6 +128,11 @@ const isClass = (type: ts.Type): boolean => ((type.getSymbol()?.flags ?? 0) & ts
 
 const isPublic = (symbol: ts.Symbol): boolean =>
   !/^#|^prototype$/.test(symbol.name) && !symbol.getJsDocTags().some(({ name }) => name === "internal");
+
+/** An internal constructor has no declaration. In a subclass of `Error`, those of `Error` take its place. */
+const isDeclared = ({ declaration }: ts.Signature): boolean =>
+  declaration !== undefined &&
+  !(ts.isConstructSignatureDeclaration(declaration) && declaration.getSourceFile().fileName.includes("/node_modules/"));
 
 const membersOf = (type: ts.Type): Map<ts.__String, ts.Symbol> =>
   new Map(
