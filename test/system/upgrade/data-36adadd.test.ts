@@ -1,55 +1,25 @@
-/** What commit 36adadd was the first to store. `data.test.ts` tests the rest of its data. */
-import { mkdtempSync, rmSync, writeFileSync } from "node:fs";
-import { tmpdir } from "node:os";
-import { join } from "node:path";
-import { gunzipSync } from "node:zlib";
+/** What commit 36adadd was the first to store, also as later releases wrote it. `data.test.ts` tests the rest of the data. */
 import { describe, expect, it, onTestFinished } from "vitest";
 import { Cairn } from "../../../client/src/index.ts";
 import { withPostgres } from "../../../client/src/postgres.ts";
-import { runService } from "../../../local/service.ts";
-import { fileSources } from "../../../local/triggers/file-source.ts";
-import { onDynamodb } from "../../../shared/runtime/aws.ts";
-import { onSqlite } from "../../../shared/runtime/sqlite.ts";
 import { sqsClient } from "../../api/sqs/support.ts";
-import { client } from "../../support/http/client.ts";
 import { useInProcessService } from "../../support/in-process.ts";
 import { usePostgres } from "../../support/postgres.ts";
 import { bodiesOf, browseAll, drain, expectOk } from "../../support/steps/moves.ts";
-import { serveOldTable } from "../../support/tables/old-table.ts";
-import { fixture } from "./releases.ts";
+import { fixture, releases } from "./releases.ts";
+import { serveCopy } from "./serve-copy.ts";
 
 const tables = useInProcessService("dynamodb");
 const postgres = usePostgres();
 
-/** Serves a copy of the data, a minute after it was written. */
-async function open(kind: "SQLite file" | "table") {
-  const old = JSON.parse(String(fixture("36adadd", kind === "table" ? "table.json" : "sqlite.json")));
-  let aheadMs = Date.parse(old.writtenAt) + 60_000 - Date.now();
-  const folder = mkdtempSync(join(tmpdir(), "cairn-upgrade-"));
-  const path = join(folder, "cairn.sqlite");
-  if (kind === "table") await serveOldTable(tables, old);
-  else writeFileSync(path, gunzipSync(fixture("36adadd", "cairn.sqlite.gz")));
-  const file = onSqlite(path, () => Date.now() + aheadMs);
-  const table = kind === "table" ? onDynamodb(tables.tableName, undefined, tables.table) : {};
-  const pushed: unknown[] = [];
-  const service = await runService(
-    { ...file, ...table, sources: fileSources(file.queues) },
-    { push: { pushed: async ({ Records }: { Records: unknown[] }) => void pushed.push(...Records) }, log() {} },
-  );
-  onTestFinished(async () => {
-    await service.stop();
-    file.close();
-    rmSync(folder, { recursive: true });
-  });
-  const wait = (seconds: number) => {
-    aheadMs += seconds * 1_000;
-  };
-  return { c: client(service.url), url: service.url, old, pushed, wait };
-}
+const writers = releases.slice(releases.indexOf("36adadd"));
+const copies = writers.flatMap((release) => ["SQLite file", "table"].map((kind) => [kind, release] as const));
 
-describe.each(["SQLite file", "table"] as const)("a %s that commit 36adadd wrote", (kind) => {
+describe.each(copies)("a %s that commit %s wrote", (kind, release) => {
+  const open = () => serveCopy(release, kind === "table" ? tables : undefined);
+
   it("keeps a paused subscription, and pushes its messages when it is resumed", async () => {
-    const { c, old, pushed } = await open(kind);
+    const { c, old, pushed } = await open();
     const before = old.queues.find(({ queue }: { queue: string }) => queue === "pushed");
     expect(before.push).toMatchObject({ paused: true, concurrency: 2, batchSize: 3 });
     expect(expectOk(await c.getQueue("pushed"))).toMatchObject(before);
@@ -64,7 +34,7 @@ describe.each(["SQLite file", "table"] as const)("a %s that commit 36adadd wrote
   });
 
   it("skips the messages of its delay index, and delivers them when they are due", async () => {
-    const { c, wait } = await open(kind);
+    const { c, wait } = await open();
     const drained = async () => (await drain(c, "indexed")).map(({ body }) => body);
     expect(await drained()).toEqual(["now"]);
     wait(3_600);
@@ -72,7 +42,7 @@ describe.each(["SQLite file", "table"] as const)("a %s that commit 36adadd wrote
   });
 
   it("serves its queues to a client of SQS", async () => {
-    const { url, old } = await open(kind);
+    const { url, old } = await open();
     const sqs = sqsClient(url);
     onTestFinished(() => sqs.destroy());
     const { QueueUrl } = await sqs.getQueueUrl({ QueueName: "standard" });
@@ -100,9 +70,9 @@ describe.each(["SQLite file", "table"] as const)("a %s that commit 36adadd wrote
   });
 });
 
-it("the outbox that commit 36adadd wrote is handed over once and in order", async () => {
-  const { c, url } = await open("SQLite file");
-  await postgres.pool.query(String(fixture("36adadd", "postgres.sql")));
+it.each(writers)("the outbox that commit %s wrote is handed over once and in order", async (release) => {
+  const { c, url } = await serveCopy(release);
+  await postgres.pool.query(`drop schema public cascade; create schema public; ${fixture(release, "postgres.sql")}`);
   const errors: unknown[] = [];
   await using db = await withPostgres(new Cairn({ url }), postgres.pool, {
     outbox: true,

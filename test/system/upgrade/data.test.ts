@@ -73,8 +73,10 @@ describe.each(releases)("the client's tables that commit %s wrote", (release) =>
     const pool = new pg.Pool({ ...postgres.pool.options, user });
     onTestFinished(() => pool.end());
     const prepared = async (): Promise<string[]> => (await c.recover()).map(({ xid }) => xid).toSorted();
-    // The fifth is a hand-over of the outbox.
-    expect(await prepared()).toHaveLength(release === "64775ed" ? 4 : 5);
+    const [{ id }] = (await pool.query("select id from cairn_databases")).rows;
+    const { own, others } = Object.groupBy(await prepared(), (xid) => (xid.includes(id) ? "own" : "others"));
+    // The third is a hand-over of the outbox.
+    expect(own).toHaveLength(release === "64775ed" ? 2 : 3);
 
     const errors: unknown[] = [];
     const db = await withPostgres(new Cairn({ url }), pool, {
@@ -83,7 +85,7 @@ describe.each(releases)("the client's tables that commit %s wrote", (release) =>
       onError: (error) => errors.push(error),
     });
     await db.recover();
-    expect(await prepared()).toEqual(["1.01.", "1.02."]);
+    expect(await prepared()).toEqual(others);
     await db.transaction(async (tx) => {
       await tx.query("insert into orders values ('new')");
       await tx.send("payments", { item: "new" });

@@ -2,7 +2,7 @@
 import { readFileSync } from "node:fs";
 import { fileURLToPath } from "node:url";
 
-export const releases = ["64775ed", "36adadd"] as const;
+export const releases = ["64775ed", "36adadd", "dd45688"] as const;
 
 export type Release = (typeof releases)[number];
 

@@ -2,24 +2,23 @@
  * CloudFormation replaces a resource whose logical id, name or key changes. Its data, subscriptions or URL are then lost. It refuses
  * to remove an export that another stack imports, and to change the provider of a custom resource.
  */
-import { readFileSync } from "node:fs";
 import { isDeepStrictEqual } from "node:util";
 import { CfnResource, type Stack } from "aws-cdk-lib";
 import { Template } from "aws-cdk-lib/assertions";
 import { Queue } from "aws-cdk-lib/aws-sqs";
 import { expect, it } from "vitest";
 import { type Resource, testApp } from "../cdk/synthesized.ts";
+import { fixture, type Release, releases } from "./releases.ts";
 import { apps } from "./stacks.ts";
 
 /** Outputs are listed like resources, with the type `Output`. */
 type Pinned = readonly (Resource & { readonly id: string })[];
 
-const pinnedBy = (commit: string): Record<string, Pinned> =>
-  JSON.parse(readFileSync(new URL(`../../support/fixtures/${commit}/resources.json`, import.meta.url), "utf8"));
+const pinnedBy = (commit: Release): Record<string, Pinned> => JSON.parse(String(fixture(commit, "resources.json")));
 
 const fixed = [
   ...["TableName", "KeySchema", "QueueName", "FifoQueue", "LogGroupName", "TopicName", "ProtocolType", "DomainName"],
-  ...["ServiceToken", "Queue", "Settings", "Value", "Export"],
+  ...["ServiceToken", "Queue", "Key", "Settings", "Table", "TableId", "Value", "Export"],
 ];
 
 const identityOf = (resource: Resource | undefined): unknown[] => [
@@ -37,7 +36,7 @@ const lostIn = (stack: Stack, pinned: Pinned): Pinned => {
 const stacks: Record<string, Stack> = Object.assign({}, ...Object.values(apps).map((make) => make()));
 
 it.each(
-  ["64775ed", "36adadd"].flatMap((commit) =>
+  releases.flatMap((commit) =>
     Object.entries(pinnedBy(commit)).map(([name, pinned]) => [name, commit, pinned] as const),
   ),
 )("the stack %s keeps the stateful resources and the exports of commit %s", (name, _commit, pinned) => {

@@ -38,8 +38,8 @@ const pinned = releases.flatMap((release) =>
   Object.keys(exports)
     .map((path) => ({ path, name: path === "." ? "index" : path.slice(2) }))
     .flatMap(({ path, name }) =>
-      [`client/${name}.d.ts`, `client/adapters/${name}.d.ts`]
-        .map((file) => fixturePath(release, file))
+      ["client", "client/adapters", "client/databases/postgres/adapters"]
+        .map((folder) => fixturePath(release, `${folder}/${name}.d.ts`))
         .filter((file) => existsSync(file))
         .map((old) => ({ release, path, old, now: join(client, exports[path]["cairn-source"]) })),
     ),
@@ -76,6 +76,7 @@ it("the client keeps each import path of the releases", () => {
   const paths = (release: string) => pinned.filter((one) => one.release === release).map(({ path }) => path);
   expect(paths("64775ed")).toEqual([".", "./postgres"]);
   expect(paths("36adadd")).toEqual([".", "./postgres", "./dynamodb", ...adapters]);
+  expect(paths("dd45688")).toEqual([".", "./postgres", "./mysql", "./dynamodb", ...adapters]);
 });
 
 it.each(pinned)("the client keeps the public types of $path in commit $release", ({ old, now }) => {

@@ -2,19 +2,15 @@
  * CloudFormation creates and updates resources in any order that their dependencies allow, and deletes the removed ones at the end.
  * The API serves calls all the while. These tests show that each route has a working function in each such order.
  */
-import { readFileSync } from "node:fs";
 import { Template } from "aws-cdk-lib/assertions";
-import { expect, it } from "vitest";
+import { describe, expect, it } from "vitest";
 import { isAudited } from "../../../shared/api/description.ts";
 import { routes } from "../../../shared/api/routes.ts";
 import { type Resource, referenced, resourcesOf, testApp } from "../cdk/synthesized.ts";
+import { fixture, releases } from "./releases.ts";
 
 /** The key of a route, the logical ids of its resources, and the handler of its function. */
 type Wiring = Record<"key" | "route" | "integration" | "function" | "handler", string>;
-
-const released: readonly Wiring[] = JSON.parse(
-  readFileSync(new URL("../../support/fixtures/36adadd/routes.json", import.meta.url), "utf8"),
-);
 
 const template = Template.fromStack(testApp({ sqs: true }).stack);
 const resources: Record<string, Resource | undefined> = template.toJSON().Resources;
@@ -25,20 +21,26 @@ const current = resourcesOf(template, "AWS::ApiGatewayV2::Route").map(([route, {
   return { key: String(Properties.RouteKey), route, integration, function: id, handler };
 });
 
-it("each route keeps its logical id, because an API can't have a route twice", () => {
-  expect(current).toEqual(
-    expect.arrayContaining(released.map(({ key, route }) => expect.objectContaining({ key, route }))),
-  );
-});
+describe.each(releases.slice(1))("after commit %s", (release) => {
+  const released: readonly Wiring[] = JSON.parse(String(fixture(release, "routes.json")));
 
-it("an integration or a function that both versions have serves the same routes with the same handler", () => {
-  const kept = released.filter((old) => resources[old.integration] ?? resources[old.function]);
-  const users = current.filter((now) =>
-    released.some((old) => old.integration === now.integration || old.function === now.function),
-  );
+  it("each route keeps its logical id, because an API can't have a route twice", () => {
+    expect(current).toEqual(
+      expect.arrayContaining(released.map(({ key, route }) => expect.objectContaining({ key, route }))),
+    );
+  });
 
-  expect(kept.map(({ key }) => key)).toContain("GET /health");
-  expect(new Set(users)).toEqual(new Set(kept));
+  it("an integration or a function that both versions have serves the same routes with the same handler", () => {
+    const kept = released.filter((old) => resources[old.integration] ?? resources[old.function]);
+    // A new route has no callers yet, so it may join any function.
+    const known = current.filter((now) => released.some((old) => old.key === now.key));
+    const users = known.filter((now) =>
+      released.some((old) => old.integration === now.integration || old.function === now.function),
+    );
+
+    expect(kept.map(({ key }) => key)).toContain("GET /health");
+    expect(new Set(users)).toEqual(new Set(kept));
+  });
 });
 
 it.each(current)("$key is switched only when the API may call its function, and that has its rights", (wiring) => {
