@@ -16,11 +16,11 @@ import {
   newSession,
   take,
 } from "../../support/steps/moves.ts";
-import { today, useLastRelease } from "./last-release.ts";
+import { today, useRelease } from "./release-code.ts";
 
-const old = useLastRelease();
+const old = useRelease("36adadd");
 
-it("the last release refuses failIfLost, and does not commit a branch that it has failed", async () => {
+it("commit 36adadd refuses failIfLost, and does not commit a branch that it has failed", async () => {
   const dataDir = mkdtempSync(join(tmpdir(), "cairn-lost-"));
   onTestFinished(() => rmSync(dataDir, { recursive: true }));
   const start = async (root: string) => {

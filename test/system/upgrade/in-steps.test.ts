@@ -1,4 +1,4 @@
-/** Work that needs more than one transaction of the table, beside the last release. */
+/** Work that needs more than one transaction of the table, beside commit 36adadd. */
 import { mkdtempSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
@@ -14,9 +14,9 @@ import { usePostgres } from "../../support/postgres.ts";
 import { startService } from "../../support/servers/service.ts";
 import { markCollided } from "../../support/steps/crowd.ts";
 import { countsOf, drain, enqueueBodies, expectOk, expectXa, take } from "../../support/steps/moves.ts";
-import { today, useLastRelease } from "./last-release.ts";
+import { today, useRelease } from "./release-code.ts";
 
-const old = useLastRelease();
+const old = useRelease("36adadd");
 const postgres = usePostgres();
 
 /** Services on one SQLite file, one after the other. */
@@ -40,7 +40,7 @@ function onOneFile() {
 const ids = (prefix: string, length: number) =>
   Array.from({ length }, (_, n) => ({ body: `${prefix}${n}`, deduplicationId: `${prefix}${n}` }));
 
-it("the last release lists, commits and rolls back branches that were prepared in steps", async () => {
+it("commit 36adadd lists, commits and rolls back branches that were prepared in steps", async () => {
   const { dataDir, start } = onOneFile();
   await (await start(old)).service.stop();
   const first = await start(today);
@@ -71,7 +71,7 @@ it("the last release lists, commits and rolls back branches that were prepared i
   expect(file.prepare("select sk from records where sk like 'OPS#%'").all()).toEqual([]);
 });
 
-it("the last release commits a branch with small records, and uses and changes their marked queue", async () => {
+it("commit 36adadd commits a branch with small records, and uses and changes their marked queue", async () => {
   const { dataDir, start } = onOneFile();
   const first = await start(old);
   expectOk(await first.c.declare("to"), 201);
@@ -93,7 +93,7 @@ it("the last release commits a branch with small records, and uses and changes t
   expect((await drain(c, "to")).map(({ body }) => body)).toEqual([...bodies, "later"]);
 });
 
-it("the last release's service takes many plain messages, and the client explains its refusal of others", async () => {
+it("the service of commit 36adadd takes many plain messages, and the client explains its refusal of others", async () => {
   const { service } = await onOneFile().start(old);
   const cairn = new Cairn({ url: service.baseUrl });
   const queue = cairn.queue("to");

@@ -17,11 +17,12 @@ import { onSqlite } from "../../../shared/runtime/sqlite.ts";
 import { sqsClient } from "../../api/sqs/support.ts";
 import { client } from "../../support/http/client.ts";
 import { type ServiceWanted, startService } from "../../support/servers/service.ts";
-import { bodiesOf, expectOk, newQueue } from "../../support/steps/moves.ts";
+import { bodiesOf, expectOk, expectXa, newQueue } from "../../support/steps/moves.ts";
+import { scheduling, timersOn } from "../../support/steps/timers.ts";
 import { runCairn, useCommandLine } from "../cli/cairn.ts";
-import { useLastRelease } from "./last-release.ts";
+import { useRelease } from "./release-code.ts";
 
-const old = useLastRelease();
+const old = useRelease("36adadd");
 const commandLine = useCommandLine();
 const unknown = `the store has level 99, and this version of Cairn knows only levels up to ${NEWEST_LEVEL}`;
 
@@ -49,7 +50,7 @@ describe("a table", () => {
     expect(expectOk(await c.storeStatus()).level).toBe(NEWEST_LEVEL);
   });
 
-  it("of the last release keeps the lowest level, even if it is empty, until an operator raises it", async () => {
+  it("of commit 36adadd keeps the lowest level, even if it is empty, until an operator raises it", async () => {
     const env = newTable();
     await (await start({ root: old, env })).stop();
     const { c } = await start({ env });
@@ -105,6 +106,21 @@ describe("a table", () => {
   });
 });
 
+it("if commit 36adadd still runs at level 2, it refuses timers, and keeps a branch that holds one", async () => {
+  const env = { ...newTable(), CAIRN_SCHEDULE_SECONDS: "3600" };
+  const [{ c }, { c: earlier }] = [await start({ env }), await start({ root: old, env })];
+  expectOk(await c.declare("reminders"), 201);
+  const work = { timers: [scheduling("reminders", "k", 0)] };
+  expectXa(await c.prepare("1.01.", work), "XA_OK");
+
+  expect((await earlier.prepare("1.02.", work)).problem?.detail).toContain("timers is not a known field");
+  for (const verb of ["commit", "rollback"] as const) expect((await earlier[verb]("1.01.")).status).toBe(500);
+  expect(expectOk(await earlier.recovery()).unreadable).toHaveLength(1);
+  expectXa(await c.commit("1.01."), "XA_OK");
+  await expect.poll(() => bodiesOf(earlier, "reminders")).toEqual(["k"]);
+  expect(expectOk(await timersOn(c, "reminders").list()).timers).toEqual([]);
+});
+
 it("a running service refuses calls within 30 s after a newer version has raised the level", async () => {
   let aheadMs = 0;
   const memory = onSqlite(":memory:", () => Date.now() + aheadMs);
@@ -134,7 +150,7 @@ it("a raise that arrives late does not lower the level", async () => {
 describe("a SQLite file", () => {
   const env = { DYNAMODB_ENDPOINT: undefined, SQS_ENDPOINT: undefined, CAIRN_TABLE: undefined };
 
-  it("opens in the last release until a feature needs its level, and loses nothing when that release tries", async () => {
+  it("opens in commit 36adadd until a feature needs its level, and loses nothing when that release tries", async () => {
     const dataDir = newFolder();
     const first = await start({ dataDir, env });
     const queue = await newQueue(first.c, ["kept"]);

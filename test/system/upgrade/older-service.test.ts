@@ -1,4 +1,4 @@
-/** Today's consumers with the service of the last release. */
+/** Today's consumers with the service of commit 36adadd. */
 import { mkdtempSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
@@ -8,9 +8,9 @@ import { withPostgres } from "../../../client/src/postgres.ts";
 import { intercept } from "../../client/shop.ts";
 import { usePostgres } from "../../support/postgres.ts";
 import { startService } from "../../support/servers/service.ts";
-import { useLastRelease } from "./last-release.ts";
+import { useRelease } from "./release-code.ts";
 
-const root = useLastRelease();
+const root = useRelease("36adadd");
 const postgres = usePostgres();
 
 it("RetryLater and an excused rollback use up no delivery, and a rollback loses only its reason", async () => {

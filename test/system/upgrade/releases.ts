@@ -7,7 +7,7 @@ export const releases = ["64775ed", "36adadd", "dd45688"] as const;
 export type Release = (typeof releases)[number];
 
 /** It must be able to run beside today's code. */
-export const lastRelease: Release = "36adadd";
+export const lastRelease: Release = "dd45688";
 
 export const fixturePath = (release: Release, name: string): string =>
   fileURLToPath(new URL(`../../support/fixtures/${release}/${name}`, import.meta.url));

@@ -1,4 +1,4 @@
-/** Failing and delayed messages, with the last release beside today's code on one table. */
+/** Failing and delayed messages, with commit 36adadd beside today's code on one table. */
 import { afterAll, beforeAll, expect, it } from "vitest";
 import { Cairn } from "../../../client/src/index.ts";
 import { client } from "../../support/http/client.ts";
@@ -6,9 +6,9 @@ import { startEngines, startService } from "../../support/servers/service.ts";
 import { drain, expectOk, newQueue, take } from "../../support/steps/moves.ts";
 import { idsOf } from "../../support/steps/outcomes.ts";
 import { runCairn } from "../cli/cairn.ts";
-import { today, useLastRelease } from "./last-release.ts";
+import { today, useRelease } from "./release-code.ts";
 
-const release = useLastRelease();
+const release = useRelease("36adadd");
 const urls = { old: "", today: "" };
 const [old, c] = [client(() => urls.old), client(() => urls.today)];
 const started: { stop(): Promise<unknown> }[] = [];
@@ -32,7 +32,7 @@ afterAll(async () => {
   for (const one of started.toReversed()) await one.stop();
 });
 
-it("the last release delivers in order after today's code has ended and deleted delays that it had indexed", async () => {
+it("commit 36adadd delivers in order after today's code has ended and deleted delays that it had indexed", async () => {
   const queue = await newQueue(old);
   const delayed = Array.from({ length: 40 }, (_, i) => ({ body: `first ${i}`, group: `${i}`, delaySeconds: 3_600 }));
   expectOk(await old.enqueue(queue, delayed), 201);
@@ -51,7 +51,7 @@ it("the last release delivers in order after today's code has ended and deleted 
   expect(await drained()).toEqual(["next 1"]);
 });
 
-it("the last release works on with messages that have a last failure", async () => {
+it("commit 36adadd works on with messages that have a last failure", async () => {
   const queue = await newQueue(old, ["a"]);
   expectOk(await c.release(idsOf(await take(old, queue)), { reason: "the bank is down" }));
   expectOk(await old.release(idsOf(await take(old, queue))));
@@ -59,7 +59,7 @@ it("the last release works on with messages that have a last failure", async () 
   expect(await drain(old, queue)).toMatchObject([{ deliveryCount: 3 }]);
 });
 
-it("today's client and command say that the last release is too old, and delete nothing", async () => {
+it("today's client and command say that commit 36adadd is too old, and delete nothing", async () => {
   const queue = new Cairn({ url: urls.old }).queue(await newQueue(old, ["a"]));
   const calls = [
     () => queue.counts(),

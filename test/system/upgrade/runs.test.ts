@@ -2,11 +2,11 @@
 import { expect, it, onTestFinished, vi } from "vitest";
 import { Cairn } from "../../../client/src/index.ts";
 import { startService } from "../../support/servers/service.ts";
-import { useLastRelease } from "./last-release.ts";
+import { useRelease } from "./release-code.ts";
 
-const old = useLastRelease();
+const old = useRelease("36adadd");
 
-it("consumeBatch asks the last release for runs once, and gets a group in order", async () => {
+it("consumeBatch asks commit 36adadd for runs once, and gets a group in order", async () => {
   const service = await startService({ root: old, env: { DYNAMODB_ENDPOINT: undefined, SQS_ENDPOINT: undefined } });
   onTestFinished(async () => void (await service.stop()));
   const calls = vi.spyOn(globalThis, "fetch");
@@ -25,7 +25,7 @@ it("consumeBatch asks the last release for runs once, and gets a group in order"
   expect(calls.mock.calls.filter(([, request]) => String(request?.body).includes("maxPerGroup"))).toHaveLength(1);
 });
 
-it("consume tries once to accept with an acquire on the last release, and then accepts alone", async () => {
+it("consume tries once to accept with an acquire on commit 36adadd, and then accepts alone", async () => {
   const service = await startService({ root: old, env: { DYNAMODB_ENDPOINT: undefined, SQS_ENDPOINT: undefined } });
   onTestFinished(async () => void (await service.stop()));
   const calls = vi.spyOn(globalThis, "fetch");

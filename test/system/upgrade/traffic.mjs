@@ -1,5 +1,5 @@
 // An application that uses only what the last release has. `two-versions.test.ts` runs it with both clients. Each sale gets a row in
-// `shipments` from a batch, and one in `invoices` from a handler whose first attempt often fails.
+// `shipments` from a batch, and one in `invoices` from a handler whose first attempt often fails. Each third one has a timer.
 import { setTimeout as sleep } from "node:timers/promises";
 import { Cairn } from "cairn-server/client";
 import { withPostgres } from "cairn-server/client/postgres";
@@ -9,8 +9,9 @@ const pool = new pg.Pool();
 const cairn = new Cairn();
 class Expected extends Error {}
 const onError = (error) => error instanceof Expected || console.error(error);
-const direct = await withPostgres(cairn, pool, { recoverEverySeconds: 2, onError });
-const outbox = await withPostgres(cairn, pool, { recoverEverySeconds: 2, onError, outbox: true });
+const options = { schema: "cairn", recoverEverySeconds: 2, onError };
+const direct = await withPostgres(cairn, pool, options);
+const outbox = await withPostgres(cairn, pool, { ...options, outbox: true });
 
 const consumers = [
   outbox.consumeBatch(
@@ -47,6 +48,7 @@ const sell = async (db) => {
       await tx.send("payments", { order });
       await tx.publish("sales", "sold", id, { group: `customer-${id % 7}` });
       await tx.send("hooks", id, id % 3 === 0 ? { delaySeconds: 1 } : {});
+      if (id % 3 === 1) await tx.schedule("reminders", `sale-${id}`, id, { inSeconds: 1, priority: id % 10 });
     });
   }
 };

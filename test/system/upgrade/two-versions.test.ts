@@ -16,6 +16,7 @@ import {
   acceptAll,
   begin,
   bodiesOf,
+  browseAll,
   consume,
   countsOf,
   drain,
@@ -25,10 +26,11 @@ import {
   expectXa,
   take,
 } from "../../support/steps/moves.ts";
-import { scheduling, timersOn } from "../../support/steps/timers.ts";
-import { today, useLastRelease } from "./last-release.ts";
+import { cancelling, scheduling, timersOn } from "../../support/steps/timers.ts";
+import { today, useRelease } from "./release-code.ts";
+import { lastRelease } from "./releases.ts";
 
-const old = useLastRelease();
+const old = useRelease(lastRelease);
 const postgres = usePostgres();
 const patiently = { timeout: 120_000, interval: 250 };
 
@@ -69,9 +71,10 @@ it("programs run through old, mixed, old and new services without a 500, and row
     create table invoices (id int)`);
   expectOk(await c.declareExchange("sales", { type: "fanout" }), 201);
   for (const queue of ["shipments", "invoices"]) {
-    expectOk(await c.declare(queue), 201);
+    expectOk(await c.call("PUT", `/queues/${queue}`, { body: { maxPerGroup: 10 } }), 201);
     expectOk(await c.bind("sales", { queue }), 201);
   }
+  expectOk(await c.call("PUT", "/queues/reminders", { body: { priorities: 2 } }), 201);
   expectOk(await c.call("PUT", "/queues/hooks", { body: { push: { target: { url: webhook, secret: "shop" } } } }), 201);
   const [oldShop, oldSeller] = [run(old, readmeOf(old).shop), run(old, traffic)];
   await goOn(old);
@@ -109,6 +112,10 @@ it("programs run through old, mixed, old and new services without a 500, and row
   await expect.poll(() => ids("shipments"), patiently).toEqual(sales);
   await expect.poll(() => ids("invoices"), patiently).toEqual(sales);
   await expect.poll(() => [...hooks].toSorted(rising), patiently).toEqual(sales);
+  const reminded = async () => (await bodiesOf(c, "reminders")).map(Number).toSorted(rising);
+  await expect.poll(reminded, patiently).toEqual(sales.filter((id) => id % 3 === 1));
+  const urgent = (await browseAll(c, "reminders")).map(({ body }) => Number(body) % 10 >= 5);
+  expect(urgent).toEqual(urgent.toSorted().toReversed());
   await expect.poll(() => c.recover(), patiently).toEqual([]);
   for (const queue of ["payments", "shipments", "invoices"]) {
     await expect.poll(() => countsOf(c, queue), patiently).toEqual({ available: 0, leased: 0, held: 0 });
@@ -120,7 +127,7 @@ it("programs run through old, mixed, old and new services without a 500, and row
     expect(errors()).not.toMatch(/invalid-argument|code: 'not-found'|TypeError/);
   }
   for (const service of [oldService, newService, lastService]) expect(service.output()).not.toMatch(/Unreadable| 500/);
-  expect(expectOk(await c.storeStatus()).level).toBe(1);
+  expect(expectOk(await c.storeStatus()).level).toBe(2);
 });
 
 describe.each(["table", "SQLite file"])("on one %s", (kind) => {
@@ -137,36 +144,16 @@ describe.each(["table", "SQLite file"])("on one %s", (kind) => {
     let service = await startService({ root: first, dataDir, env });
     onTestFinished(async () => void (await service.stop()));
     const c = client(() => service.baseUrl);
-    const finish = await beginWork(c);
+    const finishers = [await beginWork(c), await beginLevel2Work(c)];
     const { queues } = expectOk(await c.listQueues());
 
     await service.stop();
     service = await startService({ root: second, dataDir, env });
     expect(expectOk(await c.listQueues()).queues.map(({ queue }) => queue)).toEqual(queues.map(({ queue }) => queue));
-    await finish();
+    for (const finish of finishers) await finish();
     expect(expectOk(await c.recovery()).unreadable).toEqual([]);
     expect(service.output()).not.toContain('"problem"');
   });
-});
-
-it("if the last release still runs at level 2, it refuses timers, and keeps a branch that holds one", async () => {
-  const env = await sharedTable();
-  const serve = async (root: string) => {
-    const service = await startService({ root, env: { ...env, CAIRN_SCHEDULE_SECONDS: "3600" } });
-    onTestFinished(async () => void (await service.stop()));
-    return client(service.baseUrl);
-  };
-  const [c, earlier] = [await serve(today), await serve(old)];
-  expectOk(await c.declare("reminders"), 201);
-  const work = { timers: [scheduling("reminders", "k", 0)] };
-  expectXa(await c.prepare("1.01.", work), "XA_OK");
-
-  expect((await earlier.prepare("1.02.", work)).problem?.detail).toContain("timers is not a known field");
-  for (const verb of ["commit", "rollback"] as const) expect((await earlier[verb]("1.01.")).status).toBe(500);
-  expect(expectOk(await earlier.recovery()).unreadable).toHaveLength(1);
-  expectXa(await c.commit("1.01."), "XA_OK");
-  await expect.poll(() => bodiesOf(earlier, "reminders"), patiently).toEqual(["k"]);
-  expect(expectOk(await timersOn(c, "reminders").list()).timers).toEqual([]);
 });
 
 /** Leaves each kind of unfinished work behind. The function that it returns finishes and checks it. */
@@ -215,6 +202,43 @@ async function beginWork(c: Client): Promise<() => Promise<void>> {
     expect(await bodiesOf(c, "failing")).toEqual(["rejected"]);
     await enqueueBodies(c, "delays", ["now"]);
     expect((await drain(c, "delays")).map(({ body }) => body)).toEqual(["now"]);
+  };
+}
+
+/** The same for timers, priorities, runs and a pause. */
+async function beginLevel2Work(c: Client): Promise<() => Promise<void>> {
+  expectOk(await c.declare("timed"), 201);
+  const timers = timersOn(c, "timed");
+  await timers.set("yearly", { cron: "0 4 1 7 *", timeZone: "Europe/Berlin" });
+  const yearly = expectOk(await timers.get("yearly"));
+  for (const key of ["moved", "cancelled"]) await timers.set(key, { inSeconds: 3_600 });
+  const changes = [scheduling("timed", "moved", 0), cancelling("timed", "cancelled")];
+  expectXa(await c.prepare("1.06.", { timers: changes }), "XA_OK");
+
+  expectOk(await c.call("PUT", "/queues/lanes", { body: { priorities: 3, paused: true } }), 201);
+  const priorities = [0, 4, 9].map((priority) => ({ body: `${priority}`, priority }));
+  expectOk(await c.enqueue("lanes", priorities), 201);
+  expectXa(await c.prepare("1.07.", { enqueue: [{ queue: "lanes", messages: priorities }] }), "XA_OK");
+
+  expectOk(await c.call("PUT", "/queues/runs", { body: { maxPerGroup: 2 } }), 201);
+  for (const body of ["1", "2", "3", "4"]) expectOk(await c.enqueue("runs", [{ body, group: "g" }]), 201);
+  const nextRun = async () =>
+    expectOk(await c.acquire("runs", { maxMessages: 10, maxPerGroup: 2, leaseSeconds: 3_600 })).deliveries;
+  const run = await nextRun();
+  expect(run).toHaveLength(2);
+
+  return async () => {
+    for (const xid of ["1.06.", "1.07."]) expectXa(await c.commit(xid), "XA_OK");
+    expect(await take(c, "lanes")).toEqual([]);
+    expectOk(await c.call("PATCH", "/queues/lanes", { body: { paused: false } }));
+    expect((await drain(c, "lanes")).map(({ body }) => body)).toEqual(["9", "9", "4", "4", "0", "0"]);
+    for (const delivery of run) {
+      expect(await nextRun()).toEqual([]);
+      await acceptAll(c, [delivery]);
+    }
+    expect(await nextRun()).toMatchObject([{ body: "3" }, { body: "4" }]);
+    await expect.poll(() => bodiesOf(c, "timed"), patiently).toEqual(["moved"]);
+    expect(expectOk(await timers.list()).timers).toEqual([yearly]);
   };
 }
 
