@@ -1,11 +1,15 @@
+// tags: slow
+
+import { once } from "node:events";
 import { setTimeout as sleep } from "node:timers/promises";
 import { expect, it } from "vitest";
+import { pause } from "../../../client/src/waiting.ts";
 import { clientOf } from "../../support/http/client.ts";
 import { drain, expectOk } from "../../support/steps/moves.ts";
 import { type FaultName, faults } from "./faults.ts";
 import { newWorld, Process } from "./process.ts";
 import { randomFrom } from "./random.ts";
-import { oldestFirst, Scheduler, START_MS, type Step } from "./scheduler.ts";
+import { inSimulatedTime, oldestFirst, Scheduler, START_MS, type Step } from "./scheduler.ts";
 
 /** Three callers enqueue at once, in a random order. The first transaction has the fault. */
 const enqueueWith = async (seed: number, name: FaultName) => {
@@ -34,6 +38,19 @@ const enqueueWith = async (seed: number, name: FaultName) => {
     };
   });
 };
+
+it("fails a run in which an actor waits in real time", async () => {
+  const inRealTime = () => once(AbortSignal.timeout(1), "abort");
+
+  await expect(inSimulatedTime(inRealTime)).rejects.toThrow("an actor has set a real timer");
+});
+
+it("gives virtual time to a module that was imported before the scheduler", async () => {
+  const startMs = Date.now();
+  const anHourLater = () => pause(3_600_000, new AbortController().signal).then(() => Date.now());
+
+  expect(await inSimulatedTime(anHourLater)).toBeGreaterThanOrEqual(startMs + 3_600_000);
+});
 
 it("repeats a run from its seed", async () => {
   const first = await enqueueWith(1, "response lost");

@@ -3,7 +3,7 @@
  * a test declares to be one. When all actors wait, a strategy chooses the next step and its fault. The same seed and the same
  * choices give the same run. Actors must do real I/O only in `outside`, and not use `unique`, which counts across runs.
  */
-import { AsyncResource } from "node:async_hooks";
+import { AsyncResource, createHook } from "node:async_hooks";
 import { setImmediate as turn } from "node:timers/promises";
 import type { Fault } from "./faults.ts";
 import { type Random, randomFrom } from "./random.ts";
@@ -50,6 +50,8 @@ interface Timer {
   readonly fire: () => void;
 }
 
+const REAL_TIMER = "an actor has set a real timer: load scheduler/virtual.ts before the module that does this";
+
 export const START_MS = Date.UTC(2030, 0, 1);
 
 /**
@@ -78,17 +80,28 @@ export class Scheduler {
   /** Runs `main` as the first actor, until it ends. */
   async run<T>(main: (actor: Actor) => Promise<T>): Promise<T> {
     let isOver = false;
+    let realTimer: Error | undefined;
+    const watch = createHook({
+      trackPromises: false,
+      init: (_, type) => {
+        if (type === "Timeout" && actors.getStore()?.scheduler === this) realTimer ??= new Error(REAL_TIMER);
+      },
+    }).enable();
     const result = this.spawn("main", main).finally(() => {
       isOver = true;
     });
     result.catch(() => {});
     // After a turn of the event loop, every actor has run up to its next step or timer.
-    for (await turn(); !isOver; await turn()) {
-      const work = this.#outside.shift();
-      if (work === undefined) this.#next();
-      else await work();
+    try {
+      for (await turn(); !isOver && realTimer === undefined; await turn()) {
+        const work = this.#outside.shift();
+        if (work === undefined) this.#next();
+        else await work();
+      }
+    } finally {
+      watch.disable();
     }
-    return result;
+    return realTimer === undefined ? result : Promise.reject(realTimer);
   }
 
   spawn<T>(name: string, work: (actor: Actor) => Promise<T>): Promise<T> {
