@@ -1,8 +1,11 @@
-import { spawn } from "node:child_process";
+import { execFile, spawn } from "node:child_process";
+import { hash } from "node:crypto";
 import { once } from "node:events";
-import { chown, mkdtemp } from "node:fs/promises";
+import { existsSync, statSync } from "node:fs";
+import { chown, mkdir, mkdtemp, rename, rm } from "node:fs/promises";
 import { tmpdir } from "node:os";
-import { join } from "node:path";
+import { basename, delimiter, dirname, join } from "node:path";
+import { promisify } from "node:util";
 import { freePort } from "../../../local/storage/free-port.ts";
 
 export interface PostgresServer {
@@ -18,6 +21,8 @@ export interface PostgresServer {
 
 /** PostgreSQL refuses to run as root. */
 const nobody = 65_534;
+const isRoot = process.getuid?.() === 0;
+const run = promisify(execFile);
 
 /**
  * Ends PostgreSQL and deletes its data when this process ends, however that happens: then the pipe to this shell closes. Repeats the
@@ -31,25 +36,57 @@ while kill -QUIT $!; do sleep 0.1; done
 rm -rf "$PWD"`;
 
 /** Starts the installed PostgreSQL with temporary data. `settings` are those of `postgresql.conf`, such as `fsync=off`. */
-export const startPostgres = (...settings: readonly string[]): Promise<PostgresServer> =>
-  start('"$bin"initdb --pgdata data --username=postgres --auth=trust --encoding=UTF8 --locale=C --no-sync', settings);
+export async function startPostgres(...settings: readonly string[]): Promise<PostgresServer> {
+  const folder = await newFolder();
+  const template = templatePath();
+  if (existsSync(template)) {
+    await run("cp", ["-pR", template, join(folder, "data")]);
+    return start(folder, "true", settings);
+  }
+  const initdb = '"$bin"initdb --pgdata data --username=postgres --auth=trust --encoding=UTF8 --locale=C --no-sync';
+  const server = await start(folder, `${initdb} >&2 && cp -pR data empty`, settings);
+  const draft = `${template}-${basename(folder)}`;
+  await mkdir(dirname(template), { recursive: true });
+  await run("mv", [join(folder, "empty"), draft]);
+  // Another test file may have been faster.
+  await rename(draft, template).catch(() => rm(draft, { recursive: true }));
+  return server;
+}
+
+/** An empty data folder to copy, which takes an eighth of the time of `initdb`. */
+function templatePath(): string {
+  const { POSTGRES_BIN, PATH = "" } = process.env;
+  const program = (POSTGRES_BIN || PATH)
+    .split(delimiter)
+    .map((folder) => join(folder, "initdb"))
+    .find(existsSync);
+  const version = JSON.stringify([program, program && statSync(program).mtimeMs, process.getuid?.()]);
+  return join(import.meta.dirname, "../../../node_modules/.cache/postgres-data", hash("sha256", version).slice(0, 12));
+}
 
 /** Starts a streaming replica of a server. */
-export const startStandby = (
+export const startStandby = async (
   { connection }: PostgresServer,
   ...settings: readonly string[]
 ): Promise<PostgresServer> => {
   // Only `initdb` and `postgres` may be on the PATH, as links.
   const program = '"$(dirname "$(realpath "$(command -v "$bin"initdb)")")"/pg_basebackup';
   const source = `--host=${connection.host} --port=${connection.port} --username=${connection.user}`;
-  return start(`${program} --pgdata data ${source} --write-recovery-conf --checkpoint=fast --no-sync`, settings);
+  return start(
+    await newFolder(),
+    `${program} --pgdata data ${source} --write-recovery-conf --checkpoint=fast --no-sync`,
+    settings,
+  );
 };
 
-const start = async (createData: string, settings: readonly string[]): Promise<PostgresServer> => {
+const newFolder = async (): Promise<string> => {
   const folder = await mkdtemp(join(tmpdir(), "cairn-postgres-"));
-  const port = await freePort();
-  const isRoot = process.getuid?.() === 0;
   if (isRoot) await chown(folder, nobody, nobody);
+  return folder;
+};
+
+const start = async (folder: string, createData: string, settings: readonly string[]): Promise<PostgresServer> => {
+  const port = await freePort();
   const flags = ["max_connections=200", "listen_addresses=127.0.0.1", "unix_socket_directories=", ...settings].flatMap(
     (flag) => ["-c", flag],
   );
