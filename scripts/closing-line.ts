@@ -9,31 +9,32 @@ interface Report {
   readonly testResults: readonly { readonly status: string; readonly assertionResults: readonly unknown[] }[];
 }
 
-/**
- * The last line of `.ci/run`, and its number of failures. A test file that did not load counts as one failure. So do a failed
- * check, a run without any test, and an error outside the tests.
- */
+/** A run of vitest, with its exit code. */
+type Run = readonly [report: Report, exit: number];
+
+/** The last line of `.ci/run`, and its number of failures. A failed check counts as one. */
 export function closingLine(
-  report: Report,
-  testsExit: number,
+  runs: readonly Run[],
   checkExit: number,
 ): { readonly line: string; readonly failed: number } {
-  const notLoaded = report.testResults.filter((file) => file.status === "failed" && file.assertionResults.length === 0);
-  const failedTests = report.numFailedTests + notLoaded.length;
-  const ranNothing = report.numPassedTests + failedTests === 0;
-  const failedOutsideTests = failedTests === 0 && (ranNothing || testsExit !== 0);
-  const failed = failedTests + Number(failedOutsideTests) + Number(checkExit !== 0);
-  const skipped = report.numPendingTests + report.numTodoTests;
-  return {
-    line: `${report.numPassedTests} passed, ${failed} failed${skipped > 0 ? `, ${skipped} skipped` : ""}`,
-    failed,
-  };
+  const sum = (count: (run: Run) => number): number => runs.reduce((total, run) => total + count(run), 0);
+  const passed = sum(([report]) => report.numPassedTests);
+  const failed = sum(failuresOf) + Number(checkExit !== 0);
+  const skipped = sum(([report]) => report.numPendingTests + report.numTodoTests);
+  return { line: `${passed} passed, ${failed} failed${skipped > 0 ? `, ${skipped} skipped` : ""}`, failed };
 }
 
-// node scripts/closing-line.ts <report> <exit code of the tests> <exit code of the check>
+/** A test file that did not load counts as one failure. So do a run without any test, and an error outside the tests. */
+function failuresOf([report, exit]: Run): number {
+  const notLoaded = report.testResults.filter((file) => file.status === "failed" && file.assertionResults.length === 0);
+  return report.numFailedTests + notLoaded.length || Number(report.numPassedTests === 0 || exit !== 0);
+}
+
+// node scripts/closing-line.ts <exit code of the check> <exit code of a run>:<its report> …
 if (import.meta.main) {
-  const [file = "", testsExit, checkExit] = process.argv.slice(2);
-  const { line, failed } = closingLine(readReport(file), Number(testsExit), Number(checkExit));
+  const [checkExit, ...given] = process.argv.slice(2);
+  const runs = given.map((run): Run => [readReport(run.slice(run.indexOf(":") + 1)), Number.parseInt(run, 10)]);
+  const { line, failed } = closingLine(runs, Number(checkExit));
   console.log(line);
   process.exitCode = failed > 0 ? 1 : 0;
 }

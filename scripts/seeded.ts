@@ -1,7 +1,8 @@
-import { existsSync, globSync, mkdtempSync, readFileSync, realpathSync, rmSync, writeFileSync } from "node:fs";
+import { existsSync, mkdtempSync, readFileSync, realpathSync, rmSync, writeFileSync } from "node:fs";
 import { constants, tmpdir } from "node:os";
 import { dirname, join, normalize } from "node:path";
 import { Command } from "commander";
+import { allFiles, filesWith } from "../test/support/suite/tags.ts";
 import type { Bug } from "./seeded/bug.ts";
 import { client } from "./seeded/bugs/client.ts";
 import { disk } from "./seeded/bugs/disk.ts";
@@ -32,6 +33,10 @@ const allBugs: readonly Bug[] = [
 
 /** The cheapest first. The other folders of `system` compile the code, so they would fail for a bug's types. */
 const usualSuites = "unit,broker,api,client,simulation,system/replicas,system/restore,system/disk,system/cli";
+
+/** A bug counts as caught only by a test that CI runs. */
+const filesOfCi = allFiles.filter((file) => !filesWith("nightly").includes(file));
+delete process.env.SUITE;
 
 const command = new Command("npm run test:seeded --")
   .description(
@@ -99,7 +104,7 @@ function bugsMatching(filter: string): readonly Bug[] {
 
 function filesOf(suite: string): readonly string[] {
   const prefix = `test/${normalize(suite).replace(/^test\//, "")}`;
-  const files = globSync("test/**/*.test.ts", { cwd: root }).filter((file) => file.startsWith(prefix));
+  const files = filesOfCi.filter((file) => file.startsWith(prefix));
   return files.length > 0 ? files : fail(`"${suite}" has no tests: name a folder or file of test/, such as simulation`);
 }
 

@@ -25,15 +25,25 @@ jobs:
       # A failure prints the seed that replays it.
       - run: npm run simulate -- --minutes 30
 
-  seeded-bugs:
+  tests:
+    strategy:
+      fail-fast: false
+      matrix:
+        script: ["test:all", "test:seeded"]
     runs-on: ubuntu-24.04
-    timeout-minutes: 120
+    timeout-minutes: 150
+    # The same machine and programs as in ci.yml.
+    container:
+      image: node:24-bookworm
+      options: --init --shm-size=1g
     steps:
       - uses: actions/checkout@v5
         with:
           persist-credentials: false
-      - uses: actions/setup-node@v5
+          fetch-depth: 0
+      - uses: mamba-org/setup-micromamba@v2
         with:
-          node-version: 24
-      # The runner's image has PostgreSQL.
-      - run: npm run test:seeded
+          init-shell: none
+      - run: git config --global --add safe.directory "$GITHUB_WORKSPACE"
+      - run: . .ci/install && npm run ${{ matrix.script }}
+        shell: bash

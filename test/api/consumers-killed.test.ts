@@ -1,3 +1,4 @@
+// tags: slow
 import { expect, it } from "vitest";
 import { useInProcessService } from "../support/in-process.ts";
 import type { RequestScope } from "../support/request-scope.ts";

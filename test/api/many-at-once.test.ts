@@ -1,3 +1,4 @@
+// tags: slow
 import { describe, expect, it } from "vitest";
 import { deferred } from "../support/http/client.ts";
 import type { Answer } from "../support/http/http.ts";

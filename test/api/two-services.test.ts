@@ -1,3 +1,4 @@
+// tags: slow
 import { describe, expect, it } from "vitest";
 import type { Client } from "../support/http/client.ts";
 import { newXid, unique } from "../support/names.ts";

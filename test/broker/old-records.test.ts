@@ -1,3 +1,4 @@
+// tags: slow
 import { describe, expect, it } from "vitest";
 import { listCompletions } from "../../shared/broker/async/completions.ts";
 import { compress } from "../../shared/broker/core/payloads.ts";

@@ -1,3 +1,4 @@
+// tags: slow nightly-on-newest-postgres
 import { once } from "node:events";
 import { type AddressInfo, connect, createServer } from "node:net";
 import { describe, expect, it, onTestFinished } from "vitest";

@@ -1,3 +1,4 @@
+// tags: slow nightly-on-mariadb nightly-on-mysql nightly-on-newest-postgres
 /** `db.batchHandler`. `faults.test.ts` has its outages and crashes. */
 import { expect, it, onTestFinished } from "vitest";
 import { z } from "zod";

@@ -1,3 +1,4 @@
+// tags: on-mariadb on-mysql nightly-on-newest-postgres
 import { expect, it } from "vitest";
 import { useShops } from "./shop.ts";
 import { byDialect, isPostgres } from "./sql/database.ts";

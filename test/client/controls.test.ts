@@ -1,3 +1,4 @@
+// tags: nightly-on-mariadb nightly-on-mysql
 /** `handlerTimeoutSeconds`, `retryDelaySeconds`, `RetryLater`, and the reason of a failure, in each kind of consumer. */
 import { describe, expect, it, vi } from "vitest";
 import { Failures, type Item } from "../../client/src/consuming/failures.ts";

@@ -1,3 +1,4 @@
+// tags: slow nightly-on-newest-postgres
 import pg from "pg";
 import ts from "typescript";
 import { afterEach, beforeAll, beforeEach, expect, it, vi } from "vitest";

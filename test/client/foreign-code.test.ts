@@ -1,3 +1,4 @@
+// tags: on-newest-postgres
 /** What applications, their frameworks and their own adapters do to a transaction. */
 import knex, { type Knex } from "knex";
 import pg from "pg";

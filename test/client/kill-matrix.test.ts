@@ -1,3 +1,4 @@
+// tags: slow on-mariadb on-mysql
 import { fork } from "node:child_process";
 import { setTimeout as sleep } from "node:timers/promises";
 import { fileURLToPath } from "node:url";

@@ -1,3 +1,4 @@
+// tags: nightly-on-mariadb nightly-on-mysql nightly-on-newest-postgres
 import { expect, it } from "vitest";
 import { sqsClient } from "../api/sqs/support.ts";
 import { useShops } from "./shop.ts";

@@ -1,3 +1,4 @@
+// tags: nightly-on-newest-postgres
 /** Cairn's tables are not the application's. */
 import { randomUUID } from "node:crypto";
 import { expect, it, onTestFinished, vi } from "vitest";

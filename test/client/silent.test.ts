@@ -1,3 +1,4 @@
+// tags: slow on-mariadb on-mysql
 /** Connections that give no answer, or take no writes. */
 import type pg from "pg";
 import { describe, expect, it, onTestFinished, vi } from "vitest";

@@ -1,3 +1,4 @@
+// tags: slow nightly-on-mariadb
 /** `db.handler` while Cairn or the database is overloaded or down. */
 import { randomUUID } from "node:crypto";
 import { describe, expect, it, onTestFinished, vi } from "vitest";

@@ -1,3 +1,4 @@
+// tags: nightly-on-newest-postgres
 /** The timers of a queue, and those of transactions without a database. */
 import { describe, expect, it, onTestFinished } from "vitest";
 import * as z from "zod";

@@ -1,3 +1,4 @@
+// tags: on-mariadb on-mysql on-newest-postgres
 import { setTimeout as sleep } from "node:timers/promises";
 import { describe, expect, it, onTestFinished } from "vitest";
 import { aMinuteLater, insert, intercept, useShops } from "./shop.ts";

@@ -1,3 +1,4 @@
+// tags: slow
 import { TransactionCanceledException } from "@aws-sdk/client-dynamodb";
 import { describe, expect, it } from "vitest";
 import { SMALL_RECORDS_MS } from "../../shared/domain/limits.ts";

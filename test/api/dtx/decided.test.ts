@@ -1,3 +1,4 @@
+// tags: slow
 import { beforeAll, describe, expect, it } from "vitest";
 import type { Client } from "../../support/http/client.ts";
 import { useServiceBehindProxy } from "../../support/service.ts";

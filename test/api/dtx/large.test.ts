@@ -1,3 +1,4 @@
+// tags: slow
 import { afterEach, describe, expect, it } from "vitest";
 import { useServiceBehindProxy } from "../../support/service.ts";
 import {

@@ -1,3 +1,4 @@
+// tags: nightly-on-dynamodb
 import { randomBytes } from "node:crypto";
 import fc from "fast-check";
 import { describe, expect, it } from "vitest";

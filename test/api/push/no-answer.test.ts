@@ -1,3 +1,4 @@
+// tags: slow
 /** Calls that fail in the network, with the real SDK and `fetch`. All go to ports of this test. */
 import { once } from "node:events";
 import type { ServerResponse } from "node:http";

@@ -1,3 +1,4 @@
+// tags: slow
 import { type Message, SQS } from "@aws-sdk/client-sqs";
 import { afterAll, expect, onTestFinished, test, vi } from "vitest";
 import { localSenders } from "../../../local/push/senders.ts";

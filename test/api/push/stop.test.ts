@@ -1,3 +1,4 @@
+// tags: slow
 /** An operator stops the service while a dispatcher runs. All times are simulated. */
 import { setTimeout as sleep } from "node:timers/promises";
 import { expect, test, vi } from "vitest";

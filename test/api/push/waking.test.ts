@@ -1,3 +1,4 @@
+// tags: slow
 import { describe, expect, onTestFinished, test } from "vitest";
 import type { PushOutcome } from "../../../shared/domain/push.ts";
 import { Unavailable } from "../../../shared/domain/refusal.ts";

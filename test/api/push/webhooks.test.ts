@@ -1,3 +1,4 @@
+// tags: slow
 import { Webhook } from "standardwebhooks";
 import { describe, expect, test, vi } from "vitest";
 import { LocalFunctions } from "../../../local/push/functions.ts";

@@ -1,3 +1,4 @@
+// tags: slow
 import { expect, it, onTestFinished } from "vitest";
 import { startService } from "../../support/servers/service.ts";
 import { startBranch } from "./branch.ts";

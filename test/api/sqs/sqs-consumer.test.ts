@@ -1,3 +1,4 @@
+// tags: slow
 import { Consumer, type ConsumerOptions } from "sqs-consumer";
 import { expect, it, onTestFinished } from "vitest";
 import { Cairn } from "../../../client/src/index.ts";

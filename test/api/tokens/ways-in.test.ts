@@ -1,3 +1,4 @@
+// tags: slow
 import { writeFileSync } from "node:fs";
 import { expect, onTestFinished, test, vi } from "vitest";
 import { startProxy } from "../../../cli/proxy/proxy.ts";

@@ -1,3 +1,4 @@
+// tags: slow
 /** The server's settings, and the client's own statements on its tables. */
 import { createPool as createCallbackPool } from "mysql2";
 import { describe, expect, it, onTestFinished, vi } from "vitest";

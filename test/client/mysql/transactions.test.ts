@@ -1,3 +1,4 @@
+// tags: slow
 /** What MySQL does differently in a user's transaction. The client's other tests run on it, too. */
 import { describe, expect, it } from "vitest";
 import type { Deliveries } from "../../../client/src/api.ts";

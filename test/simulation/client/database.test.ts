@@ -1,3 +1,4 @@
+// tags: slow
 import { setTimeout as sleep } from "node:timers/promises";
 import pg from "pg";
 import { afterAll, expect, it } from "vitest";

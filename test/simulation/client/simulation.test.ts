@@ -1,3 +1,4 @@
+// tags: slow
 import { afterAll, expect, it } from "vitest";
 import { sumOf, type Tally } from "../history/reached.ts";
 import { report } from "./checker.ts";

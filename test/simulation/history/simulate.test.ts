@@ -1,3 +1,4 @@
+// tags: slow
 import { execFile } from "node:child_process";
 import { rm } from "node:fs/promises";
 import { dirname } from "node:path";

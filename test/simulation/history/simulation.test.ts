@@ -1,3 +1,4 @@
+// tags: slow
 import { expect, it } from "vitest";
 import { sumOf, type Tally } from "./reached.ts";
 import { simulate } from "./simulation.ts";

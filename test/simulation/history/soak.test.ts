@@ -1,3 +1,4 @@
+// tags: slow
 import { expect, it } from "vitest";
 import { runSoak } from "./run-soak.ts";
 import { report, summaryOf } from "./verdict.ts";

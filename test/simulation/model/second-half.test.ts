@@ -1,3 +1,4 @@
+// tags: slow
 import { testHalf } from "./histories.ts";
 
 testHalf(1);

@@ -1,3 +1,4 @@
+// tags: slow
 import { expect, test } from "vitest";
 import { routes } from "../../../shared/api/routes.ts";
 import { consumers, schedules } from "../../../shared/resources.ts";

@@ -1,3 +1,4 @@
+// tags: slow
 import { describe, expect, test } from "vitest";
 import { judge, type Outcome, type Tolerance } from "./judge.ts";
 import * as tolerances from "./tolerances.ts";

@@ -1,3 +1,4 @@
+// tags: slow
 /** Callers set and cancel timers, alone and in transactions, while three jobs fire them and the simulation's faults strike. */
 import { setTimeout as sleep } from "node:timers/promises";
 import { expect, it } from "vitest";

@@ -1,8 +1,6 @@
 import { existsSync } from "node:fs";
 import { delimiter, join } from "node:path";
 
-export const filesThatNeedChromium: readonly string[] = ["test/system/console/browser.test.ts"];
-
 /** `.ci/run` installs Debian's. */
 export const chromiumPath = (): string | undefined =>
   process.env.CHROMIUM ||

@@ -1,5 +1,7 @@
+// tags: slow
 import { spawnSync } from "node:child_process";
 import { expect, it } from "vitest";
+import { allFiles, filesWith, tagsIn } from "./tags.ts";
 
 /** The files that vitest would run on a machine without PostgreSQL. */
 const list = (env: NodeJS.ProcessEnv) =>
@@ -25,4 +27,14 @@ it("leaves out nothing in CI, so that they fail there", () => {
   const { stdout } = list({ CI: "true" });
 
   expect(needing.filter((file) => stdout.includes(file))).toEqual(needing);
+});
+
+it("runs each file in `npm test` or in `npm run test:slow`, unless it is nightly", () => {
+  const listed = (SUITE: string) => list({ CI: "true", SUITE }).stdout.match(/(?<=(quick|slow)\S* +)test\/\S+/g) ?? [];
+
+  expect([...listed("quick"), ...listed("slow"), ...filesWith("nightly")].sort()).toEqual(allFiles);
+});
+
+it("refuses a misspelled tag", () => {
+  expect(() => tagsIn("a.test.ts", "// tags: slow on-maria\n")).toThrow('a.test.ts has the unknown tag "on-maria"');
 });

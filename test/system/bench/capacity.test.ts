@@ -1,3 +1,4 @@
+// tags: slow
 import { afterAll, beforeAll, describe, expect, test } from "vitest";
 import { capacityRows, isMet } from "../../../bench/capacity/capacity-rows.ts";
 import { type CapacityService, startCapacityService } from "../../../bench/capacity/capacity-service.ts";

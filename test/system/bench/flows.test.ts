@@ -1,3 +1,4 @@
+// tags: slow
 import { expect, test } from "vitest";
 import { measureFlow } from "../../../bench/flows/flow.ts";
 import { batchConsumers, batchHandler, consumers, outbox, twoPhases } from "../../../bench/flows/parts.ts";

@@ -1,3 +1,4 @@
+// tags: slow
 import { spawnSync } from "node:child_process";
 import { expect, it } from "vitest";
 import { measurePeers } from "../../../bench/peers/peers.ts";

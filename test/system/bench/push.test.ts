@@ -1,3 +1,4 @@
+// tags: slow
 import { expect, test } from "vitest";
 import { ratesOf } from "../../../bench/push/rates.ts";
 import { traffics, unitsOf } from "../../../bench/push/units.ts";

@@ -1,3 +1,4 @@
+// tags: slow
 import { setTimeout as sleep } from "node:timers/promises";
 import { expect, it } from "vitest";
 import { SqliteFile } from "../../../shared/store/sqlite-file.ts";

@@ -1,3 +1,4 @@
+// tags: slow
 import { Stack } from "aws-cdk-lib";
 import { Template } from "aws-cdk-lib/assertions";
 import { type Grant, Role, ServicePrincipal } from "aws-cdk-lib/aws-iam";

@@ -1,3 +1,4 @@
+// tags: slow
 import { Template } from "aws-cdk-lib/assertions";
 import { describe, expect, test } from "vitest";
 import { parseExistingTable } from "../../../cdk/existing-table.ts";

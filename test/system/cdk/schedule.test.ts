@@ -1,3 +1,4 @@
+// tags: slow
 /** `CairnSchedule`, from its template to its timer. The test is CloudFormation. */
 import { CfnParameter, Stack } from "aws-cdk-lib";
 import { Template } from "aws-cdk-lib/assertions";

@@ -1,3 +1,4 @@
+// tags: slow
 import { fileURLToPath } from "node:url";
 import { build } from "esbuild";
 import { describe, expect, test } from "vitest";

@@ -1,3 +1,4 @@
+// tags: slow
 import { readFileSync, writeFileSync } from "node:fs";
 import { type App, CloudFormationValidatePlugin, RemovalPolicy, Stack } from "aws-cdk-lib";
 import { Certificate } from "aws-cdk-lib/aws-certificatemanager";

@@ -1,3 +1,4 @@
+// tags: slow
 import { describe, expect, it } from "vitest";
 import { statusDocument } from "../../../shared/domain/store-status.ts";
 import { member, shutDown, status } from "../../unit/domain/store-statuses.ts";

@@ -1,3 +1,4 @@
+// tags: slow
 import { describe, expect, it } from "vitest";
 import { Cairn } from "../../../client/src/index.ts";
 import { blocks, page } from "../../../scripts/docs/markdown.ts";

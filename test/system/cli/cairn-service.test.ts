@@ -1,3 +1,4 @@
+// tags: slow
 import { execFileSync } from "node:child_process";
 import { once } from "node:events";
 import { type AddressInfo, createServer } from "node:net";

@@ -1,3 +1,4 @@
+// tags: slow
 import { expect, it } from "vitest";
 import { Cairn } from "../../../client/src/index.ts";
 import { useService } from "../../support/service.ts";

@@ -1,3 +1,4 @@
+// tags: slow needs-chromium
 /** The console in Chromium. With SCREENSHOTS set to a folder, each view is saved there, wide and narrow. */
 import { writeFileSync } from "node:fs";
 import axe from "axe-core";

@@ -1,3 +1,4 @@
+// tags: slow
 /** A real service whose writes the kernel refuses: see `limitFiles`. */
 import { spawn, spawnSync } from "node:child_process";
 import { randomBytes } from "node:crypto";

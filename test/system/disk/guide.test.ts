@@ -1,3 +1,4 @@
+// tags: slow
 /** Runs the commands of the guide for one server, in a folder of its own and as this user. It needs neither systemd nor a proxy. */
 import { execFile } from "node:child_process";
 import {

@@ -1,3 +1,4 @@
+// tags: slow
 import { afterAll, beforeAll, expect, it } from "vitest";
 import { blocks, page, section } from "../../../scripts/docs/markdown.ts";
 import { useService } from "../../support/service.ts";

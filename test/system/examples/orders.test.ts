@@ -1,3 +1,4 @@
+// tags: slow
 import { execFile, spawn } from "node:child_process";
 import { once } from "node:events";
 import { globSync, readdirSync, readFileSync } from "node:fs";

@@ -1,3 +1,4 @@
+// tags: slow needs-python
 /** The Django shop of examples/python/, with `cairn relay`. */
 import { join } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";

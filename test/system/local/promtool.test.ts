@@ -1,3 +1,4 @@
+// tags: slow needs-promtool
 /** Holds `/metrics` and its page in the docs against Prometheus's own tool. */
 import { spawnSync } from "node:child_process";
 import { writeFileSync } from "node:fs";

@@ -1,3 +1,4 @@
+// tags: slow
 /** `cairn-client` and `cairn-cdk` in an empty project, from their tarballs. */
 import { readdirSync, symlinkSync } from "node:fs";
 import { delimiter, join } from "node:path";

@@ -1,3 +1,4 @@
+// tags: slow
 /** `cairn-server` in empty projects, installed as its users do it. */
 
 import { type ChildProcess, spawn } from "node:child_process";

@@ -1,3 +1,4 @@
+// tags: slow
 import { setTimeout as sleep } from "node:timers/promises";
 import { Stack } from "aws-cdk-lib";
 import { expect, test } from "vitest";

@@ -1,3 +1,4 @@
+// tags: slow
 import { type App, CfnOutput, Stack } from "aws-cdk-lib";
 import { Role, ServicePrincipal } from "aws-cdk-lib/aws-iam";
 import { beforeAll, expect, test, vi } from "vitest";

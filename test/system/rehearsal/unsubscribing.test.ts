@@ -1,3 +1,4 @@
+// tags: slow
 import { type App, Stack } from "aws-cdk-lib";
 import { expect, test, vi } from "vitest";
 import { Cairn } from "../../../cdk/index.ts";

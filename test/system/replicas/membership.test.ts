@@ -1,3 +1,4 @@
+// tags: slow
 /** Replicas that are evicted, join again, or are promoted without the primary's knowledge. */
 import { setTimeout as sleep } from "node:timers/promises";
 import { expect, it, vi } from "vitest";

@@ -1,3 +1,4 @@
+// tags: slow
 import { expect, it, vi } from "vitest";
 import { mustExist, type Write } from "../../../shared/records/write.ts";
 import { Versions } from "../../../shared/store/replication/metadata.ts";

@@ -1,3 +1,4 @@
+// tags: slow
 /** After a promotion, a transaction is complete if the replica had any part of it. Otherwise it never happened. */
 import { setTimeout as sleep } from "node:timers/promises";
 import { beforeAll, expect, it } from "vitest";

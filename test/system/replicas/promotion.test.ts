@@ -1,3 +1,4 @@
+// tags: slow
 import { expect, test } from "vitest";
 import { raiseLevel } from "../../../shared/broker/core/level.ts";
 import { useCluster } from "../../support/cluster.ts";

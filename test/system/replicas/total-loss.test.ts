@@ -1,3 +1,4 @@
+// tags: slow
 import { expect, it } from "vitest";
 import { report } from "../../simulation/history/verdict.ts";
 import { useCluster } from "../../support/cluster.ts";

@@ -1,3 +1,4 @@
+// tags: slow
 import { expect, it } from "vitest";
 import { repair } from "../../../shared/broker/restore/repair.ts";
 import { fillBehindBusyGroups, storeDerivedRecords, useDerivedRecords } from "../../support/tables/derived-records.ts";

@@ -1,3 +1,4 @@
+// tags: slow
 import { readFile } from "node:fs/promises";
 import { describe, expect, it } from "vitest";
 import { submitMessages } from "../../../shared/broker/async/submit.ts";

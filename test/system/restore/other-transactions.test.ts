@@ -1,3 +1,4 @@
+// tags: slow
 import { describe, expect, it } from "vitest";
 import { executeCommand } from "../../../shared/broker/async/execute.ts";
 import { storeCommand } from "../../../shared/broker/async/store-command.ts";

@@ -1,3 +1,4 @@
+// tags: slow
 import { expect, it } from "vitest";
 import type { Context } from "../../../shared/broker/core/context.ts";
 import { raiseLevel } from "../../../shared/broker/core/level.ts";

@@ -1,3 +1,4 @@
+// tags: slow
 import { describe, expect, it } from "vitest";
 import { StoreLevel } from "../../../shared/broker/core/level.ts";
 import { executeWork } from "../../../shared/broker/exchanges/route-work.ts";

@@ -1,3 +1,4 @@
+// tags: slow
 /** Like `table-c5d413a.test.ts`, for the tables of a primary and its replica. */
 import { readFile } from "node:fs/promises";
 import { beforeAll, expect, it } from "vitest";

@@ -1,3 +1,4 @@
+// tags: slow
 /** What commit dd45688 was the first to store. `data.test.ts` and `data-36adadd.test.ts` test the rest of its data. */
 import { describe, expect, it } from "vitest";
 import type { Client } from "../../support/http/client.ts";

@@ -1,3 +1,4 @@
+// tags: slow
 /** Work that needs more than one transaction of the table, beside commit 36adadd. */
 import { mkdtempSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";

@@ -1,3 +1,4 @@
+// tags: slow
 /** The tables of `withMysql` that commit dd45688 wrote. They belong to its SQLite file. */
 import { describe, expect, it } from "vitest";
 import { Cairn } from "../../../client/src/index.ts";

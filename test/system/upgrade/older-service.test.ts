@@ -1,3 +1,4 @@
+// tags: slow
 /** Today's consumers with the service of commit 36adadd. */
 import { mkdtempSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";

@@ -1,3 +1,4 @@
+// tags: slow
 import { readFileSync } from "node:fs";
 import { gunzipSync } from "node:zlib";
 import { expect, it } from "vitest";

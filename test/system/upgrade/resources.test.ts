@@ -1,3 +1,4 @@
+// tags: slow
 /**
  * CloudFormation replaces a resource whose logical id, name or key changes. Its data, subscriptions or URL are then lost. It refuses
  * to remove an export that another stack imports, and to change the provider of a custom resource.

@@ -1,3 +1,4 @@
+// tags: slow
 /** Failing and delayed messages, with commit 36adadd beside today's code on one table. */
 import { afterAll, beforeAll, expect, it } from "vitest";
 import { Cairn } from "../../../client/src/index.ts";

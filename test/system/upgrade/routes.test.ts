@@ -1,3 +1,4 @@
+// tags: slow
 /**
  * CloudFormation creates and updates resources in any order that their dependencies allow, and deletes the removed ones at the end.
  * The API serves calls all the while. These tests show that each route has a working function in each such order.

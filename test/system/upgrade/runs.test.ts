@@ -1,3 +1,4 @@
+// tags: slow
 /** A consumer that asks for runs of a group or accepts with an acquire, and a service that knows neither. */
 import { expect, it, onTestFinished, vi } from "vitest";
 import { Cairn } from "../../../client/src/index.ts";

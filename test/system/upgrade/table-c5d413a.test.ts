@@ -1,3 +1,4 @@
+// tags: slow
 /**
  * Every later version must serve a table that commit c5d413a wrote: `test/support/fixtures/README.md`. The tests use it through the
  * HTTP API only, so that they hold for every later form of the records.

@@ -1,3 +1,4 @@
+// tags: slow
 import { existsSync, readFileSync } from "node:fs";
 import { join } from "node:path";
 import ts from "typescript";

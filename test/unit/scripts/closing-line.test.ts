@@ -27,15 +27,21 @@ describe("the closing line of .ci/run", () => {
     ["an error outside any test", report(12, 0), 1, 0, "12 passed, 1 failed"],
     ["a file that did not load", withUnloadedFile, 1, 0, "12 passed, 1 failed"],
   ])("%s", (_name, counts, testsExit, checkExit, line) => {
-    const closing = closingLine(counts, testsExit, checkExit);
+    const closing = closingLine([[counts, testsExit]], checkExit);
 
     expect(closing.line).toBe(line);
     expect(closing.failed > 0).toBe(!line.includes(" 0 failed"));
   });
 
+  test("adds the runs up, and counts one that ran nothing", () => {
+    const runs = [report(12, 0), report(5, 0), report(0, 0)].map((counts) => [counts, 0] as const);
+
+    expect(closingLine(runs, 0).line).toBe("17 passed, 1 failed");
+  });
+
   test("without a report it reports a failure", () => {
     const script = fileURLToPath(new URL("../../../scripts/closing-line.ts", import.meta.url));
-    const { stdout, status } = spawnSync(process.execPath, [script, "absent.json", "1", "0"], { encoding: "utf8" });
+    const { stdout, status } = spawnSync(process.execPath, [script, "0", "1:absent.json"], { encoding: "utf8" });
 
     expect(stdout).toBe("0 passed, 1 failed\n");
     expect(status).toBe(1);

@@ -25,6 +25,7 @@ import type { Query } from "../../../shared/store/port.ts";
 import { SqliteStore, SqliteTable } from "../../../shared/store/sqlite.ts";
 import { SqliteFile } from "../../../shared/store/sqlite-file.ts";
 import { Table } from "../../simulation/scheduler/table.ts";
+import { isFull } from "../../support/suite/size.ts";
 
 type Call =
   | { readonly call: "read"; readonly key: Key; readonly consistency: "strong" | "eventual" }
@@ -57,7 +58,7 @@ afterAll(async () => {
 });
 
 /** `npm test` runs a part of what `npm run test:all` runs. */
-const RUNS = process.env.SUITE === "all" ? 60 : 20;
+const RUNS = isFull ? 60 : 20;
 
 const partitions = ["QUEUE#a", "QUEUE#b"];
 const sortKeys = ["M#1", "M#2", "M#10", "SETTINGS", "é", "\u{1f600}", "\uffee"];

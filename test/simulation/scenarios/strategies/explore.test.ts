@@ -1,3 +1,4 @@
+// tags: slow
 import { describe, expect, test } from "vitest";
 import { randomFrom } from "../../scheduler/random.ts";
 import { atRandom, explore, following, type Run, type Step } from "./explore.ts";

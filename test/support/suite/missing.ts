@@ -1,0 +1,80 @@
+/** The test files that this machine can't run. In CI nothing counts as missing, so that they fail there. */
+import { spawnSync } from "node:child_process";
+import { chromiumPath } from "../needs/chromium.ts";
+import { filesThatNeedMysql, flavours, howToInstall, missingFlavours } from "../needs/mysql.ts";
+import { filesThatNeedPostgres, hasPostgres } from "../needs/postgres.ts";
+import { filesWith } from "./tags.ts";
+
+interface Need {
+  readonly name: string;
+  readonly files: () => readonly string[];
+  readonly isInstalled: () => boolean;
+  readonly advice: string;
+}
+
+const ofDebian = (packages: string): Pick<Need, "isInstalled" | "advice"> => ({
+  isInstalled: () => spawnSync("dpkg", ["--status", ...packages.split(" ")]).status === 0,
+  advice: `apt-get install ${packages}`,
+});
+
+/** `.ci/run` installs them all. */
+const needs: readonly Need[] = [
+  {
+    name: "PostgreSQL",
+    files: filesThatNeedPostgres,
+    isInstalled: hasPostgres,
+    advice:
+      "install PostgreSQL (on Debian: apt-get install postgresql), or micromamba, with which npm test installs it",
+  },
+  {
+    name: "MariaDB or MySQL",
+    files: filesThatNeedMysql,
+    isInstalled: () => flavours.length > 0,
+    advice: howToInstall.mariadb,
+  },
+  {
+    name: "Debian's Python packages",
+    files: () => filesWith("needs-python"),
+    ...ofDebian("awscli python3-boto3 python3-celery python3-pycurl python3-django python3-psycopg2 python3-mysqldb"),
+  },
+  {
+    name: "Debian's JDK and Java libraries",
+    files: () => filesWith("needs-java"),
+    ...ofDebian(
+      "default-jdk-headless libbtm-java libgeronimo-jta-1.2-spec-java libgoogle-gson-java libpostgresql-jdbc-java libslf4j-java",
+    ),
+  },
+  {
+    name: "Chromium",
+    files: () => filesWith("needs-chromium"),
+    isInstalled: () => chromiumPath() !== undefined,
+    advice: "apt-get install chromium, or set CHROMIUM to the browser's path",
+  },
+  {
+    name: "promtool",
+    files: () => filesWith("needs-promtool"),
+    isInstalled: () => spawnSync("promtool", ["--version"]).status === 0,
+    advice: "put promtool on the PATH. It is in Debian's package prometheus",
+  },
+];
+
+/** Which of the `wanted` files must be left out, and what to tell the user. */
+export function missingFor(wanted: readonly string[]): { files: readonly string[]; notes: readonly string[] } {
+  const wantedBy = (files: Need["files"]): readonly string[] => files().filter((file) => wanted.includes(file));
+  const missing = (process.env.CI ? [] : needs)
+    .map((need) => ({ ...need, files: wantedBy(need.files) }))
+    .filter(({ files, isInstalled }) => files.length > 0 && !isInstalled());
+  const isOneMissing = flavours.length === 1 && wantedBy(filesThatNeedMysql).length > 0;
+  return {
+    files: missing.flatMap(({ files }) => files),
+    notes: [
+      ...missing.map(
+        ({ name, files, advice }) =>
+          `These tests were left out, because they need ${name}:\n  ${files.join("\n  ")}\nTo run them: ${advice}`,
+      ),
+      ...(isOneMissing ? missingFlavours : []).map(
+        (flavour) => `No test ran on ${flavour}, which is not installed. To run them: ${howToInstall[flavour]}`,
+      ),
+    ],
+  };
+}

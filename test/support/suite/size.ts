@@ -1,0 +1,8 @@
+/** How much of a large set of cases a test tries. */
+
+/** `npm run test:all` tries all cases. CI, and `npm test` with the name of a file, try a sample. */
+export const isFull: boolean = process.env.SUITE === "all";
+
+/** Each `every`-th case, or all in a full run. Another `SEED` takes other ones. */
+export const sampleOf = <T>(cases: readonly T[], every: number): readonly T[] =>
+  cases.filter((_, i) => isFull || (i + Number(process.env.SEED ?? 1)) % every === 1 % every);

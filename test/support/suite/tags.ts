@@ -1,0 +1,32 @@
+/** The first line of a test file says when it runs, and what it needs: `// tags: slow needs-java`. `test/README.md` has the list. */
+import { globSync, readFileSync } from "node:fs";
+import { join } from "node:path";
+
+/** Where a file can run again. */
+export const repeats = ["mariadb", "mysql", "newest-postgres", "dynamodb"] as const;
+export type Repeat = (typeof repeats)[number];
+
+const known = [
+  ...(["slow", "long", "nightly", "needs-chromium", "needs-java", "needs-promtool", "needs-python"] as const),
+  ...repeats.flatMap((repeat) => [`on-${repeat}`, `nightly-on-${repeat}`] as const),
+];
+export type Tag = (typeof known)[number];
+
+export function tagsIn(file: string, text: string): readonly Tag[] {
+  const tags = /^\/\/ tags: (.*)/.exec(text)?.[1]?.trim().split(/\s+/) ?? [];
+  const unknown = tags.find((tag) => !known.includes(tag as Tag));
+  if (unknown !== undefined) throw new Error(`${file} has the unknown tag "${unknown}": use ${known.join(", ")}`);
+  return tags as Tag[];
+}
+
+const root = join(import.meta.dirname, "../../..");
+
+const tagsOfFiles = globSync("test/**/*.test.ts", { cwd: root })
+  .sort()
+  .map((file) => ({ file, tags: tagsIn(file, readFileSync(join(root, file), "utf8")) }));
+
+export const allFiles: readonly string[] = tagsOfFiles.map(({ file }) => file);
+
+/** The test files that have one of these tags. */
+export const filesWith = (...wanted: readonly Tag[]): readonly string[] =>
+  tagsOfFiles.filter(({ tags }) => tags.some((tag) => wanted.includes(tag))).map(({ file }) => file);
