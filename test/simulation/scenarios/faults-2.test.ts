@@ -1,4 +1,4 @@
-// tags: slow
+// tags: long
 import { testScenarios } from "./suite.ts";
 
 testScenarios("faults", 2, 2);

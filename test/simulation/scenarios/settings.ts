@@ -1,10 +1,14 @@
 /** Settings of a run, from the environment. `test/README.md` explains them. */
 import { fnv1a } from "../../../shared/domain/name.ts";
+import { isFull } from "../../support/suite/size.ts";
 
 const { CRASH, INTERLEAVINGS, OPERATION = "", FAULT = "", SCHEDULE, SEED } = process.env;
 
 export const isEachFault: boolean = CRASH === "each";
 export const isEachOrder: boolean = INTERLEAVINGS === "all";
+
+/** Whoever names a scenario or a fault wants all of its cases. So the command that a failure prints repeats it. */
+export const isSample: boolean = !(isFull || CRASH || isEachOrder || OPERATION || FAULT);
 
 export const only = { scenario: OPERATION, fault: FAULT, schedule: SCHEDULE } as const;
 

@@ -2,12 +2,13 @@
  * The crash matrix: every fault at every call of a request. Then the process crashes, recovery runs, and the client repeats
  * its request if it has to. In the references, the whole request comes before the crash, after it, or both.
  */
+import { fnv1a } from "../../../../shared/domain/name.ts";
 import type { Deliveries } from "../../../support/workers.ts";
 import { type FaultName, FROZEN_MS, faults, isRead, isWrite } from "../../scheduler/faults.ts";
 import type { Step } from "../../scheduler/scheduler.ts";
 import { judge, lowCounters, type Outcome, type Tolerance } from "../judge.ts";
 import { routeOf } from "../scenario.ts";
-import { isEachFault, only, seed } from "../settings.ts";
+import { isEachFault, isSample, only, seed } from "../settings.ts";
 import { failIn, type Scene } from "../stage.ts";
 import { byMessage } from "../tolerances.ts";
 import { type Case, type Played, playCase } from "./crash.ts";
@@ -27,17 +28,14 @@ const ORPHANING = named(/stopped|every|late|frozen/);
 /** Its copy is tried after each later write of the request. */
 const REPEATED: FaultName = "succeeds, and arrives again late";
 
+/** A sample has each of these: a crash between any two writes, and the faults that only a few reads can have. */
+const ESSENTIAL = { write: named(/^stopped after/), read: named(/read/) };
+/** Of its other faults, a call gets one in so many. In a large scenario, a case costs more and the calls are alike. */
+const ONE_IN = { write: 8, read: 29, largeWrite: 23 };
+
 /** Returns the number of cases. */
 export const tryFaults = async (scene: Scene): Promise<number> => {
   const steady = await referencesOf(scene, [["request"]], []);
-  const frozen = await referencesOf(
-    scene,
-    [
-      [FROZEN_MS, "request"],
-      ["request", FROZEN_MS],
-    ],
-    [FROZEN_MS],
-  );
   let count = 0;
   const tryEach = async (
     references: readonly Played[],
@@ -47,7 +45,7 @@ export const tryFaults = async (scene: Scene): Promise<number> => {
   ) => {
     const plain = await playCase(scene, { before, deliveries });
     if (deliveries !== "once") check(scene, plain, references);
-    for (const [call, fault] of faultsAt(scene, plain.calls, tried)) {
+    for (const [call, fault] of sampled(scene, faultsAt(scene, plain.calls, tried))) {
       const laterWrites = fault === REPEATED ? plain.calls.slice(call.index + 2).filter(isWrite) : [];
       for (const { index: until } of [call, ...laterWrites]) {
         const one: Case = { fault, at: call.index, until, deliveries, before };
@@ -59,9 +57,19 @@ export const tryFaults = async (scene: Scene): Promise<number> => {
     }
   };
   await tryEach(steady, named(/^(?!.*frozen|expired)/));
-  await tryEach(frozen, named(/frozen/));
+  // Each pause needs references of its own, so a sample has only one of the two in a scenario.
+  const leftOut = isSample && ["freeze", "days"][turnOf(scene) % 2];
+  if (leftOut !== "freeze") {
+    const frozen = [
+      [FROZEN_MS, "request"],
+      ["request", FROZEN_MS],
+    ] as const;
+    await tryEach(await referencesOf(scene, frozen, [FROZEN_MS]), named(/frozen/));
+  }
   // The command queue does not keep messages for days.
-  if (scene.table.rows().some(({ item }) => "ttl" in item) && Object.values(scene.queued).flat().length === 0) {
+  const canExpire =
+    scene.table.rows().some(({ item }) => "ttl" in item) && Object.values(scene.queued).flat().length === 0;
+  if (canExpire && leftOut !== "days") {
     const later = [DAYS_MS, "request"] as const;
     await tryEach(await referencesOf(scene, [later], [DAYS_MS]), named(/^expired/), later);
   }
@@ -120,6 +128,17 @@ const faultsAt = (
     }),
   );
 };
+
+const turnOf = ({ scenario }: Scene): number => fnv1a(scenario.name) + seed;
+
+/** The calls of a scenario take turns with each fault. Another seed gives each call other ones. */
+const sampled = (scene: Scene, all: readonly (readonly [Step, FaultName])[]): typeof all =>
+  all.filter(([call, fault]) => {
+    const kind = isRead(call) ? "read" : "write";
+    const oneIn = ONE_IN[kind === "write" && scene.scenario.isLarge ? "largeWrite" : kind];
+    const turn = turnOf(scene) + 3 * call.index + names.indexOf(fault);
+    return !isSample || ESSENTIAL[kind].includes(fault) || turn % oneIn === 0;
+  });
 
 const check = (
   { scenario }: Scene,

@@ -4,7 +4,7 @@ import { oldestFirst, type Step } from "../../scheduler/scheduler.ts";
 import { judge, type Outcome } from "../judge.ts";
 import { oncePerState } from "../memo.ts";
 import type { Act, Stage } from "../scenario.ts";
-import { isEachOrder, only, seed } from "../settings.ts";
+import { isEachOrder, isSample, only, seed } from "../settings.ts";
 import { failIn, newStage, play, type Scene } from "../stage.ts";
 import { queuesOf, readFinal } from "../state.ts";
 import { resultOf, summaryOf } from "../summary.ts";
@@ -12,7 +12,7 @@ import { atRandom, type Choose, explore, following, nameOf, type Run } from "./e
 import { footprintOf, textOfCall } from "./footprint.ts";
 
 /** The search stops after this many orders. Then the same number of random orders runs. */
-const AT_MOST = isEachOrder ? { small: 2_000, large: 400 } : { small: 300, large: 50 };
+const AT_MOST = isEachOrder ? { small: 2_000, large: 400 } : { small: 300, large: isSample ? 25 : 50 };
 
 const REPEATS = 50;
 
