@@ -1,4 +1,4 @@
-import { mkdtemp, rm, writeFile } from "node:fs/promises";
+import { mkdtemp, rename, rm, writeFile } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
@@ -19,6 +19,8 @@ import { senders } from "./senders.ts";
 
 export interface Soak {
   readonly seconds: number;
+  /** The callers go on beyond those seconds until this holds. */
+  readonly isEnough?: (entries: readonly Entry[]) => boolean;
   readonly seed: number;
   /** Called for each kill and clock jump. */
   readonly log: (line: string) => void;
@@ -40,7 +42,7 @@ const SWEPT_MS = 6_000;
  * Runs producers, consumers, transaction managers, sessions with commands, takeovers, kills and clock jumps for this many
  * seconds. Then it completes all commands, decides all branches, counts and drains the queues, and checks the history.
  */
-export const runSoak = async ({ seconds, seed, log }: Soak): Promise<SoakResult> => {
+export const runSoak = async ({ seconds, isEnough = () => true, seed, log }: Soak): Promise<SoakResult> => {
   const service = await SoakedService.open();
   try {
     const fetch = fetchFrom(() => service.baseUrl);
@@ -54,7 +56,8 @@ export const runSoak = async ({ seconds, seed, log }: Soak): Promise<SoakResult>
       isOver: () => isOver,
     });
     const callers = roles.map(([who, play], i) => play(caller(who, i), who));
-    await makeChaos(service, to, new Chance(seed), Date.now() + seconds * 1000, log);
+    const untilMs = Date.now() + seconds * 1000;
+    await makeChaos(service, to, new Chance(seed), () => Date.now() >= untilMs && isEnough(to.entries), log);
     isOver = true;
     await Promise.all(callers);
     await finishSoak(service, to, caller("the end", 40));
@@ -68,7 +71,7 @@ const makeChaos = async (
   service: SoakedService,
   to: Recorder,
   chance: Chance,
-  untilMs: number,
+  isOver: () => boolean,
   log: (line: string) => void,
 ): Promise<void> => {
   const note = (what: string): void => {
@@ -76,9 +79,8 @@ const makeChaos = async (
     log(what);
   };
   for (;;) {
-    const waitMs = chance.whole(1_500, 5_000);
-    if (Date.now() + waitMs >= untilMs) break;
-    await sleep(waitMs);
+    await sleep(chance.whole(1_500, 5_000));
+    if (isOver()) return;
     const dice = chance.whole(1, 6);
     if (dice <= 2) {
       note("kill -9 of the handlers");
@@ -93,7 +95,6 @@ const makeChaos = async (
       await service.setClock(offMs);
     }
   }
-  await sleep(Math.max(0, untilMs - Date.now()));
 };
 
 /** A service that can be stopped and left to finish its work. */
@@ -111,7 +112,6 @@ export const finishSoak = async (service: ServiceUnderSoak, to: Recorder, caller
   // Not earlier: a command that runs now may still send a message with a delay.
   to.noteClock(OVER_MS);
   await service.setClock(OVER_MS);
-  await sleep(300);
   let cursor: string | undefined;
   do {
     const body = cursor === undefined ? {} : { cursor };
@@ -129,7 +129,6 @@ export const finishSoak = async (service: ServiceUnderSoak, to: Recorder, caller
   // These commits have begun delays.
   to.noteClock(2 * OVER_MS);
   await service.setClock(2 * OVER_MS);
-  await sleep(300);
   for (const queue of allQueues) {
     // By then the scheduled job has moved expired messages to the dead-letter queue.
     if (queue === deadLetterQueue) await service.untilSwept();
@@ -188,8 +187,10 @@ class SoakedService implements ServiceUnderSoak {
     return join(this.#dataDir, "clock");
   }
 
-  setClock(offMs: number): Promise<void> {
-    return writeFile(this.#clock, String(offMs));
+  /** The service must not read a file that is still empty. */
+  async setClock(offMs: number): Promise<void> {
+    await writeFile(`${this.#clock}.new`, String(offMs));
+    await rename(`${this.#clock}.new`, this.#clock);
   }
 
   /** Waits until the command queue is empty, including messages that a worker has received. */

@@ -3,6 +3,7 @@ import { execFile } from "node:child_process";
 import { rm } from "node:fs/promises";
 import { dirname } from "node:path";
 import { describe, expect, it, onTestFinished } from "vitest";
+import { isFull } from "../../support/suite/size.ts";
 import { openClient, service } from "./parts.ts";
 
 /** `prelude`: code that runs in the process first. */
@@ -15,29 +16,6 @@ const command = (flags: string, prelude = ""): Promise<{ readonly code: unknown;
   });
 
 describe("npm run simulate", () => {
-  it("replays a seed exactly, after other runs and in another process", async () => {
-    const client = await openClient();
-    onTestFinished(() => client.close?.());
-    const { code, output } = await command("--seed 3");
-    for (const { name, run } of [service, client]) {
-      const [first, other, second] = [await run(3), await run(4), await run(3)];
-      expect(second).toEqual(first);
-      expect(other.digest).not.toBe(first.digest);
-      expect(output).toContain(`digest of the ${name}'s history: ${first.digest}`);
-    }
-    expect(code).toBe(0);
-  });
-
-  it.each([
-    ["a log", "", "\n"],
-    ["a terminal", "process.stdout.isTTY = true", "\r"],
-  ])("shows its progress in %s", async (_, prelude, lineEnd) => {
-    const { code, output } = await command("--only service --minutes 0.0001 --seed 1", prelude);
-    expect(output).toContain(`calls, at seed 1${lineEnd}`);
-    expect(output).toMatch(/\d {2}one-call work prepared\n.*no anomaly\n$/s);
-    expect(code).toBe(0);
-  });
-
   it.each(["service", "client"])("stops at a broken guarantee of the %s, and says how to replay it", async (part) => {
     const losesDeletes = `
       import { Table } from "${new URL("../scheduler/table.ts", import.meta.url)}";
@@ -69,14 +47,6 @@ describe("npm run simulate", () => {
   });
 
   it.each([
-    ["--seed 1", 0, "PostgreSQL is not installed, so the client is left out"],
-    ["--only client", 2, "PostgreSQL is not installed: install it"],
-  ])("answers %s without PostgreSQL with exit code %i", async (flags, code, text) => {
-    const prelude = `process.env.PATH = ${JSON.stringify(import.meta.dirname)}`;
-    expect(await command(flags, prelude)).toEqual({ code, output: expect.stringContaining(text) });
-  });
-
-  it.each([
     ["--help", 0, "replays this run exactly"],
     ["--minutes 0", 2, "must be a number above 0"],
     ["--seed 1.5", 2, "must be a whole number"],
@@ -86,3 +56,38 @@ describe("npm run simulate", () => {
     expect(await command(flags)).toEqual({ code, output: expect.stringContaining(text) });
   });
 });
+
+// These take whole runs, and find no bug of the product.
+if (isFull)
+  describe("npm run simulate, without an anomaly", () => {
+    it("replays a seed exactly, after other runs and in another process", async () => {
+      const client = await openClient();
+      onTestFinished(() => client.close?.());
+      const { code, output } = await command("--seed 3");
+      for (const { name, run } of [service, client]) {
+        const [first, other, second] = [await run(3), await run(4), await run(3)];
+        expect(second).toEqual(first);
+        expect(other.digest).not.toBe(first.digest);
+        expect(output).toContain(`digest of the ${name}'s history: ${first.digest}`);
+      }
+      expect(code).toBe(0);
+    });
+
+    it.each([
+      ["a log", "", "\n"],
+      ["a terminal", "process.stdout.isTTY = true", "\r"],
+    ])("shows its progress in %s", async (_, prelude, lineEnd) => {
+      const { code, output } = await command("--only service --minutes 0.0001 --seed 1", prelude);
+      expect(output).toContain(`calls, at seed 1${lineEnd}`);
+      expect(output).toMatch(/\d {2}one-call work prepared\n.*no anomaly\n$/s);
+      expect(code).toBe(0);
+    });
+
+    it.each([
+      ["--seed 1", 0, "PostgreSQL is not installed, so the client is left out"],
+      ["--only client", 2, "PostgreSQL is not installed: install it"],
+    ])("answers %s without PostgreSQL with exit code %i", async (flags, code, text) => {
+      const prelude = `process.env.PATH = ${JSON.stringify(import.meta.dirname)}`;
+      expect(await command(flags, prelude)).toEqual({ code, output: expect.stringContaining(text) });
+    });
+  });

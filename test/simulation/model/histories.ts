@@ -1,7 +1,7 @@
 /**
  * Compares random histories of calls to the whole API with a reference broker. `MODEL_RUNS` is their number (default 100),
  * `MODEL_SEED` selects them, and `MODEL_PATH` repeats the one that a failure has printed. Two test files run half of them
- * each, in parallel.
+ * each, in parallel. CI runs only the first.
  */
 import fc from "fast-check";
 import { afterAll, beforeAll, expect, test } from "vitest";
