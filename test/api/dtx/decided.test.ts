@@ -1,7 +1,7 @@
-// tags: slow
+// tags: slow nightly-on-dynamodb
 import { beforeAll, describe, expect, it } from "vitest";
 import type { Client } from "../../support/http/client.ts";
-import { useServiceBehindProxy } from "../../support/service.ts";
+import { type SdkCall, useInProcessService } from "../../support/in-process.ts";
 import {
   type Applied,
   appliedOf,
@@ -12,11 +12,10 @@ import {
   type LargeBranch,
   largeBranch,
   SMALLEST_LARGE,
-  stopAfter,
 } from "../../support/steps/large-branch.ts";
-import { expectOk, expectOther, expectRefused, newSession, stateOf } from "../../support/steps/moves.ts";
+import { expectOk, expectOther, expectRefused, expectXa, newSession, stateOf } from "../../support/steps/moves.ts";
 
-const service = useServiceBehindProxy();
+const service = useInProcessService("files");
 
 const opposite = { commit: "rollback", rollback: "commit" } as const;
 const remembered = { commit: "committed", rollback: "rolled-back" } as const;
@@ -35,28 +34,32 @@ beforeAll(async () => {
   for (const finish of ["commit", "rollback"] as const) sights[finish] = await watch(finish);
 });
 
-/** Lets the writes of the verb pass one by one and looks between them. */
+/** Gives the verb, and lets its writes pass one by one. `before` runs before each, with the number of those that have passed. */
+async function stepThrough(branch: LargeBranch, finish: Finish, before: (writes: number) => Promise<void>) {
+  const one = await service.process("one");
+  let [writes, last] = [0, Promise.resolve({})];
+  one.onCall = (call, next) => {
+    if (!isWrite(call)) return next();
+    const inTurn = () => before(writes++).then(next);
+    last = last.then(inTurn, inTurn);
+    return last;
+  };
+  return branch.c[finish](branch.xid);
+}
+
+const isWrite = ({ operation }: SdkCall): boolean => /^(Put|Update|Delete|TransactWrite)Item/.test(operation);
+
+const newBranch = async (): Promise<LargeBranch> => largeBranch((await service.process("one")).client, SMALLEST_LARGE);
+
 async function watch(finish: Finish): Promise<Sight[]> {
-  const { proxy } = service;
-  const branch = await largeBranch(service.client, SMALLEST_LARGE);
+  const branch = await newBranch();
   const seen: Sight[] = [];
-  proxy.holdWritesAfter(0);
-  let done = false;
-  const finished = finishBranch(branch, finish).then(() => {
-    done = true;
-  });
-  for (let writes = 0; !done; writes += 1) {
-    await Promise.race([proxy.whenHeld(), finished]);
+  const look = async (writes: number) => {
     seen.push({ writes, state: await stateOf(branch.c, branch.xid), applied: await appliedOf(branch, finish) });
-    await proxy.step();
-    await Promise.race([proxy.whenHeld(), finished]);
-  }
-  proxy.reset();
-  seen.push({
-    writes: seen.length,
-    state: await stateOf(branch.c, branch.xid),
-    applied: await appliedOf(branch, finish),
-  });
+  };
+  expectXa(await stepThrough(branch, finish, look), "XA_OK");
+  await service.crash();
+  await look(seen.length);
   return seen;
 }
 
@@ -70,8 +73,11 @@ function moment(finish: Finish, applied: Applied): Sight {
 
 /** A large branch whose verb was stopped at that moment; the service still answers, but writes nothing. */
 async function stoppedAt(finish: Finish, applied: Applied): Promise<LargeBranch> {
-  const branch = await largeBranch(service.client, SMALLEST_LARGE);
-  await stopAfter(service.proxy, moment(finish, applied).writes, () => branch.c[finish](branch.xid));
+  const branch = await newBranch();
+  await new Promise((stop, fail) => {
+    const { writes } = moment(finish, applied);
+    stepThrough(branch, finish, async (n) => (n === writes ? new Promise(stop) : undefined)).then(stop, fail);
+  });
   expect(await appliedOf(branch, finish)).toBe(applied);
   return branch;
 }
@@ -110,7 +116,7 @@ describe("a decision that was recorded and not applied everywhere", () => {
     async ({ finish, applied }) => {
       const branch = await stoppedAt(finish, applied);
       const { c, xid } = branch;
-      await service.restart();
+      await service.crash();
       expect((await c.recover()).map((found) => found.xid)).not.toContain(xid);
       await expectOpposite(c, xid, finish);
       await recoverEverything(c);
@@ -129,10 +135,10 @@ describe("a decision that was recorded and not applied everywhere", () => {
   it.each(["commit", "rollback"] as const)(
     "the branch of a %s refuses everything but its own verb",
     async (finish) => {
-      const other = await newSession(service.client);
+      const other = await newSession((await service.process("one")).client);
       const branch = await stoppedAt(finish, "some");
       const { c, xid } = branch;
-      await service.restart();
+      await service.crash();
       const answers = [
         await c.prepare(xid),
         await c.forget(xid),
