@@ -1,11 +1,11 @@
 /** What callers send who write JSON by hand, or with the libraries of other languages. */
 import { brotliCompressSync, gzipSync } from "node:zlib";
 import { describe, expect, it } from "vitest";
+import { useHttpApi } from "../support/http-api.ts";
 import { newXid } from "../support/names.ts";
-import { useService } from "../support/service.ts";
 import { browseAll, expectOk, expectRefused, newQueue, take } from "../support/steps/moves.ts";
 
-const c = useService().client;
+const { client: c } = await useHttpApi();
 
 const enqueue = (queue: string, body: string | Buffer, headers: Record<string, string> = {}) =>
   c.call("POST", `/queues/${queue}/messages`, { rawBody: new Uint8Array(Buffer.from(body)), headers });

@@ -1,6 +1,6 @@
 import { describe, expect, it } from "vitest";
+import { useApi } from "../../support/api.ts";
 import { edgeXids, newXid } from "../../support/names.ts";
-import { useService } from "../../support/service.ts";
 import {
   begin,
   bodiesOf,
@@ -14,7 +14,7 @@ import {
   stateOf,
 } from "../../support/steps/moves.ts";
 
-const service = useService();
+const service = useApi();
 
 describe("the identity of a branch", () => {
   it("is all three parts: same gtrid with another bqual or format id is another branch", async () => {

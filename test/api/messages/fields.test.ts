@@ -2,11 +2,11 @@
 import { randomBytes } from "node:crypto";
 import fc from "fast-check";
 import { describe, expect, it } from "vitest";
+import { useApi } from "../../support/api.ts";
 import type { BrowsedMessage, Delivery, MessageInput } from "../../support/http/shapes.ts";
-import { useService } from "../../support/service.ts";
 import { browseAll, drain, expectOk, expectRefused, newQueue } from "../../support/steps/moves.ts";
 
-const service = useService();
+const service = useApi();
 const c = service.client;
 
 const MIB = 1024 * 1024;

@@ -1,9 +1,9 @@
 import { describe, expect, it } from "vitest";
+import { useApi } from "../../support/api.ts";
 import { newXid, unique } from "../../support/names.ts";
-import { useService } from "../../support/service.ts";
 import { browseAll, expectOk, expectRefused, newQueue, newSession, take } from "../../support/steps/moves.ts";
 
-const service = useService();
+const service = useApi();
 const c = service.client;
 
 /** What is wrong with a body, the body, and the path that the refusal must name. */

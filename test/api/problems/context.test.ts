@@ -1,7 +1,7 @@
 import { describe, expect, it } from "vitest";
+import { useApi } from "../../support/api.ts";
 import type { Answer } from "../../support/http/http.ts";
 import { newXid, unique } from "../../support/names.ts";
-import { useService } from "../../support/service.ts";
 import {
   availableOn,
   begin,
@@ -15,7 +15,7 @@ import {
 } from "../../support/steps/moves.ts";
 import { idsOf } from "../../support/steps/outcomes.ts";
 
-const service = useService();
+const service = useApi();
 const c = service.client;
 
 const pathsOf = (answer: Answer<unknown>): readonly string[] | undefined =>

@@ -1,12 +1,12 @@
 import { describe, expect, it } from "vitest";
 import { routes } from "../../../shared/api/routes.ts";
 import { checkProblem } from "../../support/http/problems.ts";
+import { useHttpApi } from "../../support/http-api.ts";
 import { newXid, unique } from "../../support/names.ts";
-import { useService } from "../../support/service.ts";
 import { availableOn, bodiesOf, expectOk, expectRefused, newQueue, newQueues } from "../../support/steps/moves.ts";
 import { exchange } from "../../system/local/raw-http.ts";
 
-const service = useService();
+const service = await useHttpApi();
 const c = service.client;
 
 /** A request of which every byte of the path is the test's own choice; the shape of a refusal is checked. */

@@ -1,3 +1,4 @@
+import assert from "node:assert/strict";
 import { expect } from "vitest";
 import type { Client } from "../http/client.ts";
 import type { Answer } from "../http/http.ts";
@@ -7,7 +8,8 @@ import { unique } from "../names.ts";
 
 /** Fails unless the call succeeded with this HTTP status (default 200), and says with which problem it was refused. */
 export function expectOk<Body>(answer: Answer<Body>, httpStatus = 200): Body {
-  expect({ status: answer.status, problem: answer.problem }).toEqual({ status: httpStatus, problem: undefined });
+  // Most calls of the tests pass here, and `expect` takes far longer than `assert`.
+  assert.deepEqual({ status: answer.status, problem: answer.problem }, { status: httpStatus, problem: undefined });
   return answer.body;
 }
 
