@@ -5,12 +5,14 @@ import type { Answer } from "../support/http/http.ts";
 import { newXid } from "../support/names.ts";
 import { useServiceBehindProxy } from "../support/service.ts";
 import { acceptAll, expectOk, expectXa, newQueue, newSession, take } from "../support/steps/moves.ts";
+import { isFull } from "../support/suite/size.ts";
 import { AwsTable } from "../support/tables/aws-table.ts";
 
 const service = useServiceBehindProxy({ CAIRN_SCHEDULE_SECONDS: "0" }, new AwsTable());
 const c = service.client;
 
-const CALLS = 50;
+/** More than the 20 attempts at which some loops of the broker give up. */
+const CALLS = isFull ? 50 : 25;
 
 const atOnce = <T>(call: (i: number) => Promise<T>): Promise<T[]> =>
   Promise.all(Array.from({ length: CALLS }, (_, i) => call(i)));

@@ -18,6 +18,7 @@ import { delayIndexKey, spanGroupsKey } from "../../shared/records/keys.ts";
 import { remove } from "../../shared/records/write.ts";
 import { answered } from "../support/steps/branches.ts";
 import { bodiesOn, declared, messageOf, put, take } from "../support/steps/messages.ts";
+import { isFull } from "../support/suite/size.ts";
 import { useTable } from "../support/tables/table.ts";
 
 const table = useTable();
@@ -181,7 +182,7 @@ it("a consumer gets the oldest message that is due and first in its group, whate
       indexed += (await spansOf(queue)).length;
     }
   });
-  await fc.assert(property, { numRuns: 20 });
+  await fc.assert(property, { numRuns: isFull ? 20 : 8 });
   expect(indexed).toBeGreaterThan(0);
 });
 

@@ -13,6 +13,7 @@ import { isRefusal } from "../../shared/domain/refusal.ts";
 import { Unavailable } from "../../shared/store/port.ts";
 import { shareList } from "../support/steps/crowd.ts";
 import { declared, messageOf, put } from "../support/steps/messages.ts";
+import { isFull } from "../support/suite/size.ts";
 import { type TestCall, useTable } from "../support/tables/table.ts";
 
 const table = useTable();
@@ -83,12 +84,13 @@ describe("many consumers of one queue", () => {
     ["messages of large batches", 100, 1],
     ["ten of these at a time", 100, 10],
   ])("get each message once, in order, and rarely compete for one: %s", async (_, perBatch, maxMessages) => {
-    const queue = await filled(400, perBatch);
+    const messages = isFull ? 400 : 200;
+    const queue = await filled(messages, perBatch);
     const counted = countFailures();
     const got = await drain(queue, 20, { maxMessages });
-    expect(got.flat().toSorted((a, b) => a - b)).toEqual(upTo(400));
+    expect(got.flat().toSorted((a, b) => a - b)).toEqual(upTo(messages));
     for (const one of got) expect(one).toEqual(one.toSorted((a, b) => a - b));
-    expect(counted.failures / 400).toBeLessThan(3);
+    expect(counted.failures / messages).toBeLessThan(3);
   });
 
   it.each(["released messages", "messages whose leases an operator has ended"])(

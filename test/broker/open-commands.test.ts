@@ -7,12 +7,13 @@ import { browse } from "../../shared/broker/queues/inspect/browse.ts";
 import { isRefusal } from "../../shared/domain/refusal.ts";
 import { answered, attachedSession } from "../support/steps/branches.ts";
 import { declared, messageOf } from "../support/steps/messages.ts";
+import { isFull } from "../support/suite/size.ts";
 import { type TestCall, useTable } from "../support/tables/table.ts";
 
 const table = useTable();
 
-/** `npm run test:long` has the number that the limits promise. */
-const OPEN = process.env.INTERLEAVINGS === "all" ? 10_000 : 1_000;
+/** `npm run test:long` has the number that the limits promise. Each is more than a page of 500. */
+const OPEN = process.env.INTERLEAVINGS === "all" ? 10_000 : isFull ? 1_000 : 510;
 const QUEUES = 3;
 const LONG_MS = 3_600_000;
 

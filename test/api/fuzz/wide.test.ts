@@ -5,6 +5,7 @@ import { routes } from "../../../shared/api/routes.ts";
 import { newXid } from "../../support/names.ts";
 import { useService } from "../../support/service.ts";
 import { expectOk, expectRefused } from "../../support/steps/moves.ts";
+import { sampleOf } from "../../support/suite/size.ts";
 
 const c = useService({ NODE_OPTIONS: "--max-old-space-size=512" }).client;
 
@@ -50,7 +51,9 @@ test.each<[string, () => string]>([
 const wideLists = ["messages", "deliveryIds", "sequences", "accept"].map((name) => `"${name}":${list(150_000, "0")}`);
 const wideEverywhere = `{${wideLists},"arguments":${fields(150_000, "[]")}}`;
 
-test.each(routes.filter(({ method }) => method !== "GET"))("$method $path refuses wide fields", async (route) => {
+const writing = routes.filter(({ method }) => method !== "GET");
+
+test.each(sampleOf(writing, 2))("$method $path refuses wide fields", async (route) => {
   const path = route.path.replace("{xid}", newXid()).replace(/\{\w+\}/, "q");
   expectRefused(await c.call(route.method, path, { rawBody: wideEverywhere }), "invalid-argument");
 });

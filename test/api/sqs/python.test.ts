@@ -12,6 +12,7 @@ import { Cairn } from "../../../client/src/index.ts";
 import { withPostgres } from "../../../client/src/postgres.ts";
 import { page } from "../../../scripts/docs/markdown.ts";
 import { usePostgres } from "../../support/postgres.ts";
+import { isFull } from "../../support/suite/size.ts";
 import { script } from "../../system/cli/cairn.ts";
 import { newQueue, useSqs } from "./support.ts";
 
@@ -105,7 +106,9 @@ sqs.send_message(QueueUrl="${q.name}", MessageBody="a")`;
   expect(await q.bodies()).toEqual(["a"]);
 });
 
-it.each(["directly", "through cairn proxy"])("Celery runs its own task and one of db.transaction, %s", async (way) => {
+const ways = [...(isFull ? ["directly"] : []), "through cairn proxy"];
+
+it.each(ways)("Celery runs its own task and one of db.transaction, %s", async (way) => {
   const patience = { timeout: 120_000 };
   let endpoint = s.url;
   if (way !== "directly") {

@@ -8,6 +8,7 @@ import { type StartCairnOptions, startCairn } from "../../../local/index.ts";
 import { localRoutes } from "../../../local/service.ts";
 import { routes } from "../../../shared/api/routes.ts";
 import { localSqsRoutes, scopeOfAction, sqsFunction, sqsRoutes } from "../../../shared/api/sqs.ts";
+import { isFull } from "../../support/suite/size.ts";
 import { bearer, SECRET, tokenFileWith, tokenOf } from "../../support/token-file.ts";
 import { sqsClient } from "../sqs/support.ts";
 
@@ -69,12 +70,14 @@ test("each route needs a token with one of its scopes, except /health", async ()
   expect(lines.join()).not.toContain(SECRET);
 });
 
-test.each(Object.entries(scopeOfAction))("SQS's %s needs the scope %s, at each route", async (action, needed) => {
+test.each(Object.entries(scopeOfAction))("SQS's %s needs the scope %s", async (action, needed) => {
   const { call, lines } = await guarded();
   const sqs = localRoutes.filter(({ lambda }) => lambda === sqsFunction.lambda);
   expect(sqs).toEqual([...sqsRoutes, ...localSqsRoutes]);
   const allowed = new Set<string>();
-  for (const route of sqs) {
+  // At the root, only the action's scope decides. The other routes know only scopes, so one action of each is enough there.
+  const isFirst = Object.entries(scopeOfAction).find(([, scope]) => scope === needed)?.[0] === action;
+  for (const route of sqs.filter(({ path }) => isFull || isFirst || path === "/")) {
     const path = route.path.replace("{rest+}", "").replace("{queue+}", "orders");
     const pathScope = /^\/sqs\/(\w+)/.exec(path)?.[1];
     // SQS has no such calls.

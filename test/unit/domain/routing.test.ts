@@ -103,11 +103,11 @@ describe("a thousand bindings", () => {
       headers: { region: i % 10, kind: `kind${i % 7}`, number: i },
     }));
     for (const message of messages) route(message);
-    // Takes the fastest of some rounds, because the machine may be busy.
+    // CPU time of the fastest of some rounds, because the machine may be busy.
     const rounds = Array.from({ length: 5 }, () => {
-      const begin = performance.now();
+      const begin = process.cpuUsage();
       for (const message of messages) route(message);
-      return (performance.now() - begin) / messages.length;
+      return process.cpuUsage(begin).user / 1_000 / messages.length;
     });
     expect(Math.min(...rounds)).toBeLessThan(1);
   });

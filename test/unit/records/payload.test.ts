@@ -52,7 +52,8 @@ const bodies = fc.oneof(
 
 /** Different bytes, in this number. */
 function bytesOf(length: number): Uint8Array {
-  return Uint8Array.from({ length }, (_, i) => (i * 31 + length) % 251);
+  const period = Uint8Array.from({ length: 251 }, (_, i) => (i * 31 + length) % 251);
+  return new Uint8Array(Buffer.alloc(length, period));
 }
 
 const messages: fc.Arbitrary<Message> = fc.record({ properties, body: bodies });
