@@ -7,7 +7,7 @@ const { CRASH, INTERLEAVINGS, OPERATION = "", FAULT = "", SCHEDULE, SEED } = pro
 export const isEachFault: boolean = CRASH === "each";
 export const isEachOrder: boolean = INTERLEAVINGS === "all";
 
-/** Whoever names a scenario or a fault wants all of its cases. So the command that a failure prints repeats it. */
+/** A named scenario or fault gets all of its cases. So the command that a failure prints repeats it. */
 export const isSample: boolean = !(isFull || CRASH || isEachOrder || OPERATION || FAULT);
 
 export const only = { scenario: OPERATION, fault: FAULT, schedule: SCHEDULE } as const;
