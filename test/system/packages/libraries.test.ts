@@ -1,11 +1,15 @@
-// tags: slow
+// tags: long
 /** `cairn-client` and `cairn-cdk` in an empty project, from their tarballs. */
-import { readdirSync, symlinkSync } from "node:fs";
+import { globSync, readdirSync, readFileSync } from "node:fs";
 import { delimiter, join } from "node:path";
 import { build } from "esbuild";
-import { beforeAll, expect, it } from "vitest";
+import { beforeAll, describe, expect, it } from "vitest";
 import manifest from "../../../client/package.json" with { type: "json" };
+import { blocks, page } from "../../../scripts/docs/markdown.ts";
+import { routes } from "../../../shared/api/routes.ts";
 import { useService } from "../../support/service.ts";
+import type { Resource } from "../cdk/synthesized.ts";
+import { compile } from "./compile.ts";
 import { copyRepository, jest, linters, Project, repository, useFolder } from "./project.ts";
 
 const folder = useFolder();
@@ -17,11 +21,8 @@ beforeAll(async () => {
   const copy = await copyRepository(join(folder, "cairn"));
   tarballs.client = await copy.pack("--workspace=cairn-client");
   tarballs.cdk = await copy.pack("--workspace=cairn-cdk");
-  // The CDK is large, and installed already.
   await project.install("--legacy-peer-deps", tarballs.client, tarballs.cdk, jest, ...linters);
-  for (const name of ["aws-cdk-lib", "constructs"]) {
-    symlinkSync(join(repository, "node_modules", name), join(project.folder, "node_modules", name));
-  }
+  project.borrow("aws-cdk-lib", "constructs", "cdk-nag");
   project.env.CAIRN_URL = service.baseUrl;
 });
 
@@ -90,7 +91,7 @@ it.each([
   ["node16", "node16", "app.cts"],
   ["nodenext", "nodenext", "app.mts"],
   ["esnext", "bundler", "app.ts"],
-])("their types are found with module %s and moduleResolution %s", async (module, moduleResolution, file) => {
+])("their types are found with module %s and moduleResolution %s", (module, moduleResolution, file) => {
   project.write(
     file,
     `${entries.map((name, i) => `export * as entry${i} from "${name}";`).join("\n")}
@@ -101,13 +102,56 @@ it.each([
     // @ts-expect-error
     const props: CairnProps = { queueMetrics: "all" };`,
   );
-  const compilerOptions = { module, moduleResolution, strict: true, skipLibCheck: true, ignoreDeprecations: "6.0" };
-  project.write("tsconfig.json", JSON.stringify({ compilerOptions, files: [file] }));
 
-  expect(await project.run("node", join(repository, "node_modules/typescript/bin/tsc"), "--noEmit")).toBe("");
+  expect(compile(project, [file], { module, moduleResolution, noEmit: true, ignoreDeprecations: "6.0" })).toBe("");
 });
 
 it.each(["client", "cdk"] as const)("publint and arethetypeswrong find nothing in cairn-%s", async (name) => {
   expect(await project.npx("publint", "--strict", tarballs[name])).toContain("All good!");
   expect(await project.npx("attw", tarballs[name])).toContain("No problems found");
+});
+
+// The project has neither this repository nor esbuild. It is CommonJS, like the one that `cdk init` creates.
+describe("the apps of docs/operations/deploying.md", () => {
+  /** Fails if cdk-nag finds anything. */
+  const checked = [
+    'import { Validations } from "aws-cdk-lib";',
+    'import { AwsSolutionsChecks } from "cdk-nag";',
+    "Validations.of(app).addPlugins(new AwsSolutionsChecks(app));",
+  ];
+
+  beforeAll(() => {
+    const examples = blocks(page("docs/operations/deploying.md")).filter(({ language }) => language === "ts");
+    for (const [i, { lines }] of examples.entries()) project.write(`${i}.ts`, [...lines, ...checked].join("\n"));
+    const files = examples.map((_, i) => `${i}.ts`);
+    const types = { types: ["node"], typeRoots: [join(repository, "node_modules/@types")] };
+    expect(compile(project, files, { module: "nodenext", target: "es2022", ...types })).toBe("");
+  });
+
+  /** The resources of an example by type, after a synthesis without findings. */
+  async function synthesize(example: number): Promise<ReadonlyMap<string, readonly Resource[]>> {
+    const output = join(project.folder, `out-${example}`);
+    await project.run("env", `CDK_OUTDIR=${output}`, "node", `${example}.js`);
+    const { Resources } = JSON.parse(readFileSync(join(output, "Messages.template.json"), "utf8"));
+    return Map.groupBy(Object.values<Resource>(Resources), ({ Type }) => Type);
+  }
+
+  it("an empty CDK app with the default options is synthesized, and cdk-nag finds nothing", async () => {
+    const resources = await synthesize(0);
+
+    expect(resources.get("AWS::DynamoDB::GlobalTable")).toHaveLength(1);
+    expect(resources.get("AWS::ApiGatewayV2::Route")).toHaveLength(routes.length);
+    expect(globSync("out-0/asset.*/api/commit.mjs", { cwd: project.folder })).toHaveLength(1);
+  });
+
+  it("the same app with an existing table, a key, tokens and a domain, too", async () => {
+    const resources = await synthesize(1);
+
+    expect(resources.get("AWS::DynamoDB::GlobalTable")).toBeUndefined();
+    expect(resources.get("AWS::KMS::Key")).toBeUndefined();
+    expect(resources.get("AWS::SQS::Queue")?.[0]?.Properties.KmsMasterKeyId).toMatch(/^arn:aws:kms:/);
+    for (const type of ["AWS::ApiGatewayV2::Authorizer", "AWS::ApiGatewayV2::DomainName"]) {
+      expect(resources.get(type), type).toHaveLength(1);
+    }
+  });
 });

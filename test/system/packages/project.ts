@@ -52,6 +52,13 @@ export class Project {
     await this.run("npm", "install", "--prefer-offline", "--no-audit", "--no-fund", ...packages);
   }
 
+  /** Links packages of this repository, which is faster than installing them. */
+  borrow(...names: readonly string[]): void {
+    for (const name of names) {
+      symlinkSync(join(repository, "node_modules", name), join(this.folder, "node_modules", name));
+    }
+  }
+
   /** Whether `import` and `require` give the same values, even where `require` can't load ES modules. */
   async hasOneCopyOf(name: string): Promise<boolean> {
     const script = `import("${name}").then((imported) => {

@@ -1,4 +1,4 @@
-// tags: slow
+// tags: long
 /** `cairn-server` in empty projects, installed as its users do it. */
 
 import { type ChildProcess, spawn } from "node:child_process";
@@ -11,6 +11,7 @@ import manifest from "../../../package.json" with { type: "json" };
 import { blocks, page } from "../../../scripts/docs/markdown.ts";
 import { ordersAt } from "../../api/push/support.ts";
 import { usePostgres } from "../../support/postgres.ts";
+import { isFull } from "../../support/suite/size.ts";
 import { copyRepository, jest, linters, Project, useFolder } from "./project.ts";
 
 /** For a git URL, npm installs all tools of the repository first. */
@@ -18,7 +19,7 @@ const INSTALL_MS = 900_000;
 
 const folder = useFolder();
 const postgres = usePostgres();
-const { pg, vitest } = manifest.devDependencies;
+const { pg } = manifest.devDependencies;
 const subpaths = [".", ...Object.keys(client.exports).map((path) => `./${join("client", path)}`)];
 let copy: Project;
 let tarball: string;
@@ -88,15 +89,19 @@ const usersTest = `test("delivers after the delay", async () => {
   await service.stop();
 }, 120_000);`;
 
-describe.each([
+const sources = [
   { name: "the tarball, on Node 22", database: "tarball", source: () => tarball, node: node22 },
   { name: "a git URL", database: "git", source: () => `git+file://${copy.folder}`, node: () => process.execPath },
-])("from $name", ({ database, source, node }) => {
+];
+
+// A git URL gives the same files, and takes minutes.
+describe.each(isFull ? sources : sources.slice(0, 1))("from $name", ({ database, source, node }) => {
   let project: Project;
 
   beforeAll(async () => {
     project = new Project(join(folder, database), await node());
-    await project.install(source(), `pg@${pg}`, `vitest@${vitest}`, jest);
+    await project.install(source(), `pg@${pg}`, jest);
+    project.borrow("vitest");
     await postgres.pool.query(`create database ${database}`);
     Object.assign(project.env, postgres.env, { PGDATABASE: database });
   }, INSTALL_MS);
@@ -159,7 +164,7 @@ describe.each([
       ${usersTest}`,
     );
 
-    expect(await project.npx("vitest", "run", "imported")).toMatch(/Tests +1 passed/);
+    expect(await project.run("node", "node_modules/vitest/vitest.mjs", "run", "imported")).toMatch(/Tests +1 passed/);
   });
 
   it("a test with startCairn() passes under Jest", async () => {
