@@ -1,3 +1,4 @@
+// tags: slow
 /** The AWS commands of operating.md and replicas.md can't run here, so they are compared with the synthesized templates. */
 import { execFileSync } from "node:child_process";
 import { readFileSync } from "node:fs";

@@ -1,5 +1,5 @@
 import { mkdirSync, readFileSync } from "node:fs";
-import { App } from "aws-cdk-lib";
+import { App, type AppProps } from "aws-cdk-lib";
 import { Template } from "aws-cdk-lib/assertions";
 import type { CairnProps } from "../../../cdk/cairn.ts";
 import { functionsFolder } from "../../../cdk/constructs/handler-function.ts";
@@ -20,14 +20,18 @@ export interface TestApp {
   readonly replicaStacks: readonly ReplicaStack[];
 }
 
-/**
- * An app with the context of `cdk.json`. The functions may be empty: their code does not change the template. The CDK's own validation
- * takes most of the time; `package.test.ts` has it.
- */
+/** The context of `cdk.json`. The CDK's own validation would take most of the time: `packages/libraries.test.ts` has it. */
+export const onlyTemplates: AppProps = {
+  context: JSON.parse(readFileSync(new URL("../../../cdk.json", import.meta.url), "utf8")).context,
+  builtinCloudFormationValidation: false,
+  stackTraces: false,
+  treeMetadata: false,
+};
+
+/** The functions may be empty: their code does not change the template. */
 export function emptyApp(): App {
   mkdirSync(functionsFolder, { recursive: true });
-  const { context } = JSON.parse(readFileSync(new URL("../../../cdk.json", import.meta.url), "utf8"));
-  return new App({ context, builtinCloudFormationValidation: false });
+  return new App({ ...onlyTemplates, postCliContext: { "aws:cdk:bundling-stacks": [] } });
 }
 
 export function testApp(props: CairnProps = {}): TestApp {
@@ -39,9 +43,12 @@ export function testApp(props: CairnProps = {}): TestApp {
   return { app, stack, replicaStacks };
 }
 
-/** The synthesized template. */
+let plain: Template | undefined;
+
+/** The template without options. Tests share it, so they must not change it. */
 export function synthesized(): Template {
-  return Template.fromStack(testApp().stack);
+  plain ??= Template.fromStack(testApp().stack);
+  return plain;
 }
 
 /** Every resource of `type`, as `[logical id, resource]`. */

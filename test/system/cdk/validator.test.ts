@@ -11,6 +11,7 @@ import { expect, test } from "vitest";
 import { Cairn, type CairnProps, CairnRecovery, CairnSubscription } from "../../../cdk/index.ts";
 import { parseReplicas } from "../../../cdk/replicas.ts";
 import { ShopStack } from "../../../examples/serverless/stack.ts";
+import { isFull } from "../../support/suite/size.ts";
 import { addTargets, inlineFunction, webhooks } from "../rehearsal/targets.ts";
 import { emptyApp, testApp } from "./synthesized.ts";
 
@@ -85,6 +86,8 @@ function withApplication(add: (app: App, cairn: Cairn) => unknown): App {
 }
 
 const names = Object.keys(options);
+const apart = ["replicas", "metrics"];
+const together = names.filter((name) => !apart.includes(name));
 const existingTable = {
   tableName: "restored",
   tableStreamArn: arn("dynamodb", "table/restored/stream/2025-01-01T00:00:00.000"),
@@ -92,11 +95,9 @@ const existingTable = {
 
 test.each<[string, () => App]>([
   ["the default stack", () => testApp().app],
-  ...names.map((name): [string, () => App] => [`the option ${name}`, () => withOptions(name)]),
-  [
-    "all options that go with a key and an alarm",
-    () => withOptions(...names.filter((name) => !["replicas", "metrics"].includes(name))),
-  ],
+  ...(isFull ? names : apart).map((name): [string, () => App] => [`the option ${name}`, () => withOptions(name)]),
+  ["all options that go with a key and an alarm", () => withOptions(...together)],
+  ["the same with a table of its own", () => withOptions(...together.filter((name) => name !== "existingTable"))],
   ["the stacks of replicas", () => testApp({ replicas }).app],
   ["replicas of an existing table", () => testApp({ replicas, existingTable }).app],
   ["the serverless example", () => withApplication((app, cairn) => new ShopStack(app, "Shop", cairn))],
