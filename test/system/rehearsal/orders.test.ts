@@ -5,16 +5,17 @@ import { expect, test } from "vitest";
 import { Cairn } from "../../../cdk/index.ts";
 import type { QueueWithStats } from "../../../client/src/api.ts";
 import { ShopStack } from "../../../examples/serverless/stack.ts";
+import { isFull } from "../../support/suite/size.ts";
 import { rehearse } from "./rehearsal.ts";
 import { countFinished, placeOrder } from "./shop.ts";
 import { useSynthesis } from "./synthesize.ts";
 
-const ORDERS = 400;
+const ORDERS = isFull ? 400 : 60;
 const queues = ["payments", "receipts"];
 const synthesize = useSynthesis();
 
 test(
-  "the serverless example finishes 400 orders with the ten executions of a new account, and drops none",
+  `the serverless example finishes ${ORDERS} orders with the ten executions of a new account, and drops none`,
   { timeout: 1_200_000 },
   () =>
     rehearse(

@@ -1,9 +1,10 @@
-// tags: slow
+// tags: long
 import { type App, CfnOutput, Stack } from "aws-cdk-lib";
 import { Role, ServicePrincipal } from "aws-cdk-lib/aws-iam";
 import { beforeAll, expect, test, vi } from "vitest";
 import { Cairn } from "../../../cdk/index.ts";
 import { ShopStack } from "../../../examples/serverless/stack.ts";
+import { isFull, sampleOf } from "../../support/suite/size.ts";
 import type { Assembly, Resource } from "./aws/assembly.ts";
 import { ROUTE } from "./aws/gateway.ts";
 import { FUNCTION } from "./aws/lambda.ts";
@@ -82,7 +83,18 @@ async function failCommand(rehearsal: Rehearsal, assembly: Assembly) {
   );
 }
 
-test.each(["default", "sqs"] as const)(
+// The stack with `sqs` has all that the default one has.
+const variants: readonly (keyof typeof assemblies)[] = isFull ? ["default", "sqs"] : ["sqs"];
+
+test("the option sqs changes no function of Cairn, and no policy of one", () => {
+  const [plain, withSqs] = [assemblies.default, assemblies.sqs].map(({ templates }) => templates.Messages?.Resources);
+  const types = [FUNCTION, ROUTE, RULE, EVENT_SOURCE, "AWS::IAM::Role", "AWS::IAM::Policy", "AWS::Lambda::Permission"];
+  for (const [id, resource] of Object.entries(plain ?? {})) {
+    if (types.includes(resource.Type)) expect(withSqs?.[id], id).toEqual(resource);
+  }
+});
+
+test.each(variants)(
   "each route, schedule and consumer runs with its role's rights, and cairn verify passes: %s",
   (variant) =>
     rehearse(async (rehearsal) => {
@@ -117,7 +129,8 @@ const withoutPermission = (principal: string) => (assembly: Assembly) =>
     if (JSON.stringify(Properties.Principal).includes(principal)) Properties.Action = "lambda:GetFunction";
   });
 
-test.each<[string, (assembly: Assembly) => Assembly, RegExp]>([
+/** These test the rehearsal itself: it must notice what is missing. */
+const omissions: readonly [string, (assembly: Assembly) => Assembly, RegExp][] = [
   ["the grant of Query", withoutGrant("dynamodb:Query"), /perform: dynamodb:Query on .*table\/Messages/],
   [
     "the grant of a check in a transaction",
@@ -164,6 +177,8 @@ test.each<[string, (assembly: Assembly) => Assembly, RegExp]>([
     /perform: lambda:InvokeFunction on .*function:Messages-(?!.*Dispatch)/,
   ],
   ["CAIRN_URL", withoutVariable("CAIRN_URL"), /127\.0\.0\.1:8080.*no such host/],
-])("the rehearsal fails without %s", async (_, spoil, reason) => {
+];
+
+test.each(sampleOf(omissions, 3))("the rehearsal fails without %s", async (_, spoil, reason) => {
   await expect(rehearse((rehearsal) => runEverything(rehearsal, spoil(assemblies.default)))).rejects.toThrow(reason);
 });

@@ -1,4 +1,4 @@
-import { mkdtempSync, readFileSync, rmSync } from "node:fs";
+import { mkdtempSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { App } from "aws-cdk-lib";
@@ -6,6 +6,7 @@ import { Code } from "aws-cdk-lib/aws-lambda";
 import { afterAll, beforeAll, vi } from "vitest";
 import { bundleFunctions } from "../../../cdk/bundle.ts";
 import { functionsFolder } from "../../../cdk/constructs/handler-function.ts";
+import { onlyTemplates } from "../cdk/synthesized.ts";
 import { type Assembly, readAssembly } from "./aws/assembly.ts";
 
 export type Synthesize = (addStacks: (app: App) => unknown) => Assembly;
@@ -16,7 +17,6 @@ export function useSynthesis(): Synthesize {
   const bundles = join(folder, "functions");
   beforeAll(() => bundleFunctions(bundles));
   afterAll(() => rmSync(folder, { recursive: true }));
-  const { context } = JSON.parse(readFileSync(new URL("../../../cdk.json", import.meta.url), "utf8"));
   const { fromAsset } = Code;
 
   return (addStacks) => {
@@ -25,11 +25,8 @@ export function useSynthesis(): Synthesize {
       .spyOn(Code, "fromAsset")
       .mockImplementation((path, options) => fromAsset(path === functionsFolder ? bundles : path, options));
     try {
-      const app = new App({
-        context,
-        outdir: mkdtempSync(join(folder, "out-")),
-        builtinCloudFormationValidation: false,
-      });
+      // In the same folder, the CDK bundles and copies each asset only once.
+      const app = new App({ ...onlyTemplates, outdir: join(folder, "out") });
       addStacks(app);
       return readAssembly(app.synth().directory);
     } finally {

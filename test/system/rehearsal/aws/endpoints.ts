@@ -1,4 +1,5 @@
 /** The endpoints of AWS that the functions call. Each asks IAM first. */
+import { type IncomingMessage, request as post } from "node:http";
 import type { Reply } from "../../../../local/http/reply.ts";
 import type { Services } from "./account.ts";
 import { FUNCTION } from "./lambda.ts";
@@ -106,12 +107,17 @@ async function invoke({ lambda }: Services, arn: string, { headers, body }: Requ
 
 async function forward(endpoint: string, { headers, body }: Request): Promise<Reply> {
   const passed = Object.entries(headers).filter(([name]) => /^(x-amz|authorization|content-type)/.test(name));
-  const response = await fetch(endpoint, { method: "POST", headers: passed as [string, string][], body });
-  const returned = [...response.headers].filter(([name]) => /^(x-amz|content-type)/.test(name));
+  // `fetch` would need several times the CPU time.
+  const response = await new Promise<IncomingMessage>((resolve, reject) => {
+    post(endpoint, { method: "POST", headers: Object.fromEntries(passed) }, resolve)
+      .on("error", reject)
+      .end(body);
+  });
+  const returned = Object.entries(response.headers).filter(([name]) => /^(x-amz|content-type)/.test(name));
   return {
-    status: response.status,
-    headers: Object.fromEntries(returned),
-    body: Buffer.from(await response.arrayBuffer()),
+    status: response.statusCode ?? 502,
+    headers: Object.fromEntries(returned.map(([name, value]) => [name, String(value)])),
+    body: Buffer.concat(await response.toArray()),
   };
 }
 
