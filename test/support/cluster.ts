@@ -27,7 +27,7 @@ export interface Replica {
 
 export interface ClusterUnderTest {
   readonly service: InProcessService;
-  /** A new primary with its replicas, fed without end; processes that start now are on it. */
+  /** A new primary with its replicas, which ends the feeds of the previous one. Processes that start now are on it. */
   cluster(replicas: number): Promise<Started>;
 }
 
@@ -49,15 +49,19 @@ export const useCluster = (): ClusterUnderTest => {
   const service = useInProcessService("dynamodb");
   const all: FedReplica[] = [];
   const streams: SharedStream[] = [];
+  const stopFeeds = async () => {
+    await Promise.all(all.splice(0).map((replica) => replica.stop()));
+    for (const stream of streams.splice(0)) stream.destroy();
+  };
   afterAll(async () => {
     delete process.env.CAIRN_REPLICATED;
-    await Promise.all(all.map((replica) => replica.stop()));
-    for (const stream of streams) stream.destroy();
+    await stopFeeds();
   });
   const open: OpenStore = ({ table }) => new DynamoStore(service.table, table);
   return {
     service,
     async cluster(count) {
+      await stopFeeds();
       const replicas: FedReplica[] = [];
       const tables = [];
       for (let i = 0; i < count; i++) tables.push(await service.newTable());
@@ -93,7 +97,7 @@ export const useCluster = (): ClusterUnderTest => {
   };
 };
 
-const POLL_MS = 10;
+const POLL_MS = 25;
 
 /** One stream read for several: each gets what came since it last looked. */
 class SharedStream {

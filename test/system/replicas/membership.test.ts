@@ -1,20 +1,20 @@
 // tags: slow
 /** Replicas that are evicted, join again, or are promoted without the primary's knowledge. */
-import { setTimeout as sleep } from "node:timers/promises";
 import { expect, it, vi } from "vitest";
 import { join, rejoinAll } from "../../../shared/broker/cluster/membership.ts";
 import { pagesOf } from "../../../shared/broker/core/paging.ts";
 import { identify } from "../../../shared/domain/store-status.ts";
-import { shards } from "../../../shared/records/keys.ts";
+import { shards, storeKey } from "../../../shared/records/keys.ts";
 import { fenceShard } from "../../../shared/records/replication/counter.ts";
 import { putHeartbeat } from "../../../shared/records/replication/metadata.ts";
-import { setJoining } from "../../../shared/records/store.ts";
+import { readStore, setConfiguration, setJoining } from "../../../shared/records/store.ts";
 import type { Item } from "../../../shared/records/write.ts";
 import type { DynamoStore } from "../../../shared/store/dynamodb.ts";
 import { type Replica, type Started, useCluster } from "../../support/cluster.ts";
 import type { Client } from "../../support/http/client.ts";
 import type { InProcess } from "../../support/in-process.ts";
 import { newXid, unique } from "../../support/names.ts";
+import { eventually } from "../../support/poll.ts";
 import {
   bodiesOf,
   consume,
@@ -36,21 +36,25 @@ interface Scene extends Started {
   readonly other: Replica;
 }
 
-/** A primary with two in-sync replicas. One that does not respond is evicted after a second. */
+/** A primary with two in-sync replicas. */
 const scene = async (name: string): Promise<Scene> => {
   const started = await cluster(2);
   const [one, other] = started.replicas as readonly [Replica, Replica];
   for (const replica of started.replicas) {
     replica.start();
-    await started.join(replica, 10);
+    await started.join(replica, 60);
   }
   const process = await service.process(name);
   return { ...started, client: process.client, process, one, other };
 };
 
-/** The shortest timeout, for replicas that stay unreachable. */
-const impatient = async ({ join, one }: Scene): Promise<void> => {
-  await join(one, 1);
+/** The shortest timeout, for replicas that stay unreachable. On a busy machine, a join with it would time out itself. */
+const impatient = async ({ primary, process }: Scene): Promise<void> => {
+  const { configuration } = readStore(await primary.read(storeKey));
+  if (configuration === null) throw new Error("there is no cluster");
+  await primary.commit([setConfiguration(configuration, { ...configuration, replicaTimeoutSeconds: 1 })]);
+  // Its cache has the old timeout.
+  await process.restart();
 };
 
 const choice = async ({ status }: Started, ...stores: readonly DynamoStore[]) => {
@@ -67,19 +71,16 @@ const recordsOf = async (store: DynamoStore): Promise<readonly string[]> => {
 const isOfPrimary = ({ pk }: Item): boolean => !/^(STORE$|REPLICA#|STONE#|STONES#|JOURNAL#|PULSE)/.test(String(pk));
 
 /** Waits until the replica has all of the primary's records. */
-const untilSame = async (primary: DynamoStore, { store }: Replica): Promise<void> => {
-  for (let i = 0; i < 40; i++) {
-    if (JSON.stringify(await recordsOf(store)) === JSON.stringify(await recordsOf(primary))) return;
-    await sleep(100);
-  }
-  expect(await recordsOf(store)).toEqual(await recordsOf(primary));
-};
+const untilSame = (primary: DynamoStore, { store }: Replica): Promise<void> =>
+  eventually(async () => expect(await recordsOf(store)).toEqual(await recordsOf(primary)), { everyMs: 100 });
 
 it("an evicted replica loses against the others, then joins again without records that were deleted in between", async () => {
   const it = await scene("given up");
   const { client, primary, one, other, status } = it;
   const [kept, deleted] = [await newQueue(client, ["one", "two"]), await newQueue(client, ["gone"])];
-  await impatient(it);
+  // The other replica must answer within this time.
+  await it.join(one, 5);
+  await it.process.restart();
   const before = await status(primary);
 
   await one.stop();
@@ -193,16 +194,17 @@ it("a replica that joins under load has the primary's change counter from then o
   const queue = await newQueue(process.client, ["one"]);
   one.start();
   let isOver = false;
-  const callers = Array.from({ length: 3 }, async () => {
-    for (let count = 0; ; count++) {
-      if (isOver) return count;
+  const counts = [0, 0, 0];
+  const callers = counts.map(async (_, i) => {
+    for (let count = 1; !isOver; count++) {
       await enqueueBodies(process.client, queue, ["more"]);
+      counts[i] = count;
     }
   });
-  await sleep(300);
-  await join(one);
+  await expect.poll(() => Math.min(...counts)).toBeGreaterThan(1);
+  await join(one, 60);
   isOver = true;
-  expect((await Promise.all(callers)).every((count) => count > 1)).toBe(true);
+  await Promise.all(callers);
   await untilSame(primary, one);
   expect((await status(one.store)).changeCounter).toBe((await status(primary)).changeCounter);
 });

@@ -10,13 +10,15 @@ const PAGE = 40;
 
 export class MemoryStore implements ScannableStore {
   readonly #items: Map<string, Item>;
+  #sorted: readonly Item[] | undefined;
 
   constructor(items: readonly Item[] = []) {
     this.#items = new Map(items.map((item) => [keyText(keyOf(item)), item]));
   }
 
   get items(): readonly Item[] {
-    return [...this.#items].toSorted(([a], [b]) => (a < b ? -1 : 1)).map(([, item]) => item);
+    this.#sorted ??= [...this.#items.keys()].sort().map((name) => this.#items.get(name) as Item);
+    return this.#sorted;
   }
 
   async read(key: Key): Promise<Item | undefined> {
@@ -29,9 +31,9 @@ export class MemoryStore implements ScannableStore {
 
   async query({ pk, from, after, to, beginsWith, limit }: Query): Promise<Page> {
     const found = this.items.filter((item) => {
+      if (item.pk !== pk) return false;
       const sk = String(item.sk);
       return (
-        item.pk === pk &&
         (from === undefined || sk >= from) &&
         (after === undefined || sk > after) &&
         (to === undefined || sk <= to) &&
@@ -70,6 +72,7 @@ export class MemoryStore implements ScannableStore {
 
   #make(write: Write): void {
     const name = keyText(write.key);
+    this.#sorted = undefined;
     if (write.kind === "put") this.#items.set(name, defined({ ...write.item, ...write.key }));
     else if (write.kind === "delete") this.#items.delete(name);
     else if (write.kind === "update") {

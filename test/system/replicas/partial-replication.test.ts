@@ -1,7 +1,7 @@
 // tags: slow
 /** After a promotion, a transaction is complete if the replica had any part of it. Otherwise it never happened. */
 import { setTimeout as sleep } from "node:timers/promises";
-import { beforeAll, expect, it } from "vitest";
+import { beforeEach, expect, it } from "vitest";
 import { applyImages } from "../../../shared/broker/cluster/apply-changes.ts";
 import { promote } from "../../../shared/broker/cluster/promote.ts";
 import { pagesOf } from "../../../shared/broker/core/paging.ts";
@@ -34,12 +34,13 @@ let replica: Replica;
 let process: InProcess;
 let fed: Item[] = [];
 
-beforeAll(async () => {
+// Each promotion reads the whole table, so no test keeps the records of another.
+beforeEach(async () => {
   started = await cluster(1);
   replica = started.replicas[0] as Replica;
-  process = await service.process("half");
+  process = await service.process(started.table);
   replica.start();
-  await started.join(replica);
+  await started.join(replica, 60);
   await replica.stop();
 });
 

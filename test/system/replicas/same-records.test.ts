@@ -13,11 +13,12 @@ import { declareAndDelete, heavy, keep, PatientRecorder } from "../../simulation
 import { send, senders } from "../../simulation/history/senders.ts";
 import { useCluster } from "../../support/cluster.ts";
 import { eventually } from "../../support/poll.ts";
+import { isFull } from "../../support/suite/size.ts";
 import { textOf } from "./half.ts";
 import { WildFeed } from "./unordered-feed.ts";
 
 const seed = Number(process.env.SEED ?? 1);
-const LOAD_MS = 6_000;
+const LOAD_MS = isFull ? 6_000 : 3_000;
 
 const { service, cluster } = useCluster();
 
@@ -61,6 +62,8 @@ it("after a load, a replica has the primary's records and has counted its change
     until(() => served.runSchedule()),
   ]);
   await new Promise((resolve) => setTimeout(resolve, LOAD_MS));
+  // A busy machine needs longer.
+  await expect.poll(async () => (await status(primary)).changeCounter, { interval: 500 }).toBeGreaterThan(20n);
   isOver = true;
   await work;
   await eventually(async () => expect(await recordsOf(replica.store)).toEqual(await recordsOf(primary)), {
@@ -70,7 +73,6 @@ it("after a load, a replica has the primary's records and has counted its change
   await feed.cut();
   const [its, own] = [await status(replica.store), await status(primary)];
   expect(its.configId).toBe(own.configId);
-  expect(own.changeCounter).toBeGreaterThan(20n);
   // The primary also counts attempts that lost a race. They were never changes.
   expect(its.changeCounter).toBeLessThanOrEqual(own.changeCounter);
   process.stdout.write(`changes: ${own.changeCounter} at the primary, ${its.changeCounter} at the replica\n`);

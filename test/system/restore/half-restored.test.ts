@@ -25,6 +25,7 @@ import {
   started,
 } from "../../support/steps/branches.ts";
 import { bodiesOn, counts, declared, messageOf, put, take } from "../../support/steps/messages.ts";
+import { sampleOf } from "../../support/suite/size.ts";
 import { fromStored, type OldTable, type StoredItem } from "../../support/tables/old-table.ts";
 import { MemoryStore } from "../replicas/memory-store.ts";
 import { callOn, type HalfRestored, halvesOf } from "./half.ts";
@@ -139,7 +140,9 @@ describe("A table restored from a backup taken during", () => {
       await doWork(world, work);
       if (/unprepared|one-phase/.test(name)) await ended(call, session, xid);
       else await prepared(call, session, xid);
-      const halves = await halvesOf(store, () => how.verb(call, xid));
+      const all = await halvesOf(store, () => how.verb(call, xid));
+      // The first two are the tables before and after.
+      const halves = work.adds.length > 2 ? [...all.slice(0, 2), ...sampleOf(all.slice(2), 5)] : all;
       let reported = 0;
       for (const [i, half] of halves.entries()) {
         const after = callOn(half.store);
@@ -158,7 +161,6 @@ describe("A table restored from a backup taken during", () => {
       }
       expect(reported).toBeLessThan(halves.length * (work.adds.length > 2 ? 1 : 0.6));
     },
-    120_000,
   );
 
   it("an accept in a branch has exactly the held messages that the branch lists", async () => {
