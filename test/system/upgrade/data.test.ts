@@ -23,8 +23,10 @@ import {
   expectXa,
   take,
 } from "../../support/steps/moves.ts";
+import { isFull } from "../../support/suite/size.ts";
 import { type OldTable, serveOldTable } from "../../support/tables/old-table.ts";
 import { fixture, type Release, releases } from "./releases.ts";
+import { serveCopy } from "./serve-copy.ts";
 
 /** What the old version answered just before it stopped. */
 interface Facts extends Pick<OldTable, "writtenAt" | "storeId" | "changeCounter" | "deliveries"> {
@@ -41,7 +43,12 @@ const HOUR_MS = 3_600_000;
 
 const bodies = (messages: readonly { readonly body: string }[]): string[] => messages.map(({ body }) => body);
 
-describe.each(releases)("a SQLite file that commit %s wrote", (release) => opensWhole(() => openFile(release)));
+describe.each(releases)("a SQLite file that commit %s wrote", (release) =>
+  opensWhole(
+    () => (isFull ? openFile(release) : openFileInProcess(release)),
+    () => openFile(release),
+  ),
+);
 
 describe.each(releases)("a table that commit %s wrote", (release) => {
   const service = useInProcessService("dynamodb");
@@ -70,7 +77,7 @@ describe.each(releases)("the client's tables that commit %s wrote", (release) =>
       grant usage on schema public to ${user};
       grant select, insert, update, delete on cairn_transactions, cairn_databases, orders to ${user};
     `);
-    const { c, url } = await openFile(release);
+    const { c, url } = await openFileInProcess(release);
     const pool = new pg.Pool({ ...postgres.pool.options, user });
     onTestFinished(() => pool.end());
     const prepared = async (): Promise<string[]> => (await c.recover()).map(({ xid }) => xid).toSorted();
@@ -101,9 +108,10 @@ describe.each(releases)("the client's tables that commit %s wrote", (release) =>
   });
 });
 
-function opensWhole(open: () => Promise<Opened>): void {
+/** `start` also does what a service does at its start. */
+function opensWhole(open: () => Promise<Opened>, start = open): void {
   it("keeps its identity, settings, counters, messages and bindings", async () => {
-    const { c, old } = await open();
+    const { c, old } = await start();
     const { storeId, changeCounter } = expectOk(await c.storeStatus());
     expect(storeId).toBe(old.storeId);
     expect(Number(changeCounter)).toBeGreaterThanOrEqual(Number(old.changeCounter));
@@ -189,8 +197,14 @@ function opensWhole(open: () => Promise<Opened>): void {
   });
 }
 
+async function openFileInProcess(release: Release): Promise<Opened & { readonly url: string }> {
+  const { wait, ...served } = await serveCopy(release);
+  wait(60);
+  return { ...served, waitHours: async (hours) => wait(hours * 3_600) };
+}
+
 /** Starts the service on a copy of the file, a minute after it was written. */
-async function openFile(release: Release): Promise<Opened & { readonly url: string }> {
+async function openFile(release: Release): Promise<Opened> {
   const old: Facts = JSON.parse(String(fixture(release, "sqlite.json")));
   const dataDir = mkdtempSync(join(tmpdir(), "cairn-upgrade-"));
   writeFileSync(join(dataDir, "cairn.sqlite"), gunzipSync(fixture(release, "cairn.sqlite.gz")));
@@ -212,7 +226,6 @@ async function openFile(release: Release): Promise<Opened & { readonly url: stri
   });
   return {
     c: client(() => service.baseUrl),
-    url: service.baseUrl,
     old,
     async waitHours(hours) {
       await service.stop();

@@ -21,6 +21,7 @@ import {
   stateOf,
   take,
 } from "../../support/steps/moves.ts";
+import { isFull } from "../../support/suite/size.ts";
 import { type OldTable, type StoredItem, serveOldTable } from "../../support/tables/old-table.ts";
 
 const service = useInProcessService("dynamodb");
@@ -109,12 +110,19 @@ describe("A table that commit c5d413a wrote: queues", () => {
     expectRefused(await c.getQueue("deleted"), "not-found");
   });
 
-  it.each(Object.keys(contractDefaults))("that were declared before %s existed have its default", async (setting) => {
-    const isDefault = (value: unknown) => value === contractDefaults[setting as keyof typeof contractDefaults];
+  const names = Object.keys(contractDefaults);
+  const lacking: readonly [string, string[]][] = [
+    ["any setting", names],
+    ...(isFull ? names : []).map((name): [string, string[]] => [name, [name]]),
+  ];
+
+  it.each(lacking)("that were declared before %s existed have its default", async (_, lacked) => {
+    const isLeftOut = ([name, value]: [string, unknown]) =>
+      lacked.includes(name) && value === contractDefaults[name as keyof typeof contractDefaults];
     const without = (item: StoredItem): StoredItem => {
       const { settings: all } = item;
-      if (all === null || typeof all !== "object" || !(setting in all)) return item;
-      const kept = Object.entries(all).filter(([name, value]) => name !== setting || !isDefault(value));
+      if (all === null || typeof all !== "object") return item;
+      const kept = Object.entries(all).filter((setting) => !isLeftOut(setting));
       return { ...item, settings: Object.fromEntries(kept) };
     };
     const { client: c } = await serve(old.items.map(without));

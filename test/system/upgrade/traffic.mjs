@@ -31,16 +31,16 @@ const consumers = [
   ),
 ];
 
-const backlog = `select greatest(
-  (select count(*) from orders where state = 'new'),
-  (select count(*) from sales) - (select count(*) from invoices)
-)::int as most`;
+// Without these limits, a slow machine would get more work, because the test runs longer there.
+const maySell = `select from quotas where client = $1
+  and (select count(*) from sales where client = $1) < quotas.sales
+  and (select count(*) from orders where state = 'new') < 15
+  and (select count(*) from sales) - (select count(*) from invoices) < 15`;
 
 let isSelling = true;
 const sell = async (db) => {
   for (; isSelling; await sleep(150)) {
-    // On a slow machine, the backlog would grow for as long as the test runs.
-    if ((await pool.query(backlog)).rows[0].most > 40) continue;
+    if ((await pool.query(maySell, [process.env.CLIENT])).rowCount === 0) continue;
     await db.transaction(async (tx) => {
       const [{ id }] = (await tx.query("insert into sales (client) values ($1) returning id", [process.env.CLIENT]))
         .rows;

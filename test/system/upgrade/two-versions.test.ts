@@ -1,4 +1,4 @@
-// tags: slow
+// tags: long
 /** An upgrade needs no stop, and going back works. A change that fails here needs the store's level: `docs/internals/data-model.md`. */
 import { spawn } from "node:child_process";
 import { once } from "node:events";
@@ -28,12 +28,15 @@ import {
   take,
 } from "../../support/steps/moves.ts";
 import { cancelling, scheduling, timersOn } from "../../support/steps/timers.ts";
+import { isFull } from "../../support/suite/size.ts";
 import { today, useRelease } from "./release-code.ts";
 import { lastRelease } from "./releases.ts";
 
 const old = useRelease(lastRelease);
 const postgres = usePostgres();
 const patiently = { timeout: 120_000, interval: 250 };
+/** Of each client, in each step of the deployment. */
+const SALES = isFull ? 30 : 8;
 
 it("programs run through old, mixed, old and new services without a 500, and rows and messages agree", {
   timeout: 600_000,
@@ -56,11 +59,14 @@ it("programs run through old, mixed, old and new services without a 500, and row
   const traffic = readFileSync(join(import.meta.dirname, "traffic.mjs"), "utf8");
   /** Until each of these clients has sold more, and each kind of consumer has worked. */
   const goOn = async (...clients: string[]) => {
-    const sold = clients.map((root) => `sales where client = '${root === old ? "old" : "new"}'`);
+    const sold = clients.map((root) => `sales where client = '${nameOf(root)}'`);
     const counts = () => Promise.all([...sold, "shipments", "invoices", "orders where state = 'paid'"].map(count));
     const [before, pushed] = [await counts(), hooks.size];
+    // More than this step needs, so that the next one begins during their work.
+    const raise = "update quotas set sales = $2 where client = $1";
+    for (const [i, root] of clients.entries()) await postgres.pool.query(raise, [nameOf(root), before[i] + 2 * SALES]);
     const least = async () => Math.min(hooks.size - pushed, ...(await counts()).map((now, i) => now - before[i]));
-    await expect.poll(least, patiently).toBeGreaterThanOrEqual(30);
+    await expect.poll(least, patiently).toBeGreaterThanOrEqual(SALES);
   };
 
   const oldService = await serve(old);
@@ -68,6 +74,8 @@ it("programs run through old, mixed, old and new services without a 500, and row
   await run(old, readmeOf(old).setup).ended;
   await postgres.pool.query(`
     create table sales (id serial, client text);
+    create table quotas (client text, sales int);
+    insert into quotas values ('old', 0), ('new', 0);
     create table shipments (id int);
     create table invoices (id int)`);
   expectOk(await c.declareExchange("sales", { type: "fanout" }), 201);
@@ -132,10 +140,13 @@ it("programs run through old, mixed, old and new services without a 500, and row
 });
 
 describe.each(["table", "SQLite file"])("on one %s", (kind) => {
-  it.each([
+  const ways = [
     ["the last release finishes what today's code has begun", today, old],
     ["today's code finishes what the last release has begun", old, today],
-  ])("%s", async (_, first, second) => {
+  ] as const;
+
+  // The tests of the releases' data go the second way, too.
+  it.each(isFull ? ways : ways.slice(0, 1))("%s", async (_, first, second) => {
     const dataDir = mkdtempSync(join(tmpdir(), "cairn-versions-"));
     onTestFinished(() => rmSync(dataDir, { recursive: true }));
     const noEndpoints = { DYNAMODB_ENDPOINT: undefined, SQS_ENDPOINT: undefined, CAIRN_TABLE: undefined };
@@ -243,6 +254,7 @@ async function beginLevel2Work(c: Client): Promise<() => Promise<void>> {
   };
 }
 
+const nameOf = (root: string) => (root === old ? "old" : "new");
 const idOf = ({ id }: { id: number }) => id;
 const rising = (a: number, b: number) => a - b;
 
@@ -263,7 +275,7 @@ function readmeOf(root: string) {
 function startProgram(root: string, code: string, CAIRN_URL: string) {
   const child = spawn(process.execPath, ["--conditions=cairn-source", "--input-type=module", "--eval", code], {
     cwd: root,
-    env: { ...process.env, ...postgres.env, CAIRN_URL, CLIENT: root === old ? "old" : "new" },
+    env: { ...process.env, ...postgres.env, CAIRN_URL, CLIENT: nameOf(root) },
   });
   onTestFinished(() => void child.kill("SIGKILL"));
   let [output, errors] = ["", ""];
