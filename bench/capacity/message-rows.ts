@@ -64,15 +64,13 @@ const behindLeasedBatches: Row = {
   },
 };
 
-const DELAYED = 20_000;
-
 /** Each message has a group, and so a record of its own. */
-const behindDelayed: Row = {
-  name: "wait 10 s behind 20,000 delayed messages",
+export const behindDelayed = (delayed: number): Row => ({
+  name: `wait 10 s behind ${delayed.toLocaleString("en")} delayed messages`,
   measure: async ({ baseUrl }) => {
     const c = client(baseUrl);
     const queue = await c.newQueue();
-    for (let sent = 0; sent < DELAYED; sent += 80) {
+    for (let sent = 0; sent < delayed; sent += 80) {
       await c.enqueue(queue, bodies(80, 20), (i) => ({ delaySeconds: DAY_SECONDS, group: `user-${sent + i}` }));
     }
     const sending = c.spent();
@@ -80,11 +78,13 @@ const behindDelayed: Row = {
     return [
       { of: "RRU", measured: rru, ceiling: 30 },
       { of: "WRU", measured: wru, ceiling: 0 },
-      { of: "WRU to send a message", measured: sending.wru / DELAYED },
-      { of: "RRU to send a message", measured: sending.rru / DELAYED },
+      { of: "WRU to send a message", measured: sending.wru / delayed },
+      { of: "RRU to send a message", measured: sending.rru / delayed },
     ];
   },
-};
+});
+
+export const behindManyDelayed: Row = behindDelayed(20_000);
 
 export const messageRows: readonly Row[] = [
   passing("enqueue + acquire + accept, one small message a call", { count: 1, bytes: 300 }, {}, { wru: 6, rru: 2.5 }),
@@ -97,5 +97,5 @@ export const messageRows: readonly Row[] = [
     rru: 0.3,
   }),
   behindLeasedBatches,
-  behindDelayed,
+  behindManyDelayed,
 ];

@@ -3,7 +3,9 @@ import { afterAll, beforeAll, describe, expect, test } from "vitest";
 import { capacityRows, isMet } from "../../../bench/capacity/capacity-rows.ts";
 import { type CapacityService, startCapacityService } from "../../../bench/capacity/capacity-service.ts";
 import { withMeasuredCosts } from "../../../bench/capacity/cost-table.ts";
+import { behindDelayed, behindManyDelayed } from "../../../bench/capacity/message-rows.ts";
 import { page } from "../../../scripts/docs/markdown.ts";
+import { isFull } from "../../support/suite/size.ts";
 
 let service: CapacityService | undefined;
 
@@ -15,8 +17,11 @@ afterAll(async () => {
   await service?.stop();
 });
 
+// Sending 20,000 takes as long as all other rows. Reading 2,400 even once would exceed the ceiling.
+const rows = capacityRows.map((row) => (row === behindManyDelayed && !isFull ? behindDelayed(2_400) : row));
+
 describe("cost ceilings", () => {
-  test.each(capacityRows)("$name", async (row) => {
+  test.each(rows)("$name", async (row) => {
     if (service === undefined) throw new Error("the service was not started");
     const figures = await row.measure(service);
     expect(figures.some(({ ceiling }) => ceiling !== undefined)).toBe(true);

@@ -18,9 +18,8 @@ it("an hour passes at once, and its timers run in order", async () => {
 
   expect(seen).toEqual(["early", "between", "late"]);
   expect(passedMs).toBe(3_600_000);
-  const beginMs = performance.now();
-  await sleep(20);
-  expect(performance.now() - beginMs).toBeLessThan(5_000);
+  // Afterwards a timer needs no scheduler.
+  expect(await sleep(20, "real")).toBe("real");
 });
 
 it("no time passes while a file gathers its writes", async () => {
