@@ -18,8 +18,10 @@ import {
   take,
 } from "../../support/steps/moves.ts";
 import { withPriorities } from "../../support/steps/priorities.ts";
-import { type Ran, script } from "./cairn.ts";
+import { bundled } from "./bundle.ts";
+import { argumentsOf, callCairn, type Ran } from "./cairn.ts";
 
+const script = await bundled();
 const service = useService();
 const c = service.client;
 const folder = mkdtempSync(join(tmpdir(), "cairn-everyday-"));
@@ -42,10 +44,24 @@ const output = async (lines: string): Promise<string> => {
   return out;
 };
 
+/** For a command that uses neither input nor output of the shell. */
+const call = (line: string): Promise<Ran> => callCairn(argumentsOf(line), { CAIRN_URL: service.baseUrl });
+
+/** Calls one such command for each line, and returns their output. */
+const calls = async (lines: string): Promise<string> => {
+  let all = "";
+  for (const line of lines.trim().split("\n")) {
+    const { out, ...rest } = await call(line);
+    expect(rest, line).toEqual({ code: 0, err: "" });
+    all += out;
+  }
+  return all;
+};
+
 const failure = (words: string): Ran => ({ code: 1, out: "", err: expect.stringContaining(words) });
 
 it("a queue is created and changed, and deleted with its messages only on request", async () => {
-  await output(`
+  await calls(`
     cairn create 404
     cairn create -- -dl
     cairn create orders --set deadLetterQueue=404 --set leaseSeconds=7
@@ -56,22 +72,22 @@ it("a queue is created and changed, and deleted with its messages only on reques
     leaseSeconds: 7,
     maxDeliveries: 3,
   });
-  expect(await shell("cairn delete 404")).toEqual(failure("orders"));
-  expect(await shell("cairn delete orders")).toEqual(failure("cairn delete orders --with-messages"));
+  expect(await call("cairn delete 404")).toEqual(failure("orders"));
+  expect(await call("cairn delete orders")).toEqual(failure("cairn delete orders --with-messages"));
   expect(await bodiesOf(c, "orders")).toEqual(["tea"]);
-  await output("cairn delete 404 --force; cairn delete orders --with-messages; cairn delete -- -dl");
+  await calls("cairn delete 404 --force\ncairn delete orders --with-messages\ncairn delete -- -dl");
   for (const queue of ["404", "orders", "-dl"]) expectRefused(await c.getQueue(queue), "not-found");
 });
 
 it("a queue is paused and resumed, and shows its optional settings", async () => {
-  const shown = await output(`
+  const shown = await calls(`
     cairn create mails --set priorities=3 --set maxPerGroup=4 --set rate-limit=500/15m
     cairn pause mails
     cairn queue mails`);
   expect(shown).toMatch(/state +paused.*500 in 900 s.*4 messages of a group at once.*3 lanes/s);
   await enqueueBodies(c, "mails", ["tea"]);
   expect(await take(c, "mails")).toEqual([]);
-  expect(await output("cairn resume mails")).toContain("Queue mails is resumed.");
+  expect(await calls("cairn resume mails")).toContain("Queue mails is resumed.");
   expect(await take(c, "mails")).toHaveLength(1);
 });
 
@@ -144,14 +160,14 @@ it.each(["", "5", "5 months", "500ms", "-5m", "1,5h", "1h30"])("the time %j is r
 
 it("a setting may be written like an option", async () => {
   const queue = await newQueue(c);
-  await output(`cairn change ${queue} --set max-deliveries=3 --set $'lease_seconds = 7\\r'`);
+  await calls(`cairn change ${queue} --set max-deliveries=3 --set $'lease_seconds = 7\\r'`);
   expect((await c.getQueue(queue)).body).toMatchObject({ maxDeliveries: 3, leaseSeconds: 7 });
 });
 
 it("send sets a message's fields, and receive --json waits for it and prints them", async () => {
   const queue = await newQueue(c);
   const send = `cairn send ${queue} '\u009b' --id m --group g --header a=b=c --ttl 1h --delay 3s --deduplication-id d`;
-  expect(await output(`${send}; ${send}`)).toBe(
+  expect(await calls(`${send}\n${send}`)).toBe(
     `Sent message m to ${queue}.\nNot sent again: it is a duplicate of message m.\n`,
   );
   const line = await output(`cairn receive ${queue} --json --wait 1m`);
@@ -167,8 +183,8 @@ it("send sets a message's fields, and receive --json waits for it and prints the
 
 it("send sets a priority, and messages shows it", async () => {
   const queue = await newQueue(c, ["plain"], withPriorities(2));
-  await output(`cairn send ${queue} urgent --priority 9`);
-  expect(await output(`cairn messages ${queue}`)).toMatch(/priority.*\n.* 9 +urgent\n.* - +plain\n/i);
+  await calls(`cairn send ${queue} urgent --priority 9`);
+  expect(await calls(`cairn messages ${queue}`)).toMatch(/priority.*\n.* 9 +urgent\n.* - +plain\n/i);
 });
 
 it.each([
@@ -238,7 +254,7 @@ describe("receive loses nothing, even where a second delivery is not allowed", (
 
 it("exchanges are created, bound, shown, published to, unbound and deleted", async () => {
   const [paid, red] = [await newQueue(c), await newQueue(c)];
-  await output(`
+  await calls(`
     cairn exchange create rest --type headers
     cairn exchange create events --alternate-exchange rest
     cairn exchange bind events ${paid} --key '#.paid'
@@ -246,10 +262,10 @@ it("exchanges are created, bound, shown, published to, unbound and deleted", asy
     cairn publish events first --key order.paid
     cairn publish events second --header color=red`);
   expect([await bodiesOf(c, paid), await bodiesOf(c, red)]).toEqual([["first"], ["second"]]);
-  expect(await output("cairn exchange show events")).toContain(`${paid}  "#.paid"`);
-  await output(`cairn exchange unbind events ${paid} --key '#.paid'`);
-  expect(await shell("cairn publish events third --key order.paid")).toEqual(failure("queue"));
-  await output("cairn exchange delete events");
+  expect(await calls("cairn exchange show events")).toContain(`${paid}  "#.paid"`);
+  await calls(`cairn exchange unbind events ${paid} --key '#.paid'`);
+  expect(await call("cairn publish events third --key order.paid")).toEqual(failure("queue"));
+  await calls("cairn exchange delete events");
   expectRefused(await c.getExchange("events"), "not-found");
 });
 

@@ -2,7 +2,7 @@
 import { describe, expect, it } from "vitest";
 import { statusDocument } from "../../../shared/domain/store-status.ts";
 import { member, shutDown, status } from "../../unit/domain/store-statuses.ts";
-import { runCairn, useCommandLine } from "./cairn.ts";
+import { callCairn, runCairn, useCommandLine } from "./cairn.ts";
 
 const line = useCommandLine();
 
@@ -10,7 +10,7 @@ const exported = async (of: Parameters<typeof line.file>[1] & object, name: stri
   line.file(`${name}.json`, { ...of, storeId: name });
 
 const identified = async (args: readonly string[]) => {
-  const { code, out, err } = await runCairn(["store", "identify", ...args, "--json"]);
+  const { code, out, err } = await callCairn(["store", "identify", ...args, "--json"]);
   return { code, err, document: JSON.parse(out) };
 };
 
@@ -60,7 +60,7 @@ describe("cairn store identify", () => {
     ];
     const { code, document } = await identified(files);
     expect([code, document.best, document.equal]).toEqual([0, "y", ["y", "z"]]);
-    const { out } = await runCairn(["store", "identify", ...files]);
+    const { out } = await callCairn(["store", "identify", ...files]);
     expect(out).toMatch(/These stores are equal, use any of them: y, z\.\n$/);
     const clean = [
       await exported(shutDown("S", status({ changeCounter: 3n })), "p"),
@@ -80,7 +80,7 @@ describe("cairn store identify", () => {
     ];
     const { code, document } = await identified(files);
     expect([code, document.best, document.because, document.groups]).toEqual([2, null, because, [["a", "c"], ["b"]]]);
-    const text = await runCairn(["store", "identify", ...files]);
+    const text = await callCairn(["store", "identify", ...files]);
     expect(text.code).toBe(2);
     expect(text.out).toContain(words);
     expect(text.out).toMatch(/ {2}a, c\n {2}b\n$/);
@@ -133,7 +133,7 @@ describe("unreadable sources are all reported, with exit code 1", () => {
     const one = await line.file("one.json", JSON.stringify({ ...good, changeCounter: 7, state: "dusty" }));
     const two = await line.file("two.json", JSON.stringify({ ...good, configChange: undefined }));
     const fine = await exported(member(5n, 1n, 2n), "fine");
-    const { code, out, err } = await runCairn(["store", "identify", one, fine, two, "--json"]);
+    const { code, out, err } = await callCairn(["store", "identify", one, fine, two, "--json"]);
     expect([code, out]).toEqual([1, ""]);
     expect(err.split("\n")).toEqual([
       `cairn: ${one}: changeCounter must be a decimal string from 0 to 18446744073709551615`,
@@ -161,7 +161,7 @@ describe("unreadable sources are all reported, with exit code 1", () => {
       `wrong-${field}.json`,
       JSON.stringify({ ...statusDocument(member(5n, 1n, 2n)), [field]: 7 }),
     );
-    const { code, err } = await runCairn(["store", "identify", file]);
+    const { code, err } = await callCairn(["store", "identify", file]);
     expect(code).toBe(1);
     expect(err).toContain(`cairn: ${file}: ${field} must be `);
   });
@@ -179,7 +179,7 @@ describe("unreadable sources are all reported, with exit code 1", () => {
     });
     const tail = await line.table("broken-tail", {}, [{ pk: "TAIL#00", sk: "q#g#0", next: "1" }]);
     const missing = `table:no-such-table@${line.endpoint}`;
-    const { code, err } = await runCairn([
+    const { code, err } = await callCairn([
       "store",
       "identify",
       broken,
@@ -200,7 +200,7 @@ describe("unreadable sources are all reported, with exit code 1", () => {
   });
 
   it("every invalid argument", async () => {
-    const { code, err } = await runCairn(["store", "identify", "none.json", "table:", "table:cairn@moon"]);
+    const { code, err } = await callCairn(["store", "identify", "none.json", "table:", "table:cairn@moon"]);
     expect(code).toBe(1);
     expect(err.split("\n").slice(0, 3)).toEqual([
       expect.stringContaining("cairn: none.json: cannot be read"),
@@ -230,7 +230,7 @@ describe("invalid arguments are reported with the help text and exit code 1", ()
     [["store", "--json", "export"], "unknown option '--json'"],
     [["store", "--table", "x", "status"], 'a table name must have 3 to 255 characters of A-Z a-z 0-9 . _ -, not "x"'],
   ])("%j", async (args, words) => {
-    const { code, out, err } = await runCairn(args);
+    const { code, out, err } = await callCairn(args);
     expect(code).toBe(1);
     expect(out + err).toContain("Usage: cairn store ");
     expect(err).toContain(words);
@@ -241,7 +241,7 @@ describe("invalid arguments are reported with the help text and exit code 1", ()
       ["store", "--help"],
       ["store", "status", "-h"],
     ]) {
-      expect(await runCairn(args)).toMatchObject({ code: 0, err: "", out: expect.stringMatching(/^Usage: /) });
+      expect(await callCairn(args)).toMatchObject({ code: 0, err: "", out: expect.stringMatching(/^Usage: /) });
     }
   });
 });

@@ -5,7 +5,7 @@ import { blocks, page } from "../../../scripts/docs/markdown.ts";
 import { unique } from "../../support/names.ts";
 import { flavours } from "../../support/needs/mysql.ts";
 import { useService } from "../../support/service.ts";
-import { runCairn } from "./cairn.ts";
+import { callCairn, runCairn } from "./cairn.ts";
 import { gateTo, LONG, PASSWORD, startRelay, untilSaid, useDatabase } from "./relay.ts";
 
 const service = useService();
@@ -26,7 +26,7 @@ describe.each(["postgres", ...flavours] as const)("on %s", (kind) => {
       database,
       queue,
       env,
-      cairn: (...args: string[]) => runCairn(["relay", ...args], env),
+      cairn: (...args: string[]) => callCairn(["relay", ...args], env),
       insert: (body: string, options = "{}") =>
         database.query(
           `insert into cairn_outbox (queue, body, options) values ('${queue.name}', '${body}', '${options}')`,
@@ -168,7 +168,7 @@ it.each([
   [["--database", "postgres://shop:hunter2/x@127.0.0.1/shop"], "USER:PASSWORD@HOST:PORT/DATABASE"],
   [["resolve", "delete"], "either the ids of the rows, or --all"],
 ])("refuses %j, and repeats no password", async (args, advice) => {
-  const { code, out, err } = await runCairn(["relay", ...args]);
+  const { code, out, err } = await callCairn(["relay", ...args]);
 
   expect([code, out, err]).toEqual([1, "", expect.stringContaining(advice)]);
   expect(err).not.toContain(PASSWORD);

@@ -1,5 +1,4 @@
 // tags: slow
-import { execFileSync } from "node:child_process";
 import { once } from "node:events";
 import { type AddressInfo, createServer } from "node:net";
 import { describe, expect, it } from "vitest";
@@ -20,12 +19,12 @@ import {
   take,
 } from "../../support/steps/moves.ts";
 import { idsOf } from "../../support/steps/outcomes.ts";
-import { type Ran, runCairn } from "./cairn.ts";
+import { argumentsOf, callCairn, type Ran, runCairn } from "./cairn.ts";
 
 const service = useService();
 const c = service.client;
 
-const cairn = (...args: readonly string[]): Promise<Ran> => runCairn(args, { CAIRN_URL: service.baseUrl });
+const cairn = (...args: readonly string[]): Promise<Ran> => callCairn(args, { CAIRN_URL: service.baseUrl });
 
 const json = async (...args: readonly string[]) => JSON.parse((await cairn(...args, "--json")).out);
 
@@ -34,8 +33,7 @@ const next = async ({ out }: Ran, purpose: string): Promise<Ran> => {
   const offered = out.split("\n").find((line) => line.startsWith("  cairn ") && line.includes(purpose));
   expect(offered, `"${purpose}" in ${out}`).toBeDefined();
   const [command = ""] = (offered ?? "").trim().split(/ {2,}/);
-  const words = execFileSync("bash", ["-c", `printf '%s\\0' ${command}`], { encoding: "utf8" });
-  return cairn(...words.split("\0").slice(1, -1));
+  return cairn(...argumentsOf(command));
 };
 
 /** All messages count as old at once. */
@@ -221,7 +219,7 @@ describe("an operator who only hears that messages are stuck finds and fixes", (
 
 it.each(["--url URL", "--url=URL"])("suggested commands go to the same service, given as %s", async (option) => {
   const at = option.replace("URL", service.baseUrl);
-  expect((await runCairn(["queues", ...at.split(" ")])).out).toContain(`cairn queues --old 10s ${at}  see`);
+  expect((await callCairn(["queues", ...at.split(" ")])).out).toContain(`cairn queues --old 10s ${at}  see`);
 });
 
 it("suggested commands work with names and ids that look like options or shell code", async () => {
@@ -237,7 +235,7 @@ it("suggested commands work with names and ids that look like options or shell c
 });
 
 it("white space around CAIRN_URL is ignored", async () => {
-  expect(await runCairn(["sessions"], { CAIRN_URL: ` ${service.baseUrl}/ \r` })).toMatchObject({ code: 0, err: "" });
+  expect(await callCairn(["sessions"], { CAIRN_URL: ` ${service.baseUrl}/ \r` })).toMatchObject({ code: 0, err: "" });
 });
 
 it("--json escapes what a terminal would execute, and keeps the value", async () => {
@@ -250,7 +248,7 @@ it("--json escapes what a terminal would execute, and keeps the value", async ()
 });
 
 it("--version prints the package's version", async () => {
-  expect(await cairn("--version")).toEqual({ code: 0, out: `${manifest.version}\n`, err: "" });
+  expect(await runCairn(["--version"])).toEqual({ code: 0, out: `${manifest.version}\n`, err: "" });
 });
 
 it("a repeated sequence counts once", async () => {
@@ -337,17 +335,17 @@ describe("wrong arguments exit with 1, say what is wrong, and change nothing", (
     expect((await cairn("purge", "--help")).out).toMatch(/^Usage: cairn purge .*QUEUE.*SEQUENCE/);
   });
 
-  it("a service that does not run is reported within seconds", async () => {
-    const { code, err } = await cairn("queues", "--url", "http://127.0.0.1:9");
+  it.concurrent("a service that does not run is reported within seconds", async () => {
+    const { code, err } = await runCairn(["queues", "--url", "http://127.0.0.1:9"]);
     expect([code, err]).toEqual([1, expect.stringContaining("no answer from http://127.0.0.1:9")]);
     expect((await cairn("queues", "--url", "cairn.example")).err).toContain("must begin with http:// or https://");
   });
 
-  it("a service that accepts connections but does not answer is reported after 10 s", async () => {
+  it.concurrent("a service that accepts connections but does not answer is reported after 10 s", async () => {
     const silent = createServer().listen(0, "127.0.0.1");
     await once(silent, "listening");
     const { port } = silent.address() as AddressInfo;
-    const { code, err } = await cairn("queues", "--url", `http://127.0.0.1:${port}`);
+    const { code, err } = await runCairn(["queues", "--url", `http://127.0.0.1:${port}`]);
     silent.close();
     expect([code, err]).toEqual([1, expect.stringContaining("has not answered for 10 s")]);
   });

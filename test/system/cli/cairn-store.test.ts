@@ -16,14 +16,14 @@ import { bodiesOn, declared } from "../../support/steps/messages.ts";
 import { expectOk } from "../../support/steps/moves.ts";
 import { xid } from "../../unit/domain/branches.ts";
 import { callOn } from "../restore/half.ts";
-import { runCairn, useCommandLine } from "./cairn.ts";
+import { callCairn, runCairn, useCommandLine } from "./cairn.ts";
 
 const line = useCommandLine();
 
 const recordOf = async (table: string) => readStore(await line.store(table).read(storeKey));
 
 const statusOf = async (table: string) => {
-  const { code, out } = await runCairn(["store", "status", "--json"], {
+  const { code, out } = await callCairn(["store", "status", "--json"], {
     CAIRN_TABLE: table,
     DYNAMODB_ENDPOINT: line.endpoint,
   });
@@ -45,23 +45,23 @@ describe("cairn store status and export", () => {
     expect(await runCairn(["store", "export", file, ...at])).toEqual({ code: 0, out: "", err: "" });
     const { readAt: _, ...exported } = JSON.parse(await readFile(file, "utf8"));
     expect(status).toMatchObject(exported);
-    expect(JSON.parse((await runCairn(["store", "export", ...at])).out)).toMatchObject(exported);
-    const { out } = await runCairn(["store", "status", ...at]);
+    expect(JSON.parse((await callCairn(["store", "export", ...at])).out)).toMatchObject(exported);
+    const { out } = await callCairn(["store", "status", ...at]);
     expect(out).toMatch(/^storeId +[0-9a-f-]{36}\nclusterId +-\nchangeCounter +4\n/);
-    expect((await runCairn(["store", "identify", file, `table:told-table@${line.endpoint}`, "--json"])).code).toBe(0);
+    expect((await callCairn(["store", "identify", file, `table:told-table@${line.endpoint}`, "--json"])).code).toBe(0);
   });
 
   it("report what failed", async () => {
     const at = ["--table", "told-table", "--endpoint", line.endpoint];
     const cannot = async (args: readonly string[], words: string) =>
-      expect(await runCairn(args)).toEqual({ code: 1, out: "", err: expect.stringContaining(words) });
+      expect(await callCairn(args)).toEqual({ code: 1, out: "", err: expect.stringContaining(words) });
     await cannot(["store", "export", join(line.folder, "no", "folder.json"), ...at], "folder.json");
     await cannot(
       ["store", "status", "--table", "no-such", "--endpoint", line.endpoint],
       "table no-such: there is no such table",
     );
     const env = { CAIRN_DATA: join(line.folder, "nothing") };
-    expect(await runCairn(["store", "status"], env)).toMatchObject({
+    expect(await callCairn(["store", "status"], env)).toMatchObject({
       code: 1,
       err: expect.stringContaining(env.CAIRN_DATA),
     });
@@ -108,7 +108,7 @@ const configured = (id: string, of: readonly Member[] = members): Item => ({
 });
 
 const shutdown = (more: readonly string[] = []) =>
-  runCairn(["store", "shutdown", "--table", "primary-table", "--endpoint", line.endpoint, ...more]);
+  callCairn(["store", "shutdown", "--table", "primary-table", "--endpoint", line.endpoint, ...more]);
 
 describe("cairn store shutdown", () => {
   it("marks a store without a cluster as clean until its change counter changes", async () => {
@@ -141,7 +141,7 @@ describe("cairn store shutdown", () => {
       0,
       `shutdown ${primary?.shutdownId}\np is clean at 9\nr is clean at 9\nj was not marked\n`,
     ]);
-    const { out: chosen } = await runCairn(["store", "identify", one, two, "--json"]);
+    const { out: chosen } = await callCairn(["store", "identify", one, two, "--json"]);
     expect(JSON.parse(chosen)).toMatchObject({ best: "p", equal: ["p", "r"] });
   });
 
@@ -199,7 +199,7 @@ describe("cairn store repair", () => {
     await line.table("restored", {});
     const at = ["--table", "restored", "--endpoint", line.endpoint];
     const nothing = "repaired; transactions finished: 0, records to check: 0\n";
-    expect(await runCairn(["store", "repair", ...at])).toEqual({ code: 0, out: nothing, err: "" });
+    expect(await callCairn(["store", "repair", ...at])).toEqual({ code: 0, out: nothing, err: "" });
     const call = callOn(line.store("restored"));
     const queue = await declared(call);
     const session = await attachedSession(call);
@@ -216,6 +216,6 @@ describe("cairn store repair", () => {
     expect(out).toMatch(/^repaired; transactions finished: 1, records to check: 1\n/);
     expect(out).toContain(`\nfinished  ${finished}\ncheck     ${xid}: was committed`);
     expect(await bodiesOn(call, queue)).toEqual(["in half a commit"]);
-    expect((await runCairn(["store", "repair", "--json", ...at])).err).toContain("unknown option '--json'");
+    expect((await callCairn(["store", "repair", "--json", ...at])).err).toContain("unknown option '--json'");
   });
 });

@@ -2,10 +2,10 @@
 import { expect, it } from "vitest";
 import { Cairn } from "../../../client/src/index.ts";
 import { useService } from "../../support/service.ts";
-import { runCairn } from "./cairn.ts";
+import { callCairn } from "./cairn.ts";
 
 const service = useService();
-const cairn = (...args: string[]) => runCairn(args, { CAIRN_URL: service.baseUrl });
+const cairn = (...args: string[]) => callCairn(args, { CAIRN_URL: service.baseUrl });
 
 async function newQueue(name: string) {
   const client = new Cairn({ url: service.baseUrl });

@@ -5,30 +5,30 @@ import { createServer } from "node:http";
 import type { AddressInfo } from "node:net";
 import { text } from "node:stream/consumers";
 import { setTimeout as sleep } from "node:timers/promises";
-import { afterEach, beforeEach, describe, expect, it, onTestFinished } from "vitest";
+import { describe, expect, type TestContext, test } from "vitest";
 import { callsOf } from "../../../cdk/authorization.ts";
 import type { Result } from "../../../cli/verify/report.ts";
 import type { Resource } from "../../../cli/verify/resources.ts";
-import { type CairnService, startCairn } from "../../../local/index.ts";
+import { startCairn } from "../../../local/index.ts";
 import type { Scope } from "../../../shared/api/route.ts";
 import { startEngines, startService } from "../../support/servers/service.ts";
-import { runCairn, script } from "./cairn.ts";
+import { bundled } from "./bundle.ts";
+import { callCairn, runCairn } from "./cairn.ts";
 
 /** `line` is the method and the path. `pass` makes the call, or another one, on the real service. */
 interface Call {
   readonly line: string;
   readonly body: string;
   pass(body?: string, line?: string): Promise<Response>;
+  /** Calls the real service without this call's headers. */
+  direct(line: string, body: string): Promise<Response>;
 }
 
 /** Without a response, the call passes. */
 type Fault = (call: Call) => Response | undefined | Promise<Response | undefined>;
 
-let service: CairnService;
-beforeEach(async () => {
-  service = await startCairn();
-});
-afterEach(() => service.stop());
+/** Each run waits 2 s for a delayed message, so the tests run side by side. */
+const it = test.concurrent;
 
 const needed: readonly Scope[] = ["manage", "send", "receive", "transact"];
 
@@ -62,14 +62,15 @@ const granting =
 /** Also sends a message to the queue of the call's branch. */
 const leaking =
   (queue: string, fields: object = {}): Fault =>
-  async ({ line, pass }) => {
+  async ({ line, pass, direct }) => {
     const body = JSON.stringify({ messages: [{ messageId: "new", body: "", ...fields }] });
     await direct(`POST /queues/cairn-verify-${line.split(".")[1]}-${queue}/messages`, body);
     return pass();
   };
 
 describe("a working service", () => {
-  it("passes twice at once, with four scopes and another clock, and keeps what its users have", async () => {
+  it("passes twice at once, with four scopes and another clock, and keeps what its users have", async (context) => {
+    const { service, direct, contents, proxy } = await serviceFor(context);
     await service.advanceTime(86_400);
     await direct("PUT /queues/orders");
     await direct("POST /queues/orders/messages", '{"messages":[{"body":"tea"}]}');
@@ -89,7 +90,8 @@ describe("a working service", () => {
     ]);
   });
 
-  it("passes with a cold start and a throttled call, and has its receipts added up", async () => {
+  it("passes with a cold start and a throttled call, and has its receipts added up", async (context) => {
+    const { verify } = await serviceFor(context);
     const billed = { calls: 0, wru: 0, rru: 0 };
     const { code, total, steps } = await verify(async ({ line, body, pass }) => {
       if (line === "GET /queues?limit=1") return undefined;
@@ -111,14 +113,15 @@ describe("a working service", () => {
     expect(steps[1]?.requests[0]?.ms).toBeGreaterThan(5_000);
   });
 
-  it.each(["0s", "1h", "soon"])("is not changed with --timeout %s", async (time) => {
-    const ran = await runCairn(["verify", "--url", service.url, "--timeout", time]);
+  it.for(["0s", "1h", "soon"])("is not changed with --timeout %s", async (time, context) => {
+    const { service } = await serviceFor(context);
+    const ran = await callCairn(["verify", "--url", service.url, "--timeout", time]);
 
     expect(ran).toMatchObject({ code: 1, out: "", err: expect.stringMatching(/^cairn: .*--timeout.*must be/) });
   });
 });
 
-it.each<[string, string, Fault, string]>([
+it.for<[string, string, Fault, string]>([
   ["create", "lacks a route", notFound, "check the URL"],
   ["send", "loses messages", on(/"first"/, answering({ messages: [{}, {}] })), "must be stored"],
   ["send", "answers nonsense", on(/"first"/, answering({})), "not as Cairn's API describes"],
@@ -167,7 +170,8 @@ it.each<[string, string, Fault, string]>([
   ["sqs", "lacks one of the routes for SQS", on(/sqs\/receive/, notFound), "not deployed there"],
   ["sqs", "refuses one of them", on(/sqs\/send/, forbidden), "API_ID/*/POST/sqs/send"],
   ["sqs", "refuses the slash of the SDK", on(/sqs\/read\/ /, notFound), "through cairn proxy"],
-])("%s fails if the service %s, and nothing is left", async (step, _, fault, problem) => {
+])("%s fails if the service %s, and nothing is left", async ([step, _, fault, problem], context) => {
+  const { contents, verify } = await serviceFor(context);
   const { code, problems, left } = await verify(fault);
 
   expect(problems).toEqual({ [step]: expect.stringContaining(problem) });
@@ -177,14 +181,15 @@ it.each<[string, string, Fault, string]>([
 describe("a route that the service can work without", () => {
   const wrongMethod = answering({ code: "method-not-allowed", detail: "use GET" }, { status: 405 });
 
-  it.each<[string, string, Fault, string]>([
+  it.for<[string, string, Fault, string]>([
     ["shared", "an older deployment lacks it", on(/POST \/dtx /, notFound), "upgrade it"],
     ["shared", "an older local service lacks it", on(/POST \/dtx /, wrongMethod), "upgrade it"],
     ["shared", "an older policy lacks it", on(/POST \/dtx /, forbidden), "API_ID/*/POST/dtx, which"],
     ["sqs", "it is off", on(/POST \/sqs/, notFound), "the routes for SQS are off"],
     ["sqs", "the policy lacks it", on(/POST \/sqs/, forbidden), "API_ID/*/POST/sqs/SCOPE"],
-  ])("skips %s if %s, and says so", async (step, _, fault, note) => {
-    const { code, out } = await runCairn(["verify", "--url", await proxy(fault)]);
+  ])("skips %s if %s, and says so", async ([step, _, fault, note], context) => {
+    const { contents, proxy } = await serviceFor(context);
+    const { code, out } = await callCairn(["verify", "--url", await proxy(fault)]);
 
     expect(out.match(/^\S+(?= +(skipped|failed))/gm)).toEqual([step]);
     expect(out.split(`${step} was skipped:`)[1]).toContain(note);
@@ -192,13 +197,15 @@ describe("a route that the service can work without", () => {
     expect([code, await contents()]).toEqual([0, []]);
   });
 
-  it("fails if it refuses a token that has its scope", async () => {
+  it("fails if it refuses a token that has its scope", async (context) => {
+    const { verify } = await serviceFor(context);
     const { code, problems } = await verify(on(/POST \/dtx /, forbidden), [], { CAIRN_TOKEN: "token" });
 
     expect([code, Object.keys(problems)]).toEqual([1, ["shared"]]);
   });
 
-  it("does not blame the gateway for a function's error in the format of SQS", async () => {
+  it("does not blame the gateway for a function's error in the format of SQS", async (context) => {
+    const { verify } = await serviceFor(context);
     const headers = { "consumed-capacity": "wru=0, rru=0" };
     const { problems } = await verify(
       on(/sqs\/send/, answering({ __type: "InternalFailure" }, { status: 500, headers })),
@@ -208,9 +215,10 @@ describe("a route that the service can work without", () => {
   });
 });
 
-it("prints JSON also if the service can't be reached", async () => {
+it("prints JSON also if the service can't be reached", async (context) => {
+  const { proxy } = await serviceFor(context);
   const url = await proxy(() => Promise.reject(new Error("closes the connection")));
-  const { code, out, err } = await runCairn(["verify", "--json", "--url", url]);
+  const { code, out, err } = await callCairn(["verify", "--json", "--url", url]);
   const { verified, steps, left } = JSON.parse(out);
 
   expect([code, verified, left]).toEqual([1, false, []]);
@@ -220,7 +228,8 @@ it("prints JSON also if the service can't be reached", async () => {
 });
 
 describe("a missing permission is named:", () => {
-  it.each(needed)("the caller's for %s", async (scope) => {
+  it.for(needed)("the caller's for %s", async (scope, context) => {
+    const { contents, verify } = await serviceFor(context);
     const { problems } = await verify(granting(needed.filter((other) => other !== scope)));
     const [problem = "", ...others] = Object.values(problems);
 
@@ -231,7 +240,8 @@ describe("a missing permission is named:", () => {
     expect([others, await contents()]).toEqual([[], []]);
   });
 
-  it("a token's scope or audience, or a clock that spoils the signature", async () => {
+  it("a token's scope or audience, or a clock that spoils the signature", async (context) => {
+    const { verify } = await serviceFor(context);
     const env = { CAIRN_TOKEN: "token" };
     const headers = {
       "www-authenticate": 'Bearer scope="" error="invalid_token" error_description="wrong audience"',
@@ -245,7 +255,8 @@ describe("a missing permission is named:", () => {
     expect((await verify(answering({}, { status: 403, headers }))).problems.create).toContain("clock is off by 3 h");
   });
 
-  it("a function's own, without the account", async () => {
+  it("a function's own, without the account", async (context) => {
+    const { proxy } = await serviceFor(context);
     const denying = (action: string, init: ResponseInit): Fault =>
       answering(
         {
@@ -255,7 +266,7 @@ describe("a missing permission is named:", () => {
         init,
       );
     const engines = await startEngines();
-    onTestFinished(async () => void (await engines.stop()));
+    context.onTestFinished(async () => void (await engines.stop()));
     const bySqs = { status: 403, headers: { "x-amzn-query-error": "AccessDenied;Sender" } };
     const env = {
       DYNAMODB_ENDPOINT: await proxy(
@@ -265,9 +276,9 @@ describe("a missing permission is named:", () => {
       SQS_ENDPOINT: await proxy(on(/MessageBody/, denying("sqs:sendmessage", bySqs)), engines.sqsEndpoint),
     };
     const denied = await startService({ env });
-    onTestFinished(async () => void (await denied.stop()));
+    context.onTestFinished(async () => void (await denied.stop()));
 
-    const { code, out } = await runCairn(["verify", "--url", denied.baseUrl]);
+    const { code, out } = await callCairn(["verify", "--url", denied.baseUrl]);
 
     expect(out).toMatch(/groups failed:\n.*role lacks dynamodb:Query.*\n.*serves \w+ \/queues\/.*\n.*for [\w-]{36}\n/);
     expect(out).toMatch(/worker failed:\n.*role lacks sqs:sendmessage.*\n.*serves POST \/queues\/\{queue\}\/messages/);
@@ -277,10 +288,11 @@ describe("a missing permission is named:", () => {
 });
 
 describe("the clean-up", () => {
-  it.each([
+  it.for([
     ["SIGINT", "two branches are prepared", /GET \/dtx/],
     ["SIGTERM", "a prepare is on its way, which arrives after the end", /01\/prepare/],
-  ] as const)("leaves nothing after %s while %s", async (signal, _, pattern) => {
+  ] as const)("leaves nothing after %s while %s", async ([signal, _, pattern], context) => {
+    const { contents, proxy } = await serviceFor(context);
     let late: Call | undefined;
     const url = await proxy(
       on(pattern, (call) => {
@@ -291,7 +303,7 @@ describe("the clean-up", () => {
         return hanging(call);
       }),
     );
-    const child = spawn(process.execPath, [script, "verify", "--url", url]);
+    const child = spawn(process.execPath, [await bundled(), "verify", "--url", url]);
 
     const [out, [code]] = await Promise.all([text(child.stdout), once(child, "exit")]);
     // Work that needs no queue, as if the function still had the deleted ones in its cache.
@@ -301,28 +313,31 @@ describe("the clean-up", () => {
     expect([code, await contents()]).toEqual([1, []]);
   });
 
-  it("ends if the service hangs, and names the queue that may appear", async () => {
+  it("ends if the service hangs, and names the queue that may appear", async (context) => {
+    const { verify } = await serviceFor(context);
     const { code, problems, left } = await verify(on(/cairn-verify/, hanging), ["--timeout", "2s"]);
 
     expect(problems.create).toContain("PUT /queues/{queue} has not finished: the time is over");
     expect([code, left]).toMatchObject([1, [{ kind: "queue" }]]);
   });
 
-  it("has the exit code 2 if only it fails", async () => {
-    const { code, out } = await runCairn(["verify", "--url", await proxy(on(/DELETE.*-delay/, forbidden))]);
+  it("has the exit code 2 if only it fails", async (context) => {
+    const { proxy } = await serviceFor(context);
+    const { code, out } = await callCairn(["verify", "--url", await proxy(on(/DELETE.*-delay/, forbidden))]);
 
     expect(out).toMatch(/DELETE\/queues\/\*.*passed all checks.*delete cairn-verify-\w+-delay --with-messages/s);
     expect(code).toBe(2);
   });
 
-  it("names commands that remove what it could not", async () => {
+  it("names commands that remove what it could not", async (context) => {
+    const { contents, verify } = await serviceFor(context);
     let fault: Fault = on(/DELETE \/sessions|DELETE.*-commit|01\/rollback/, forbidden);
     const { left } = await verify((call) => fault(call));
     expect(left.map(({ kind }) => kind)).toEqual(["queue", "transaction", "session"]);
     fault = () => undefined;
 
     for (const command of left.flatMap(({ commands }) => commands)) {
-      expect(await runCairn(command.split(" ").slice(1)), command).toMatchObject({ code: 0 });
+      expect(await callCairn(command.split(" ").slice(1)), command).toMatchObject({ code: 0 });
     }
 
     expect(await contents()).toEqual([]);
@@ -338,45 +353,65 @@ interface Verified {
   readonly problems: Readonly<Record<string, string>>;
 }
 
-async function verify(fault: Fault, args: readonly string[] = [], env: Record<string, string> = {}): Promise<Verified> {
-  const { code, out } = await runCairn(["verify", "--json", "--url", await proxy(fault), ...args], env);
-  const report: Verified = JSON.parse(out);
-  const failed = report.steps.filter(({ result }) => result === "failed");
-  return {
-    ...report,
-    code,
-    problems: Object.fromEntries(failed.map(({ step, problem }) => [step, problem.join("\n")])),
-  };
-}
+/** A service of the test's own, and the ways to call it. */
+async function serviceFor({ onTestFinished }: TestContext) {
+  const service = await startCairn();
+  onTestFinished(() => service.stop());
 
-/** All queues, sessions and branches. */
-async function contents(): Promise<readonly unknown[]> {
-  const lists = ["/queues", "/sessions", "/dtx?state=prepared", "/dtx?state=active"];
-  const pages = await Promise.all(lists.map(async (path) => (await direct(`GET ${path}`)).json()));
-  return pages.flatMap((page) => Object.values(page as object).flat());
-}
+  async function verify(
+    fault: Fault,
+    args: readonly string[] = [],
+    env: Record<string, string> = {},
+  ): Promise<Verified> {
+    const { code, out } = await callCairn(
+      ["verify", "--json", "--url", await proxy(fault), "--timeout", "10m", ...args],
+      env,
+    );
+    const report: Verified = JSON.parse(out);
+    const failed = report.steps.filter(({ result }) => result === "failed");
+    return {
+      ...report,
+      code,
+      problems: Object.fromEntries(failed.map(({ step, problem }) => [step, problem.join("\n")])),
+    };
+  }
 
-function direct(line: string, body = "", headers: Record<string, string> = {}, url = service.url): Promise<Response> {
-  const [method = "", path] = line.split(" ");
-  return fetch(url + path, { method, headers: { "content-type": "application/json", ...headers }, body: body || null });
-}
+  /** All queues, sessions and branches. */
+  async function contents(): Promise<readonly unknown[]> {
+    const lists = ["/queues", "/sessions", "/dtx?state=prepared", "/dtx?state=active"];
+    const pages = await Promise.all(lists.map(async (path) => (await direct(`GET ${path}`)).json()));
+    return pages.flatMap((page) => Object.values(page as object).flat());
+  }
 
-async function proxy(fault: Fault, upstream = service.url): Promise<string> {
-  const server = createServer(async (request, response) => {
-    try {
-      const { host: _, "content-length": __, ...headers } = request.headers as Record<string, string>;
-      const call: Call = {
-        line: `${request.method} ${request.url}`,
-        body: await text(request),
-        pass: (body = call.body, line = call.line) => direct(line, body, headers, upstream),
-      };
-      const answer = (await fault(call)) ?? (await call.pass());
-      response.writeHead(answer.status, Object.fromEntries(answer.headers)).end(await answer.text());
-    } catch {
-      response.destroy();
-    }
-  });
-  await once(server.listen(0, "127.0.0.1"), "listening");
-  onTestFinished(() => server.close().closeAllConnections());
-  return `http://127.0.0.1:${(server.address() as AddressInfo).port}`;
+  function direct(line: string, body = "", headers: Record<string, string> = {}, url = service.url): Promise<Response> {
+    const [method = "", path] = line.split(" ");
+    return fetch(url + path, {
+      method,
+      headers: { "content-type": "application/json", ...headers },
+      body: body || null,
+    });
+  }
+
+  async function proxy(fault: Fault, upstream = service.url): Promise<string> {
+    const server = createServer(async (request, response) => {
+      try {
+        const { host: _, "content-length": __, ...headers } = request.headers as Record<string, string>;
+        const call: Call = {
+          line: `${request.method} ${request.url}`,
+          body: await text(request),
+          pass: (body = call.body, line = call.line) => direct(line, body, headers, upstream),
+          direct,
+        };
+        const answer = (await fault(call)) ?? (await call.pass());
+        response.writeHead(answer.status, Object.fromEntries(answer.headers)).end(await answer.text());
+      } catch {
+        response.destroy();
+      }
+    });
+    await once(server.listen(0, "127.0.0.1"), "listening");
+    onTestFinished(() => server.close().closeAllConnections());
+    return `http://127.0.0.1:${(server.address() as AddressInfo).port}`;
+  }
+
+  return { service, verify, contents, direct, proxy };
 }

@@ -1,7 +1,11 @@
-import { execFile } from "node:child_process";
+import { execFile, execFileSync } from "node:child_process";
+import { EventEmitter } from "node:events";
 import { mkdtemp, rm, writeFile } from "node:fs/promises";
+import { createRequire } from "node:module";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
+import { PassThrough } from "node:stream";
+import { text } from "node:stream/consumers";
 import { fileURLToPath } from "node:url";
 import { afterAll, beforeAll } from "vitest";
 import { ensureTable } from "../../../local/storage/table.ts";
@@ -12,6 +16,8 @@ import { keyOf, storeKey } from "../../../shared/records/keys.ts";
 import type { Item } from "../../../shared/records/write.ts";
 import { tableClient } from "../../../shared/store/client.ts";
 import { DynamoStore } from "../../../shared/store/dynamodb.ts";
+import { isFull } from "../../support/suite/size.ts";
+import { bundled } from "./bundle.ts";
 
 export interface Ran {
   readonly code: number;
@@ -22,21 +28,55 @@ export interface Ran {
 const root = fileURLToPath(new URL("../../../", import.meta.url));
 export const script = join(root, "cli", "cairn.ts");
 
-/** Runs `cairn <args>` without the variables of the test's environment that locate tables. */
-export const runCairn = (args: readonly string[], env: Readonly<Record<string, string>> = {}): Promise<Ran> => {
+/** For a process that gets none of the test's environment. Without it, Node strips the types of each module at each start. */
+export const compileCache = {
+  NODE_COMPILE_CACHE: process.env.NODE_COMPILE_CACHE ?? join(root, "node_modules/.cache/node"),
+};
+
+type Run = (args: readonly string[], env?: Readonly<Record<string, string>>) => Promise<Ran>;
+
+/** Without the variables that locate tables. */
+const environment = () => {
   const { DYNAMODB_ENDPOINT: _, CAIRN_TABLE: __, CAIRN_DATA: ___, AWS_REGION: ____, ...rest } = process.env;
-  const NODE_COMPILE_CACHE = join(root, "node_modules", ".cache", "node");
+  return { ...compileCache, ...rest };
+};
+
+/** Runs `cairn <args>` in a process of its own. */
+export const runCairn: Run = async (args, env) => {
+  const file = await bundled();
   return new Promise((resolve) => {
-    execFile(
-      process.execPath,
-      [script, ...args],
-      { env: { NODE_COMPILE_CACHE, ...rest, ...env } },
-      (error, out, err) => {
-        resolve({ code: error === null ? 0 : Number(error.code), out, err });
-      },
-    );
+    execFile(process.execPath, [file, ...args], { env: { ...environment(), ...env } }, (error, out, err) => {
+      resolve({ code: error === null ? 0 : Number(error.code), out, err });
+    });
   });
 };
+
+/**
+ * The same in the test's process, except in a full run. Not for commands that need real files as input or output, signals, a data
+ * folder, or AWS settings other than the test's.
+ */
+export const callCairn: Run = async (args, env) => {
+  if (isFull) return runCairn(args, env);
+  const file = await bundled();
+  const own = Object.assign(new EventEmitter(), {
+    argv: [process.execPath, file, ...args],
+    env: { ...environment(), ...env },
+    stdout: new PassThrough(),
+    stderr: new PassThrough(),
+    versions: process.versions,
+    cwd: () => root,
+    exitCode: 0,
+    exit() {},
+  });
+  await createRequire(import.meta.url)(file)(own);
+  return { code: own.exitCode, out: await text(own.stdout.end()), err: await text(own.stderr.end()) };
+};
+
+/** The arguments that a shell makes of a line that begins with `cairn`. */
+export const argumentsOf = (line: string): readonly string[] =>
+  execFileSync("bash", ["-c", `printf '%s\\0' ${line}`], { encoding: "utf8" })
+    .split("\0")
+    .slice(1, -1);
 
 export interface CommandLine {
   /** An unused data folder. */

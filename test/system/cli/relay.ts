@@ -2,14 +2,16 @@
 import { spawn } from "node:child_process";
 import { once } from "node:events";
 import { type AddressInfo, connect, createServer, type Socket } from "node:net";
-import { join } from "node:path";
 import { createPool } from "mysql2/promise";
 import pg from "pg";
 import { expect, onTestFinished } from "vitest";
 import { useMysql } from "../../support/mysql.ts";
 import type { Flavour } from "../../support/needs/mysql.ts";
 import { usePostgres } from "../../support/postgres.ts";
-import { script } from "./cairn.ts";
+import { bundled } from "./bundle.ts";
+import { compileCache } from "./cairn.ts";
+
+const script = await bundled();
 
 export const PASSWORD = "hunter2";
 export const LONG = { timeout: 200_000, interval: 200 };
@@ -73,10 +75,7 @@ export function run(command: string, args: readonly string[], env: Record<string
 }
 
 export const startRelay = (env: Record<string, string>, ...args: readonly string[]): Running =>
-  run(process.execPath, [script, "relay", ...args], {
-    NODE_COMPILE_CACHE: join(script, "../../node_modules/.cache/node"),
-    ...env,
-  });
+  run(process.execPath, [script, "relay", ...args], { ...compileCache, ...env });
 
 export const untilSaid = (program: Running, text: string | RegExp): Promise<void> =>
   expect.poll(program.output, LONG).toMatch(text);

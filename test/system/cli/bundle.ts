@@ -1,0 +1,59 @@
+/** The command as one file, because loading its modules takes longer than most of what it does. */
+import { hash } from "node:crypto";
+import { mkdirSync, renameSync, writeFileSync } from "node:fs";
+import { join } from "node:path";
+import { pathToFileURL } from "node:url";
+import { build, type Plugin } from "esbuild";
+
+const root = join(import.meta.dirname, "../../..");
+
+/** Leaves packages and the service outside. A function can't contain `import`, so it gets them from `require`. */
+const required: Plugin = {
+  name: "required",
+  setup({ onResolve, onLoad }) {
+    onResolve({ filter: /^[^./]|\/(local\/start|console\/build)\.ts$/ }, ({ path, namespace, resolveDir }) => {
+      if (namespace === "required") return { path, external: true };
+      // It uses `process`, too.
+      if (path === "commander") return undefined;
+      return { path: path.startsWith(".") ? join(resolveDir, path) : path, namespace: "required" };
+    });
+    onLoad({ filter: /^/, namespace: "required" }, ({ path }) => ({
+      contents: `module.exports = ${path === "node:process" ? "process" : `require(${JSON.stringify(path)})`};`,
+    }));
+  },
+};
+
+async function bundle(): Promise<string> {
+  const entry = join(root, "cli/cairn.ts");
+  const { outputFiles } = await build({
+    entryPoints: [entry],
+    bundle: true,
+    write: false,
+    platform: "node",
+    format: "esm",
+    define: {
+      "import.meta.url": JSON.stringify(pathToFileURL(entry)),
+      "import.meta.dirname": JSON.stringify(join(root, "cli")),
+    },
+    plugins: [required],
+  });
+  const text = `"use strict";
+const cairn = async (process) => {${outputFiles[0]?.text.replace(/^#!.*/, "")}};
+if (require.main === module) cairn(process);
+else module.exports = cairn;`;
+  // Packages are found from there. Test files that write it at the same time write the same.
+  const folder = join(root, "node_modules/.cache/cairn");
+  const file = join(folder, `${hash("sha1", text)}.cjs`);
+  mkdirSync(folder, { recursive: true });
+  writeFileSync(`${file}.${process.pid}`, text);
+  renameSync(`${file}.${process.pid}`, file);
+  return file;
+}
+
+let built: Promise<string> | undefined;
+
+/** Its path. Node can run it, and `require` returns a function that runs it, with fresh modules, on a given `process`. */
+export function bundled(): Promise<string> {
+  built ??= bundle();
+  return built;
+}
