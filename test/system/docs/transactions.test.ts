@@ -5,9 +5,9 @@ import { Cairn } from "../../../client/src/index.ts";
 import { withPostgres } from "../../../client/src/postgres.ts";
 import { blocks, page } from "../../../scripts/docs/markdown.ts";
 import { usePostgres } from "../../support/postgres.ts";
-import { useService } from "../../support/service.ts";
+import { useOwnService } from "./own-service.ts";
 
-const service = useService();
+const service = useOwnService();
 const postgres = usePostgres();
 beforeAll(async () => {
   await postgres.pool.query("create table orders (item text)");
@@ -36,4 +36,12 @@ it.each(examples)("example %# sends one message, and ends on its own: $path", as
 
   const { body } = await service.client.acquire("payments", { maxMessages: 2, settle: "none" });
   expect(body).toMatchObject({ deliveries: [{ contentType: "application/json" }] });
+});
+
+it("stop() reports nothing if it meets the first recovery, and a hand-over takes longer than outboxWaitMs", async () => {
+  const errors: unknown[] = [];
+  const options = { schema: "cairn", outbox: true, outboxWaitMs: 1, onError: (error: unknown) => errors.push(error) };
+  await (await withPostgres(new Cairn({ url: service.baseUrl }), postgres.pool, options)).stop();
+
+  expect(errors).toEqual([]);
 });

@@ -67,7 +67,11 @@ export class SqlDriver<Tx, Foreign> implements Driver<Tx> {
     if (by === "caller") await recoverAll();
     else if (by === "timer") {
       let waking = undefined as Promise<void> | undefined;
-      const wake = (): Promise<void> | undefined => (waking ??= relay?.wake());
+      const wake = (): Promise<void> | undefined => {
+        // `stop` hands over itself, and has more time for that.
+        if (!coordinator.background.isStopped) waking ??= relay?.wake();
+        return waking;
+      };
       await recover(this.#participant, wake).finally(wake);
     } else if (relay !== undefined || Date.now() >= this.#cleanAtMs || (await isAnyOverdue(coordinator))) {
       const isClean = await coordinator.background.failIfReported(recoverAll);
