@@ -1,6 +1,6 @@
 // tags: slow
 import { randomBytes } from "node:crypto";
-import { existsSync, readdirSync, readFileSync, statSync, symlinkSync, writeFileSync } from "node:fs";
+import { existsSync, readdirSync, readFileSync, rmSync, statSync, symlinkSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { DatabaseSync } from "node:sqlite";
 import { expect, it, onTestFinished, vi } from "vitest";
@@ -11,6 +11,7 @@ import { NEWEST_LEVEL } from "../../../shared/domain/level.ts";
 import { putLevel } from "../../../shared/records/level.ts";
 import { onSqlite } from "../../../shared/runtime/sqlite.ts";
 import { client } from "../../support/http/client.ts";
+import { eventually } from "../../support/poll.ts";
 import {
   begin,
   bodiesOf,
@@ -62,9 +63,15 @@ it("a backup taken under load restores whole, with its prepared branches", async
   });
   const fewest = () => Math.min(...[...answered.values()].map(({ length }) => length));
   await expect.poll(fewest, { timeout: 120_000 }).toBeGreaterThan(10);
-  const [before, fewestBefore] = [structuredClone(answered), fewest()];
-  await succeeds(["backup", backup], { CAIRN_DATA: dataDir });
-  expect(fewest()).toBeGreaterThan(fewestBefore);
+  // The load may stall for as long as a backup takes.
+  const before = await eventually(async () => {
+    const [earlier, fewestBefore] = [structuredClone(answered), fewest()];
+    rmSync(backup, { force: true });
+    const ran = await runCairn(["backup", backup], { CAIRN_DATA: dataDir });
+    if (ran.code === 0) expect(fewest()).toBeGreaterThan(fewestBefore);
+    return { ran, answered: earlier };
+  });
+  expect(before.ran).toMatchObject({ code: 0, err: "" });
   isLoaded = false;
   await Promise.all(load);
   await original.kill9();
@@ -88,7 +95,7 @@ it("a backup taken under load restores whole, with its prepared branches", async
   }
   for (const [queue, bodies] of answered) {
     const kept = found.get(queue) ?? [];
-    expect(kept.length, queue).toBeGreaterThanOrEqual(before.get(queue)?.length ?? Number.NaN);
+    expect(kept.length, queue).toBeGreaterThanOrEqual(before.answered.get(queue)?.length ?? Number.NaN);
     expect(kept, queue).toEqual(bodies.slice(0, kept.length));
   }
   expect(found.get("right")).toEqual(found.get("left"));

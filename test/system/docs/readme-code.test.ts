@@ -1,16 +1,17 @@
-import { type ChildProcess, spawn } from "node:child_process";
+import { spawn } from "node:child_process";
 import { once } from "node:events";
 import { mkdirSync, mkdtempSync, rmSync, symlinkSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { fileURLToPath } from "node:url";
-import { afterAll, afterEach, expect, it } from "vitest";
+import { afterAll, afterEach, beforeAll, expect, it } from "vitest";
 import { blocks, page } from "../../../scripts/docs/markdown.ts";
 import { eventually } from "../../support/poll.ts";
 import { usePostgres } from "../../support/postgres.ts";
-import { useService } from "../../support/service.ts";
+import { bodiesOf, countsOf } from "../../support/steps/moves.ts";
+import { useOwnService } from "./own-service.ts";
 
-const service = useService();
+const service = useOwnService();
 const postgres = usePostgres();
 
 /** A project with the packages of this repository. */
@@ -22,8 +23,9 @@ mkdirSync(join(app, "node_modules"), { recursive: true });
 symlinkSync(fileURLToPath(new URL("../../../", import.meta.url)), join(app, "node_modules/cairn-server"));
 afterAll(() => rmSync(project, { recursive: true }));
 
-let running: ChildProcess | undefined;
-afterEach(() => running?.kill("SIGKILL"));
+let kill = async (): Promise<unknown> => undefined;
+// A consumer that still waits would get the message of the next test.
+afterEach(() => kill());
 
 const codeOf = (path: string): readonly string[] =>
   blocks(page(path)).flatMap(({ language, lines }) => (language === "js" ? [lines.join("\n")] : []));
@@ -35,37 +37,42 @@ function start(code = ""): { readonly output: () => string; readonly ended: Prom
   const child = spawn(process.execPath, ["--conditions=cairn-source", file], {
     env: { ...process.env, ...postgres.env, CAIRN_URL: service.baseUrl },
   });
-  running = child;
+  const ended = once(child, "close");
+  kill = () => {
+    child.kill("SIGKILL");
+    return ended;
+  };
   let output = "";
   for (const stream of [child.stdout, child.stderr]) {
     stream.on("data", (chunk: Buffer) => {
       output += chunk;
     });
   }
-  return { output: () => output, ended: once(child, "close") };
+  return { output: () => output, ended };
 }
 
-const countPaid = async (): Promise<number> => {
-  const { rows } = await postgres.pool.query("select count(*)::int as count from orders where state = 'paid'");
-  return rows[0].count;
-};
-
-it("the README's code creates its table and queues, and pays an order", async () => {
-  const [shop, setup] = codeOf("README.md");
-  const { output, ended } = start(setup);
+beforeAll(async () => {
+  const { output, ended } = start(codeOf("README.md")[1]);
   await ended;
   expect(output()).toBe("");
-
-  const running = start(shop);
-  await eventually(async () => expect(await countPaid(), running.output()).toBe(1));
-  const receipts = await fetch(`${service.baseUrl}/queues/receipts/messages`);
-  expect(await receipts.json()).toMatchObject({ messages: [{ body: '{"order":1}' }] });
 });
 
-it("the code of the client's README pays an order", async () => {
-  const [shop] = codeOf("client/README.md");
-  const running = start(shop);
+/** Runs the first code of a page until it has paid its order, and Cairn has the commit too. Returns the order's id. */
+async function pay(path: string, item: string): Promise<number> {
+  const { output } = start(codeOf(path)[0]);
+  const paid = async () => {
+    const { rows } = await postgres.pool.query("select id from orders where item = $1 and state = 'paid'", [item]);
+    expect(rows, output()).toHaveLength(1);
+    expect(await countsOf(service.client, "payments")).toEqual({ available: 0, leased: 0, held: 0 });
+    return rows[0].id;
+  };
+  return eventually(paid, { withinMs: 120_000 });
+}
 
-  // The consumer that was killed after the previous test may still get the message. Its lease ends after 30 s.
-  await eventually(async () => expect(await countPaid(), running.output()).toBe(2), { withinMs: 60_000 });
+it("the README's code creates its table and queues, and pays an order", async () => {
+  const id = await pay("README.md", "coffee");
+
+  expect(await bodiesOf(service.client, "receipts")).toEqual([`{"order":${id}}`]);
 });
+
+it("the code of the client's README pays an order", () => pay("client/README.md", "tea"));

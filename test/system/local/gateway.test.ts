@@ -1,4 +1,4 @@
-import { afterEach, describe, expect, test } from "vitest";
+import { afterEach, describe, expect, onTestFinished, test, vi } from "vitest";
 import type { Handler } from "../../../local/handlers.ts";
 import { serve } from "../../../local/http/serve.ts";
 import type { HttpApi } from "../../../local/http/server.ts";
@@ -256,12 +256,17 @@ describe("the answer", () => {
 
   test("of a handler that takes too long is a retryable 503", async () => {
     const remaining: number[] = [];
+    const answered = Promise.withResolvers<void>();
+    // A pause of the machine would use up the handler's time before it looks.
+    vi.useFakeTimers({ toFake: ["Date", "performance"] });
+    onTestFinished(() => void vi.useRealTimers());
     const { port } = await serving(async (_event, context) => {
       remaining.push(context.getRemainingTimeInMillis());
-      await new Promise((resolve) => setTimeout(resolve, 200));
+      await answered.promise;
       throw new Error("too late to matter");
     }, 50);
     const answer = await exchange(port, { path: "/open" });
+    answered.resolve();
     expect(answer).toMatchObject({ status: 503, headers: { "retry-after": "1" } });
     expect(JSON.parse(answer.text)).toMatchObject({ code: "unavailable", retryable: true });
     expect(remaining[0]).toBeGreaterThan(0);

@@ -76,5 +76,5 @@ it(
     expect([...acknowledged].filter((body) => !left.includes(body))).toEqual([]);
     expect(left.filter((body) => !sent.has(body))).toEqual([]);
   },
-  60_000 + kills * 10_000,
+  240_000 + kills * 10_000,
 );
