@@ -200,7 +200,8 @@ it.each([
   ["cairn exchange delete ..", "not the name of an exchange"],
 ])("%s is refused, and changes nothing", async (line, words) => {
   const queue = await newQueue(c, ["kept"]);
-  expect(await shell(line.replace("Q", queue))).toEqual(failure(words));
+  const usesStreams = /(send|receive) Q\S*$/.test(line);
+  expect(await (usesStreams ? shell : call)(line.replace("Q", queue))).toEqual(failure(words));
   expect(await bodiesOf(c, queue)).toEqual(["kept"]);
 });
 

@@ -1,5 +1,6 @@
 // tags: slow
 import { describe, expect, it } from "vitest";
+import { freePort } from "../../../local/storage/free-port.ts";
 import { statusDocument } from "../../../shared/domain/store-status.ts";
 import { member, shutDown, status } from "../../unit/domain/store-statuses.ts";
 import { callCairn, runCairn, useCommandLine } from "./cairn.ts";
@@ -210,8 +211,9 @@ describe("unreadable sources are all reported, with exit code 1", () => {
   });
 
   it("endpoints that cannot be reached", async () => {
-    const { code, err } = await runCairn(["store", "identify", "table:some-table@http://127.0.0.1:9"]);
-    expect([code, err]).toEqual([1, expect.stringContaining("table:some-table@http://127.0.0.1:9: cannot be reached")]);
+    const table = `table:some-table@http://127.0.0.1:${await freePort()}`;
+    const { code, err } = await runCairn(["store", "identify", table]);
+    expect([code, err]).toEqual([1, expect.stringContaining(`${table}: cannot be reached`)]);
   });
 });
 

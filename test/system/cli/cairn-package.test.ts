@@ -13,6 +13,7 @@ const root = fileURLToPath(new URL("../../../", import.meta.url));
 const folder = mkdtempSync(join(tmpdir(), "cairn-cli-"));
 afterAll(() => rmSync(folder, { recursive: true }));
 const command = join(folder, "node_modules", ".bin", "cairn");
+const bare = { PATH: process.env.PATH, NODE_COMPILE_CACHE: join(folder, "cache") };
 
 beforeAll(() => {
   const packed = execFileSync("npm", ["pack", "./cli", "--json", `--pack-destination=${folder}`], {
@@ -24,11 +25,11 @@ beforeAll(() => {
 });
 
 const cairn = (...args: readonly string[]): string =>
-  execFileSync(command, args, { cwd: folder, encoding: "utf8", env: { PATH: process.env.PATH }, stdio: "pipe" });
+  execFileSync(command, args, { cwd: folder, encoding: "utf8", env: bare, stdio: "pipe" });
 
 it("cairn-cli needs no other package: it starts the service as its options say, and operates it", async () => {
   const options = "--port 0 --data kept --table shop --host 127.0.0.1 --allow-host one.test --allow-host two.test";
-  const env = { PATH: process.env.PATH, PORT: "wrong", CAIRN_HOST: "wrong, too" };
+  const env = { ...bare, PORT: "wrong", CAIRN_HOST: "wrong, too" };
   const service = spawn(command, ["start", ...options.split(" ")], { cwd: folder, env });
   onTestFinished(() => void service.kill("SIGKILL"));
   const exited = once(service, "exit");
@@ -60,7 +61,7 @@ it.each([
   const args = ["relay", "--database", `${scheme}://127.0.0.1:${await freePort()}/shop`];
   expect(() => cairn(...args)).toThrow(`npm install ${driver}\``);
 
-  const relay = spawn(command, args, { cwd: root, env: { PATH: process.env.PATH } });
+  const relay = spawn(command, args, { cwd: root, env: bare });
   onTestFinished(() => void relay.kill("SIGKILL"));
   expect(String(await once(relay.stderr, "data"))).toMatch(/ECONNREFUSED.*Trying again/);
   relay.kill("SIGTERM");

@@ -4,6 +4,7 @@ import { type AddressInfo, createServer } from "node:net";
 import { describe, expect, it } from "vitest";
 import { callBranch, newGtrid, xidOf } from "../../../client/src/coordinator/branch.ts";
 import { Cairn } from "../../../client/src/index.ts";
+import { freePort } from "../../../local/storage/free-port.ts";
 import manifest from "../../../package.json" with { type: "json" };
 import { newXid, unique } from "../../support/names.ts";
 import { useService } from "../../support/service.ts";
@@ -336,8 +337,9 @@ describe("wrong arguments exit with 1, say what is wrong, and change nothing", (
   });
 
   it.concurrent("a service that does not run is reported within seconds", async () => {
-    const { code, err } = await runCairn(["queues", "--url", "http://127.0.0.1:9"]);
-    expect([code, err]).toEqual([1, expect.stringContaining("no answer from http://127.0.0.1:9")]);
+    const url = `http://127.0.0.1:${await freePort()}`;
+    const { code, err } = await runCairn(["queues", "--url", url]);
+    expect([code, err]).toEqual([1, expect.stringContaining(`no answer from ${url}`)]);
     expect((await cairn("queues", "--url", "cairn.example")).err).toContain("must begin with http:// or https://");
   });
 

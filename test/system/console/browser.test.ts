@@ -10,6 +10,7 @@ import { startCairn } from "../../../local/index.ts";
 import { chromiumPath } from "../../support/needs/chromium.ts";
 import { bodiesOf, browseAll, countsOf, enqueueBodies, expectOk, take } from "../../support/steps/moves.ts";
 import { idsOf } from "../../support/steps/outcomes.ts";
+import { isFull } from "../../support/suite/size.ts";
 import { SECRET, tokenFileWith, tokenOf } from "../../support/token-file.ts";
 import { emptyService, order, stuckService, xid } from "./support.ts";
 
@@ -382,18 +383,21 @@ it("a long redrive shows its progress, and can be stopped and finished", async (
   expect(await countsOf(c, "orders")).toMatchObject({ available: 250 });
 });
 
-it("stays usable with 1,000 queues, and with 100,000 messages in one", async () => {
+/** A search reads 500 messages with each call, and is stopped after three. */
+const many = isFull ? 100_000 : 3_000;
+
+it(`stays usable with 1,000 queues, and with ${many.toLocaleString("en")} messages in one`, async () => {
   const { c, url, advanceTime } = await emptyService();
   for (let i = 0; i < 1_000; i++) expectOk(await c.declare(`q${i}`), 201);
   await enqueueBodies(
     c,
     "q999",
-    Array.from({ length: 99_999 }, (_, i) => `body ${i}.`),
+    Array.from({ length: many - 1 }, (_, i) => `body ${i}.`),
   );
   expectOk(await c.enqueue("q999", [{ body: "needle", messageId: "last" }]), 201);
   await advanceTime(600);
   await open(url);
-  await see(/q999\s+100000 messages waiting.*50 of 1,000/s);
+  await see(new RegExp(`q999\\s+${many} messages waiting.*50 of 1,000`, "s"));
   await page.getByLabel("Filter by name").pressSequentially("q99");
   await expect.poll(() => rows().count()).toBe(11);
   await follow("q999", "Next page");
@@ -402,14 +406,14 @@ it("stays usable with 1,000 queues, and with 100,000 messages in one", async () 
 
   const { release } = await holdAfter(2, /messages\?limit=500&cursor/);
   await find("Text", "needle");
-  await see("Searching: 0 found in 1,500 of 100,000");
+  await see(`Searching: 0 found in 1,500 of ${many.toLocaleString("en")}`);
   await inspect("search");
   await button("Stop").click();
   await see("Stopped: 0 found");
   release();
   await page.unrouteAll({ behavior: "wait" });
   await follow("Continue the search");
-  await see("1 found in 98,500");
+  await see(`1 found in ${(many - 1_500).toLocaleString("en")}`);
   await find("Id", "last");
   await see(/needle\s+available/);
 });

@@ -9,8 +9,11 @@ import { expect, it, onTestFinished } from "vitest";
 import { type Client, client } from "../../support/http/client.ts";
 import { eventually } from "../../support/poll.ts";
 import { bodiesOf, countsOf, drain, enqueueBodies, expectOk, expectXa } from "../../support/steps/moves.ts";
-import { runCairn, script } from "../cli/cairn.ts";
+import { bundled } from "../cli/bundle.ts";
+import { compileCache, runCairn } from "../cli/cairn.ts";
 import { limitFiles, newFolder, serviceOn } from "./rig.ts";
+
+const script = await bundled();
 
 const isFull = {
   status: 503,
@@ -109,7 +112,7 @@ it("a service whose own output can't be written keeps running, and logs again wh
   const output = openSync(log, "a");
   const child = spawn(process.execPath, [script, "start", "--port", "0", "--data", join(folder, "data")], {
     stdio: ["ignore", output, output],
-    env: { CAIRN_PARENT: String(process.pid) },
+    env: { ...compileCache, CAIRN_PARENT: String(process.pid) },
   });
   closeSync(output);
   const closed = once(child, "close");

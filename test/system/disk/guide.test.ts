@@ -15,7 +15,8 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { promisify } from "node:util";
 import { expect, it, onTestFinished } from "vitest";
-import { script } from "../cli/cairn.ts";
+import { bundled } from "../cli/bundle.ts";
+import { compileCache } from "../cli/cairn.ts";
 import { serviceOn } from "./rig.ts";
 
 it("the guide's service starts, is backed up by its unit, and is restored", async () => {
@@ -27,11 +28,13 @@ it("the guide's service starts, is backed up by its unit, and is restored", asyn
   );
   const backups = join(root, "var/backups/cairn");
   for (const folder of [backups, join(root, "etc/cairn")]) mkdirSync(folder, { recursive: true });
-  writeFileSync(join(root, "cairn"), `#!/bin/sh\nexec "${process.execPath}" "${script}" "$@"\n`, { mode: 0o700 });
+  writeFileSync(join(root, "cairn"), `#!/bin/sh\nexec "${process.execPath}" "${await bundled()}" "$@"\n`, {
+    mode: 0o700,
+  });
   const line = (pattern: RegExp): string =>
     pattern.exec(guide)?.[1] ?? expect.unreachable(`the guide lacks ${pattern}`);
   const run = async (command: string, env = {}): Promise<string> => {
-    const options = { cwd: root, env: { PATH: `${root}:${process.env.PATH}`, ...env } };
+    const options = { cwd: root, env: { ...compileCache, PATH: `${root}:${process.env.PATH}`, ...env } };
     return (await promisify(execFile)("sh", ["-c", command], options)).stdout;
   };
   const start = () =>

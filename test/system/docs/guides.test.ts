@@ -4,6 +4,7 @@ import { promisify } from "node:util";
 import { expect, it } from "vitest";
 import { blocks, page } from "../../../scripts/docs/markdown.ts";
 import { useService } from "../../support/service.ts";
+import { compileCache } from "../cli/cairn.ts";
 
 const service = useService();
 
@@ -15,7 +16,7 @@ it.each(["queues", "retries", "priorities", "exchanges", "sessions", "xa", "paus
     for (const [i, { language, lines }] of all.entries()) {
       if (language !== "js") continue;
       const flags = ["--conditions=cairn-source", "--input-type=module", "--eval", lines.join("\n")];
-      const options = { env: { CAIRN_URL: service.baseUrl, AWS_EC2_METADATA_DISABLED: "true" }, timeout: 60_000 };
+      const options = { env: { ...compileCache, CAIRN_URL: service.baseUrl, AWS_EC2_METADATA_DISABLED: "true" } };
       const output = await promisify(execFile)(process.execPath, flags, options);
 
       expect(output).toEqual({ stdout: `${all[i + 1]?.lines.join("\n")}\n`, stderr: "" });

@@ -8,7 +8,7 @@ import { page, section } from "../../../scripts/docs/markdown.ts";
 import { client } from "../../support/http/client.ts";
 import { enqueueBodies, expectOk, expectXa } from "../../support/steps/moves.ts";
 import { openTableEndpoint, type TableEndpoint } from "../../support/tables/table-endpoint.ts";
-import { type Shell, startShell } from "./shell.ts";
+import { type Shell, startShell, withoutNpm } from "./shell.ts";
 import { answerOf, stepsOf } from "./steps.ts";
 
 const operating = page("docs/operations/operating.md") + page("docs/operations/replicas.md");
@@ -67,7 +67,9 @@ it("the steps after a disaster restore every completed message, on the replica t
 async function follow(heading: string, more = ""): Promise<void> {
   for (const { command, says = "" } of stepsOf(section(operating, heading), speaks)) {
     const isStart = command.endsWith("npm start &");
-    const said = there(await shell.type(`${here(command)} ${more}`, isStart ? here(says) : undefined));
+    const said = there(
+      await shell.type(await withoutNpm(`${here(command)} ${more}`), isStart ? here(says) : undefined),
+    );
     if (says.startsWith("{")) {
       expect(answerOf(said), command).toMatchObject(answerOf(says.replaceAll(/,?…/g, "")) as object);
     } else for (const part of says.split("…")) expect(said, command).toContain(part.trim());

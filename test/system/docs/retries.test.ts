@@ -4,9 +4,9 @@ import type { Client } from "../../support/http/client.ts";
 import type { Answer } from "../../support/http/http.ts";
 import type { Settled, XaAnswer } from "../../support/http/shapes.ts";
 import { newXid, unique } from "../../support/names.ts";
-import { useService } from "../../support/service.ts";
+import { useOwnService } from "./own-service.ts";
 
-const service = useService();
+const service = useOwnService();
 
 /** A response in the notation of the page: an XA status without its prefix, an AMQP code, an outcome, an HTTP status. */
 const told = (answer: Answer<unknown>): string => {

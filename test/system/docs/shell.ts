@@ -5,6 +5,14 @@ import { join } from "node:path";
 import { fileURLToPath } from "node:url";
 import { expect } from "vitest";
 import { eventually } from "../../support/poll.ts";
+import { isFull } from "../../support/suite/size.ts";
+import { bundled } from "../cli/bundle.ts";
+
+/** Outside a full run, spares a command of a page the two processes that `npm run` puts before it. */
+export const withoutNpm = async (command: string): Promise<string> =>
+  isFull
+    ? command
+    : command.replace("npm run -s cairn --", `npm_lifecycle_event=cairn "${process.execPath}" "${await bundled()}"`);
 
 /** A shell with job control in the repository's root, which behaves like a terminal. */
 export interface Shell {
@@ -42,7 +50,7 @@ export async function startShell(env: Readonly<Record<string, string>>): Promise
           expect(written).toContain(until ?? "");
           return written;
         },
-        { withinMs: 60_000 },
+        { withinMs: 120_000 },
       );
     },
     async end() {

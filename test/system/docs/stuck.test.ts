@@ -3,7 +3,7 @@ import { afterAll, beforeAll, expect, it } from "vitest";
 import { blocks, page, section } from "../../../scripts/docs/markdown.ts";
 import { useService } from "../../support/service.ts";
 import { begin, consume, endAndPrepare, enqueueBodies, expectOk, newSession, take } from "../../support/steps/moves.ts";
-import { type Shell, startShell } from "./shell.ts";
+import { type Shell, startShell, withoutNpm } from "./shell.ts";
 import { stepsOf } from "./steps.ts";
 
 const operating = page("docs/operations/operating.md");
@@ -44,7 +44,7 @@ it("the page explains what `queues` says about a broken service, and its command
   const explained = [...text.matchAll(/^\*\*"(.+)"\*\*/gm)].map(([, problem = ""]) => problem);
   // The table of this service throttles nothing.
   for (const problem of explained.filter((one) => !one.startsWith("throttled"))) expect(found).toContain(problem);
-  for (const { command, says } of steps) expect(await shell.type(command), command).toContain(says);
+  for (const { command, says } of steps) expect(await shell.type(await withoutNpm(command)), command).toContain(says);
 
   expect((await c.listQueues()).body.queues).toMatchObject([
     { queue: "audit", depth: "1" },
@@ -62,6 +62,8 @@ it("the other sections use commands that exist", async () => {
   const commands = new Set(lines.filter((line) => /^cairn (?!store)/.test(line)));
   expect(commands.size).toBeGreaterThan(3);
   for (const command of commands) {
-    expect(await shell.type(command.replace("cairn", "npm run -s cairn --")), command).not.toContain("Usage:");
+    expect(await shell.type(await withoutNpm(command.replace("cairn", "npm run -s cairn --"))), command).not.toContain(
+      "Usage:",
+    );
   }
 });

@@ -5,8 +5,9 @@ import { expect, it } from "vitest";
 import { blocks, page } from "../../../scripts/docs/markdown.ts";
 import { usePostgres } from "../../support/postgres.ts";
 import { useService } from "../../support/service.ts";
-import { script } from "../cli/cairn.ts";
+import { bundled } from "../cli/bundle.ts";
 
+const script = await bundled();
 const service = useService();
 const postgres = usePostgres();
 const all = blocks(page("docs/guides/timers.md"));

@@ -6,6 +6,7 @@ import { describe, expect, it } from "vitest";
 import { Cairn } from "../../../client/src/index.ts";
 import { flavours } from "../../support/needs/mysql.ts";
 import { useService } from "../../support/service.ts";
+import { isFull } from "../../support/suite/size.ts";
 import { gateTo, LONG, type Running, run, startRelay, untilSaid, useDatabase } from "../cli/relay.ts";
 
 const example = join(import.meta.dirname, "../../../examples/python");
@@ -25,6 +26,9 @@ const consumerFaults = [
   "set_rollback",
   "end the transaction silently",
 ];
+
+/** Their outcome depends on the database, so they always run on each. */
+const ofDatabase = /freeze|COMMIT|lease|silently/;
 
 describe.each(["postgres", ...flavours.slice(0, 1)] as const)("on %s", (kind) => {
   const newDatabase = useDatabase(kind);
@@ -67,7 +71,7 @@ describe.each(["postgres", ...flavours.slice(0, 1)] as const)("on %s", (kind) =>
     expect(await column("select item from shop_order where item like 'kill%'")).toEqual(["kill after COMMIT"]);
 
     const victims = new Map<string, Running>();
-    for (const fault of consumerFaults) {
+    for (const fault of consumerFaults.filter((one) => isFull || kind === "postgres" || ofDatabase.test(one))) {
       victims.set(fault, victim(fault, "consumer"));
       await untilSaid(victims.get(fault) as Running, /^fault$/m);
     }
@@ -85,10 +89,10 @@ describe.each(["postgres", ...flavours.slice(0, 1)] as const)("on %s", (kind) =>
     const producing = (async () => {
       while (isKillingConsumers) await killOften(1, () => victim("none", "forever"), "ordered");
     })();
-    const consuming = killOften(6, () => victim("none", "consumer"), "receipt").finally(() => {
+    const consuming = killOften(isFull ? 6 : 2, () => victim("none", "consumer"), "receipt").finally(() => {
       isKillingConsumers = false;
     });
-    const relaying = killOften(3, relay, "Cairn relays from");
+    const relaying = killOften(isFull ? 3 : 1, relay, "Cairn relays from");
     await sleep(Math.random() * 1_000);
     await running.kill();
     await relaying;

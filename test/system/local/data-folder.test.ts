@@ -1,9 +1,7 @@
 // tags: slow
-import { execFile } from "node:child_process";
 import { chmod, mkdir, mkdtemp, readFile, rm, stat, writeFile } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
-import { promisify } from "node:util";
 import { beforeEach, expect, onTestFinished, test } from "vitest";
 import { awsEnvironment, setEnvironment } from "../../../local/storage/credentials.ts";
 import { ensureQueues } from "../../../local/storage/queues.ts";
@@ -17,6 +15,7 @@ import { client } from "../../support/http/client.ts";
 import { startQueueEngine } from "../../support/servers/queue-engine.ts";
 import { type Service, startService } from "../../support/servers/service.ts";
 import { drain, expectOk, newQueue } from "../../support/steps/moves.ts";
+import { runCairn } from "../cli/cairn.ts";
 
 const noEndpoints = { DYNAMODB_ENDPOINT: undefined, SQS_ENDPOINT: undefined };
 
@@ -38,8 +37,9 @@ async function restart(env: Record<string, string> = {}): Promise<void> {
 }
 
 async function store(...args: readonly string[]): Promise<string> {
-  const env = { ...process.env, ...noEndpoints, CAIRN_DATA: dataDir };
-  return (await promisify(execFile)("npm", ["run", "-s", "cairn", "--", "store", ...args], { env })).stdout;
+  const { code, out, err } = await runCairn(["store", ...args], { CAIRN_DATA: dataDir });
+  expect(code, err).toBe(0);
+  return out;
 }
 
 const bodiesOf = async (queue: string) => (await drain(c, queue)).map(({ body }) => body);

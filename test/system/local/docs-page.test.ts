@@ -2,9 +2,9 @@ import { describe, expect, it } from "vitest";
 import { docsPage } from "../../../local/http/docs-page.ts";
 import { page } from "../../../scripts/docs/markdown.ts";
 import { routes } from "../../../shared/api/routes.ts";
-import { useService } from "../../support/service.ts";
+import { useOwnService } from "../docs/own-service.ts";
 
-const service = useService();
+const service = useOwnService();
 const document = JSON.parse(page("docs/openapi.json"));
 
 describe("the page at /docs", () => {

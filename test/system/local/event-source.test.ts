@@ -9,6 +9,7 @@ import type { Context } from "../../../local/handlers.ts";
 import type { Running } from "../../../local/shutdown.ts";
 import { StartFailure } from "../../../local/start-failure.ts";
 import { awsEnvironment } from "../../../local/storage/credentials.ts";
+import { freePort } from "../../../local/storage/free-port.ts";
 import { ensureQueues, type LocalQueues } from "../../../local/storage/queues.ts";
 import { startEventSources } from "../../../local/triggers/event-source.ts";
 import { failedMessages } from "../../../local/triggers/queue-event.ts";
@@ -265,6 +266,6 @@ describe("the queues", () => {
   });
 
   test("that cannot be reached make the start fail", async () => {
-    await expect(ensureQueues("http://127.0.0.1:1", "one")).rejects.toThrow(StartFailure);
+    await expect(ensureQueues(`http://127.0.0.1:${await freePort()}`, "one")).rejects.toThrow(StartFailure);
   });
 });

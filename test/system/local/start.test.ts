@@ -22,6 +22,7 @@ import { startTableEngine } from "../../../local/storage/table-engine.ts";
 import { table } from "../../../shared/resources.ts";
 import { isAlive } from "../../support/servers/processes.ts";
 import { type Service, type ServiceWanted, startEngines, startService } from "../../support/servers/service.ts";
+import { isFull } from "../../support/suite/size.ts";
 
 /** These tests always use the local engines, even if the rest of the suite runs against another endpoint. */
 const ownEngines = { DYNAMODB_ENDPOINT: undefined, SQS_ENDPOINT: undefined, CAIRN_SCHEDULE_SECONDS: "0" };
@@ -252,7 +253,7 @@ describe("a start", () => {
 describe("kill -9 of the engines that tests share", () => {
   test("never loses an acknowledged message", async () => {
     const dataDir = join(folder, "engines");
-    const names = ["first", "second", "third"];
+    const names = isFull ? ["first", "second", "third"] : ["first"];
     for (const name of names) {
       const engines = await startEngines({ dataDir });
       onTestFinished(() => engines.kill9());
@@ -263,7 +264,7 @@ describe("kill -9 of the engines that tests share", () => {
     }
     const engines = await startEngines({ dataDir });
     onTestFinished(() => engines.kill9());
-    expect(await Promise.all(names.map((name) => has(engines.dynamodbEndpoint, name)))).toEqual([true, true, true]);
+    expect(await Promise.all(names.map((name) => has(engines.dynamodbEndpoint, name)))).toEqual(names.map(() => true));
     expect(await receiveAll(engines.sqsEndpoint)).toEqual([...names].sort());
   });
 });
