@@ -61,12 +61,9 @@ export default defineConfig({
     hookTimeout: 240_000,
     expect: { poll: { timeout: 60_000 } },
     silent: "passed-only",
-    // `.ci/run` takes its closing counts from the file.
-    reporters: [
-      "default",
-      ["json", { outputFile: `reports/${suite}.json` }],
-      ...(suite === "quick" ? [] : [slowestFiles]),
-    ],
+    reporters: ["default", "json", ...(suite === "quick" ? [] : [slowestFiles])],
+    // `.ci/run` takes its closing counts from this file.
+    outputFile: `reports/${suite}.json`,
     projects: projects.map((test): TestProjectConfiguration => ({ extends: true, test })),
   },
 });
