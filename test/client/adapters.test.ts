@@ -1,11 +1,13 @@
 // tags: slow nightly-on-newest-postgres
 import { once } from "node:events";
 import { type AddressInfo, connect, createServer } from "node:net";
-import { describe, expect, it, onTestFinished } from "vitest";
+import { describe, it } from "vitest";
 import { OutcomeUnknownError, type Transaction } from "../../client/src/postgres.ts";
 import { orms } from "./orms.ts";
 import { down, insert, intercept, useShops } from "./shop.ts";
+import { expect, onTestFinished, useSideBySide } from "./side-by-side.ts";
 
+useSideBySide();
 const newShop = useShops();
 
 /** A way to PostgreSQL that can break once, between a command and its answer. */
@@ -31,7 +33,7 @@ const ways = Object.entries(orms).flatMap(([title, connect]) =>
   [false, true].map((outbox) => ({ title, connect, outbox })),
 );
 
-describe.each(ways)("$title, outbox: $outbox", ({ title, connect, outbox }) => {
+describe.concurrent.each(ways)("$title, outbox: $outbox", ({ title, connect, outbox }) => {
   async function start() {
     const shop = await newShop();
     const wire = await startWire(shop.settings.port);

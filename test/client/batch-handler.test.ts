@@ -1,6 +1,6 @@
 // tags: slow nightly-on-mariadb nightly-on-mysql nightly-on-newest-postgres
 /** `db.batchHandler`. `faults.test.ts` has its outages and crashes. */
-import { expect, it, onTestFinished } from "vitest";
+import { it } from "vitest";
 import { z } from "zod";
 import { withDynamo } from "../../client/src/dynamodb.ts";
 import { Reject } from "../../client/src/index.ts";
@@ -8,8 +8,10 @@ import type { BatchHandlerOptions } from "../../client/src/postgres.ts";
 import { useDynamo } from "./dynamo.ts";
 import { answer, eventOf } from "./events.ts";
 import { insert, intercept, never, type Shop, useShops } from "./shop.ts";
+import { expect, onTestFinished, useSideBySide } from "./side-by-side.ts";
 import { postgresOnly } from "./sql/server.ts";
 
+useSideBySide();
 const newShop = useShops();
 const dynamo = useDynamo();
 
@@ -35,7 +37,7 @@ const unavailable = async () => new Response("{}", { status: 503 });
 const countsOn = async (shop: Shop) =>
   (await eventOf(shop)).Records.map(({ messageId, attributes }) => messageId + attributes.ApproximateReceiveCount);
 
-it("commits an event in one transaction, and only once", async () => {
+it.concurrent("commits an event in one transaction, and only once", async () => {
   const shop = await newShop();
   const { handler, batches } = await start(shop, "abc");
   const event = await eventOf(shop);
@@ -48,7 +50,7 @@ it("commits an event in one transaction, and only once", async () => {
   expect(await shop.items()).toEqual([..."abc"]);
 });
 
-it("finds the guilty messages by halves, and commits the others", async () => {
+it.concurrent("finds the guilty messages by halves, and commits the others", async () => {
   const dead = await newShop();
   const shop = await newShop({ deadLetterQueue: dead.name });
   const work = (body: string) => {
@@ -62,7 +64,7 @@ it("finds the guilty messages by halves, and commits the others", async () => {
   expect([await shop.items(), await dead.bodies(), await countsOn(shop)]).toEqual([[..."abc"], [5, "R"], ["F2"]]);
 });
 
-it("takes a message that was delivered before alone and last, and keeps to batchSize", async () => {
+it.concurrent("takes a message that was delivered before alone and last, and keeps to batchSize", async () => {
   const shop = await newShop();
   const { handler, batches } = await start(shop, "abcde", undefined, { batchSize: 2 });
   for await (const message of shop.queue.deliveries()) {
@@ -74,7 +76,7 @@ it("takes a message that was delivered before alone and last, and keeps to batch
   expect(batches).toEqual(["bc", "de", "a"]);
 });
 
-it("returns a batch uncounted at the timeout, and then counts only the message that hangs", async () => {
+it.concurrent("returns a batch uncounted at the timeout, and then counts only the message that hangs", async () => {
   const shop = await newShop();
   const { handler, batches } = await start(shop, "aHb", (body) => body === "H" && never());
   const withDeadline = () => {
@@ -90,7 +92,7 @@ it("returns a batch uncounted at the timeout, and then counts only the message t
   expect([batches, await shop.items()]).toEqual([["aHb", "a", "H"], ["a"]]);
 });
 
-it("doesn't count the half that still waits at the timeout", async () => {
+it.concurrent("doesn't count the half that still waits at the timeout", async () => {
   const shop = await newShop();
   let runs = 0;
   const { handler } = await start(shop, "Hb", () => (runs++ === 0 ? Promise.reject(new Error("it fails")) : never()));
@@ -101,7 +103,7 @@ it("doesn't count the half that still waits at the timeout", async () => {
   expect(await countsOn(shop)).toEqual(["b1"]);
 });
 
-it("reports a whole batch as blocked if Cairn fails only for it", async () => {
+it.concurrent("reports a whole batch as blocked if Cairn fails only for it", async () => {
   const shop = await newShop();
   const { handler } = await start(shop, "ab");
   const event = await eventOf(shop);
@@ -132,7 +134,7 @@ postgresOnly.it("learns across events how many messages fit a transaction of Dyn
   expect(sizes.filter((size) => size === 100)).toHaveLength(1);
 });
 
-it("refuses a wrong batchSize, and a missing handler", async () => {
+it.concurrent("refuses a wrong batchSize, and a missing handler", async () => {
   const db = await (await newShop()).open();
   expect(() => db.batchHandler(never, { batchSize: 0 })).toThrow("batchSize must be an integer from 1");
   expect(() => db.batchHandler({} as never)).toThrow("needs its handler");

@@ -1,4 +1,3 @@
-import { expect, onTestFinished } from "vitest";
 import type { Delivery } from "../../client/src/api.ts";
 import type { PostgresOptions } from "../../client/src/databases/postgres/participant.ts";
 import { type PushHandler, withDynamo } from "../../client/src/dynamodb.ts";
@@ -7,6 +6,7 @@ import { startCairn } from "../../local/index.ts";
 import { useDynamo } from "./dynamo.ts";
 import { type Database, type Running, run, type Work } from "./kinds.ts";
 import { useShops } from "./shop.ts";
+import { expect, onTestFinished } from "./side-by-side.ts";
 import { startSilentWire } from "./silent-wire.ts";
 import { allAdapters, plainAdapter } from "./sql/adapters.ts";
 import { isPostgres } from "./sql/database.ts";

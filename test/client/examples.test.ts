@@ -1,4 +1,6 @@
 // tags: slow nightly-on-newest-postgres
+import { symlinkSync } from "node:fs";
+import { join } from "node:path";
 import pg from "pg";
 import ts from "typescript";
 import { afterEach, beforeAll, beforeEach, expect, it, vi } from "vitest";
@@ -10,10 +12,10 @@ import { usePostgres } from "../support/postgres.ts";
 import { useService } from "../support/service.ts";
 import { useDynamo } from "./dynamo.ts";
 import { useExamples } from "./examples.ts";
-import { generatePrisma } from "./prisma.ts";
+import { generatedPrisma } from "./prisma.ts";
 
 const { documented, examples, compilerOptions, scripts } = useExamples();
-generatePrisma(scripts);
+symlinkSync(generatedPrisma(), join(scripts, "generated"));
 
 const service = useService();
 const postgres = usePostgres();

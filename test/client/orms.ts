@@ -1,16 +1,10 @@
-import { mkdtempSync, rmSync, symlinkSync } from "node:fs";
-import { tmpdir } from "node:os";
-import { join } from "node:path";
-import { PrismaPg } from "@prisma/adapter-pg";
-import { drizzle } from "drizzle-orm/node-postgres";
-import { pgTable, text } from "drizzle-orm/pg-core";
-import { drizzle as drizzleOnPostgresJs } from "drizzle-orm/postgres-js";
-import knex, { type Knex } from "knex";
-import { CamelCasePlugin, Kysely, PostgresDialect, sql, type Transaction } from "kysely";
+/** Each ORM is loaded when a test needs it: all of them take seconds. */
+import type { Knex } from "knex";
+import type { Transaction } from "kysely";
 import type pg from "pg";
-import postgres from "postgres";
-import { DataSource, type EntityManager, EntitySchema } from "typeorm";
-import { afterAll, expectTypeOf, onTestFinished } from "vitest";
+import type { TransactionSql } from "postgres";
+import type { EntityManager } from "typeorm";
+import { expectTypeOf } from "vitest";
 import { fromDrizzle } from "../../client/src/databases/postgres/adapters/drizzle.ts";
 import { fromKnex } from "../../client/src/databases/postgres/adapters/knex.ts";
 import { fromKysely } from "../../client/src/databases/postgres/adapters/kysely.ts";
@@ -19,8 +13,9 @@ import { fromPostgresJs } from "../../client/src/databases/postgres/adapters/pos
 import { fromPrisma } from "../../client/src/databases/postgres/adapters/prisma.ts";
 import { fromTypeOrm } from "../../client/src/databases/postgres/adapters/typeorm.ts";
 import type { Database } from "../../client/src/postgres.ts";
-import { generatePrisma } from "./prisma.ts";
+import { newPrisma } from "./prisma.ts";
 import { insert, type Shop } from "./shop.ts";
+import { onTestFinished } from "./side-by-side.ts";
 
 /** An adapter, and what an application does with the ORM's own API. */
 interface Orm<Tx> {
@@ -39,14 +34,13 @@ const bySavepoint = async (run: (text: string) => Promise<unknown>, work: () => 
   await run("release part");
 };
 
-const project = mkdtempSync(join(tmpdir(), "cairn-prisma-"));
-symlinkSync(join(import.meta.dirname, "../../node_modules"), join(project, "node_modules"));
-afterAll(() => rmSync(project, { recursive: true }));
-const PrismaClient = generatePrisma(project);
+const drizzleOrders = async () => {
+  const { pgTable, text } = await import("drizzle-orm/pg-core");
+  return pgTable("orders", { item: text() });
+};
 
-const orders = pgTable("orders", { item: text() });
-
-const newPostgresJs = ({ name, settings: { host, port, user, database } }: Shop) => {
+const newPostgresJs = async ({ name, settings: { host, port, user, database } }: Shop) => {
+  const { default: postgres } = await import("postgres");
   const client = postgres({
     host,
     port,
@@ -60,9 +54,10 @@ const newPostgresJs = ({ name, settings: { host, port, user, database } }: Shop)
 };
 
 /** Prisma on a pool of the application. */
-export function prismaOnPool({ name, newPool, settings }: Shop) {
+export async function prismaOnPool({ name, newPool, settings }: Shop) {
+  const { PrismaPg } = await import("@prisma/adapter-pg");
   const pool = newPool(settings);
-  const client = new PrismaClient({ adapter: new PrismaPg(pool, { schema: name }) });
+  const client = newPrisma(new PrismaPg(pool, { schema: name }));
   onTestFinished(() => client.$disconnect());
   return orm<typeof client>({
     database: fromPrisma(client, { timeout: 60_000, maxWait: 60_000 }, { pool }),
@@ -85,19 +80,24 @@ export const orms: Record<string, (shop: Shop) => Orm<unknown> | Promise<Orm<unk
         ),
     });
   },
-  drizzle: ({ newPool, settings }) =>
-    orm({
+  async drizzle({ newPool, settings }) {
+    const [{ drizzle }, orders] = [await import("drizzle-orm/node-postgres"), await drizzleOrders()];
+    return orm({
       database: fromDrizzle(drizzle(newPool(settings))),
       add: (tx, item) => tx.insert(orders).values({ item }),
       nested: (tx, work) => tx.transaction(work),
-    }),
-  "drizzle on postgres.js": (shop) =>
-    orm({
-      database: fromDrizzle(drizzleOnPostgresJs(newPostgresJs(shop)), { isolationLevel: "read committed" }),
+    });
+  },
+  async "drizzle on postgres.js"(shop) {
+    const [{ drizzle }, orders] = [await import("drizzle-orm/postgres-js"), await drizzleOrders()];
+    return orm({
+      database: fromDrizzle(drizzle(await newPostgresJs(shop)), { isolationLevel: "read committed" }),
       add: (tx, item) => tx.insert(orders).values({ item }),
       nested: (tx, work) => tx.transaction(work),
-    }),
-  knex({ settings }) {
+    });
+  },
+  async knex({ settings }) {
+    const { default: knex } = await import("knex");
     const client = knex({ client: "pg", connection: settings });
     onTestFinished(() => client.destroy());
     const database = fromKnex(client);
@@ -108,7 +108,8 @@ export const orms: Record<string, (shop: Shop) => Orm<unknown> | Promise<Orm<unk
       nested: (tx, work) => tx.transaction(work),
     });
   },
-  Kysely({ newPool, settings }) {
+  async Kysely({ newPool, settings }) {
+    const { CamelCasePlugin, Kysely, PostgresDialect, sql } = await import("kysely");
     type Tables = { orders: { item: string } };
     const pool = newPool(settings);
     const database = fromKysely(
@@ -126,9 +127,9 @@ export const orms: Record<string, (shop: Shop) => Orm<unknown> | Promise<Orm<unk
         ),
     });
   },
-  "postgres.js"(shop) {
-    const database = fromPostgresJs(newPostgresJs(shop));
-    expectTypeOf(database).toEqualTypeOf<Database<postgres.TransactionSql>>();
+  async "postgres.js"(shop) {
+    const database = fromPostgresJs(await newPostgresJs(shop));
+    expectTypeOf(database).toEqualTypeOf<Database<TransactionSql>>();
     return orm({
       database,
       add: (tx, item) => tx`insert into orders (item) values (${item})`,
@@ -136,8 +137,9 @@ export const orms: Record<string, (shop: Shop) => Orm<unknown> | Promise<Orm<unk
     });
   },
   // Its types exist only after generating: the test of the examples checks them.
-  Prisma({ name, settings }) {
-    const client = new PrismaClient({ adapter: new PrismaPg(settings, { schema: name }) });
+  async Prisma({ name, settings }) {
+    const { PrismaPg } = await import("@prisma/adapter-pg");
+    const client = newPrisma(new PrismaPg(settings, { schema: name }));
     onTestFinished(() => client.$disconnect());
     return orm<typeof client>({
       database: fromPrisma(client, { timeout: 60_000, maxWait: 60_000 }),
@@ -146,6 +148,7 @@ export const orms: Record<string, (shop: Shop) => Orm<unknown> | Promise<Orm<unk
     });
   },
   async TypeORM({ settings }) {
+    const { DataSource, EntitySchema } = await import("typeorm");
     const entity = new EntitySchema<{ item: string }>({
       name: "orders",
       columns: { item: { type: "text", primary: true } },

@@ -1,12 +1,13 @@
 import { randomUUID } from "node:crypto";
 import type pg from "pg";
-import { onTestFinished, vi } from "vitest";
+import { type MockInstance, vi } from "vitest";
 import type { PgClient, PgPool } from "../../client/src/databases/postgres/adapters/pg.ts";
 import type { PostgresOptions } from "../../client/src/databases/postgres/participant.ts";
 import { Cairn, type Outgoing } from "../../client/src/index.ts";
 import type { Database } from "../../client/src/postgres.ts";
 import type { QueueSettings } from "../../client/src/queues/queue.ts";
 import { useService } from "../support/service.ts";
+import { onTestFinished, runningTest } from "./side-by-side.ts";
 import { driver, isPostgres } from "./sql/database.ts";
 import { useSqlServer } from "./sql/server.ts";
 
@@ -76,15 +77,24 @@ type Rule = (call: {
   pass: () => Promise<Response>;
 }) => Promise<Response> | undefined | false;
 
-/** Lets `rule` answer calls to Cairn, until the test ends or the result is called. */
+/** By test. */
+const rules = new Map<unknown, Rule>();
+let spy: MockInstance | undefined;
+
+/** Lets `rule` answer the test's calls to Cairn, until the test ends or the result is called. */
 export function intercept(rule: Rule): () => void {
-  const ordinary = globalThis.fetch;
-  const spy = vi.spyOn(globalThis, "fetch").mockImplementation((url, request) => {
-    const pass = () => ordinary(url, request);
-    const { origin, pathname: path } = new URL(String(url));
-    return rule({ origin, path, body: String(request?.body ?? ""), pass }) || pass();
-  });
-  const end = () => spy.mockRestore();
+  const [test, ordinary] = [runningTest(), globalThis.fetch];
+  if (rules.size === 0) {
+    spy = vi.spyOn(globalThis, "fetch").mockImplementation((url, request) => {
+      const pass = () => ordinary(url, request);
+      const { origin, pathname: path } = new URL(String(url));
+      return rules.get(runningTest())?.({ origin, path, body: String(request?.body ?? ""), pass }) || pass();
+    });
+  }
+  rules.set(test, rule);
+  const end = () => {
+    if (rules.delete(test) && rules.size === 0) spy?.mockRestore();
+  };
   onTestFinished(end);
   return end;
 }

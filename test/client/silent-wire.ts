@@ -1,6 +1,6 @@
 import { once } from "node:events";
 import { type AddressInfo, connect, createServer, type Socket } from "node:net";
-import { onTestFinished } from "vitest";
+import { onTestFinished } from "./side-by-side.ts";
 import { byDialect } from "./sql/database.ts";
 
 /** Matches the bytes of this statement. */

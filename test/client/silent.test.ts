@@ -1,15 +1,17 @@
 // tags: slow on-mariadb on-mysql
 /** Connections that give no answer, or take no writes. */
 import type pg from "pg";
-import { describe, expect, it, onTestFinished, vi } from "vitest";
+import { describe, it, vi } from "vitest";
 import { openParticipant, type PostgresOptions } from "../../client/src/databases/postgres/participant.ts";
 import { DatabaseTimeoutError, OutcomeUnknownError, type Transaction } from "../../client/src/postgres.ts";
 import { insert, useShops } from "./shop.ts";
+import { expect, onTestFinished, useSideBySide } from "./side-by-side.ts";
 import { COMMIT, startSilentWire } from "./silent-wire.ts";
 import { adapters, allAdapters, plainAdapter } from "./sql/adapters.ts";
 import { byDialect, driver, isPostgres } from "./sql/database.ts";
 import { postgresOnly } from "./sql/server.ts";
 
+useSideBySide();
 const newShop = useShops();
 const impatient = { databaseTimeoutMs: 400 };
 const BEGIN = /begin[ ;]*\0|start transaction/i;
@@ -34,7 +36,7 @@ async function start(connect: (typeof adapters)[string], options: PostgresOption
   return { ...shop, ...orm, wire, db, sell, expectSold };
 }
 
-describe.each(Object.entries(allAdapters))("%s", (title, connect) => {
+describe.concurrent.each(Object.entries(allAdapters))("%s", (title, connect) => {
   /** The others hide their connections. */
   const canClose = !["Prisma", "drizzle on postgres.js"].includes(title);
 
@@ -111,7 +113,7 @@ describe.each(Object.entries(allAdapters))("%s", (title, connect) => {
   });
 });
 
-describe("a pool of one connection", () => {
+describe.concurrent("a pool of one connection", () => {
   const startAlone = (options?: PostgresOptions) => start(adapters[plainAdapter] as never, options, { max: 1 });
 
   it("gets its place back from a silent handshake", async () => {

@@ -1,7 +1,7 @@
 // tags: slow nightly-on-mariadb
 /** `db.handler` while Cairn or the database is overloaded or down. */
 import { randomUUID } from "node:crypto";
-import { describe, expect, it, onTestFinished, vi } from "vitest";
+import { describe, it, vi } from "vitest";
 import type { PushHandler } from "../../client/src/db/pushed.ts";
 import { withDynamo } from "../../client/src/dynamodb.ts";
 import { Cairn, type Outgoing, Reject } from "../../client/src/index.ts";
@@ -9,10 +9,12 @@ import { startCairn } from "../../local/index.ts";
 import { useDynamo } from "./dynamo.ts";
 import { answer, eventOf } from "./events.ts";
 import { down, insert, intercept, never, type Shop, useShops } from "./shop.ts";
+import { expect, onTestFinished, useSideBySide } from "./side-by-side.ts";
 import { databaseTitle, driver, isPostgres } from "./sql/database.ts";
 import { postgresOnly } from "./sql/server.ts";
 import { endOwnConnection } from "./sql/statements.ts";
 
+useSideBySide();
 const newShop = useShops();
 const dynamo = useDynamo();
 
@@ -58,7 +60,7 @@ async function shopWith(bodies: string) {
 
 const nextCount = async (shop: Shop) => (await eventOf(shop, false, 20)).Records[0]?.attributes.ApproximateReceiveCount;
 
-describe.each([[databaseTitle, onSql] as const, ...(isPostgres ? [["DynamoDB", onDynamo] as const] : [])])(
+describe.concurrent.each([[databaseTitle, onSql] as const, ...(isPostgres ? [["DynamoDB", onDynamo] as const] : [])])(
   "on %s",
   (_, open) => {
     it("gives up soon while Cairn is throttled, and reports what is left as untried", async () => {
@@ -157,7 +159,7 @@ describe.each([[databaseTitle, onSql] as const, ...(isPostgres ? [["DynamoDB", o
   },
 );
 
-it("doesn't drop a message that can't be read while Cairn is throttled", async () => {
+it.concurrent("doesn't drop a message that can't be read while Cairn is throttled", async () => {
   const shop = await newShop();
   await shop.call("POST", `/queues/${shop.name}/messages`, {
     messages: [{ body: "a", contentType: "application/json" }],
@@ -169,7 +171,7 @@ it("doesn't drop a message that can't be read while Cairn is throttled", async (
   expect(await handler(event)).toEqual(answer("", "", "a"));
 });
 
-it("doesn't count a message that has begun shortly before the timeout", async () => {
+it.concurrent("doesn't count a message that has begun shortly before the timeout", async () => {
   const shop = await shopWith("ab");
   let leftMs = 12_000;
   const { handler } = await onSql(shop, (body) => {
@@ -181,7 +183,7 @@ it("doesn't count a message that has begun shortly before the timeout", async ()
   expect(await nextCount(shop)).toBe("1");
 });
 
-it("SQL: an outage leaves all untried, and a lost connection blocks one message", async () => {
+it.concurrent("SQL: an outage leaves all untried, and a lost connection blocks one message", async () => {
   const shop = await shopWith("ab");
   const { handler, pool } = await onSql(shop, (_, tx) => Object(tx).query(endOwnConnection));
   const event = await eventOf(shop);

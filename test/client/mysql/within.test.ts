@@ -1,25 +1,17 @@
 // tags: slow
-import { mkdtempSync, rmSync, symlinkSync } from "node:fs";
-import { tmpdir } from "node:os";
-import { join } from "node:path";
-import { fileURLToPath } from "node:url";
 import { PrismaMariaDb } from "@prisma/adapter-mariadb";
 import { sql } from "drizzle-orm";
 import { drizzle } from "drizzle-orm/mysql2";
 import knex from "knex";
-import { afterAll, describe, expect, it, onTestFinished } from "vitest";
+import { describe, expect, it, onTestFinished } from "vitest";
 import type { Transactions } from "../../../client/src/mysql.ts";
 import { useMysql } from "../../support/mysql.ts";
 import { flavours } from "../../support/needs/mysql.ts";
 import { useService } from "../../support/service.ts";
-import { generatePrisma } from "../prisma.ts";
+import { newPrisma } from "../prisma.ts";
 import { newShop } from "./shop.ts";
 
 const service = useService();
-const folder = mkdtempSync(join(tmpdir(), "cairn-prisma-"));
-symlinkSync(fileURLToPath(new URL("../../../node_modules", import.meta.url)), join(folder, "node_modules"));
-const PrismaClient = generatePrisma(folder, "mysql");
-afterAll(() => rmSync(folder, { recursive: true }));
 
 /** A transaction of an ORM. `nested` runs a savepoint in it. */
 interface Owned {
@@ -73,9 +65,10 @@ const orms: Record<string, Orm> = {
     return { whole, transaction: inside(whole) };
   },
   Prisma({ settings }) {
-    const whole = new PrismaClient({
-      adapter: new PrismaMariaDb({ ...settings, connectionLimit: 2, connectTimeout: 60_000, acquireTimeout: 120_000 }),
-    });
+    const whole = newPrisma(
+      new PrismaMariaDb({ ...settings, connectionLimit: 2, connectTimeout: 60_000, acquireTimeout: 120_000 }),
+      "mysql",
+    );
     onTestFinished(() => whole.$disconnect());
     const inside = (outer: typeof whole) => (work: Work) =>
       outer.$transaction(

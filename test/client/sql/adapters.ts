@@ -1,11 +1,9 @@
 /** The ways to connect that the suite tries. On MySQL, `db.transaction` takes no ORM. */
-import type { orms } from "../orms.ts";
+import { orms, prismaOnPool } from "../orms.ts";
 import { isPostgres } from "./database.ts";
 import { insert } from "./statements.ts";
 
 type Adapters = typeof orms;
-
-const postgres = isPostgres ? await import("../orms.ts") : undefined;
 
 const mysql2: Adapters[string] = ({ newPool, settings }) => ({
   pool: newPool(settings),
@@ -21,9 +19,9 @@ const mysql2: Adapters[string] = ({ newPool, settings }) => ({
 /** The name of the database's own driver among the adapters. */
 export const plainAdapter = isPostgres ? "pg" : "mysql2";
 
-export const adapters: Adapters = postgres?.orms ?? { mysql2 };
+export const adapters: Adapters = isPostgres ? orms : { mysql2 };
 
 export const allAdapters: Adapters = {
   ...adapters,
-  ...(postgres && { "Prisma with its pool": postgres.prismaOnPool }),
+  ...(isPostgres && { "Prisma with its pool": prismaOnPool }),
 };

@@ -1,8 +1,8 @@
 import { createConnection } from "mysql2/promise";
 import type pg from "pg";
-import { expect, onTestFinished } from "vitest";
 import { useMysql } from "../../support/mysql.ts";
 import type { Flavour } from "../../support/needs/mysql.ts";
+import { expect, onTestFinished } from "../side-by-side.ts";
 import { databaseName } from "./database.ts";
 import { asMysql, driver } from "./mysql-driver.ts";
 import type { Schema, Settings, SqlServer } from "./server.ts";

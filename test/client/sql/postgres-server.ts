@@ -1,6 +1,6 @@
 import pg from "pg";
-import { onTestFinished } from "vitest";
 import { usePostgres } from "../../support/postgres.ts";
+import { onTestFinished } from "../side-by-side.ts";
 import type { Schema, Settings, SqlServer } from "./server.ts";
 
 export function useSqlServer(): SqlServer {
