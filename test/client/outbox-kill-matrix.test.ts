@@ -2,86 +2,121 @@
 import { fork } from "node:child_process";
 import { once } from "node:events";
 import { setTimeout as sleep } from "node:timers/promises";
-import { expect, it, onTestFinished, vi } from "vitest";
+import { it, vi } from "vitest";
+import { isFull } from "../support/suite/size.ts";
+import type { Part } from "./outbox-victim.ts";
 import { aMinuteLater, down, insert, intercept, type Shop, useShops } from "./shop.ts";
-import { driver } from "./sql/database.ts";
-import { insertInOutbox, jsonObject, series } from "./sql/statements.ts";
+import { expect, onTestFinished, useSideBySide } from "./side-by-side.ts";
+import { type Around, driver } from "./sql/database.ts";
+import { insertInOutbox, jsonObject, series, slowDown } from "./sql/statements.ts";
 
-// A test starts up to 30 processes, one after the other.
-vi.setConfig({ testTimeout: 900_000 });
-
+useSideBySide();
 const newShop = useShops();
 const upTo = (length: number) => Array.from({ length }, (_, n) => String(n));
-const patiently = { timeout: 120_000, interval: 500 };
+const patiently = { timeout: 120_000, interval: 100 };
 
-async function startVictim({ name, url, settings, cairn }: Shop, ...given: string[]) {
+type Case = Shop & Part & { readonly title?: string };
+
+/** With an empty signal, the process ends on its own. */
+async function startVictim(does: "hand-over" | "batch", signal: string, cases: readonly Case[]) {
+  const { cairn, url } = cases[0] as Case;
   await cairn.queue("warm-up").create();
-  const env = { ...process.env, SQL_SETTINGS: JSON.stringify(settings), CAIRN_URL: url };
-  const child = fork(new URL("./outbox-victim.ts", import.meta.url), [...given, name], { env });
+  const parts = JSON.stringify(cases.map(({ name, settings, step }): Part => ({ name, settings, step })));
+  const env = { ...process.env, CAIRN_URL: url };
+  const child = fork(new URL("./outbox-victim.ts", import.meta.url), [does, signal, parts], { env });
   onTestFinished(() => void child.kill("SIGKILL"));
   await once(child, "message");
   return {
-    /** Resolves to whether it has reached its step. */
-    run: async () => child.send("go") && (await once(child, "message"))[0] === "struck",
+    /** Resolves to the steps that each case has taken. */
+    async run(): Promise<string[][]> {
+      child.send("go");
+      const [steps] = await once(child, "message");
+      expect(cases.filter(({ step }, at) => steps[at].length > step).length).toBeGreaterThan(cases.length / 2);
+      return steps;
+    },
     /** Lets it continue, if it is frozen, and waits for its end. */
     thaw: () => expect.poll(() => child.kill("SIGCONT"), patiently).toBe(false),
   };
 }
 
-/** Tries one step after the other, until the process has no further one. What waits for timeouts runs side by side. */
-async function atEachStep(strike: (step: string) => Promise<(() => Promise<void>) | undefined>) {
+/** A call of Cairn, or a statement that writes or locks. */
+const CHANGE = /^http|\b(insert|update|delete)\b/i;
+
+/** Each step of a run without a signal gets a shop. */
+async function eachStepOf(does: "hand-over" | "batch", fill: (shop: Shop) => Promise<unknown>): Promise<Case[]> {
   intercept(aMinuteLater);
-  const checks = [];
-  for (let check = await strike("0"); check !== undefined; check = await strike(String(checks.length)))
-    checks.push(check);
-  await Promise.all(checks.map((check) => check()));
-  expect(checks.length).toBeGreaterThan(7);
+  const calm = { ...(await newShop()), step: -1 };
+  const victim = await startVictim(does, "", [calm]);
+  await fill(calm);
+  const [steps = []] = await victim.run();
+  expect(steps.length).toBeGreaterThan(7);
+  const cases = [];
+  for (const [step, text] of steps.entries()) {
+    // Other steps leave the same data and locks as the one before.
+    const isCritical = CHANGE.test(text) || (/^commit$/i.test(text) && CHANGE.test(steps[step - 1] ?? ""));
+    if (isFull || isCritical) cases.push({ ...(await newShop()), step, title: `step ${step}: ${text}` });
+  }
+  return cases;
 }
 
-it.each(["SIGKILL", "SIGSTOP"])(
+it.concurrent.each(["SIGKILL", "SIGSTOP"])(
   "each message arrives once and in order after a signal at each step of a hand-over: %s",
-  (signal) =>
-    atEachStep(async (step) => {
-      const shop = await newShop();
-      const victim = await startVictim(shop, "hand-over", signal, step);
-      const add = (from: number) =>
-        shop.admin.query(`insert into cairn_outbox (queue, body, options)
-        select '${shop.name}', n, ${jsonObject}('group', concat(n % 2)) from ${series(from, from + 3)}`);
-      const others = [await startVictim(shop, "hand-over", signal, "-1"), await shop.open({ outbox: true })] as const;
-      await add(0);
-      if (!(await victim.run())) return undefined;
-      return async () => {
-        await add(4);
-        await Promise.all([others[0].run(), others[1].flush({ withinMs: 120_000 })]);
-        await victim.thaw();
-        await others[1].recover();
-        const byGroup = Object.groupBy<number, number>(await shop.bodies(), (n) => n % 2);
-        expect(byGroup, `step ${step}`).toEqual({ 0: [0, 2, 4, 6], 1: [1, 3, 5, 7] });
-      };
-    }),
+  async (signal) => {
+    const add = ({ admin, name }: Shop, from = 0) =>
+      admin.query(`insert into cairn_outbox (queue, body, options)
+        select '${name}', n, ${jsonObject}('group', concat(n % 2)) from ${series(from, from + 3)}`);
+    const cases = await eachStepOf("hand-over", add);
+    const victim = await startVictim("hand-over", signal, cases);
+    const other = await startVictim(
+      "hand-over",
+      "",
+      cases.map((one) => ({ ...one, step: -1 })),
+    );
+    let isRacing = true;
+    const slowly: Around = (text, run) => (isRacing ? slowDown(text).then(run) : run());
+    const dbs = await Promise.all(
+      cases.map(({ open, newPool }) => open({ outbox: true }, driver.around(newPool(), slowly))),
+    );
+    for (const one of cases) await add(one);
+    await victim.run();
+    for (const one of cases) await add(one, 4);
+    await Promise.all([other.run(), ...dbs.map((db) => db.flush({ withinMs: 120_000 }))]);
+    isRacing = false;
+    await victim.thaw();
+    for (const db of dbs) await db.recover();
+
+    for (const { bodies, title } of cases) {
+      const byGroup = Object.groupBy<number, number>(await bodies(), (n) => n % 2);
+      expect(byGroup, title).toEqual({ 0: [0, 2, 4, 6], 1: [1, 3, 5, 7] });
+    }
+  },
 );
 
-it.each(["SIGKILL", "SIGSTOP"])("each row is written once after a signal at each step of a batch: %s", (signal) =>
-  atEachStep(async (step) => {
-    const shop = await newShop();
-    await shop.queue.sendAll(upTo(5).map((body) => ({ body })));
-    const victim = await startVictim(shop, "batch", signal, step);
-    if (!(await victim.run())) return undefined;
-    return async () => {
-      const db = await shop.open({ recoverEverySeconds: 2 });
-      const consumer = db.consume(shop.name, async ({ body }, tx) => void (await tx.query(insert, [body])), shop.quick);
-      // Longer than its leases.
-      await sleep(6_000);
-      await victim.thaw();
-      const stats = async () => (await shop.call("GET", `/queues/${shop.name}`)).stats;
-      await expect.poll(stats, patiently).toMatchObject({ available: "0", leased: "0", held: "0" });
-      await consumer.stop();
-      expect((await shop.items()).toSorted(), `step ${step}`).toEqual(upTo(5));
-    };
-  }),
+it.concurrent.each(["SIGKILL", "SIGSTOP"])(
+  "each row is written once after a signal at each step of a batch: %s",
+  async (signal) => {
+    const fill = ({ queue }: Shop) => queue.sendAll(upTo(5).map((body) => ({ body })));
+    const cases = await eachStepOf("batch", fill);
+    for (const one of cases) await fill(one);
+    const victim = await startVictim("batch", signal, cases);
+    await victim.run();
+    const consumers = [];
+    for (const { open, name, quick } of cases) {
+      const db = await open({ recoverEverySeconds: 2 });
+      consumers.push(db.consume(name, async ({ body }, tx) => void (await tx.query(insert, [body])), quick));
+    }
+    // Longer than its leases.
+    await sleep(6_000);
+    await victim.thaw();
+    for (const { queue } of cases)
+      await expect.poll(() => queue.stats(), patiently).toMatchObject({ available: 0, leased: 0, held: 0 });
+    await Promise.all(consumers.map((consumer) => consumer.stop()));
+
+    for (const { items, title } of cases) expect((await items()).toSorted(), title).toEqual(upTo(5));
+  },
 );
 
-it.each(["before", "after"])(
+it.concurrent.each(["before", "after"])(
   "each message arrives once if the connection ends %s each statement of a hand-over",
   async (when) => {
     const { name, open, newPool, admin, bodies } = await newShop();
@@ -110,12 +145,15 @@ it.each(["before", "after"])(
 it("orders go on while Cairn is down for a minute, and then arrive once and in order", async () => {
   const { name, open, both } = await newShop();
   const shops = [await open({ outbox: true }), await open({ outbox: true }), await open({ outbox: true })];
-  let isDown = false;
+  const now = performance.now.bind(performance);
+  let [isDown, aheadMs] = [false, 0];
+  using _ = vi.spyOn(performance, "now").mockImplementation(() => now() + aheadMs);
   intercept(() => isDown && down());
   for (const [n, item] of upTo(320).entries()) {
     isDown = n >= 10 && n < 310;
     await shops[n % 3]?.transaction((tx) => tx.query(insert, [item]).then(() => tx.send(name, item, { group: "g" })));
-    if (isDown) await sleep(200);
+    if (isDown && isFull) await sleep(200);
+    else if (isDown) aheadMs += 200;
   }
 
   await expect.poll(both, patiently).toEqual([upTo(320), upTo(320)]);

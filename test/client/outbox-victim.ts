@@ -1,55 +1,81 @@
 /**
- * A process that hands over the outbox or consumes a batch when the test says so, and is killed or frozen after one of its steps.
- * Steps are the statements of transactions, and calls of the service.
+ * A process that hands over outboxes or consumes batches when the test says so. Each part stands still after one of its steps. When all
+ * do, or have ended, the process is killed or frozen. Steps are the statements of transactions, and calls of the service.
  */
+import { AsyncLocalStorage } from "node:async_hooks";
 import { once } from "node:events";
 import { Cairn } from "../../client/src/index.ts";
 import { driver } from "./sql/database.ts";
-import { insertAll } from "./sql/statements.ts";
+import { insertAll, slowDown } from "./sql/statements.ts";
 
-const [does, signal, step, queue = ""] = process.argv.slice(2);
-let left = Number.POSITIVE_INFINITY;
-
-const counted = async <T>(result: Promise<T>): Promise<T> => {
-  await result;
-  if (left-- === 0) {
-    await new Promise((sent) => process.send?.("struck", () => sent(process.kill(process.pid, signal))));
-  }
-  return result;
-};
-
-const inTransaction = new Set<object>();
-const pool = driver.around(driver.newPool(JSON.parse(process.env.SQL_SETTINGS ?? "")), (text, run, connection) => {
-  if (/^(begin|start transaction|set .*autocommit)/i.test(text)) inTransaction.add(connection);
-  const isStep = inTransaction.has(connection);
-  if (/^(commit|rollback)$/i.test(text)) inTransaction.delete(connection);
-  return isStep ? counted(run()) : run();
-});
-const ordinaryFetch = globalThis.fetch;
-globalThis.fetch = (...given) => counted(ordinaryFetch(...given));
-
-const db = await driver.open(new Cairn(), pool, { schema: queue, outbox: true, recoverEverySeconds: 0, onError() {} });
-if (does === "hand-over") {
-  // The first hand-over also checks for copies.
-  await db.transaction((tx) => tx.send("warm-up", 1));
-  await db.flush();
+export interface Part {
+  /** Of its queue and its schema. */
+  readonly name: string;
+  readonly settings: object;
+  /** From 0. With -1, it runs to its end. */
+  readonly step: number;
 }
+
+const [does, signal, parts = ""] = process.argv.slice(2);
+const thawed = Promise.withResolvers<void>();
+
+type Counted = <T>(text: string, run: () => Promise<T>) => Promise<T>;
+const current = new AsyncLocalStorage<Counted>();
+const ordinaryFetch = globalThis.fetch;
+globalThis.fetch = (url, request) => (current.getStore() as Counted)(String(url), () => ordinaryFetch(url, request));
+
+async function open({ name, settings, step }: Part) {
+  const stands = Promise.withResolvers<void>();
+  let steps: string[] | undefined;
+  const isStruck = () => step >= 0 && steps !== undefined && steps.length > step;
+  const counted: Counted = async (text, run) => {
+    if (isStruck()) await thawed.promise;
+    const result = await run();
+    steps?.push(text);
+    if (isStruck()) await Promise.all([stands.resolve(), thawed.promise]);
+    return result;
+  };
+  const inTransaction = new Set<object>();
+  const pool = driver.around(driver.newPool(settings), async (text, run, connection) => {
+    if (step < 0 && steps !== undefined && does === "hand-over") await slowDown(text);
+    if (/^(begin|start transaction|set .*autocommit)/i.test(text)) inTransaction.add(connection);
+    const isStep = inTransaction.has(connection);
+    if (/^(commit|rollback)$/i.test(text)) inTransaction.delete(connection);
+    return isStep ? counted(text, run) : run();
+  });
+  current.enterWith(counted);
+  const db = await driver.open(new Cairn(), pool, { schema: name, outbox: true, recoverEverySeconds: 0, onError() {} });
+  if (does === "hand-over") {
+    // The first hand-over also checks for copies.
+    await db.transaction((tx) => tx.send("warm-up", 1));
+    await db.flush();
+  }
+  const consume = () => {
+    const consumer = db.consumeBatch(
+      name,
+      async (batch, tx) => {
+        void consumer.stop();
+        await insertAll(tx, batch);
+      },
+      { leaseSeconds: 5, onError() {} },
+    );
+    // If its leases have ended while it was frozen, the handler is not called.
+    void thawed.promise.then(() => consumer.stop());
+    return consumer.done;
+  };
+  return AsyncLocalStorage.bind(() => {
+    steps = [];
+    const ended = (does === "hand-over" ? db.flush({ withinMs: 200_000 }) : consume()).then(() => db.stop());
+    return { ended, steps: Promise.race([stands.promise, ended]).then(() => steps) };
+  });
+}
+
+const starts = await Promise.all((JSON.parse(parts) as Part[]).map(open));
 process.send?.("ready");
 await once(process, "message");
-left = Number(step);
-if (does === "hand-over") await db.flush({ withinMs: 200_000 });
-else {
-  const consumer = db.consumeBatch(
-    queue,
-    async (batch, tx) => {
-      void consumer.stop();
-      await insertAll(tx, batch);
-    },
-    { leaseSeconds: 5, onError() {} },
-  );
-  // If its leases have ended while it was frozen, the handler is not called.
-  process.once("SIGCONT", () => consumer.stop());
-  await consumer.done;
-}
-await db.stop();
-process.send?.("finished", () => process.exit(0));
+const running = starts.map((start) => start());
+const steps = await Promise.all(running.map((one) => one.steps));
+await new Promise((sent) => process.send?.(steps, () => sent(signal && process.kill(process.pid, signal))));
+thawed.resolve();
+await Promise.all(running.map(({ ended }) => ended));
+process.exit(0);

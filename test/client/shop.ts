@@ -14,8 +14,7 @@ import { useSqlServer } from "./sql/server.ts";
 export { insert } from "./sql/statements.ts";
 
 /** Gives each test a queue, and a schema of the same name with the table `orders`. */
-export function useShops() {
-  const service = useService();
+export function useShops(service = useService()) {
   const server = useSqlServer();
   return async (queueSettings: Partial<QueueSettings> = {}) => {
     const name = `t${randomUUID().replaceAll("-", "")}`;

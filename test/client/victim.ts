@@ -1,14 +1,15 @@
 /**
- * One transaction in a process of its own, which ends itself by `kill -9` before or after one of its steps, or meets a fault
- * there. The test starts it for every step. Steps are the statements of the transaction and the calls of the service.
+ * Transactions that each meet a fault at one of their steps. Steps are the statements of a transaction and the calls of the service.
+ * One that is to be killed stands still there. When all do, or have ended, the process ends itself by `kill -9`.
  */
+import { AsyncLocalStorage } from "node:async_hooks";
+import { once } from "node:events";
 import { Cairn, type Outgoing } from "../../client/src/index.ts";
 import { driver } from "./sql/database.ts";
 import { insert } from "./sql/statements.ts";
 
 export interface Scenario {
-  /** `dynamodb`, or the name of the SQL database under test. */
-  readonly on: string;
+  readonly on: "sql" | "outbox" | "dynamodb";
   readonly item: string;
   readonly does: "send" | "consume";
   /** From 0. */
@@ -18,98 +19,132 @@ export interface Scenario {
   readonly killedAfter?: number;
 }
 
-const scenario = JSON.parse(process.argv[2] ?? "{}") as Scenario;
-let steps = -1;
-
-const ask = (what: string): Promise<void> =>
-  new Promise((resolve) => {
-    process.once("message", () => resolve());
-    process.send?.(what);
-  });
-
-const die = (): Promise<never> => {
-  process.kill(process.pid, "SIGKILL");
-  return new Promise(() => {});
-};
-
 /** The faults that only a database has. */
 interface Faults {
   killConnection(): Promise<unknown>;
   readonly refusal: object;
 }
 
-/** Runs one step with what is to happen there. */
-const step = async <T>(run: () => Promise<T>, faults?: Faults): Promise<T> => {
-  if (steps === -1) return run();
-  const number = steps++;
-  const isHere = number === scenario.step;
-  if (isHere && scenario.fault === "killed before") return die();
-  if (isHere && scenario.fault === "service killed") await ask("restart");
-  if (isHere && scenario.fault === "connection killed") await faults?.killConnection();
-  if (isHere && scenario.fault === "refused" && faults) throw Object.assign(new Error("a conflict"), faults.refusal);
-  const result = await run();
-  if ((isHere && scenario.fault === "killed after") || number === scenario.killedAfter) return die();
-  if (isHere && scenario.fault === "answer lost") throw new Error("the answer was lost");
-  return result;
-};
+/** With the outbox, only these are steps. `outbox-kill-matrix.test.ts` has the others of a hand-over. */
+const OUTBOX_STEPS = [/^commit$/, /\/prepare$/, /^commit$/, /\/commit$/];
 
-const ordinaryFetch = globalThis.fetch;
-globalThis.fetch = (...given) => step(() => ordinaryFetch(...given));
-
-const cairn = new Cairn({ retryForMs: 15_000 });
 const options = { recoverEverySeconds: 0, onError: () => {} };
 
 /** Writes the item, and does the work in the same transaction. */
 type Transact = (work: (tx: Outgoing) => unknown) => Promise<unknown>;
 
-const onSql = async (): Promise<Transact> => {
-  const pool = driver.newPool({ ...JSON.parse(process.env.SQL_SETTINGS ?? ""), max: 5 }).on("error", () => {});
-  driver.around(pool, (_, run, { id }) =>
-    step(run, { killConnection: () => pool.query(driver.kill(id)), refusal: driver.conflict }),
-  );
-  const db = await driver.open(cairn, pool, options);
-  return (work) =>
-    db.transaction(async (tx) => {
-      // Through `tx.client`, so that the marks are steps, too.
-      await tx.client.query(insert, [scenario.item]);
-      await work(tx);
-    });
-};
+class Victim {
+  state: "running" | "waiting for the restart" | "dead" = "running";
+  /** -1 until its transaction begins. */
+  steps = -1;
+  readonly #scenario: Scenario;
+  readonly #cairn = new Cairn({ retryForMs: 15_000 });
 
-const onDynamo = async (): Promise<Transact> => {
-  const { DynamoDBClient } = await import("@aws-sdk/client-dynamodb");
-  const { withDynamo } = await import("../../client/src/dynamodb.ts");
-  const client = new DynamoDBClient();
-  const send = (command: never) =>
-    step(() => client.send(command), {
-      // The request is still on its way, and races with what the client does next.
-      killConnection() {
-        client.send(command).catch(() => {});
-        throw new Error("socket hang up");
-      },
-      refusal: { CancellationReasons: [{ Code: "ConditionalCheckFailed" }] },
-    });
-  const db = await withDynamo(cairn, { send }, { ...options, table: "items" });
-  return (work) =>
-    db.transaction((tx) => {
-      tx.put({ Item: { id: scenario.item } });
-      return work(tx);
-    });
-};
+  constructor(scenario: Scenario) {
+    this.#scenario = scenario;
+  }
 
-const transact = await (scenario.on === "dynamodb" ? onDynamo() : onSql());
+  async run(): Promise<void> {
+    const { on, does, item } = this.#scenario;
+    const transact = await (on === "dynamodb" ? this.#onDynamo() : this.#onSql());
+    // A restart for another process can lose the answer with the message. It returns when its lease ends.
+    const taken = does === "consume" && (await this.#cairn.queue(item).deliveries({ leaseSeconds: 20 }).next());
+    this.steps = 0;
+    await transact((tx) => (taken ? tx.accept(taken.value) : tx.send(item, item))).catch(() => {});
+    await this.#die();
+  }
 
-if (scenario.does === "send") {
-  steps = 0;
-  await transact((tx) => tx.send(scenario.item, scenario.item)).catch(() => {});
-} else {
-  // A restart for another scenario can lose the answer with the message. It returns when its lease ends.
-  for await (const delivery of cairn.queue(scenario.item).deliveries({ leaseSeconds: 20 })) {
-    steps = 0;
-    await transact((tx) => tx.accept(delivery)).catch(() => {});
-    break;
+  /** Runs one step with what is to happen there. */
+  async step<T>(text: string, run: () => Promise<T>, faults?: Faults): Promise<T> {
+    const { on, step, fault, killedAfter } = this.#scenario;
+    if (this.state === "dead") return this.#die();
+    // How often a lease is renewed depends on the machine.
+    const isStep = on === "outbox" ? OUTBOX_STEPS[this.steps]?.test(text) : !text.endsWith("/extend");
+    if (this.steps === -1 || !isStep) return run();
+    const number = this.steps++;
+    const isHere = number === step;
+    if (isHere && fault === "killed before") return this.#die();
+    if (isHere && fault === "service killed") await this.#waitForRestart();
+    if (isHere && fault === "connection killed") await faults?.killConnection();
+    if (isHere && fault === "refused" && faults) throw Object.assign(new Error("a conflict"), faults.refusal);
+    const result = await run();
+    if ((isHere && fault === "killed after") || number === killedAfter) return this.#die();
+    if (isHere && fault === "answer lost") throw new Error("the answer was lost");
+    return result;
+  }
+
+  #die(): Promise<never> {
+    this.state = "dead";
+    goOn();
+    return new Promise(() => {});
+  }
+
+  async #waitForRestart(): Promise<void> {
+    this.state = "waiting for the restart";
+    goOn();
+    await restarted;
+  }
+
+  async #onSql(): Promise<Transact> {
+    const { on, item } = this.#scenario;
+    const pool = driver.newPool({ ...JSON.parse(process.env.SQL_SETTINGS ?? ""), max: 5 }).on("error", () => {});
+    driver.around(pool, (text, run, { id }) =>
+      this.step(text, run, { killConnection: () => pool.query(driver.kill(id)), refusal: driver.conflict }),
+    );
+    // A hand-over that stands still would keep the others from the same outbox.
+    const own = on === "outbox" && { outbox: true, schema: item };
+    const db = await driver.open(this.#cairn, pool, { ...options, ...own });
+    return async (work) => {
+      await db.transaction(async (tx) => {
+        // Through `tx.client`, so that the marks are steps, too.
+        await tx.client.query(insert, [item]);
+        await work(tx);
+      });
+      if (own) await db.flush();
+    };
+  }
+
+  async #onDynamo(): Promise<Transact> {
+    const { DynamoDBClient } = await import("@aws-sdk/client-dynamodb");
+    const { withDynamo } = await import("../../client/src/dynamodb.ts");
+    const client = new DynamoDBClient();
+    const send = (command: never) =>
+      this.step("", () => client.send(command), {
+        // The request is still on its way, and races with what the client does next.
+        killConnection() {
+          client.send(command).catch(() => {});
+          throw new Error("socket hang up");
+        },
+        refusal: { CancellationReasons: [{ Code: "ConditionalCheckFailed" }] },
+      });
+    const db = await withDynamo(this.#cairn, { send }, { ...options, table: "items" });
+    return (work) =>
+      db.transaction((tx) => {
+        tx.put({ Item: { id: this.#scenario.item } });
+        return work(tx);
+      });
   }
 }
-const taken = steps;
-steps = -1;
-process.send?.(taken, () => process.exit(0));
+
+const victims = (JSON.parse(process.argv[2] ?? "") as Scenario[]).map((scenario) => new Victim(scenario));
+let hasAsked = false;
+const restarted = once(process, "message").then(() => {
+  for (const one of victims) if (one.state !== "dead") one.state = "running";
+});
+
+function goOn(): void {
+  if (victims.every(({ state }) => state === "dead")) {
+    const steps = victims.map((one) => one.steps);
+    process.send?.(steps, () => process.kill(process.pid, "SIGKILL"));
+  } else if (!hasAsked && victims.every(({ state }) => state !== "running")) {
+    hasAsked = true;
+    process.send?.("restart");
+  }
+}
+
+const current = new AsyncLocalStorage<Victim>();
+const ordinaryFetch = globalThis.fetch;
+globalThis.fetch = (url, request) =>
+  (current.getStore() as Victim).step(String(url), () => ordinaryFetch(url, request));
+
+await Promise.all(victims.map((victim) => current.run(victim, () => victim.run())));

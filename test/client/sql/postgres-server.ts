@@ -4,7 +4,7 @@ import { onTestFinished } from "../side-by-side.ts";
 import type { Schema, Settings, SqlServer } from "./server.ts";
 
 export function useSqlServer(): SqlServer {
-  const postgres = usePostgres();
+  const postgres = usePostgres("max_connections=400");
   return {
     get settings() {
       const { PGHOST: host = "", PGPORT, PGUSER: user = "", PGDATABASE: database = "" } = postgres.env;

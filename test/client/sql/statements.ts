@@ -1,4 +1,5 @@
 /** Statements that several tests need, in the dialect of the database under test. */
+import { setTimeout as sleep } from "node:timers/promises";
 import type { Transaction } from "../../../client/src/postgres.ts";
 import { byDialect, isPostgres } from "./database.ts";
 
@@ -49,3 +50,6 @@ export const refuseCommits = (condition = "true") =>
     mysql: `create trigger refuse before insert on cairn_transactions for each row begin
         if new.outcome = 'committed' and ${condition} then signal sqlstate '45000' set message_text = 'no commit'; end if; end`,
   });
+
+/** Pauses before a transaction. A flush that waits for a frozen process would try 50 times a second. */
+export const slowDown = async (text: string) => /^(begin|start transaction)/i.test(text) && sleep(200);

@@ -1,0 +1,104 @@
+/** Lets `victim.ts` meet faults at the steps of its transactions, and holds their rows against their messages. */
+import { fork } from "node:child_process";
+import { expect } from "vitest";
+import { freePort } from "../../local/storage/free-port.ts";
+import { useService } from "../support/service.ts";
+import { isFull } from "../support/suite/size.ts";
+import { aMinuteLater, intercept, type Shop, useShops } from "./shop.ts";
+import { byDialect } from "./sql/database.ts";
+import type { Scenario } from "./victim.ts";
+
+/** Where the victim writes its rows. */
+export interface Store {
+  readonly on: Scenario["on"];
+  readonly steps: Partial<Record<Scenario["does"], number>>;
+  readonly env?: Readonly<Record<string, string>>;
+  /** As a process that finishes what these scenarios have left. */
+  recover(scenarios: readonly Scenario[]): Promise<unknown>;
+  items(): Promise<unknown[]>;
+}
+
+export const sqlOf = (shop: Shop): Store => ({
+  on: "sql",
+  steps: byDialect({
+    // begin, a mark, insert, a mark, reading the marks, prepare, record, commit, and the commit at the service.
+    postgres: { send: 9, consume: 9 },
+    // start, two for the guard, insert, the send, the guard's check, commit, restoring autocommit, and the first call of the
+    // hand-over. In place of the send, an accept has three for its mark, the prepare, the record, and the commit at the service.
+    mysql: { send: 9, consume: 13 },
+  }),
+  recover: async () => (await shop.open()).recover(),
+  items: shop.items,
+});
+
+const scenariosOf = ({ on, steps }: Store, does: Scenario["does"], fault: Scenario["fault"]): Scenario[] =>
+  Array.from({ length: steps[does] ?? 0 }, (_, step) => step).flatMap((step) => {
+    const one = { on, does, fault, step, item: `${on}-${does}-${fault.replace(" ", "-")}-${step}` };
+    // What a fault begins, a kill may end.
+    const killed = { ...one, killedAfter: step + 1, item: `${one.item}-then-killed` };
+    return fault.startsWith("killed") ? [one] : [one, killed];
+  });
+
+export const useKills = async () => {
+  // A restart must come back at the same address.
+  const service = useService({ PORT: String(await freePort()) });
+  const newShop = useShops(service);
+  let restarted = Promise.resolve();
+
+  /** Resolves when the process has ended. */
+  const run = async (shop: Shop, store: Store, scenarios: readonly Scenario[]) => {
+    for (const { item, does } of scenarios) {
+      await shop.cairn.queue(item).create();
+      if (does === "consume") await shop.cairn.queue(item).send(item);
+    }
+    const env = { ...process.env, ...store.env, SQL_SETTINGS: JSON.stringify(shop.settings), CAIRN_URL: shop.url };
+    const child = fork(new URL("./victim.ts", import.meta.url), [JSON.stringify(scenarios)], { env });
+    let steps: number[] = [];
+    child.on("message", async (message) => {
+      if (Array.isArray(message)) steps = message;
+      if (message !== "restart") return;
+      restarted = restarted.then(() => service.restart());
+      await restarted;
+      if (child.connected) child.send("restarted");
+    });
+    expect(await new Promise((ended) => child.once("close", (_, signal) => ended(signal)))).toBe("SIGKILL");
+    for (const [at, { step, does }] of scenarios.entries())
+      if (step === -1)
+        expect(steps[at], `no step is without faults: ${does}`).toBeLessThanOrEqual(Number(store.steps[does]));
+  };
+
+  return async (storeOf: (shop: Shop) => Store | Promise<Store>, faults: readonly Scenario["fault"][]) => {
+    const shop = await newShop();
+    const store = await storeOf(shop);
+    const kinds = Object.keys(store.steps) as Scenario["does"][];
+    const struck = faults.flatMap((fault) => kinds.flatMap((does) => scenariosOf(store, does, fault)));
+    const calm = kinds.map(
+      (does): Scenario => ({ on: store.on, does, item: `${store.on}-${does}`, fault: "refused", step: -1 }),
+    );
+    const waiting = [...calm, ...struck];
+    // In a full run, each scenario has a process of its own, and a restart of the service also strikes those beside it.
+    await Promise.all(
+      Array.from({ length: isFull ? 4 : 1 }, async () => {
+        while (waiting.length > 0) await run(shop, store, waiting.splice(0, isFull ? 1 : 70));
+      }),
+    );
+    await Promise.all([restarted, shop.waitForLocks()]);
+    expect(await service.client.recover(), "in doubt after the kills").not.toEqual([]);
+    const end = intercept(aMinuteLater);
+    // Two processes recover at the same time.
+    await Promise.all([1, 2].map(() => store.recover([...calm, ...struck])));
+    end();
+
+    const items = await store.items();
+    const rowsOf = ({ item }: Scenario) => items.filter((stored) => stored === item).length;
+    for (const one of struck) {
+      const { available, leased, held } = await shop.cairn.queue(one.item).stats();
+      expect.soft(available + leased + held, one.item).toBe(one.does === "send" ? rowsOf(one) : 1 - rowsOf(one));
+    }
+    expect(await service.client.recover(), "in doubt after the recovery").toEqual([]);
+    for (const does of kinds) {
+      const rows = struck.filter((one) => one.does === does).map(rowsOf);
+      expect(new Set(rows), `not all end the same way: ${does}`).toEqual(new Set([0, 1]));
+    }
+  };
+};
