@@ -3,6 +3,7 @@ import { once } from "node:events";
 import { type AddressInfo, connect, createServer } from "node:net";
 import { describe, it } from "vitest";
 import { OutcomeUnknownError, type Transaction } from "../../client/src/postgres.ts";
+import { isFull } from "../support/suite/size.ts";
 import { orms } from "./orms.ts";
 import { down, insert, intercept, useShops } from "./shop.ts";
 import { expect, onTestFinished, useSideBySide } from "./side-by-side.ts";
@@ -34,6 +35,9 @@ const ways = Object.entries(orms).flatMap(([title, connect]) =>
 );
 
 describe.concurrent.each(ways)("$title, outbox: $outbox", ({ title, connect, outbox }) => {
+  /** For tests that don't depend on how messages are sent. CI runs them once for each ORM. */
+  const oncePerOrm = (name: string, test: () => Promise<void>) => (isFull || !outbox) && it(name, test);
+
   async function start() {
     const shop = await newShop();
     const wire = await startWire(shop.settings.port);
@@ -124,7 +128,7 @@ describe.concurrent.each(ways)("$title, outbox: $outbox", ({ title, connect, out
     await expectSold("coffee");
   });
 
-  it("binds values by number, and leaves the rest of a statement alone", async () => {
+  oncePerOrm("binds values by number, and leaves the rest of a statement alone", async () => {
     const { db, admin } = await start();
     await admin.query("insert into orders values (1, 'a'), (50, 'b')");
     const text = String.raw`update orders set item = $2::text || ' $1 ? \? :a ' || $2 where id = any($1::int[]) and '{"a":1}'::jsonb ? 'a'
@@ -156,7 +160,7 @@ describe.concurrent.each(ways)("$title, outbox: $outbox", ({ title, connect, out
     await expectSold("coffee");
   });
 
-  it("loses no connection of its pool when BEGIN fails", async () => {
+  oncePerOrm("loses no connection of its pool when BEGIN fails", async () => {
     const { db, wire, sell, expectSold } = await start();
     // More than a pool has.
     for (let left = 11; left > 0; left--) {
@@ -181,7 +185,7 @@ describe.concurrent.each(ways)("$title, outbox: $outbox", ({ title, connect, out
     await expectSold();
   });
 
-  it("rolls back a handler that outlives stop(), and lets it write no more", async () => {
+  oncePerOrm("rolls back a handler that outlives stop(), and lets it write no more", async () => {
     const { name, db, queue, add, admin, quick, both } = await start();
     const [stuck, freed, ended] = [
       Promise.withResolvers<void>(),
@@ -206,7 +210,7 @@ describe.concurrent.each(ways)("$title, outbox: $outbox", ({ title, connect, out
     await expect.poll(both, { timeout: 20_000 }).toEqual([[], ["coffee"]]);
   });
 
-  it("commits nothing that a handler writes while stop() rolls it back", async () => {
+  oncePerOrm("commits nothing that a handler writes while stop() rolls it back", async () => {
     const { name, db, queue, add, quick, items } = await start();
     const [writing, ended] = [Promise.withResolvers<void>(), Promise.withResolvers<void>()];
     await queue.send("coffee");
@@ -228,7 +232,7 @@ describe.concurrent.each(ways)("$title, outbox: $outbox", ({ title, connect, out
     expect(await items()).toEqual([]);
   });
 
-  it("consumes a batch", async () => {
+  oncePerOrm("consumes a batch", async () => {
     const { name, db, queue, add, quick, both } = await start();
     await queue.sendAll([{ body: "a" }, { body: "b" }]);
     await using _ = db.consumeBatch(

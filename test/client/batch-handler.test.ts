@@ -44,7 +44,7 @@ it.concurrent("commits an event in one transaction, and only once", async () => 
 
   expect(await handler(event)).toEqual(answer(""));
   expect(batches).toEqual(["abc"]);
-  await expect.poll(shop.bodies).toEqual([]);
+  await shop.expectEmpty();
   await handler(event);
 
   expect(await shop.items()).toEqual([..."abc"]);

@@ -1,15 +1,16 @@
 // tags: on-mariadb on-mysql nightly-on-newest-postgres
 import { expect, it } from "vitest";
+import { useInlineService } from "./inline-service.ts";
 import { useShops } from "./shop.ts";
 import { byDialect, isPostgres } from "./sql/database.ts";
 import { insertAll, refuseCommits } from "./sql/statements.ts";
 
-const newShop = useShops();
+const newShop = useShops(useInlineService());
 const numbers = (length: number) => Array.from({ length }, (_, n) => String(n));
 const asMessages = (bodies: string[]) => bodies.map((body) => ({ body }));
 
 it("a batch has the messages at hand, up to its size", async () => {
-  const { queue, quick, bodies } = await newShop();
+  const { queue, quick, expectEmpty } = await newShop();
   await queue.sendAll(asMessages(numbers(25)));
   const sizes: number[] = [];
   await using _ = queue.consumeBatch(({ length }) => void sizes.push(length), {
@@ -18,7 +19,7 @@ it("a batch has the messages at hand, up to its size", async () => {
     concurrency: 60,
   });
 
-  await expect.poll(bodies).toEqual([]);
+  await expectEmpty();
   expect(sizes.toSorted()).toEqual([10, 10, 5]);
   expect(() => queue.consume(quick as never)).toThrow("before its options");
   expect(() => queue.consumeBatch(() => {}, { batchSize: 0 })).toThrow("batchSize must be an integer from 1");

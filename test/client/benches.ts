@@ -4,6 +4,7 @@ import { type PushHandler, withDynamo } from "../../client/src/dynamodb.ts";
 import { type BatchOptions, Cairn } from "../../client/src/index.ts";
 import { startCairn } from "../../local/index.ts";
 import { useDynamo } from "./dynamo.ts";
+import { useInlineService } from "./inline-service.ts";
 import { type Database, type Running, run, type Work } from "./kinds.ts";
 import { useShops } from "./shop.ts";
 import { expect, onTestFinished } from "./side-by-side.ts";
@@ -38,7 +39,7 @@ interface Setup {
 
 /** Gives a consumer a service, a queue with dead letters, and a database that can fail. */
 export function useBenches() {
-  const newShop = useShops();
+  const newShop = useShops(useInlineService());
   const dynamo = useDynamo();
   const newBench = async (kind: string, { maxDeliveries = 1, retryForMs = 30_000, postgres, module }: Setup = {}) => {
     const [store = "", method = ""] = kind.split(": ");

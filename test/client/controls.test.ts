@@ -3,12 +3,12 @@
 import { describe, expect, it, vi } from "vitest";
 import { Failures, type Item } from "../../client/src/consuming/failures.ts";
 import { HandlerTimeoutError, type Message, RetryLater } from "../../client/src/index.ts";
-import { type Bench, databaseKinds, handlerKinds, hang, isClosable, ormKinds, useBenches } from "./benches.ts";
+import { type Bench, databaseKinds, handlerKinds, hang, useBenches } from "./benches.ts";
 import { withoutWaiting } from "./kinds.ts";
 import { down, intercept } from "./shop.ts";
 import { byDialect } from "./sql/database.ts";
 import { postgresOnly } from "./sql/server.ts";
-import { endOwnConnection, refuseCommits, sleepForAnHour } from "./sql/statements.ts";
+import { endOwnConnection, refuseCommits } from "./sql/statements.ts";
 
 const { newBench, forEach } = useBenches();
 const patiently = { timeout: 120_000 };
@@ -47,27 +47,6 @@ describe("handlerTimeoutSeconds", () => {
         { deadLetter: { reason: "max-deliveries", note: expect.stringMatching(/^HandlerTimeoutError: /) } },
       ]);
     }));
-
-  it.each([
-    ["its own code", "select 1", () => true],
-    ["a statement", `select ${sleepForAnHour}`, isClosable],
-  ])("frees the locks of a handler that hangs in %s, with each adapter", (_, statement, isFreed) =>
-    forEach(["SQL: consume", ...ormKinds.filter(isFreed)], {}, async (bench) => {
-      const hanging = hang();
-      await bench.send(["hang"]);
-      bench.start(
-        async (_, { write, outgoing }) => {
-          await Promise.all([write(), Object(outgoing).query(statement)]);
-          await hanging;
-        },
-        { handlerTimeoutSeconds: 1 },
-      );
-      await bench.expectEnd("", ["hang"]);
-      await bench.shop.waitForLocks();
-
-      if (isClosable(bench.kind)) await expect.poll(bench.shop.activity, { interval: 250 }).toEqual([]);
-    }),
-  );
 
   it("leaves a slow commit to the commit record", async () => {
     const bench = await newBench("SQL: consume");

@@ -1,6 +1,4 @@
 /** A consumer whose process ends at the message "crash". It is also the module of a pushed function. */
-import { DynamoDBClient } from "@aws-sdk/client-dynamodb";
-import { withDynamo } from "../../client/src/dynamodb.ts";
 import { Cairn } from "../../client/src/index.ts";
 import { run, type Work } from "./kinds.ts";
 import { driver } from "./sql/database.ts";
@@ -11,7 +9,11 @@ const cairn = new Cairn();
 const options = { table: NAME, recoverEverySeconds: 0 };
 const open = {
   SQL: () => driver.open<unknown>(cairn, driver.newPool(JSON.parse(SQL_SETTINGS)), options),
-  DynamoDB: () => withDynamo(cairn, new DynamoDBClient(), options),
+  async DynamoDB() {
+    const { DynamoDBClient } = await import("@aws-sdk/client-dynamodb");
+    const { withDynamo } = await import("../../client/src/dynamodb.ts");
+    return withDynamo(cairn, new DynamoDBClient(), options);
+  },
 }[store as string];
 
 const work: Work = ({ body, deliveryCount }, { write }) => {

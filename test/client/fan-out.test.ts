@@ -3,6 +3,7 @@
 import { describe, expect, it, onTestFinished } from "vitest";
 import { withDynamo } from "../../client/src/dynamodb.ts";
 import type { Outgoing } from "../../client/src/index.ts";
+import { isFull } from "../support/suite/size.ts";
 import { useDynamo } from "./dynamo.ts";
 import { intercept, type Shop, useShops } from "./shop.ts";
 import { adapters } from "./sql/adapters.ts";
@@ -13,6 +14,8 @@ import { insertInOutbox } from "./sql/statements.ts";
 const newShop = useShops();
 const dynamo = useDynamo();
 const patiently = { timeout: 200_000, interval: 250 };
+/** More than fit two calls or two pages. */
+const MANY = isFull ? 5_000 : 1_100;
 const upTo = (length: number) => Array.from({ length }, (_, n) => n);
 
 async function browse({ call, name }: Shop): Promise<number[]> {
@@ -46,29 +49,29 @@ const databases = {
 describe.each(Object.entries(databases).filter(([title]) => isPostgres || title === databaseTitle))(
   "a transaction of %s",
   (_, open) => {
-    it.each(Object.entries(kinds))("sends 5,000 %s", async (_, send) => {
+    it.each(Object.entries(kinds))(`sends ${MANY} %s`, async (_, send) => {
       const shop = await newShop();
       await shop.cairn.exchange("amq.topic").bind(shop.name, `${shop.name}.*`);
       const db = await open(shop);
       await db.transaction(async (tx: Outgoing) => {
-        for (const n of upTo(5_000)) await send(tx, shop.name, n);
+        for (const n of upTo(MANY)) await send(tx, shop.name, n);
       });
       await db.stop({ withinMs: 200_000 });
 
-      expect([await browse(shop), shop.errors]).toEqual([upTo(5_000), []]);
+      expect([await browse(shop), shop.errors]).toEqual([upTo(MANY), []]);
     });
   },
 );
 
-postgresOnly.it("an ORM's transaction sends 5,000 messages to two queues in turn", async () => {
+postgresOnly.it(`an ORM's transaction sends ${MANY} messages to two queues in turn`, async () => {
   const [shop, other] = [await newShop(), await newShop()];
   const db = await shop.open({}, (await adapters.knex?.(shop))?.database);
   await db.transaction(async (tx) => {
-    for (const n of upTo(5_000)) await tx.send(n % 2 === 0 ? shop.name : other.name, n >> 1);
+    for (const n of upTo(MANY)) await tx.send(n % 2 === 0 ? shop.name : other.name, n >> 1);
   });
   await db.stop({ withinMs: 200_000 });
 
-  expect([await browse(shop), await browse(other)]).toEqual([upTo(2_500), upTo(2_500)]);
+  expect([await browse(shop), await browse(other)]).toEqual([upTo(MANY / 2), upTo(MANY / 2)]);
 });
 
 it("savepoints undo their sends also after many others, and the session keeps few settings", async () => {

@@ -1,10 +1,11 @@
-// tags: slow nightly-on-mariadb nightly-on-mysql
+// tags: slow on-mariadb on-mysql
 /** Each fault strikes each kind of consumer, and no healthy message becomes a dead letter. */
 import { spawn } from "node:child_process";
 import { once } from "node:events";
 import { Readable } from "node:stream";
 import { fileURLToPath } from "node:url";
-import { expect, it, onTestFinished } from "vitest";
+import { it } from "vitest";
+import { sampleOf } from "../support/suite/size.ts";
 import {
   type Bench,
   databaseKinds,
@@ -18,11 +19,17 @@ import {
 } from "./benches.ts";
 import { type Work, withoutWaiting } from "./kinds.ts";
 import { down, intercept, never } from "./shop.ts";
+import { expect, onTestFinished, useSideBySide } from "./side-by-side.ts";
 import { COMMIT } from "./silent-wire.ts";
 import { byDialect, driver, isPostgres } from "./sql/database.ts";
+import { sleepForAnHour } from "./sql/statements.ts";
 
+useSideBySide();
 const { newBench, forEach } = useBenches();
 const allKinds = [...handlerKinds, ...onlyOnce("queue: deliveries")];
+/** CI strikes each `every`-th kind. Tests with another `turn` strike the others. */
+const some = (kinds: readonly string[], turn: number, every = 2) =>
+  sampleOf([...kinds.slice(turn), ...kinds.slice(0, turn)], every);
 const patiently = { timeout: 180_000, interval: 100 };
 
 /** Begins a fault, and returns a function that ends it. */
@@ -58,15 +65,15 @@ const answers = new Map<string, () => Promise<Response>>();
 const problem = (status: number, fields: object) => async () =>
   Response.json({ detail: "a fault", ...fields }, { status });
 
-it.each([
-  ["down", ofCairn(down)],
-  ["silent", ofCairn(never)],
-  ["throttled", ofCairn(problem(429, { code: "too-many-requests", retryable: true }))],
-  ["unable to write", ofCairn(problem(503, { code: "unavailable", retryable: true }))],
-  ["answering 500", ofCairn(problem(500, { code: "internal-error", retryable: false }))],
-])("Cairn is %s", async (_, fault) => {
+it.concurrent.each([
+  ["down", 0, ofCairn(down)],
+  ["silent", 1, ofCairn(never)],
+  ["throttled", 2, ofCairn(problem(429, { code: "too-many-requests", retryable: true }))],
+  ["unable to write", 3, ofCairn(problem(503, { code: "unavailable", retryable: true }))],
+  ["answering 500", 4, ofCairn(problem(500, { code: "internal-error", retryable: false }))],
+])("Cairn is %s", async (_, turn, fault) => {
   intercept(({ origin = "" }) => answers.get(origin)?.());
-  await forEach(allKinds, { retryForMs: 5_000 }, (bench) => strike(bench, fault));
+  await forEach(some(allKinds, turn, 3), { retryForMs: 5_000 }, (bench) => strike(bench, fault));
 });
 
 const silentWire: Fault = async ({ wire }) => {
@@ -99,29 +106,29 @@ const refused = () => Promise.reject(Object.assign(new Error("connect ECONNREFUS
 
 const databaseDown: Fault = ({ shop }) => shop.refuseLogins();
 
-/** MySQL can be read-only only as a whole, so its consumers take turns. */
+/** MySQL can be read-only only as a whole, so its consumers take turns, and no other test runs beside them. */
 const forEachInTurn: typeof forEach = async (kinds, ...rest) => {
   for (const some of isPostgres ? [kinds] : kinds.map((kind) => [kind])) await forEach(some, ...rest);
 };
 
-it.each<[string, Fault, Fault, typeof forEach]>([
-  ["down", databaseDown, ofTable(refused), forEach],
-  ["read-only", ({ shop }) => shop.refuseWrites(), ofTable(refusal("AccessDeniedException")), forEachInTurn],
-  ["silent", silentWire, silentTable, forEach],
-  ["throttled", ({ shop }) => shop.useUpConnections(), ofTable(refusal("ThrottlingException")), forEach],
-])("the database is %s", (_, ofSql, ofDynamo, each) =>
-  each([...databaseKinds, ...ormKinds], { postgres: { databaseTimeoutMs: 1_000 } }, (bench) =>
+const strikeDatabases = (each: typeof forEach, turn: number, ofSql: Fault, ofDynamo: Fault) =>
+  each(some([...databaseKinds, ...ormKinds], turn), { postgres: { databaseTimeoutMs: 1_000 } }, (bench) =>
     strike(bench, bench.store === "DynamoDB" ? ofDynamo : ofSql),
-  ),
-);
+  );
+
+it.concurrent.each<[string, number, Fault, Fault]>([
+  ["down", 1, databaseDown, ofTable(refused)],
+  ["silent", 0, silentWire, silentTable],
+  ["throttled", 1, ({ shop }) => shop.useUpConnections(), ofTable(refusal("ThrottlingException"))],
+])("the database is %s", (_, ...given) => strikeDatabases(forEach, ...given));
 
 const allSqlKinds = [...sqlKinds, ...ormKinds];
 
-it.each([
-  ["ends its connections", ({ shop }: Bench) => shop.endConnections()],
-  ["loses its connections", ({ wire }: Bench) => wire.cut()],
-])("the SQL database %s, and is back before the handler's next statement", (_, interrupt) =>
-  forEach(allSqlKinds, {}, async (bench) => {
+it.concurrent.each([
+  ["ends its connections", 0, ({ shop }: Bench) => shop.endConnections()],
+  ["loses its connections", 1, ({ wire }: Bench) => wire.cut()],
+])("the SQL database %s, and is back before the handler's next statement", (_, turn, interrupt) =>
+  forEach(some(allSqlKinds, turn), {}, async (bench) => {
     let interrupting: unknown;
     await bench.send("abc");
     bench.start(async (_, { write }) => {
@@ -134,8 +141,8 @@ it.each([
   }),
 );
 
-it("the SQL database loses a connection at COMMIT, and works otherwise", () =>
-  forEach(allSqlKinds, {}, async (bench) => {
+it.concurrent("the SQL database loses a connection at COMMIT, and works otherwise", () =>
+  forEach(some(allSqlKinds, 0), {}, async (bench) => {
     bench.wire.next = { at: COMMIT, server: "gone" };
     await bench.send("abc");
     bench.start((_, { write }) => write());
@@ -145,8 +152,8 @@ it("the SQL database loses a connection at COMMIT, and works otherwise", () =>
     await bench.expectEnd("abc");
   }));
 
-it("the SQL database goes down during COMMIT", () =>
-  forEach(allSqlKinds, {}, async (bench) => {
+it.concurrent("the SQL database goes down during COMMIT", () =>
+  forEach(some(allSqlKinds, 1), {}, async (bench) => {
     const { admin, name, column } = bench.shop;
     const { stall, state, stalled, resume } = byDialect({
       postgres: {
@@ -178,24 +185,8 @@ it("the SQL database goes down during COMMIT", () =>
     await bench.expectEnd("abcd");
   }));
 
-it("the SQL database is read-only before a handler begins, and the consumer waits for a write", () =>
-  forEachInTurn(allSqlKinds, {}, async (bench) => {
-    const end = await bench.shop.refuseWrites();
-    await expect.poll(() => bench.db?.transaction(async () => "up"), patiently).toBe("up");
-    let runs = 0;
-    await bench.send("abc");
-    bench.start((_, { write }) => ++runs && write());
-    await expect
-      .poll(() => bench.errors.join(), patiently)
-      .toContain(bench.store.startsWith("drizzle") ? "Failed" : "read-only");
-    expect(runs).toBe(1);
-    await end();
-
-    await bench.expectEnd("abc");
-  }));
-
-it("a handler times out because the SQL database is silent", () =>
-  forEach(allSqlKinds, { postgres: { databaseTimeoutMs: 1_000 } }, async (bench) => {
+it.concurrent("a handler times out because the SQL database is silent", () =>
+  forEach(some(allSqlKinds, 1), { postgres: { databaseTimeoutMs: 1_000 } }, async (bench) => {
     let isOver = false;
     await bench.send("abc");
     const work: Work = (_, { write }) => {
@@ -209,7 +200,7 @@ it("a handler times out because the SQL database is silent", () =>
     await bench.expectEnd("abc");
   }));
 
-it("a handler times out while the SQL database stalls, and the probe outlasts the stall", async () => {
+it.concurrent("a handler times out while the SQL database stalls, and the probe outlasts the stall", async () => {
   const bench = await newBench("SQL: consume");
   const { lock, unlock, waiting } = byDialect({
     postgres: {
@@ -237,8 +228,8 @@ it("a handler times out while the SQL database stalls, and the probe outlasts th
   await bench.expectEnd("a");
 });
 
-it("a handler hangs", () =>
-  forEach([...handlerKinds, ...ormKinds], { maxDeliveries: 2 }, async (bench) => {
+it.concurrent("a handler hangs", () =>
+  forEach(some([...handlerKinds, ...ormKinds], 0), { maxDeliveries: 2 }, async (bench) => {
     await bench.send(["a", "hang", "b"]);
     const hanging = hang();
     bench.start(({ body }, { write }) => (body === "hang" ? hanging : withoutWaiting(write)), {
@@ -248,7 +239,47 @@ it("a handler hangs", () =>
     await bench.expectEnd("ab", ["hang"]);
   }));
 
-it.each(allKinds)("a message ends the process: %s", async (kind) => {
+it.concurrent.each([
+  ["its own code", "select 1", () => true],
+  ["a statement", `select ${sleepForAnHour}`, isClosable],
+])("frees the locks of a handler that hangs in %s, with each adapter", (_, statement, isFreed) =>
+  forEach(["SQL: consume", ...ormKinds.filter(isFreed)], {}, async (bench) => {
+    const hanging = hang();
+    await bench.send(["hang"]);
+    bench.start(
+      async (_, { write, outgoing }) => {
+        await Promise.all([write(), Object(outgoing).query(statement)]);
+        await hanging;
+      },
+      { handlerTimeoutSeconds: 1 },
+    );
+    await bench.expectEnd("", ["hang"]);
+    await bench.shop.waitForLocks();
+
+    if (isClosable(bench.kind)) await expect.poll(bench.shop.activity, { interval: 250 }).toEqual([]);
+  }),
+);
+
+it("the database is read-only", () =>
+  strikeDatabases(forEachInTurn, 0, ({ shop }) => shop.refuseWrites(), ofTable(refusal("AccessDeniedException"))));
+
+it("the SQL database is read-only before a handler begins, and the consumer waits for a write", () =>
+  forEachInTurn(some(allSqlKinds, 1), {}, async (bench) => {
+    const end = await bench.shop.refuseWrites();
+    await expect.poll(() => bench.db?.transaction(async () => "up"), patiently).toBe("up");
+    let runs = 0;
+    await bench.send("abc");
+    bench.start((_, { write }) => ++runs && write());
+    await expect
+      .poll(() => bench.errors.join(), patiently)
+      .toContain(bench.store.startsWith("drizzle") ? "Failed" : "read-only");
+    expect(runs).toBe(1);
+    await end();
+
+    await bench.expectEnd("abc");
+  }));
+
+it.each(some(allKinds, 0, 3))("a message ends the process: %s", async (kind) => {
   const module = new URL("./crashing-consumer.ts", import.meta.url);
   const bench = await newBench(kind, { maxDeliveries: 2, module });
   await bench.send(["crash", ..."abc"]);

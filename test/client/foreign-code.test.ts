@@ -7,9 +7,10 @@ import { fromKnex } from "../../client/src/databases/postgres/adapters/knex.ts";
 import { fromPool } from "../../client/src/databases/postgres/adapters/pg.ts";
 import { inOrder } from "../../client/src/databases/postgres/placeholders.ts";
 import type { Database, Transaction } from "../../client/src/postgres.ts";
+import { useInlineService } from "./inline-service.ts";
 import { insert, intercept, type Shop, useShops } from "./shop.ts";
 
-const newShop = useShops();
+const newShop = useShops(useInlineService());
 
 const sell = (queue: string) => async (tx: Transaction<unknown>) => {
   await tx.query(insert, ["coffee"]);

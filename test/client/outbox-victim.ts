@@ -4,6 +4,7 @@
  */
 import { AsyncLocalStorage } from "node:async_hooks";
 import { once } from "node:events";
+import { flushCompileCache } from "node:module";
 import { Cairn } from "../../client/src/index.ts";
 import { driver } from "./sql/database.ts";
 import { insertAll, slowDown } from "./sql/statements.ts";
@@ -71,6 +72,8 @@ async function open({ name, settings, step }: Part) {
 }
 
 const starts = await Promise.all((JSON.parse(parts) as Part[]).map(open));
+// A process that is killed doesn't save its compiled code for the next one.
+flushCompileCache();
 process.send?.("ready");
 await once(process, "message");
 const running = starts.map((start) => start());

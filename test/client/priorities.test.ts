@@ -1,9 +1,10 @@
 // tags: nightly-on-mariadb nightly-on-mysql nightly-on-newest-postgres
 import { expect, it } from "vitest";
 import { sqsClient } from "../api/sqs/support.ts";
+import { useInlineService } from "./inline-service.ts";
 import { useShops } from "./shop.ts";
 
-const newShop = useShops();
+const newShop = useShops(useInlineService());
 
 it("a consumer handles an urgent message as soon as its handler is free, and sees its priority", async () => {
   const { queue, quick } = await newShop({ priorities: 2 });

@@ -1,6 +1,4 @@
 /** A handler for `cairn start --push`. A message can make it kill the process, and with it the dispatcher, at its first delivery. */
-import { DynamoDBClient } from "@aws-sdk/client-dynamodb";
-import { withDynamo } from "../../client/src/dynamodb.ts";
 import { Cairn, type Message, type Outgoing } from "../../client/src/index.ts";
 import { driver } from "./sql/database.ts";
 import { insert } from "./sql/statements.ts";
@@ -35,6 +33,8 @@ const onSql = async () => {
 };
 
 const onDynamo = async () => {
+  const { DynamoDBClient } = await import("@aws-sdk/client-dynamodb");
+  const { withDynamo } = await import("../../client/src/dynamodb.ts");
   const db = await withDynamo(new Cairn(), new DynamoDBClient(), options);
   const handle: Parameters<typeof db.handler>[0] = (message, tx) => {
     tx.put({ Item: { id: crypto.randomUUID(), item: message.body } });

@@ -7,6 +7,7 @@ import { withDynamo } from "../../client/src/dynamodb.ts";
 import { Cairn } from "../../client/src/index.ts";
 import { freePort } from "../../local/storage/free-port.ts";
 import { startService } from "../support/servers/service.ts";
+import { sampleOf } from "../support/suite/size.ts";
 import { useDynamo } from "./dynamo.ts";
 import { databaseName, driver, isPostgres } from "./sql/database.ts";
 import { useSqlServer } from "./sql/server.ts";
@@ -24,15 +25,21 @@ const stepsOfBatches = ["after prepare", "before commit"];
 const bodiesOf = (step: string) => [1, 2, 3].map((n) => `${step} ${n}`);
 const batchOf = (step: string) => bodiesOf(`in a batch, ${step}`);
 
+/** The lease of a killed dispatcher lasts a minute. */
+const aMinuteAhead = { NODE_OPTIONS: "--import=data:text/javascript,Date.now=(now=>()=>now()+60000)(Date.now)" };
+
 const databases = [
   {
     name: databaseName,
+    every: 1,
     create: () => sql.pool.query("create table orders (item text)"),
     open: (cairn: Cairn) => driver.open(cairn, sql.pool, options),
     rows: async () => (await driver.rows(sql.pool, "select item from orders")).map(([item]) => ({ item })),
   },
   {
     name: "dynamodb",
+    // These still leave a transaction in doubt with its rows, and one without.
+    every: 2,
     create: () => dynamo.createTable("items"),
     open: (cairn: Cairn) => withDynamo(cairn, dynamo.client(), options),
     rows: () => dynamo.scan("items"),
@@ -63,30 +70,34 @@ it.concurrent.for(databases)(
       return messages.map(({ body }) => JSON.parse(body));
     };
 
-    const sends = [
-      ...steps.map((step) => ({ queue: "work", step, sent: bodiesOf(step).map((body) => ({ body, group: step })) })),
-      // Without a group, the messages of one send share an event.
-      ...stepsOfBatches.map((step) => ({ queue: "batches", step, sent: batchOf(step).map((body) => ({ body })) })),
-    ];
-    for (const { queue, step, sent } of sends) {
+    const sends = sampleOf(
+      [
+        ...steps.map((step) => ({ queue: "work", step, sent: bodiesOf(step).map((body) => ({ body, group: step })) })),
+        // Without a group, the messages of one send share an event.
+        ...stepsOfBatches.map((step) => ({ queue: "batches", step, sent: batchOf(step).map((body) => ({ body })) })),
+      ],
+      database.every,
+    );
+    for (const [n, { queue, step, sent }] of sends.entries()) {
       const messages = sent.map((message, at) => ({ ...message, ...(at === 1 && { headers: { killAt: step } }) }));
       const sending = cairn.queue(queue).sendAll(messages);
       await expect.poll(service.pids, { timeout: 120_000 }).toEqual([]);
-      service = await startService(wanted);
+      service = await startService(
+        n < sends.length - 1 ? wanted : { ...wanted, env: { ...wanted.env, ...aMinuteAhead } },
+      );
       await sending;
     }
     const db = await database.open(cairn);
-    const all = [...steps.flatMap(bodiesOf), ...stepsOfBatches.flatMap(batchOf)].sort();
-    // The lease of a killed dispatcher lasts a minute.
+    const all = sends.flatMap(({ sent }) => sent.map(({ body }) => body)).sort();
     await expect
-      .poll(() => db.recoveryHandler().then(() => bodiesOn("answers")), { interval: 2_000, timeout: 180_000 })
+      .poll(() => db.recoveryHandler().then(() => bodiesOn("answers")), { interval: 1_000, timeout: 180_000 })
       .toHaveLength(all.length);
 
     expect([await bodiesOn("work"), await bodiesOn("batches")]).toEqual([[], []]);
     expect((await database.rows()).flatMap(({ item }) => item ?? []).sort()).toEqual(all);
     const answers = await bodiesOn("answers");
     expect(answers.map(({ body }) => body).sort()).toEqual(all);
-    for (const step of steps)
+    for (const { step } of sends.filter(({ queue }) => queue === "work"))
       expect(answers.filter(({ group }) => group === step).map(({ body }) => body)).toEqual(bodiesOf(step));
   },
 );

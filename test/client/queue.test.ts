@@ -5,6 +5,7 @@ import * as z from "zod";
 import { Cairn, CairnError, type Message, Reject } from "../../client/src/index.ts";
 import { freePort } from "../../local/storage/free-port.ts";
 import { useService } from "../support/service.ts";
+import { down, intercept } from "./calls.ts";
 
 // A restart must come back at the same address.
 const service = useService({ PORT: String(await freePort()) });
@@ -14,6 +15,15 @@ const stops: (() => Promise<void>)[] = [];
 afterEach(async () => {
   for (const stop of stops.splice(0)) await stop();
 });
+
+/** The number of messages in each call that sends, from now on. */
+function watchSends() {
+  const sizes: number[] = [];
+  intercept(
+    ({ path, body }) => path.endsWith("/messages") && body !== "" && void sizes.push(JSON.parse(body).messages.length),
+  );
+  return sizes;
+}
 
 const quick = { waitSeconds: 1, onError: () => {} };
 
@@ -36,8 +46,10 @@ describe("sending", () => {
   it("shares calls among messages that are sent at the same time", async () => {
     const queue = connect().queue<number>(newName());
     await queue.create();
+    const sizes = watchSends();
     const sent = await Promise.all(Array.from({ length: 1_200 }, (_, i) => queue.send(i)));
 
+    expect(sizes).toEqual([500, 500, 200]);
     expect(new Set(sent.map(({ messageId }) => messageId)).size).toBe(1_200);
     expect(sent.map(({ sequence }) => Number(sequence))).toEqual([...sent.keys()]);
   });
@@ -58,6 +70,7 @@ describe("sending", () => {
     };
     vi.stubGlobal(Symbol.for("opentelemetry.js.api.1") as never, telemetry);
     const traceOf = (digit: string) => `00-${digit.repeat(32)}-${digit.repeat(16)}-01`;
+    const sizes = watchSends();
     await Promise.all(["a", "b"].map((digit) => traces.run(traceOf(digit), () => queue.send(digit))));
     vi.unstubAllGlobals();
     const headers: unknown[] = [];
@@ -66,18 +79,21 @@ describe("sending", () => {
       if (headers.push(delivery.headers) === 2) break;
     }
 
+    expect(sizes).toEqual([2]);
     expect(headers).toEqual([{ traceparent: traceOf("a") }, { traceparent: traceOf("b") }]);
   });
 
   it("refuses one bad message and sends the others of the same call", async () => {
     const queue = connect().queue<string>(newName());
     await queue.create();
+    const sizes = watchSends();
     const results = await Promise.allSettled([
       queue.send("first"),
       queue.send("bad", { ttlSeconds: -1 }),
       queue.send("last"),
     ]);
 
+    expect(sizes).toEqual([3, 1, 1, 1]);
     expect(results.map(({ status }) => status)).toEqual(["fulfilled", "rejected", "fulfilled"]);
     expect(results[1]).toMatchObject({
       reason: { code: "invalid-argument", errors: [{ path: "messages[0].ttlSeconds" }] },
@@ -132,7 +148,14 @@ describe("sending", () => {
     const warn = vi.spyOn(process, "emitWarning").mockImplementation(() => {});
     // A random pause could last until the end.
     const random = vi.spyOn(Math, "random").mockReturnValue(0.5);
-    const nowhere = new Cairn({ url: "http://127.0.0.1:9", retryForMs: 6_000 });
+    // Each attempt takes a second, on any machine.
+    let nowMs = Date.now();
+    using _ = vi.spyOn(Date, "now").mockImplementation(() => nowMs);
+    intercept(() => {
+      nowMs += 1_000;
+      return down();
+    });
+    const nowhere = new Cairn({ url: service.baseUrl, retryForMs: 4_000 });
 
     await expect(nowhere.queue("q").send("a")).rejects.toThrow("no answer");
     expect(warn.mock.calls).toEqual([[expect.stringMatching(/^no answer from .* Trying again\.$/), "CairnWarning"]]);
@@ -141,9 +164,9 @@ describe("sending", () => {
   });
 
   it("says where it found no service", async () => {
-    const nowhere = new Cairn({ url: "http://127.0.0.1:9", retryForMs: 0 });
+    const url = `http://127.0.0.1:${await freePort()}`;
 
-    await expect(nowhere.queue("q").send("a")).rejects.toThrow("no answer from http://127.0.0.1:9");
+    await expect(new Cairn({ url, retryForMs: 0 }).queue("q").send("a")).rejects.toThrow(`no answer from ${url}`);
   });
 });
 

@@ -34,7 +34,7 @@ async function backlog(count: number, onRefill = (pass: () => Promise<Response>)
   return { queue, left, countOf, client: one.client };
 }
 
-async function consumeAll(queue: Queue, count: number, options = {}) {
+async function consumeAll(queue: Queue, count: number, options = {}, isSettled = async () => true) {
   const [seen, errors]: [unknown[], unknown[]] = [[], []];
   const consumer = queue.consume(({ body }) => seen.push(body), {
     waitSeconds: 1,
@@ -42,6 +42,7 @@ async function consumeAll(queue: Queue, count: number, options = {}) {
     ...options,
   });
   await expect.poll(() => seen.length).toBe(count);
+  await expect.poll(isSettled).toBe(true);
   await consumer.stop();
   return { seen, errors };
 }
@@ -52,8 +53,10 @@ it.each([
   [1, { group: "one" }],
 ])("drains a backlog in order with one call a round (concurrency %i, %j)", async (concurrency, options) => {
   const { queue, left, countOf } = await backlog(12, undefined, options);
+  // After `stop()`, the last accept would ask for no more messages.
+  const isSettled = async () => (await queue.stats()).leased === 0;
 
-  expect(await consumeAll(queue, 12, { concurrency })).toEqual({ seen: numbers(12), errors: [] });
+  expect(await consumeAll(queue, 12, { concurrency }, isSettled)).toEqual({ seen: numbers(12), errors: [] });
   expect(countOf("refill")).toBe(12 / concurrency);
   expect(countOf("accept")).toBe(0);
   expect(await left()).toEqual([]);

@@ -5,9 +5,10 @@ import { expect, it, onTestFinished, vi } from "vitest";
 import { Cairn } from "../../client/src/index.ts";
 import { tables } from "../../client/src/postgres.ts";
 import { blocks, page } from "../../scripts/docs/markdown.ts";
+import { useInlineService } from "./inline-service.ts";
 import { aMinuteLater, down, intercept, useShops } from "./shop.ts";
 
-const newShop = useShops();
+const newShop = useShops(useInlineService());
 const unnamed = { schema: undefined as never };
 
 /** A database of its own, and the warnings of this test. */

@@ -50,17 +50,20 @@ it.each([
 });
 
 it("an application's fake timers stop no branch", async () => {
-  const { sendAll, bodies } = await stage();
+  const { sendAll, bodies, paths } = await stage();
   await sendAll();
   onTestFinished(() => void vi.useRealTimers());
   vi.useFakeTimers({ toFake: ["setTimeout", "clearTimeout"] });
+  paths.length = 0;
   await sendAll();
+  expect(paths).toContain("dtx");
   expect(await bodies()).toHaveLength(8);
 });
 
 it("a lost answer of a shared call sends nothing twice", async () => {
-  const { sendAll, bodies } = await stage((pass) => pass().then(down));
+  const { sendAll, bodies, paths } = await stage((pass) => pass().then(down));
   await sendAll();
+  expect(paths).toContain("dtx");
   expect((await bodies()).sort()).toEqual(items);
 });
 
@@ -73,9 +76,10 @@ it.each([403, 404, 405])("after a %i of an older service or policy, branches cal
 });
 
 it("a refused branch gets its own error, and an aborted one is not sent", async () => {
-  const { prepare, name, call } = await stage();
+  const { prepare, name, call, paths } = await stage();
   const inDoubt = async () => (await call("GET", "/dtx")).branches.length;
   const before = await inDoubt();
+  paths.length = 0;
   const aborting = new AbortController();
   const all = [prepare("a"), prepare("b", "missing"), prepare("c", name, aborting), prepare("d")];
   aborting.abort("enough");
@@ -86,6 +90,7 @@ it("a refused branch gets its own error, and an aborted one is not sent", async 
     { reason: "enough" },
     { status: "fulfilled" },
   ]);
+  expect(paths).toContain("dtx");
   expect(await inDoubt()).toBe(before + 2);
 });
 

@@ -1,20 +1,20 @@
 import { randomUUID } from "node:crypto";
 import type pg from "pg";
-import { type MockInstance, vi } from "vitest";
 import type { PgClient, PgPool } from "../../client/src/databases/postgres/adapters/pg.ts";
 import type { PostgresOptions } from "../../client/src/databases/postgres/participant.ts";
 import { Cairn, type Outgoing } from "../../client/src/index.ts";
 import type { Database } from "../../client/src/postgres.ts";
 import type { QueueSettings } from "../../client/src/queues/queue.ts";
 import { useService } from "../support/service.ts";
-import { onTestFinished, runningTest } from "./side-by-side.ts";
+import { expect, onTestFinished } from "./side-by-side.ts";
 import { driver, isPostgres } from "./sql/database.ts";
 import { useSqlServer } from "./sql/server.ts";
 
+export * from "./calls.ts";
 export { insert } from "./sql/statements.ts";
 
 /** Gives each test a queue, and a schema of the same name with the table `orders`. */
-export function useShops(service = useService()) {
+export function useShops(service: { readonly baseUrl: string } = useService()) {
   const server = useSqlServer();
   return async (queueSettings: Partial<QueueSettings> = {}) => {
     const name = `t${randomUUID().replaceAll("-", "")}`;
@@ -39,6 +39,8 @@ export function useShops(service = useService()) {
       url: service.baseUrl,
       /** For consumers. */
       quick: { waitSeconds: 1, onError },
+      /** `bodies` doesn't show messages that are leased or held. */
+      expectEmpty: () => expect.poll(() => queue.stats()).toMatchObject({ available: 0, leased: 0, held: 0 }),
       /** The rows and the messages. */
       both: async () => [await items(), await bodies()],
       /** Makes the transaction use two phases. On MySQL a send would not, so there it sets a timer. */
@@ -67,42 +69,7 @@ export function useShops(service = useService()) {
 /** Where sends always use the outbox, this waits for their hand-over. */
 export const handOver = async (db: { flush(): Promise<void> }) => void (isPostgres || (await db.flush()));
 
+/** Without this option, a transaction waits only a second for its commit at the service. */
+export const unhurried = { context: { getRemainingTimeInMillis: () => 200_000 } };
+
 export type Shop = Awaited<ReturnType<ReturnType<typeof useShops>>>;
-
-type Rule = (call: {
-  origin?: string;
-  path: string;
-  body: string;
-  pass: () => Promise<Response>;
-}) => Promise<Response> | undefined | false;
-
-/** By test. */
-const rules = new Map<unknown, Rule>();
-let spy: MockInstance | undefined;
-
-/** Lets `rule` answer the test's calls to Cairn, until the test ends or the result is called. */
-export function intercept(rule: Rule): () => void {
-  const [test, ordinary] = [runningTest(), globalThis.fetch];
-  if (rules.size === 0) {
-    spy = vi.spyOn(globalThis, "fetch").mockImplementation((url, request) => {
-      const pass = () => ordinary(url, request);
-      const { origin, pathname: path } = new URL(String(url));
-      return rules.get(runningTest())?.({ origin, path, body: String(request?.body ?? ""), pass }) || pass();
-    });
-  }
-  rules.set(test, rule);
-  const end = () => {
-    if (rules.delete(test) && rules.size === 0) spy?.mockRestore();
-  };
-  onTestFinished(end);
-  return end;
-}
-
-export const down = (): Promise<never> => Promise.reject(new TypeError("fetch failed"));
-
-export const never = (): Promise<never> => new Promise(() => {});
-
-/** Recovery takes branches for a minute older than they are. */
-export const aMinuteLater: Rule = ({ path, pass }) =>
-  path === "/dtx" &&
-  pass().then(({ body }) => new Response(body, { headers: { date: new Date(Date.now() + 60_000).toUTCString() } }));

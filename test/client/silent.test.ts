@@ -36,6 +36,14 @@ async function start(connect: (typeof adapters)[string], options: PostgresOption
   return { ...shop, ...orm, wire, db, sell, expectSold };
 }
 
+// These also load the ORMs, which would stall the tests below.
+it.each(Object.entries(allAdapters))("%s sells while its connection answers", async (_, connect) => {
+  const { sell, expectSold } = await start(connect, { databaseTimeoutMs: 60_000 });
+  await sell("coffee");
+
+  await expectSold("coffee");
+});
+
 describe.concurrent.each(Object.entries(allAdapters))("%s", (title, connect) => {
   /** The others hide their connections. */
   const canClose = !["Prisma", "drizzle on postgres.js"].includes(title);

@@ -116,7 +116,7 @@ describe.concurrent.each([[databaseTitle, onSql] as const, ...(isPostgres ? [["D
 
       expect(await handler(await eventOf(shop), { getRemainingTimeInMillis: () => 900_000 })).toEqual(answer(""));
       end();
-      await expect.poll(shop.bodies).toEqual([]);
+      await shop.expectEmpty();
     });
 
     it("reports a message as blocked if the time runs out while Cairn is silent", async () => {

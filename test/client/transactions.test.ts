@@ -2,11 +2,12 @@
 import { setTimeout as sleep } from "node:timers/promises";
 import { describe, expect, it } from "vitest";
 import { xidOf } from "../../client/src/coordinator/branch.ts";
-import { handOver, insert, intercept, useShops } from "./shop.ts";
+import { useInlineService } from "./inline-service.ts";
+import { handOver, insert, intercept, unhurried, useShops } from "./shop.ts";
 import { byDialect, driver, isPostgres } from "./sql/database.ts";
 import { secondsAgo, series } from "./sql/statements.ts";
 
-const newShop = useShops();
+const newShop = useShops(useInlineService());
 
 async function start() {
   const shop = await newShop();
@@ -24,7 +25,7 @@ describe("a transaction with messages", () => {
       await tx.query(insert, ["coffee"]);
       await tx.send(name, { item: "coffee" });
       return 17;
-    });
+    }, unhurried);
     await handOver(db);
 
     expect(result).toBe(17);
@@ -98,7 +99,7 @@ describe("a transaction with messages", () => {
         await tx.query(insert, ["mine"]);
         await tx.send(name, runs);
       },
-      { retries: 3 },
+      { ...unhurried, retries: 3 },
     );
     await handOver(db);
 
@@ -193,7 +194,7 @@ describe("a transaction with messages", () => {
     await db.transaction(async (tx) => {
       await tx.query(insert, ["coffee"]);
       await sendInTwoPhases(tx, "coffee");
-    });
+    }, unhurried);
 
     expect(toLose).toBeLessThan(1);
     expect([await items(), await sentInTwoPhases()]).toEqual([["coffee"], ["coffee"]]);
@@ -256,7 +257,7 @@ describe("recovery", () => {
     await copy.adopt();
     // Waits for the recovery.
     await copy.stop();
-    await copy.transaction((tx) => sendInTwoPhases(tx, "coffee"));
+    await copy.transaction((tx) => sendInTwoPhases(tx, "coffee"), unhurried);
 
     expect(await sentInTwoPhases()).toEqual(["coffee"]);
   });

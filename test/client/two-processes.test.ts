@@ -1,11 +1,12 @@
 // tags: on-mariadb on-mysql on-newest-postgres
 import { setTimeout as sleep } from "node:timers/promises";
 import { describe, expect, it, onTestFinished } from "vitest";
+import { useInlineService } from "./inline-service.ts";
 import { aMinuteLater, insert, intercept, useShops } from "./shop.ts";
 import { driver } from "./sql/database.ts";
 import { insertInOutbox } from "./sql/statements.ts";
 
-const newShop = useShops();
+const newShop = useShops(useInlineService());
 
 describe("a recovery between the prepare and the commit of another process", () => {
   async function sellDuringRecovery(isOverdue: boolean) {

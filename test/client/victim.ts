@@ -4,6 +4,7 @@
  */
 import { AsyncLocalStorage } from "node:async_hooks";
 import { once } from "node:events";
+import { flushCompileCache } from "node:module";
 import { Cairn, type Outgoing } from "../../client/src/index.ts";
 import { driver } from "./sql/database.ts";
 import { insert } from "./sql/statements.ts";
@@ -134,6 +135,8 @@ const restarted = once(process, "message").then(() => {
 
 function goOn(): void {
   if (victims.every(({ state }) => state === "dead")) {
+    // A process that is killed doesn't save its compiled code for the next one.
+    flushCompileCache();
     const steps = victims.map((one) => one.steps);
     process.send?.(steps, () => process.kill(process.pid, "SIGKILL"));
   } else if (!hasAsked && victims.every(({ state }) => state !== "running")) {

@@ -1,12 +1,13 @@
 // tags: slow
 import { afterAll, expect, it } from "vitest";
+import { isFull } from "../../support/suite/size.ts";
 import { sumOf, type Tally } from "../history/reached.ts";
 import { report } from "./checker.ts";
 import { simulateClients } from "./simulation.ts";
 import { startVirtualPostgres } from "./virtual-postgres.ts";
 
 const FIXED_SEEDS = Array.from({ length: 200 }, (_, i) => i + 1);
-const USUAL_RUNS = 30;
+const USUAL_RUNS = isFull ? 30 : 10;
 
 const server = await startVirtualPostgres();
 afterAll(server.stop);

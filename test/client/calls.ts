@@ -1,0 +1,41 @@
+/** Faults in the client's calls to Cairn. */
+import { type MockInstance, vi } from "vitest";
+import { onTestFinished, runningTest } from "./side-by-side.ts";
+
+type Rule = (call: {
+  origin?: string;
+  path: string;
+  body: string;
+  pass: () => Promise<Response>;
+}) => Promise<Response> | undefined | false;
+
+/** By test. */
+const rules = new Map<unknown, Rule>();
+let spy: MockInstance | undefined;
+
+/** Lets `rule` answer the test's calls to Cairn, until the test ends or the result is called. */
+export function intercept(rule: Rule): () => void {
+  const [test, ordinary] = [runningTest(), globalThis.fetch];
+  if (rules.size === 0) {
+    spy = vi.spyOn(globalThis, "fetch").mockImplementation((url, request) => {
+      const pass = () => ordinary(url, request);
+      const { origin, pathname: path } = new URL(String(url));
+      return rules.get(runningTest())?.({ origin, path, body: String(request?.body ?? ""), pass }) || pass();
+    });
+  }
+  rules.set(test, rule);
+  const end = () => {
+    if (rules.delete(test) && rules.size === 0) spy?.mockRestore();
+  };
+  onTestFinished(end);
+  return end;
+}
+
+export const down = (): Promise<never> => Promise.reject(new TypeError("fetch failed"));
+
+export const never = (): Promise<never> => new Promise(() => {});
+
+/** Recovery takes branches for a minute older than they are. */
+export const aMinuteLater: Rule = ({ path, pass }) =>
+  path === "/dtx" &&
+  pass().then(({ body }) => new Response(body, { headers: { date: new Date(Date.now() + 60_000).toUTCString() } }));
