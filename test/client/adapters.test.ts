@@ -35,8 +35,9 @@ const ways = Object.entries(orms).flatMap(([title, connect]) =>
 );
 
 describe.concurrent.each(ways)("$title, outbox: $outbox", ({ title, connect, outbox }) => {
-  /** For tests that don't depend on how messages are sent. CI runs them once for each ORM. */
-  const oncePerOrm = (name: string, test: () => Promise<void>) => (isFull || !outbox) && it(name, test);
+  /** For tests that don't depend on how messages are sent. CI repeats them with the outbox only for `pg`. */
+  const oncePerOrm = (name: string, test: () => Promise<void>) =>
+    (isFull || !outbox || title === "pg") && it(name, test);
 
   async function start() {
     const shop = await newShop();
@@ -150,7 +151,7 @@ describe.concurrent.each(ways)("$title, outbox: $outbox", ({ title, connect, out
     expect([wire.loses, verbs.size]).toEqual(["", 0]);
   });
 
-  it("goes on after PostgreSQL has ended its connections", async () => {
+  oncePerOrm("goes on after PostgreSQL has ended its connections", async () => {
     const { db, sell, endConnections, expectSold } = await start();
     await Promise.all([1, 2].map(() => db.transaction(async () => {})));
     await expect(db.transaction((tx) => sell(tx, "lost").then(endConnections))).rejects.toThrow();

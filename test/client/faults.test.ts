@@ -1,4 +1,4 @@
-// tags: slow on-mariadb on-mysql
+// tags: long on-mariadb on-mysql
 /** Each fault strikes each kind of consumer, and no healthy message becomes a dead letter. */
 import { spawn } from "node:child_process";
 import { once } from "node:events";
@@ -27,9 +27,9 @@ import { sleepForAnHour } from "./sql/statements.ts";
 useSideBySide();
 const { newBench, forEach } = useBenches();
 const allKinds = [...handlerKinds, ...onlyOnce("queue: deliveries")];
-/** CI strikes each `every`-th kind. Tests with another `turn` strike the others. */
+/** CI strikes each `every`-th kind, and one of the four on MySQL. Tests with another `turn` strike the others. */
 const some = (kinds: readonly string[], turn: number, every = 2) =>
-  sampleOf([...kinds.slice(turn), ...kinds.slice(0, turn)], every);
+  sampleOf([...kinds.slice(turn), ...kinds.slice(0, turn)], isPostgres ? every : 4);
 const patiently = { timeout: 180_000, interval: 100 };
 
 /** Begins a fault, and returns a function that ends it. */
@@ -119,7 +119,7 @@ const strikeDatabases = (each: typeof forEach, turn: number, ofSql: Fault, ofDyn
 it.concurrent.each<[string, number, Fault, Fault]>([
   ["down", 1, databaseDown, ofTable(refused)],
   ["silent", 0, silentWire, silentTable],
-  ["throttled", 1, ({ shop }) => shop.useUpConnections(), ofTable(refusal("ThrottlingException"))],
+  ["throttled", 3, ({ shop }) => shop.useUpConnections(), ofTable(refusal("ThrottlingException"))],
 ])("the database is %s", (_, ...given) => strikeDatabases(forEach, ...given));
 
 const allSqlKinds = [...sqlKinds, ...ormKinds];
@@ -142,7 +142,7 @@ it.concurrent.each([
 );
 
 it.concurrent("the SQL database loses a connection at COMMIT, and works otherwise", () =>
-  forEach(some(allSqlKinds, 0), {}, async (bench) => {
+  forEach(some(allSqlKinds, 2), {}, async (bench) => {
     bench.wire.next = { at: COMMIT, server: "gone" };
     await bench.send("abc");
     bench.start((_, { write }) => write());
@@ -186,7 +186,7 @@ it.concurrent("the SQL database goes down during COMMIT", () =>
   }));
 
 it.concurrent("a handler times out because the SQL database is silent", () =>
-  forEach(some(allSqlKinds, 1), { postgres: { databaseTimeoutMs: 1_000 } }, async (bench) => {
+  forEach(some(allSqlKinds, 3), { postgres: { databaseTimeoutMs: 1_000 } }, async (bench) => {
     let isOver = false;
     await bench.send("abc");
     const work: Work = (_, { write }) => {

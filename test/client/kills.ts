@@ -36,7 +36,10 @@ const scenariosOf = ({ on, steps }: Store, does: Scenario["does"], fault: Scenar
     const one = { on, does, fault, step, item: `${on}-${does}-${fault.replace(" ", "-")}-${step}` };
     // What a fault begins, a kill may end.
     const killed = { ...one, killedAfter: step + 1, item: `${one.item}-then-killed` };
-    return fault.startsWith("killed") ? [one] : [one, killed];
+    // CI tries both for a lost answer, and otherwise lets them take turns.
+    const both =
+      fault === "answer lost" || isFull ? [one, killed] : [(step + Number(does === "send")) % 2 === 0 ? one : killed];
+    return fault.startsWith("killed") ? [one] : both;
   });
 
 export const useKills = async () => {

@@ -1,4 +1,4 @@
-// tags: slow on-mariadb on-mysql nightly-on-newest-postgres
+// tags: slow on-mariadb nightly-on-mysql nightly-on-newest-postgres
 import { getEventListeners } from "node:events";
 import { setTimeout as sleep } from "node:timers/promises";
 import { describe, expect, it, onTestFinished, vi } from "vitest";

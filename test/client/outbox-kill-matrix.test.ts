@@ -7,7 +7,7 @@ import { isFull } from "../support/suite/size.ts";
 import type { Part } from "./outbox-victim.ts";
 import { aMinuteLater, down, insert, intercept, type Shop, useShops } from "./shop.ts";
 import { expect, onTestFinished, useSideBySide } from "./side-by-side.ts";
-import { type Around, driver } from "./sql/database.ts";
+import { type Around, databaseName, driver, isPostgres } from "./sql/database.ts";
 import { insertInOutbox, jsonObject, series, slowDown } from "./sql/statements.ts";
 
 useSideBySide();
@@ -92,7 +92,11 @@ it.concurrent.each(["SIGKILL", "SIGSTOP"])(
   },
 );
 
-it.concurrent.each(["SIGKILL", "SIGSTOP"])(
+// MariaDB and MySQL share the work in CI.
+const signalsOfBatches =
+  isFull || isPostgres ? ["SIGKILL", "SIGSTOP"] : [databaseName === "mysql" ? "SIGSTOP" : "SIGKILL"];
+
+it.concurrent.each(signalsOfBatches)(
   "each row is written once after a signal at each step of a batch: %s",
   async (signal) => {
     const fill = ({ queue }: Shop) => queue.sendAll(upTo(5).map((body) => ({ body })));

@@ -1,4 +1,4 @@
-// tags: slow on-mariadb on-mysql
+// tags: slow on-mariadb nightly-on-mysql
 /** Connections that give no answer, or take no writes. */
 import type pg from "pg";
 import { describe, it, vi } from "vitest";

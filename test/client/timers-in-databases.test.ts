@@ -1,4 +1,4 @@
-// tags: slow on-mariadb on-mysql on-newest-postgres
+// tags: slow on-mariadb on-mysql nightly-on-newest-postgres
 /** An order is paid and its reminder is cancelled, or neither. */
 import { describe, expect, it, onTestFinished } from "vitest";
 import { type DynamoTransaction, withDynamo } from "../../client/src/dynamodb.ts";

@@ -1,26 +1,28 @@
-// tags: slow
+// tags: long
 import { afterAll, expect, it } from "vitest";
-import { isFull } from "../../support/suite/size.ts";
+import { isFull, sampleOf } from "../../support/suite/size.ts";
 import { sumOf, type Tally } from "../history/reached.ts";
 import { report } from "./checker.ts";
 import { simulateClients } from "./simulation.ts";
 import { startVirtualPostgres } from "./virtual-postgres.ts";
 
 const FIXED_SEEDS = Array.from({ length: 200 }, (_, i) => i + 1);
-const USUAL_RUNS = isFull ? 30 : 10;
+const USUAL_RUNS = 30;
 
 const server = await startVirtualPostgres();
 afterAll(server.stop);
 
-it("fixed seeds of the clients have no anomaly, and reach each fault and each rare situation", async () => {
+const seeds = isFull ? FIXED_SEEDS : sampleOf(FIXED_SEEDS.slice(0, USUAL_RUNS), 4);
+
+it("fixed seeds of the clients have no anomaly, and a full run reaches each fault and each rare situation", async () => {
   let reached: Tally = {};
   const missing = () => Object.keys(reached).filter((name) => reached[name] === 0);
-  for (const [i, seed] of FIXED_SEEDS.entries()) {
+  for (const [i, seed] of seeds.entries()) {
     // Any change of the client changes the runs. More seeds keep that from failing this test by chance.
     if (i >= USUAL_RUNS && missing().length === 0) break;
     const { anomalies, faults, situations } = await simulateClients(seed, server);
     expect(report(anomalies), `npm run simulate -- --only client --seed ${seed}`).toBe("");
     reached = sumOf(reached, { ...faults, ...situations });
   }
-  expect(missing()).toEqual([]);
+  if (isFull) expect(missing()).toEqual([]);
 }, 1_800_000);
