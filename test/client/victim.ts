@@ -39,7 +39,8 @@ class Victim {
   /** -1 until its transaction begins. */
   steps = -1;
   readonly #scenario: Scenario;
-  readonly #cairn = new Cairn({ retryForMs: 15_000 });
+  /** Restarts for other processes can follow each other for a long time. */
+  readonly #cairn = new Cairn({ retryForMs: 120_000 });
 
   constructor(scenario: Scenario) {
     this.#scenario = scenario;
