@@ -3,6 +3,7 @@ import type { PostgresOptions } from "../../client/src/databases/postgres/partic
 import { type PushHandler, withDynamo } from "../../client/src/dynamodb.ts";
 import { type BatchOptions, Cairn } from "../../client/src/index.ts";
 import { startCairn } from "../../local/index.ts";
+import { sampleOf } from "../support/suite/size.ts";
 import { useDynamo } from "./dynamo.ts";
 import { useInlineService } from "./inline-service.ts";
 import { type Database, type Running, run, type Work } from "./kinds.ts";
@@ -22,6 +23,10 @@ export const plainKinds = onlyOnce("queue: consume", "queue: consumeBatch");
 export const databaseKinds = [...sqlKinds, ...onlyOnce(...kindsOn("DynamoDB"))];
 export const handlerKinds = [...plainKinds, ...databaseKinds];
 export const ormKinds = Object.keys(allAdapters).flatMap((name) => (name === plainAdapter ? [] : `${name}: consume`));
+
+/** CI tries each `every`-th kind, and one of the four on MySQL. Tests with another `turn` try the others. */
+export const some = (kinds: readonly string[], turn: number, every = 2) =>
+  sampleOf([...kinds.slice(turn), ...kinds.slice(0, turn)], isPostgres ? every : 4);
 
 /** These hide their connections, so the client can't close them. */
 export const isClosable = (kind: string) => !/^Prisma:|postgres\.js/.test(kind);

@@ -3,7 +3,7 @@
 import { describe, expect, it, vi } from "vitest";
 import { Failures, type Item } from "../../client/src/consuming/failures.ts";
 import { HandlerTimeoutError, type Message, RetryLater } from "../../client/src/index.ts";
-import { type Bench, databaseKinds, handlerKinds, hang, useBenches } from "./benches.ts";
+import { type Bench, databaseKinds, handlerKinds, hang, some, useBenches } from "./benches.ts";
 import { withoutWaiting } from "./kinds.ts";
 import { down, intercept } from "./shop.ts";
 import { byDialect } from "./sql/database.ts";
@@ -26,7 +26,7 @@ function watchReturns() {
 
 describe("handlerTimeoutSeconds", () => {
   it("aborts the signal, frees the slot, and counts as a failure", () =>
-    forEach(handlerKinds, {}, async (bench) => {
+    forEach(some(handlerKinds, 0), {}, async (bench) => {
       const [hanging, signals] = [hang(), [] as AbortSignal[]];
       await bench.send(["hang"]);
       bench.start(
@@ -71,7 +71,7 @@ describe("retryDelaySeconds", () => {
 
   it("is a function of the message and the error", async () => {
     const returnsOf = watchReturns();
-    await forEach(handlerKinds, { maxDeliveries: 2 }, async (bench) => {
+    await forEach(some(handlerKinds, 1), { maxDeliveries: 2 }, async (bench) => {
       const retryDelaySeconds = vi.fn((_: Message, __: unknown) => 899.5);
       await bench.send("a");
       bench.start(failOnce, { retryDelaySeconds });
@@ -85,7 +85,7 @@ describe("retryDelaySeconds", () => {
 
   it("applies to a rollback, which has the reason, too", async () => {
     const returnsOf = watchReturns();
-    await forEach(databaseKinds, { maxDeliveries: 2 }, async (bench) => {
+    await forEach(some(databaseKinds, 0), { maxDeliveries: 2 }, async (bench) => {
       if (bench.store === "SQL") await bench.shop.admin.query(refuseCommits());
       await bench.send("a");
       const check = { Key: { id: "none" }, ConditionExpression: "attribute_exists(id)" };
@@ -121,7 +121,7 @@ describe("retryDelaySeconds", () => {
 });
 
 it("each kind of consumer refuses wrong controls at its start", () =>
-  forEach(handlerKinds, {}, async ({ start }) => {
+  forEach(some(handlerKinds, 1), {}, async ({ start }) => {
     for (const value of [0, -1, Number.NaN, "5s", null, 2 ** 31]) {
       expect(() => start(() => {}, { handlerTimeoutSeconds: value as never })).toThrow("handlerTimeoutSeconds must be");
     }
@@ -133,7 +133,7 @@ it("each kind of consumer refuses wrong controls at its start", () =>
 describe("RetryLater", () => {
   it("uses up no delivery, is no error, and keeps the order of a group", async () => {
     const returnsOf = watchReturns();
-    await forEach(handlerKinds, {}, async (bench) => {
+    await forEach(some(handlerKinds, 0), {}, async (bench) => {
       const seen: string[] = [];
       await bench.queue.sendAll([..."ab"].map((body) => ({ body, group: "g" })));
       bench.start(async ({ body, deliveryCount }, { write }) => {

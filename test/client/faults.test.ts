@@ -5,7 +5,6 @@ import { once } from "node:events";
 import { Readable } from "node:stream";
 import { fileURLToPath } from "node:url";
 import { it } from "vitest";
-import { sampleOf } from "../support/suite/size.ts";
 import {
   type Bench,
   databaseKinds,
@@ -14,6 +13,7 @@ import {
   isClosable,
   onlyOnce,
   ormKinds,
+  some,
   sqlKinds,
   useBenches,
 } from "./benches.ts";
@@ -27,9 +27,6 @@ import { sleepForAnHour } from "./sql/statements.ts";
 useSideBySide();
 const { newBench, forEach } = useBenches();
 const allKinds = [...handlerKinds, ...onlyOnce("queue: deliveries")];
-/** CI strikes each `every`-th kind, and one of the four on MySQL. Tests with another `turn` strike the others. */
-const some = (kinds: readonly string[], turn: number, every = 2) =>
-  sampleOf([...kinds.slice(turn), ...kinds.slice(0, turn)], isPostgres ? every : 4);
 const patiently = { timeout: 180_000, interval: 100 };
 
 /** Begins a fault, and returns a function that ends it. */

@@ -1,4 +1,4 @@
-// tags: on-newest-postgres
+// tags: slow on-newest-postgres
 /** What applications, their frameworks and their own adapters do to a transaction. */
 import knex, { type Knex } from "knex";
 import pg from "pg";
@@ -7,10 +7,9 @@ import { fromKnex } from "../../client/src/databases/postgres/adapters/knex.ts";
 import { fromPool } from "../../client/src/databases/postgres/adapters/pg.ts";
 import { inOrder } from "../../client/src/databases/postgres/placeholders.ts";
 import type { Database, Transaction } from "../../client/src/postgres.ts";
-import { useInlineService } from "./inline-service.ts";
 import { insert, intercept, type Shop, useShops } from "./shop.ts";
 
-const newShop = useShops(useInlineService());
+const newShop = useShops();
 
 const sell = (queue: string) => async (tx: Transaction<unknown>) => {
   await tx.query(insert, ["coffee"]);
