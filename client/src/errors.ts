@@ -1,5 +1,6 @@
 import { inspect } from "node:util";
 import type { Problem } from "./api.ts";
+import { brand } from "./brand.ts";
 import { asDelay } from "./message.ts";
 
 /**
@@ -16,6 +17,10 @@ import { asDelay } from "./message.ts";
  * }
  */
 export class CairnError extends Error {
+  static {
+    brand(CairnError, "CairnError");
+  }
+
   override readonly name = "CairnError";
   /** The kind of the refusal. */
   readonly code: Problem["code"];
@@ -29,6 +34,8 @@ export class CairnError extends Error {
   readonly state: Problem["state"];
   /** @internal The answer is not Cairn's, so a 404 says nothing about a queue or a transaction. */
   isFromGateway?: true;
+  /** @internal An earlier attempt of the call may have succeeded. */
+  wasRepeated?: true;
 
   constructor(problem: Pick<Problem, "code" | "detail"> & Partial<Problem>, options?: ErrorOptions) {
     const fields = (problem.errors ?? []).map(({ path, message }) => `${path} ${message}`);
@@ -41,12 +48,16 @@ export class CairnError extends Error {
   }
 }
 
+/** Whether Cairn itself has answered with this code. */
+export const isCode = (error: unknown, code: Problem["code"]): error is CairnError =>
+  error instanceof CairnError && error.code === code && !error.isFromGateway;
+
 /** Undefined if the queue, session or transaction of the call does not exist. */
 export const ifExists = async <T>(answer: Promise<T>): Promise<T | undefined> => {
   try {
     return await answer;
   } catch (error) {
-    if (error instanceof CairnError && error.code === "not-found" && !error.isFromGateway) return undefined;
+    if (isCode(error, "not-found")) return undefined;
     throw error;
   }
 };
@@ -56,7 +67,7 @@ export const orOnOlderService = async <T>(answer: Promise<T>, older: () => Promi
   try {
     return await answer;
   } catch (error) {
-    if (error instanceof CairnError && error.code === "invalid-argument") return older();
+    if (isCode(error, "invalid-argument")) return older();
     throw error;
   }
 };
@@ -92,6 +103,10 @@ export const messageOf = (error: unknown): string => {
  * });
  */
 export class Reject extends Error {
+  static {
+    brand(Reject, "Reject");
+  }
+
   override readonly name = "Reject";
 }
 
@@ -109,6 +124,10 @@ export class Reject extends Error {
  * });
  */
 export class RetryLater extends Error {
+  static {
+    brand(RetryLater, "RetryLater");
+  }
+
   override readonly name = "RetryLater";
   /** The delay, rounded up to whole seconds. */
   readonly seconds: number;
@@ -132,6 +151,10 @@ export class RetryLater extends Error {
  * });
  */
 export class HandlerTimeoutError extends Error {
+  static {
+    brand(HandlerTimeoutError, "HandlerTimeoutError");
+  }
+
   override readonly name = "HandlerTimeoutError";
 
   /** @internal */

@@ -1,5 +1,6 @@
 import { inspect } from "node:util";
 import type { Delivery as DeliveryForm, MessageInput } from "./api.ts";
+import { sharedByCopies } from "./brand.ts";
 
 /**
  * The optional fields of a message.
@@ -58,7 +59,7 @@ export const timerIn = ({
   typeof key === "string" && typeof at === "string" ? { timer: { key, scheduledAt: new Date(at) } } : {};
 
 /** Messages whose leases a transaction has ended: it has removed them from their queue, or its rollback has returned them. */
-export const endedLeases = new WeakMap<object, "accepted" | "returned">();
+export const endedLeases = sharedByCopies("endedLeases", new WeakMap<object, "accepted" | "returned">());
 
 /** How a release or a rollback returns messages to their queue. */
 export interface Redelivery {

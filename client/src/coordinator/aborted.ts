@@ -1,3 +1,5 @@
+import { brand } from "../brand.ts";
+
 /**
  * A recovery has taken the transaction for that of a dead process, because its prepare took more than 10 s, and has rolled it back.
  * Nothing was committed, so it is safe to run it again. `retries` does that.
@@ -16,6 +18,10 @@
  * }
  */
 export class TransactionAbortedError extends Error {
+  static {
+    brand(TransactionAbortedError, "TransactionAbortedError");
+  }
+
   override readonly name = "TransactionAbortedError";
   /** The id of the transaction. */
   readonly gtrid: string;

@@ -1,3 +1,5 @@
+import { brand } from "../brand.ts";
+
 /**
  * The database did not say whether it has committed the transaction. The messages will follow its decision. Before you repeat the
  * transaction, look for its rows.
@@ -19,6 +21,10 @@
  * }
  */
 export class OutcomeUnknownError extends Error {
+  static {
+    brand(OutcomeUnknownError, "OutcomeUnknownError");
+  }
+
   override readonly name = "OutcomeUnknownError";
   /** The id of the transaction. */
   readonly gtrid: string;

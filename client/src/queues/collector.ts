@@ -4,7 +4,7 @@ import type { Target, Work } from "../coordinator/branch.ts";
 import type { Message, SendOptions } from "../message.ts";
 import { encodeMessage } from "../sending/encoding.ts";
 import { checkKey, encodeTimer, type ScheduleOptions } from "../sending/timer-options.ts";
-import { checkName, Queue } from "./queue.ts";
+import { checkName, type Queue } from "./queue.ts";
 
 /**
  * Sends and removes messages, and changes timers, with a transaction: all of that if it commits, otherwise nothing.
@@ -55,7 +55,7 @@ const encodeFor = <T>(
   body: unknown,
   options?: SendOptions,
 ): MessageInput | Promise<MessageInput> =>
-  queue instanceof Queue ? queue.encode(body, options) : encodeMessage(body, options);
+  typeof queue === "object" ? queue.encode(body, options) : encodeMessage(body, options);
 
 /** Tells which parts of a transaction the database has undone. */
 export interface Marks {

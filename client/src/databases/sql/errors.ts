@@ -1,3 +1,5 @@
+import { brand } from "../../brand.ts";
+
 /**
  * A connection to the database has gone silent, and the client has given it up. A transaction with messages was not
  * committed: if that is unknown, the error is the `cause` of an `OutcomeUnknownError`.
@@ -12,6 +14,10 @@
  * await sell().catch((error) => (error instanceof DatabaseTimeoutError ? sell() : Promise.reject(error)));
  */
 export class DatabaseTimeoutError extends Error {
+  static {
+    brand(DatabaseTimeoutError, "DatabaseTimeoutError");
+  }
+
   override readonly name = "DatabaseTimeoutError";
 
   constructor(product = "PostgreSQL") {
