@@ -106,7 +106,13 @@ const matrix = {
   // The client is a package of its own. The rules among its folders are in `client`.
   client: [anyPackage, anyNodeModule, "^util/types$"],
   // The page knows only the public API, and explains it in the words of the command.
-  "console/app": ["^console/settings\\.ts$", apiTypes, diagnosis, "^node_modules/preact/"],
+  "console/app": [
+    "^console/settings\\.ts$",
+    apiTypes,
+    "^client/src/http/proofs\\.ts$",
+    diagnosis,
+    "^node_modules/preact/",
+  ],
   // The command works on tables, including those of a local service.
   cli: [
     domain,

@@ -2,6 +2,7 @@ import { spawnSync } from "node:child_process";
 import { readFileSync, writeFileSync } from "node:fs";
 import { fileURLToPath } from "node:url";
 import { callsOf, roles } from "../cdk/authorization.ts";
+import { routes } from "../shared/api/routes.ts";
 import { clientSchemas, openApiDocument } from "./openapi/document.ts";
 import { typesOf } from "./openapi/types.ts";
 
@@ -19,7 +20,10 @@ const policies = Object.entries(roles).map(([role, scopes]) => {
 // Writes the OpenAPI document, the client's types and the IAM policies. With --check, only tests whether they are current.
 const files = {
   "docs/openapi.json": JSON.stringify(openApiDocument(), null, 2),
-  "client/src/api.ts": typesOf(clientSchemas()),
+  "client/src/api.ts": typesOf({
+    ...clientSchemas(),
+    Call: { enum: routes.map(({ method, path }) => `${method} ${path}`) },
+  }),
   ...Object.fromEntries(policies),
 };
 for (const [file, text] of Object.entries(files)) {

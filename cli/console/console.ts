@@ -19,7 +19,7 @@ export async function startConsole(options: ConsoleOptions): Promise<Loopback> {
         ? forbidden("this console is read-only: start it without --read-only")
         : relay(request, url, forward);
     }
-    if (url.pathname === "/") return { status: 302, headers: { location: "/console" }, body: Buffer.alloc(0) };
+    if (url.pathname === "/") return { status: 302, headers: { location: "console" }, body: Buffer.alloc(0) };
     return (
       (await consolePage(url.pathname, { isReadOnly, serviceUrl: server.serviceUrl })) ?? relay(request, url, forward)
     );

@@ -63,11 +63,11 @@ export const connect = async (at: Address): Promise<Service> => {
   return {
     cairn,
     async call<T>(method: string, path: string, body?: object): Promise<T> {
-      const options = { onAnswer, waitMs: WORKING_MS, ...(body !== undefined && { body }) };
+      const options = { onAnswer, waitMs: WORKING_MS, mayLackRoute: true, ...(body !== undefined && { body }) };
       try {
         return await connection.call<T>(method, path, { ...options, retryForMs: REACHED_MS });
       } catch (error) {
-        const isBusy = error instanceof CairnError && error.retryable && error.status > 0;
+        const isBusy = error instanceof CairnError && error.retryable && error.status >= 400;
         if (!isBusy) throw error;
         return connection.call<T>(method, path, options);
       }
@@ -84,7 +84,7 @@ const urlOf = (given: string | undefined): string => {
   }
 };
 
-/** Any response will do, even a refusal: the command's own calls explain that better. */
+/** A refusal will do: the command's own calls explain that better. */
 const checkAnswers = async (connection: Connection, url: string): Promise<void> => {
   const signal = AbortSignal.timeout(ANSWERED_MS);
   try {
@@ -95,7 +95,7 @@ const checkAnswers = async (connection: Connection, url: string): Promise<void> 
         `${url} accepts connections, but has not answered for ${ANSWERED_MS / 1_000} s: read its logs, or restart it`,
       ]);
     }
-    if (!(error instanceof CairnError) || error.status === 0) throw error;
+    if (!(error instanceof CairnError) || error.status < 400) throw error;
   }
 };
 

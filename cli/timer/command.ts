@@ -71,7 +71,9 @@ async function set(
   const path = timerPath(queue, key);
   const body = { at, inSeconds, cron, timeZone, message: await messageOf(given, options) };
   const headers = { "idempotency-key": randomUUID() };
-  const data = await orTooOld(service.cairn.connection.call<Scheduled>("PUT", path, { body, headers }));
+  const data = await orTooOld(
+    service.cairn.connection.call<Scheduled>("PUT", path, { body, headers, mayLackRoute: true }),
+  );
   return { data, text: `Timer ${key} of ${queue} is due at ${data.dueAt}.` };
 }
 

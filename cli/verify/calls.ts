@@ -59,6 +59,7 @@ export class Calls {
         signal: this.#deadline,
         retryForMs: RETRY_MS,
         waitMs: ATTEMPT_MS,
+        mayLackRoute: true,
         onRepeat: () => used.attempts++,
         onAnswer(answer) {
           answered = answer;

@@ -1,4 +1,6 @@
+import { isProblem, isSuccess, parsed } from "../../client/src/http/proofs.ts";
 import type { Api } from "../../shared/diagnosis/pages.ts";
+import type { Settings } from "../settings.ts";
 import { currentToken, TOKEN_REFUSED } from "./token.ts";
 
 let aheadMs = 0;
@@ -9,6 +11,11 @@ export const nowMs = (): number => Date.now() + aheadMs;
 /** Longer than the gateway and `cairn console` wait. */
 const ANSWERED_MS = 40_000;
 
+/** A proxy may serve Cairn below a path of its own. This script is `console/main.js` there. */
+export const urlOf = (path: string): string => new URL(`..${path}`, import.meta.url).href;
+
+export const loadSettings = async (): Promise<Settings> => (await fetch(urlOf("/console/settings.json"))).json();
+
 export class NotFound extends Error {}
 
 /** The public API. Its calls end with `signals`. It repeats no call. */
@@ -16,7 +23,11 @@ export const apiUntil = (...signals: readonly AbortSignal[]): Api => ({
   nowMs,
   async call(method, path, body) {
     const token = currentToken();
-    const response = await fetch(path, {
+    const doubt = method === "GET" ? "" : " The change may have been made: look before you repeat it.";
+    const noAnswer = (): never => {
+      throw new Error(`No answer from ${location.host}: check that Cairn is running.${doubt}`);
+    };
+    const response = await fetch(urlOf(path), {
       method,
       signal: AbortSignal.any([...signals, AbortSignal.timeout(ANSWERED_MS)]),
       headers: {
@@ -24,20 +35,25 @@ export const apiUntil = (...signals: readonly AbortSignal[]): Api => ({
         ...(token && { authorization: `Bearer ${token}` }),
       },
       ...(body && { body: JSON.stringify(body) }),
-    }).catch(() => {
-      const doubt = method === "GET" ? "" : " The change may have been made: look before you repeat it.";
-      throw new Error(`No answer from ${location.host}: check that Cairn is running.${doubt}`);
-    });
+    }).catch(noAnswer);
+    const { status } = response;
     // The header has whole seconds.
     aheadMs = Date.parse(response.headers.get("date") ?? "") + 999 - Date.now() || 0;
-    if (response.ok) return response.status === 204 ? undefined : response.json();
-    if (response.status === 401) dispatchEvent(new Event(TOKEN_REFUSED));
-    const { detail, message = response.statusText } = await response.json().catch(() => ({}));
-    const advice = [401, 403].includes(response.status)
+    const answer = parsed(await response.text().catch(noAnswer));
+    if (isSuccess({ method, path, body }, status, answer)) return answer as never;
+    if (response.ok) {
+      throw new Error(
+        `The answer from ${response.url} is not Cairn's: check the proxy, or load the page again.${doubt}`,
+      );
+    }
+    if (status === 401) dispatchEvent(new Event(TOKEN_REFUSED));
+    const advice = [401, 403].includes(status)
       ? "renew your credentials, or start cairn console with others"
       : "check the URL of the service, or try again later";
-    const text = detail ?? `HTTP ${response.status} ${message}: ${advice}`;
+    const text = isProblem(answer)
+      ? answer.detail
+      : `HTTP ${status} ${Object(answer).message ?? response.statusText}: ${advice}`;
     // The gateway of an older service answers for the routes that it lacks.
-    throw response.status === 404 ? new NotFound(text) : new Error(text);
+    throw status === 404 ? new NotFound(text) : new Error(text);
   },
 });

@@ -1,6 +1,6 @@
 import { render, type VNode } from "preact";
 import { useLayoutEffect, useState } from "preact/hooks";
-import type { Settings } from "../settings.ts";
+import { loadSettings, urlOf } from "./api.ts";
 import { type Action, Ask, Dialog } from "./dialog.tsx";
 import { currentPlace, linkTo, type Query } from "./links.ts";
 import { Revision, useLoad } from "./load.ts";
@@ -23,7 +23,7 @@ function Console(): VNode {
   const [action, setAction] = useState<Action>();
   const [result, setResult] = useState("");
   const [isRefused, setRefused] = useState(false);
-  const settings = useLoad((api) => api.call<Settings>("GET", "/console/settings.json"), revision);
+  const settings = useLoad(loadSettings, revision);
   useLayoutEffect(() => {
     addEventListener("hashchange", () => {
       setPlace(currentPlace());
@@ -43,7 +43,7 @@ function Console(): VNode {
     <Revision.Provider value={revision}>
       <header>
         <a class="brand" href="#/queues">
-          <img src="/console/icon.svg" alt="" width={26} height={26} />
+          <img src={urlOf("/console/icon.svg")} alt="" width={26} height={26} />
           Cairn
         </a>
         <nav>

@@ -10,10 +10,12 @@ export async function consolePage(path: string, settings: Settings): Promise<Rep
   try {
     files ??= import("../../console/build.ts").then(({ consoleFiles }) => consoleFiles());
     const text = name === "settings.json" ? JSON.stringify(settings) : (await files)[name];
+    // The page's links are relative, because a proxy may add a prefix to all paths.
+    const isDeeper = name === "index.html" && path !== "/console";
     return {
       status: 200,
       headers: { ...consoleHeaders, "content-type": `${type}; charset=utf-8` },
-      body: Buffer.from(text ?? ""),
+      body: Buffer.from((isDeeper ? text?.replaceAll('="console/', '="') : text) ?? ""),
     };
   } catch (error) {
     files = undefined;

@@ -35,7 +35,7 @@ const links = {
   health: "/health",
 };
 
-const toDocs: Reply = { status: 302, headers: { location: "/docs" }, body: Buffer.alloc(0) };
+const toDocs: Reply = { status: 302, headers: { location: "docs" }, body: Buffer.alloc(0) };
 
 const openApiText = async (): Promise<string> =>
   JSON.stringify((await import("../../docs/openapi.json", { with: { type: "json" } })).default);

@@ -126,7 +126,8 @@ describe("a delivery that is marked as alone", () => {
 describe("an answer with the status 500", () => {
   const failOnce = (...verbs: string[]) => {
     const left = new Set(verbs);
-    const failed = async () => Response.json({ code: "internal-error", detail: "a bug" }, { status: 500 });
+    const failed = async () =>
+      Response.json({ code: "internal-error", detail: "a bug", retryable: false }, { status: 500 });
     const verbOf = (path: string, body = "") => (body.includes('"accept":') ? "refill" : path.split("/").at(-1));
     intercept(({ path, body }) => left.delete(verbOf(path, body) ?? "") && failed());
   };
@@ -159,7 +160,7 @@ describe("an answer with the status 500", () => {
 
   it("rolls back a prepare that it may hide", async () => {
     const { queue, quick, open } = await newShop({ maxDeliveries: 1 });
-    const failed = () => Response.json({ code: "internal-error", detail: "a bug" }, { status: 500 });
+    const failed = () => Response.json({ code: "internal-error", detail: "a bug", retryable: false }, { status: 500 });
     let prepares = 0;
     intercept(({ path, pass }) => path.endsWith("/prepare") && prepares++ === 0 && pass().then(failed));
     await queue.send("a");

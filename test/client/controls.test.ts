@@ -199,7 +199,8 @@ describe("a message that causes the errors of an outage", () => {
 
   postgresOnly.it("pays for each eighth prepare that only it can't make", async () => {
     const bench = await newBench("DynamoDB: consume");
-    const failed = async () => Response.json({ code: "internal-error", detail: "a bug" }, { status: 500 });
+    const failed = async () =>
+      Response.json({ code: "internal-error", detail: "a bug", retryable: false }, { status: 500 });
     intercept(({ path, body }) => path.endsWith("/prepare") && body !== "" && failed());
     const work = vi.fn();
     await bench.send("a");

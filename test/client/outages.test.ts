@@ -72,7 +72,9 @@ describe("a consumer", () => {
     intercept(({ path, body }) => {
       if (!body.includes("countDelivery") && !(path.endsWith("/rollback") && body)) return;
       refused.add(path.split("/").at(-1));
-      return Promise.resolve(Response.json({ code: "invalid-argument", detail: "unknown field" }, { status: 400 }));
+      return Promise.resolve(
+        Response.json({ code: "invalid-argument", detail: "unknown field", retryable: false }, { status: 400 }),
+      );
     });
     await refuseDuplicatesAtCommit();
     await queue.send("coffee");

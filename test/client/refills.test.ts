@@ -76,7 +76,8 @@ it("does not search an empty queue with each accept", async () => {
 });
 
 it("accepts alone on a service that knows no refills, and reports nothing", async () => {
-  const refusal = async () => Response.json({ code: "invalid-argument", detail: "accept is unknown" }, { status: 400 });
+  const refusal = async () =>
+    Response.json({ code: "invalid-argument", detail: "accept is unknown", retryable: false }, { status: 400 });
   const { queue, left, countOf } = await backlog(5, refusal);
 
   expect(await consumeAll(queue, 5)).toEqual({ seen: numbers(5), errors: [] });

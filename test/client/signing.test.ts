@@ -4,6 +4,7 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { build } from "esbuild";
 import { beforeEach, expect, it, vi } from "vitest";
+import type { Health } from "../../client/src/api.ts";
 import { Connection } from "../../client/src/http/connection.ts";
 
 /** No request leaves the process: `fetch` is replaced by a gateway in eu-west-1. */
@@ -11,6 +12,10 @@ const url = "https://abc.execute-api.eu-west-1.invalid";
 const customDomain = "https://cairn.invalid";
 const credentials = { accessKeyId: "AKIDGIVEN", secretAccessKey: "secret" };
 let folder: string;
+
+/** The gateway tells who has signed in place of the version. */
+const health = (version: string) => Response.json({ status: "ok", version });
+const signerOf = async (connection: Connection) => (await connection.call<Health>("GET", "/health")).version;
 
 beforeEach(() => {
   folder = mkdtempSync(join(tmpdir(), "cairn-signing-"));
@@ -22,7 +27,7 @@ beforeEach(() => {
   vi.stubGlobal("fetch", async (...request: ConstructorParameters<typeof Request>) => {
     const authorization = new Request(...request).headers.get("authorization") ?? "";
     const key = /Credential=(\w+)\/\d+\/eu-west-1\/execute-api\//.exec(authorization)?.[1];
-    return key === undefined ? Response.json({ message: "Forbidden" }, { status: 403 }) : Response.json(key);
+    return key === undefined ? Response.json({ message: "Forbidden" }, { status: 403 }) : health(key);
   });
   return () => {
     vi.unstubAllEnvs();
@@ -33,26 +38,26 @@ beforeEach(() => {
 
 it("signs with the given credentials, or else the environment's, or else the profile's", async () => {
   vi.stubEnv("AWS_PROFILE", "night");
-  expect(await new Connection({ url }).call("POST", "/", { body: {} })).toBe("AKIDNIGHT");
+  expect(await signerOf(new Connection({ url }))).toBe("AKIDNIGHT");
   vi.stubEnv("AWS_ACCESS_KEY_ID", "AKIDLAMBDA");
   vi.stubEnv("AWS_SECRET_ACCESS_KEY", "secret");
-  expect(await new Connection({ url }).call("GET", "/")).toBe("AKIDLAMBDA");
-  expect(await new Connection({ url, credentials }).call("GET", "/")).toBe("AKIDGIVEN");
+  expect(await signerOf(new Connection({ url }))).toBe("AKIDLAMBDA");
+  expect(await signerOf(new Connection({ url, credentials }))).toBe("AKIDGIVEN");
 });
 
 it("says that a refused call was unsigned, and finds credentials that come later", async () => {
   const connection = new Connection({ url });
-  await expect(connection.call("GET", "/")).rejects.toMatchObject({
+  await expect(signerOf(connection)).rejects.toMatchObject({
     code: "forbidden",
     message: expect.stringContaining("not signed, because the AWS SDK found no credentials"),
   });
   vi.stubEnv("AWS_PROFILE", "night");
-  expect(await connection.call("GET", "/")).toBe("AKIDNIGHT");
+  expect(await signerOf(connection)).toBe("AKIDNIGHT");
 });
 
 it("needs no credentials for a service that checks none", async () => {
-  vi.stubGlobal("fetch", async () => Response.json("open"));
-  expect(await new Connection({ url: customDomain }).call("GET", "/")).toBe("open");
+  vi.stubGlobal("fetch", async () => health("open"));
+  expect(await signerOf(new Connection({ url: customDomain }))).toBe("open");
 });
 
 it("reports a provider's error as such, and tries the provider again", async () => {
@@ -66,15 +71,15 @@ it("reports a provider's error as such, and tries the provider again", async () 
     message: expect.stringContaining(`could not get AWS credentials for ${url} (the SSO session has expired)`),
     cause,
   });
-  expect(await connection.call("GET", "/")).toBe("AKIDGIVEN");
+  expect(await signerOf(connection)).toBe("AKIDGIVEN");
 });
 
 it("asks for the region of a custom domain", async () => {
   const options = { url: customDomain, credentials };
-  await expect(new Connection(options).call("GET", "/")).rejects.toThrow(/names no region.*`region` or AWS_REGION/);
-  expect(await new Connection({ ...options, region: "eu-west-1" }).call("GET", "/")).toBe("AKIDGIVEN");
+  await expect(signerOf(new Connection(options))).rejects.toThrow(/names no region.*`region` or AWS_REGION/);
+  expect(await signerOf(new Connection({ ...options, region: "eu-west-1" }))).toBe("AKIDGIVEN");
   vi.stubEnv("AWS_REGION", "eu-west-1");
-  expect(await new Connection(options).call("GET", "/")).toBe("AKIDGIVEN");
+  expect(await signerOf(new Connection(options))).toBe("AKIDGIVEN");
 });
 
 it("is bundled without the SDK, and then says what to install", async () => {

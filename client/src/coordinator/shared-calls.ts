@@ -103,13 +103,13 @@ export class SharedCalls {
 
   /** Returns the xids that have succeeded. */
   async #attempt(entries: readonly object[]): Promise<readonly string[]> {
-    const options = { body: { [this.#verb]: entries }, retryForMs: 0, signal: this.#stopping };
+    const options = { body: { [this.#verb]: entries }, retryForMs: 0, signal: this.#stopping, mayLackRoute: true };
     try {
       const results = await this.#track(this.#connection.call<ManyResults>("POST", "/dtx", options));
       return results[this.#verb].filter((result) => "xa" in result).map(({ xid }) => xid);
     } catch (error) {
-      const { status = 0 } = error as Partial<CairnError>;
-      if (status >= 403) this.#aloneUntilMs = Date.now() + (status <= 405 ? REFUSED_MS : OVERLOADED_MS);
+      const { status = 0, retryable } = error as Partial<CairnError>;
+      if (status >= 403) this.#aloneUntilMs = Date.now() + (status <= 405 && !retryable ? REFUSED_MS : OVERLOADED_MS);
       return [];
     }
   }

@@ -1,8 +1,9 @@
 import { setMaxListeners } from "node:events";
 import { setTimeout as sleep } from "node:timers/promises";
-import type { Problem } from "../api.ts";
 import { CairnError } from "../errors.ts";
 import { withWholeSeconds } from "../sending/limits.ts";
+import { errorOfForeign } from "./foreign-answer.ts";
+import { isProblem, isSuccess, parsed } from "./proofs.ts";
 import { type Signed, Signer, type SigningOptions } from "./signing.ts";
 import { type Answer, exchange } from "./transport.ts";
 
@@ -29,6 +30,8 @@ export interface CallOptions {
   readonly repeatForMs?: number | undefined;
   /** How long the service may take on purpose, as in a long poll. It is added to the limit of each attempt. */
   readonly waitMs?: number;
+  /** An older deployment lacks this route. Its gateway's 404 is then a refusal, and no outage. */
+  readonly mayLackRoute?: boolean;
   readonly onAnswer?: (headers: Answer["headers"]) => void;
   /** Called before a call is repeated: the earlier attempt may have succeeded. */
   readonly onRepeat?: () => void;
@@ -49,7 +52,10 @@ interface Attempt<T> {
   readonly retryAfterMs?: number;
 }
 
-/** Makes signed calls, and repeats those that may succeed later. */
+/** The URLs at which Cairn has answered this process. */
+const known = new Set<string>();
+
+/** Makes signed calls, and repeats those that may succeed later. A call succeeds only with Cairn's proof: see `proofs.ts`. */
 export class Connection {
   readonly retryForMs: number;
   readonly #url: string;
@@ -75,8 +81,9 @@ export class Connection {
       const { answer, error, retryAfterMs = 0 } = await this.#attempt<T>(method, path, options, limitMs);
       if (error === undefined) return answer as T;
       const sleepMs = Math.max(retryAfterMs, pauseMs * (0.5 + Math.random()));
+      if (pauseMs > FIRST_PAUSE_MS) error.wasRepeated = true;
       if (!error.retryable || Date.now() + sleepMs > lastStartMs) throw error;
-      if (error.status === 0 && Date.now() + sleepMs > startMs + QUIET_MS) this.#warn(error);
+      if (error.status < 400 && Date.now() + sleepMs > startMs + QUIET_MS) this.#warn(error);
       await sleep(sleepMs, undefined, { signal: options.signal });
       options.onRepeat?.();
     }
@@ -86,6 +93,13 @@ export class Connection {
   #warn({ message }: CairnError): void {
     if (!this.#hasWarned) process.emitWarning(`${message} Trying again.`, "CairnWarning");
     this.#hasWarned = true;
+  }
+
+  /** After a gateway's 404: only this route is missing if Cairn answers another. */
+  async #lacksRoute({ mayLackRoute, signal }: CallOptions): Promise<boolean> {
+    if (!mayLackRoute) return false;
+    const { error } = await this.#attempt("GET", "/health", { signal }, SHORTEST_ATTEMPT_MS);
+    return error === undefined || (error.status !== 0 && error.status !== 404 && error.status < 500);
   }
 
   async #attempt<T>(method: string, path: string, options: CallOptions, limitMs: number): Promise<Attempt<T>> {
@@ -99,14 +113,23 @@ export class Connection {
         return exchange(url, { method, headers: signed.headers, body, signal });
       });
       options.onAnswer?.(response.headers);
-      const { text } = response;
-      if (response.status < 300) return { answer: (text === "" ? undefined : JSON.parse(text)) as T };
-      const isRefused = response.status === 401 || response.status === 403;
+      const { status } = response;
+      const answer = parsed(response.text);
+      if (isSuccess({ method, path, body: options.body }, status, answer)) {
+        if (status !== 204) known.add(this.#url);
+        return { answer: answer as T };
+      }
+      const isRefused = status === 401 || status === 403;
       if (isRefused) this.#signer.forgetSearch();
       // A proxy may send a date, which is NaN here.
       const retryAfterMs = Number(response.headers.get("retry-after")) * 1_000 || 0;
+      if (status >= 400 && isProblem(answer)) {
+        known.add(this.#url);
+        return { error: new CairnError({ ...answer, status }), retryAfterMs };
+      }
+      const isKnown = known.has(this.#url) && !(status === 404 && (await this.#lacksRoute(options)));
       const advice = isRefused ? signed?.ifRefused : undefined;
-      return { error: errorOf(this.#url, response.status, text, advice), retryAfterMs };
+      return { error: errorOfForeign(this.#url, response, { isKnown, advice }), retryAfterMs };
     } catch (error) {
       options.signal?.throwIfAborted();
       if (signed === undefined) this.#signer.forgetSearch();
@@ -174,25 +197,4 @@ const within = async <T>(
     clearTimeout(timer);
     signal?.removeEventListener("abort", abort);
   }
-};
-
-const CODES: Readonly<Record<number, Problem["code"]>> = {
-  401: "unauthorized",
-  403: "forbidden",
-  404: "not-found",
-  413: "payload-too-large",
-};
-
-/** A response without one of Cairn's problems comes from a gateway or a proxy. */
-const errorOf = (url: string, status: number, text: string, advice: string | undefined): CairnError => {
-  try {
-    const problem = JSON.parse(text) as Problem;
-    if (typeof problem.code === "string") return new CairnError({ ...problem, status });
-  } catch {
-    // Not JSON.
-  }
-  const retryable = status === 429 || status >= 500;
-  const code = retryable ? "unavailable" : (CODES[status] ?? "invalid-argument");
-  const detail = `HTTP ${status} from ${url}: ${text.slice(0, 200)}${advice === undefined ? "" : `. ${advice}`}`;
-  return Object.assign(new CairnError({ code, status, retryable, detail }), { isFromGateway: true } as const);
 };

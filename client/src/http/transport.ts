@@ -13,17 +13,33 @@ export interface Answer {
   readonly text: string;
 }
 
+const MOST_REDIRECTS = 20;
+
+/** Makes one HTTP request. Follows only redirects that keep its method: `fetch` would turn a POST into a GET, which stores nothing. */
+export const exchange = async (url: string, given: Request, redirects = 0): Promise<Answer> => {
+  const answer = await once(url, given);
+  const location = answer.headers.get("location");
+  if (location === null || !keepsMethod(answer.status, given.method) || redirects === MOST_REDIRECTS) return answer;
+  const next = new URL(location, url);
+  const isOtherOrigin = next.origin !== new URL(url).origin;
+  const headers = Object.entries(given.headers).filter(([name]) => !(isOtherOrigin && CREDENTIALS.test(name)));
+  return exchange(next.href, { ...given, headers: Object.fromEntries(headers) }, redirects + 1);
+};
+
+const CREDENTIALS = /^(authorization|x-amz-security-token)$/i;
+
+const keepsMethod = (status: number, method: string): boolean =>
+  status === 307 ||
+  status === 308 ||
+  (status === 303 ? method === "GET" : (status === 301 || status === 302) && method !== "POST");
+
 /**
- * Makes one HTTP request. To a service on this machine, most of a call's time would be spent in `fetch`, so those use `node:http`.
- * All others use `fetch`, with the application's proxy, certificates and mocks.
+ * To a service on this machine, most of a call's time would be spent in `fetch`, so those use `node:http`. All others use `fetch`,
+ * with the application's proxy, certificates and mocks.
  */
-export const exchange = async (url: string, given: Request): Promise<Answer> => {
-  if (LOOPBACK.test(url) && isFetchUnchanged()) {
-    const answer = await overHttp(url, given);
-    const isRedirect = answer.status >= 300 && answer.status < 400;
-    if (!isRedirect) return answer;
-  }
-  const response = await fetch(url, given);
+const once = async (url: string, given: Request): Promise<Answer> => {
+  if (LOOPBACK.test(url) && isFetchUnchanged()) return overHttp(url, given);
+  const response = await fetch(url, { ...given, redirect: "manual" });
   return { status: response.status, headers: response.headers, text: await response.text() };
 };
 

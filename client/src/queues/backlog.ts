@@ -113,7 +113,10 @@ export class Backlog {
     let count = 0;
     for (let at = 0; at < sequences.length; at += MESSAGES_PER_CALL) {
       const body = { sequences: sequences.slice(at, at + MESSAGES_PER_CALL) };
-      const ending = this.#connection.call<EndedDelays>("POST", `${this.#path}/delays/end`, { body });
+      const ending = this.#connection.call<EndedDelays>("POST", `${this.#path}/delays/end`, {
+        body,
+        mayLackRoute: true,
+      });
       count += (await ofNewService(ending, "end delays", true)).ended;
     }
     return count;

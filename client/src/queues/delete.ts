@@ -1,4 +1,4 @@
-import { CairnError } from "../errors.ts";
+import { isCode } from "../errors.ts";
 import type { Connection } from "../http/connection.ts";
 
 /** Deletes a queue, an exchange or a binding. If a repeated call finds nothing, an earlier attempt has deleted it. */
@@ -7,13 +7,9 @@ export const deleteResource = async (connection: Connection, path: string, param
     .filter(([, value]) => value !== undefined)
     .map((pair) => pair.map(encodeURIComponent).join("="))
     .join("&");
-  let isRepeated = false;
-  const onRepeat = (): void => {
-    isRepeated = true;
-  };
   try {
-    await connection.call("DELETE", query === "" ? path : `${path}?${query}`, { onRepeat });
+    await connection.call("DELETE", query === "" ? path : `${path}?${query}`);
   } catch (error) {
-    if (!(isRepeated && error instanceof CairnError && error.code === "not-found")) throw error;
+    if (!(isCode(error, "not-found") && error.wasRepeated)) throw error;
   }
 };

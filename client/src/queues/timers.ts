@@ -1,6 +1,6 @@
 import { randomUUID } from "node:crypto";
 import type { Cancelled, Scheduled, Timer as TimerForm, TimerInput, TimerPage } from "../api.ts";
-import { CairnError } from "../errors.ts";
+import { isCode } from "../errors.ts";
 import type { CallOptions, Connection } from "../http/connection.ts";
 import { ofNewService } from "../http/older-service.ts";
 import { checkKey } from "../sending/timer-options.ts";
@@ -60,7 +60,7 @@ export class QueueTimers {
     try {
       return timerOf(await this.#call("GET", `/${checkKey(key)}`));
     } catch (error) {
-      if (!(error instanceof CairnError && error.code === "not-found")) throw error;
+      if (!isCode(error, "not-found")) throw error;
       // A missing queue has the same code, and must not look like a timer that has fired.
       await this.#call("GET", "?limit=1");
       return undefined;
@@ -93,7 +93,8 @@ export class QueueTimers {
   }
 
   #call<R>(method: string, path: string, options?: CallOptions): Promise<R> {
-    return ofNewService(this.#connection.call<R>(method, this.#path + path, options), "keep timers", true);
+    const calling = this.#connection.call<R>(method, this.#path + path, { ...options, mayLackRoute: true });
+    return ofNewService(calling, "keep timers", true);
   }
 }
 

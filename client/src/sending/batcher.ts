@@ -54,7 +54,8 @@ export class Batcher<T, R> {
       for (const [i, { resolve }] of batch.entries()) resolve(results[i] as R);
     } catch (error) {
       // Because of one bad item, the service has refused the whole call and done nothing: send each item alone.
-      const isRefused = isRefusal(error) && batch.length > 1;
+      // A gateway doesn't know whether an earlier attempt has succeeded.
+      const isRefused = isRefusal(error) && !(error.isFromGateway && error.wasRepeated) && batch.length > 1;
       if (isRefused) for (const one of batch) await this.#settle([one]);
       else for (const { reject } of batch) reject(error);
     }

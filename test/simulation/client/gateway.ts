@@ -1,5 +1,7 @@
 /** Brings the HTTP requests of the clients to the service, and notes what they show. */
+
 import type { Fetch, Response } from "../../support/http/fetch.ts";
+import { type ForeignAnswer, foreignAnswers } from "../../support/http/foreign-answers.ts";
 import type { Chance } from "../history/random.ts";
 import type { Note, Situation } from "./history.ts";
 import type { Host, Network } from "./network.ts";
@@ -36,8 +38,10 @@ export class Gateway {
     };
     const response = await this.#network.trip(host, kind, send);
     if (response !== undefined) return response;
-    if (this.#chance.isOneIn(2)) throw new TypeError("fetch failed");
-    return { status: this.#chance.of([429, 502, 504]), headers: new Headers(), text: async () => "from the gateway" };
+    if (this.#chance.isOneIn(3)) throw new TypeError("fetch failed");
+    const [name, { status, headers, text }] = this.#chance.of(Object.entries(foreignAnswers));
+    this.#note(host.actor.name, { what: "fault", name: `a proxy answers ${name as ForeignAnswer}` });
+    return { status, headers: new Headers(headers), text: async () => text };
   }
 
   #observe(who: string, path: string, { method, body }: RequestInit, status: number, text: string): void {

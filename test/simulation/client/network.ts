@@ -1,5 +1,6 @@
 /** What lies between a client process and its two servers. Each fault begins at a request, because a process acts only there. */
 import { setTimeout as sleep } from "node:timers/promises";
+import { type ForeignAnswer, foreignAnswers } from "../../support/http/foreign-answers.ts";
 import type { Chance } from "../history/random.ts";
 import type { Actor, Scheduler } from "../scheduler/scheduler.ts";
 import type { Note } from "./history.ts";
@@ -28,12 +29,13 @@ type Mishap = (typeof mishaps)[number];
 
 const others = ["a call to the table fails", "a process is stopped", "all processes are down for days"] as const;
 
-export type Fault = `${Request} ${Mishap}` | (typeof others)[number];
+export type Fault = `${Request} ${Mishap}` | `a proxy answers ${ForeignAnswer}` | (typeof others)[number];
 
 export const faults: readonly Fault[] = [
   ...(Object.keys(requests) as Request[]).flatMap((request) =>
     mishaps.map((mishap) => `${request} ${mishap}` as const),
   ),
+  ...(Object.keys(foreignAnswers) as ForeignAnswer[]).map((name) => `a proxy answers ${name}` as const),
   ...others,
 ];
 

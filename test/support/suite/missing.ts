@@ -51,6 +51,12 @@ const needs: readonly Need[] = [
     advice: "apt-get install chromium, or set CHROMIUM to the browser's path",
   },
   {
+    name: "Caddy",
+    files: () => filesWith("needs-caddy"),
+    isInstalled: () => spawnSync("caddy", ["version"]).status === 0,
+    advice: "put caddy on the PATH",
+  },
+  {
     name: "promtool",
     files: () => filesWith("needs-promtool"),
     isInstalled: () => spawnSync("promtool", ["--version"]).status === 0,

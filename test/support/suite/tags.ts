@@ -7,7 +7,16 @@ export const repeats = ["mariadb", "mysql", "newest-postgres", "dynamodb"] as co
 export type Repeat = (typeof repeats)[number];
 
 const known = [
-  ...(["slow", "long", "nightly", "needs-chromium", "needs-java", "needs-promtool", "needs-python"] as const),
+  ...([
+    "slow",
+    "long",
+    "nightly",
+    "needs-caddy",
+    "needs-chromium",
+    "needs-java",
+    "needs-promtool",
+    "needs-python",
+  ] as const),
   ...repeats.flatMap((repeat) => [`on-${repeat}`, `nightly-on-${repeat}`] as const),
 ];
 export type Tag = (typeof known)[number];

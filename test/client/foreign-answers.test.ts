@@ -1,0 +1,178 @@
+// tags: slow
+/** Each call of the client meets each answer that isn't Cairn's. None reports a success that didn't happen. */
+import { expect, it, vi } from "vitest";
+import { Cairn, type Delivery, type Exchange, type Queue } from "../../client/src/index.ts";
+import type { PostgresOptions } from "../../client/src/postgres.ts";
+import { foreignAnswers } from "../support/http/foreign-answers.ts";
+import { type OwnAnswer, startProxy } from "../support/http/proxy.ts";
+import { insert, type Shop, useShops } from "./shop.ts";
+
+const newShop = useShops();
+
+interface Given {
+  /** These go through the proxy. The shop's own objects don't. */
+  readonly cairn: Cairn;
+  readonly queue: Queue;
+  readonly exchange: Exchange;
+  readonly shop: Shop;
+}
+
+/** Prepares a call, and returns it with a check of its result and its effect. */
+type Row = (given: Given) => Promise<[call: () => Promise<unknown>, check: (result: unknown) => unknown]>;
+
+const statsAre =
+  ({ queue }: Shop, stats: object) =>
+  async () =>
+    expect(await queue.stats()).toMatchObject(stats);
+const isMissing = (shop: Shop, path: string) => () =>
+  expect(shop.call("GET", path)).rejects.toMatchObject({ code: "not-found" });
+const returns = (expected: object | number) => (result: unknown) =>
+  expect({ result }).toMatchObject({ result: expected });
+
+/** The queue has one message, and the exchange routes to it. */
+const filled =
+  (row: (given: Given) => Awaited<ReturnType<Row>>): Row =>
+  async (given) => {
+    const { cairn, name, queue } = given.shop;
+    await queue.send("first");
+    await cairn.exchange(name).create({ type: "direct" });
+    await cairn.exchange(name).bind(name, "key");
+    return row(given);
+  };
+
+const withTimer =
+  (row: (given: Given) => Awaited<ReturnType<Row>>): Row =>
+  async (given) =>
+    given.shop.queue.schedule("key", 1, { inSeconds: 3_600 }).then(() => row(given));
+
+const settling =
+  (settle: (delivery: Delivery) => Promise<void>, stats: object): Row =>
+  async ({ queue, shop }) => {
+    await shop.queue.send("first");
+    const { value } = await queue.deliveries({ leaseSeconds: 600, onError() {} }).next();
+    return [() => settle(value), statsAre(shop, stats)];
+  };
+
+const selling =
+  (options: PostgresOptions): Row =>
+  async ({ cairn, shop }) => {
+    const db = await shop.open(options, undefined, cairn);
+    const sell = () => db.transaction((tx) => tx.query(insert, ["a"]).then(() => tx.send(shop.name, "a")));
+    if (options.outbox)
+      await shop.admin.query(
+        `insert into orders (item) values ('a'); insert into cairn_outbox (queue, body) values ('${shop.name}', '"a"')`,
+      );
+    const call = options.outbox ? () => db.flush({ withinMs: 500 }) : sell;
+    return [call, () => expect.poll(() => db.recover().then(shop.both)).toEqual([["a"], ["a"]])];
+  };
+
+const routed = async ({ cairn, name }: Shop, key: string) => (await cairn.exchange(name).publish(key, 1)).queues;
+
+const rows: Record<string, Row> = {
+  "queue.create": async ({ cairn, shop }) => [
+    () => cairn.queue(`${shop.name}-new`).create(),
+    () => shop.call("GET", `/queues/${shop.name}-new`),
+  ],
+  "queue.change": async ({ queue }) => [() => queue.change({ leaseSeconds: 7 }), returns({ leaseSeconds: 7 })],
+  "queue.delete": async ({ queue, shop }) => [() => queue.delete(), isMissing(shop, `/queues/${shop.name}`)],
+  "queue.send": async ({ queue, shop }) => [() => queue.send(1), statsAre(shop, { available: 1 })],
+  "queue.sendAll": async ({ queue, shop }) => [
+    () => queue.sendAll([{ body: 1 }, { body: 2 }]),
+    statsAre(shop, { available: 2 }),
+  ],
+  "queue.stats": filled(({ queue }) => [() => queue.stats(), returns({ available: 1 })]),
+  "queue.counts": filled(({ queue }) => [() => queue.counts(), returns({ available: 1 })]),
+  "queue.messages": filled(({ queue }) => [() => Array.fromAsync(queue.messages()), returns([{ body: "first" }])]),
+  "queue.purge": filled(({ queue }) => [() => queue.purge(), returns(1)]),
+  "queue.runNow": async ({ queue, shop }) => {
+    const { sequence = "" } = await shop.queue.send(1, { delaySeconds: 3_600 });
+    return [() => queue.runNow([sequence]), returns(1)];
+  },
+  "queue.schedule": async ({ queue, shop }) => [
+    () => queue.schedule("key", 1, { inSeconds: 3_600 }),
+    async () => expect(await shop.queue.timer("key")).toBeDefined(),
+  ],
+  "queue.cancel": withTimer(({ queue }) => [() => queue.cancel("key"), (result) => expect(result).toBe(true)]),
+  "queue.timer": withTimer(({ queue }) => [() => queue.timer("key"), returns({ key: "key" })]),
+  "queue.timers": withTimer(({ queue }) => [() => Array.fromAsync(queue.timers()), returns([{ key: "key" }])]),
+  "queue.deliveries": filled(({ queue }) => {
+    const onError = (error: unknown) => {
+      throw error;
+    };
+    return [() => queue.deliveries({ onError }).next(), returns({ value: { body: "first" } })];
+  }),
+  "delivery.accept": settling((delivery) => delivery.accept(), { leased: 0, settled: 1 }),
+  "delivery.release": settling((delivery) => delivery.release(), { leased: 0, available: 1 }),
+  "delivery.reject": settling((delivery) => delivery.reject("no"), { leased: 0, dropped: 1 }),
+  "exchange.create": async ({ exchange, shop }) => [
+    () => exchange.create({ type: "topic" }),
+    () => shop.call("GET", `/exchanges/${shop.name}`),
+  ],
+  "exchange.bind": filled(({ exchange, shop }) => [
+    () => exchange.bind(shop.name, "other"),
+    async () => expect(await routed(shop, "other")).toEqual([shop.name]),
+  ]),
+  "exchange.unbind": filled(({ exchange, shop }) => [
+    () => exchange.unbind(shop.name, "key"),
+    async () => expect(await routed(shop, "key")).toEqual([]),
+  ]),
+  "exchange.publish": filled(({ exchange, shop }) => [
+    () => exchange.publish("key", 1),
+    statsAre(shop, { available: 2 }),
+  ]),
+  "exchange.delete": filled(({ exchange, shop }) => [
+    () => exchange.delete(),
+    isMissing(shop, `/exchanges/${shop.name}`),
+  ]),
+  "cairn.transaction": async ({ cairn, shop }) => [
+    () => cairn.transaction((tx) => tx.send(shop.name, 1)),
+    statsAre(shop, { available: 1 }),
+  ],
+  "db.transaction": selling({}),
+  "db.flush": selling({ outbox: true }),
+  "db.recover": async ({ cairn, shop }) => {
+    const db = await shop.open({}, undefined, cairn);
+    const [id] = await shop.column("select id from cairn_databases");
+    return [() => db.recover(), () => shop.call("GET", `/sessions/db-${id}`)];
+  },
+};
+
+async function meet(name: string, row: Row, answer: OwnAnswer) {
+  const shop = await newShop();
+  const proxy = await startProxy(shop.url);
+  const cairn = new Cairn({ url: proxy.url, retryForMs: 0 });
+  await cairn.queue(shop.name).stats();
+  const [call, check] = await row({ cairn, shop, queue: cairn.queue(shop.name), exchange: cairn.exchange(shop.name) });
+  // These go on trying while the lease lasts.
+  const isPatient = name.startsWith("delivery.");
+  let left = isPatient ? 1 : Number.POSITIVE_INFINITY;
+  proxy.rule = () => left-- > 0 && answer;
+  if (!isPatient) {
+    await expect(call()).rejects.toThrow();
+    left = 0;
+  }
+
+  await check(name === "db.flush" ? await vi.waitFor(call, 60_000) : await call());
+}
+
+it.each(Object.entries(rows))("%s succeeds only when Cairn has answered", async (name, row) => {
+  const meeting = Object.entries(foreignAnswers).map(([title, answer]) =>
+    meet(name, row, answer).catch((cause) => Promise.reject(new Error(title, { cause }))),
+  );
+
+  await Promise.all(meeting);
+});
+
+it("has a row for each method of a queue and of an exchange", () => {
+  const methodsOf = (value: object): string[] =>
+    value === Object.prototype
+      ? []
+      : [...Object.getOwnPropertyNames(value), ...methodsOf(Object.getPrototypeOf(value))];
+  const cairn = new Cairn();
+  const all = (["queue", "exchange"] as const).flatMap((kind) =>
+    methodsOf(Object.getPrototypeOf(cairn[kind]("q"))).map((method) => `${kind}.${method}`),
+  );
+
+  // A consumer makes the calls of `deliveries`.
+  expect(all.filter((name) => !(name in rows) && !/\.(constructor|encode|consume\w*)$/.test(name))).toEqual([]);
+});
