@@ -35,26 +35,30 @@ export interface IdentityTable {
 export class Identity {
   readonly #connection: Connection;
   readonly #table: IdentityTable;
+  readonly #report: (error: unknown) => void;
   #isCopy = false;
   #lastChange: Promise<unknown> = Promise.resolve();
-  /** Both are empty until Cairn has answered. */
+  /** Both are empty until the first check for copies has ended. So no branch can begin before that. */
   storeId = "";
   id = "";
   /** Ids that the database had while this process ran. They may still have branches. */
   readonly formerIds = new Set<string>();
 
-  constructor(connection: Connection, table: IdentityTable) {
+  constructor(connection: Connection, table: IdentityTable, report: (error: unknown) => void) {
     this.#connection = connection;
     this.#table = table;
+    this.#report = report;
   }
 
+  /** The first check. It takes no turn, so that a copy can still call `adopt()` without the original being refused. */
   async load(options?: CallOptions): Promise<void> {
     if (this.id !== "") return;
-    this.storeId = (await this.#connection.call<StoreStatus>("GET", "/store/status", options)).storeId ?? "";
-    await this.#read();
+    const found = await this.#look(options);
+    if (this.id === "") this.#remember(found);
   }
 
   newGtrid(): string {
+    this.refuseCopy();
     if (this.id !== "") return newGtrid(this.id);
     throw new Error(
       "nothing was committed: timers and accepts need Cairn, which this process has not reached since its start. Try again when Cairn is running",
@@ -72,46 +76,57 @@ export class Identity {
   /** Rejects if another copy has been active. Otherwise takes a turn, which shows this one to the others. */
   checkForCopies(options?: CallOptions): Promise<void> {
     return this.#alone(async () => {
-      await this.load(options);
-      for (let id = ""; id !== this.id; ) {
-        id = this.id;
-        // In this order, a turn that another process takes in between is never seen in the epoch alone.
-        const epoch = await this.#epoch(options);
-        this.#isCopy = epoch > (await this.#read()) && id === this.id;
-      }
+      const found = await this.#look(options);
+      if (this.storeId !== "" && this.storeId !== found.storeId) this.#report(replaced(this.storeId, found.storeId));
+      this.#remember(found);
       this.refuseCopy();
       if (!(await this.#table.takeTurn(this.id))) return;
       // Never repeated: that would raise the epoch twice for one turn.
-      await this.#connection.call("PUT", this.#session, { ...options, body: { timeoutSeconds: 1 }, retryForMs: 0 });
+      await this.#connection.call("PUT", sessionOf(this.id), {
+        ...options,
+        body: { timeoutSeconds: 1 },
+        retryForMs: 0,
+      });
     });
   }
 
   /** Says what this database is: a copy takes a new id, and the original catches up. */
   declare(what: "copy" | "original"): Promise<void> {
     return this.#alone(async () => {
-      await this.load();
-      await this.#read();
-      if (what === "copy") await this.#table.adopt(this.storeId, this.id, newId());
-      else await this.#table.resume(this.storeId, this.id, await this.#epoch());
-      await this.#read();
-      this.#isCopy = false;
+      const found = await this.#look();
+      const { storeId, id, epoch } = found;
+      this.#remember(found);
+      if (what === "copy") await this.#table.adopt(storeId, id, newId());
+      else await this.#table.resume(storeId, id, epoch);
+      this.#remember({ ...found, ...(await this.#table.read(storeId, newId())), isCopy: false });
     });
   }
 
-  get #session(): string {
-    return `/sessions/db-${this.id}`;
+  /** The status reads the counters of all queues. It is not needed while the store has the session, which no other store has. */
+  async #look(options?: CallOptions): Promise<Found> {
+    const found = this.storeId === "" ? undefined : await this.#lookIn(this.storeId, options);
+    if (found !== undefined && found.epoch > 0) return found;
+    const { storeId } = await this.#connection.call<StoreStatus>("GET", "/store/status", options);
+    return storeId === found?.storeId ? found : this.#lookIn(storeId, options);
   }
 
-  async #epoch(options?: CallOptions): Promise<number> {
-    return Number((await ifExists(this.#connection.call<Session>("GET", this.#session, options)))?.epoch ?? 0);
+  /** A database without an id for this store, such as one whose tables were truncated, gets a new one. */
+  async #lookIn(storeId: string, options?: CallOptions): Promise<Found> {
+    for (let row = await this.#table.read(storeId, newId()); ; ) {
+      const { id } = row;
+      const session = await ifExists(this.#connection.call<Session>("GET", sessionOf(id), options));
+      const epoch = Number(session?.epoch ?? 0);
+      // Another process may have taken a turn since the row was read.
+      if (epoch > row.turn) row = await this.#table.read(storeId, newId());
+      if (row.id === id) return { storeId, id, epoch, isCopy: epoch > row.turn };
+    }
   }
 
-  /** Returns the turn. A database without an id, such as one whose tables were truncated, gets a new one. */
-  async #read(): Promise<number> {
-    const row = await this.#table.read(this.storeId, newId());
-    if (this.id !== "" && this.id !== row.id) this.formerIds.add(this.id);
-    this.id = row.id;
-    return row.turn;
+  #remember({ storeId, id, isCopy }: Found): void {
+    if (this.id !== "" && this.id !== id) this.formerIds.add(this.id);
+    this.storeId = storeId;
+    this.id = id;
+    this.#isCopy = isCopy;
   }
 
   #alone(change: () => Promise<void>): Promise<void> {
@@ -122,3 +137,18 @@ export class Identity {
 }
 
 const newId = (): string => randomBytes(8).toString("hex");
+
+interface Found {
+  readonly storeId: string;
+  readonly id: string;
+  readonly epoch: number;
+  readonly isCopy: boolean;
+}
+
+const sessionOf = (id: string): string => `/sessions/db-${id}`;
+
+const replaced = (former: string, storeId: string): Error =>
+  new Error(
+    `the service's store has changed from ${former} to ${storeId}, and the messages of the former store may be lost: ` +
+      "check the URL, and that Cairn's data outlives its process, as on a volume",
+  );

@@ -61,7 +61,6 @@ export class HandOvers {
     signal.throwIfAborted();
     if (!this.#isChecked) await identity.checkForCopies(options);
     this.#isChecked = true;
-    identity.refuseCopy();
     const attempt: Attempt = { gtrid: identity.newGtrid(), rows: [], result: "locked" };
     try {
       await coordinator.run(
@@ -128,7 +127,11 @@ export class HandOvers {
       return "more";
     }
     const { destination } = row;
-    if (!this.#reported.has(destination)) this.#report(`the messages for ${destination} wait in the outbox`, error);
+    if (!this.#reported.has(destination)) {
+      this.#report(`the messages for ${destination} wait in the outbox`, error);
+      // A queue is also missing when the store was replaced.
+      this.#isChecked = error.code !== "not-found";
+    }
     this.#reported.add(destination);
     this.refused.set(destination, error.message);
     return "more";

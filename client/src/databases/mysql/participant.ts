@@ -37,7 +37,7 @@ export const openParticipant = async <Connection extends MysqlConnection>(
   const records = new MysqlRecords(sql, names);
   const coordinator = new Coordinator(service, records, background);
   const outbox = new OutboxTable(sql, names, records);
-  const identity = new Identity(service, identityTableOf(sql, names, outbox));
+  const identity = new Identity(service, identityTableOf(sql, names, outbox), (error) => background.report(error));
   return {
     coordinator,
     identity,

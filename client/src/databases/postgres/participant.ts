@@ -43,7 +43,7 @@ export const openParticipant = async <Tx>(
   const records = new PostgresRecords(sql, tables);
   const coordinator = new Coordinator(connection, records, background);
   const outbox = options.outbox ? new OutboxTable(sql, tables, records) : undefined;
-  const identity = new Identity(connection, identityTableOf(sql, tables, outbox));
+  const identity = new Identity(connection, identityTableOf(sql, tables, outbox), (error) => background.report(error));
   return {
     coordinator,
     identity,

@@ -7,9 +7,11 @@ import { STARVED_MS } from "../../db/pushed-event.ts";
 import type { Driver, Plan } from "../../db/transactions.ts";
 import { isRefusal, isUnavailable } from "../../errors.ts";
 import { Relay } from "../../outbox/relay.ts";
+import { endsWithin } from "../../waiting.ts";
 import { recover, type SqlParticipant } from "./participant.ts";
 
 const CLEAN_EVERY_MS = 86_400_000;
+const BRIEFLY_MS = 500;
 
 /** What SQL databases have in common: an identity that Cairn knows, and the outbox. */
 export class SqlDriver<Tx, Foreign> implements Driver<Tx> {
@@ -18,6 +20,7 @@ export class SqlDriver<Tx, Foreign> implements Driver<Tx> {
   readonly relay: Relay | undefined;
   readonly #participant: SqlParticipant<Tx, Foreign>;
   #cleanAtMs = 0;
+  #loading: Promise<unknown> | undefined;
 
   constructor(participant: SqlParticipant<Tx, Foreign>, outboxWaitMs: number | undefined) {
     const { outbox } = participant;
@@ -45,7 +48,8 @@ export class SqlDriver<Tx, Foreign> implements Driver<Tx> {
   async run<R>(work: (tx: Tx) => Promise<R> | R, plan: Plan, chores: () => Promise<void>): Promise<R> {
     const { coordinator, identity } = this.#participant;
     const { relay } = this;
-    if (relay === undefined && identity.id === "") await identity.load({ signal: plan.signal });
+    // Before the transaction takes a connection, which may be the pool's only one.
+    if (identity.id === "") await (relay === undefined ? identity.load({ signal: plan.signal }) : this.#loadBriefly());
     const wake = async (): Promise<void> => relay?.wake(plan.context && coordinator.patienceMs(plan.context));
     let hasSent = false;
     const onSent = (): void => {
@@ -81,5 +85,18 @@ export class SqlDriver<Tx, Foreign> implements Driver<Tx> {
 
   async drain(withinMs: number): Promise<void> {
     await this.relay?.drain(withinMs);
+  }
+
+  /** The outbox works while Cairn is down. So its transactions share one attempt, and wait only at its beginning. */
+  #loadBriefly(): Promise<unknown> {
+    const { identity, coordinator } = this.#participant;
+    const { background } = coordinator;
+    const load = async (): Promise<void> => {
+      // The start has reported the outage.
+      await identity.load({ retryForMs: 0, signal: background.signal }).catch(() => {});
+      this.#loading = undefined;
+    };
+    this.#loading ??= endsWithin(BRIEFLY_MS, background.run(load));
+    return this.#loading;
   }
 }
