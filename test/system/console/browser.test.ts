@@ -7,6 +7,8 @@ import { afterAll, afterEach, beforeAll, beforeEach, expect, it, onTestFinished 
 import { startConsole } from "../../../cli/console/console.ts";
 import { Cairn } from "../../../client/src/index.ts";
 import { startCairn } from "../../../local/index.ts";
+import { foreignAnswers } from "../../support/http/foreign-answers.ts";
+import { startProxy } from "../../support/http/proxy.ts";
 import { chromiumPath } from "../../support/needs/chromium.ts";
 import { bodiesOf, browseAll, countsOf, enqueueBodies, expectOk, take } from "../../support/steps/moves.ts";
 import { idsOf } from "../../support/steps/outcomes.ts";
@@ -485,3 +487,21 @@ it("asks for a token, works with its scopes, and forgets it", async () => {
   await see("The service does not know this token");
   expect(urls.join()).not.toContain(SECRET);
 });
+
+it.each(["/console", "/console/"])(
+  "works below a proxy's prefix, at %s, and trusts no answer of the proxy",
+  async (path) => {
+    const { url, c } = await emptyService();
+    expectOk(await c.declare("orders"), 201);
+    const proxy = await startProxy(url, "/admin/cairn");
+    await page.goto(`${proxy.url}${path}#/queues`);
+    await follow("orders");
+    expect(await page.evaluate("document.images[0].decode().then(() => document.styleSheets.length)")).toBe(1);
+
+    proxy.rule = (call) => call.startsWith("PATCH") && foreignAnswers["an empty 200"];
+    await act("Pause queue");
+    await see(/is not Cairn's.*The change may have been made/);
+    await page.goto(`${proxy.url}/`);
+    expect(page.url()).toBe(`${proxy.url}/docs`);
+  },
+);
