@@ -39,8 +39,9 @@ export class Gateway {
     const response = await this.#network.trip(host, kind, send);
     if (response !== undefined) return response;
     if (this.#chance.isOneIn(3)) throw new TypeError("fetch failed");
-    const [name, { status, headers, text }] = this.#chance.of(Object.entries(foreignAnswers));
-    this.#note(host.actor.name, { what: "fault", name: `a proxy answers ${name as ForeignAnswer}` });
+    const name = this.#chance.of(Object.keys(foreignAnswers) as [ForeignAnswer, ...ForeignAnswer[]]);
+    const { status, headers, text } = foreignAnswers[name];
+    this.#note(host.actor.name, { what: "fault", name: `a proxy answers ${name}` });
     return { status, headers: new Headers(headers), text: async () => text };
   }
 
