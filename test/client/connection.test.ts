@@ -100,10 +100,10 @@ describe("the time of a call", () => {
   });
 
   it.each([200, 400])("leaves no timer or listener after a %i", async (status) => {
-    vi.stubGlobal("fetch", async () => Response.json({}, { status }));
+    vi.stubGlobal("fetch", async () => Response.json({ queues: [] }, { status }));
     vi.useFakeTimers();
     const { signal } = new AbortController();
-    await Promise.allSettled([new Connection({ url, token: "t" }).call("GET", "/", { signal })]);
+    await Promise.allSettled([new Connection({ url, token: "t" }).call("GET", "/queues", { signal })]);
 
     expect([vi.getTimerCount(), getEventListeners(signal, "abort")]).toEqual([0, []]);
   });

@@ -1,5 +1,5 @@
 // tags: slow
-/** Today's consumers with the service of commit 36adadd. */
+/** Today's client with the services of the releases. */
 import { mkdtempSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
@@ -10,15 +10,47 @@ import { intercept } from "../../client/shop.ts";
 import { usePostgres } from "../../support/postgres.ts";
 import { startService } from "../../support/servers/service.ts";
 import { useRelease } from "./release-code.ts";
+import { type Release, releases } from "./releases.ts";
 
-const root = useRelease("36adadd");
+const roots = Object.fromEntries(releases.map((release) => [release, useRelease(release)]));
 const postgres = usePostgres();
 
-it("RetryLater and an excused rollback use up no delivery, and a rollback loses only its reason", async () => {
+async function serve(release: Release) {
   const dataDir = mkdtempSync(join(tmpdir(), "cairn-older-"));
-  const service = await startService({ root, dataDir });
+  const service = await startService({ root: roots[release], dataDir });
   onTestFinished(() => service.stop().then(() => rmSync(dataDir, { recursive: true })));
-  const cairn = new Cairn({ url: service.baseUrl });
+  return new Cairn({ url: service.baseUrl });
+}
+
+it.each(releases)("the client takes the answers of %s for Cairn's", async (release) => {
+  const cairn = await serve(release);
+  const [queue, exchange, schema] = [cairn.queue("work"), cairn.exchange("events"), "shop"];
+  await queue.create();
+  await exchange.create({ type: "direct" });
+  await exchange.bind("work", "key");
+  await postgres.pool.query("create schema shop; create table shop.receipts (body text)");
+  onTestFinished(async () => void (await postgres.pool.query("drop schema shop cascade")));
+  const errors: unknown[] = [];
+  const onError = (error: unknown) => void errors.push(error);
+  await using db = await withPostgres(cairn, postgres.pool, { schema, onError });
+  await using outbox = await withPostgres(cairn, postgres.pool, { schema, outbox: true, onError });
+
+  await queue.send("a");
+  await exchange.publish("key", "b");
+  await Promise.all(["c", "d"].map((body) => db.transaction((tx) => tx.send(queue, body))));
+  await outbox.transaction((tx) => tx.send(queue, "e"));
+  await outbox.flush();
+  await db.recover();
+  const insert = "insert into shop.receipts values ($1)";
+  await using _ = db.consume(queue, ({ body }, tx) => tx.query(insert, [body]), { waitSeconds: 1, onError });
+
+  await expect.poll(() => queue.stats()).toMatchObject({ enqueued: 5, available: 0, leased: 0, held: 0 });
+  const { rows } = await postgres.pool.query("select string_agg(body, '' order by body) as bodies from shop.receipts");
+  expect([rows, errors]).toEqual([[{ bodies: "abcde" }], []]);
+});
+
+it("RetryLater and an excused rollback use up no delivery, and a rollback loses only its reason", async () => {
+  const cairn = await serve("36adadd");
   const queue = cairn.queue("work");
   await queue.create();
   await using db = await withPostgres(cairn, postgres.pool, { recoverEverySeconds: 0 });
@@ -42,10 +74,7 @@ it("RetryLater and an excused rollback use up no delivery, and a rollback loses 
 });
 
 it("timers are refused with the advice to upgrade, and nothing is committed", async () => {
-  const dataDir = mkdtempSync(join(tmpdir(), "cairn-older-"));
-  const service = await startService({ root, dataDir });
-  onTestFinished(() => service.stop().then(() => rmSync(dataDir, { recursive: true })));
-  const cairn = new Cairn({ url: service.baseUrl });
+  const cairn = await serve("36adadd");
   const queue = cairn.queue("work");
   await queue.create();
   await postgres.pool.query("create table paid (id int)");

@@ -11,7 +11,7 @@ import type { Release } from "./releases.ts";
 export const today = fileURLToPath(new URL("../../../", import.meta.url));
 
 /** The service without its console, the client, and the README's programs. */
-const needed = ["package.json", "README.md", "client", "lambdas", "local", "shared"];
+const needed = ["package.json", "README.md", "cdk", "client", "lambdas", "local", "shared"];
 
 /** Returns its folder, which is deleted after the tests of the file. */
 export function useRelease(commit: Release): string {
