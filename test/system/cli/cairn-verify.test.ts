@@ -46,6 +46,12 @@ const changing =
     pass(body.replace(pattern, to));
 const hanging: Fault = () => new Promise(() => {});
 const ok = answering({ xa: "XA_OK" });
+const sent = { messageId: "lost", queues: [], duplicate: false };
+/** Says that each of the shared transactions has succeeded. */
+const claiming: Fault = ({ body }) => {
+  const { prepare = [], commit = [] } = JSON.parse(body.replaceAll('"xid"', '"xa":"XA_OK","xid"'));
+  return Response.json({ prepare, commit });
+};
 const notFound = answering({ message: "Not Found" }, { status: 404 });
 const forbidden = answering({ message: "Forbidden" }, { status: 403 });
 
@@ -123,14 +129,14 @@ describe("a working service", () => {
 
 it.for<[string, string, Fault, string]>([
   ["create", "lacks a route", notFound, "check the URL"],
-  ["send", "loses messages", on(/"first"/, answering({ messages: [{}, {}] })), "must be stored"],
-  ["send", "answers nonsense", on(/"first"/, answering({})), "not as Cairn's API describes"],
+  ["send", "loses messages", on(/"first"/, answering({ messages: [sent, sent] })), "must be stored"],
+  ["send", "answers nonsense", on(/"first"/, answering({})), "is not Cairn's answer"],
   ["receive", "garbles bodies", changing(/ü/, "?"), "unchanged"],
   ["receive", "reorders", changing(/(\{"messageId":"first".*?\}),(.*?\})/, "$2,$1"), "in order"],
   [
     "receive",
     "ignores accepts",
-    on(/\/accept/, answering({ outcomes: Array(2).fill({ status: "accepted" }) })),
+    on(/\/accept/, answering({ outcomes: Array(2).fill({ deliveryId: "1", status: "accepted" }) })),
     "must remove",
   ],
   ["groups", "ignores groups", changing(/,"group":"."/g, ""), "only the first"],
@@ -153,18 +159,13 @@ it.for<[string, string, Fault, string]>([
   [
     "worker",
     "has no worker",
-    on(/"transient"|plain\/deliveries.*:15/, answering({ messages: [{}], deliveries: [] })),
+    on(/"transient"|plain\/deliveries.*:15/, answering({ messages: [sent], deliveries: [] })),
     "the function that consumes the command queue",
   ],
-  ["shared", "prepares nothing", on(/POST \/dtx /, answering({ prepare: [], commit: [] })), "prepare must succeed"],
+  ["shared", "prepares nothing", on(/POST \/dtx /, answering({ prepare: [], commit: [] })), "is not Cairn's answer"],
   ["shared", "fails one branch", on(/POST \/dtx /, changing(/-shared/, "-missing")), "could not prepare"],
-  ["shared", "commits one branch only", changing(/("commit":\[).*?\},/, "$1"), "commit must succeed"],
-  [
-    "shared",
-    "only says that it commits",
-    on(/\/dtx \{"commit"/, ({ body }) => Response.json(JSON.parse(body.replaceAll('"xid"', '"xa":"XA_OK","xid"')))),
-    "must end its transactions",
-  ],
+  ["shared", "commits one branch only", changing(/("commit":\[).*?\},/, "$1"), "is not Cairn's answer"],
+  ["shared", "only says that it commits", on(/\/dtx \{"commit"/, claiming), "must end its transactions"],
   ["sqs", "loses messages of SQS", on(/sqs\/send/, answering({})), "must arrive once"],
   ["sqs", "ignores DeleteMessage", on(/ReceiptHandle/, answering({})), "must remove"],
   ["sqs", "lacks one of the routes for SQS", on(/sqs\/receive/, notFound), "not deployed there"],

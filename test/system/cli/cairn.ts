@@ -67,6 +67,7 @@ export const callCairn: Run = async (args, env) => {
     cwd: () => root,
     exitCode: 0,
     exit() {},
+    emitWarning: (warning: string) => void own.stderr.write(`${warning}\n`),
   });
   await createRequire(import.meta.url)(file)(own);
   return { code: own.exitCode, out: await text(own.stdout.end()), err: await text(own.stderr.end()) };
