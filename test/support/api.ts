@@ -11,6 +11,8 @@ export interface ApiUnderTest {
   wait(ms: number): void;
   /** The time by that clock. */
   now(): number;
+  /** The table that it uses now. */
+  readonly store: ReturnType<typeof useInProcessService>["store"];
   /** Stops every request and starts again on the files as they are, which is what `kill -9` leaves. */
   restart(): Promise<void>;
 }
@@ -27,5 +29,11 @@ export function useApi(): ApiUnderTest {
     await turn();
     return one.fetch(path, request);
   };
-  return { client: clientOf(fetch), wait: service.wait, now: service.now, restart: service.crash };
+  return {
+    client: clientOf(fetch),
+    wait: service.wait,
+    now: service.now,
+    store: service.store,
+    restart: service.crash,
+  };
 }

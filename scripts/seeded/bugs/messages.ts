@@ -170,4 +170,11 @@ export const messages: readonly Bug[] = [
     find: "run.length === 1 ? []",
     replace: "run.length >= 1 ? []",
   },
+  {
+    name: "redrive-passes-delayed-message",
+    rule: "A redrive moves no message past an earlier one of its group.",
+    file: "shared/broker/queues/settle/redrive.ts",
+    find: "if (blocked.has(batch.group)) return 0;",
+    replace: "",
+  },
 ];

@@ -1,9 +1,19 @@
 // tags: nightly-on-dynamodb
-import { describe, expect, it } from "vitest";
+import { beforeAll, describe, expect, it } from "vitest";
+import { raiseLevel } from "../../../shared/broker/core/level.ts";
 import { useApi } from "../../support/api.ts";
 import type { QueueSettings } from "../../support/http/shapes.ts";
-import { unique } from "../../support/names.ts";
-import { bodiesOf, drain, enqueueBodies, expectOk, expectRefused, newQueue, take } from "../../support/steps/moves.ts";
+import { newXid, unique } from "../../support/names.ts";
+import {
+  bodiesOf,
+  drain,
+  enqueueBodies,
+  expectOk,
+  expectRefused,
+  newQueue,
+  newSession,
+  take,
+} from "../../support/steps/moves.ts";
 import { idsOf } from "../../support/steps/outcomes.ts";
 
 const service = useApi();
@@ -123,5 +133,65 @@ describe("a redrive", () => {
     expectRefused(await c.redrive(unique()), "not-found");
     expectRefused(await c.redrive(queue, unique()), "not-found");
     expectRefused(await c.redrive(queue, queue), "invalid-argument");
+  });
+});
+
+describe("a redrive to another queue", () => {
+  beforeAll(async () => void (await raiseLevel({ store: service.store(), now: service.now })));
+
+  /** A call for each list. The letter of a body is its group, and a final `+` delays it. */
+  const filled = async (...calls: readonly string[]) => {
+    const [queue, to] = [await newQueue(c, [], { maxPerGroup: 10 }), await newQueue(c)];
+    for (const bodies of calls) {
+      const messages = bodies
+        .split(" ")
+        .map((body) => ({ body, group: body.charAt(0), ...(body.endsWith("+") && { delaySeconds: 20 }) }));
+      expectOk(await c.enqueue(queue, messages), 201);
+    }
+    return { queue, to };
+  };
+
+  const blocks = {
+    "waits for its retry": async (queue: string) =>
+      expectOk(await c.release(idsOf(await take(c, queue)), { delaySeconds: 20 })),
+    "is leased": (queue: string) => take(c, queue, 1, 20),
+    "is held by a branch": async (queue: string) => {
+      const [session, xid] = [await newSession(c), newXid()];
+      expectOk(await session.start(xid, { timeoutSeconds: 20 }));
+      expectOk(await session.within(xid).accept(idsOf(await take(session.within(xid), queue, 1, 20))));
+    },
+  };
+
+  describe.each(Object.entries(blocks))("leaves a group whose first message %s", (_, block) => {
+    it.each([[["a1 a2 a3 b1"]], [["a1", "a2", "b1", "a3"]]])("after the calls %j", async (calls) => {
+      const { queue, to } = await filled(...calls);
+      await block(queue);
+      expect(expectOk(await c.redrive(queue, to))).toEqual({ redriven: 1, left: 2, more: false });
+      const sequences = expectOk(await c.browse(queue)).messages.map(({ sequence }) => sequence);
+      expect(expectOk(await c.redrive(queue, to, sequences))).toEqual({ redriven: 0, left: 2, more: false });
+      service.wait(20_100);
+      expect(expectOk(await c.redrive(queue, to))).toEqual({ redriven: 3, left: 0, more: false });
+      expect(await bodiesOf(c, to)).toEqual(["b1", "a1", "a2", "a3"]);
+    });
+  });
+
+  it.each([[["a1 a2+ a3"]], [["a1", "a2+", "a3"]]])(
+    "moves a group up to a delayed message, after %j",
+    async (calls) => {
+      const { queue, to } = await filled(...calls);
+      expect(expectOk(await c.redrive(queue, to))).toEqual({ redriven: 1, left: 1, more: false });
+      service.wait(20_100);
+      expectOk(await c.redrive(queue, to));
+      expect(await bodiesOf(c, to)).toEqual(["a1", "a2+", "a3"]);
+    },
+  );
+
+  it("leaves a released message while a consumer has the rest of its run", async () => {
+    const { queue, to } = await filled("a1", "a2");
+    const run = expectOk(await c.acquire(queue, { maxMessages: 2, maxPerGroup: 2 })).deliveries;
+    expectOk(await c.release(idsOf(run.slice(0, 1))));
+    expect(expectOk(await c.redrive(queue, to))).toEqual({ redriven: 0, left: 1, more: false });
+    expectOk(await c.accept(idsOf(run.slice(1))));
+    expect(expectOk(await c.redrive(queue, to)).redriven).toBe(1);
   });
 });

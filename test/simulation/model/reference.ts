@@ -188,9 +188,16 @@ export class Broker {
   /** Moves dead letters to their original queues, or to one queue, oldest first. A full queue gets no more of them. */
   redrive(from: Queue, to: Queue | undefined, copyOf: (m: Message, target: Queue) => Message): readonly v.Placed[] {
     const [full, moved] = [new Set<Queue>(), [] as v.Placed[]];
-    for (const m of this.available(from)) {
+    const available = this.available(from);
+    const blocked = available.filter((m) => {
+      const group = from.messages.filter((one) => one.group === m.group && one.origin === undefined);
+      const blocks = (one: Message, i: number) =>
+        !available.includes(one) && (i < group.indexOf(m) || one.deliveries > 0);
+      return m.group !== undefined && m.origin === undefined && group.some(blocks);
+    });
+    for (const m of available) {
       const queue = to ?? this.queues.get(m.origin ?? "");
-      if (queue === undefined || full.has(queue)) continue;
+      if (queue === undefined || full.has(queue) || blocked.includes(m)) continue;
       const message = copyOf(m, queue);
       if (this.#evictionFor(queue, [message])?.length !== 0) full.add(queue);
       else {

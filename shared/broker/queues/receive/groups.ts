@@ -53,6 +53,21 @@ export const inspectGroup = async (
   return isBusy ? "busy" : { name, record, abandoned: run.length === 1 ? [] : members.flatMap(abandonedOf) };
 };
 
+/** Whether a message of the group's last run is leased or held, or waits for its retry. */
+export const isRunPending = async (
+  context: Context,
+  queue: Queue,
+  name: string,
+  known: BatchWithStates,
+): Promise<boolean> => {
+  const record = await context.store.read(groupKey(queue, name));
+  const members = record === undefined ? [] : await loadRun(context, queue, readDelivered(queue, record), known);
+  return members.some(({ states, indexes }) => indexes.some((index) => isPending(states[index])));
+};
+
+/** The message is not available, but may become so. */
+export const isPending = (state: EffectiveState | undefined): boolean => state === "delayed" || isOut(state);
+
 const isOut = (state: EffectiveState | undefined): boolean => state === "leased" || state === "held";
 
 /** Leaves out the batches that are gone. */

@@ -10,14 +10,15 @@ import { findFitting } from "../../core/capacity.ts";
 import { type Context, queuesAreCurrent } from "../../core/context.ts";
 import { moveMessages } from "../../core/dead-letters.ts";
 import { loadMessages } from "../../core/payloads.ts";
-import { statesNow } from "../../core/sessions.ts";
+import { type BatchWithStates, statesNow } from "../../core/sessions.ts";
 import { sweepExpired } from "../../core/sweep.ts";
 import { SettleCounter } from "../../core/write-batch.ts";
+import { isPending, isRunPending } from "../receive/groups.ts";
 import { type Selected, selectMessages } from "./select-messages.ts";
 
 export interface Redriven {
   readonly redriven: number;
-  /** Available dead letters that stay, because their original queue is deleted or full. */
+  /** Available messages that stay, because their target is deleted or full, or their group is blocked. */
   readonly left: number;
   /** The call ran out of time: redrive again for the rest. */
   readonly more: boolean;
@@ -46,7 +47,7 @@ export const redrive = async (
   if (to !== undefined && (await context.queues.findCurrent(context, to)) === undefined) {
     return missingQueue(to);
   }
-  const call = { context, queue, to, skipped: new Set<string>() };
+  const call = { context, queue, to, skipped: new Set<string>(), blocked: new Set<string>() };
   let [redriven, left] = [0, 0];
   for await (const page of selectMessages(context, queue, sequences)) {
     for (const selected of page) {
@@ -65,17 +66,26 @@ interface RedriveCall {
   readonly to: string | undefined;
   /** Target queues that are deleted or full. They get no more messages, or later ones would overtake those left behind. */
   readonly skipped: Set<string>;
+  /** Groups with a message that can't be moved now. Their later messages stay behind it. */
+  readonly blocked: Set<string>;
 }
 
 const redriveBatch = async (call: RedriveCall, selected: Selected): Promise<Pick<Redriven, "redriven" | "left">> => {
-  const { context, skipped } = call;
+  const { context, queue, skipped } = call;
   let { batch } = selected;
   let redriven = 0;
   const backoff = new Backoff(context.stopAtMs, context.now, MAX_BATCH_WAIT_MS);
   for (;;) {
-    const { groups, available } = await findDeadLetters(call, { ...selected, batch });
+    const states = await statesNow(context, queue, batch);
+    const available = selected.indexes.filter((index) => states[index] === "available");
+    const blockedFrom = await firstBlocked(call, { batch, states }, available);
+    const indexes = available.filter((index) => index < blockedFrom);
+    const groups = await findDeadLetters(call, { batch, indexes });
     const group = groups.find(({ target }) => !skipped.has(target));
-    if (group === undefined) return { redriven, left: available };
+    if (group === undefined) {
+      if (batch.group !== undefined && blockedFrom < states.length) call.blocked.add(batch.group);
+      return { redriven, left: available.length - indexes.length + groups.flatMap(({ letters }) => letters).length };
+    }
     const moved = await moveToTarget(call, batch, group);
     if (moved === "conflict") await backoff.wait();
     else {
@@ -88,6 +98,24 @@ const redriveBatch = async (call: RedriveCall, selected: Selected): Promise<Pick
   }
 };
 
+/**
+ * The index from which the batch's messages must wait for their group. A consumer can't get in between: the messages before a moved
+ * one are settled for good, and a new lease of the moved one changes the batch, which fails the move.
+ */
+const firstBlocked = async (
+  { context, queue, to, blocked }: RedriveCall,
+  known: BatchWithStates,
+  available: readonly number[],
+): Promise<number> => {
+  const { batch, states } = known;
+  // Without `to`, only dead letters move, and they are in no group.
+  if (batch.group === undefined || to === undefined) return states.length;
+  if (blocked.has(batch.group)) return 0;
+  if (available.length > 0 && (await isRunPending(context, queue, batch.group, known))) return 0;
+  const pending = states.findIndex(isPending);
+  return pending === -1 ? states.length : pending;
+};
+
 /** Messages of one batch that go to the same queue, in order. */
 interface TargetGroup {
   readonly target: string;
@@ -96,10 +124,8 @@ interface TargetGroup {
 
 const findDeadLetters = async (
   { context, queue, to, skipped }: RedriveCall,
-  { batch, indexes: selected }: Selected,
-): Promise<{ readonly groups: readonly TargetGroup[]; readonly available: number }> => {
-  const states = await statesNow(context, queue, batch);
-  const indexes = selected.filter((index) => states[index] === "available");
+  { batch, indexes }: Selected,
+): Promise<readonly TargetGroup[]> => {
   const messages = await loadMessages(context, batch.payload, indexes);
   const found = indexes.flatMap((index) => {
     const message = messages.get(index);
@@ -112,7 +138,7 @@ const findDeadLetters = async (
     if (!exists) skipped.add(target);
     groups.push({ target, letters: own.map(({ letter }) => letter) });
   }
-  return { groups, available: found.length };
+  return groups;
 };
 
 /** Returns how many messages were moved; `conflict` if the batch or the target queue was changed concurrently. */
