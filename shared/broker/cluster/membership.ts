@@ -4,8 +4,7 @@ import { addCounters, COUNTER_MAX, compareSerials, counterDistance } from "../..
 import { MEMBERS_CACHE_MS, REPLICA_TIMEOUT_SECONDS, REPLICAS } from "../../domain/limits.ts";
 import type { Member } from "../../domain/store-status.ts";
 import { appliedChangesKey, appliedChangesPk, keyOf, shards, storeKey } from "../../records/keys.ts";
-import { attemptsOf } from "../../records/queue-changes.ts";
-import { raiseVersion, unfenceShard } from "../../records/replication/counter.ts";
+import { unfenceShard } from "../../records/replication/counter.ts";
 import { putHeartbeat, versionOf } from "../../records/replication/metadata.ts";
 import {
   attemptsApplied,
@@ -22,6 +21,7 @@ import { type ScannableStore, type Store, Unavailable } from "../../store/port.t
 import type { StoreContext } from "../core/context.ts";
 import { applyImages, fullSync } from "./apply-changes.ts";
 import { ensureStoreId, readCounted, readCounters } from "./status.ts";
+import { supersedeCopies } from "./supersede.ts";
 
 /** Why a store cannot join, leave or be promoted; nothing was changed. */
 export class CannotChangeCluster extends Error {
@@ -74,25 +74,13 @@ export const join = async (
   await commitOrConflict(context.store, setConfiguration(stored, joiningConfiguration), CLUSTER_CHANGED);
   if (known === undefined) await replica.commit([setJoining()]);
   await fullSync(context.store, replica);
-  await supersedeCopies(context.store, replica);
+  await supersedeCopies(context, replica);
   let offsets = await compareCounters(context, replica);
   if (!offsets.isExact || offsets.changeCounter !== before.changeCounter) {
     await pauseWrites(context, configuration.clusterId, joining, replica);
     offsets = await compareCounters(context, replica, MAX_ATTEMPTS);
   }
   return completeJoin(context, open, configuration.clusterId, member, offsets);
-};
-
-/** After a promotion, a replica may have counts that the new primary never got. Their versions would hide its next ones. */
-const supersedeCopies = async (primary: Store, replica: Store): Promise<void> => {
-  const copies = await readCounters({ store: replica });
-  const counters = await primary.readAll(copies.map(keyOf));
-  for (const [i, copy] of copies.entries()) {
-    const lead = versionOf(copy) - versionOf(counters[i]);
-    if (lead > 0 || (lead === 0 && attemptsOf(copy) !== attemptsOf(counters[i]))) {
-      await primary.incrementCounter(raiseVersion(keyOf(copy), lead + 1));
-    }
-  }
 };
 
 /** What the replica must add to its sums to get the primary's `changeCounter`. */

@@ -8,7 +8,17 @@
  * - **journals**: all writes of a transaction of several records. A journal is replicated before the transaction runs,
  *   so a promoted replica can finish a transaction that it received in part.
  */
-import { type Condition, type Item, type Key, mustNotExist, put, type Write } from "../write.ts";
+import {
+  type Condition,
+  hasValue,
+  type Item,
+  type Key,
+  mustExist,
+  mustNotExist,
+  put,
+  update,
+  type Write,
+} from "../write.ts";
 
 /** For tombstones and journals. A DynamoDB stream keeps changes for 24 h. */
 const KEPT_SECONDS = 25 * 3_600;
@@ -37,6 +47,10 @@ export const olderThan = (version: number): Condition => ({
   path: ["rv"],
   value: version - 1,
 });
+
+/** Changes only the version of a record, if it still has the one that was read. */
+export const setVersion = (key: Key, read: Item, version: number): Write =>
+  update(key, { set: [[["rv"], version]] }, mustExist, hasValue("rv", read.rv));
 
 /** When tombstones and journals expire, in seconds since 1970. */
 export const expirySeconds = ({ version }: ReplicationMetadata): number =>

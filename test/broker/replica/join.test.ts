@@ -10,12 +10,13 @@ import { settleMessages } from "../../../shared/domain/message-batch.ts";
 import { putNewBatch, writeBatch } from "../../../shared/records/batch.ts";
 import { appliedChangesPk, batchKey, counterKey } from "../../../shared/records/keys.ts";
 import { countSettled } from "../../../shared/records/queue.ts";
-import type { Key, Write } from "../../../shared/records/write.ts";
+import { tombstoneKey } from "../../../shared/records/replication/metadata.ts";
+import { type Key, put as putItem, remove, update, type Write } from "../../../shared/records/write.ts";
 import { Versions } from "../../../shared/store/replication/metadata.ts";
 import { ReplicatedStore } from "../../../shared/store/replication/replicated-store.ts";
 import { SqliteStore, SqliteTable } from "../../../shared/store/sqlite.ts";
 import { SqliteFile } from "../../../shared/store/sqlite-file.ts";
-import { declared, messageOf, put } from "../../support/steps/messages.ts";
+import { bodiesOn, declared, messageOf, put } from "../../support/steps/messages.ts";
 import { useTable } from "../../support/tables/table.ts";
 
 const table = useTable();
@@ -43,6 +44,7 @@ const scene = async () => {
   const call = { ...table.call(), store };
   return {
     call,
+    primary,
     replica,
     feed,
     queue: await declared(call),
@@ -115,4 +117,61 @@ it("a replica follows the primary's counter although it has a later count from a
   await put(call, queue, ["two"]);
   await sync();
   expect(await counters()).toEqual([2n, 2n]);
+});
+
+it("a promoted replica lacks a message that a process without replicas has accepted before the join", async () => {
+  const { call, queue, primary, replica, joined, sync, counters } = await scene();
+  const batch = await put(call, queue, ["accepted", "kept"]);
+  await sync();
+  await primary.incrementCounter(countSettled(batch.key, 1, 0));
+  await primary.commit([writeBatch(batch, settleMessages(batch, [0]))]);
+  await joined();
+  expect(await counters()).toEqual([3n, 3n]);
+  await promote({ store: replica, now }, { table: "b" });
+  expect(await bodiesOn({ ...call, store: replica }, queue)).toEqual(["kept"]);
+});
+
+const key = { pk: "SESSION#billing", sk: "STATE" };
+const versioned = { ...key, e: 1, rv: 1_000 };
+
+it.each([
+  ["updated, which keeps its version", versioned, update(key, { set: [[["e"], 2]] })],
+  ["replaced, which removes its version", versioned, putItem(key, { e: 2 })],
+  ["changed before it ever had a version", { ...key, e: 1 }, putItem(key, { e: 2 })],
+  ["created again after its deletion", { ...tombstoneKey(key), rv: 1_000 }, putItem(key, { e: 2 })],
+  ["changed by a former primary whose clock was ahead", { ...versioned, rv: 2 ** 52 }, putItem(key, { e: 2, rv: 5 })],
+])("a join corrects a record that was %s, and a repeated image does not undo that", async (_, image, write) => {
+  const { primary, replica, joined } = await scene();
+  await primary.commit([putItem(key, versioned)]);
+  await applyImages(replica, [image]);
+  await primary.commit([write]);
+  await joined();
+  await applyImages(replica, [image]);
+  const record = await primary.read(key);
+  expect(record?.e).toBe(2);
+  expect(await replica.read(key)).toEqual(record);
+});
+
+it("a join changes no record whose copy is right", async () => {
+  const { primary, joined } = await scene();
+  await primary.commit([putItem(key, { e: 1 })]);
+  const before = await primary.read(key);
+  await joined();
+  expect(await primary.read(key)).toEqual(before);
+});
+
+it.each([
+  ["changed", putItem(key, { e: 3, rv: 2 ** 52 }), expect.objectContaining({ e: 3, rv: 2 ** 52 })],
+  ["deleted", remove(key), undefined],
+])("a join leaves a record alone that a call has just %s", async (_, write, expected) => {
+  const { primary, replica, joined } = await scene();
+  await applyImages(replica, [versioned]);
+  await primary.commit([putItem(key, { e: 2 })]);
+  const commit = primary.commit;
+  primary.commit = async (writes) => {
+    if (writes[0]?.key.pk === key.pk) await commit([write]);
+    return commit(writes);
+  };
+  await joined();
+  expect(await primary.read(key)).toEqual(expected);
 });
