@@ -1,6 +1,7 @@
 #!/usr/bin/env node
 /** The command: `cairn …`, or `npm run -s cairn -- …` in this repository. */
 import { CommanderError } from "commander";
+import { nodeProblem } from "../local/node-version.ts";
 import { version } from "../shared/version.ts";
 import { addBackupCommands } from "./backup/command.ts";
 import { CairnCommand } from "./command.ts";
@@ -71,9 +72,8 @@ program.hook("preAction", (_, command) => {
 });
 
 try {
-  // npm installs the packed command on older versions, too, with a warning only.
-  if (Number.parseInt(process.versions.node, 10) < 22)
-    throw new Failure([`needs Node 22 or later, not ${process.version}`]);
+  const problem = nodeProblem(22, 13);
+  if (problem !== undefined) throw new Failure([problem]);
   if (process.argv.length > 2) await program.parseAsync();
   else {
     program.outputHelp();

@@ -3,6 +3,7 @@
 import { resolve } from "node:path";
 import { onSqlite } from "../shared/runtime/sqlite.ts";
 import { Tokens } from "./access/tokens.ts";
+import { sqliteNodeProblem } from "./node-version.ts";
 import { secretVariable } from "./push/senders.ts";
 import { runService } from "./service.ts";
 import { fileSources } from "./triggers/file-source.ts";
@@ -46,6 +47,8 @@ const mostSeconds = 100 * 365 * 86_400;
 
 /** Starts a service for an application's tests: in this process, in memory, on 127.0.0.1. It reads no environment variables. */
 export async function startCairn(options: StartCairnOptions = {}): Promise<CairnService> {
+  const problem = sqliteNodeProblem();
+  if (problem !== undefined) throw new Error(`startCairn: ${problem}`);
   const { port, push, sqsFifoRuns = false, tokenFile } = options;
   // Without the level, which `log: console.error` would print.
   const log = (line: string): void => options.log?.(line);

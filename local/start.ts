@@ -1,6 +1,7 @@
 import { Tokens } from "./access/tokens.ts";
 import { loopbackNames } from "./http/web-pages.ts";
 import { logLine, logStart, setLogFormat } from "./log-line.ts";
+import { sqliteNodeProblem } from "./node-version.ts";
 import { runService } from "./service.ts";
 import { helpText, readArguments, readLogFormat, readSettings, type Settings, type StartOptions } from "./settings.ts";
 import { onShutdown, type Running } from "./shutdown.ts";
@@ -25,6 +26,8 @@ export async function start(options: StartOptions = {}): Promise<void> {
   try {
     // First, because it also applies to the errors in other settings.
     setLogFormat(readLogFormat(process.env, options));
+    const problem = sqliteNodeProblem();
+    if (problem !== undefined) throw new StartFailure(problem);
     const settings = readSettings(process.env, options);
     const tokens = settings.tokenFile === undefined ? undefined : await Tokens.open(settings.tokenFile, logLine);
     // Copied first: the storage may replace the AWS credentials, which handlers need.

@@ -7,8 +7,8 @@ import { Failure, misuse } from "../failure.ts";
 
 export interface Place {
   readonly table: string;
-  /** A URL, or the file of a local service. */
-  readonly at: { readonly endpoint: string; readonly region?: string } | { readonly file: string };
+  /** A DynamoDB API, or the file of a local service. Without an endpoint, the SDK chooses one by the region and its own settings. */
+  readonly at: { readonly endpoint?: string; readonly region?: string } | { readonly file: string };
 }
 
 /** Options of the command line; the environment provides missing ones. */
@@ -43,20 +43,21 @@ export const placeBeside = (own: Place, other: TableLocation): Place => {
     throw new Failure([`${own.table} is in a file, which can't have replicas: run the service with CAIRN_REPLICAS`]);
   }
   if (other.region === undefined) return { table: other.table, at: own.at };
-  const endpoint = isAws(own.at.endpoint) ? awsEndpoint(other.region) : own.at.endpoint;
-  return { table: other.table, at: { endpoint, region: other.region } };
+  const { endpoint } = own.at;
+  const isShared = endpoint !== undefined && !isAws(endpoint);
+  return { table: other.table, at: { ...(isShared && { endpoint }), ...regionOf(other.region) } };
 };
 
 const atOf = (table: string, endpoint: string | undefined, region: string | undefined): Place["at"] => {
   const env = trimmed(process.env);
   if (endpoint !== undefined) return { endpoint: endpointUrl(endpoint), ...regionOf(region) };
-  if (region !== undefined) return { endpoint: awsEndpoint(region), region };
+  if (region !== undefined) return regionOf(region);
   if (env.DYNAMODB_ENDPOINT) return { endpoint: endpointUrl(env.DYNAMODB_ENDPOINT) };
   const dataDir = dataDirOf(process.env.CAIRN_DATA);
   if (existsSync(fileOf(dataDir, table)) || existsSync(join(dataDir, "table.db")))
     return { file: fileOf(dataDir, table) };
   const own = env.CAIRN_DATA ? undefined : env.AWS_REGION || env.AWS_DEFAULT_REGION;
-  if (own !== undefined) return { endpoint: awsEndpoint(own), region: own };
+  if (own !== undefined) return regionOf(own);
   throw new Failure([
     `there is no table ${table} in ${dataDir} (CAIRN_DATA): set that variable to the data folder, or add --endpoint or --region`,
   ]);
@@ -65,9 +66,6 @@ const atOf = (table: string, endpoint: string | undefined, region: string | unde
 const fileOf = (dataDir: string, table: string): string => join(dataDir, `${table}.sqlite`);
 
 const regionOf = (region: string | undefined) => (region === undefined ? {} : { region: regionName(region) });
-
-const awsEndpoint = (region: string): string =>
-  `https://dynamodb.${regionName(region)}.amazonaws.com${region.startsWith("cn-") ? ".cn" : ""}`;
 
 const isAws = (endpoint: string): boolean => /\.amazonaws\.com(\.cn)?$/.test(new URL(endpoint).hostname);
 

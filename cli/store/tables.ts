@@ -1,5 +1,7 @@
 import { existsSync } from "node:fs";
 import { dirname } from "node:path";
+import type { DynamoDBClient } from "@aws-sdk/client-dynamodb";
+import { sqliteNodeProblem } from "../../local/node-version.ts";
 import { oneLine } from "../../local/start-failure.ts";
 import { awsEnvironment, setEnvironment } from "../../local/storage/credentials.ts";
 import { isInEngine } from "../../local/storage/engine-files.ts";
@@ -22,6 +24,8 @@ let ownEngine: Promise<string> | undefined;
 /** The tables of a local service with replicas, and those of the first release, are in the table engine of their folder. */
 export const reach = async ({ table, at }: Place): Promise<Place> => {
   if (!("file" in at)) return { table, at };
+  const problem = sqliteNodeProblem();
+  if (problem !== undefined) throw new Failure([problem]);
   const dataDir = dirname(at.file);
   try {
     if (isInEngine(dataDir, table)) {
@@ -40,7 +44,26 @@ export const reach = async ({ table, at }: Place): Promise<Place> => {
 export const openTable = ({ table, at }: Place): ScannableStore =>
   "file" in at
     ? new SqliteStore(new SqliteTable(new SqliteFile(at.file)))
-    : new DynamoStore(clientFor(at.endpoint, at.region), table);
+    : new DynamoStore(notingEndpoints(clientFor(at.endpoint, at.region)), table);
+
+/** Where the request went that has failed with an error. Only the SDK knows all settings that choose it. */
+const endpoints = new WeakMap<object, string>();
+
+const notingEndpoints = (client: DynamoDBClient): DynamoDBClient => {
+  client.middlewareStack.add(
+    (next) => (args) =>
+      next(args).catch((error: object) => {
+        const { protocol, hostname, port } = args.request as Readonly<Record<string, unknown>>;
+        endpoints.set(error, `${protocol}//${hostname}${port ? `:${port}` : ""}`);
+        throw error;
+      }),
+    { step: "build", name: "endpoints", override: true },
+  );
+  return client;
+};
+
+const endpointOf = (error: unknown): string | undefined =>
+  error instanceof Error ? (endpoints.get(error) ?? endpointOf(error.cause)) : undefined;
 
 /** Throws `UnknownLevel` for a store whose records this version might misread. */
 export const openKnownTable = async (place: Place): Promise<ScannableStore> => {
@@ -49,10 +72,11 @@ export const openKnownTable = async (place: Place): Promise<ScannableStore> => {
   return store;
 };
 
-/** Sets dummy credentials for endpoints outside AWS if the user has none. */
+/** Sets dummy credentials for endpoints outside AWS if the user has none. Where the SDK chooses the endpoint, it finds them, too. */
 export const setCredentials = (places: readonly Place[]): void => {
-  const endpoints = places.map(({ at }) => ("file" in at ? undefined : at.endpoint));
-  setEnvironment(awsEnvironment(process.env, endpoints));
+  const given = places.flatMap(({ at }) => ("file" in at ? [] : [at.endpoint]));
+  const env = awsEnvironment(process.env, given);
+  setEnvironment(given.includes(undefined) ? { AWS_REGION: env.AWS_REGION } : env);
 };
 
 /** Turns errors of the table or its records into a `Failure`. */
@@ -62,7 +86,8 @@ export const reading = async <T>(named: string, work: () => Promise<T>): Promise
   } catch (error) {
     if (error instanceof Failure) throw error;
     if (error instanceof CannotChangeCluster) throw new Failure([error.message]);
-    throw new Failure([`${named}: ${problemOf(error)}`]);
+    const endpoint = endpointOf(error);
+    throw new Failure([`${named}: ${problemOf(error)}${endpoint === undefined ? "" : ` (at ${endpoint})`}`]);
   }
 };
 

@@ -195,7 +195,7 @@ describe("unreadable sources are all reported, with exit code 1", () => {
       expect.stringContaining(`${line.folder}/none.json: cannot be read: ENOENT`),
       `cairn: ${record}: record STORE STATUS: cc is not an unsigned 64-bit integer in decimal`,
       `cairn: ${tail}: record TAIL#00 q#g#0: next is not an integer`,
-      `cairn: ${missing}: there is no such table`,
+      `cairn: ${missing}: there is no such table (at ${line.endpoint})`,
       "",
     ]);
   });
