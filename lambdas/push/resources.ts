@@ -7,9 +7,8 @@ import { ensureQueue } from "../../shared/broker/queues/ensure.ts";
 import type { TimerContext } from "../../shared/broker/timers/plan.ts";
 import { declareSchedule, OWNER_HEADER, removeSchedule } from "../../shared/broker/timers/schedules.ts";
 import { isRefusal, type Refusal } from "../../shared/domain/refusal.ts";
-import { customResource, type QueueChange, type TableChange } from "../../shared/edge/custom-resource.ts";
+import { customResource, type QueueChange, type TableChange, Tolerable } from "../../shared/edge/custom-resource.ts";
 import { openCall } from "../../shared/runtime/invocation.ts";
-import { logProblem } from "../../shared/telemetry/log.ts";
 
 /** Deploys `CairnQueue`, `CairnSubscription` and `CairnSchedule`, and the level of a new table. It never deletes a queue. */
 export const handler = customResource(openCall, (context, change) => {
@@ -38,12 +37,12 @@ const deployQueue = async (context: Context, change: QueueChange): Promise<Refus
     : subscribe(context, queue, { ...wanted.push, owner }, { now: Object(now.push), before: Object(before.push) });
 };
 
-/** In doubt, the level stays. That is always safe, and no reason to fail the deployment. */
+/** If the doubt lasts, the level stays. That is always safe, and no reason to fail the deployment. */
 const setFirstLevel = async (context: Context, { isDeleted, stackId, tableId }: TableChange): Promise<undefined> => {
   if (isDeleted) return;
   const { isCreatedByDeployment } = await import("../../shared/runtime/stack-events.ts");
-  const isNew = await isCreatedByDeployment(stackId, tableId).catch((error) =>
-    logProblem("could not find out whether the table is new; if it is, run cairn store upgrade", {}, error),
-  );
+  const isNew = await isCreatedByDeployment(stackId, tableId).catch((cause) => {
+    throw new Tolerable("could not find out whether the table is new; if it is, run cairn store upgrade", { cause });
+  });
   if (isNew) await raiseLevel(context);
 };

@@ -4,7 +4,7 @@ import middy from "@middy/core";
 import type { CloudFormationCustomResourceEvent as ResourceEvent } from "aws-lambda";
 import type { Refusal } from "../domain/refusal.ts";
 import type { Named } from "../domain/template.ts";
-import { errorText, invocationFields, logAction } from "../telemetry/log.ts";
+import { errorText, invocationFields, logAction, logProblem } from "../telemetry/log.ts";
 import { type Drainable, type Handler, logging, type Open } from "./middlewares.ts";
 
 /** The settings are not validated. */
@@ -31,9 +31,15 @@ type ResourceChange = QueueChange | TableChange;
 const RETRY_PAUSE_MS = 2_000;
 /** For one more attempt, and the response. */
 const RESERVED_MS = 40_000;
-const RESPONSE_ATTEMPTS = 3;
+const RESPONSE_TIMEOUT_MS = 5_000;
 
-/** `apply` must be idempotent. CloudFormation gets a response whatever it does: otherwise the deployment would hang. */
+/** An error that is no reason to fail the deployment. If it lasts, it is logged. */
+export class Tolerable extends Error {}
+
+/**
+ * `apply` must be idempotent: if it throws, it is repeated while there is time. CloudFormation gets a response whatever it does:
+ * otherwise the deployment would hang.
+ */
 export const customResource = <C extends Drainable>(
   open: Open<C>,
   apply: (context: C, change: ResourceChange) => Promise<Refusal | undefined>,
@@ -45,12 +51,18 @@ export const customResource = <C extends Drainable>(
         const context = await open(invocation);
         return apply(context, changeOf(event)).finally(() => context.drain());
       };
+      const remainingMs = (): number => invocation.getRemainingTimeInMillis();
       for (;;) {
-        const refusal = await attempt().catch(
-          (error): Refusal => ({ refusal: "unavailable", detail: errorText(error) }),
-        );
+        let failure: unknown;
+        const refusal = await attempt().catch((error): Refusal => {
+          failure = error;
+          return { refusal: "unavailable", detail: errorText(error) };
+        });
         const mayPass = refusal?.refusal === "unavailable" || refusal?.errors?.[0]?.path === "push.target";
-        if (!mayPass || invocation.getRemainingTimeInMillis() < RESERVED_MS) return respond(event, refusal);
+        if (!mayPass || remainingMs() < RESERVED_MS) {
+          if (failure instanceof Tolerable) logProblem(failure.message, {}, failure.cause);
+          return respond(event, failure instanceof Tolerable ? undefined : refusal, remainingMs);
+        }
         await sleep(RETRY_PAUSE_MS);
       }
     }),
@@ -74,7 +86,11 @@ const queueChangeOf = (event: ResourceEvent): QueueChange => ({
       : {},
 });
 
-const respond = async (event: ResourceEvent, refusal: Refusal | undefined): Promise<void> => {
+const respond = async (
+  event: ResourceEvent,
+  refusal: Refusal | undefined,
+  remainingMs: () => number,
+): Promise<void> => {
   const { StackId, RequestId, LogicalResourceId, RequestType, ResourceType } = event;
   const { Queue, Key, Table } = event.ResourceProperties;
   // After a response with another id, CloudFormation deletes the resource of the earlier queue or key.
@@ -87,9 +103,11 @@ const respond = async (event: ResourceEvent, refusal: Refusal | undefined): Prom
   logAction({ operator: StackId, request: { RequestType, ResourceType, Queue, Key }, outcome });
   // As bytes, for which fetch adds no content type: the URL is signed without one.
   const body = Buffer.from(JSON.stringify({ ...outcome, StackId, RequestId, LogicalResourceId, PhysicalResourceId }));
-  for (let attempt = 0; attempt < RESPONSE_ATTEMPTS; attempt++) {
-    const sent = fetch(event.ResponseURL, { method: "PUT", body, signal: AbortSignal.timeout(5_000) });
+  for (;;) {
+    const sent = fetch(event.ResponseURL, { method: "PUT", body, signal: AbortSignal.timeout(RESPONSE_TIMEOUT_MS) });
     if ((await sent.catch(() => undefined))?.ok) return;
+    if (remainingMs() < RETRY_PAUSE_MS + RESPONSE_TIMEOUT_MS)
+      throw new Error("CloudFormation did not take the response");
+    await sleep(RETRY_PAUSE_MS);
   }
-  throw new Error("CloudFormation did not take the response");
 };

@@ -4,6 +4,7 @@ import { Queue } from "aws-cdk-lib/aws-sqs";
 import { expect, test } from "vitest";
 import { Cairn, CairnQueue } from "../../../cdk/index.ts";
 import { NEWEST_LEVEL } from "../../../shared/domain/level.ts";
+import { resourceProvider } from "../../../shared/resources.ts";
 import type { Assembly } from "./aws/assembly.ts";
 import { type Rehearsal, rehearse } from "./rehearsal.ts";
 import { useSynthesis } from "./synthesize.ts";
@@ -41,6 +42,14 @@ test.each([
   }),
 );
 
+test("a new table gets its level although CloudFormation throttles more calls than the SDK repeats", () =>
+  rehearse(async (rehearsal) => {
+    rehearsal.account.state.throttledCalls = 3;
+    await rehearsal.deploy(withCairn());
+
+    expect([rehearsal.account.state.throttledCalls, await levelIn(rehearsal)]).toEqual([0, NEWEST_LEVEL]);
+  }));
+
 test("an upgrade leaves the level of a table, even of an empty one, and so does going back and forth", () =>
   rehearse(async (rehearsal) => {
     const today = withCairn();
@@ -50,7 +59,10 @@ test("an upgrade leaves the level of a table, even of an empty one, and so does 
   }));
 
 test("a deployment succeeds at the lowest level if it may not read the stack's events", () => {
-  const text = JSON.stringify(withCairn()).replace("cloudformation:DescribeStackEvents", "cloudformation:ListExports");
+  const text = JSON.stringify(withCairn())
+    .replace("cloudformation:DescribeStackEvents", "cloudformation:ListExports")
+    // Too short for a second attempt.
+    .replaceAll(`"Timeout":${resourceProvider.timeoutSeconds}`, '"Timeout":39');
   return rehearse(
     async (rehearsal) => {
       await rehearsal.deploy(JSON.parse(text));

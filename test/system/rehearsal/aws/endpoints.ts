@@ -41,6 +41,12 @@ export async function callAws(services: Services, service: string, request: Requ
   if (service === "cloudformation") {
     const form = new URLSearchParams(request.body.toString());
     if (form.get("Action") !== "DescribeStackEvents") throw unknown(`the call ${form.get("Action")} of CloudFormation`);
+    if (state.throttledCalls > 0) {
+      state.throttledCalls--;
+      const body =
+        "<ErrorResponse><Error><Code>Throttling</Code><Message>Rate exceeded</Message></Error></ErrorResponse>";
+      return { status: 400, headers: { "content-type": "text/xml" }, body: Buffer.from(body) };
+    }
     return refusal(["DescribeStackEvents", form.get("StackName") ?? ""]) ?? stackEvents(services, form);
   }
   const operation = String(request.headers["x-amz-target"]).replace(/.*\./, "");

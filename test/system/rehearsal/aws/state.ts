@@ -34,6 +34,8 @@ export class State {
   readonly events: Readonly<
     Record<"StackId" | "LogicalResourceId" | "PhysicalResourceId" | "ResourceStatus", string>
   >[] = [];
+  /** So many of the next calls of CloudFormation are throttled. */
+  throttledCalls = 0;
   /** The routes, rules and event sources that have run their function without an error. */
   readonly triggered = new Set<Deployed<unknown>>();
   /** Gets refused calls, failed functions, and whatever the rehearsal doesn't know, also if the code has ignored it. */
