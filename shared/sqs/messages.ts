@@ -67,7 +67,7 @@ const refusalAt = ({ name }: Queue, refusal: Refusal): Refusal =>
 export const receiveMessage: RunAction = queueAction(
   receiving,
   async (context, queue, wanted, { region }) => {
-    const delivered = await acquire(context, {
+    const acquired = await acquire(context, {
       queue: queue.name,
       maxMessages: wanted.MaxNumberOfMessages,
       // Only the consumers of a FIFO queue expect an order within a response.
@@ -77,7 +77,8 @@ export const receiveMessage: RunAction = queueAction(
       settle: "explicit",
       ...noBranch,
     });
-    if (isRefusal(delivered)) return delivered;
+    if (isRefusal(acquired)) return acquired;
+    const delivered = isFifo(queue) ? groupByGroup(acquired) : acquired;
     const Messages = fittingResponse(delivered.map((one) => receivedMessage(one, wanted, region)));
     // If one of these calls fails, the leases end on their own.
     if (Messages.length < delivered.length) {
@@ -90,6 +91,10 @@ export const receiveMessage: RunAction = queueAction(
   },
   "find",
 );
+
+/** The broker orders them by position. Consumers of SQS get the messages of a group next to each other. */
+const groupByGroup = (delivered: readonly Delivered[]): readonly Delivered[] =>
+  [...Map.groupBy(delivered, (one) => one.message.properties.group ?? one).values()].flat();
 
 const callFor = (delivered: readonly Delivered[]): SettleCall => ({
   deliveries: delivered.flatMap(({ batch, index, lease }) => (lease ? { batch, index, token: lease.token } : [])),

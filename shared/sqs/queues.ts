@@ -30,8 +30,16 @@ import {
   withTagKeys,
   withTags,
 } from "../edge/sqs/parameters.ts";
-import { attributesOf, type Changes, changesOf, isFifo, unknownAttribute } from "../edge/sqs/queue-attributes.ts";
+import {
+  attributeOf,
+  attributesOf,
+  type Changes,
+  changesOf,
+  isFifo,
+  unknownAttribute,
+} from "../edge/sqs/queue-attributes.ts";
 import { isXmlText } from "../edge/sqs/text.ts";
+import { logWarning } from "../telemetry/log.ts";
 import { action, findQueue, queueAction, type RunAction } from "./action.ts";
 
 export const createQueue: RunAction = action(newQueue, async (context, given, call) => {
@@ -54,17 +62,39 @@ export const createQueue: RunAction = action(newQueue, async (context, given, ca
   // The broker compares all settings of an existing queue, and SQS only the given ones.
   if (isRefusal(declared) && declared.refusal !== "precondition-failed") return invalid(declared.detail);
   const queue = isRefusal(declared) ? await findQueue(context, name, "find") : declared.queue;
-  return isRefusal(queue) ? queue : (checkUnchanged(queue, changes, call) ?? { QueueUrl: urlOf(call, name) });
+  if (isRefusal(queue)) return queue;
+  warnOfLongDelay(queue);
+  return checkUnchanged(queue, changes, call) ?? { QueueUrl: urlOf(call, name) };
 });
+
+/** SQS allows these attributes, so they are not refused. */
+function warnOfLongDelay(queue: Queue): void {
+  const { retentionSeconds } = queue.settings;
+  const delaySeconds = Number(attributeOf(queue, "DelaySeconds"));
+  if (retentionSeconds === null || delaySeconds < retentionSeconds) return;
+  logWarning(
+    "sends are refused, because messages would expire during their delay: lower DelaySeconds, or raise MessageRetentionPeriod",
+    {
+      queue: queue.name,
+      delaySeconds,
+      retentionSeconds,
+    },
+  );
+}
 
 const withStored = (sqs: SqsSettings, { stored }: Changes): SqsSettings => ({
   ...sqs,
   attributes: Object.fromEntries(Object.entries({ ...sqs.attributes, ...stored }).filter(([, value]) => value !== "")),
 });
 
+const changedBy = (queue: Queue, changes: Changes): Queue => ({
+  ...queue,
+  settings: { ...queue.settings, ...changes.settings },
+  sqs: withStored(queue.sqs ?? noSqsSettings, changes),
+});
+
 function checkUnchanged(queue: Queue, changes: Changes, { region }: SqsCall): Refusal | undefined {
-  const settings = { ...queue.settings, ...changes.settings };
-  const wanted = attributesOf({ ...queue, settings, sqs: withStored(queue.sqs ?? noSqsSettings, changes) }, region);
+  const wanted = attributesOf(changedBy(queue, changes), region);
   const [other] = Object.entries(attributesOf(queue, region)).find(([name, value]) => value !== wanted[name]) ?? [];
   if (other === undefined) return undefined;
   return saying(
@@ -151,7 +181,9 @@ export const setQueueAttributes: RunAction = queueAction(withAttributes, async (
     changes.settings,
   );
   // The queue was just found, so `not-found` means its dead-letter queue.
-  return refusal && invalid(refusal.detail);
+  if (refusal !== undefined) return invalid(refusal.detail);
+  warnOfLongDelay(changedBy(queue, changes));
+  return undefined;
 });
 
 async function change(

@@ -24,7 +24,7 @@ const callLog = new AsyncLocalStorage<Log>();
 /** Passes what `run` logs to `log`, as lines of JSON. Otherwise the console gets objects, of which Lambda makes such lines. */
 export const withLog = <T>(log: Log, run: () => T): T => callLog.run(log, run);
 
-const write = (level: "info" | "error", entry: LogFields): void => {
+const write = (level: LogLevel, entry: LogFields): void => {
   const log = callLog.getStore();
   if (log === undefined) console[level](entry);
   else log(JSON.stringify(entry), level);
@@ -57,6 +57,10 @@ export const logProblem = (problem: string, about: LogFields, error?: unknown): 
   if (error instanceof Error && "isLogged" in error) return;
   write("error", { problem, ...callFields.getStore(), ...about, ...(error !== undefined && described(error)) });
 };
+
+/** Logs a setting that is allowed, but probably a mistake. */
+export const logWarning = (problem: string, about: LogFields): void =>
+  write("warn", { problem, ...callFields.getStore(), ...about });
 
 /** Logs an action of an operator, with the fields of the call. */
 export const logAction = (about: { readonly operator: string; readonly request: object; readonly outcome: object }) => {

@@ -47,6 +47,23 @@ describe.each(protocols)("queues in the %s protocol", (protocol) => {
     expect(Attributes).toEqual({ QueueArn: q.arn });
   });
 
+  it("get a warning in the log if their messages would expire during their delay", async () => {
+    const warnings = ({ name }: { name: string }) =>
+      s.lines.filter((line) => line.includes(name) && line.includes("lower DelaySeconds"));
+    const [late, fine] = [
+      await newQueue(s, { DelaySeconds: "120", MessageRetentionPeriod: "60" }),
+      await newQueue(s, { DelaySeconds: "120" }),
+    ];
+    expect([warnings(late).length, warnings(fine).length]).toEqual([1, 0]);
+    await refused(late.send("a"), BAD);
+    await fine.set({ MessageRetentionPeriod: "121" });
+    expect(warnings(fine)).toEqual([]);
+    await fine.set({ MessageRetentionPeriod: "120" });
+    expect(warnings(fine).map((line) => JSON.parse(line))).toMatchObject([
+      { delaySeconds: 120, retentionSeconds: 120 },
+    ]);
+  });
+
   it("are listed by prefix, sorted, and in pages", async () => {
     for (const name of ["list-b", "list", "list-a", "lisu"]) await create(name);
     const urls = ["list", "list-a", "list-b"].map((name) => `${s.url}/000000000000/${name}`);

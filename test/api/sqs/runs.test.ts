@@ -39,6 +39,12 @@ describe.each(protocols)("with sqsFifoRuns, in the %s protocol", (protocol) => {
     expect(await queue.bodies()).toEqual(["a11"]);
   });
 
+  it("a receive returns its runs group by group", async () => {
+    using opened = await open();
+    await sendAll(opened.queue, "b1 a1 b2 c1 a2 b3");
+    expect((await opened.queue.bodies()).join(" ")).toBe("b1 b2 b3 a1 a2 c1");
+  });
+
   it("an old receipt handle can't hide a later message once the first was received again", async () => {
     using opened = await open();
     const { queue } = opened;
