@@ -1,8 +1,10 @@
 import type { Route } from "../shared/api/route.ts";
 import { routes } from "../shared/api/routes.ts";
 import { localSqsRoutes, sqsRoutes } from "../shared/api/sqs.ts";
+import { loadRestore } from "../shared/broker/restore/backup-time.ts";
+import { isRecentRestore, lossText } from "../shared/domain/restore.ts";
 import { consumers, rejoinSchedule, schedules } from "../shared/resources.ts";
-import { createService, type ServiceParts } from "../shared/runtime/service.ts";
+import { createService, type Service, type ServiceParts } from "../shared/runtime/service.ts";
 import { type Log, withLog } from "../shared/telemetry/log.ts";
 import { handlersOf, type LoadHandler } from "./handlers.ts";
 import { type ServeOptions, serve } from "./http/serve.ts";
@@ -57,7 +59,7 @@ export async function runService(storage: Storage, options: RunOptions): Promise
   };
   const dispatcher = new LocalDispatcher({ ...options, log }, storage.wakeUps);
   const service = createService({ ...storage, dispatcher, metrics, sqsFifoRuns, checksLevel: true });
-  await service.checkLevel().catch((error: unknown) => {
+  await checkStore(service, log).catch((error: unknown) => {
     throw new StartFailure(`cannot use the table: ${error instanceof Error ? error.message : error}`);
   });
   const isDiskFull = (): boolean => storage.room?.shortage !== undefined;
@@ -107,4 +109,14 @@ export async function runService(storage: Storage, options: RunOptions): Promise
     throw error;
   });
   return running;
+}
+
+const firstReadMs = 30_000;
+
+async function checkStore(service: Service, log: Log): Promise<void> {
+  await service.checkLevel();
+  const call = service.openCall(() => firstReadMs);
+  const restore = await loadRestore(call.store).finally(call.drain);
+  if (restore === undefined) return;
+  log(`This store was restored. ${lossText(restore)}`, isRecentRestore(restore, call.now()) ? "warn" : "info");
 }

@@ -2,9 +2,11 @@ import { existsSync, lstatSync, realpathSync, statSync } from "node:fs";
 import { dirname, resolve } from "node:path";
 import { pathAsMeant } from "../../local/as-typed.ts";
 import { hasRecords } from "../../local/storage/engine-files.ts";
+import { backupAt } from "../../shared/domain/restore.ts";
+import { setRestore } from "../../shared/records/store.ts";
 import { Failure } from "../failure.ts";
 import { print } from "../output.ts";
-import { copyDatabase, explaining } from "./copy.ts";
+import { changing, copyDatabase, explaining } from "./copy.ts";
 import { type Folder, type FolderWanted, folderOf } from "./folder.ts";
 
 export const backUp = (name: string, wanted: FolderWanted, mayReplace: boolean): Promise<void> =>
@@ -13,8 +15,13 @@ export const backUp = (name: string, wanted: FolderWanted, mayReplace: boolean):
     const target = resolve(pathAsMeant(name));
     checkSource(folder);
     checkTarget(target, folder, mayReplace);
-    // Again, because the copy takes a while.
-    await copyDatabase(folder.file, target, () => checkTarget(target, folder, mayReplace));
+    const begunAtMs = Date.now();
+    await copyDatabase(folder.file, target, async (copy) => {
+      // In the copy, because a file's own time changes when it is copied.
+      if (hasRecords(copy)) await changing(copy, (store) => store.commit([setRestore(backupAt(begunAtMs))]));
+      // Again, because the copy takes a while.
+      checkTarget(target, folder, mayReplace);
+    });
     print(`backed up ${folder.file} to ${target} (${statSync(target).size.toLocaleString("en")} bytes)\n`);
     if (!hasRecords(target)) {
       process.stderr.write("cairn: warning: the backup is empty: the service is new, or keeps its table in DynamoDB\n");

@@ -3,6 +3,9 @@ import { closeSync, fsyncSync, openSync, renameSync, rmSync, writeFileSync } fro
 import { dirname } from "node:path";
 import { DatabaseSync } from "node:sqlite";
 import { oneLine } from "../../local/start-failure.ts";
+import type { ScannableStore } from "../../shared/store/port.ts";
+import { SqliteStore, SqliteTable } from "../../shared/store/sqlite.ts";
+import { SqliteFile } from "../../shared/store/sqlite-file.ts";
 import { diskProblemOf } from "../../shared/store/sqlite-room.ts";
 import { Failure } from "../failure.ts";
 
@@ -36,6 +39,19 @@ export function reading<T>(path: string, read: (database: DatabaseSync) => T): T
     return read(database);
   } finally {
     database.close();
+  }
+}
+
+/** Changes the records of a copy. */
+export async function changing<T>(copy: string, change: (store: ScannableStore) => Promise<T>): Promise<T> {
+  const file = new SqliteFile(copy);
+  try {
+    const result = await change(new SqliteStore(new SqliteTable(file)));
+    // Only the file gets the final name, not its log. `close` would not say if the checkpoint failed.
+    file.connection.exec("PRAGMA journal_mode = DELETE");
+    return result;
+  } finally {
+    file.close();
   }
 }
 

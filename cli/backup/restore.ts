@@ -5,12 +5,11 @@ import { oneLine } from "../../local/start-failure.ts";
 import { makePrivateFolder, tryLock } from "../../local/storage/data-folder.ts";
 import { loadLevel } from "../../shared/broker/core/level.ts";
 import { type Reopened, reopenSnapshot } from "../../shared/broker/restore/after-snapshot.ts";
-import { SqliteStore, SqliteTable } from "../../shared/store/sqlite.ts";
-import { SqliteFile } from "../../shared/store/sqlite-file.ts";
 import { Failure } from "../failure.ts";
 import { print } from "../output.ts";
-import { copyDatabase, explaining, reading } from "./copy.ts";
+import { changing, copyDatabase, explaining, reading } from "./copy.ts";
 import { type FolderWanted, folderOf } from "./folder.ts";
+import { reopenedText } from "./report.ts";
 
 export const restore = (name: string, wanted: FolderWanted): Promise<void> =>
   explaining(`cannot restore ${name}`, async () => {
@@ -25,14 +24,8 @@ export const restore = (name: string, wanted: FolderWanted): Promise<void> =>
       if (existsSync(file) || existsSync(`${file}-wal`)) {
         throw new Failure([`${dataDir} has data already: move that folder away, or name a new one with --data`]);
       }
-      const { branchesPrepared, branchesRolledBack, sessionsEnded } = await copyDatabase(backup, file, reopen);
-      print(`restored ${backup} to ${file}\n`);
-      print(
-        `transactions prepared: ${branchesPrepared}, rolled back: ${branchesRolledBack}; sessions ended: ${sessionsEnded}\n`,
-      );
-      print(
-        "Messages that were sent after the backup are lost, and those that were handled after it will come again.\n",
-      );
+      const reopened = await copyDatabase(backup, file, reopen);
+      print(`restored ${backup} to ${file}\n${reopenedText(reopened)}`);
     } finally {
       lock.close();
     }
@@ -59,16 +52,8 @@ function problemOf(path: string): string | undefined {
   }
 }
 
-async function reopen(path: string): Promise<Reopened> {
-  const file = new SqliteFile(path);
-  try {
-    const store = new SqliteStore(new SqliteTable(file));
+const reopen = (copy: string): Promise<Reopened> =>
+  changing(copy, async (store) => {
     await loadLevel(store);
-    const reopened = await reopenSnapshot(store, Date.now());
-    // Only the file gets the final name, not its log. `close` would not say if the checkpoint failed.
-    file.connection.exec("PRAGMA wal_checkpoint(TRUNCATE)");
-    return reopened;
-  } finally {
-    file.close();
-  }
-}
+    return reopenSnapshot(store, Date.now());
+  });

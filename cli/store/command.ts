@@ -1,4 +1,4 @@
-import { Option } from "commander";
+import { InvalidArgumentError, Option } from "commander";
 import { REPLICA_TIMEOUT_SECONDS_MAX } from "../../shared/domain/limits.ts";
 import { type CairnCommand, countUpTo, repeated } from "../command.ts";
 import type { PlaceWanted } from "./place.ts";
@@ -8,6 +8,8 @@ interface Options extends PlaceWanted {
   readonly without?: readonly string[];
   readonly timeout?: number;
   readonly incomplete?: true;
+  /** In ms. */
+  readonly backupTime?: number;
 }
 
 /** `cairn store …`: the commands that use tables directly. */
@@ -84,9 +86,11 @@ export function addStoreCommands(program: CairnCommand): void {
   onTable("repair")
     .explain(
       "Repairs a table restored from a backup, before a service uses it.",
-      "It finishes transactions that are only partly in the backup, and lists those that it can't finish.",
+      `It finishes transactions that are only partly in the backup, and lists those that it can't finish. It keeps prepared
+      transactions, rolls back the others, and ends all sessions.`,
     )
-    .action(async (options: Options) => (await verbs()).repairStore(options));
+    .option("--backup-time <TIME>", "such as 2025-11-30T09:30:00Z; default: that of its newest message", pastTime)
+    .action(async (options: Options) => (await verbs()).repairStore(options, options.backupTime));
 
   onTable("upgrade")
     .explain(
@@ -99,13 +103,21 @@ export function addStoreCommands(program: CairnCommand): void {
   allowOptionsFirst(store);
 }
 
+/** Without an offset, the time would depend on this machine's zone. */
+function pastTime(text: string): number {
+  const ms = /^\d{4}-\d\d-\d\dT.*(Z|[+-]\d\d:\d\d)$/.test(text) ? Date.parse(text) : Number.NaN;
+  if (ms > 0 && ms <= Date.now()) return ms;
+  throw new InvalidArgumentError("It must be a time in the past, with Z or an offset, such as 2025-11-30T09:30:00Z.");
+}
+
 /** As in `cairn store --table copy status`. */
 function allowOptionsFirst(store: CairnCommand): void {
   const parsers = new Map(store.commands.flatMap(({ options }) => options.map((one) => [one.flags, one.parseArg])));
   for (const [flags, parseArg] of parsers) store.addOption(Object.assign(new Option(flags).hideHelp(), { parseArg }));
   store.hook("preSubcommand", (_, verb) => {
     for (const [name, value] of Object.entries(store.opts())) {
-      if (!verb.options.some((option) => option.name() === name)) verb.error(`error: unknown option '--${name}'`);
+      const given = store.options.find((option) => option.attributeName() === name)?.long;
+      if (!verb.options.some(({ long }) => long === given)) verb.error(`error: unknown option '${given}'`);
       verb.setOptionValue(name, value);
     }
   });
@@ -124,7 +136,8 @@ The options --table, --endpoint and --region take precedence over these variable
   AWS_REGION             used without an endpoint, and if the data
                          folder has no such table: DynamoDB in AWS
 
-AWS_ACCESS_KEY_ID, AWS_SECRET_ACCESS_KEY and AWS_PROFILE apply as usual.
+AWS_ACCESS_KEY_ID, AWS_SECRET_ACCESS_KEY and AWS_PROFILE apply as usual. With a
+region and no endpoint, so do AWS_ENDPOINT_URL and AWS_ENDPOINT_URL_DYNAMODB.
 
   cairn store status                         the service of \`npm start\`, running or not
   cairn store export before.json --table cairn-prod --region eu-west-1

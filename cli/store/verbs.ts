@@ -13,10 +13,12 @@ import type { StoreContext } from "../../shared/broker/core/context.ts";
 import { loadLevel, raiseLevel } from "../../shared/broker/core/level.ts";
 import { repair } from "../../shared/broker/restore/repair.ts";
 import { NEWEST_LEVEL } from "../../shared/domain/level.ts";
+import { backupTimeText } from "../../shared/domain/restore.ts";
 import { type Member, statusDocument } from "../../shared/domain/store-status.ts";
 import { storeKey } from "../../shared/records/keys.ts";
 import type { Configuration } from "../../shared/records/store.ts";
 import type { ScannableStore } from "../../shared/store/port.ts";
+import { reopenedText } from "../backup/report.ts";
 import { Failure } from "../failure.ts";
 import { jsonOf, print } from "../output.ts";
 import { locationFrom, type Place, type PlaceWanted, placeBeside, placeOf } from "./place.ts";
@@ -25,7 +27,12 @@ import { openKnownTable, openTable, reach, reading, setCredentials } from "./tab
 export const showStatus = (wanted: PlaceWanted, isJson: boolean): Promise<void> =>
   onTable(wanted, async ({ context }) => {
     const document = { ...statusDocument(await storeStatus(context)), level: await loadLevel(context.store) };
-    return isJson ? jsonOf(document) : linesOf(document);
+    if (isJson) return jsonOf(document);
+    const { restore, ...others } = document;
+    return linesOf({
+      ...others,
+      ...(restore && { backupAt: backupTimeText(restore), restoredAt: restore.restoredAt }),
+    });
   });
 
 export const exportStatus = (wanted: PlaceWanted, file: string | undefined): Promise<void> =>
@@ -73,16 +80,16 @@ export const promoteStore = (wanted: PlaceWanted, incomplete: boolean): Promise<
   });
 
 /** The exit code is 2 if the operator has to check something. */
-export const repairStore = (wanted: PlaceWanted): Promise<void> =>
+export const repairStore = (wanted: PlaceWanted, backupAtMs: number | undefined): Promise<void> =>
   onTable(wanted, async ({ context }) => {
-    const { finished, reports } = await repair(context);
+    const { finished, reports, ...reopened } = await repair(context, backupAtMs);
     const lines = [
       `repaired; transactions finished: ${finished.length}, records to check: ${reports.length}`,
       ...finished.map((xid) => `finished  ${xid}`),
       ...reports.map((report) => `check     ${report}`),
     ];
     if (reports.length > 0) process.exitCode = 2;
-    return lines.map((line) => `${line}\n`).join("");
+    return lines.map((line) => `${line}\n`).join("") + reopenedText(reopened);
   });
 
 export const upgradeStore = (wanted: PlaceWanted): Promise<void> =>

@@ -558,6 +558,7 @@ export type StoreStatus = {
   }[];
   readonly readAt: Time;
   readonly level?: number;
+  readonly restore?: { readonly backupAt: Time | null; readonly isExact: boolean; readonly restoredAt: Time | null };
 };
 
 export type Synced = { readonly completedThrough: Counter; readonly open: readonly Counter[]; readonly more?: boolean };

@@ -1,5 +1,7 @@
 import { findOpenCommands } from "../../shared/broker/async/open-commands.ts";
 import { findBacklogs } from "../../shared/broker/queues/inspect/backlogs.ts";
+import { loadRestore } from "../../shared/broker/restore/backup-time.ts";
+import { isRecentRestore } from "../../shared/domain/restore.ts";
 import { scheduled } from "../../shared/edge/triggers.ts";
 import { openCall } from "../../shared/runtime/invocation.ts";
 import { logProblem } from "../../shared/telemetry/log.ts";
@@ -8,12 +10,20 @@ import { logProblem } from "../../shared/telemetry/log.ts";
 export const handler = scheduled(openCall, async (context) => {
   const { metrics } = context;
   if (metrics === undefined) return;
-  const [backlogs, commands] = await Promise.all([findBacklogs(context), findOpenCommands(context)]);
+  const [backlogs, commands, restore] = await Promise.all([
+    findBacklogs(context),
+    findOpenCommands(context),
+    loadRestore(context.store),
+  ]);
   const { queues, oldestAgeSeconds, deadLetters, failingSubscriptions, pausedQueues, isCutShort } = backlogs;
   metrics.report({ OldestMessageSeconds: oldestAgeSeconds, DeadLetters: deadLetters });
   metrics.report({ OpenCommands: commands.count, OldestCommandSeconds: commands.oldestAgeSeconds });
   if (failingSubscriptions > 0) metrics.report({ FailingSubscriptions: failingSubscriptions });
   if (pausedQueues > 0) metrics.report({ PausedQueues: pausedQueues });
+  // CloudWatch bills a metric for as long as it is reported.
+  if (restore !== undefined && isRecentRestore(restore, context.now())) {
+    metrics.report({ RestoredBackupTimestamp: restore.backupAtMs / 1_000 });
+  }
   for (const queue of queues.slice(0, metrics.mostQueues)) {
     metrics.report({ Depth: queue.depth, OldestMessageSeconds: queue.oldestAgeSeconds }, { Queue: queue.name });
   }

@@ -1,5 +1,6 @@
 import { findOpenCommands } from "../../shared/broker/async/open-commands.ts";
 import { findBacklogs } from "../../shared/broker/queues/inspect/backlogs.ts";
+import { loadRestore } from "../../shared/broker/restore/backup-time.ts";
 import { listBranches } from "../../shared/broker/transactions/list.ts";
 import type { Service } from "../../shared/runtime/service.ts";
 import { logProblem } from "../../shared/telemetry/log.ts";
@@ -27,10 +28,11 @@ export async function readContents(service: Service): Promise<readonly Family[]>
 async function read(service: Service): Promise<{ families: readonly Family[]; isComplete: boolean }> {
   await service.checkLevel();
   const call = service.openCall(() => TIMEOUT_MS);
-  const [backlogs, commands, prepared] = await Promise.all([
+  const [backlogs, commands, prepared, restore] = await Promise.all([
     findBacklogs(call),
     findOpenCommands(call),
     listBranches(call, "prepared", Number.POSITIVE_INFINITY),
+    loadRestore(call.store),
   ]).finally(call.drain);
   const depths = gauge("queue_depth", "Messages on a queue.");
   const ages = gauge("queue_oldest_message_seconds", "Age of the oldest message on a queue.");
@@ -52,8 +54,10 @@ async function read(service: Service): Promise<{ families: readonly Family[]; is
     ["in_doubt_branches", inDoubt.length, "Prepared branches without a decision."],
     ["in_doubt_seconds", inDoubtMs / 1_000, "How long the first prepared branch has waited for a decision."],
   ];
+  const backup = gauge("restored_backup_timestamp_seconds", "Time of the backup that the store was restored from.");
+  if (restore !== undefined) backup.set(restore.backupAtMs / 1_000);
   return {
-    families: [depths, ages, ...totals.map(([name, value, help]) => gauge(name, help).set(value))],
+    families: [depths, ages, backup, ...totals.map(([name, value, help]) => gauge(name, help).set(value))],
     isComplete: !backlogs.isCutShort && !commands.isCutShort && prepared.next === undefined,
   };
 }

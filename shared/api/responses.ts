@@ -51,6 +51,7 @@ export const storeStatus = z.strictObject({
   ),
   readAt: time,
   level: z.int().optional(),
+  restore: z.strictObject({ backupAt: orNull(time), isExact: z.boolean(), restoredAt: orNull(time) }).optional(),
 });
 
 const settingsFields = {

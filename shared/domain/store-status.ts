@@ -1,5 +1,6 @@
 /** The status of a store, and the choice of the most up-to-date store among several. */
 import { counterDistance, latestSerial } from "./counter.ts";
+import type { RestoreDocument } from "./restore.ts";
 
 export type StoreRole = "primary" | "replica";
 
@@ -38,6 +39,8 @@ export interface StoreStatus {
   readonly members: readonly Member[];
   /** ISO 8601. */
   readonly readAt: string;
+  /** Only if the store was restored from a backup. */
+  readonly restore?: RestoreDocument;
 }
 
 /**

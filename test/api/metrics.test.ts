@@ -1,5 +1,6 @@
 import { afterAll, beforeEach, describe, expect, test, vi } from "vitest";
 import { raiseLevel } from "../../shared/broker/core/level.ts";
+import { repair } from "../../shared/broker/restore/repair.ts";
 import { deferred } from "../support/http/client.ts";
 import { useInProcessService } from "../support/in-process.ts";
 import { unique } from "../support/names.ts";
@@ -99,6 +100,20 @@ describe("the metrics", () => {
     expect(metrics()).toContainEqual({ PausedQueues: 1 });
     expect(metrics()).toContainEqual({ OldestMessageSeconds: 0, DeadLetters: 0 });
     expect(metrics()).toContainEqual(expect.objectContaining({ Queue: paused, Depth: 1 }));
+  });
+
+  test("have the time of the backup for a week after a restore", async () => {
+    const one = await inLambda();
+    const reported = async () => {
+      written = "";
+      await one.runSchedule();
+      return metrics().filter((line) => "RestoredBackupTimestamp" in line);
+    };
+    expect(await reported()).toEqual([]);
+    await repair({ store: service.store(), now: service.now }, 1_700_000_000_000);
+    expect(await reported()).toEqual([{ RestoredBackupTimestamp: 1_700_000_000 }]);
+    service.wait(7 * 86_400_000);
+    expect(await reported()).toEqual([]);
   });
 
   test("have only as many queues as the deployment allows", async () => {

@@ -1,5 +1,6 @@
 import type { VNode } from "preact";
 import type { StoreStatus } from "../../../client/src/api.ts";
+import { backupTimeText } from "../../../shared/domain/restore.ts";
 import { useLive } from "../load.ts";
 import { Card, Empty, Facts, number, shown, Table, View } from "../parts.tsx";
 
@@ -28,6 +29,18 @@ export function StoreView(): VNode {
               ]}
             />
           </Card>
+          {status.restore && (
+            <Card title="Restored from a backup">
+              <Facts
+                rows={[
+                  ["backup from", backupTimeText(status.restore)],
+                  ["restored at", status.restore.restoredAt ?? "an unknown time"],
+                  ["messages sent after the backup", "were lost"],
+                  ["messages handled after the backup", "are delivered again"],
+                ]}
+              />
+            </Card>
+          )}
           <Card title="Cluster">
             {status.members.length === 0 ? (
               <Empty title="This store is in no cluster">It has no replicas.</Empty>

@@ -1,6 +1,6 @@
 import type { Bug } from "../bug.ts";
 
-/** A full disk, and the restore of a data folder. */
+/** A full disk, restores and replicas. */
 export const disk: readonly Bug[] = [
   {
     name: "disk-group-stuck",
@@ -19,8 +19,22 @@ export const disk: readonly Bug[] = [
   {
     name: "restore-keeps-open-branches",
     rule: "After a restore, a branch that was not prepared can't commit.",
-    file: "shared/broker/restore/after-snapshot.ts",
+    file: "shared/broker/restore/end-open-work.ts",
     find: 'branch?.state.name === "open"',
     replace: 'branch?.state.name === "open" && branch.associations.length > 0',
+  },
+  {
+    name: "repair-keeps-open-branches",
+    rule: "After the repair of a restored table, a branch that was not prepared can't commit.",
+    file: "shared/broker/restore/repair.ts",
+    find: "...(await endOpenWork(store, now())),",
+    replace: "...{ sessionsEnded: 0, branchesRolledBack: 0, branchesPrepared: 0 },",
+  },
+  {
+    name: "join-keeps-wrong-copies",
+    rule: "A join corrects the copy of a record that was changed without a version.",
+    file: "shared/broker/cluster/supersede.ts",
+    find: "versionOf(record) > known ||",
+    replace: "versionOf(record) >= known ||",
   },
 ];

@@ -1,6 +1,7 @@
 import { randomUUID } from "node:crypto";
 import { addCounters, compareSerials } from "../../domain/counter.ts";
 import { queueId } from "../../domain/queue.ts";
+import { restoreDocument } from "../../domain/restore.ts";
 import type { Member, StoreStatus } from "../../domain/store-status.ts";
 import { text, Unreadable } from "../../records/item-reader.ts";
 import { appliedChangesPk, counterPk, partitionNamed, shards, storeKey } from "../../records/keys.ts";
@@ -27,7 +28,7 @@ export const storeStatus = async (context: StoreContext): Promise<StoreStatus & 
 /** Writes nothing, so the id may be null. */
 export const readStoreStatus = async (context: StoreContext): Promise<StoreStatus> => {
   const { store, changeCounter, isUnused } = await readCounted(context);
-  const { configuration, shutdown } = store;
+  const { configuration, shutdown, restore } = store;
   const isEmpty = isUnused && configuration === null;
   const state = shutdown?.changeCounter === changeCounter ? "clean" : isEmpty ? "empty" : "dirty";
   return {
@@ -43,6 +44,7 @@ export const readStoreStatus = async (context: StoreContext): Promise<StoreStatu
     changeCounterAtShutdown: shutdown?.changeCounter ?? null,
     members: configuration?.members ?? [],
     readAt: new Date(context.now()).toISOString(),
+    ...(restore && { restore: restoreDocument(restore) }),
   };
 };
 

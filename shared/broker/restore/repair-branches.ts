@@ -135,10 +135,11 @@ export class BranchRepair {
     if (end === undefined) {
       const operations = [...adds, ...holdsOf(this.#survey, branch)];
       await replaceOperations(this.#context, this.#survey, found, operations, branch.state);
-      this.#report(
-        branch.xid,
-        `has ended, but its outcome is unknown: commit it or roll it back; ${MAY_LACK_MESSAGES}`,
-      );
+      const next =
+        branch.state.name === "prepared"
+          ? `commit it or roll it back; ${MAY_LACK_MESSAGES}`
+          : "it is rolled back, because it was not prepared; some messages that it enqueued may be on their queues";
+      this.#report(branch.xid, `has ended, but its outcome is unknown: ${next}`);
       return;
     }
     if (end.outcome === "commit" && !isComplete) this.#report(branch.xid, `was committed; ${MAY_LACK_MESSAGES}`);

@@ -7,6 +7,9 @@ import { type Context, QueueCache, RecentlyCheckedBranches, type StoreContext } 
 import { StoreLevel } from "../core/level.ts";
 import { pagesOf } from "../core/paging.ts";
 import { repairCounters } from "../queues/repair-counters.ts";
+import type { Reopened } from "./after-snapshot.ts";
+import { beginRestore, endRestore } from "./backup-time.ts";
+import { endOpenWork } from "./end-open-work.ts";
 import { BranchRepair } from "./repair-branches.ts";
 import { ExchangeSurvey, repairExchanges } from "./repair-exchanges.ts";
 import { deleteExecutedCommands, repairDeadLetters, repairPayloads } from "./repair-messages.ts";
@@ -15,7 +18,7 @@ import { repairSessions, SessionSurvey } from "./repair-sessions.ts";
 import { PointerSurvey, repairPointers } from "./repair-timers.ts";
 import { TableSurvey } from "./survey.ts";
 
-export interface Repaired {
+export interface Repaired extends Reopened {
   /** Branches whose commit or rollback was only partly in the backup. */
   readonly finished: readonly Xid[];
   /** Problems that an operator should check, one sentence each. Those of a branch begin with its xid. */
@@ -24,9 +27,12 @@ export interface Repaired {
 
 /**
  * Makes a restored table consistent. Run it before a service uses the table. A backup reads records at slightly different
- * times, so it may contain only a part of the last transactions. Safe to repeat.
+ * times, so it may contain only a part of the last transactions. Safe to repeat. Without `backupAtMs`, it estimates that time.
  */
-export const repair = async ({ store, now }: StoreContext & { readonly store: ScannableStore }): Promise<Repaired> => {
+export const repair = async (
+  { store, now }: StoreContext & { readonly store: ScannableStore },
+  backupAtMs?: number,
+): Promise<Repaired> => {
   const context: Context = {
     store,
     now,
@@ -50,6 +56,7 @@ export const repair = async ({ store, now }: StoreContext & { readonly store: Sc
       if (problem !== undefined) unreadable.push(problem);
     }
   }
+  const begun = await beginRestore(store, survey.newestMs, backupAtMs);
   await leaveCluster(store);
   const queueReports = await repairQueues(context, queues);
   await repairExchanges(context, exchanges);
@@ -64,6 +71,9 @@ export const repair = async ({ store, now }: StoreContext & { readonly store: Sc
   const payloadReports = await repairPayloads(context, survey);
   await repairReadableCounters(store);
   return {
+    // Only now: an open branch may have had a one-phase commit that is partly in the backup.
+    ...(await endOpenWork(store, now())),
+    restore: await endRestore(store, begun, now()),
     finished: branches.finished,
     reports: [...unreadable, ...queueReports, ...timerReports, ...branches.reports, ...payloadReports],
   };

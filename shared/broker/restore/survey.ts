@@ -1,6 +1,7 @@
 import type { Branch } from "../../domain/branch.ts";
 import type { BatchKey } from "../../domain/message-batch.ts";
 import type { TimerOperation } from "../../domain/operation.ts";
+import { MAX_SKEW_MS } from "../../domain/restore.ts";
 import type { TimerHold, TimerState } from "../../domain/timer.ts";
 import { parseXid, type Xid } from "../../domain/xid.ts";
 import { readAllHolds, readBatch, type StoredHold } from "../../records/batch.ts";
@@ -11,9 +12,6 @@ import { batchKeyAt } from "../../records/queue-changes.ts";
 import { readTimerState } from "../../records/timer.ts";
 import type { Item } from "../../records/write.ts";
 import { timerOperation } from "../transactions/timer-holds.ts";
-
-/** A backup may read records up to a minute before or after its nominal time, as AWS documents. */
-const MAX_SKEW_MS = 120_000;
 
 /** The usual skew ("much less than a second"), plus the clock differences of the writers. */
 const USUAL_SKEW_MS = 5_000;

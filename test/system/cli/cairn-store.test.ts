@@ -195,10 +195,27 @@ describe("cairn store shutdown", () => {
 });
 
 describe("cairn store repair", () => {
+  it("ends open work, and keeps the time of the backup", async () => {
+    await line.table("timed", {});
+    const call = callOn(line.store("timed"));
+    await started(call, await attachedSession(call));
+    const repairAt = (time: string) =>
+      callCairn(["store", "--backup-time", time, "repair", "--table", "timed", "--endpoint", line.endpoint]);
+    for (const time of ["yesterday", "2025-11-30T09:30:00", "2999-01-01T00:00:00Z"]) {
+      expect(await repairAt(time)).toMatchObject({ code: 1, err: expect.stringContaining("a time in the past") });
+    }
+    expect((await repairAt("2025-11-30T10:30:00+01:00")).out).toContain(
+      "rolled back: 1; sessions ended: 1\nThe backup is from 2025-11-30T09:30:00.000Z.",
+    );
+    expect((await statusOf("timed")).restore).toMatchObject({ backupAt: "2025-11-30T09:30:00.000Z", isExact: true });
+  });
+
   it("finishes a branch, lists one that it can't finish, and exits with 2", async () => {
     await line.table("restored", {});
     const at = ["--table", "restored", "--endpoint", line.endpoint];
-    const nothing = "repaired; transactions finished: 0, records to check: 0\n";
+    const nothing = expect.stringMatching(
+      /^repaired; transactions finished: 0, records to check: 0\n.*\nThe backup is from an unknown time/,
+    );
     expect(await callCairn(["store", "repair", ...at])).toEqual({ code: 0, out: nothing, err: "" });
     const call = callOn(line.store("restored"));
     const queue = await declared(call);

@@ -142,6 +142,34 @@ it("after a restore, no client commits half of a branch, and no other store coun
   expect(await drain(c, "in")).toMatchObject([{ body: "leased", redelivered: true }]);
 });
 
+it("a restored service says from when its backup is: at its start, in its status, and in a metric", async () => {
+  const [dataDir, restored, backup] = [newFolder(), newFolder(), join(newFolder(), "backup")];
+  const original = await serviceOn(dataDir);
+  expectOk(await original.c.declare("orders"), 201);
+  const beforeMs = Date.now();
+  await succeeds(["backup", backup, "--data", dataDir]);
+  const afterMs = Date.now();
+  const said = await succeeds(["restore", backup, "--data", restored]);
+  const service = await serviceOn(restored);
+  const metricOf = async ({ baseUrl }: typeof service) =>
+    /^cairn_restored_backup_timestamp_seconds (.*)/m.exec(await (await fetch(`${baseUrl}/metrics`)).text())?.[1];
+
+  const { restore } = expectOk(await service.c.storeStatus());
+  const backupMs = Date.parse(restore?.backupAt ?? "");
+  expect([beforeMs <= backupMs, backupMs <= afterMs, afterMs <= Date.parse(restore?.restoredAt ?? "")]).toEqual([
+    true,
+    true,
+    true,
+  ]);
+  for (const text of [said, service.output()])
+    expect(text).toContain(`The backup is from ${restore?.backupAt}. Messages`);
+  expect(Number(await metricOf(service))).toBe(backupMs / 1_000);
+  expect(await succeeds(["store", "status"], { CAIRN_DATA: restored })).toMatch(
+    new RegExp(`^backupAt +${restore?.backupAt}$`, "m"),
+  );
+  expect([expectOk(await original.c.storeStatus()).restore, await metricOf(original)]).toEqual([undefined, undefined]);
+});
+
 /** A data folder of a stopped service, with one record of this level. */
 const folderWith = async (level = NEWEST_LEVEL, table = "cairn"): Promise<string> => {
   const dataDir = newFolder();

@@ -3,6 +3,7 @@ import { readFile } from "node:fs/promises";
 import { describe, expect, it } from "vitest";
 import { submitMessages } from "../../../shared/broker/async/submit.ts";
 import { readStoreStatus } from "../../../shared/broker/cluster/status.ts";
+import { tryRead } from "../../../shared/broker/core/paging.ts";
 import type { RoutingContext } from "../../../shared/broker/exchanges/router.ts";
 import { acquire } from "../../../shared/broker/queues/receive/acquire.ts";
 import { repair } from "../../../shared/broker/restore/repair.ts";
@@ -13,7 +14,8 @@ import type { Delivery } from "../../../shared/domain/delivery.ts";
 import type { Queue } from "../../../shared/domain/queue.ts";
 import type { Session } from "../../../shared/domain/session.ts";
 import type { Xid } from "../../../shared/domain/xid.ts";
-import { capacityKey } from "../../../shared/records/keys.ts";
+import { readBranch } from "../../../shared/records/branch.ts";
+import { branchPrefix, capacityKey, sessionListKey } from "../../../shared/records/keys.ts";
 import type { Item } from "../../../shared/records/write.ts";
 import {
   accepted,
@@ -99,12 +101,21 @@ const verbs = {
 
 const inDoubt = { commit: verbs["commit of a prepared"].verb, rollback: verbs["rollback of a prepared"].verb };
 
+/** The store's own record has the time of the last repair. */
+const recordsOf = (store: MemoryStore): readonly Item[] => store.items.filter(({ pk }) => pk !== "STORE");
+
+const isSession = ({ pk, sk }: Item): boolean =>
+  /^SESSION#.* STATE$/.test(`${pk} ${sk}`) || pk === sessionListKey(String(sk)).pk;
+
+const isOpenBranch = (item: Item): boolean =>
+  String(item.sk).startsWith(branchPrefix) && tryRead(() => readBranch(item))?.state.name === "open";
+
 /** Repairs the table. A second repair must change nothing. Returns whether the branch was reported. */
 const repaired = async ({ store }: HalfRestored, xid: Xid): Promise<boolean> => {
   const { reports } = await repair({ store, now: Date.now });
-  const items = JSON.stringify(store.items);
+  const items = JSON.stringify(recordsOf(store));
   expect((await repair({ store, now: Date.now })).finished).toEqual([]);
-  expect(JSON.stringify(store.items)).toBe(items);
+  expect(JSON.stringify(recordsOf(store))).toBe(items);
   return reports.some((line) => line.startsWith(xid));
 };
 
@@ -153,8 +164,10 @@ describe("A table restored from a backup taken during", () => {
           reported += Number(isReported);
           const branch = await loadBranch(after, xid);
           if (branch?.state.name === "prepared") await inDoubt[how.outcome](after, xid);
-          if (branch?.state.name === "open") await how.verb(after, xid);
-          await expectOnce(after, world, work, how.outcome, isReported);
+          expect(branch?.state.name).not.toBe("open");
+          const isRolledBack = branch?.state.name === "rollback-only";
+          if (isRolledBack) await how.verb(after, xid);
+          await expectOnce(after, world, work, isRolledBack ? "rollback" : how.outcome, isReported);
         } catch (error) {
           throw new Error(`changed: ${half.changes.join(", ")}`, { cause: error });
         }
@@ -163,7 +176,7 @@ describe("A table restored from a backup taken during", () => {
     },
   );
 
-  it("an accept in a branch has exactly the held messages that the branch lists", async () => {
+  it("an accept in a branch has all messages on their queue again", async () => {
     const world = await newWorld();
     const { store, call, session, xid, taken, from } = world;
     const halves = await halvesOf(store, () => accepted(call, session, xid, taken.flat()));
@@ -171,15 +184,22 @@ describe("A table restored from a backup taken during", () => {
     for (const half of halves) {
       await repaired(half, xid);
       const after = callOn(half.store);
-      const branch = await loadBranch(after, xid);
-      const listed = (branch?.operations ?? []).flatMap((operation) =>
-        operation.kind === "remove" ? operation.indexes : [],
-      );
-      expect(await counts(after, from), half.changes.join(", ")).toMatchObject({ held: listed.length });
-      await ended(after, session, xid);
       await verbs["one-phase commit of a"].verb(after, xid);
-      expect(await bodiesOn(after, from)).toHaveLength(3 - listed.length);
+      expect(await counts(after, from), half.changes.join(", ")).toMatchObject({ held: 0 });
+      expect(await bodiesOn(after, from)).toHaveLength(3);
     }
+  });
+
+  it("the work of a branch does not let its client commit the part that the backup has", async () => {
+    const { store, call, session, xid, to } = await newWorld();
+    await enlisted(call, session, xid, to.name, ["debit"]);
+    const restored = new MemoryStore([...store.items]);
+    await enlisted(call, session, xid, to.name, ["credit"]);
+    expect(await repair({ store: restored, now: Date.now })).toMatchObject({ branchesRolledBack: 1, sessionsEnded: 1 });
+    const after = callOn(restored);
+    await expect(ended(after, session, xid)).rejects.toThrow("session-fenced");
+    expect(await commitBranch(after, xid, undefined, true)).toMatchObject({ xa: "XA_RBROLLBACK" });
+    expect(await bodiesOn(after, to)).toEqual([]);
   });
 
   it("a commit and later deliveries has each message at most once, and loses none", async () => {
@@ -227,15 +247,16 @@ describe("A table restored from a backup taken during", () => {
     }
   });
 
-  it("no transaction stays unchanged, except for large branches that were being applied", async () => {
+  it("no transaction stays unchanged, except for open work, and large branches that were being applied", async () => {
     const { items, writtenAt } = (await fixture("table")) as OldTable;
     const broken = { pk: "TPL#00", sk: "XID#1.0a.", op: "prepared" };
     const store = new MemoryStore([broken, ...items.map((item) => fromStored(item) as Item)]);
     const before = new Map(store.items.map((item) => [`${item.pk} ${item.sk}`, JSON.stringify(item)]));
+    const wasOpen = new Set(store.items.filter(isOpenBranch).map(({ pk, sk }) => `${pk} ${sk}`));
     const { finished, reports } = await repair({ store, now: () => Date.parse(writtenAt) });
-    const changed = store.items.flatMap((item) => {
+    const changed = recordsOf(store).flatMap((item) => {
       const name = `${item.pk} ${item.sk}`;
-      return before.get(name) === JSON.stringify(item) ? [] : [name];
+      return before.get(name) === JSON.stringify(item) || isSession(item) || wasOpen.has(name) ? [] : [name];
     });
     const large = ["large-commit", "large-rollback"].map((name) => `1.${Buffer.from(name).toString("hex")}.`);
     const isOfLarge = (name: string) =>
@@ -250,9 +271,10 @@ describe("A table restored from a backup taken during", () => {
   it("no transaction, of a store with replicas, is in no cluster any more", async () => {
     const { primary, writtenAt } = (await fixture("cluster")) as { primary: readonly StoredItem[]; writtenAt: string };
     const store = new MemoryStore(primary.map((item) => fromStored(item) as Item));
-    const before = store.items.filter(({ pk }) => pk !== "STORE");
+    const others = () => recordsOf(store).filter((item) => !isSession(item));
+    const before = others();
     expect(await repair({ store, now: () => Date.parse(writtenAt) })).toMatchObject({ finished: [] });
-    expect(store.items.filter(({ pk }) => pk !== "STORE")).toEqual(before);
+    expect(others()).toEqual(before);
     expect(await readStoreStatus({ store, now: Date.now })).toMatchObject({
       clusterId: null,
       role: "primary",

@@ -178,16 +178,16 @@ describe("A table restored from a backup taken during", () => {
     }
   });
 
-  it("an attach lists the session, if it has one", async () => {
+  it("an attach ends the session, and lists it at its next attach", async () => {
     const store = new MemoryStore();
     for (const half of await halvesOf(store, () => attachSession(callOn(store), "s"))) {
       const { call } = await repairedCall(half.store);
       const isThere = half.changes.some((change) => change.startsWith("SESSION#s"));
-      const { sessions } = await listSessions(call, { prefix: "", limit: 10 });
-      expect(
-        sessions.map(({ session }) => session.name),
-        half.changes.join(", "),
-      ).toEqual(isThere ? ["s"] : []);
+      const listed = async () =>
+        (await listSessions(call, { prefix: "", limit: 10 })).sessions.map(({ session }) => session.name);
+      expect(await listed()).toEqual([]);
+      expect(answered(await attachSession(call, "s")).session.epoch).toBe(isThere ? 2 : 1);
+      expect(await listed(), half.changes.join(", ")).toEqual(["s"]);
     }
   });
 
@@ -206,7 +206,8 @@ describe("A table restored from a backup taken during", () => {
       const { call: after } = await repairedCall(half.store);
       for (const command of commandsIn(half.store)) await executeCommand(after, command);
       expect((await bodiesOn(after, queue)).length, half.changes.join(", ")).toBeLessThan(2);
-      const next = await storeCommand(after, { session, replyTo: "session", request, messages });
+      const { session: again } = answered(await attachSession(after, session.name));
+      const next = await storeCommand(after, { session: again, replyTo: "session", request, messages });
       expect(next, half.changes.join(", ")).toHaveProperty("commandId");
     }
   });
