@@ -3,7 +3,7 @@
  * resolved paths: folders, `node_modules/<package>/`, or names of Node modules.
  */
 /** Node modules without I/O. */
-const pure = "^(buffer|crypto|zlib)$";
+const pure = "^(buffer|crypto|util|zlib)$";
 const timers = "^timers/promises$";
 /** For the implementations that store everything in one file. */
 const sqlite = "^(node:sqlite|v8)$";
@@ -50,7 +50,7 @@ const matrix = {
     pure,
     timers,
   ],
-  "shared/sqs": [domain, api, "^shared/(broker|edge/sqs)/", "^node_modules/zod/", pure],
+  "shared/sqs": [domain, api, log, "^shared/(broker|edge/sqs)/", "^node_modules/zod/", pure],
   // It also runs in a browser, so it may use no module of Node.
   "shared/diagnosis": [apiTypes, "^shared/domain/(name|xid)\\.ts$"],
   "shared/telemetry": ["^async_hooks$"],
@@ -65,7 +65,7 @@ const matrix = {
     pure,
     diagnostics,
   ],
-  // Handlers must recognize refusals, and return a store's status as it is exported to files.
+  // Handlers must recognize refusals and recent restores, and return a store's status as it is exported to files.
   lambdas: [
     "^shared/(api|broker|edge|sqs)/",
     store,
@@ -73,7 +73,7 @@ const matrix = {
     alone,
     log,
     runtime,
-    "^shared/domain/(refusal|store-status)\\.ts$",
+    "^shared/domain/(refusal|restore|store-status)\\.ts$",
     awsLambdaTypes,
   ],
   // A function that a construct adds to an application is a client.
@@ -97,8 +97,8 @@ const matrix = {
     openApi,
     "^console/(build|settings)\\.ts$",
     "^shared/((broker|edge)/push/|(broker/(core/level|timers/job)|domain/(name|push))\\.ts$)",
-    // What the checks of tokens and `/metrics` need.
-    "^shared/(domain/refusal|broker/(async/open-commands|queues/inspect/backlogs|transactions/list))\\.ts$",
+    // What the start, the checks of tokens and `/metrics` need.
+    "^shared/(domain/(refusal|restore)|broker/(async/open-commands|queues/inspect/backlogs|restore/backup-time|transactions/list))\\.ts$",
     "^shared/(version|domain/queue|records/write|store/(requests|sqlite|sqlite-file|sqlite-room|stream)|transport/(port|sqlite)|edge/http/(parsing|problem)|edge/sqs/(errors|request|response))\\.ts$",
     anyPackage,
     anyNodeModule,
@@ -111,6 +111,7 @@ const matrix = {
     apiTypes,
     "^client/src/http/proofs\\.ts$",
     diagnosis,
+    "^shared/domain/restore\\.ts$",
     "^node_modules/preact/",
   ],
   // The command works on tables, including those of a local service.

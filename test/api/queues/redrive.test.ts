@@ -139,9 +139,11 @@ describe("a redrive", () => {
 describe("a redrive to another queue", () => {
   beforeAll(async () => void (await raiseLevel({ store: service.store(), now: service.now })));
 
+  const withRuns: QueueSettings & { readonly maxPerGroup: number } = { maxPerGroup: 10 };
+
   /** A call for each list. The letter of a body is its group, and a final `+` delays it. */
   const filled = async (...calls: readonly string[]) => {
-    const [queue, to] = [await newQueue(c, [], { maxPerGroup: 10 }), await newQueue(c)];
+    const [queue, to] = [await newQueue(c, [], withRuns), await newQueue(c)];
     for (const bodies of calls) {
       const messages = bodies
         .split(" ")

@@ -14,6 +14,8 @@ import { bodiesOf, browseAll, countsOf, enqueueBodies, expectOk, take } from "..
 import { idsOf } from "../../support/steps/outcomes.ts";
 import { isFull } from "../../support/suite/size.ts";
 import { SECRET, tokenFileWith, tokenOf } from "../../support/token-file.ts";
+import { runCairn } from "../cli/cairn.ts";
+import { newFolder, serviceOn } from "../disk/rig.ts";
 import { emptyService, order, stuckService, xid } from "./support.ts";
 
 const WAIT_MS = 90_000;
@@ -234,6 +236,15 @@ it("finds and fixes the four stuck situations through `cairn console`, in views 
   expect(await bodiesOf(c, "bills")).toEqual(["bill"]);
   for (const queue of ["letters", "payments"])
     expect(await countsOf(c, queue)).toEqual({ available: 0, leased: 0, held: 0 });
+});
+
+it("says from when the backup of a restored store is", async () => {
+  const CAIRN_DATA = newFolder();
+  await (await serviceOn(CAIRN_DATA)).stop();
+  const repaired = await runCairn(["store", "repair", "--backup-time", "2025-11-30T09:30:00Z"], { CAIRN_DATA });
+  expect(repaired).toMatchObject({ code: 0 });
+  await open((await serviceOn(CAIRN_DATA)).baseUrl, "store");
+  await see(/backup from\s+2025-11-30T09:30:00.000Z/);
 });
 
 it("shows markup in bodies, headers and reasons as text", async () => {

@@ -100,7 +100,7 @@ const redriveBatch = async (call: RedriveCall, selected: Selected): Promise<Pick
 
 /**
  * The index from which the batch's messages must wait for their group. A consumer can't get in between: the messages before a moved
- * one are settled for good, and a new lease of the moved one changes the batch, which fails the move.
+ * one stay settled, and a new lease of the moved one changes the batch, which fails the move.
  */
 const firstBlocked = async (
   { context, queue, to, blocked }: RedriveCall,
