@@ -12,7 +12,7 @@ import { startService } from "../../support/servers/service.ts";
 import { useRelease } from "./release-code.ts";
 import { type Release, releases } from "./releases.ts";
 
-const roots = Object.fromEntries(releases.map((release) => [release, useRelease(release)]));
+const roots = Object.fromEntries(releases.map((release) => [release, useRelease(release)])) as Record<Release, string>;
 const postgres = usePostgres();
 
 async function serve(release: Release) {
