@@ -2,9 +2,11 @@ import static java.nio.charset.StandardCharsets.UTF_8;
 import static javax.transaction.xa.XAException.*;
 
 import com.google.gson.Gson;
+import com.google.gson.JsonArray;
 import com.google.gson.JsonElement;
 import com.google.gson.JsonObject;
 import com.google.gson.JsonParseException;
+import com.google.gson.JsonPrimitive;
 import java.io.IOException;
 import java.net.URI;
 import java.net.URLEncoder;
@@ -13,6 +15,7 @@ import java.net.http.HttpRequest;
 import java.net.http.HttpResponse;
 import java.time.Duration;
 import java.util.ArrayList;
+import java.util.Arrays;
 import java.util.HashMap;
 import java.util.HexFormat;
 import java.util.List;
@@ -40,6 +43,10 @@ public final class CairnXAResource implements XAResource, AutoCloseable {
       "XAER_DUPID", XAER_DUPID, "XAER_INVAL", XAER_INVAL, "XAER_NOTA", XAER_NOTA, "XAER_PROTO", XAER_PROTO,
       "XAER_RMFAIL", XAER_RMFAIL);
 
+  /** Between the first two attempts of a call. It doubles with each further one. */
+  static long firstPauseMs = 100;
+
+  /** It follows no redirect, which could turn a POST into a GET. */
   private final HttpClient http = HttpClient.newBuilder().version(HttpClient.Version.HTTP_1_1).build();
   private final ScheduledExecutorService keepAlive = Executors.newSingleThreadScheduledExecutor(task -> {
     var thread = new Thread(task, "cairn-keep-alive");
@@ -215,7 +222,7 @@ public final class CairnXAResource implements XAResource, AutoCloseable {
     return call("POST", "/dtx/" + nameOf(xid) + "/" + verb, body, headers);
   }
 
-  /** Repeats the call while it gets no answer, 429 or 5xx, with pauses of 6 s in all. */
+  /** Repeats the call while it gets no answer from Cairn, 429 or 5xx, with pauses of 6 s in all. */
   private Answer call(String method, String path, Object body, Map<String, String> headers) {
     var content = body == null ? HttpRequest.BodyPublishers.noBody() : HttpRequest.BodyPublishers.ofString(JSON.toJson(body));
     var request = HttpRequest.newBuilder(URI.create(url + path)).method(method, content).timeout(Duration.ofSeconds(35));
@@ -226,11 +233,19 @@ public final class CairnXAResource implements XAResource, AutoCloseable {
     var answer = Answer.none("");
     try {
       for (int attempt = 0; attempt < ATTEMPTS; attempt++) {
-        if (attempt > 0) Thread.sleep(50L << attempt);
+        if (attempt > 0) Thread.sleep(firstPauseMs << (attempt - 1));
         try {
           var response = http.send(request.build(), HttpResponse.BodyHandlers.ofString());
-          answer = new Answer(response.statusCode(), objectOf(response.body()), attempt > 0);
-          if (answer.status != 429 && answer.status < 500) break;
+          int status = response.statusCode();
+          var parsed = objectOf(response.body());
+          if (isFromCairn(method, path, status, parsed)) {
+            answer = new Answer(status, parsed, attempt > 0);
+            if (status != 429 && status < 500) break;
+          } else {
+            answer = Answer.none(describeForeign(response));
+            // A gateway that refuses the token or the request would do so again.
+            if (status / 100 == 4 && status != 404 && status != 408 && status != 429) break;
+          }
         } catch (IOException error) {
           answer = Answer.none("Cairn at " + url + " gave no answer: " + error);
         }
@@ -242,16 +257,48 @@ public final class CairnXAResource implements XAResource, AutoCloseable {
     }
   }
 
+  /** A status proves nothing: a proxy may answer a route that it doesn't know with an empty 200, or with 404. */
+  private static boolean isFromCairn(String method, String path, int status, JsonObject body) {
+    if (status >= 400) return has(body, "code", "detail", "retryable");
+    if (status / 100 != 2) return false;
+    // These have no body, so a proxy's 204 can't be told from Cairn's.
+    if (method.equals("DELETE") || path.matches("/dtx/.*/forget")) return status == 204;
+    if (path.startsWith("/dtx/")) return text(body, "xa").startsWith("XA_");
+    if (path.startsWith("/dtx?")) return count(body, "branches", "xid") >= 0;
+    if (path.startsWith("/sessions/")) return has(body, "session", "epoch");
+    if (path.startsWith("/deliveries/")) return count(body, "outcomes", "deliveryId", "status") == 1;
+    if (method.equals("PUT")) return has(body, "queue", "leaseSeconds", "partitions");
+    if (path.endsWith("/messages")) return count(body, "messages", "messageId", "duplicate") == 1;
+    return count(body, "deliveries", "deliveryId", "body") >= 0;
+  }
+
+  /** The length of a list whose items all have these fields. Otherwise -1. */
+  private static int count(JsonObject body, String list, String... fields) {
+    if (!(body.get(list) instanceof JsonArray items)) return -1;
+    for (JsonElement item : items) if (!(item instanceof JsonObject object && has(object, fields))) return -1;
+    return items.size();
+  }
+
+  private static boolean has(JsonObject object, String... fields) {
+    return Arrays.stream(fields).allMatch(field -> object.get(field) instanceof JsonPrimitive);
+  }
+
+  private String describeForeign(HttpResponse<String> response) {
+    String start = "HTTP " + response.statusCode() + " from " + url;
+    var location = response.headers().firstValue("Location");
+    if (response.statusCode() / 100 == 3 && location.isPresent()) return start + " redirects to " + location.get() + ": use Cairn's final URL";
+    String excerpt = response.body().substring(0, Math.min(response.body().length(), 200));
+    return start + " is not Cairn's answer (" + excerpt + "): check the URL, and the proxy before Cairn";
+  }
+
   private record Answer(int status, JsonObject body, boolean isRepeat) {
+    /** Says nothing about the branch. */
     static Answer none(String detail) {
-      return new Answer(0, JSON.toJsonTree(Map.of("detail", detail)).getAsJsonObject(), false);
+      return new Answer(0, JSON.toJsonTree(Map.of("xa", "XAER_RMFAIL", "detail", detail)).getAsJsonObject(), false);
     }
 
     int code() {
-      String xa = text(body, "xa");
-      if (status / 100 == 2) return CODES.getOrDefault(xa, XA_OK);
-      // An answer without a `code` comes from a gateway, and says nothing about the branch.
-      return CODES.getOrDefault(xa, body.has("code") ? XAER_RMERR : XAER_RMFAIL);
+      return CODES.getOrDefault(text(body, "xa"), status / 100 == 2 ? XA_OK : XAER_RMERR);
     }
 
     boolean is(String problem) {
@@ -309,7 +356,7 @@ public final class CairnXAResource implements XAResource, AutoCloseable {
   }
 
   private static String text(JsonObject object, String field) {
-    return object.has(field) ? object.get(field).getAsString() : "";
+    return has(object, field) ? object.get(field).getAsString() : "";
   }
 
   private static String encode(String text) {

@@ -1,4 +1,5 @@
 import { setTimeout as sleep } from "node:timers/promises";
+import { isProblem, isSuccess, parsed } from "../../client/src/http/proofs.ts";
 
 /** The headers that put a call into a session and a branch, or make it safe to repeat. */
 export interface Scope {
@@ -8,7 +9,7 @@ export interface Scope {
   readonly idempotencyKey?: string;
 }
 
-/** No response arrived, so it is unknown whether the call was applied. */
+/** No response of Cairn arrived, so it is unknown whether the call was applied. */
 export class Lost extends Error {}
 
 /** The service refused the call. */
@@ -33,13 +34,15 @@ export async function send<Body>(
   body?: object,
 ): Promise<Body> {
   for (let attempt = 1; ; attempt += 1) {
-    const { status, text } = await exchange(baseUrl + path, method, scope, body);
-    if (status < 400) return (text === "" ? undefined : JSON.parse(text)) as Body;
-    const problem = JSON.parse(text) as { readonly code: string; readonly detail?: string };
+    const { status, location, answer } = await exchange(baseUrl + path, method, scope, body);
+    if (isSuccess({ method, path, body }, status, answer)) return answer as Body;
+    if (status < 400 || !isProblem(answer)) {
+      const redirect = location === null ? "" : `, which redirects to ${location},`;
+      throw new Lost(`HTTP ${status} for ${method} ${baseUrl}${path}${redirect} is not Cairn's answer`);
+    }
     // An acquire may have leased messages already. A second one would lease the next messages.
     const isRepeatable = status === 503 && !path.endsWith("/deliveries");
-    if (!isRepeatable || attempt === ATTEMPTS)
-      throw new Refused(`${method} ${path}`, problem.code, problem.detail ?? "");
+    if (!isRepeatable || attempt === ATTEMPTS) throw new Refused(`${method} ${path}`, answer.code, answer.detail);
     await sleep(WAIT_MS);
   }
 }
@@ -50,9 +53,15 @@ async function exchange(url: string, method: string, scope: Scope, body: object 
       method,
       headers: { "content-type": "application/json", ...headersOf(scope) },
       ...(body !== undefined && { body: JSON.stringify(body) }),
+      // `fetch` would turn a POST into a GET.
+      redirect: "manual",
       signal: AbortSignal.timeout(60_000),
     });
-    return { status: response.status, text: await response.text() };
+    return {
+      status: response.status,
+      location: response.headers.get("location"),
+      answer: parsed(await response.text()),
+    };
   } catch (error) {
     throw new Lost(`${method} ${url} was not answered`, { cause: error });
   }

@@ -7,9 +7,12 @@ import { createServer } from "node:http";
 import type { AddressInfo } from "node:net";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
+import { createInterface } from "node:readline";
 import { text } from "node:stream/consumers";
 import { promisify } from "node:util";
 import { afterAll, beforeAll, beforeEach, expect, it, onTestFinished } from "vitest";
+import { foreignAnswers } from "../../support/http/foreign-answers.ts";
+import { startProxy } from "../../support/http/proxy.ts";
 import { usePostgres } from "../../support/postgres.ts";
 import { useService } from "../../support/service.ts";
 import { bodiesOf, countsOf, drain, enqueueBodies, expectOk } from "../../support/steps/moves.ts";
@@ -218,4 +221,43 @@ it("the resource passes on XA's other flags, and throws the codes of Cairn's ref
     `forget: ${XA.OK}`,
   ]);
   expect(await state()).toEqual({ ...nothing, messages: Array(3).fill('"thé"') });
+});
+
+it("the resource counts no answer that isn't Cairn's, and repeats the call", async () => {
+  const proxy = await startProxy(service.baseUrl);
+  const env = { PATH: process.env.PATH, CLASSPATH: classPath, CAIRN_URL: proxy.url };
+  const java = spawn("java", [...quickStart, "Calls"], { cwd: folder, env });
+  onTestFinished(() => void java.kill("SIGKILL"));
+  const lines = createInterface(java.stdout)[Symbol.asyncIterator]();
+  const make = async (call: string): Promise<string> => {
+    java.stdin.write(`${call}\n`);
+    return (await lines.next()).value;
+  };
+  const answers = Object.entries(foreignAnswers);
+  await enqueueBodies(c, "orders", Array(answers.length).fill("milk"));
+  expect(await make("start")).toBe("0");
+
+  for (const [call, route] of [
+    ["attach", "/sessions/second"],
+    ["declare", "/queues/orders"],
+    ["send", "/messages"],
+    ["receive", "/deliveries"],
+    ["receive", "/accept"],
+    ["recover", "state=prepared"],
+    ...["start", "end", "prepare", "commit", "rollback", "forget"].map((verb) => [verb, `/${verb}`] as const),
+  ] as const) {
+    for (const [name, answer] of answers) {
+      let attempts = 0;
+      proxy.rule = (request) => request.endsWith(route) && ++attempts > 0 && answer;
+      const said = answer.status === 303 ? "redirects to /sign-in" : "is not Cairn's answer";
+      // XAER_RMFAIL
+      expect([await make(call), attempts], `${route}: ${name}`).toEqual([expect.stringMatching(`^-7 .*${said}`), 7]);
+    }
+  }
+
+  proxy.rule = undefined;
+  expect([await make("end"), await make("rollback")]).toEqual(["0", "0"]);
+  java.stdin.end();
+  await once(java, "close");
+  expect(await state()).toEqual({ ...nothing, messages: Array(answers.length).fill("milk") });
 });
