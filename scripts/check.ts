@@ -15,6 +15,14 @@ const root = fileURLToPath(new URL("..", import.meta.url));
 /** Without these, Biome would also check ignored files, such as reports and data of earlier runs. */
 const useGitignore = ["--vcs-enabled=true", "--vcs-client-kind=git", "--vcs-use-ignore-file=true"];
 
+const pyproject = "examples/python/pyproject.toml";
+const ofRuff = [
+  "--no-cache",
+  "--config",
+  pyproject,
+  ...globSync("{examples/python,test/system/examples}/*.py", { cwd: root }),
+];
+
 const steps: readonly Step[] = [
   { name: "types", script: ["node_modules/typescript/bin/tsc", "--noEmit"] },
   { name: "types of the console", script: ["node_modules/typescript/bin/tsc", "--project", "console"] },
@@ -25,6 +33,19 @@ const steps: readonly Step[] = [
   { name: "words", script: ["scripts/words.ts"] },
   { name: "docs", script: ["scripts/docs.ts"] },
   { name: "workflows", program: "actionlint", script: globSync(".github/workflows/*.yml", { cwd: root }) },
+  { name: "lint of Python", program: "ruff", script: ["check", ...ofRuff] },
+  { name: "format of Python", program: "ruff", script: ["format", "--diff", ...ofRuff] },
+  {
+    name: "types of Python",
+    program: "mypy",
+    script: [
+      "--config-file",
+      pyproject,
+      "--cache-dir",
+      "node_modules/.cache/mypy",
+      ...globSync("examples/python/*.py", { cwd: root }),
+    ],
+  },
   { name: "layers", script: ["scripts/layers.ts"] },
   { name: "dead code", script: ["node_modules/knip/bin/knip.js", "--no-config-hints"] },
   { name: "generated reference", script: ["scripts/reference.ts", "--check"] },

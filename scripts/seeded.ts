@@ -32,7 +32,8 @@ const allBugs: readonly Bug[] = [
 ];
 
 /** The cheapest first. The other folders of `system` compile the code, so they would fail for a bug's types. */
-const usualSuites = "unit,broker,api,client,simulation,system/replicas,system/restore,system/disk,system/cli";
+const usualSuites =
+  "unit,broker,api,client,simulation,system/replicas,system/restore,system/disk,system/cli,system/examples/python-module";
 
 /** A bug counts as caught only by a test that CI runs. */
 const filesOfCi = allFiles.filter((file) => !filesWith("nightly").includes(file));

@@ -74,8 +74,9 @@ function missingPrograms() {
   // For the benchmark against BullMQ, and its test.
   if ((script === "bench/bench.ts" || (process.env.CI && script.endsWith("vitest.mjs"))) && !isOnPath("redis-server"))
     missing.push({ name: "redis-server", version: 8, commands: ["redis-server"] });
-  if (process.env.CI && script === "scripts/check.ts" && !isOnPath("actionlint"))
-    missing.push({ name: "actionlint", version: "1.7", commands: ["actionlint"] });
+  for (const [name, version] of Object.entries({ actionlint: "1.7", ruff: "0.16", mypy: "2.3" }))
+    if (process.env.CI && script === "scripts/check.ts" && !isOnPath(name))
+      missing.push({ name, version, commands: [name] });
   return isOnPath("micromamba") ? missing : [];
 }
 

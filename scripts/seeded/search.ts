@@ -17,9 +17,11 @@ export class Search {
 
   /** Tries the known test and its file, then each suite's files. Undefined if the bug escapes. */
   async catcherOf(bug: Bug, suites: readonly (readonly string[])[], known?: Test): Promise<Test | undefined> {
-    const error = compileErrorOf(readFileSync(join(this.#copy, bug.file), "utf8"), bug);
+    const isPython = bug.file.endsWith(".py");
+    const error = isPython ? undefined : compileErrorOf(readFileSync(join(this.#copy, bug.file), "utf8"), bug);
     if (error !== undefined) throw new Error(`${bug.file} does not compile with ${bug.name}: ${error}`);
-    const loaded = await this.#with(bug, () => spawnSync(process.execPath, [bug.file], { cwd: this.#copy }));
+    const program = isPython ? "/usr/bin/python3" : process.execPath;
+    const loaded = await this.#with(bug, () => spawnSync(program, [bug.file], { cwd: this.#copy }));
     if (loaded.status !== 0) throw new Error(`${bug.file} can't be loaded with ${bug.name}\n${loaded.stderr}`);
     const isWanted = known !== undefined && suites.flat().includes(known.file);
     if (isWanted && (await this.#catches(known, bug))) return known;

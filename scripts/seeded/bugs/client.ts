@@ -178,4 +178,18 @@ export const client: readonly Bug[] = [
     find: "/[@#]/.test(rest)",
     replace: "false",
   },
+  {
+    name: "python-trusts-status",
+    rule: "The Python module commits no handler whose prepare a proxy has answered.",
+    file: "examples/python/cairn.py",
+    find: 'return _has(answer, xa=str) and answer["xa"].startswith("XA_")',
+    replace: "return True",
+  },
+  {
+    name: "python-consumes-on-copy",
+    rule: "The Python module takes no message on a copy of the database.",
+    file: "examples/python/cairn.py",
+    find: "if epoch <= turn:",
+    replace: "if True:",
+  },
 ];

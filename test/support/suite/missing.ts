@@ -35,7 +35,9 @@ const needs: readonly Need[] = [
   {
     name: "Debian's Python packages",
     files: () => filesWith("needs-python"),
-    ...ofDebian("awscli python3-boto3 python3-celery python3-pycurl python3-django python3-psycopg2 python3-mysqldb"),
+    ...ofDebian(
+      "awscli python3-boto3 python3-celery python3-pycurl python3-django python3-psycopg2 python3-mysqldb python3-sqlalchemy python3-pip python3-setuptools python3-wheel",
+    ),
   },
   {
     name: "Debian's JDK and Java libraries",

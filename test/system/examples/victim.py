@@ -6,9 +6,10 @@ import sys
 import threading
 import time
 
+from django.db import OperationalError, connection, transaction
+
 import cairn
 import shop
-from django.db import OperationalError, connection, transaction
 
 fault = sys.argv[1]
 call, commit = cairn._call, connection.commit

@@ -1,0 +1,256 @@
+// tags: slow needs-python
+/** `examples/python/cairn.py` with Django and with SQLAlchemy. `python.test.ts` has the kills. */
+import { cpSync, mkdtempSync, readdirSync, rmSync, writeFileSync } from "node:fs";
+import { tmpdir } from "node:os";
+import { join } from "node:path";
+import { describe, expect, it, onTestFinished, vi } from "vitest";
+import { Cairn } from "../../../client/src/index.ts";
+import { startCairn } from "../../../local/index.ts";
+import { messageBody } from "../../../shared/api/requests/messages.ts";
+import { clientOf } from "../../support/http/client.ts";
+import { foreignAnswers } from "../../support/http/foreign-answers.ts";
+import { startProxy } from "../../support/http/proxy.ts";
+import { flavours } from "../../support/needs/mysql.ts";
+import { bodiesOf, browseAll, countsOf, expectOk } from "../../support/steps/moves.ts";
+import { isFull } from "../../support/suite/size.ts";
+import { type Database, LONG, run, startRelay, untilSaid, useDatabase } from "../cli/relay.ts";
+
+const example = join(import.meta.dirname, "../../../examples/python");
+const ALL = "a".repeat(32);
+const CONSUMER = "c".repeat(32);
+
+function newFolder(): string {
+  const folder = mkdtempSync(join(tmpdir(), "cairn-python-"));
+  onTestFinished(() => rmSync(folder, { recursive: true, force: true }));
+  return folder;
+}
+
+/** A service with a running relay. Python reaches it through `proxy`, with the scopes that the README names. */
+async function setUp(database: Database, library: string, schema = "") {
+  const tokenFile = join(newFolder(), "tokens");
+  writeFileSync(tokenFile, `${ALL}\n${CONSUMER} scopes=receive,transact\n`, { mode: 0o600 });
+  const service = await startCairn({ tokenFile });
+  onTestFinished(service.stop);
+  const cairn = new Cairn({ url: service.url, token: ALL });
+  const c = clientOf((path, init) =>
+    fetch(service.url + path, { ...init, headers: { ...init?.headers, authorization: `Bearer ${ALL}` } }),
+  );
+  for (const name of ["orders", "receipts", "later"]) await cairn.queue(name).create();
+  await database.query("create table shop_order (id serial primary key, item varchar(100))");
+  const ofRelay = { DATABASE_URL: database.url, CAIRN_URL: service.url, CAIRN_TOKEN: ALL };
+  const relay = startRelay(ofRelay, "--recover-seconds", "600", ...(schema ? ["--schema", schema] : []));
+  await untilSaid(relay, "Cairn relays from");
+  const table = (name: string) => (schema ? `${schema}.${name}` : name);
+  const session = async () => {
+    const [row] = await database.query(`select id from ${table("cairn_databases")}`);
+    return (await c.call("GET", `/sessions/db-${row?.id}`)).body;
+  };
+  await expect.poll(session, LONG).toMatchObject({ epoch: 1 });
+  const proxy = await startProxy(service.url);
+  const env = { ...ofRelay, CAIRN_URL: proxy.url, CAIRN_TOKEN: CONSUMER, CAIRN_SCHEMA: schema, PYTHONPATH: example };
+  const python = (args: readonly string[], more = {}) =>
+    run("/usr/bin/python3", ["-B", join(import.meta.dirname, "application.py"), library, ...args], { ...env, ...more });
+  const rows = async () => (await database.query("select item from shop_order")).map(({ item }) => item).sort();
+  const outbox = () => database.query(`select id from ${table("cairn_outbox")}`);
+
+  /** Waits until `orders` is empty, and checks that each of these items has one row and one receipt. */
+  const expectHandled = async (...items: string[]) => {
+    const left = async () => {
+      const { available, leased, held, delayed = 0, retrying = 0 } = await cairn.queue("orders").stats();
+      return available + leased + held + delayed + retrying;
+    };
+    await expect.poll(left, LONG).toBe(0);
+    await expect.poll(outbox, LONG).toEqual([]);
+    expect(await rows()).toEqual(items.sort());
+    await expect
+      .poll(async () => (await bodiesOf(c, "receipts")).map((body) => JSON.parse(body)).sort())
+      .toEqual(items);
+  };
+  return { service, c, orders: cairn.queue("orders"), relay, ofRelay, proxy, python, rows, outbox, expectHandled };
+}
+
+/** From now on, only `advanceTime` ends a lease. */
+function stopClock(): void {
+  vi.setSystemTime(Date.now());
+  onTestFinished(() => void vi.useRealTimers());
+}
+
+const stepOf = (call: string): string => (call.includes("/sessions/") ? "session" : call.replace(/.*\//, ""));
+
+const newPostgres = useDatabase("postgres");
+
+describe.each(["postgres", ...flavours.slice(0, 1)] as const)("on %s", (kind) => {
+  const newDatabase = kind === "postgres" ? newPostgres : useDatabase(kind);
+
+  const libraries = isFull || kind === "postgres" ? ["django", "sqlalchemy"] : ["sqlalchemy"];
+
+  it.each(libraries)("%s sends with its transaction, and handles each message once", async (library) => {
+    const database = await newDatabase();
+    const { c, orders, python, rows, expectHandled } = await setUp(
+      database,
+      library,
+      library === "django" ? "" : "cairn",
+    );
+
+    expect(await python(["send"]).ended).toBe(0);
+
+    expect(await rows()).toEqual(["tea"]);
+    const [id, at] = ["00000000-0000-0000-0000-000000000001", "2030-01-02T03:04:05.000006+00:00"];
+    await expect.poll(() => browseAll(c, "orders")).toMatchObject([{ group: "7", messageId: id, headers: { at } }]);
+    expect((await bodiesOf(c, "orders")).map((body) => JSON.parse(body))).toEqual([
+      { id, price: "0.10", at, day: "2030-01-02", name: "Müller € 😀 :a %s" },
+    ]);
+    const delayed = { delaySeconds: expect.toSatisfy((seconds) => seconds > 300 && seconds <= 600) };
+    await expect
+      .poll(async () => (await c.browse("later", { state: "delayed" })).body.messages)
+      .toMatchObject([
+        { ...delayed, ttlSeconds: 60 },
+        { ...delayed, deduplicationId: "two" },
+      ]);
+
+    await orders.purge();
+    await database.query("delete from shop_order");
+    const failing = ["raise", "rollback", "commit", "coroutine", "silent rollback"];
+    for (const item of ["tea", "savepoint", ...failing]) await orders.send(item);
+    if (library === "sqlalchemy") {
+      const autocommitting = python(["consume", "600"], { ENGINE: '{"isolation_level":"AUTOCOMMIT"}' });
+      await untilSaid(autocommitting, "no transaction began");
+      await autocommitting.kill();
+    }
+    const consumer = python(["consume", "600"]);
+
+    await expectHandled("tea", "savepoint", ...failing);
+    expect(consumer.output().match(/^handling message/gm)).toHaveLength(failing.length);
+  });
+});
+
+it("refuses before the commit what the relay would set aside after it, and takes each field of the API", async () => {
+  const { c, python, outbox } = await setUp(await newPostgres(), "sqlalchemy");
+  const text = "x".repeat(255);
+  const most = {
+    ...{ group: text, deduplicationId: text, messageId: text, correlationId: text, replyTo: text, contentType: text },
+    ...{ delaySeconds: 0, ttlSeconds: 315_360_000, priority: 9, deliveryMode: "persistent", bodyEncoding: "utf8" },
+    headers: { a: "é".repeat(8_188) },
+  };
+  expect([...Object.keys(most), "body"].sort()).toEqual(Object.keys(messageBody.shape).sort());
+  const wrong = [
+    { delay: 5 },
+    { delay_seconds: 1, delaySeconds: 1 },
+    ...[-1, "5", true, 315_360_001].map((delay_seconds) => ({ delay_seconds })),
+    ...["", `${text}x`, "😀".repeat(128), "\ud800", 1.5, ["a"]].map((group) => ({ group })),
+    ...[{ a: {} }, ["a"], { a: "\ud800" }, { a: "é".repeat(8_189) }].map((headers) => ({ headers })),
+    ...[{ ttl_seconds: 0 }, { priority: 10 }, { priority: 1.5 }, { delivery_mode: "x" }, { body_encoding: "base64" }],
+  ];
+  const sends = [["orders", most], ["a b", {}], ["..", {}], ...wrong.map((options) => ["orders", options])];
+
+  const program = python(["try", JSON.stringify({ ...sends })]);
+
+  expect(await program.ended).toBe(0);
+  const lines = program.output().trimEnd().split("\n");
+  expect(lines.filter((line) => !/: (Type|Value|Runtime)Error: /.test(line))).toEqual([
+    "0: done",
+    "a connection: done",
+  ]);
+  expect(lines[3]).toMatch(/no option 'delay': use one of .*delay_seconds/);
+  await expect.poll(outbox, LONG).toEqual([]);
+  await expect.poll(async () => (await bodiesOf(c, "orders")).sort()).toEqual(['"0"', '"a connection"']);
+});
+
+it("commits a handler that outlasts its lease, although renewals get answers that aren't Cairn's", async () => {
+  const { service, c, orders, proxy, python, expectHandled } = await setUp(await newPostgres(), "django");
+  const answers = [foreignAnswers["an empty 200"], foreignAnswers["404 with a code"]];
+  proxy.rule = (call) => stepOf(call) === "extend" && answers.shift();
+  await orders.send("wait");
+  stopClock();
+  const consumer = python(["consume", "1"]);
+  await untilSaid(consumer, "waiting");
+
+  const leases = async () => JSON.stringify(expectOk(await c.leases("orders")).leases);
+  for (let i = 0; i < 3; i++) {
+    const before = await leases();
+    await service.advanceTime(0.6);
+    await expect.poll(leases).not.toBe(before);
+    expect(await countsOf(c, "orders")).toMatchObject({ leased: 1 });
+  }
+  void consumer.kill("SIGUSR1");
+
+  await expectHandled("wait");
+  expect(consumer.output()).toContain("cannot renew the lease");
+  expect(consumer.output()).not.toContain("handling message");
+});
+
+it("takes no message on a copy of the database, or from another store", async () => {
+  const database = await newPostgres();
+  const { orders, relay, ofRelay, proxy, python, rows } = await setUp(database, "django");
+  await relay.kill("SIGTERM");
+  const restoreOldBackup = () => database.query("update cairn_databases set turn = 0");
+  let steps: string[] = [];
+  proxy.rule = (call) => void steps.push(stepOf(call));
+  /** Waits for the error, and for two more rounds. */
+  const expectRefusal = async (error: string) => {
+    const said = consumer.output().length;
+    await expect.poll(() => consumer.output().slice(said), LONG).toContain(error);
+    steps = [];
+    await expect.poll(() => steps.length).toBeGreaterThan(2);
+    expect(steps).not.toContain("deliveries");
+  };
+  await orders.send("tea");
+
+  await restoreOldBackup();
+  const consumer = python(["consume", "600"]);
+  await expectRefusal("another copy of this database");
+  expect(await rows()).toEqual([]);
+
+  expect(await startRelay(ofRelay, "resume").ended).toBe(0);
+  await expect.poll(rows).toEqual(["tea"]);
+
+  await restoreOldBackup();
+  await expectRefusal("another copy of this database");
+
+  const other = await startCairn();
+  onTestFinished(other.stop);
+  proxy.target = other.url;
+  await expectRefusal("the service's store has changed");
+});
+
+it("counts no answer that isn't Cairn's, at any call", async () => {
+  const { orders, proxy, python, expectHandled } = await setUp(await newPostgres(), "django");
+  const answers = Object.values(foreignAnswers);
+  const steps: string[] = [];
+  const count = (step: string) => steps.filter((one) => one === step).length;
+  // Each call gets them all before it reaches Cairn. The first prepare never does.
+  proxy.rule = (call) => {
+    const step = stepOf(call);
+    const attempt = count(step);
+    steps.push(step);
+    return answers[attempt] ?? (step === "prepare" && count("rollback") === 0 && foreignAnswers["an empty 200"]);
+  };
+  await orders.send("tea");
+
+  const consumer = python(["consume", "600"], { REPEATS: `${answers.length}` });
+
+  await expectHandled("tea");
+  const once = answers.length + 1;
+  const until = (step: string) => steps.slice(0, steps.indexOf(step));
+  expect(until("session")).toEqual(Array(once).fill("status"));
+  expect(until("deliveries").filter((step) => step === "session")).toHaveLength(once);
+  expect(until("prepare").filter((step) => step === "deliveries")).toHaveLength(once);
+  expect(["prepare", "rollback", "release", "commit", "sign-in"].map(count)).toEqual([once + 1, once, once, once, 0]);
+  expect(consumer.output().match(/^cannot consume/gm)).toHaveLength(3 * answers.length);
+  expect(consumer.output()).toContain("redirects to /sign-in");
+  expect(consumer.output()).toMatch(/HTTP 200 from \S+prepare is not Cairn's answer/);
+});
+
+it("pip installs the module alone, and it loads without Django and SQLAlchemy", async () => {
+  const folder = newFolder();
+  // pip builds in the folder that it is given.
+  cpSync(example, join(folder, "source"), { recursive: true });
+  const target = join(folder, "target");
+  const offline = ["--no-index", "--no-build-isolation", "--no-cache-dir", "--disable-pip-version-check"];
+  const install = ["-m", "pip", "install", ...offline, "--target", target, join(folder, "source")];
+
+  expect(await run("/usr/bin/python3", install, {}).ended).toBe(0);
+
+  expect(readdirSync(target).filter((name) => name.endsWith(".py"))).toEqual(["cairn.py"]);
+  expect(await run("/usr/bin/python3", ["-S", "-c", "from cairn import send"], { PYTHONPATH: target }).ended).toBe(0);
+});
