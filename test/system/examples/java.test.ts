@@ -231,7 +231,7 @@ it("the resource counts no answer that isn't Cairn's, and repeats the call", asy
   const lines = createInterface(java.stdout)[Symbol.asyncIterator]();
   const make = async (call: string): Promise<string> => {
     java.stdin.write(`${call}\n`);
-    return (await lines.next()).value;
+    return String((await lines.next()).value);
   };
   const answers = Object.entries(foreignAnswers);
   await enqueueBodies(c, "orders", Array(answers.length).fill("milk"));

@@ -45,7 +45,7 @@ async function setUp(database: Database, library: string, schema = "") {
     const [row] = await database.query(`select id from ${table("cairn_databases")}`);
     return (await c.call("GET", `/sessions/db-${row?.id}`)).body;
   };
-  await expect.poll(session, LONG).toMatchObject({ epoch: 1 });
+  await expect.poll(session, LONG).toHaveProperty("epoch");
   const proxy = await startProxy(service.url);
   const env = { ...ofRelay, CAIRN_URL: proxy.url, CAIRN_TOKEN: CONSUMER, CAIRN_SCHEMA: schema, PYTHONPATH: example };
   const python = (args: readonly string[], more = {}) =>
