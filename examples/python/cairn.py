@@ -117,7 +117,7 @@ class SQLAlchemy:
             except Exception as error:
                 # With autocommit, a handler's rows would be written again with each delivery.
                 raise RuntimeError(
-                    f"no transaction began: give consume() an Engine without AUTOCOMMIT ({error})"
+                    f"no transaction began: check that the database is up, and the Engine has no AUTOCOMMIT ({error})"
                 ) from error
             yield db
 
