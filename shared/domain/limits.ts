@@ -84,8 +84,12 @@ export const TIMER_BODY_BYTES = 16 * 1024;
 export const RECORDS_PER_TIMER = 3;
 /** Timers that one prepare or commit may set or cancel: their records fit one transaction. */
 export const TIMERS_PER_WORK = 30;
+/** With replicas, their messages: the journal of the commit has them all. */
+export const REPLICATED_TIMERS_BYTES = 400_000;
 /** Timers that one transaction fires. Each may also need a batch of its own. */
 export const TIMERS_PER_TRANSACTION = 20;
+/** Their messages. With replicas, the journal has them all, and the other writes of the transaction. */
+export const TIMER_BYTES_PER_TRANSACTION = 256 * 1024;
 /** Shards of the timers of a queue, and of the pointers to all timers. Each takes 500 a second, and costs the job a query. */
 export const TIMER_SHARDS = 4;
 /** The job runs once a minute, but not evenly. Occurrences of a cron timer that is later than this become one. */
@@ -181,6 +185,8 @@ export const REPLICA_TIMEOUT_SECONDS_MAX = 86_400;
 export const REPLICA_TIMEOUT_SECONDS = 10;
 /** How long a process caches the members of its cluster. Before a call returns, they are read again. */
 export const MEMBERS_CACHE_MS = 1_000;
+/** The journal of a transaction is one record. DynamoDB allows 400 KB, and a replica adds an attribute. */
+export const JOURNAL_BYTES = 399 * 1024;
 /** Replicas of a cluster: DynamoDB recommends at most two readers for a stream. */
 export const REPLICAS = 2;
 

@@ -93,6 +93,21 @@ export class DiskFull extends Unavailable {
   readonly isLogged = true;
 }
 
+/** A transaction does not fit its journal, and nothing of it was written. The message is for the caller. */
+export class JournalTooLarge extends Error {
+  override readonly name = "JournalTooLarge";
+
+  constructor() {
+    super("with replicas, one transaction of the table may write 400 KB: send and accept less at a time");
+  }
+}
+
+/** For callers that can do their work in smaller transactions, or must clean up. */
+export const orTooLarge = (error: unknown): "too large" => {
+  if (error instanceof JournalTooLarge) return "too large";
+  throw error;
+};
+
 /** Handles errors of work that a later call repeats, or that may be left out. */
 export const ignoreUnavailable = (error: unknown): void => {
   if (!(error instanceof Unavailable)) throw error;

@@ -8,7 +8,18 @@ import { parseXid } from "../domain/xid.ts";
 import { bytes, integer, map, text, Unreadable } from "./item-reader.ts";
 import { keyOf, pointerKey, timerKey } from "./keys.ts";
 import { decode, encodeMessage } from "./payload.ts";
-import { check, hasValue, type Item, type Key, mustNotExist, put, remove, type Write } from "./write.ts";
+import {
+  attributes,
+  check,
+  hasValue,
+  type Item,
+  type Key,
+  mustNotExist,
+  put,
+  remove,
+  update,
+  type Write,
+} from "./write.ts";
 
 /** Replaces what a key has, if it is unchanged since it was read. With neither a timer nor a hold, its record is deleted. */
 export const writeTimer = (before: TimerState, timer: Timer | undefined, hold?: TimerHold): readonly Write[] => {
@@ -20,9 +31,14 @@ export const writeTimer = (before: TimerState, timer: Timer | undefined, hold?: 
     return [before.version === undefined ? unchanged : remove(unchanged.key, ...unchanged.require), ...deletions];
   }
   const version = randomBytes(6).toString("base64url");
-  const item = { v: version, ...(timer && { t: timerValue(timer) }), ...(hold && { h: holdValue(hold) }) };
+  const item = { v: version, ...(hold && { h: holdValue(hold) }) };
+  // A timer that stays is not written again: with replicas, the journal of a prepare would need room for all that it holds.
+  const write =
+    timer !== undefined && timer === before.timer
+      ? update(unchanged.key, { set: attributes(item), ...(!hold && { remove: [["h"]] }) }, ...unchanged.require)
+      : put(unchanged.key, { ...item, ...(timer && { t: timerValue(timer) }) }, ...unchanged.require);
   const pointer = pointerOf({ ref, version, timer, hold });
-  return [put(unchanged.key, item, ...unchanged.require), ...deletions, ...(pointer ? [put(pointer, {})] : [])];
+  return [write, ...deletions, ...(pointer ? [put(pointer, {})] : [])];
 };
 
 export const checkTimer = ({ ref, version }: TimerState): Write =>

@@ -1,9 +1,9 @@
-import { TIMERS_PER_TRANSACTION } from "../../domain/limits.ts";
+import { TIMER_BYTES_PER_TRANSACTION, TIMERS_PER_TRANSACTION } from "../../domain/limits.ts";
 import type { QueueRef } from "../../domain/queue.ts";
 import type { TimerRef, TimerState } from "../../domain/timer.ts";
 import { keyOf, timerAt, timerKey, timerPk, timerPrefix, timerShards } from "../../records/keys.ts";
 import { readTimerState, writeTimer } from "../../records/timer.ts";
-import { remove, type Write } from "../../records/write.ts";
+import { itemBytes, remove, type Write } from "../../records/write.ts";
 import type { Page } from "../../store/port.ts";
 import type { Context } from "./context.ts";
 import { forEachConcurrently, splitWhile } from "./lists.ts";
@@ -25,13 +25,24 @@ export const hasTimers = async ({ store }: Context, queue: QueueRef): Promise<bo
 export const writeTimers = async (context: Context, byTimer: readonly (readonly Write[])[]): Promise<boolean> => {
   let isDone = true;
   await forEachConcurrently(
-    splitWhile(byTimer, (some) => some.length < TIMERS_PER_TRANSACTION),
+    inTransactions(byTimer, (writes) =>
+      writes.reduce((sum, one) => sum + ("item" in one ? itemBytes(one.item) : 0), 0),
+    ),
     async (some) => {
       if (!(await context.store.commit(some.flat())).done) isDone = false;
     },
   );
   return isDone;
 };
+
+/** Splits the changes of timers into those that fit one transaction. */
+export const inTransactions = <T>(all: readonly T[], bytesOf: (one: T) => number): readonly (readonly T[])[] =>
+  splitWhile(
+    all.map((one) => ({ one, bytes: bytesOf(one) })),
+    (some, next) =>
+      some.length < TIMERS_PER_TRANSACTION &&
+      some.reduce((sum, { bytes }) => sum + bytes, next.bytes) <= TIMER_BYTES_PER_TRANSACTION,
+  ).map((some) => some.map(({ one }) => one));
 
 /** Deletes the timers of a deleted queue. A held one is deleted when its branch ends. False if others may be left. */
 export const deleteTimersOf = async (context: Context, queue: QueueRef): Promise<boolean> => {

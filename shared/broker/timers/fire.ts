@@ -1,5 +1,5 @@
 /** Fires the due timers of one queue. One transaction enqueues their messages and changes their records. */
-import { MISSED_AFTER_MS, POSTPONED_MS, RECORDS_PER_TIMER, TIMERS_PER_TRANSACTION } from "../../domain/limits.ts";
+import { MISSED_AFTER_MS, POSTPONED_MS, RECORDS_PER_TIMER } from "../../domain/limits.ts";
 import type { Message } from "../../domain/message.ts";
 import { isLimited, type Queue } from "../../domain/queue.ts";
 import { isRefusal } from "../../domain/refusal.ts";
@@ -9,8 +9,8 @@ import type { Write } from "../../records/write.ts";
 import { deliveredBytes } from "../core/batches.ts";
 import type { Context } from "../core/context.ts";
 import { AlreadyProcessed } from "../core/guarded-store.ts";
-import { mapConcurrently, splitWhile } from "../core/lists.ts";
-import { writeTimers } from "../core/stored-timers.ts";
+import { mapConcurrently } from "../core/lists.ts";
+import { inTransactions, writeTimers } from "../core/stored-timers.ts";
 import { enqueue } from "../queues/send/enqueue.ts";
 import { nextOccurrence } from "./cron.ts";
 
@@ -32,9 +32,6 @@ export const firingOf = (before: SetTimer, nowMs: number): Firing => {
   }
   return { before, messages, after: next === undefined ? undefined : { message, dueAtMs: next, cron } };
 };
-
-/** With replicas, one record of 400 KB has all writes of a transaction. */
-const BYTES_PER_TRANSACTION = 256 * 1024;
 
 /** False if another call has changed one of the timers. Others are then left unfired too, so read them again. */
 export const fireOn = async (context: Context, queue: Queue, firings: readonly Firing[]): Promise<boolean> => {
@@ -58,23 +55,14 @@ export const fireOn = async (context: Context, queue: Queue, firings: readonly F
     await fire(some.slice(0, half));
     await fire(some.slice(half));
   };
-  await mapConcurrently(inTransactions(firings), fire, isOneByOne ? 1 : undefined);
+  const transactions = inTransactions(firings, ({ before }) => deliveredBytes(before.timer.message));
+  await mapConcurrently(transactions, fire, isOneByOne ? 1 : undefined);
   const nowMs = context.now();
   const later = postponed.map(({ before }) => postpone(before, nowMs));
   return (await writeTimers(context, later)) && isDone;
 };
 
 const bodyBytes = ({ messages }: Firing): number => messages.reduce((sum, { body }) => sum + body.length, 0);
-
-const inTransactions = (firings: readonly Firing[]): readonly (readonly Firing[])[] => {
-  const sized = firings.map((firing) => ({ firing, bytes: deliveredBytes(firing.before.timer.message) }));
-  return splitWhile(
-    sized,
-    (some, next) =>
-      some.length < TIMERS_PER_TRANSACTION &&
-      some.reduce((sum, { bytes }) => sum + bytes, next.bytes) <= BYTES_PER_TRANSACTION,
-  ).map((some) => some.map(({ firing }) => firing));
-};
 
 /** A deleted queue is a `conflict`: the next attempt finds it gone. */
 const enqueueFired = async (

@@ -1,8 +1,9 @@
 /** Decides what setting and cancelling do, alone and in the work of a branch. */
-import { LIFETIME_SECONDS_MAX } from "../../domain/limits.ts";
+import { LIFETIME_SECONDS_MAX, REPLICATED_TIMERS_BYTES } from "../../domain/limits.ts";
 import { missingQueue } from "../../domain/queue.ts";
 import { isRefusal, type Refusal, refuse, refuseFields } from "../../domain/refusal.ts";
 import type { PlannedTimer, Timer, TimerChange, TimerRef } from "../../domain/timer.ts";
+import { encodeMessage } from "../../records/payload.ts";
 import type { Context } from "../core/context.ts";
 import type { StoreLevel } from "../core/level.ts";
 import { loadTimers } from "../core/stored-timers.ts";
@@ -32,6 +33,11 @@ export const planTimers = async (
     byKey.set(`${name}#${key}`, { ref: { name, generation: queue.generation, key }, timer });
   }
   const wanted = [...byKey.values()];
+  if (context.isReplicated) {
+    const bytes = wanted.reduce((sum, { timer }) => sum + (timer ? encodeMessage(timer.message).length : 0), 0);
+    const message = `may have ${REPLICATED_TIMERS_BYTES} bytes of messages in a store with replicas, not ${bytes}: set fewer in one transaction`;
+    if (bytes > REPLICATED_TIMERS_BYTES) return refuseFields({ path: "timers", message });
+  }
   const states = await loadTimers(
     context,
     wanted.map(({ ref }) => ref),

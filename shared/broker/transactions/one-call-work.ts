@@ -7,7 +7,7 @@ import { MESSAGES_PER_BRANCH, QUEUES_PER_CALL, RECORDS_IN_STEPS, RECORDS_OF_OPER
 import { settleMessages } from "../../domain/message-batch.ts";
 import { messagesIn, type Operation } from "../../domain/operation.ts";
 import { isLimited } from "../../domain/queue.ts";
-import { isRefusal, type Refusal, refuse, refuseFields } from "../../domain/refusal.ts";
+import { isRefusal, JournalTooLarge, orTooLarge, type Refusal, refuse, refuseFields } from "../../domain/refusal.ts";
 import { noSession } from "../../domain/session.ts";
 import { shareSpareRecords } from "../../domain/small-records.ts";
 import type { PlannedTimer } from "../../domain/timer.ts";
@@ -70,13 +70,14 @@ export const doWork = (
       attempts++;
       // Making capacity may have changed the batches of the accepted messages: they must be read again.
       if (attempts > 1 && plan.batchWrites.length > 0) return "conflict";
-      return verb === "prepare" ? prepareOnce(context, plan) : commitOnce(context, plan);
+      return verb === "prepare" ? prepareOnce(context, plan).catch(orTooLarge) : commitOnce(context, plan);
     });
     if (result === "done") return { xa: "XA_OK", ...(verb === "prepare" && { state: "prepared" }) };
     await deletePayloads(context, addsOf(operations));
     await deleteBlocks(context, plan.branch);
     const earlier = await answerBefore(context, xid, work.hash);
     if (earlier !== undefined || result === "conflict") return earlier ?? "conflict";
+    if (result === "too large") throw new JournalTooLarge();
     return refuse("resource-limit-exceeded", await describeFull(context, operations));
   });
 
@@ -93,7 +94,7 @@ const prepareOnce = async (context: Context, { branch, operations, batchWrites }
   return commit.failures.every(({ write }) => reserving.includes(write)) ? "full" : "conflict";
 };
 
-const commitOnce = (context: Context, { branch, batchWrites }: Plan): Promise<ApplyResult> => {
+const commitOnce = (context: Context, { branch, batchWrites }: Plan): Promise<ApplyResult | "too large"> => {
   const nowMs = context.now();
   const outcome = { outcome: "committed", reason: "commit", isRepeatable: true, completedAtMs: nowMs } as const;
   // The condition stops a late repetition of the call.

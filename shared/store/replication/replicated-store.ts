@@ -9,6 +9,8 @@
  */
 import { randomBytes } from "node:crypto";
 import { setTimeout as sleep } from "node:timers/promises";
+import { JOURNAL_BYTES } from "../../domain/limits.ts";
+import { JournalTooLarge } from "../../domain/refusal.ts";
 import { completionPrefix, isCapacity, keyOf, keyText, storeKey } from "../../records/keys.ts";
 import { journalKey, putJournal } from "../../records/replication/journal.ts";
 import {
@@ -19,7 +21,7 @@ import {
   tombstonePrefix,
   versionOf,
 } from "../../records/replication/metadata.ts";
-import type { Item, Key, UpdateWrite, Write } from "../../records/write.ts";
+import { type Item, itemBytes, type Key, type UpdateWrite, type Write } from "../../records/write.ts";
 import {
   type CommitResult,
   type Consistency,
@@ -161,7 +163,9 @@ export class ReplicatedStore implements Store {
   async #journal(id: string, version: number, all: readonly ReplicatedWrite[]): Promise<void> {
     const after = all.flatMap(({ write: { key } }) => this.#commits.get(keyText(key)) ?? []);
     const writes = all.flatMap(({ write }) => (isTombstone(write.key) ? [] : [write]));
-    await this.#table.commit([putJournal({ commit: id, version, writes, after: [...new Set(after)] })]);
+    const journal = putJournal({ commit: id, version, writes, after: [...new Set(after)] });
+    if (journal.kind === "put" && itemBytes(journal.item) > JOURNAL_BYTES) throw new JournalTooLarge();
+    await this.#table.commit([journal]);
     const key = journalKey(id);
     await this.#waitForReplicas(new Map([[keyText(key), { key, version }]]), "recent");
   }
