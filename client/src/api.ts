@@ -336,6 +336,8 @@ export type Problem = {
   readonly retryable: boolean;
   readonly detail: string;
   readonly errors?: readonly { readonly path: string; readonly message: string }[];
+  /** For how long a prepared branch has held the key of a timer that the call changes. */
+  readonly heldForMs?: number;
 };
 
 export type Purged = { readonly purged: number; readonly more: boolean };

@@ -32,6 +32,8 @@ export class CairnError extends Error {
   readonly errors: NonNullable<Problem["errors"]>;
   /** How a transaction ended instead, with `code` "other-outcome". */
   readonly state: Problem["state"];
+  /** For how many ms a transaction has held the timer that the call would change, with `code` "unavailable". */
+  readonly heldForMs?: number;
   /** @internal The answer is not Cairn's, so a 404 says nothing about a queue or a transaction. */
   isFromGateway?: true;
   /** @internal An earlier attempt of the call may have succeeded. */
@@ -45,6 +47,7 @@ export class CairnError extends Error {
     this.retryable = problem.retryable ?? false;
     this.errors = problem.errors ?? [];
     this.state = problem.state;
+    if (problem.heldForMs !== undefined) this.heldForMs = problem.heldForMs;
   }
 }
 

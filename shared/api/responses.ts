@@ -409,6 +409,10 @@ export const problem = z.strictObject({
   retryable: z.boolean(),
   detail: z.string(),
   errors: z.array(z.strictObject({ path: z.string(), message: z.string() })).optional(),
+  heldForMs: z
+    .int()
+    .optional()
+    .describe("For how long a prepared branch has held the key of a timer that the call changes."),
 });
 
 const results = z.array(z.union([verb.extend({ xid: z.string() }), z.strictObject({ xid: z.string(), problem })]));

@@ -41,6 +41,8 @@ export interface Refusal {
   readonly state?: string;
   /** The XA status, where it does not follow from the code. With `other-outcome`, that of the state, if it has one. */
   readonly xa?: string;
+  /** Only with `unavailable`: for how long a prepared branch has held the timer's key. */
+  readonly heldForMs?: number;
 }
 
 /** Refuses with a code that has no further fields. For the others see `refuseFields` and `branch-verbs.ts`. */

@@ -288,7 +288,10 @@ describe("timers in a transaction", () => {
     });
     for (const key of ["cancelled", "absent", "new"]) {
       expectRefused(await t.set(key, { inSeconds: 0 }), "unavailable");
-      expect((await t.cancel(key)).problem).toMatchObject({ retryable: true, detail: expect.stringContaining(xid) });
+      const { problem } = await t.cancel(key);
+      expect(problem?.retryable).toBe(true);
+      expect(problem?.heldForMs).toBeGreaterThanOrEqual(600_000);
+      expect(JSON.stringify(problem)).not.toContain(xid);
       expectRefused(await c.prepare(newXid(), { timers: [cancelling(t.queue, key)] }), "unavailable");
     }
     expectXa(await c[verb](xid), "XA_OK");

@@ -52,6 +52,9 @@ export const bodyOf = ({ accepted, sent, timers = [] }: Work): object => {
 /** Marks the branches of this package: "CRN" and a version. */
 export const FORMAT_ID = 0x43524e01;
 
+/** A branch that is younger may still be decided by the process that prepared it. */
+export const RECOVERED_AFTER_MS = 10_000;
+
 /** The branch of a transaction; `gtrid` is hex. */
 export const xidOf = (gtrid: string): string => `${FORMAT_ID}.${gtrid}.`;
 

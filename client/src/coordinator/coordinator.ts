@@ -8,6 +8,7 @@ import { callBranch, markEnded, newGtrid, type Work } from "./branch.ts";
 import { type Decision, type Ending, Endings } from "./endings.ts";
 import { OutcomeUnknownError } from "./outcome-unknown.ts";
 import { SharedCalls } from "./shared-calls.ts";
+import { KeyTurns, onHeldKey, type Turn, type Waiter, waitForTurn } from "./timer-keys.ts";
 
 /** What the coordinator asks a database. A transaction is committed exactly if its commit record is. */
 export interface CommitRecords {
@@ -26,7 +27,7 @@ export type LookUp = () => Promise<Decision | undefined>;
 
 /** Cairn's side of a database transaction. One without messages calls neither method. */
 export interface Branch {
-  prepare(gtrid: string, work: Work): Promise<void>;
+  prepare(gtrid: string, work: Work, helpHolders?: Waiter["helpHolders"]): Promise<void>;
   /** From now on the database may commit the record. Give `lookUp` if its report of success would not prove that. */
   mayCommit(lookUp?: LookUp): void;
 }
@@ -36,7 +37,7 @@ export interface LambdaContext {
   getRemainingTimeInMillis(): number;
 }
 
-export interface RunOptions {
+export interface RunOptions extends Pick<Waiter, "recoverNow"> {
   /** Interrupts the prepare. */
   readonly signal?: AbortSignal | undefined;
   readonly context?: LambdaContext | undefined;
@@ -76,6 +77,7 @@ export class Coordinator {
   readonly background: Background;
   readonly endings: Endings;
   readonly #prepares: SharedCalls;
+  readonly #turns = new KeyTurns();
 
   constructor(connection: Connection, records: CommitRecords, background: Background) {
     this.connection = connection;
@@ -87,13 +89,27 @@ export class Coordinator {
 
   /** `transact` runs the database's transaction: it prepares the branch, writes the commit record, and commits. */
   async run(transact: (branch: Branch) => Promise<void>, options: RunOptions = {}): Promise<void> {
+    let turn = undefined as Turn | undefined;
+    const prepare: Branch["prepare"] = (gtrid, work, helpHolders) => {
+      if (!work.timers?.length) return this.#prepares.call(gtrid, work, options);
+      turn = this.#turns.take(work);
+      return this.#prepareInTurn(gtrid, work, turn, { ...options, helpHolders });
+    };
+    await this.#run(transact, prepare, options).finally(() => turn?.end());
+  }
+
+  async #run(
+    transact: (branch: Branch) => Promise<void>,
+    prepare: Branch["prepare"],
+    options: RunOptions,
+  ): Promise<void> {
     let prepared = undefined as Prepared | undefined;
     try {
       await transact({
-        prepare: async (gtrid, work) => {
+        prepare: async (gtrid, work, helpHolders) => {
           if (prepared !== undefined) throw new Error("the adapter has repeated a transaction: use `retries` instead");
           prepared = { gtrid, work };
-          await this.#prepares.call(gtrid, work, options).catch((error) => {
+          await prepare(gtrid, work, helpHolders).catch((error) => {
             prepared = isRefusal(error) && !isUnavailable(error) ? undefined : { gtrid, work, hadNoAnswer: true };
             throw error;
           });
@@ -129,6 +145,14 @@ export class Coordinator {
   patienceMs(context: LambdaContext | undefined): number {
     if (context !== undefined) return context.getRemainingTimeInMillis() - RETURN_MS;
     return this.background.freezes ? Number.POSITIVE_INFINITY : PATIENCE_MS;
+  }
+
+  async #prepareInTurn(gtrid: string, work: Work, turn: Turn, options: RunOptions & Waiter): Promise<void> {
+    const { retryForMs = this.connection.retryForMs, repeatForMs = retryForMs } = options;
+    const startMs = Date.now();
+    await waitForTurn(turn, Math.min(retryForMs, repeatForMs), options);
+    const leftMs = retryForMs - (Date.now() - startMs);
+    await this.#prepares.call(gtrid, work, { ...options, retryForMs: leftMs, onHeld: onHeldKey(turn, options) });
   }
 
   async #decideAfter(error: unknown, { gtrid, mayCommit, lookUp }: Prepared, options: RunOptions): Promise<Decision> {

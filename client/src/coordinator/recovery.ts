@@ -1,12 +1,15 @@
 import type { PreparedPage } from "../api.ts";
 import { CairnError, ifExists } from "../errors.ts";
+import { endsWithin } from "../waiting.ts";
 import type { Background } from "./background.ts";
-import { callBranch, xidOf } from "./branch.ts";
+import { callBranch, RECOVERED_AFTER_MS, xidOf } from "./branch.ts";
 import type { Coordinator } from "./coordinator.ts";
 import type { Decision } from "./endings.ts";
 
-/** A branch that is younger may still be decided by the process that prepared it. */
-const RECOVERED_AFTER_MS = 10_000;
+/** A recovery that takes longer may be waiting for a connection, so no transaction waits for it any more. */
+const AWAITED_MS = 2_000;
+/** The least time between early recoveries. They can't free a key that a branch of another database holds. */
+const EARLY_EVERY_MS = 5_000;
 
 export interface InDoubt {
   /** Oldest first, which keeps groups in order. */
@@ -94,6 +97,9 @@ export class RecoverySchedule {
   readonly #everyMs: number;
   readonly #recover: () => Promise<void>;
   #dueAtMs: number;
+  #earlyAtMs = 0;
+  #round: { readonly startMs: number; readonly ended: Promise<void> } | undefined;
+  #cancelNext: (() => void) | undefined;
 
   /** `everySeconds` 0: never. */
   constructor(background: Background, everySeconds: number, recover: () => Promise<void>) {
@@ -109,11 +115,29 @@ export class RecoverySchedule {
     if (Date.now() >= this.#dueAtMs && !this.#background.isStopped) await this.#run();
   }
 
+  /** For work that an abandoned branch holds up. Begins the next round early, and waits briefly for the one that runs. */
+  async runNow(): Promise<void> {
+    const mayBegin = this.#everyMs > 0 && !this.#background.isStopped && Date.now() >= this.#earlyAtMs;
+    if (this.#round === undefined && mayBegin) {
+      this.#earlyAtMs = Date.now() + EARLY_EVERY_MS;
+      void this.#run();
+    }
+    if (this.#round !== undefined) await endsWithin(this.#round.startMs + AWAITED_MS - Date.now(), this.#round.ended);
+  }
+
+  /** Waits for the round that runs, or else for one that is due. Never rejects. */
+  finish(): Promise<void> {
+    return this.#round?.ended ?? this.runIfDue();
+  }
+
   async #run(): Promise<void> {
+    this.#cancelNext?.();
     this.#dueAtMs = Number.POSITIVE_INFINITY;
-    await this.#background.run(this.#recover);
+    this.#round = { startMs: Date.now(), ended: this.#background.run(this.#recover) };
+    await this.#round.ended;
+    this.#round = undefined;
     const pauseMs = this.#everyMs * (0.75 + Math.random() / 2);
     this.#dueAtMs = Date.now() + pauseMs;
-    this.#background.runLater(pauseMs, () => this.#run());
+    this.#cancelNext = this.#background.runLater(pauseMs, () => this.#run());
   }
 }

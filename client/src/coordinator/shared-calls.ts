@@ -51,9 +51,9 @@ export class SharedCalls {
   async call(
     gtrid: string,
     work: Work | undefined,
-    options: Pick<CallOptions, "signal" | "retryForMs" | "repeatForMs"> & { readonly isBatch?: boolean },
+    options: Pick<CallOptions, "signal" | "retryForMs" | "repeatForMs" | "onHeld"> & { readonly isBatch?: boolean },
   ): Promise<void> {
-    const { signal, repeatForMs, retryForMs = this.#connection.retryForMs } = options;
+    const { signal, repeatForMs, onHeld, retryForMs = this.#connection.retryForMs } = options;
     const body = work && bodyOf(work);
     const startMs = Date.now();
     const isBusy = this.#running > 0 || this.#lastCount > 1;
@@ -61,7 +61,7 @@ export class SharedCalls {
       if (await unlessAborted(signal, this.#share({ xid: xidOf(gtrid), ...body }, signal))) return;
     }
     const alone = (more?: object): Promise<void> => {
-      const rest = { signal, repeatForMs, retryForMs: retryForMs - (Date.now() - startMs) };
+      const rest = { signal, repeatForMs, onHeld, retryForMs: retryForMs - (Date.now() - startMs) };
       return this.#track(callBranch(this.#connection, gtrid, this.#verb, body && { ...body, ...more }, rest));
     };
     await alone()

@@ -12,6 +12,7 @@ import type { Watched } from "../consuming/outages.ts";
 import type { Work } from "../coordinator/branch.ts";
 import type { LambdaContext, RunOptions } from "../coordinator/coordinator.ts";
 import { RecoverySchedule } from "../coordinator/recovery.ts";
+import { CairnError } from "../errors.ts";
 import type { Message } from "../message.ts";
 import type { Queue } from "../queues/queue.ts";
 import { warnOfUnknownOptions } from "../unknown-options.ts";
@@ -253,10 +254,21 @@ export class DatabaseTransactions<Tx> implements AsyncDisposable {
     };
   }
 
-  #run<R>(work: (tx: Tx) => Promise<R> | R, plan: Plan): Promise<R> {
+  async #run<R>(work: (tx: Tx) => Promise<R> | R, plan: Plan): Promise<R> {
     const { coordinator } = this.#driver;
-    return this.#driver.run(work, plan, () =>
-      coordinator.beforeFreezing(plan.context, () => this.#recoveries.runIfDue()),
-    );
+    const recoveries = this.#recoveries;
+    try {
+      return await this.#driver.run(work, { ...plan, recoverNow: () => recoveries.runNow() }, () =>
+        coordinator.beforeFreezing(plan.context, () => recoveries.runIfDue()),
+      );
+    } catch (error) {
+      // In Lambda, recovery otherwise follows a commit, and there may be none until it has run.
+      if (mayNeedRecovery(error)) await coordinator.beforeFreezing(plan.context, () => recoveries.finish());
+      throw error;
+    }
   }
 }
+
+/** The branch of a dead process keeps the keys of its timers, and the room that it has reserved in a queue. */
+const mayNeedRecovery = (error: unknown): boolean =>
+  error instanceof CairnError && (error.heldForMs !== undefined || error.code === "resource-limit-exceeded");

@@ -35,6 +35,8 @@ export interface CallOptions {
   readonly onAnswer?: (headers: Answer["headers"]) => void;
   /** Called before a call is repeated: the earlier attempt may have succeeded. */
   readonly onRepeat?: () => void;
+  /** Called before a call is repeated because a timer's key is held. True if it has waited itself. May reject, which ends the call. */
+  readonly onHeld?: ((error: CairnError) => Promise<boolean>) | undefined;
 }
 
 /** The gateway answers within 30 s. */
@@ -45,6 +47,7 @@ const SHORTEST_ATTEMPT_MS = 5_000;
 const QUIET_MS = 2_000;
 const FIRST_PAUSE_MS = 50;
 const LONGEST_PAUSE_MS = 5_000;
+const HELD_PAUSE_MS = { least: 20, most: 500 };
 
 interface Attempt<T> {
   readonly answer?: T;
@@ -80,11 +83,13 @@ export class Connection {
       const limitMs = Math.min(leftMs, LONGEST_ATTEMPT_MS) + (options.waitMs ?? 0);
       const { answer, error, retryAfterMs = 0 } = await this.#attempt<T>(method, path, options, limitMs);
       if (error === undefined) return answer as T;
-      const sleepMs = Math.max(retryAfterMs, pauseMs * (0.5 + Math.random()));
+      const { heldForMs } = error;
+      const sleepMs = heldForMs === undefined ? Math.max(retryAfterMs, jittered(pauseMs)) : pauseForHold(heldForMs);
       if (pauseMs > FIRST_PAUSE_MS) error.wasRepeated = true;
       if (!error.retryable || Date.now() + sleepMs > lastStartMs) throw error;
       if (error.status < 400 && Date.now() + sleepMs > startMs + QUIET_MS) this.#warn(error);
-      await sleep(sleepMs, undefined, { signal: options.signal });
+      const hasWaited = heldForMs !== undefined && (await options.onHeld?.(error));
+      if (!hasWaited) await sleep(sleepMs, undefined, { signal: options.signal });
       options.onRepeat?.();
     }
   }
@@ -142,6 +147,12 @@ export class Connection {
     }
   }
 }
+
+const jittered = (ms: number): number => ms * (0.5 + Math.random());
+
+/** Grows with the age of the hold, not with the attempts. Otherwise new callers would overtake those that have waited long. */
+const pauseForHold = (heldForMs: number): number =>
+  jittered(Math.min(Math.max(heldForMs / 2, HELD_PAUSE_MS.least), HELD_PAUSE_MS.most));
 
 /** The given URL, or `CAIRN_URL`, or the local service's, ready for a path to be appended. Throws a TypeError if it is none. */
 export const serviceUrl = (given?: string): string => {

@@ -9,6 +9,13 @@ export const timers: readonly Bug[] = [
     replace: "continue;",
   },
   {
+    name: "timer-waiter-sees-own-record",
+    rule: "A transaction that waits for a key doesn't take an uncommitted record of its own outer transaction for a commit.",
+    file: "client/src/databases/postgres/commit-records.ts",
+    find: '"txid_current_if_assigned() is distinct from $2::text::bigint"',
+    replace: '"true"',
+  },
+  {
     name: "timer-fires-after-change",
     rule: "A timer fires only if it is unchanged since the job read it.",
     file: "shared/records/timer.ts",

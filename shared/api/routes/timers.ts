@@ -1,7 +1,8 @@
 import type { Descriptions } from "../description.ts";
 import { timerBody, timersQuery } from "../requests/timers.ts";
 
-const whileHeld = "While a prepared branch holds the key, the call is refused with 503: repeat it.";
+const whileHeld =
+  "While a prepared branch holds the key, the call is refused with 503: repeat it. `heldForMs` says for how long the key has been held.";
 
 // In IAM, the right to PUT or DELETE `/queues/*` includes these paths, so `manage` allows those calls too.
 export const timerRoutes = {

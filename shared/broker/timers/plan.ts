@@ -2,11 +2,13 @@
 import { LIFETIME_SECONDS_MAX, REPLICATED_TIMERS_BYTES } from "../../domain/limits.ts";
 import { missingQueue } from "../../domain/queue.ts";
 import { isRefusal, type Refusal, refuse, refuseFields } from "../../domain/refusal.ts";
-import type { PlannedTimer, Timer, TimerChange, TimerRef } from "../../domain/timer.ts";
+import type { PlannedTimer, Timer, TimerChange, TimerHold, TimerRef } from "../../domain/timer.ts";
+import { Unreadable } from "../../records/item-reader.ts";
 import { encodeMessage } from "../../records/payload.ts";
 import type { Context } from "../core/context.ts";
 import type { StoreLevel } from "../core/level.ts";
 import { loadTimers } from "../core/stored-timers.ts";
+import { readStoredBranch } from "../transactions/stored.ts";
 
 export interface TimerContext extends Context {
   readonly level: StoreLevel;
@@ -44,10 +46,20 @@ export const planTimers = async (
   );
   for (const { ref, hold } of states) {
     if (hold === undefined) continue;
-    const detail = `timer ${ref.key} of queue ${ref.name} is held by the prepared branch ${hold.xid}`;
-    return refuse("unavailable", `${detail}: repeat the call when that has ended`);
+    return refuseHeld(context, ref, hold);
   }
   return states.map((before, i) => ({ before, after: keepingDueTime(before.timer, wanted[i]?.timer) }));
+};
+
+/** Doesn't name the branch: whoever knows its xid can end it. */
+const refuseHeld = async (context: Context, { name, key }: TimerRef, { xid }: TimerHold): Promise<Refusal> => {
+  const branch = await readStoredBranch(context, xid).catch((error) => {
+    if (!(error instanceof Unreadable)) throw error;
+  });
+  const state = branch?.state;
+  const heldForMs = state && "preparedAtMs" in state ? Math.max(0, Math.round(context.now() - state.preparedAtMs)) : 0;
+  const detail = `timer ${key} of queue ${name} is held by a prepared transaction: repeat the call when that has ended. If its process has died, a recovery ends it`;
+  return { ...refuse("unavailable", detail), heldForMs };
 };
 
 const timerOf = async (

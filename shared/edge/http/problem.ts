@@ -42,18 +42,20 @@ const rows: Readonly<Record<ProblemCode, Row>> = {
 const RETRY_AFTER_SECONDS = 1;
 
 export const problemOf = (refusal: Omit<Refusal, "refusal"> & { readonly refusal: ProblemCode }) => {
-  const { refusal: code, detail, state, errors } = refusal;
+  const { refusal: code, detail, state, errors, heldForMs } = refusal;
   const { status, title, amqp, retryable = false, ...row } = rows[code];
   const type = `https://cairn.dev/problems/${code}`;
+  // Most holds end within milliseconds.
+  const isBrief = heldForMs !== undefined && heldForMs < RETRY_AFTER_SECONDS * 1_000;
   const xa = refusal.xa ?? row.xa;
   return {
     statusCode: status,
     headers: {
       "content-type": "application/problem+json",
-      ...(retryable && { "retry-after": String(RETRY_AFTER_SECONDS) }),
+      ...(retryable && { "retry-after": String(isBrief ? 0 : RETRY_AFTER_SECONDS) }),
     },
     // Leaves out what is undefined.
-    body: JSON.stringify({ type, title, status, code, amqp, xa, state, retryable, detail, errors }),
+    body: JSON.stringify({ type, title, status, code, amqp, xa, state, retryable, detail, errors, heldForMs }),
   };
 };
 

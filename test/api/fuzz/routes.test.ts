@@ -25,7 +25,7 @@ const find = (kind: string, which: string): string =>
 const ask = async (one: InProcess, fuzzed: FuzzedRequest): Promise<void> => {
   const { body, ...request } = resolve(fuzzed, find);
   const answer = await send<object>(one.fetch, { ...request, ...(body !== undefined && { rawBody: body }) });
-  if (answer.problem?.detail.includes("is held by the prepared branch")) return;
+  if (answer.problem?.heldForMs !== undefined) return;
   expect(answer.status, answer.problem?.detail).toBeLessThan(500);
   if (answer.problem !== undefined) return;
   remember(answer.body);

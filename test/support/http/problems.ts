@@ -59,7 +59,19 @@ const otherStates: Readonly<Record<string, readonly string[]>> = {
   none: ["committed"],
 };
 
-const knownFields = ["type", "title", "status", "code", "amqp", "xa", "state", "retryable", "detail", "errors"];
+const knownFields = [
+  "type",
+  "title",
+  "status",
+  "code",
+  "amqp",
+  "xa",
+  "state",
+  "retryable",
+  "detail",
+  "errors",
+  "heldForMs",
+];
 
 /** Words that would tell a caller what the product is made of: stack frames, tables, SDK names. */
 const leaks =

@@ -4,7 +4,7 @@ import type { Branch, CommitRecords } from "../../coordinator/coordinator.ts";
 import type { Decision } from "../../coordinator/endings.ts";
 import { CLEAN_MS, KEPT_HOURS, LONGEST_HOURS } from "../sql/retention.ts";
 import { hasCode, wasRefused, withGrants } from "./errors.ts";
-import { IS_INSIDE } from "./marks.ts";
+import { IS_INSIDE, type Query } from "./marks.ts";
 import { MAKE_DURABLE, type Open, type Sql } from "./sql.ts";
 import type { Tables } from "./tables.ts";
 
@@ -14,11 +14,19 @@ const SCAN_EVERY_MS = 3_600_000;
 const PAGE_RECORDS = 2_000;
 const FEWEST_RECORDS = 20;
 
+/** A transaction with timers whose outcome is being looked up. Until that is known, it holds their keys. */
+interface Holder {
+  readonly gtrid: string;
+  readonly transactionId: string;
+  readonly resolve: (decision: Decision) => void;
+}
+
 /** The records that say which transactions PostgreSQL has committed. */
 export class PostgresRecords<Tx> implements CommitRecords {
   readonly wasRefused = wasRefused;
   readonly #sql: Sql<Tx>;
   readonly #tables: Tables;
+  readonly #holders = new Set<Holder>();
   #nextScanAtMs = 0;
   #pageRecords = PAGE_RECORDS;
   /** Where an unfinished cleaning continues. */
@@ -32,7 +40,7 @@ export class PostgresRecords<Tx> implements CommitRecords {
   /** The last step of a transaction: when the record commits, so does everything else. */
   async prepareAndRecord({ query, marks, watch }: Open<Tx>, branch: Branch, gtrid: string, work: Work): Promise<void> {
     const { transactions, schema } = this.#tables;
-    await branch.prepare(gtrid, work);
+    await branch.prepare(gtrid, work, () => this.#helpHolders(query));
     const [row] = await query(
       `insert into ${transactions} (gtrid, outcome)
        select $1::text, 'committed' where ${marks.isIntact} and clock_timestamp() - now() < interval '${LONGEST_HOURS} hours'
@@ -51,7 +59,8 @@ export class PostgresRecords<Tx> implements CommitRecords {
     // Some test helpers replace a pool's BEGIN with a savepoint, which writes under an id of its own.
     const isOutermost = this.#sql.isPool && String(BigInt.asUintN(32, BigInt(id))) === row.writer;
     if (!isOutermost) await marks.watch();
-    branch.mayCommit(isOutermost ? undefined : () => this.#lookUp(gtrid, id));
+    const lookUp = () => (work.timers?.length ? this.#lookUpHolder(gtrid, id) : this.#lookUp(gtrid, id));
+    branch.mayCommit(isOutermost ? undefined : lookUp);
   }
 
   /** Waits for a transaction that is about to commit, and rejects after 2 s. */
@@ -131,17 +140,44 @@ export class PostgresRecords<Tx> implements CommitRecords {
     this.#cursor = row && { key: String(row.key), comparison: row.deleted ? ">=" : ">" };
   }
 
-  /** One snapshot answers both questions, so a transaction that commits in between is not taken for rolled back. */
+  /** Transactions that wait for its keys may have all connections of the pool. Then one of them finds the outcome. */
+  #lookUpHolder(gtrid: string, transactionId: string): Promise<Decision | undefined> {
+    return new Promise((resolve, reject) => {
+      const holder = { gtrid, transactionId, resolve };
+      this.#holders.add(holder);
+      void this.#lookUp(gtrid, transactionId)
+        .then(resolve, reject)
+        .finally(() => this.#holders.delete(holder));
+    });
+  }
+
+  /** Runs in a transaction that waits. If that one encloses the holder's, it sees a record that is not committed. */
+  async #helpHolders(query: Query): Promise<void> {
+    for (const holder of [...this.#holders]) {
+      const isOther = "txid_current_if_assigned() is distinct from $2::text::bigint";
+      const row = await this.#outcomeOf(holder.gtrid, holder.transactionId, query, isOther);
+      if (row === undefined || (row.secured && !row.found)) continue;
+      this.#holders.delete(holder);
+      holder.resolve(row.found ? "commit" : "rollback");
+    }
+  }
+
   async #lookUp(gtrid: string, transactionId: string): Promise<Decision | undefined> {
-    const { transactions } = this.#tables;
-    const [row] = await this.#sql.outside(
-      `select exists (select from ${transactions} where gtrid = $1 and outcome = 'committed') as found,
-              row_security_active($3::text) as secured
-       where txid_visible_in_snapshot($2::text::bigint, txid_current_snapshot()) and not ${IS_INSIDE}`,
-      [gtrid, transactionId, transactions],
-    );
+    const row = await this.#outcomeOf(gtrid, transactionId, this.#sql.outside, `not ${IS_INSIDE}`);
     // A policy may hide the record, but not its key.
     if (row?.secured && !row.found) return this.decide(gtrid);
     return row && (row.found ? "commit" : "rollback");
+  }
+
+  /** One snapshot answers both questions, so a transaction that commits in between is not taken for rolled back. */
+  async #outcomeOf(gtrid: string, transactionId: string, query: Query, condition: string) {
+    const { transactions } = this.#tables;
+    const [row] = await query(
+      `select exists (select from ${transactions} where gtrid = $1 and outcome = 'committed') as found,
+              row_security_active($3::text) as secured
+       where txid_visible_in_snapshot($2::text::bigint, txid_current_snapshot()) and ${condition}`,
+      [gtrid, transactionId, transactions],
+    );
+    return row;
   }
 }
