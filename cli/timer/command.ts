@@ -119,7 +119,10 @@ async function show(service: Service, queue: string, key: string): Promise<Repor
 }
 
 async function cancel(service: Service, queue: string, key: string): Promise<Report> {
-  const { cancelled } = await orTooOld(service.call<Cancelled>("DELETE", timerPath(queue, key)));
+  const options = { headers: { "idempotency-key": randomUUID() }, mayLackRoute: true };
+  const { cancelled } = await orTooOld(
+    service.cairn.connection.call<Cancelled>("DELETE", timerPath(queue, key), options),
+  );
   return {
     data: { key, cancelled },
     text: cancelled

@@ -1,3 +1,4 @@
+import { randomUUID } from "node:crypto";
 import type { EndedDelays, Message as MessageForm, MessagePage, QueueWithStats } from "../api.ts";
 import type { Connection } from "../http/connection.ts";
 import { ofNewService, tooOld } from "../http/older-service.ts";
@@ -115,6 +116,7 @@ export class Backlog {
       const body = { sequences: sequences.slice(at, at + MESSAGES_PER_CALL) };
       const ending = this.#connection.call<EndedDelays>("POST", `${this.#path}/delays/end`, {
         body,
+        headers: { "idempotency-key": randomUUID() },
         mayLackRoute: true,
       });
       count += (await ofNewService(ending, "end delays", true)).ended;

@@ -206,6 +206,7 @@ export class Queue<T = unknown> extends Backlog {
       const purging = this.#connection.call<Purged>("POST", `/queues/${this.name}/purge`, {
         // The service refuses a misspelled option, without which other messages would be deleted.
         body: { ...options, sequences },
+        headers: { "idempotency-key": randomUUID() },
       });
       const answer = await ofNewService(purging, "purge messages by their state");
       count += answer.purged;

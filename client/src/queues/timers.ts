@@ -53,7 +53,8 @@ export class QueueTimers {
   }
 
   async cancel(key: string): Promise<boolean> {
-    return (await this.#inTurn(key, (path) => this.#call<Cancelled>("DELETE", path))).cancelled;
+    const headers = { "idempotency-key": randomUUID() };
+    return (await this.#inTurn(key, (path) => this.#call<Cancelled>("DELETE", path, { headers }))).cancelled;
   }
 
   async get(key: string): Promise<Timer | undefined> {

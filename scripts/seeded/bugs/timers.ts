@@ -16,6 +16,13 @@ export const timers: readonly Bug[] = [
     replace: '"true"',
   },
   {
+    name: "timer-cancel-forgets-answer",
+    rule: "A repeated cancel gives the first one's result, and leaves a newer timer alone.",
+    file: "shared/broker/timers/change.ts",
+    find: "return (await store(context, planned, remembered)) ?",
+    replace: "return (await store(context, planned, [])) ?",
+  },
+  {
     name: "timer-fires-after-change",
     rule: "A timer fires only if it is unchanged since the job read it.",
     file: "shared/records/timer.ts",

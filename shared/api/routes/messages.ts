@@ -95,9 +95,10 @@ export const messageRoutes = {
     summary: "Run delayed messages now",
     description: [
       "Makes delayed messages available at once, whether they wait for a retry or were sent with a delay. Each keeps its position, its count of deliveries and the time at which it expires. A message of a group still waits for the earlier ones of that group.",
-      "Messages that are not delayed are left alone, and not counted in `ended`. A repeated call ends the delays that the messages have by then.",
+      "Messages that are not delayed are left alone, and not counted in `ended`. Without `Idempotency-Key`, a repeated call ends the delays that the messages have by then.",
     ],
+    headers: ["Idempotency-Key"],
     responses: { 200: ["The number of delays that this call has ended.", "endedDelays"] },
-    problems: ["not-found"],
+    problems: ["not-found", "idempotency-key-reused"],
   },
 } as const satisfies Descriptions;

@@ -91,8 +91,9 @@ export const queueRoutes = {
       "With `state`, removes the messages in that state instead: `delayed` all that wait for a time, `retrying` only those that have been delivered before.",
       "With `sequences`, removes only these messages, if they are in that state.",
     ],
+    headers: ["Idempotency-Key"],
     responses: { 200: ["Purged.", "purged"] },
-    problems: ["not-found"],
+    problems: ["not-found", "idempotency-key-reused"],
   },
   "queues/redrive": {
     call: "POST /queues/{queue}/redrive",

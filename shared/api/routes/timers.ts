@@ -40,8 +40,9 @@ export const timerRoutes = {
       "Succeeds also if the key has no timer; 404 means that the queue does not exist. A message that has fired is not recalled.",
       whileHeld,
     ],
+    headers: ["Idempotency-Key"],
     responses: { 200: ["The key has no timer any more. `cancelled`: it had one until this call.", "cancelled"] },
-    problems: ["not-found"],
+    problems: ["not-found", "idempotency-key-reused"],
   },
   "timers/list": {
     call: "GET /queues/{queue}/timers",

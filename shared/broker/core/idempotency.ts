@@ -2,9 +2,8 @@ import { createHash } from "node:crypto";
 import type { EnqueueAnswer } from "../../domain/enqueue.ts";
 import type { Message } from "../../domain/message.ts";
 import type { QueueRef } from "../../domain/queue.ts";
-import { isRefusal, type Refusal, refuse } from "../../domain/refusal.ts";
+import { ignoreUnavailable, isRefusal, type Refusal, refuse } from "../../domain/refusal.ts";
 import type { SessionRef } from "../../domain/session.ts";
-import type { Scheduled } from "../../domain/timer.ts";
 import type { Xid } from "../../domain/xid.ts";
 import {
   type OriginalMessage,
@@ -89,8 +88,27 @@ export const findAnswer = async (context: Context, request: Idempotency): Promis
 /** `branch` enqueues the messages, if they are too many for one transaction. */
 type Remembered = (EnqueueAnswer | StoredCommandRef) & { readonly branch?: Xid | undefined };
 
-export const rememberAnswer = (request: Idempotency, answer: Remembered | Scheduled, nowMs: number): Write =>
+export const rememberAnswer = (request: Idempotency, answer: object, nowMs: number): Write =>
   putIdempotency(request.principal, request.key, { hash: request.hash, answer: compress(answer) }, nowMs);
+
+/**
+ * For work of several transactions, whose answer is stored after the last one. A repetition of a call that was interrupted, or is
+ * still running, does what is left.
+ */
+export const unlessAnswered = async <Answer extends object>(
+  context: Context,
+  request: Idempotency | undefined,
+  work: () => Promise<Answer | Refusal>,
+): Promise<Answer | Refusal> => {
+  if (request === undefined) return work();
+  const known = await findRemembered<Answer>(context, request);
+  if (known !== undefined) return known;
+  const answer = await work();
+  if (isRefusal(answer)) return answer;
+  // The work is done, so its caller gets the answer even if it can't be stored.
+  await context.store.commit([rememberAnswer(request, answer, context.now())]).catch(ignoreUnavailable);
+  return answer;
+};
 
 /** Makes an enqueue remember its answer in the transaction that stores the messages. */
 export const withRememberedAnswer = (context: Context, request: Idempotency | undefined): Context =>
@@ -101,7 +119,7 @@ export const withRememberedAnswer = (context: Context, request: Idempotency | un
         extraWrites: (result, left) => [
           ...extraWritesFor(context, result, left),
           ...(result.kind === "enqueued"
-            ? [rememberAnswer(request, { ...result.answer, branch: left.branch }, context.now())]
+            ? [rememberAnswer(request, { ...result.answer, branch: left.branch } satisfies Remembered, context.now())]
             : []),
         ],
       };

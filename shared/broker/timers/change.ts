@@ -8,6 +8,10 @@ import type { Context } from "../core/context.ts";
 import { findRemembered, type Idempotency, rememberAnswer } from "../core/idempotency.ts";
 import { planTimers, requireTimers, type TimerContext } from "./plan.ts";
 
+interface Cancelled {
+  readonly cancelled: boolean;
+}
+
 export const setTimer = (
   context: TimerContext,
   change: TimerChange,
@@ -25,11 +29,20 @@ export const setTimer = (
   });
 
 /** Needs no level: a store below it has no timers. */
-export const cancelTimer = (context: Context, queue: string, key: string): Promise<{ cancelled: boolean } | Refusal> =>
-  retryOnConflict<{ cancelled: boolean } | Refusal>(context, async () => {
+export const cancelTimer = (
+  context: Context,
+  queue: string,
+  key: string,
+  idempotency?: Idempotency,
+): Promise<Cancelled | Refusal> =>
+  retryOnConflict<Cancelled | Refusal>(context, async () => {
+    const known = idempotency && (await findRemembered<Cancelled>(context, idempotency));
+    if (known !== undefined) return known;
     const planned = await planOne(context, { queue, key, path: "" });
     if (isRefusal(planned)) return planned;
-    return (await store(context, planned, [])) ? { cancelled: planned.before.timer !== undefined } : "conflict";
+    const answer = { cancelled: planned.before.timer !== undefined };
+    const remembered = idempotency === undefined ? [] : [rememberAnswer(idempotency, answer, context.now())];
+    return (await store(context, planned, remembered)) ? answer : "conflict";
   });
 
 const planOne = async (context: Context, change: TimerChange): Promise<PlannedTimer | Refusal> => {

@@ -7,7 +7,8 @@ export const timersOn = (c: Client, queue: string) => ({
   set: (key: string, body: object, headers: Readonly<Record<string, string>> = {}) =>
     c.call<Scheduled>("PUT", `/queues/${queue}/timers/${key}`, { body: { message: { body: key }, ...body }, headers }),
   get: (key: string) => c.call<Timer>("GET", `/queues/${queue}/timers/${key}`),
-  cancel: (key: string) => c.call<Cancelled>("DELETE", `/queues/${queue}/timers/${key}`),
+  cancel: (key: string, headers: Readonly<Record<string, string>> = {}) =>
+    c.call<Cancelled>("DELETE", `/queues/${queue}/timers/${key}`, { headers }),
   list: (query = "") => c.call<TimerPage>("GET", `/queues/${queue}/timers${query}`),
   /** Takes the messages off the queue. */
   fired: async () => (await drain(c, queue)).map(({ body }) => body),

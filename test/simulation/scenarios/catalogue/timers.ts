@@ -24,7 +24,7 @@ const set = (body: string, when: object = { inSeconds: 0 }, key = "k"): Act =>
   call("PUT /queues/{queue}/timers/{key}", (c, { headers }) =>
     timersOn(c, "q").set(key, { message: { body }, ...when }, headers),
   );
-const cancel = call("DELETE /queues/{queue}/timers/{key}", (c) => timersOn(c, "q").cancel("k"));
+const cancel = call("DELETE /queues/{queue}/timers/{key}", (c, { headers }) => timersOn(c, "q").cancel("k", headers));
 const get = call("GET /queues/{queue}/timers/{key}", (c) => timersOn(c, "q").get("k"));
 const list = call("GET /queues/{queue}/timers", (c) => timersOn(c, "q").list());
 
@@ -52,6 +52,7 @@ export const ofTimers: readonly Scenario[] = [
   faults("a new timer", empty(), keyed(set("t01"))),
   faults("a timer that moves", due, keyed(set("t02"))),
   faults("", due, cancel),
+  faults("with an idempotency key", due, keyed(cancel)),
   faults("", due, get),
   faults("", due, list),
   faults("with timers", due, prepare(X, both)),
