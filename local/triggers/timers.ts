@@ -1,20 +1,57 @@
+import { bringTimersForward } from "../../shared/broker/timers/clock.ts";
 import { fireTimers } from "../../shared/broker/timers/job.ts";
 import type { Service } from "../../shared/runtime/service.ts";
-import { withLog } from "../../shared/telemetry/log.ts";
+import { type Log, withLog } from "../../shared/telemetry/log.ts";
 import type { Running } from "../shutdown.ts";
 import { repeat } from "./schedule.ts";
 
 const periodMs = 1_000;
 const timeoutMs = 30_000;
+/** The part of each period in which timers are corrected. There may be millions. */
+const correctingMs = 100;
+const smallestStepMs = 5_000;
 
-/** Fires timers each second, because on one machine a look at the table costs nothing. */
-export const startTimers = (service: Service, log: (line: string) => void): Running =>
-  repeat(periodMs, () =>
+/**
+ * Fires timers each second, because on one machine a look at the table costs nothing. Corrects them at the start, and when the clock
+ * is set back.
+ */
+export function startTimers(service: Service, log: Log): Running {
+  const clockStepMs = watchClock(log);
+  let cursor: string | undefined = "";
+  return repeat(periodMs, () =>
     withLog(log, async () => {
+      if (clockStepMs() < 0) cursor = "";
       await service.checkLevel();
       const call = service.openCall(() => timeoutMs);
-      const lateSeconds = await fireTimers(call).finally(call.drain);
-      call.metrics?.report({ OverdueTimerSeconds: lateSeconds ?? 0 });
-      // The scheduled job does the same work, and reports a lasting failure once a minute.
+      try {
+        const lateSeconds = await fireTimers(call);
+        call.metrics?.report({ OverdueTimerSeconds: lateSeconds ?? 0 });
+        if (cursor === undefined) return;
+        cursor = await bringTimersForward({ ...call, stopAtMs: call.now() + correctingMs }, cursor);
+      } finally {
+        await call.drain();
+      }
+      // The scheduled job fires them too, and reports a lasting failure once a minute.
     }).catch(() => {}),
   );
+}
+
+/** The result says how far the machine's clock has stepped since its last call, and logs that. */
+function watchClock(log: Log): () => number {
+  const offsetMs = (): number => Date.now() - performance.now();
+  let lastMs = offsetMs();
+  return () => {
+    const stepMs = offsetMs() - lastMs;
+    if (Math.abs(stepMs) < smallestStepMs) return 0;
+    lastMs += stepMs;
+    const effect =
+      stepMs < 0
+        ? "leases, delays and timeouts that have begun end that much later. Cron timers continue at their next occurrence"
+        : "leases, delays and timeouts end that much earlier, and so do the lifetimes of messages";
+    log(
+      `the clock has stepped ${stepMs < 0 ? "back" : "forward"} by ${Math.round(Math.abs(stepMs) / 1_000)} s: ${effect}`,
+      "warn",
+    );
+    return stepMs;
+  };
+}

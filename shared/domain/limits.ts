@@ -94,6 +94,8 @@ export const TIMER_BYTES_PER_TRANSACTION = 256 * 1024;
 export const TIMER_SHARDS = 4;
 /** The job runs once a minute, but not evenly. Occurrences of a cron timer that is later than this become one. */
 export const MISSED_AFTER_MS = 120_000;
+/** A clock that is behind by up to this doesn't bring a cron timer forward, which would repeat an occurrence. */
+export const CRON_SKEW_MS = 60_000;
 /** How long a timer waits for its next attempt when its queue is full. */
 export const POSTPONED_MS = { least: 1_000, most: 15 * 60_000 };
 

@@ -30,6 +30,8 @@ export interface Timer {
   readonly cron?: Cron;
   /** The queue was full, and the next attempt is at this time. */
   readonly postponedUntilMs?: number;
+  /** When a cron timer was due before the clock went back. */
+  readonly broughtForwardFromMs?: number;
 }
 
 export type Scheduled = Pick<Timer, "dueAtMs">;

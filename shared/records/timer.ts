@@ -53,11 +53,12 @@ export const pointerOf = (state: TimerState): Key | undefined => {
 export const isSameTimer = (a: Timer | undefined, b: Timer | undefined): boolean =>
   JSON.stringify(a && timerValue(a)) === JSON.stringify(b && timerValue(b));
 
-const timerValue = ({ message, dueAtMs, cron, postponedUntilMs }: Timer): Item => ({
+const timerValue = ({ message, dueAtMs, cron, postponedUntilMs, broughtForwardFromMs }: Timer): Item => ({
   b: encodeMessage(message),
   at: dueAtMs,
   ...(cron !== undefined && { c: cron.expression, z: cron.timeZone }),
   ...(postponedUntilMs !== undefined && { p: postponedUntilMs }),
+  ...(broughtForwardFromMs !== undefined && { f: broughtForwardFromMs }),
 });
 
 const holdValue = ({ xid, incarnation, next }: TimerHold): Item => ({
@@ -82,6 +83,7 @@ const readTimer = (item: Item): Timer | undefined => {
     dueAtMs: integer(part, "at"),
     ...("c" in part && { cron: { expression: text(part, "c"), timeZone: text(part, "z") } }),
     ...("p" in part && { postponedUntilMs: integer(part, "p") }),
+    ...("f" in part && { broughtForwardFromMs: integer(part, "f") }),
   };
 };
 

@@ -1,7 +1,9 @@
 import { describe, expect, it } from "vitest";
 import { raiseLevel } from "../../shared/broker/core/level.ts";
 import { cancelTimer, setTimer } from "../../shared/broker/timers/change.ts";
+import { bringTimersForward } from "../../shared/broker/timers/clock.ts";
 import { fireTimers } from "../../shared/broker/timers/job.ts";
+import { getTimer } from "../../shared/broker/timers/read.ts";
 import type { When } from "../../shared/domain/timer.ts";
 import { answered } from "../support/steps/branches.ts";
 import { declared, messageOf, standing } from "../support/steps/messages.ts";
@@ -29,7 +31,7 @@ const cronFrom = async (start: string, expression: string, timeZone = "UTC") => 
     await cancelTimer(table.call(), queue.name, "k");
     return (await messages()).map(({ properties }) => String(properties.headers?.["cairn-scheduled-at"]).slice(8, 16));
   };
-  return { set, declare, messages, end };
+  return { queue, set, declare, messages, end };
 };
 
 const runJobs = async (count: number, everyMs: number) => {
@@ -107,6 +109,72 @@ it("declaring it unchanged writes nothing, another message keeps its due time, a
   const moved = await set("k", { cron: { expression: "0 * * * *", timeZone: "Asia/Kolkata" } });
   expect(moved.dueAtMs).toBe(Date.parse("2027-01-10T01:30Z"));
   await end();
+});
+
+describe.for(["a declaration", "a pass over all timers"])("when the clock has gone back, %s", (how) => {
+  const correct = (declare: () => Promise<unknown>) =>
+    how === "a declaration" ? declare() : bringTimersForward(table.call(), "");
+  const fireAt = async (time: string) => {
+    goTo(time);
+    await fireTimers(table.call());
+  };
+
+  it("brings a cron timer forward to its next occurrence, and an overdue one still fires", async () => {
+    const { declare, end } = await cronFrom("2027-01-10T00:30Z", "0 * * * *");
+    await fireAt("2027-02-09T00:30Z");
+    goTo("2027-01-10T01:59:30Z");
+    await correct(declare);
+    await fireAt("2027-01-10T02:00Z");
+    goTo("2027-01-10T05:30Z");
+    await correct(declare);
+    await fireAt("2027-01-10T05:30Z");
+
+    expect(await end()).toEqual(["10T01:00", "10T02:00", "10T03:00"]);
+  });
+
+  it("repeats no occurrence if the clock was wrong, and is corrected", async () => {
+    const { declare, end } = await cronFrom("2027-01-10T00:30Z", "0 1 * * *");
+    await fireAt("2027-01-10T01:00Z");
+    for (const corrected of ["2027-01-10T09:00Z", "2027-01-11T09:00Z"]) {
+      goTo("2020-05-05T12:00Z");
+      await correct(declare);
+      await fireAt(corrected);
+    }
+    await fireAt("2027-01-12T01:00Z");
+
+    expect(await end()).toEqual(["10T01:00", "11T01:00", "12T01:00"]);
+  });
+});
+
+it("a pass continues from its cursor, ends a postponement by the wrong clock, and moves no other timer", async () => {
+  const { set, end, queue } = await cronFrom("2027-01-10T00:30Z", "0 0 1 1 *");
+  const full = await declared(table.call(), { maxBytes: 1 });
+  const change = {
+    queue: full.name,
+    key: "full",
+    set: { message: messageOf("too long"), when: { inSeconds: 0 } },
+    path: "",
+  };
+  answered(await setTimer(table.call(), change, undefined));
+  for (let i = 0; i < 110; i++) await set(`once-${i}`, { inSeconds: 40 * 86_400 });
+  goTo("2027-02-09T00:30Z");
+  await fireTimers(table.call());
+  await set("late", { cron: { expression: "0 0 1 * *", timeZone: "UTC" } });
+  goTo("2027-01-10T00:40Z");
+  const timerOf = async (name: string, key: string) => answered(await getTimer(table.call(), name, key)).timer;
+  const once = await timerOf(queue.name, "once-0");
+  expect(await timerOf(full.name, "full")).toHaveProperty("postponedUntilMs");
+  const cursor = await bringTimersForward({ ...table.call(), stopAtMs: 0 }, "");
+  expect((await timerOf(queue.name, "late")).dueAtMs).toBe(Date.parse("2027-03-01Z"));
+
+  expect(await bringTimersForward(table.call(), String(cursor))).toBeUndefined();
+  expect((await timerOf(queue.name, "late")).dueAtMs).toBe(Date.parse("2027-02-01Z"));
+  expect(await timerOf(full.name, "full")).not.toHaveProperty("postponedUntilMs");
+  expect(await timerOf(queue.name, "once-0")).toEqual(once);
+  for (const key of ["late", ...Array.from({ length: 110 }, (_, i) => `once-${i}`)])
+    await cancelTimer(table.call(), queue.name, key);
+  await cancelTimer(table.call(), full.name, "full");
+  expect(await end()).toEqual([]);
 });
 
 it("the job reads nothing of timers that wait", async () => {

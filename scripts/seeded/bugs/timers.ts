@@ -33,7 +33,21 @@ export const timers: readonly Bug[] = [
     name: "timer-cron-declared-again",
     rule: "Declaring a schedule again keeps its due time.",
     file: "shared/broker/timers/plan.ts",
-    find: "? { ...before, message: after.message }",
-    replace: "? after",
+    find: "if (!isSameSchedule) return after;",
+    replace: "if (!isSameSchedule || after) return after;",
+  },
+  {
+    name: "timer-slow-clock-repeats",
+    rule: "A process whose clock is seconds behind doesn't bring back an occurrence that has fired.",
+    file: "shared/broker/timers/clock.ts",
+    find: "const latestMs = nowMs + CRON_SKEW_MS;",
+    replace: "const latestMs = nowMs;",
+  },
+  {
+    name: "timer-past-clock-fires",
+    rule: "A start with a clock in the past doesn't make a cron timer fire when the clock is corrected.",
+    file: "shared/broker/timers/fire.ts",
+    find: "? formerMs : dueAtMs;",
+    replace: "? dueAtMs : dueAtMs;",
   },
 ];

@@ -23,7 +23,9 @@ export interface Firing {
 
 /** What a timer that is due does now. */
 export const firingOf = (before: SetTimer, nowMs: number): Firing => {
-  const { message, dueAtMs, cron } = before.timer;
+  const { message, cron } = before.timer;
+  const dueAtMs = trueDueAtMs(before.timer, nowMs);
+  if (cron !== undefined && dueAtMs > nowMs) return { before, messages: [], after: { message, dueAtMs, cron } };
   const messages = [firedMessage(message, before.ref.key, dueAtMs)];
   if (cron === undefined) return { before, messages, after: undefined };
   let next = nextOccurrence(cron, nowMs - dueAtMs > MISSED_AFTER_MS ? nowMs : dueAtMs);
@@ -31,6 +33,18 @@ export const firingOf = (before: SetTimer, nowMs: number): Firing => {
     messages.push(firedMessage(message, before.ref.key, next));
   }
   return { before, messages, after: next === undefined ? undefined : { message, dueAtMs: next, cron } };
+};
+
+/**
+ * A clock that was behind, as after a boot without a battery, has brought the timer forward by mistake. That shows when the timer is
+ * missed, and its former time is no longer too late.
+ */
+const trueDueAtMs = (
+  { dueAtMs, cron, postponedUntilMs, broughtForwardFromMs: formerMs }: Timer,
+  nowMs: number,
+): number => {
+  if (cron === undefined || formerMs === undefined || postponedUntilMs !== undefined) return dueAtMs;
+  return nowMs - dueAtMs > MISSED_AFTER_MS && formerMs <= (nextOccurrence(cron, nowMs) ?? 0) ? formerMs : dueAtMs;
 };
 
 /** False if another call has changed one of the timers. Others are then left unfired too, so read them again. */
@@ -55,11 +69,15 @@ export const fireOn = async (context: Context, queue: Queue, firings: readonly F
     await fire(some.slice(0, half));
     await fire(some.slice(half));
   };
-  const transactions = inTransactions(firings, ({ before }) => deliveredBytes(before.timer.message));
+  const due = firings.filter(({ messages }) => messages.length > 0);
+  const transactions = inTransactions(due, ({ before }) => deliveredBytes(before.timer.message));
   await mapConcurrently(transactions, fire, isOneByOne ? 1 : undefined);
   const nowMs = context.now();
   const later = postponed.map(({ before }) => postpone(before, nowMs));
-  return (await writeTimers(context, later)) && isDone;
+  const putBack = firings.flatMap(({ before, messages, after }) =>
+    messages.length > 0 ? [] : [writeTimer(before, after)],
+  );
+  return (await writeTimers(context, [...later, ...putBack])) && isDone;
 };
 
 const bodyBytes = ({ messages }: Firing): number => messages.reduce((sum, { body }) => sum + body.length, 0);

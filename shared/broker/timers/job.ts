@@ -51,7 +51,8 @@ const fireQueue = async (context: Context, pointers: readonly Key[]): Promise<nu
   let earliestMs = Number.POSITIVE_INFINITY;
   return retryOnConflict(context, async (retries) => {
     const firings = await loadFirings(context, pointers, retries === 0);
-    earliestMs = Math.min(earliestMs, ...firings.map(({ before }) => before.timer.dueAtMs));
+    const due = firings.filter(({ messages }) => messages.length > 0);
+    earliestMs = Math.min(earliestMs, ...due.map(({ before }) => before.timer.dueAtMs));
     const [first] = firings;
     if (first === undefined) return earliestMs;
     const queue = await context.queues.findGeneration(context, first.before.ref);

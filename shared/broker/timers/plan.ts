@@ -48,7 +48,9 @@ export const planTimers = async (
     if (hold === undefined) continue;
     return refuseHeld(context, ref, hold);
   }
-  return states.map((before, i) => ({ before, after: keepingDueTime(before.timer, wanted[i]?.timer) }));
+  return Promise.all(
+    states.map(async (before, i) => ({ before, after: await keepingDueTime(context, before.timer, wanted[i]?.timer) })),
+  );
 };
 
 /** Doesn't name the branch: whoever knows its xid can end it. */
@@ -80,9 +82,16 @@ const timerOf = async (
 };
 
 /** Processes declare their schedules when they start. That must neither skip an occurrence that is due, nor repeat one. */
-const keepingDueTime = (before: Timer | undefined, after: Timer | undefined): Timer | undefined =>
-  after?.cron !== undefined &&
-  after.cron.expression === before?.cron?.expression &&
-  after.cron.timeZone === before.cron.timeZone
-    ? { ...before, message: after.message }
-    : after;
+const keepingDueTime = async (
+  context: Context,
+  before: Timer | undefined,
+  after: Timer | undefined,
+): Promise<Timer | undefined> => {
+  const isSameSchedule =
+    after?.cron !== undefined &&
+    after.cron.expression === before?.cron?.expression &&
+    after.cron.timeZone === before.cron.timeZone;
+  if (!isSameSchedule) return after;
+  const { broughtForward } = await import("./clock.ts");
+  return broughtForward({ ...before, message: after.message }, context.now());
+};

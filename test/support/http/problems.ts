@@ -12,6 +12,7 @@ export interface Problem {
   readonly state?: string;
   readonly retryable: boolean;
   readonly detail: string;
+  readonly heldForMs?: number;
   readonly errors?: readonly { readonly path: string; readonly message: string }[];
 }
 

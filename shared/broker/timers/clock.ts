@@ -1,0 +1,64 @@
+/** Corrects the timers whose next time was computed by a clock that was ahead. */
+import { CRON_SKEW_MS, POSTPONED_MS } from "../../domain/limits.ts";
+import type { Timer } from "../../domain/timer.ts";
+import { Unreadable } from "../../records/item-reader.ts";
+import { keyOf, keyText, pointerPk, pointerTime, timerKey, timerOfPointer, timerShards } from "../../records/keys.ts";
+import { readTimerState, writeTimer } from "../../records/timer.ts";
+import type { Key, Write } from "../../records/write.ts";
+import { retryOnConflict } from "../../store/port.ts";
+import type { Context } from "../core/context.ts";
+import { recordsInShards } from "../core/paging.ts";
+import { writeTimers } from "../core/stored-timers.ts";
+import { nextOccurrence } from "./cron.ts";
+
+const TIMERS_PER_ROUND = 100;
+
+/** The same timer if it is right. Take `nowMs` after reading the timer: an earlier time could repeat an occurrence that has fired. */
+export const broughtForward = (timer: Timer, nowMs: number): Timer => {
+  const { message, cron, dueAtMs, postponedUntilMs = 0 } = timer;
+  const latestMs = nowMs + CRON_SKEW_MS;
+  if (cron !== undefined && dueAtMs > (nextOccurrence(cron, latestMs) ?? dueAtMs)) {
+    return { message, cron, dueAtMs: nextOccurrence(cron, nowMs) ?? dueAtMs, broughtForwardFromMs: dueAtMs };
+  }
+  if (postponedUntilMs <= latestMs + POSTPONED_MS.most) return timer;
+  const { postponedUntilMs: _, ...rest } = timer;
+  return rest;
+};
+
+/**
+ * Goes through the timers that wait, until the call's time runs out. Returns the cursor for the next call, or undefined at the end.
+ * The first call has the cursor "".
+ */
+export const bringTimersForward = async (context: Context, cursor: string): Promise<string | undefined> => {
+  const from = cursor || pointerTime(context.now() + CRON_SKEW_MS);
+  const round: Key[] = [];
+  const range = { from, to: "~", limit: TIMERS_PER_ROUND };
+  for await (const item of recordsInShards(context, timerShards.map(pointerPk), range)) {
+    const pointer = keyOf(item);
+    if (round.push(pointer) < TIMERS_PER_ROUND) continue;
+    await correct(context, round.splice(0));
+    if (context.now() >= context.stopAtMs) return pointer.sk;
+  }
+  if (round.length > 0) await correct(context, round);
+  return undefined;
+};
+
+const correct = (context: Context, pointers: readonly Key[]): Promise<"done"> =>
+  retryOnConflict<"done">(context, async () => {
+    // A timer that has moved meanwhile may have been found twice.
+    const refs = [...new Map(pointers.map(timerOfPointer).map((ref) => [keyText(timerKey(ref)), ref])).values()];
+    const items = await context.store.readAll(refs.map(timerKey));
+    const changes = refs.flatMap((ref, i): (readonly Write[])[] => {
+      try {
+        const state = readTimerState(ref, items[i]);
+        if (state.timer === undefined || state.hold !== undefined) return [];
+        const timer = broughtForward(state.timer, context.now());
+        return timer === state.timer ? [] : [writeTimer(state, timer)];
+      } catch (error) {
+        // The job that fires timers reports it.
+        if (error instanceof Unreadable) return [];
+        throw error;
+      }
+    });
+    return (await writeTimers(context, changes)) ? "done" : "conflict";
+  });
