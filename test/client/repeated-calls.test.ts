@@ -18,10 +18,10 @@ async function newQueue() {
   return { queue: open(), other: open() };
 }
 
-function loseNextAnswer(meanwhile: () => Promise<unknown> = async () => {}) {
+function loseNextAnswer(inBetween: () => Promise<unknown> = async () => {}) {
   const end = intercept(({ pass }) => {
     end();
-    return pass().then(meanwhile).then(down);
+    return pass().then(inBetween).then(down);
   });
 }
 

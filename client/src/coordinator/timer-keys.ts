@@ -1,4 +1,4 @@
-/** How a transaction waits for the keys of its timers. Meanwhile it holds a connection, which others may need to free a key. */
+/** How a transaction waits for the keys of its timers. It keeps a connection, which others may need to free a key. */
 import type { CallOptions } from "../http/connection.ts";
 import { endsWithin, unlessAborted } from "../waiting.ts";
 import { RECOVERED_AFTER_MS, type Work } from "./branch.ts";

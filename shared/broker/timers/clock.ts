@@ -45,7 +45,7 @@ export const bringTimersForward = async (context: Context, cursor: string): Prom
 
 const correct = (context: Context, pointers: readonly Key[]): Promise<"done"> =>
   retryOnConflict<"done">(context, async () => {
-    // A timer that has moved meanwhile may have been found twice.
+    // A timer that was moved concurrently may have been found twice.
     const refs = [...new Map(pointers.map(timerOfPointer).map((ref) => [keyText(timerKey(ref)), ref])).values()];
     const items = await context.store.readAll(refs.map(timerKey));
     const changes = refs.flatMap((ref, i): (readonly Write[])[] => {

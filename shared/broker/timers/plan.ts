@@ -53,7 +53,7 @@ export const planTimers = async (
   );
 };
 
-/** Doesn't name the branch: whoever knows its xid can end it. */
+/** Doesn't name the branch: any caller that knows its xid can end it. */
 const refuseHeld = async (context: Context, { name, key }: TimerRef, { xid }: TimerHold): Promise<Refusal> => {
   const branch = await readStoredBranch(context, xid).catch((error) => {
     if (!(error instanceof Unreadable)) throw error;
