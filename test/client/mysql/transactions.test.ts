@@ -6,6 +6,8 @@ import type { Transaction } from "../../../client/src/mysql.ts";
 import { useMysql } from "../../support/mysql.ts";
 import { flavours } from "../../support/needs/mysql.ts";
 import { useService } from "../../support/service.ts";
+import { heldBody, textsOn } from "../held-body.ts";
+import { asMysql, driver } from "../sql/mysql-driver.ts";
 import { insert, newShop, statementsOf } from "./shop.ts";
 
 const service = useService();
@@ -156,6 +158,72 @@ describe.each(flavours)("%s", (flavour) => {
     const { timers } = await shop.get(`/queues/${shop.name}/timers`);
     expect(timers.map(({ key }: { key: string }) => key).sort()).toEqual(["first", "old", "released"]);
     expect(await shop.column("select distinct outcome from cairn_transactions")).toEqual(["committed"]);
+  });
+
+  it("undoes a send whose body is ready only after the rollback to its savepoint", async () => {
+    const shop = await shopOf();
+    const db = await shop.open();
+    const [undone, kept] = [heldBody("undone"), heldBody("kept")];
+    await db.transaction(async (tx) => {
+      await tx.query("savepoint a");
+      void tx.send(shop.queue, undone.body);
+      await tx.query("rollback to a");
+      await Promise.all([
+        tx.send(shop.queue, kept.body),
+        tx.send(shop.queue, "last"),
+        kept.release(),
+        undone.release(),
+      ]);
+    });
+    await db.flush();
+
+    expect(await textsOn(shop)).toEqual(["kept", "last"]);
+  });
+
+  it("lets no code roll back or release its connection between the last check and the commit", async () => {
+    const shop = await shopOf();
+    let late = async (): Promise<unknown> => undefined;
+    const pool = driver.around(shop.newPool() as never, async (text, run) => {
+      if (text.includes("'committed')")) await late().catch(ignore);
+      return run();
+    });
+    const db = await shop.open({}, asMysql(pool));
+    for (const method of ["rollback", "release"] as const) {
+      await db.transaction(async ({ client, schedule }) => {
+        await client.query(insert, [method]);
+        await schedule(shop.queue, method, method, { inSeconds: 3_600 });
+        late = async () => {
+          await client[method]();
+          // The pool offers the connection first that it has got last.
+          await pool.query("rollback");
+        };
+      });
+    }
+
+    expect(await shop.column("select item from orders order by id")).toEqual(["rollback", "release"]);
+  });
+
+  it("restores the level of isolation on Vitess, which applies SET TRANSACTION to the session", async () => {
+    const shop = await shopOf();
+    const pool = shop.newPool({ connectionLimit: 1 });
+    await pool.query("set session transaction isolation level serializable");
+    const take = pool.getConnection.bind(pool);
+    pool.getConnection = async () => {
+      const taken = await take();
+      const run = taken.query.bind(taken);
+      const asVitess = (sql: string) =>
+        sql
+          .replace(/^set transaction/, "set session transaction")
+          .replace("version()", "concat(version(), '-Vitess')")
+          .replace("@@transaction_isolation", level);
+      return Object.assign(taken, { query: (given: { sql: string }) => run({ ...given, sql: asVitess(given.sql) }) });
+    };
+    const level = flavour === "mysql" ? "@@transaction_isolation" : "@@tx_isolation";
+    const db = await shop.open({}, pool);
+    await db.transaction((tx) => tx.send(shop.queue, "tea"));
+
+    expect(await shop.both(db)).toEqual([[], ["tea"]]);
+    expect(await shop.column(`select ${level}`, pool)).toEqual(["SERIALIZABLE"]);
   });
 
   it("takes a level of isolation as the first statement", async () => {

@@ -1,4 +1,5 @@
 // tags: slow
+import { setImmediate as nextTurn } from "node:timers/promises";
 import { PrismaMariaDb } from "@prisma/adapter-mariadb";
 import { sql } from "drizzle-orm";
 import { drizzle } from "drizzle-orm/mysql2";
@@ -8,10 +9,12 @@ import type { Transactions } from "../../../client/src/mysql.ts";
 import { useMysql } from "../../support/mysql.ts";
 import { flavours } from "../../support/needs/mysql.ts";
 import { useService } from "../../support/service.ts";
+import { heldBody, textsOn } from "../held-body.ts";
 import { newPrisma } from "../prisma.ts";
 import { newShop } from "./shop.ts";
 
 const service = useService();
+const ignore = () => {};
 
 /** A transaction of an ORM. `nested` runs a savepoint in it. */
 interface Owned {
@@ -82,7 +85,7 @@ const orms: Record<string, Orm> = {
 describe.each(flavours)("%s", (flavour) => {
   const mysql = useMysql(flavour);
 
-  describe.each(Object.entries(orms))("within a transaction of %s", (_, open) => {
+  describe.each(Object.entries(orms))("within a transaction of %s", (title, open) => {
     it("sends what is committed, in order, and follows savepoints", async () => {
       const shop = await newShop(service, mysql);
       const [db, orm] = [await shop.open(), open(shop)];
@@ -105,6 +108,74 @@ describe.each(flavours)("%s", (flavour) => {
         .poll(async () => (await shop.messages()).map(({ body }) => body))
         .toEqual(['"tea"', '"milk"', JSON.stringify(special), "AP8="]);
       expect(await shop.column("select item from orders order by id")).toEqual(["tea", "milk"]);
+    });
+
+    async function start() {
+      const shop = await newShop(service, mysql);
+      const db = await shop.open();
+      const sends: Promise<unknown>[] = [];
+      const send = ({ tx }: Owned, body: unknown) => {
+        const sending = db.within(tx).send(shop.queue, body);
+        sends.push(sending);
+        return sending;
+      };
+      const arrived = async () => {
+        await Promise.allSettled(sends);
+        await db.flush();
+        return textsOn(shop);
+      };
+      return { ...shop, ...open(shop), send, arrived };
+    }
+
+    it("sends nothing if the transaction fails while its send waits", async () => {
+      const { transaction, deadlock, send, arrived } = await start();
+      // `then` starts the statement of a lazy ORM.
+      const orders = {
+        before: (owned: Owned, text: string, body: string) => Promise.all([send(owned, body), owned.run(text)]),
+        behind: (owned: Owned, text: string, body: string) =>
+          Promise.all([owned.run(text).then(ignore), send(owned, body)]),
+      };
+      for (const [order, both] of Object.entries(orders)) {
+        const duplicate: Work = (owned) => both(owned, "insert into stock values (1, 0)", `${order} a duplicate`);
+        const victim: Work = (owned) =>
+          deadlock((text) => (text.endsWith("2") ? both(owned, text, `${order} a deadlock`) : owned.run(text)));
+        await expect(transaction(duplicate)).rejects.toThrow();
+        await expect(transaction(victim)).rejects.toThrow();
+        await transaction((owned) => expect(owned.nested(duplicate)).rejects.toThrow());
+      }
+      const regret = (body: string) => (owned: Owned) =>
+        Promise.all([send(owned, body), Promise.reject(new Error("no"))]);
+      await expect(transaction(regret("beside an error"))).rejects.toThrow("no");
+      const later: Work = (owned) =>
+        Promise.all([
+          owned.run("do sleep(0.05)").then(ignore),
+          send(owned, "behind a statement, beside a later error"),
+          nextTurn().then(() => Promise.reject(new Error("no"))),
+        ]);
+      await expect(transaction(later)).rejects.toThrow("no");
+      // Prisma's rollback to a savepoint passes the statements that wait, also those of the application.
+      if (title !== "Prisma")
+        await transaction((owned) => owned.nested(regret("beside an error, in a savepoint")).catch(ignore));
+
+      expect(await arrived()).toEqual([]);
+    });
+
+    it("sends nothing if a body is ready only after the rollback, or after that to its savepoint", async () => {
+      const { transaction, send, arrived } = await start();
+      const [whole, part, kept] = [heldBody("whole"), heldBody("part"), heldBody("kept")];
+      const late: Promise<unknown>[] = [];
+      const regret = (body: Blob) => async (owned: Owned) => {
+        late.push(send(owned, body).catch(ignore));
+        await owned.run("do 0");
+        throw new Error("no");
+      };
+      await expect(transaction(regret(whole.body))).rejects.toThrow("no");
+      await transaction(async (owned) => {
+        await expect(owned.nested(regret(part.body))).rejects.toThrow("no");
+        await Promise.all([...late, send(owned, kept.body), ...[whole, part, kept].map(({ release }) => release())]);
+      });
+
+      expect(await arrived()).toEqual(["kept"]);
     });
   });
 

@@ -9,7 +9,7 @@ import type { Query, Result } from "./pool.ts";
 import { type ForeignTransaction, sinkIn } from "./sending.ts";
 import { IMPATIENT, type Sql } from "./sql.ts";
 import type { Names } from "./tables.ts";
-import { byKeys, deleteByKeys, listOf, literal } from "./text.ts";
+import { deleteByKeys, listOf, literal, updateByIds } from "./text.ts";
 
 /** Binary, because a collation would take two queues for one if they differ only in case. */
 const DESTINATION =
@@ -29,6 +29,7 @@ export class OutboxTable implements Outbox {
   readonly name: string;
   readonly #sql: Sql;
   readonly #records: MysqlRecords;
+  readonly #names: Names;
   readonly #lock: string;
   /** To measure a row, the server reads all of it. So after large rows, a hand-over looks at few. */
   #measuredRows = Number.POSITIVE_INFINITY;
@@ -37,11 +38,12 @@ export class OutboxTable implements Outbox {
     this.name = names.outbox;
     this.#sql = sql;
     this.#records = records;
+    this.#names = names;
     this.#lock = names.outboxLock;
   }
 
   sinkIn(tx: ForeignTransaction, onSent: () => void): Sink {
-    return sinkIn(tx, this.name, onSent);
+    return sinkIn(tx, this.#names, this.#sql.isMariadb, onSent);
   }
 
   locked(storeId: string, work: (held: HeldOutbox) => Promise<void>): Promise<void> {
@@ -179,8 +181,7 @@ export class OutboxTable implements Outbox {
   }
 
   #update(ids: readonly string[], change: string, condition: string): string {
-    const { join, where } = byKeys(this.name, "id", ids);
-    return `update ${join} set ${change} ${where} and ${condition}`;
+    return `${updateByIds(this.name, ids, change)} and ${condition}`;
   }
 
   /** Yields the ids of one page at a time, in ascending order. Rows that are sent later are left out. */

@@ -32,6 +32,7 @@ export const openParticipant = async <Connection extends MysqlConnection>(
   }
   const background = new Background(options.onError);
   const sql = new Sql(pool, options.databaseTimeoutMs, (error) => background.report(error));
+  await sql.start();
   await checkServer(sql.read);
   const names = await openTables(sql, options);
   const records = new MysqlRecords(sql, names);
@@ -54,7 +55,7 @@ export const openParticipant = async <Connection extends MysqlConnection>(
     checkAccess: () => checkServer(sql.read),
     run: (work, plan, onSent) =>
       runTransaction(
-        { sql, records, identity, coordinator, sinkOn: (query) => sinkOn(query, names.outbox, onSent) },
+        { sql, records, identity, coordinator, sinkOn: (query) => sinkOn(query, names, onSent) },
         work,
         plan,
       ),

@@ -1,7 +1,9 @@
-import { type Columns, columnsOf } from "../../outbox/rows.ts";
+import type { Columns } from "../../outbox/rows.ts";
 import type { Sink } from "../../queues/collector.ts";
 import { orderedSink } from "../sql/sink.ts";
+import { hasNumber, NO_SUCH_SAVEPOINT } from "./errors.ts";
 import { type Query, queryOn, resultOf } from "./pool.ts";
+import type { Names } from "./tables.ts";
 import { literal } from "./text.ts";
 
 /** A transaction that the application has begun: a connection of mysql2, or a transaction of knex, drizzle or Prisma. */
@@ -15,34 +17,69 @@ interface Prisma {
   $executeRawUnsafe(text: string, ...values: string[]): PromiseLike<unknown>;
 }
 
-/** Inserts messages into the outbox `table`. */
-export const sinkOn = (query: Query, table: string, onSent: () => void): Sink =>
-  sinkOf((columns) => query(insertOf(table, columns)), onSent);
+/** Writes a statement. `write` gives the SQL for a value. */
+type Statement = (write: (value: string) => string) => string;
 
-/** Like `sinkOn`, in a transaction of the application. */
-export const sinkIn = (tx: ForeignTransaction, table: string, onSent: () => void): Sink => {
+/** Resolves to the number of rows that the statement has inserted. */
+type Run = (statement: Statement) => Promise<number>;
+
+/** Only MariaDB has a variable for this. MySQL takes the condition for a comment. */
+const IF_IN_TRANSACTION = "/*M! where @@in_transaction or not @@autocommit */";
+
+/** Inserts messages into the outbox. */
+export const sinkOn = (query: Query, names: Names, onSent: () => void): Sink => {
+  const run = runOn(query);
+  const insertNow = ({ into, fields }: Insert): Promise<unknown> => run((write) => `${into} values (${fields(write)})`);
+  return sinkOf(names, insertNow, run, onSent);
+};
+
+/** Like `sinkOn`, in a transaction of the application, which may end at any time. So each insert has its check inside. */
+export const sinkIn = (tx: ForeignTransaction, names: Names, isMariadb: boolean, onSent: () => void): Sink => {
   const { $executeRawUnsafe, $connect } = Object(tx);
   // A transaction of Prisma can't connect.
-  if (typeof $executeRawUnsafe === "function" && $connect === undefined) {
-    return sinkOf((columns) => insertWithPrisma(Object(tx), table, columns), onSent);
-  }
-  const query = queryIn(tx);
-  return sinkOf(async (columns) => {
-    const { isInTransaction, isAutocommit } = await query("do 0");
-    if (isAutocommit && !isInTransaction) throw inNoTransaction();
-    await query(insertOf(table, columns));
-  }, onSent);
+  const isPrisma = typeof $executeRawUnsafe === "function" && $connect === undefined;
+  const run = isPrisma ? runWithPrisma(Object(tx)) : runOn(queryIn(tx));
+  const insertNow = async ({ into, fields }: Insert): Promise<void> => {
+    const insertIf = (condition: string): Promise<number> =>
+      run((write) => `${into} select ${fields(write)} from dual ${condition}`);
+    // Prisma prepares each statement, and MySQL can't prepare a savepoint.
+    const count = await (isMariadb || isPrisma ? insertIf(IF_IN_TRANSACTION) : behindSavepoint(run, insertIf));
+    if (count === 0) throw inNoTransaction();
+  };
+  return sinkOf(names, insertNow, run, onSent);
 };
 
 /**
- * Prisma hides the server's status, and only MariaDB has a variable for it: MySQL takes that part for a comment. Prisma prepares
- * each statement, so the text must not change with the values.
+ * Outside a transaction, a savepoint is lost at once. Its release then fails, which makes `row_count()` -1. The three statements
+ * are queued together, so that no other comes between them.
  */
-const insertWithPrisma = async (prisma: Prisma, table: string, columns: Columns): Promise<void> => {
-  const { names, fields, values } = rowOf(columns, () => "?");
-  const text = `insert into ${table} (${names}) select ${fields} from dual /*M! where @@in_transaction or not @@autocommit */`;
-  if ((await prisma.$executeRawUnsafe(text, ...values)) === 0) throw inNoTransaction();
+const behindSavepoint = async (run: Run, insertIf: (condition: string) => Promise<number>): Promise<number> => {
+  const [, , count] = await Promise.all([
+    run(() => "savepoint cairn_send"),
+    run(() => "release savepoint cairn_send").catch(
+      (error) => hasNumber(error, NO_SUCH_SAVEPOINT) || Promise.reject(error),
+    ),
+    insertIf("where row_count() = 0"),
+  ]);
+  return count;
 };
+
+const runOn =
+  (query: Query): Run =>
+  async (statement) =>
+    (await query(statement(literal))).affectedRows;
+
+/** Prisma prepares each statement, so the text must not change with the values. */
+const runWithPrisma =
+  (prisma: Prisma): Run =>
+  async (statement) => {
+    const values: string[] = [];
+    const text = statement((value) => {
+      values.push(value);
+      return "?";
+    });
+    return Number(await prisma.$executeRawUnsafe(text, ...values));
+  };
 
 const inNoTransaction = (): Error =>
   new Error(
@@ -67,28 +104,32 @@ const queryIn = (given: ForeignTransaction): Query => {
   );
 };
 
-const sinkOf = (insert: (columns: Columns) => Promise<unknown>, onSent: () => void): Sink =>
-  orderedSink(async (target, message) => {
-    await insert(columnsOf(target, message));
-    onSent();
-  });
+interface Insert {
+  readonly into: string;
+  readonly fields: Statement;
+}
 
-const insertOf = (table: string, columns: Columns): string => {
-  const { names, fields } = rowOf(columns, literal);
-  return `insert into ${table} (${names}) values (${fields})`;
+const sinkOf = (
+  { outbox, transactions }: Names,
+  insertNow: (insert: Insert) => Promise<unknown>,
+  run: Run,
+  onSent: () => void,
+): Sink => {
+  const insert = ({ key, ...others }: Columns, marker?: string): Promise<unknown> => {
+    const { into, fields } = insertOf(outbox, { ...others, routing_key: key });
+    if (marker === undefined) return insertNow({ into, fields });
+    return run((write) => `${into} select ${fields(write)} from ${transactions} where gtrid = ${write(marker)}`);
+  };
+  const mark = (gtrid: string): Promise<unknown> => insertNow(insertOf(transactions, { gtrid, outcome: "mark" }));
+  return orderedSink({ insert, mark }, onSent);
 };
 
-/** The columns that this message needs. `write` gives the SQL for a value. */
-const rowOf = (
-  { key, ...others }: Columns,
-  write: (value: string) => string,
-): { names: string; fields: string; values: readonly string[] } => {
-  const given = Object.entries({ ...others, routing_key: key }).flatMap(([name, value]) =>
-    value === null ? [] : [{ name, value }],
-  );
+/** Has only the columns that this row needs. */
+const insertOf = (table: string, row: Readonly<Record<string, string | null>>): Insert => {
+  const given = Object.entries(row).flatMap(([name, value]) => (value === null ? [] : [{ name, value }]));
   return {
-    names: given.map(({ name }) => name).join(),
-    fields: given.map(({ name, value }) => (name === "bytes" ? `from_base64(${write(value)})` : write(value))).join(),
-    values: given.map(({ value }) => value),
+    into: `insert into ${table} (${given.map(({ name }) => name).join()})`,
+    fields: (write) =>
+      given.map(({ name, value }) => (name === "bytes" ? `from_base64(${write(value)})` : write(value))).join(),
   };
 };

@@ -30,6 +30,7 @@ export class Sql<Connection extends MysqlConnection = MysqlConnection> {
   readonly #watchdog: Watchdog;
   readonly #report: (error: unknown) => void;
   #latest: Connection | undefined;
+  #version = "";
 
   constructor(pool: MysqlPool<Connection>, timeoutMs: number | undefined, report: (error: unknown) => void) {
     this.#pool = pool;
@@ -38,6 +39,16 @@ export class Sql<Connection extends MysqlConnection = MysqlConnection> {
       timeoutMs,
     );
     this.#report = report;
+  }
+
+  /** Finds out which server this is. */
+  async start(): Promise<void> {
+    const { rows } = await this.transaction("client", ({ query }) => query("select version() as version"));
+    this.#version = String(rows[0]?.version);
+  }
+
+  get isMariadb(): boolean {
+    return this.#version.includes("MariaDB");
   }
 
   /** `work` begins the transaction. It is committed when `work` resolves, and rolled back when it rejects. */
@@ -73,22 +84,23 @@ export class Sql<Connection extends MysqlConnection = MysqlConnection> {
 
   /** A transaction of the client itself. At the default level of isolation, its gap locks would block senders. */
   own<R>(work: (query: Query) => Promise<R>, more: Settings = {}): Promise<R> {
-    return this.transaction("client", async ({ query, restoreWith }) => {
+    return this.transaction("client", async (session) => {
+      const { query, restoreWith } = session;
       const settings = Object.entries({ ...OWN_SETTINGS, ...more });
       const each = (assign: (name: string, value: number) => string): string =>
         `set ${settings.map(([name, value]) => assign(name, value)).join(", ")}`;
       await query(each((name, value) => `@cairn_${name} = @@session.${name}, session ${name} = ${value}`));
       restoreWith(each((name) => `session ${name} = @cairn_${name}, @cairn_${name} = null`));
-      await beginReadCommitted(query);
+      await this.#beginReadCommitted(session);
       return work(query);
     });
   }
 
   /** Reads what is committed, without locks, whatever the pool's level of isolation and its `autocommit` are. */
   readonly read: Query = (text) =>
-    this.transaction("client", async ({ query }) => {
-      await beginReadCommitted(query);
-      return query(text);
+    this.transaction("client", async (session) => {
+      await this.#beginReadCommitted(session);
+      return session.query(text);
     });
 
   /** Ends a thread of the server. Behind a proxy with ids of its own it does nothing, because it would hit another thread. */
@@ -99,12 +111,28 @@ export class Sql<Connection extends MysqlConnection = MysqlConnection> {
     });
   }
 
+  async #beginReadCommitted({ query, restoreWith }: Session<Connection>): Promise<void> {
+    // Vitess, on which PlanetScale runs, applies the level to the whole session.
+    if (/vitess|planetscale/i.test(this.#version)) {
+      const { rows } = await query("select @@transaction_isolation as level");
+      restoreWith(`set session transaction isolation level ${rows[0]?.level?.replace("-", " ")}`);
+    }
+    const level = "set transaction isolation level read committed";
+    await query(level).catch(async (error) => {
+      // Without autocommit, each query of the application leaves its connection in a transaction.
+      if (!hasNumber(error, TRANSACTION_IN_PROGRESS)) throw error;
+      await query("rollback and no chain");
+      await query(level);
+    });
+    await query("start transaction");
+  }
+
   async #take(watch: Watch): Promise<{ session: Session<Connection>; end(): Promise<void> }> {
     const connection = await this.#pool.getConnection();
     this.#latest = connection;
     const taken = takenFrom(connection);
     let isGone = false;
-    let restoring: string | undefined;
+    const restoring: string[] = [];
     const close = (): void => {
       if (!isGone) taken.close();
       isGone = true;
@@ -114,27 +142,16 @@ export class Sql<Connection extends MysqlConnection = MysqlConnection> {
         ? Promise.reject(watch.failure ?? new Error("the transaction has ended"))
         : watch.wait(() => queryOn(connection, text));
     const restoreWith = (text: string): void => {
-      restoring = text;
+      restoring.push(text);
     };
     watch.onConnect({ ...taken, close });
     return {
       session: { connection, query, restoreWith, close },
       async end(): Promise<void> {
-        if (restoring !== undefined) await query(restoring).catch(close);
+        for (const text of restoring) await query(text).catch(close);
         if (!isGone) connection.release();
         isGone = true;
       },
     };
   }
 }
-
-const beginReadCommitted = async (query: Query): Promise<void> => {
-  const level = "set transaction isolation level read committed";
-  await query(level).catch(async (error) => {
-    // Without autocommit, each query of the application leaves its connection in a transaction.
-    if (!hasNumber(error, TRANSACTION_IN_PROGRESS)) throw error;
-    await query("rollback and no chain");
-    await query(level);
-  });
-  await query("start transaction");
-};

@@ -10,24 +10,19 @@ export const listOf = (texts: readonly string[]): string => texts.map(literal).j
 export const quoted = (name: string): string => `\`${name.replaceAll("`", "``")}\``;
 
 /**
- * A table's rows with these primary keys, for an update or a delete that begins with `join` and ends with `where`. With `IN (…)`,
- * the server may read the whole table, and then waits for each row that an open transaction has inserted.
+ * Deletes a table's rows with these primary keys. With `IN (…)`, the server may read the whole table, and then waits for each row
+ * that an open transaction has inserted.
  */
-export const byKeys = (
-  table: string,
-  key: "id" | "gtrid",
-  keys: readonly string[],
-): { join: string; where: string } => {
+export const deleteByKeys = (table: string, key: "id" | "gtrid", keys: readonly string[]): string => {
   const isId = key === "id";
   const json = JSON.stringify(isId ? keys : keys.map((one) => Buffer.from(one).toString("hex")));
   const wanted = `json_table('${json}', '$[*]' columns (one ${isId ? "bigint" : "varchar(256)"} path '$')) as wanted`;
-  return {
-    join: `${wanted} straight_join ${table} force index (primary)`,
-    where: `where ${key} = ${isId ? "wanted.one" : "unhex(wanted.one)"}`,
-  };
+  const where = `where ${key} = ${isId ? "wanted.one" : "unhex(wanted.one)"}`;
+  return `delete ${table} from ${wanted} straight_join ${table} force index (primary) ${where}`;
 };
 
-export const deleteByKeys = (table: string, key: "id" | "gtrid", keys: readonly string[]): string => {
-  const { join, where } = byKeys(table, key, keys);
-  return `delete ${table} from ${join} ${where}`;
+/** Like `deleteByKeys`. On a connection without a database, MySQL refuses an update that has a `json_table`. */
+export const updateByIds = (table: string, ids: readonly string[], change: string): string => {
+  const wanted = `(${ids.map((id) => `select ${id} as one`).join(" union all ")}) as wanted`;
+  return `update ${wanted} straight_join ${table} force index (primary) set ${change} where id = wanted.one`;
 };

@@ -86,13 +86,21 @@ const callUser = async <Connection extends MysqlConnection, R>(
       return collector.track(guard.run(String(statement?.sql ?? statement), send));
     };
   const methods = { query: guarded("query"), execute: guarded("execute") };
+  // The connection's own methods would reach it also after the guard's check.
+  const endings = {
+    beginTransaction: async (): Promise<void> => void (await methods.query("start transaction")),
+    commit: async (): Promise<void> => void (await methods.query("commit")),
+    rollback: async (): Promise<void> => void (await methods.query("rollback")),
+    // The pool would offer it to other code, while this transaction is still open.
+    release(): void {},
+  };
   let client: Connection | undefined;
   const tx: Transaction<Connection> = {
     ...collector.outgoing,
     ...methods,
     get client(): Connection {
       if (!collector.hasEnded) guard.expectAnything();
-      client ??= Object.assign(Object.create(connection), methods) as Connection;
+      client ??= Object.assign(Object.create(connection), methods, endings) as Connection;
       return client;
     },
   };

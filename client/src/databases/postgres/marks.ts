@@ -12,6 +12,7 @@ const BLOCKED_MS = 250;
 /** Further marks share one setting. A session never forgets a setting's name, and each new one takes longer to add. */
 const OWN_SETTINGS = 32;
 const SHARED = "current_setting('cairn.marks', true)";
+const LAST = "current_setting('cairn.mark_last', true)";
 
 let transactions = 0;
 
@@ -30,13 +31,16 @@ export class TransactionMarks implements Marks {
   #blocked: number | undefined;
   #first: Promise<unknown> | undefined;
   #shared: Promise<number> | undefined;
+  /** `remaining` sets a last mark, because any later rollback to a savepoint would make its answer wrong. */
+  #hasLast = false;
 
   constructor(query: Query) {
     this.#query = query;
   }
 
-  /** An SQL condition: mark 0 is still there. */
+  /** An SQL condition: mark 0 is still there, and so is the last one. */
   get isIntact(): string {
+    if (this.#hasLast) return `${LAST} = ${this.#value}`;
     return this.#first === undefined ? "true" : `current_setting('cairn.mark_0', true) = ${this.#value}`;
   }
 
@@ -66,7 +70,8 @@ export class TransactionMarks implements Marks {
       { length: Math.min(this.#count, OWN_SETTINGS) },
       (_, mark) => `current_setting('cairn.mark_${mark}', true)`,
     );
-    const text = `select array_positions(array[${marks.join()}], ${this.#value})::text as kept, ${SHARED} as shared`;
+    const last = this.#hasLast ? LAST : `set_config('cairn.mark_last', ${this.#value}, true)`;
+    const text = `select array_positions(array[${marks.join()}], ${this.#value})::text as kept, ${SHARED} as shared, ${last} as last`;
     const [row] = await this.#first
       .then(() => this.#query(text))
       .catch((cause) => {
@@ -78,7 +83,8 @@ export class TransactionMarks implements Marks {
         .match(/\d+/g)
         ?.map((position) => Number(position) - 1),
     );
-    if (!kept.has(0)) throw endedByOthers();
+    if (!kept.has(0) || row?.last !== String(this.#number)) throw endedByOthers();
+    this.#hasLast = true;
     for (const [, mark] of String(row?.shared).matchAll(new RegExp(` ${this.#number}:(\\d+)`, "g")))
       kept.add(Number(mark));
     return kept;

@@ -1,8 +1,6 @@
-import type { MessageInput } from "../../api.ts";
-import type { Target } from "../../coordinator/branch.ts";
 import { otherStore } from "../../coordinator/identity.ts";
 import type { HeldOutbox, Outbox, OutboxStatus, Progress, Remainder } from "../../outbox/port.ts";
-import { columnsOf, EXPIRED, type Row } from "../../outbox/rows.ts";
+import { type Columns, EXPIRED, type Row } from "../../outbox/rows.ts";
 import type { Sink } from "../../queues/collector.ts";
 import { BYTES_PER_CALL } from "../../sending/limits.ts";
 import { orderedSink } from "../sql/sink.ts";
@@ -39,6 +37,7 @@ export class OutboxTable<Tx> implements Outbox {
   readonly #schema: string;
   readonly #rows: string;
   readonly #lock: string;
+  readonly #markers: string;
 
   constructor(sql: Sql<Tx>, tables: Tables, records: PostgresRecords<Tx>) {
     this.name = tables.outbox;
@@ -47,6 +46,7 @@ export class OutboxTable<Tx> implements Outbox {
     this.#schema = tables.schema;
     this.#rows = tables.outbox;
     this.#lock = tables.outboxLock;
+    this.#markers = tables.transactions;
   }
 
   sinkIn(tx: Tx, onSent: () => void): Sink {
@@ -55,20 +55,30 @@ export class OutboxTable<Tx> implements Outbox {
 
   /** Inserts messages in a transaction, unless its marks show that it has ended. */
   sink(query: Query, onSent: () => void, marks?: TransactionMarks): Sink {
-    const insert = async (target: Target, message: MessageInput): Promise<void> => {
-      const { key, ...others } = columnsOf(target, message);
+    const insert = ({ key, ...others }: Columns, marker?: string): Promise<unknown> => {
       // PostgreSQL plans the statement each time, so it has only what this row needs.
       const columns = Object.entries({ ...others, routing_key: key }).filter(([, value]) => value !== null);
       const fields = columns.map(([name], i) => fieldOf(name, `$${i + 1}::text`)).join();
+      const values = columns.map(([, value]) => value);
+      const into = `insert into ${this.#rows} (${columns.map(([name]) => name).join()})`;
       const { isIntact = "true" } = marks ?? {};
       const row = isIntact === "true" ? `values (${fields})` : `select ${fields} where ${isIntact}`;
-      await query(
-        `insert into ${this.#rows} (${columns.map(([name]) => name).join()}) ${row}`,
-        columns.map(([, value]) => value),
-      ).catch(withGrants(this.#schema, `insert on ${this.#rows}`));
-      onSent();
+      // The marker is inserted again, because reading it would make serializable transactions conflict.
+      const inserting =
+        marker === undefined
+          ? query(`${into} ${row}`, values)
+          : query(
+              `with lost as (${markerOf(`$${values.length + 1}`)} on conflict do nothing returning 1)
+               ${into} select ${fields} where ${isIntact} and not exists (select from lost)`,
+              [...values, marker],
+            );
+      return inserting.catch(withGrants(this.#schema, `insert on ${this.#rows}`));
     };
-    return orderedSink(insert);
+    const markerOf = (key: string): string =>
+      `insert into ${this.#markers} (gtrid, outcome) values (${key}::text, 'aborted')`;
+    const mark = (marker: string): Promise<unknown> =>
+      query(markerOf("$1"), [marker]).catch(withGrants(this.#schema, `insert on ${this.#markers}`));
+    return orderedSink({ insert, mark }, onSent);
   }
 
   locked(storeId: string, work: (held: HeldOutbox) => Promise<void>): Promise<void> {

@@ -1,16 +1,34 @@
-import type { MessageInput } from "../../api.ts";
-import type { Target } from "../../coordinator/branch.ts";
+import { newGtrid } from "../../coordinator/branch.ts";
+import { type Columns, columnsOf } from "../../outbox/rows.ts";
 import type { Sink } from "../../queues/collector.ts";
 
-/** Inserts messages in the order of their sends, also if a schema checks some of them asynchronously. */
-export const orderedSink = (insert: (target: Target, message: MessageInput) => Promise<void>): Sink => {
-  let slow: Promise<unknown> | undefined;
+/** The statements of a send. Each must be queued on the connection at once, or the application's ROLLBACK could pass it. */
+interface Statements {
+  /** Inserts a row of the outbox. With a `marker`, it does so only if that row still exists. */
+  insert(columns: Columns, marker?: string): Promise<unknown>;
+  /** Inserts a marker row among the commit records, whose cleaning deletes it. */
+  mark(marker: string): Promise<unknown>;
+}
+
+/**
+ * Inserts messages in the order of their sends. A message that isn't ready, as with an asynchronous schema, leaves a marker row in
+ * its place: a rollback that comes before its insert removes that row, and so undoes the send.
+ */
+export const orderedSink = ({ insert, mark }: Statements, onSent: () => void): Sink => {
+  let waiting = 0;
+  let earlier: Promise<unknown> | undefined;
   return async (target, encode) => {
     const message = encode();
-    // At once, so that a send that is not awaited stays in front of the next statement.
-    if (slow === undefined && "body" in message) return insert(target, message);
-    const inserting = Promise.all([message, slow]).then(([encoded]) => insert(target, encoded));
-    slow = inserting.catch(() => {});
-    return inserting;
+    if (waiting === 0 && "body" in message) await insert(columnsOf(target, message));
+    else {
+      const marker = newGtrid("mark-");
+      const inserting = Promise.all([message, mark(marker), earlier]).then(([encoded]) =>
+        insert(columnsOf(target, encoded), marker),
+      );
+      earlier = Promise.allSettled([earlier, inserting]).then(() => {});
+      waiting++;
+      await inserting.finally(() => waiting--);
+    }
+    onSent();
   };
 };

@@ -1,6 +1,7 @@
 import type { OnConnect } from "../../sql/connection.ts";
 import type { Database } from "../database.ts";
 import { statementFailed } from "../errors.ts";
+import { endedByOthers } from "../marks.ts";
 import { besidePool, surviveDisconnects, takenFrom } from "./pg-connections.ts";
 
 /** The part of a `pg` client that is used here. */
@@ -54,8 +55,7 @@ export const fromPool = <Client extends PgClient>(pool: PgPool<Client>): Databas
         try {
           await client.query("begin");
           const result = await work(client);
-          const { command } = await client.query("commit");
-          if (command === "ROLLBACK") throw statementFailed();
+          await commit(client);
           return result;
         } catch (error) {
           if (!abandoned.has(client)) await client.query("rollback").catch(onBroken);
@@ -78,4 +78,17 @@ export const fromPool = <Client extends PgClient>(pool: PgPool<Client>): Databas
       pool.query("select pg_cancel_backend(pid) from pg_stat_activity where pid = $1", [pid]).catch(() => {});
     },
   };
+};
+
+/** A COMMIT also succeeds if a statement has failed, and with only a warning if other code has just ended the transaction. */
+const commit = async (client: PgClient): Promise<void> => {
+  const notices: Pick<NodeJS.EventEmitter, "on" | "off"> = Object(client);
+  let hadEnded = false;
+  const onNotice = ({ code }: { readonly code?: string }): void => {
+    hadEnded ||= code === "25P01";
+  };
+  notices.on("notice", onNotice);
+  const { command } = await client.query("commit").finally(() => notices.off("notice", onNotice));
+  if (command === "ROLLBACK") throw statementFailed();
+  if (hadEnded) throw endedByOthers();
 };
