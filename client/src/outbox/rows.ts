@@ -39,8 +39,7 @@ export const messageIn = ({ queue, exchange, key, body, bytes, options, age, ove
   if (oversized) throw new TypeError("it is larger than a message may be");
   if ((queue === null) === (exchange === null)) throw new TypeError("it must have either a queue or an exchange");
   if ((body === null) === (bytes === null)) throw new TypeError("it must have either a body or bytes");
-  const fields: Partial<MessageInput> = JSON.parse(options ?? "{}") ?? {};
-  if (typeof fields !== "object" || Array.isArray(fields)) throw new TypeError("its options must be a JSON object");
+  const fields = fieldsIn(options ?? "{}");
   const bodyEncoding = fields.bodyEncoding ?? (body === null ? "base64" : "utf8");
   const target = queue === null ? { exchange: exchange as string, routingKey: key ?? "" } : { queue };
   const message: MessageInput = {
@@ -64,6 +63,22 @@ export const messageIn = ({ queue, exchange, key, body, bytes, options, age, ove
     },
   };
 };
+
+/** A trigger builds the options from columns, which may be NULL, or numbers where a message has text. */
+const fieldsIn = (options: string): Partial<MessageInput> => {
+  const fields = JSON.parse(options, (_, value) => value ?? undefined) ?? {};
+  if (typeof fields !== "object" || Array.isArray(fields)) throw new TypeError("its options must be a JSON object");
+  const numbers = TEXTS.filter((name) => typeof fields[name] === "number");
+  if (numbers.length === 0) return fields;
+  // As numbers, ids beyond 2^53 would lose digits, and two messages could get the same deduplication id.
+  const exact = JSON.parse(
+    options.replace(STRING_OR_NUMBER, (token) => (/^-?\d+$/.test(token) ? `"${token}"` : token)),
+  );
+  return { ...fields, ...Object.fromEntries(numbers.map((name) => [name, exact[name]])) };
+};
+
+const TEXTS = ["group", "messageId", "correlationId", "replyTo", "deduplicationId"];
+const STRING_OR_NUMBER = /"(?:[^"\\]|\\.)*"|-?\d[\d.eE+-]*/g;
 
 /**
  * Brings the messages of each queue and group together, because neighbours share a record in Cairn. No message passes a publish,
