@@ -35,7 +35,10 @@ async function startVictim(does: "hand-over" | "batch", signal: string, cases: r
       return steps;
     },
     /** Lets it continue, if it is frozen, and waits for its end. */
-    thaw: () => expect.poll(() => child.kill("SIGCONT"), patiently).toBe(false),
+    async thaw() {
+      await expect.poll(() => child.kill("SIGCONT"), patiently).toBe(false);
+      expect(child.exitCode ?? child.signalCode).toBe(signal === "SIGKILL" ? signal : 0);
+    },
   };
 }
 

@@ -1,7 +1,11 @@
 // tags: slow
 /** The server's settings, and the client's own statements on its tables. */
+import { readFile } from "node:fs/promises";
 import { createPool as createCallbackPool } from "mysql2";
+import { createPool } from "mysql2/promise";
+import { createPool as createOldestPool } from "mysql2-oldest/promise.js";
 import { describe, expect, it, onTestFinished, vi } from "vitest";
+import { takenFrom } from "../../../client/src/databases/mysql/pool.ts";
 import { Cairn } from "../../../client/src/index.ts";
 import { DatabaseTimeoutError, TransactionAbortedError, tables, withMysql } from "../../../client/src/mysql.ts";
 import { useMysql } from "../../support/mysql.ts";
@@ -56,6 +60,21 @@ describe.each(flavours)("%s", (flavour) => {
     await expect(shop.open()).rejects.toThrow(advice);
   });
 
+  // MariaDB generates no certificate before version 11.4.
+  it.runIf(flavour === "mysql")("the guide's options for TLS check whose certificate the server has", async () => {
+    const shop = await shopOf();
+    const ca = await readFile(`${await shop.column("select @@datadir")}ca.pem`, "utf8");
+    const open = (ssl: object) => {
+      const pool = createPool(`${mysql.server.url}?ssl=${encodeURIComponent(JSON.stringify(ssl))}`);
+      onTestFinished(() => pool.end().catch(() => {}));
+      return shop.open({ schema: shop.name }, pool);
+    };
+
+    await expect(open({ verifyIdentity: true })).rejects.toThrow("self-signed certificate");
+    await expect(open({ verifyIdentity: true, ca })).rejects.toThrow("does not match certificate");
+    expect(await (await open({ ca })).outbox()).toMatchObject({ waiting: 0 });
+  });
+
   it("recovery notices a setting that was weakened later", async () => {
     const db = await (await shopOf()).open();
     await setGlobal("sync_binlog", 0);
@@ -90,9 +109,60 @@ describe.each(flavours)("%s", (flavour) => {
     expect(await shop.both(db)).toEqual([[], ["tea"]]);
   });
 
-  it("keeps text and bytes whole, whatever the pool's options and the session's settings are", async () => {
+  it("sets rows aside and sends them again, on a pool without a database", async () => {
     const shop = await shopOf();
-    const pool = shop.newPool({
+    const db = await shop.open({ schema: shop.name }, shop.newPool({ database: "" }));
+    const add = (rows: unknown[][]) =>
+      shop.admin.query("insert into cairn_outbox (queue, body, options) values ?", [rows]);
+    await add([
+      [shop.name, "1", "no JSON"],
+      [shop.name, "2", null],
+    ]);
+    await expect(db.flush()).rejects.toThrow("set aside");
+    await shop.admin.query("update cairn_outbox set options = null");
+    expect(await db.resolveSetAside("send")).toBe(1);
+    expect(await shop.both(db)).toEqual([[], [2, 1]]);
+
+    // More than one statement changes.
+    await add(Array(5_001).fill(["missing", "3", null]));
+    await db.adopt();
+    expect(await db.outbox()).toMatchObject({ waiting: 0, setAside: 5_001 });
+  });
+
+  it("hands over a trigger's rows whose options have nulls, and numbers for texts", async () => {
+    const shop = await shopOf();
+    const db = await shop.open();
+    await shop.admin.query(
+      `insert into cairn_outbox (queue, body, options) values (?, '1', json_object('group', 7, 'messageId', 9007199254740993,
+         'priority', null, 'other', null, 'headers', json_object('tenant', 7, 'trace', null)))`,
+      [shop.name],
+    );
+    await db.flush();
+
+    const messages = await shop.messages();
+    expect(messages).toMatchObject([{ group: "7", messageId: "9007199254740993" }]);
+    expect(messages[0]?.headers).toEqual({ tenant: 7 });
+  });
+
+  it("survives closing a connection whose pool no longer listens for its errors", async () => {
+    const connection = await (await shopOf()).newPool().getConnection();
+    const { stream } = Object(connection.connection);
+    const closed = new Promise((resolve) => stream.once("close", resolve));
+    // The pool listens once, and has done so if the server has ended the connection.
+    connection.connection.emit("error", new Error("the server has ended the connection"));
+    takenFrom(connection).close();
+    await closed;
+
+    expect(connection.connection.listenerCount("error")).toBe(1);
+  });
+
+  it.each([
+    ["mysql2", createPool],
+    ["the oldest mysql2", createOldestPool as unknown as typeof createPool],
+  ])("%s keeps text and bytes whole, whatever the pool's options and the session's settings are", async (_, create) => {
+    const shop = await shopOf();
+    const pool = create({
+      ...shop.settings,
       connectionLimit: 1,
       charset: "latin1_swedish_ci",
       rowsAsArray: true,
@@ -100,6 +170,7 @@ describe.each(flavours)("%s", (flavour) => {
       namedPlaceholders: true,
       typeCast: (field) => field.string() && "converted",
     });
+    onTestFinished(() => pool.end());
     await pool.query("set sql_mode = 'NO_BACKSLASH_ESCAPES,ANSI', time_zone = '+09:00'");
     const db = await shop.open({}, pool);
     const text = "'); \\' ? :name ß 😀 ";

@@ -80,8 +80,11 @@ export const resultOf = (answer: unknown): Result => {
 export const takenFrom = (connection: MysqlConnection): TakenConnection => ({
   pid: connection.threadId,
   close(): void {
+    const core = coreOf(connection);
+    // The pool listens only for a connection's first error, and one without a listener ends the process.
+    core?.on("error", () => {});
     // On its own, `destroy` only ends the stream, and running statements go on waiting for the server.
-    coreOf(connection)?.stream?.destroy(new Error("Cairn has closed the connection to MySQL"));
+    core?.stream?.destroy(new Error("Cairn has closed the connection to MySQL"));
     connection.destroy();
   },
 });
@@ -136,4 +139,5 @@ const exists = (connection: MysqlConnection, pid: number): Promise<boolean> =>
 
 const coreOf = (connection: MysqlConnection | undefined): Core | undefined => Object(connection).connection;
 
-const asText = (field: { string(encoding: string): string | null }): string | null => field.string("utf8");
+/** Not `field.string("utf8")`, whose argument older versions of mysql2 ignore. */
+const asText = (field: { buffer(): Buffer | null }): string | null => field.buffer()?.toString() ?? null;
