@@ -40,7 +40,7 @@ export const databaseUrlOf = (given: string | undefined): DatabaseUrl => {
   }
   // mysql2 would ignore the option, and connect without encryption.
   if (kind === "mysql" && [...url.searchParams.keys()].some((name) => /^(ssl.|tls|useSSL)/i.test(name))) {
-    throw wrong("ask for TLS with ?ssl={}, because mysql2 has no options such as ssl-mode");
+    throw wrong('ask for TLS with ?ssl={"verifyIdentity":true}, because mysql2 has no options such as ssl-mode');
   }
   return { kind, secret: url.href, shown: `${kind}://${url.host}${url.pathname}` };
 };

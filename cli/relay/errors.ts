@@ -18,7 +18,7 @@ const COMMANDS: readonly (readonly [method: RegExp, command: string])[] = [
   [/: run the SQL of tables\(.*?\)(?= with)/g, ": check --schema, or run the SQL of `cairn relay --print-sql`"],
   [
     /^Server requested authentication using .* RSA public key.*/gs,
-    "MySQL takes this user's password only encrypted: add ?ssl={} to the URL, and name the server's authority in NODE_EXTRA_CA_CERTS. On a network that you trust, ?allowPublicKeyRetrieval=true works too",
+    `MySQL takes this user's password only encrypted: add ?ssl={"verifyIdentity":true} to the URL. The certificate that MySQL generates names no host, and needs ?ssl={"ca":"…"} with the URL-encoded text of its ca.pem. On a network that you trust, ?allowPublicKeyRetrieval=true works too`,
   ],
   [/set `schema`/g, "add --schema"],
   [/^withMysql needs/g, "the relay needs"],

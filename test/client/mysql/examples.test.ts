@@ -14,16 +14,16 @@ import { useExamples } from "../examples.ts";
 
 const examples = useExamples().examples.filter(({ needsMysql }) => needsMysql);
 
-// They would do the same on the other server.
-describe.each(flavours.slice(0, 1))("%s", (flavour) => {
+// They would do the same on the other server. Managed servers often refuse a table without a primary key.
+describe.each(flavours.slice(-1))("%s", (flavour) => {
   const service = useService();
-  const mysql = useMysql(flavour);
+  const mysql = useMysql(flavour, flavour === "mysql" ? "sql-require-primary-key" : "innodb-force-primary-key");
 
   beforeAll(async () => {
     vi.stubEnv("CAIRN_URL", service.baseUrl);
     vi.stubEnv("MYSQL_URL", mysql.server.url);
     await new Cairn().queue("payments").create();
-    await mysql.pool.query("create table orders (id serial, item text)");
+    await mysql.pool.query("create table orders (id serial primary key, item text)");
   });
 
   it.each(examples)("the example of $name runs", async ({ file }) => {

@@ -150,7 +150,10 @@ describe.each(["postgres", ...flavours] as const)("on %s", (kind) => {
     if (kind === "postgres") return;
     const { code, err } = await runCairn(["relay"], { ...env, DATABASE_URL: env.DATABASE_URL.replace(PASSWORD, "x") });
 
-    expect([code, err]).toEqual([1, expect.stringContaining(kind === "mysql" ? "add ?ssl={}" : "Access denied")]);
+    expect([code, err]).toEqual([
+      1,
+      expect.stringContaining(kind === "mysql" ? 'add ?ssl={"verifyIdentity":true}' : "Access denied"),
+    ]);
   });
 
   it("ends with an error that waiting would not cure", async () => {

@@ -10,7 +10,11 @@ it.each([
   ["postgres://db/shop?password=hunter2", "postgres://db/shop?password=hunter2", "postgres://db/shop"],
   ["postgres://shop@/shop?host=/run/db", "postgres://shop@localhost/shop?host=/run/db", "postgres://localhost/shop"],
   [" mariadb://shop:hunter2%2F@db/shop\n", "mysql://shop:hunter2%2F@db/shop", "mysql://db/shop"],
-  ["mysql://shop:a@hunter2@db/shop?ssl={}", "mysql://shop:a%40hunter2@db/shop?ssl={}", "mysql://db/shop"],
+  [
+    'mysql://shop:a@hunter2@db/shop?ssl={"verifyIdentity":true}',
+    "mysql://shop:a%40hunter2@db/shop?ssl={%22verifyIdentity%22:true}",
+    "mysql://db/shop",
+  ],
 ])("takes %j, and shows it without its password", (given, secret, shown) => {
   expect(databaseUrlOf(given)).toMatchObject({ secret, shown });
 });
@@ -24,7 +28,7 @@ it.each([
   ["postgres://shop:12?hunter2@db/shop", "%3F"],
   ["mysql://shop:a@hunter2#b@db/shop", "%23"],
   ["mysql://shop:hunter2%@db/shop", "%25"],
-  ["mysql://shop:hunter2@db/shop?ssl-mode=REQUIRED", "?ssl={}"],
+  ["mysql://shop:hunter2@db/shop?ssl-mode=REQUIRED", '?ssl={"verifyIdentity":true}'],
 ])("refuses %j without repeating it", (given, advice) => {
   expect(() => databaseUrlOf(given)).toThrow(advice);
   expect(() => databaseUrlOf(given)).not.toThrow("hunter2");
