@@ -259,7 +259,8 @@ public final class CairnXAResource implements XAResource, AutoCloseable {
 
   /** A status proves nothing: a proxy may answer a route that it doesn't know with an empty 200, or with 404. */
   private static boolean isFromCairn(String method, String path, int status, JsonObject body) {
-    if (status >= 400) return has(body, "code", "detail", "retryable");
+    // Cairn's 404 for a path that a proxy has changed says nothing about a branch.
+    if (status >= 400) return has(body, "code", "detail", "retryable") && !text(body, "detail").startsWith("there is no route ");
     if (status / 100 != 2) return false;
     // These have no body, so a proxy's 204 can't be told from Cairn's.
     if (method.equals("DELETE") || path.matches("/dtx/.*/forget")) return status == 204;

@@ -380,8 +380,9 @@ class _Consumer:
             if row == earlier:
                 raise RuntimeError(
                     "another copy of this database has used the same Cairn service. If this is a copy, such as a"
-                    " staging system, run `cairn relay adopt`, or give it a service of its own. If this is the"
-                    " original, after a restore or a failover, run `cairn relay resume`"
+                    " staging system, give it a service of its own. If it is meant to take messages from the same"
+                    " queues, run `cairn relay adopt`. If this is the original, after a restore or a failover, run"
+                    " `cairn relay resume`"
                 )
         return "", 0
 
@@ -535,7 +536,9 @@ def _call(method: str, path: str, body: dict[str, Any] | None = None, timeout_se
         answer = None
     if status < 300 and _is_success(path, answer):
         return answer
-    if status >= 400 and _has(answer, code=str, detail=str, retryable=bool):
+    is_refusal = status >= 400 and _has(answer, code=str, detail=str, retryable=bool)
+    # Cairn's 404 for a path that a proxy has changed says nothing about a queue or a branch.
+    if is_refusal and not answer["detail"].startswith("there is no route "):
         refusal = CairnError(f"{method} {path}: {status} {answer['code']}: {answer['detail']}")
         refusal.code, refusal.retryable = answer["code"], answer["retryable"]
         raise refusal

@@ -1,6 +1,6 @@
 // tags: slow
 /** Each call of the client meets each answer that isn't Cairn's. None reports a success that didn't happen. */
-import { expect, it, vi } from "vitest";
+import { expect, it } from "vitest";
 import { Cairn, type Delivery, type Exchange, type Queue } from "../../client/src/index.ts";
 import type { PostgresOptions } from "../../client/src/postgres.ts";
 import { foreignAnswers } from "../support/http/foreign-answers.ts";
@@ -18,7 +18,9 @@ interface Given {
 }
 
 /** Prepares a call, and returns it with a check of its result and its effect. */
-type Row = (given: Given) => Promise<[call: () => Promise<unknown>, check: (result: unknown) => unknown]>;
+type Row = (
+  given: Given,
+) => Promise<[call: (withinMs: number) => Promise<unknown>, check: (result: unknown) => unknown]>;
 
 const statsAre =
   ({ queue }: Shop, stats: object) =>
@@ -62,7 +64,7 @@ const selling =
       await shop.admin.query(
         `insert into orders (item) values ('a'); insert into cairn_outbox (queue, body) values ('${shop.name}', '"a"')`,
       );
-    const call = options.outbox ? () => db.flush({ withinMs: 500 }) : sell;
+    const call = options.outbox ? (withinMs: number) => db.flush({ withinMs }) : sell;
     return [call, () => expect.poll(() => db.recover().then(shop.both)).toEqual([["a"], ["a"]])];
   };
 
@@ -148,11 +150,11 @@ async function meet(name: string, row: Row, answer: OwnAnswer) {
   let left = isPatient ? 1 : Number.POSITIVE_INFINITY;
   proxy.rule = () => left-- > 0 && answer;
   if (!isPatient) {
-    await expect(call()).rejects.toThrow();
+    await expect(call(500)).rejects.toThrow();
     left = 0;
   }
 
-  await check(name === "db.flush" ? await vi.waitFor(call, 60_000) : await call());
+  await check(await call(120_000));
 }
 
 it.each(Object.entries(rows))("%s succeeds only when Cairn has answered", async (name, row) => {

@@ -99,6 +99,31 @@ describe("a proxy's 404", () => {
   });
 });
 
+it("a proxy that changes the path makes no queue look missing, although Cairn itself answers 404", async () => {
+  const { proxy, queue, direct } = await start({ retryForMs: 100 });
+  const [seen, errors]: [unknown[], unknown[]] = [[], []];
+  const onError = (error: unknown) => {
+    errors.push(error);
+    proxy.target = service.baseUrl;
+  };
+  await queue.send("before");
+  proxy.target = `${service.baseUrl}/prefix`;
+  await using _ = queue.consume(({ body }) => seen.push(body), { waitSeconds: 1, onError });
+  await direct.send("after");
+
+  await expect.poll(() => seen).toEqual(["before", "after"]);
+  expect(String(errors[0])).toMatch(/no route for the path \/prefix\/queues\/.*removes its prefix/);
+});
+
+it.each([404, 502])("an empty %i says where to look", async (status) => {
+  const { proxy, queue } = await start({ retryForMs: 0 });
+  proxy.rule = () => ({ status });
+
+  await expect(queue.send(1)).rejects.toThrow(
+    `HTTP ${status} from ${proxy.url} is not Cairn's answer (it is empty): check`,
+  );
+});
+
 it("sends that share a call are not sent again alone when a gateway refuses its repetition", async () => {
   const { proxy, queue, direct } = await start();
   const answers = [foreignAnswers[502], { status: 403 }];

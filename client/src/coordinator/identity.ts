@@ -68,8 +68,8 @@ export class Identity {
   refuseCopy(): void {
     if (!this.#isCopy) return;
     throw new CopyError(
-      "another copy of this database has used the same Cairn service. If this is a copy, such as a staging system, call adopt(), " +
-        "or give it a service of its own. If this is the original, after a restore or a failover, call resume()",
+      "another copy of this database has used the same Cairn service. If this is a copy, such as a staging system, give it a service of its own. " +
+        "If it is meant to take messages from the same queues, call adopt(). If this is the original, after a restore or a failover, call resume()",
     );
   }
 

@@ -1,5 +1,6 @@
 import type { Problem } from "../api.ts";
 import { CairnError } from "../errors.ts";
+import { isUnrouted, parsed } from "./proofs.ts";
 import type { Answer } from "./transport.ts";
 
 const CODES: Readonly<Record<number, Problem["code"]>> = {
@@ -27,11 +28,14 @@ export const errorOfForeign = (url: string, answer: Answer, { isKnown, advice }:
 
 const describe = ({ status, headers, text }: Answer): string => {
   const excerpt = text.slice(0, 200);
-  if (status >= 400) return `: ${excerpt}`;
-  const location = status >= 300 ? headers.get("location") : null;
+  const json = parsed(text);
+  if (isUnrouted(json)) return `: ${json.detail}. Check the URL, and that a proxy removes its prefix from each path.`;
+  if (status >= 400 && (text !== "" || status === 401 || status === 403)) return `: ${excerpt}`;
+  const location = status >= 300 && status < 400 ? headers.get("location") : null;
   if (location !== null) {
     return ` redirects to ${location}, where the call would not arrive as it was sent: use the service's final URL, or let the proxy answer 308.`;
   }
   const body = text === "" ? "it is empty" : `it begins with ${JSON.stringify(excerpt)}`;
-  return ` is not Cairn's answer (${body}): check the URL, and that the proxy passes all its paths to Cairn.`;
+  const first = status >= 500 ? "that Cairn is running" : "the URL";
+  return ` is not Cairn's answer (${body}): check ${first}, and that the proxy passes all its paths to Cairn.`;
 };

@@ -118,7 +118,10 @@ export const isSuccess = (request: Request, status: number, body: unknown): bool
 
 /** Whether a parsed body is one of Cairn's refusals. Other services have a `code`, too. */
 export const isProblem = (body: unknown): body is Problem =>
-  has({ code: "string", detail: "string", retryable: "boolean" })(body);
+  has({ code: "string", detail: "string", retryable: "boolean" })(body) && !isUnrouted(body);
+
+/** The 404 of `cairn start` for an unknown path. A proxy may have changed that path, so it says nothing about a queue or a branch. */
+export const isUnrouted = (body: unknown): body is Problem => /^there is no route /.test(Object(body).detail);
 
 /** Undefined if the text is not JSON. */
 export const parsed = (text: string): unknown => {

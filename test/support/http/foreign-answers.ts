@@ -13,6 +13,11 @@ export const foreignAnswers = {
   "a redirect": answer(303, "", { location: "/sign-in" }),
   "404": answer(404, "404 page not found\n"),
   "404 with a code": answer(404, '{"code":"not-found","message":"no such route"}', json),
+  "Cairn's 404 for a changed path": answer(
+    404,
+    '{"code":"not-found","retryable":false,"detail":"there is no route for the path /prefix/queues"}',
+    json,
+  ),
   "408": answer(408, "Request Timeout"),
   "429": answer(429, '{"message":"Too Many Requests"}', json),
   "502": answer(502, "Bad Gateway"),

@@ -108,7 +108,8 @@ export class SqlTransactions<Tx, Foreign> extends DatabaseTransactions<Tx> {
 
   /**
    * Separates a copy of a database, such as a staging system restored from production, from the original. Call it on the copy,
-   * before anything else uses it: if the copy recovers first, the original may be refused instead.
+   * before anything else uses it: if the copy recovers first, the original may be refused instead. Both then share the service's
+   * queues, so a staging system needs a service or queues of its own, too.
    *
    * @example
    * import { Cairn } from "cairn-client";
