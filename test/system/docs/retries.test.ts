@@ -4,6 +4,7 @@ import type { Client } from "../../support/http/client.ts";
 import type { Answer } from "../../support/http/http.ts";
 import type { Settled, XaAnswer } from "../../support/http/shapes.ts";
 import { newXid, unique } from "../../support/names.ts";
+import { timersOn } from "../../support/steps/timers.ts";
 import { useOwnService } from "./own-service.ts";
 
 const service = useOwnService();
@@ -128,6 +129,12 @@ const retries: Readonly<Record<string, (on: Stage) => Promise<string>>> = {
       ended.push((await c.endDelays(queue, ["0"])).body.ended);
     }
     return ended.join() === "1,1" ? "ends those that the messages have by then" : "none";
+  },
+  "cancel of a timer": async ({ c, queue }) => {
+    const timers = timersOn(c, queue);
+    await timers.set("key", { inSeconds: 600 });
+    await timers.cancel("key");
+    return `"cancelled": ${(await timers.cancel("key")).body.cancelled}`;
   },
   purge: async ({ c, queue }) => {
     await c.purge(queue);
