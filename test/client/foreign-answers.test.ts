@@ -75,6 +75,10 @@ const rows: Record<string, Row> = {
     () => cairn.queue(`${shop.name}-new`).create(),
     () => shop.call("GET", `/queues/${shop.name}-new`),
   ],
+  "queue.ensure": async ({ queue, shop }) => [
+    () => queue.ensure({ leaseSeconds: 7, deadLetterQueue: `${shop.name}-failed` }),
+    returns({ leaseSeconds: 7, deadLetterQueue: `${shop.name}-failed` }),
+  ],
   "queue.change": async ({ queue }) => [() => queue.change({ leaseSeconds: 7 }), returns({ leaseSeconds: 7 })],
   "queue.delete": async ({ queue, shop }) => [() => queue.delete(), isMissing(shop, `/queues/${shop.name}`)],
   "queue.send": async ({ queue, shop }) => [() => queue.send(1), statsAre(shop, { available: 1 })],

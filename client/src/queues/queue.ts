@@ -14,6 +14,7 @@ import { type DeliveriesOptions, type Delivery, deliveriesOf } from "../consumin
 import type { Runner } from "../consuming/handling.ts";
 import { Leases } from "../consuming/leases.ts";
 import type { Watched } from "../consuming/outages.ts";
+import { isCode } from "../errors.ts";
 import type { Connection } from "../http/connection.ts";
 import { ofNewService, refuseIfOlder } from "../http/older-service.ts";
 import type { Message, SendOptions } from "../message.ts";
@@ -24,6 +25,7 @@ import { encodeTimer, type ScheduleOptions } from "../sending/timer-options.ts";
 import { warnOfUnknownOptions } from "../unknown-options.ts";
 import { Backlog } from "./backlog.ts";
 import { deleteResource } from "./delete.ts";
+import { ensureQueue } from "./ensure.ts";
 import { QueueTimers, type Timer } from "./timers.ts";
 
 /**
@@ -51,7 +53,7 @@ export interface QueueOptions<T> {
 }
 
 /**
- * The settings of a queue. `create` and `change` take any of them.
+ * The settings of a queue. `create`, `ensure` and `change` take any of them.
  *
  * @interface
  */
@@ -145,7 +147,21 @@ export class Queue<T = unknown> extends Backlog {
    * await cairn.queue("orders-in").create({ deadLetterQueue: "orders-failed", maxDeliveries: 5 });
    */
   async create(settings: SomeSettings = {}): Promise<void> {
-    await this.#connection.call("PUT", `/queues/${this.name}`, { body: bodyOf(settings) });
+    await this.#connection.call("PUT", `/queues/${this.name}`, { body: bodyOf(settings) }).catch(adviseEnsure);
+  }
+
+  /**
+   * Creates the queue or changes the given settings, and returns all of them. It also creates a missing dead-letter queue.
+   * It keeps the settings that you omit, and never resumes a queue or lowers its partitions.
+   *
+   * @example
+   * import { Cairn } from "cairn-client";
+   *
+   * await new Cairn().queue("invoices").ensure({ deadLetterQueue: "invoices-failed", maxDeliveries: 5 });
+   */
+  async ensure(settings: SomeSettings = {}): Promise<QueueSettings> {
+    const { queue: _, ...all } = await ensureQueue(this.#connection, this.name, bodyOf(settings));
+    return all;
   }
 
   /**
@@ -406,6 +422,12 @@ const bodyOf = (settings: SomeSettings): SomeSettings =>
   typeof settings?.push === "object" && settings.push !== null
     ? { ...settings, push: withWholeSeconds(settings.push) }
     : settings;
+
+const adviseEnsure = (error: unknown): never => {
+  if (isCode(error, "precondition-failed"))
+    error.message += ". To change them, call queue.ensure() or run cairn change";
+  throw error;
+};
 
 const countIds = (messages: readonly MessageInput[]): number =>
   messages.filter(({ deduplicationId }) => deduplicationId !== undefined).length;

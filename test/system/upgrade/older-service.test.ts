@@ -49,6 +49,15 @@ it.each(releases)("the client takes the answers of %s for Cairn's", async (relea
   expect([rows, errors]).toEqual([[{ bodies: "abcde" }], []]);
 });
 
+it.each(releases)("ensure works with %s", async (release) => {
+  const cairn = await serve(release);
+  const [queue, settings] = [cairn.queue("work"), { deadLetterQueue: "failed", maxDeliveries: 3, paused: false }];
+  for (const _ of ["creates", "finds"]) expect(await queue.ensure(settings)).toMatchObject({ maxDeliveries: 3 });
+  expect(await cairn.queue("failed").stats()).toMatchObject({ available: 0 });
+
+  expect(await queue.ensure({ leaseSeconds: 7 })).toMatchObject({ leaseSeconds: 7, maxDeliveries: 3 });
+});
+
 it("RetryLater and an excused rollback use up no delivery, and a rollback loses only its reason", async () => {
   const cairn = await serve("36adadd");
   const queue = cairn.queue("work");

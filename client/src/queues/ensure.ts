@@ -1,0 +1,51 @@
+/** Creates or changes a queue. It makes no `GET`, which needs the scope `operate` and counts the messages. */
+import type { Queue as QueueForm } from "../api.ts";
+import { ifExists, isCode } from "../errors.ts";
+import type { Connection } from "../http/connection.ts";
+
+type Settings = Partial<Omit<QueueForm, "queue" | "push" | "rateLimit">> & {
+  readonly rateLimit?: object | null;
+  readonly push?: { readonly target?: unknown; readonly paused?: boolean | undefined } | null | undefined;
+};
+
+export const ensureQueue = async (connection: Connection, name: string, settings: Settings): Promise<QueueForm> => {
+  const call = (method: "PUT" | "PATCH", body: object, queue = name): Promise<QueueForm> =>
+    connection.call(method, `/queues/${queue}`, { body });
+  const { partitions, ...changes } = withoutResuming(settings);
+  const { deadLetterQueue, paused, push, rateLimit } = changes;
+  const body = { ...changes, partitions, push: push ?? undefined, rateLimit: rateLimit ?? undefined };
+  const declare = async (): Promise<QueueForm | undefined> => {
+    // Only a change takes a subscription without its target. For a new queue, the declaration says what is missing.
+    if (push && push.target === undefined && (await ifExists(call("PATCH", {})))) return undefined;
+    return unlessItDiffers(call("PUT", body));
+  };
+
+  // First, so that wrong settings create no dead-letter queue.
+  const first = await declare().catch((error) => (isCode(error, "not-found") ? "again" : Promise.reject(error)));
+  if (typeof deadLetterQueue === "string") await unlessItDiffers(call("PUT", {}, encodeURIComponent(deadLetterQueue)));
+  const declared = first === "again" ? await declare() : first;
+  // A declaration of an existing queue doesn't compare these in full.
+  if (declared !== undefined && [paused, push, rateLimit].every((value) => value === undefined)) return declared;
+
+  const queue = await call("PATCH", changes);
+  if (partitions === undefined || hasPartitions(queue, partitions)) return queue;
+  return call("PATCH", { partitions }).catch(async (error) => {
+    // A busy queue grows on its own.
+    const current = isCode(error, "invalid-argument") ? await call("PATCH", {}) : queue;
+    return hasPartitions(current, partitions) ? current : Promise.reject(error);
+  });
+};
+
+/** An operator's pause must outlast a deployment. */
+const withoutResuming = ({ paused, push, ...others }: Settings): Settings => ({
+  ...others,
+  ...(paused !== undefined && paused !== false && { paused }),
+  push: push?.paused === false ? { ...push, paused: undefined } : push,
+});
+
+/** False for an invalid number, so that the service refuses it. */
+const hasPartitions = (queue: QueueForm, wanted: number): boolean =>
+  Number.isInteger(wanted) && wanted >= 1 && wanted <= queue.partitions;
+
+const unlessItDiffers = (declaring: Promise<QueueForm>): Promise<QueueForm | undefined> =>
+  declaring.catch((error) => (isCode(error, "precondition-failed") ? undefined : Promise.reject(error)));
