@@ -153,6 +153,7 @@ export type Delivery = {
   readonly deliveryCount: number;
   readonly leaseExpiresAt?: Time;
   readonly alone?: true;
+  readonly lastDelivery?: true;
 };
 
 export type EndedDelays = { readonly ended: number };

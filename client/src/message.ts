@@ -39,6 +39,11 @@ export interface Message<T = unknown> {
   readonly priority?: number;
   /** The number of deliveries so far, including this one. */
   readonly deliveryCount: number;
+  /**
+   * True in the last of the queue's `maxDeliveries`, and otherwise absent. If this delivery counts as failed, the message becomes a
+   * dead letter or is dropped. An older service never sets it.
+   */
+  readonly lastDelivery?: boolean;
   /** When it arrived on this queue. */
   readonly enqueuedAt: Date;
   /** Why it is on a dead-letter queue. */

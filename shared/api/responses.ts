@@ -256,6 +256,7 @@ export const delivery = z.strictObject({
   deliveryCount: z.int().min(1),
   leaseExpiresAt: time.optional(),
   alone: z.literal(true).optional(),
+  lastDelivery: z.literal(true).optional(),
 });
 
 /** One outcome for each delivery; `done` are the statuses of a valid lease. */

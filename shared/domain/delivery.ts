@@ -27,6 +27,8 @@ export interface Delivered {
   readonly lease: Lease | undefined;
   /** Its acquire returns no other message: see `mustBeAlone`. */
   readonly isAlone?: true;
+  /** It is the last of the queue's `maxDeliveries`. */
+  readonly isLast?: true;
 }
 
 export const deliveryId = (delivery: Delivery): string => Buffer.from(deliveryText(delivery)).toString("base64url");

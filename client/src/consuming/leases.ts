@@ -180,6 +180,7 @@ export class Leases<T = unknown> {
       queue: this.#queue,
       headers,
       deliveryCount,
+      ...(form.lastDelivery && { lastDelivery: true }),
       enqueuedAt: new Date(form.enqueuedAt),
       signal: lost.signal,
       ...timerIn(headers),

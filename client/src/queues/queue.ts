@@ -23,6 +23,7 @@ import { encodeMessage } from "../sending/encoding.ts";
 import { BYTES_PER_CALL, DEDUPLICATION_IDS_PER_CALL, MESSAGES_PER_CALL, withWholeSeconds } from "../sending/limits.ts";
 import { encodeTimer, type ScheduleOptions } from "../sending/timer-options.ts";
 import { warnOfUnknownOptions } from "../unknown-options.ts";
+import { warnOnce } from "../warn.ts";
 import { Backlog } from "./backlog.ts";
 import { deleteResource } from "./delete.ts";
 import { ensureQueue } from "./ensure.ts";
@@ -147,7 +148,8 @@ export class Queue<T = unknown> extends Backlog {
    * await cairn.queue("orders-in").create({ deadLetterQueue: "orders-failed", maxDeliveries: 5 });
    */
   async create(settings: SomeSettings = {}): Promise<void> {
-    await this.#connection.call("PUT", `/queues/${this.name}`, { body: bodyOf(settings) }).catch(adviseEnsure);
+    const declaring = this.#connection.call<QueueForm>("PUT", `/queues/${this.name}`, { body: bodyOf(settings) });
+    warnOfDrops(await declaring.catch(adviseEnsure), settings);
   }
 
   /**
@@ -160,8 +162,9 @@ export class Queue<T = unknown> extends Backlog {
    * await new Cairn().queue("invoices").ensure({ deadLetterQueue: "invoices-failed", maxDeliveries: 5 });
    */
   async ensure(settings: SomeSettings = {}): Promise<QueueSettings> {
-    const { queue: _, ...all } = await ensureQueue(this.#connection, this.name, bodyOf(settings));
-    return all;
+    const queue = await ensureQueue(this.#connection, this.name, bodyOf(settings));
+    warnOfDrops(queue, settings);
+    return settingsOf(queue);
   }
 
   /**
@@ -173,10 +176,9 @@ export class Queue<T = unknown> extends Backlog {
    * await new Cairn().queue("receipts").change({ messageTtlSeconds: 86_400 });
    */
   async change(settings: SomeSettings): Promise<QueueSettings> {
-    const { queue: _, ...all } = await this.#connection.call<QueueForm>("PATCH", `/queues/${this.name}`, {
-      body: bodyOf(settings),
-    });
-    return all;
+    const queue = await this.#connection.call<QueueForm>("PATCH", `/queues/${this.name}`, { body: bodyOf(settings) });
+    warnOfDrops(queue, settings);
+    return settingsOf(queue);
   }
 
   /**
@@ -422,6 +424,18 @@ const bodyOf = (settings: SomeSettings): SomeSettings =>
   typeof settings?.push === "object" && settings.push !== null
     ? { ...settings, push: withWholeSeconds(settings.push) }
     : settings;
+
+const settingsOf = ({ queue: _, ...settings }: QueueForm): QueueSettings => settings;
+
+/** Only for a call that names one of the two settings. */
+const warnOfDrops = ({ queue, maxDeliveries, deadLetterQueue }: QueueForm, given: SomeSettings): void => {
+  const isNamed = given?.maxDeliveries !== undefined || given?.deadLetterQueue !== undefined;
+  if (!isNamed || maxDeliveries === 0 || deadLetterQueue !== null) return;
+  warnOnce(
+    "CAIRN_NO_DEAD_LETTER_QUEUE",
+    `queue ${queue} has maxDeliveries and no deadLetterQueue, so it drops a message whose last delivery fails: give it a deadLetterQueue to keep such messages`,
+  );
+};
 
 const adviseEnsure = (error: unknown): never => {
   if (isCode(error, "precondition-failed"))

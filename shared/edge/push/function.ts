@@ -85,6 +85,6 @@ const recordOf = (
     eventSource: "aws:sqs",
     eventSourceARN: arnOf(region, delivered.batch.name),
     awsRegion: region,
-    cairn: { ...cairn, countsIfBlocked },
+    cairn: { ...cairn, countsIfBlocked, lastDelivery: delivered.isLast },
   };
 };

@@ -18,6 +18,17 @@ async function pushTo(answer: (event: SQSEvent, context: Context) => unknown = (
 }
 
 describe("a function", () => {
+  test("is told which delivery is the last", async () => {
+    const { call, send, emptied, events } = await pushTo();
+    for (const maxDeliveries of [2, 1]) {
+      await call("PATCH", "/queues/orders", { maxDeliveries });
+      await send({ body: "a" });
+      await emptied();
+    }
+    const flags = events.flatMap(({ Records }) => Records).map((record) => Object(record).cairn.lastDelivery);
+    expect(flags).toEqual([undefined, true]);
+  });
+
   test("gets SQS's event, with Cairn's other fields", async () => {
     const { send, emptied, events } = await pushTo();
     const fields = {

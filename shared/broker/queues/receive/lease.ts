@@ -412,6 +412,7 @@ const toDelivered = async (context: Context, queue: Queue, leased: LeasedMessage
         deliveries: current.deliveries,
         lease,
         ...(isAlone && { isAlone }),
+        ...(current.deliveries === queue.settings.maxDeliveries && { isLast: true as const }),
       },
     ];
   });

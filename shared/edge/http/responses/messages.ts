@@ -70,6 +70,7 @@ export const deliveryResponse = (delivered: Delivered) => {
     deliveryCount: delivered.deliveries,
     leaseExpiresAt: lease && leaseTime(lease.expiresAtMs),
     alone: delivered.isAlone,
+    lastDelivery: delivered.isLast,
   };
 };
 
