@@ -104,8 +104,8 @@ export class Monitoring extends Construct {
         [
           graph("Transactions in doubt | age in seconds", [own("InDoubtBranches", "Maximum")], [inDoubtSeconds]),
           graph(
-            "Dead letters | failing subscriptions",
-            [own("DeadLetters", "Maximum")],
+            "Dead letters, and drops after the last delivery | failing subscriptions",
+            [own("DeadLetters", "Maximum"), own("DroppedAfterDeliveries", "Sum")],
             [own("FailingSubscriptions", "Maximum")],
           ),
         ],

@@ -9,7 +9,7 @@ import {
   oldInDoubt,
   sourcesOf,
 } from "../../shared/diagnosis/diagnosis.ts";
-import { linesOf, onlyWaits, problemsOf } from "../../shared/diagnosis/problems.ts";
+import { type ListedQueue, linesOf, notesOf, onlyWaits, problemsOf } from "../../shared/diagnosis/problems.ts";
 import { counted, duration } from "../../shared/diagnosis/words.ts";
 import { type Next, paragraphs, type Report, type Steps } from "../service/report.ts";
 import type { Service } from "../service/service.ts";
@@ -41,10 +41,11 @@ export const showQueues = async (service: Service, oldSeconds: number, isAll: bo
   const checked = existing.toSorted(byUrgency);
   const troubled = checked.filter(({ problems }) => problems.length > 0);
   const shown = isAll ? checked : checked.slice(0, ROWS);
+  const notes = checked.flatMap(({ listed }) => noteLines(listed, service.nowMs()));
   const hasProblem = troubled.length + unreadable.length + inDoubt.length > 0;
   return {
     data: {
-      queues: checked.map(({ listed, problems }) => ({ ...listed, problems })),
+      queues: checked.map(({ listed, problems }) => ({ ...listed, problems, notes: notesOf(listed, service.nowMs()) })),
       unreadable,
       inDoubt,
     },
@@ -56,6 +57,10 @@ export const showQueues = async (service: Service, oldSeconds: number, isAll: bo
         `${counted(checked.length - shown.length, "more queue")}, ${Math.max(0, troubled.length - ROWS)} with problems: ${typed("queues", [], { old: `${oldSeconds}s`, all: true })}`,
       unreadable.length > 0 && `The settings of these queues can't be read: ${unreadable.join(", ")}`,
       inDoubtLine(inDoubt, service.nowMs()),
+      notes.slice(0, isAll ? undefined : ROWS).join("\n"),
+      !isAll &&
+        notes.length > ROWS &&
+        `${counted(notes.length - ROWS, "more note")}: ${typed("queues", [], { all: true })}`,
       !hasProblem && "No problem found.",
     ),
     next: [
@@ -69,6 +74,9 @@ export const showQueues = async (service: Service, oldSeconds: number, isAll: bo
     isOpen: hasProblem,
   };
 };
+
+export const noteLines = (listed: ListedQueue, nowMs: number): readonly string[] =>
+  notesOf(listed, nowMs).map((note) => `Note: ${listed.queue} ${note}.`);
 
 const rowsOf = ({ listed, problems }: CheckedQueue): readonly (readonly string[])[] => {
   const [first = "-", ...others] = linesOf(problems);

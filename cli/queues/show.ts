@@ -16,6 +16,7 @@ import {
   type Lease,
   linesOf,
   longestLeft,
+  notesOf,
   onlyWaits,
   type Problem,
   problemsOf,
@@ -31,7 +32,7 @@ import { queueOf } from "../service/service.ts";
 import { typed } from "../service/typed.ts";
 import { textTable } from "../text-table.ts";
 import { holdersOf, SEARCHED } from "../transactions/in-doubt-decide.ts";
-import { seeInDoubt } from "./list.ts";
+import { noteLines, seeInDoubt } from "./list.ts";
 
 /** A longer table would hide the summary. */
 const LEASES_SHOWN = 20;
@@ -50,12 +51,13 @@ export const showQueue = async (service: Service, name: string): Promise<Report>
   const problems = problemsOf(state, service.nowMs());
   const { leases } = found;
   return {
-    data: { ...listed, ...found, heldBy, moreTransactions, problems },
+    data: { ...listed, ...found, heldBy, moreTransactions, problems, notes: notesOf(listed, service.nowMs()) },
     text: paragraphs(
       problems.length === 0
         ? `${name} has no problem.`
         : [`${name}:`, ...linesOf(problems).map((line) => `  ${line}`)].join("\n"),
       onlyWaits(problems) && `Nothing to fix in Cairn: start the program that consumes ${name}, or read its logs.`,
+      ...noteLines(listed, service.nowMs()),
       facts(queueFacts(state)),
       moreTransactions && `Only the first ${SEARCHED} transactions were read: others may hold messages, too.`,
       leaseSummary(found, service.nowMs()),

@@ -421,6 +421,7 @@ export type QueuePage = {
     readonly depth: Counter;
     readonly oldestAgeSeconds: number | null;
     readonly mostDeliveries?: number;
+    readonly droppedAfterDeliveries?: { readonly messages: Counter; readonly lastAt: Time };
     readonly freeMessages?: number;
     readonly freeBytes?: number;
     readonly throttledAt?: Time;

@@ -18,6 +18,10 @@ export class Activity implements Metrics {
   readonly #durations = new Family("request_duration_seconds", "histogram", "Time until the answer, with long polls.");
   /** By the name that the service reports to CloudWatch. */
   readonly #counters = new Map([
+    [
+      "DroppedAfterDeliveries",
+      counter("dropped_after_deliveries", "Messages that reached maxDeliveries, and that no dead-letter queue took."),
+    ],
     ["WriteUnits", counter("table_write_units", "Write capacity that calls and jobs consumed.")],
     ["ReadUnits", counter("table_read_units", "Read capacity that calls and jobs consumed.")],
     ["Conflicts", counter("table_conflicts", "Requests that the table refused because of a concurrent change.")],

@@ -97,6 +97,7 @@ export const queuePage = page("queues", {
   depth: counter,
   oldestAgeSeconds: orNull(count),
   mostDeliveries: count.optional(),
+  droppedAfterDeliveries: z.strictObject({ messages: counter, lastAt: time }).optional(),
   freeMessages: z.int().optional(),
   freeBytes: z.int().optional(),
   throttledAt: time.optional(),

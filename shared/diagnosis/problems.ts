@@ -65,6 +65,17 @@ export const linesOf = (problems: readonly Problem[]): readonly string[] => {
 export const onlyWaits = (problems: readonly Problem[]): boolean =>
   problems.length > 0 && problems.every(({ problem }) => problem === "waiting");
 
+const DROPS_NOTED_MS = 7 * 86_400_000;
+
+/** What an operator should know, although it blocks nothing. A note is no problem, so it changes no exit code. */
+export const notesOf = ({ droppedAfterDeliveries: drops, deadLetterQueue }: ListedQueue, nowMs: number): string[] => {
+  if (drops === undefined || nowMs - Date.parse(drops.lastAt) > DROPS_NOTED_MS) return [];
+  const advice = deadLetterQueue === null ? ": set a deadLetterQueue to keep such messages" : "";
+  return [
+    `dropped a message after its last delivery ${age(drops.lastAt, nowMs)} ago, ${drops.messages} in all${advice}`,
+  ];
+};
+
 const THROTTLED_MS = 600_000;
 
 /** Each returns undefined if the queue does not have this problem. */

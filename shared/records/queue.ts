@@ -168,6 +168,8 @@ export const changeCountOf = (counter: Item): number => {
 export interface MessageTotals extends PartitionCounter {
   /** Settled messages that were lost: neither removed by a consumer nor moved to a dead-letter queue. */
   readonly dropped: number;
+  /** Those among `dropped` that had no delivery left. */
+  readonly exhausted: number;
 }
 
 export const totalsOf = (item: Item): MessageTotals => {
@@ -177,8 +179,12 @@ export const totalsOf = (item: Item): MessageTotals => {
     settled: settled - integerOrZero(item, "settledOver"),
     deadLettered: deadLettered - integerOrZero(item, "deadOver"),
     dropped: integerOrZero(item, "dropped") - integerOrZero(item, "droppedOver"),
+    exhausted: integerOrZero(item, "exhausted") - integerOrZero(item, "exhaustedOver"),
   };
 };
+
+/** When a message without deliveries left was last dropped; 0 if none was. */
+export const exhaustedAt = (counter: Item): number => integerOrZero(counter, "exhaustedAt");
 
 /** Messages on the queue, in any state. May be too high after a crash. */
 export const depthOf = (counters: readonly Item[]): number =>
@@ -197,14 +203,21 @@ export const countEnqueued = (p: PartitionRef, messages: number): UpdateWrite =>
 export const countSettled = (p: PartitionRef, settled: number, dead: number, dropped = 0): UpdateWrite =>
   update(counterKey(p), { add: additions({ settled, dead, dropped }) }, mustExist, isNotFrozen);
 
+/** Adds to a write of `countSettled`, so it costs nothing. */
+export const withExhausted = (write: UpdateWrite, exhausted: number, nowMs: number): UpdateWrite => {
+  if (exhausted === 0) return write;
+  const add = [...(write.change.add ?? []), ...additions({ exhausted })];
+  return update(write.key, { add, set: [[["exhaustedAt"], nowMs]] }, ...write.require);
+};
+
 /**
  * Records messages that were counted for a change that was not made. The counters themselves never decrease, because
  * the change counter is their sum.
  */
 export const addOvercount = (p: PartitionRef, over: Partial<MessageTotals>): UpdateWrite => {
-  const { enqueued = 0, settled = 0, deadLettered = 0, dropped = 0 } = over;
+  const { enqueued = 0, settled = 0, deadLettered = 0, dropped = 0, exhausted = 0 } = over;
   const counters = { nextOver: enqueued, settledOver: settled, deadOver: deadLettered, droppedOver: dropped };
-  return update(counterKey(p), { add: additions(counters) }, mustExist, isNotFrozen);
+  return update(counterKey(p), { add: additions({ ...counters, exhaustedOver: exhausted }) }, mustExist, isNotFrozen);
 };
 
 /** The write fails if it is repeated, and also after a correction with a later time. */

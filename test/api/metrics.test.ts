@@ -4,7 +4,8 @@ import { repair } from "../../shared/broker/restore/repair.ts";
 import { deferred } from "../support/http/client.ts";
 import { useInProcessService } from "../support/in-process.ts";
 import { unique } from "../support/names.ts";
-import { newQueue, newQueues } from "../support/steps/moves.ts";
+import { newQueue, newQueues, take } from "../support/steps/moves.ts";
+import { idsOf } from "../support/steps/outcomes.ts";
 
 const service = useInProcessService();
 
@@ -52,6 +53,13 @@ const inLambda = async () => {
 };
 
 describe("the metrics", () => {
+  test("count the messages that are dropped after their last delivery", async () => {
+    const { client } = await inLambda();
+    const queue = await newQueue(client, ["a", "b"], { maxDeliveries: 1 });
+    await client.release(idsOf(await take(client, queue, 2)));
+    expect(metrics()).toContainEqual({ DroppedAfterDeliveries: 2 });
+  });
+
   test("have the capacity of each call by its route, and its conflicts", async () => {
     const { client } = await inLambda();
     const queue = await newQueue(client);

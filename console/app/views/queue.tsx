@@ -2,7 +2,7 @@ import type { ComponentChildren, VNode } from "preact";
 import type { QueuePage } from "../../../client/src/api.ts";
 import { queueFacts } from "../../../shared/diagnosis/descriptions.ts";
 import { bySession, deadLettersOf, listQueues, messagesOf, sourcesOf } from "../../../shared/diagnosis/diagnosis.ts";
-import { type ListedQueue, linesOf, problemsOf, type QueueState } from "../../../shared/diagnosis/problems.ts";
+import { type ListedQueue, linesOf, notesOf, problemsOf, type QueueState } from "../../../shared/diagnosis/problems.ts";
 import { age, duration, left } from "../../../shared/diagnosis/words.ts";
 import { changeDelivery, changeLimits, endLeases, send, setPaused, setQueuePaused } from "../actions.tsx";
 import { nowMs } from "../api.ts";
@@ -65,6 +65,11 @@ function Queue({ listed, query }: { readonly listed: ListedQueue; readonly query
           )}
         </div>
       )}
+      {notesOf(listed, nowMs()).map((note) => (
+        <p key={note} class="notice">
+          Note: this queue {note}.
+        </p>
+      ))}
       <div class="pair">
         <Facts
           large

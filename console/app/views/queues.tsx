@@ -1,4 +1,4 @@
-import type { VNode } from "preact";
+import type { ComponentChildren, VNode } from "preact";
 import {
   byUrgency,
   type CheckedQueue,
@@ -11,7 +11,7 @@ import {
   sourcesOf,
 } from "../../../shared/diagnosis/diagnosis.ts";
 import type { Api } from "../../../shared/diagnosis/pages.ts";
-import { type ListedQueue, linesOf, problemsOf } from "../../../shared/diagnosis/problems.ts";
+import { type ListedQueue, linesOf, notesOf, problemsOf } from "../../../shared/diagnosis/problems.ts";
 import { duration } from "../../../shared/diagnosis/words.ts";
 import { NotFound, nowMs } from "../api.ts";
 import { ALL_QUEUES, Chart, Line, record } from "../chart.tsx";
@@ -120,7 +120,16 @@ function Overview({ queues, oldSeconds, filter }: OverviewProps): VNode {
             keyOf={({ listed }) => listed.queue}
             columns={[
               ["Queue", ({ listed }) => <Link to={["queues", listed.queue]} />, "name"],
-              ["Diagnosis", (row) => <Diagnosis {...row} isCounting={counts.isLoading} />, "wide"],
+              [
+                "Diagnosis",
+                (row) => (
+                  <>
+                    <Diagnosis {...row} isCounting={counts.isLoading} />
+                    <Notes {...row.listed} />
+                  </>
+                ),
+                "wide",
+              ],
               ["Messages", ({ listed }) => number(listed.depth), "number"],
               ["Oldest", ({ listed }) => oldest(listed.oldestAgeSeconds), "number"],
               ["Trend", ({ listed }) => <Line queue={listed.queue} />, "trend"],
@@ -156,6 +165,13 @@ function Diagnosis({
   if (isCounted) return <span class="badge good">no problem</span>;
   return <span class="badge warn">{isCounting ? "counting…" : "old or failing messages: refresh to see why"}</span>;
 }
+
+const Notes = (listed: ListedQueue): ComponentChildren =>
+  notesOf(listed, nowMs()).map((note) => (
+    <span key={note} class="badge">
+      note: {note}
+    </span>
+  ));
 
 interface Counts {
   readonly atMs: number;

@@ -3,6 +3,13 @@ import type { Bug } from "../bug.ts";
 /** Messages that fail, and delays that end early. */
 export const retries: readonly Bug[] = [
   {
+    name: "retry-drop-unseen",
+    rule: "A message that a full or deleted dead-letter queue doesn't take is logged.",
+    file: "shared/broker/core/dead-letters.ts",
+    find: 'if (result !== "conflict" && mayHaveSettled(result, before, dead)) reportDrops(context, queue, lost);',
+    replace: "",
+  },
+  {
     name: "retry-suspect-not-alone",
     rule: "A last delivery after a lease that ran out has its response to itself.",
     file: "shared/broker/queues/receive/lease.ts",

@@ -6,6 +6,7 @@ import { deletedQueueKey, settingsKey } from "../../records/keys.ts";
 import { type DeletedQueue, readDeletedQueue, readQueue } from "../../records/queue.ts";
 import type { Write } from "../../records/write.ts";
 import type { Store } from "../../store/port.ts";
+import type { Metrics } from "../../telemetry/metrics.ts";
 import type { CommandQueue, Dispatcher, WakeUps } from "../../transport/port.ts";
 import type { StoreLevel } from "./level.ts";
 
@@ -17,6 +18,7 @@ export interface Context {
   readonly wakeUps?: WakeUps | undefined;
   /** Without it, nothing is pushed. */
   readonly dispatcher?: Dispatcher | undefined;
+  readonly metrics?: Metrics | undefined;
   readonly queues: QueueCache;
   readonly level: StoreLevel;
   readonly checkedBranches: RecentlyCheckedBranches;

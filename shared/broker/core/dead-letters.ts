@@ -12,6 +12,7 @@ import {
 import { fnv1a } from "../../domain/name.ts";
 import type { Add } from "../../domain/operation.ts";
 import { isLimited, type Queue } from "../../domain/queue.ts";
+import { Unavailable } from "../../domain/refusal.ts";
 import { readBatch, writeBatch } from "../../records/batch.ts";
 import { partitionName } from "../../records/keys.ts";
 import { updateCapacity } from "../../records/queue.ts";
@@ -19,6 +20,7 @@ import { retryOnConflict } from "../../store/port.ts";
 import { buildBatches, MAX_BATCH_WAIT_MS } from "./batches.ts";
 import { addedCapacity, dropOldest, findFitting, takeWhileFits } from "./capacity.ts";
 import { type Context, queuesAreCurrent } from "./context.ts";
+import { reportDrops } from "./drops.ts";
 import { loadFailures } from "./failures.ts";
 import { loadMessages } from "./payloads.ts";
 import { statesNow } from "./sessions.ts";
@@ -64,8 +66,12 @@ export const updateBatch = async (
   const { deadLetterQueue } = queue.settings;
   const withoutDeadLetters = { ...changing, dropped: (changing.dropped ?? 0) + dead.length };
   if (changing.mayDrop === false && deadLetterQueue === null) return refuseToDrop(dead);
-  if (dead.length === 0 || deadLetterQueue === null) {
-    return writeSettled(context, queue, before, after, withoutDeadLetters);
+  if (dead.length === 0) return writeSettled(context, queue, before, after, withoutDeadLetters);
+  if (deadLetterQueue === null) {
+    const lost = await loadExhausted(context, queue, before, dead);
+    const result = await writeSettled(context, queue, before, after, { ...withoutDeadLetters, exhausted: lost.length });
+    if (mayHaveSettled(result, before, dead)) reportDrops(context, queue, lost);
+    return result;
   }
   const inOrder = (await withLastFailures(context, before, dead))
     .toSorted((a, b) => a.index - b.index)
@@ -83,18 +89,47 @@ export const updateBatch = async (
       const isLeftOut = deadLetters.map((message) => !fitting.includes(message));
       return refuseToDrop(inOrder.filter((_, i) => isLeftOut[i]));
     }
-    if (target === undefined || fitting.length === 0) {
-      return writeSettled(context, queue, before, after, { ...withoutDeadLetters, counter });
-    }
+    const lost = deadLetters.filter(
+      (message) => message.properties.deadLetter?.reason === "max-deliveries" && !fitting.includes(message),
+    );
     const counted = {
       settled: newlySettled(before, after).length - fitting.length,
       deadLettered: fitting.length,
       dropped: withoutDeadLetters.dropped - fitting.length,
+      exhausted: lost.length,
     };
-    return moveMessages(context, { ...changing, queue, before, after, counter, counted, evicted }, target, fitting);
+    const result = await (target === undefined || fitting.length === 0
+      ? writeSettled(context, queue, before, after, { ...withoutDeadLetters, counter, exhausted: lost.length })
+      : moveMessages(context, { ...changing, queue, before, after, counter, counted, evicted }, target, fitting));
+    if (result !== "conflict" && mayHaveSettled(result, before, dead)) reportDrops(context, queue, lost);
+    return result;
   });
   if (changing.counter === undefined) await counter.close();
   return changed;
+};
+
+/** The messages without deliveries left, for their ids. One that can't be read must still leave its queue. */
+const loadExhausted = async (
+  context: Context,
+  queue: Queue,
+  batch: MessageBatch,
+  dead: readonly DeadLetterRef[],
+): Promise<readonly (Message | undefined)[]> => {
+  const exhausted = dead
+    .filter(({ reason }) => reason === "max-deliveries")
+    .map((one) => ({ ...one, deliveryCount: deliveriesOf(messageStateAt(batch, one.index)) }));
+  if (exhausted.length === 0) return [];
+  return loadDeadLetters(context, { ...batch, queue: queue.name }, exhausted, context.now()).catch((error) => {
+    if (error instanceof Unavailable) throw error;
+    return exhausted.map(() => undefined);
+  });
+};
+
+/** After a lost response, another call may have settled them instead. To log a drop twice is better than to miss it. */
+const mayHaveSettled = (result: UpdateResult, { key }: MessageBatch, dead: readonly DeadLetterRef[]): boolean => {
+  if (result.done || !result.repeated) return result.done;
+  const current = result.found && readBatch(result.found, key);
+  return current === undefined || dead.every(({ index }) => messageStateAt(current, index).state === "settled");
 };
 
 /** A rollback only returns its messages. The call that finds one without deliveries left adds the rollback's reason. */

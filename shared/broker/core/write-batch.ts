@@ -9,6 +9,7 @@ import {
   type MessageTotals,
   noDelta,
   updateCapacity,
+  withExhausted,
 } from "../../records/queue.ts";
 import type { Item, Write } from "../../records/write.ts";
 import type { CommitResult } from "../../store/port.ts";
@@ -47,7 +48,7 @@ export const releasedCapacity = (batch: MessageBatch, indexes: readonly number[]
 export class SettleCounter {
   readonly #context: Context;
   readonly #partition: PartitionRef;
-  #left: SettledCounts = { settled: 0, deadLettered: 0, dropped: 0 };
+  #left: SettledCounts = { settled: 0, deadLettered: 0, dropped: 0, exhausted: 0 };
 
   constructor(context: Context, partition: PartitionRef) {
     this.#context = context;
@@ -56,10 +57,11 @@ export class SettleCounter {
 
   /** Call before a change. Costs no request if everything was counted already. */
   async use(counts: SettledCounts): Promise<void> {
-    const { settled, deadLettered, dropped } = subtract(counts, this.#left);
+    const { settled, deadLettered, dropped, exhausted } = subtract(counts, this.#left);
     this.#left = subtract(this.#left, counts);
-    if (settled + deadLettered + dropped === 0) return;
-    await this.#context.store.incrementCounter(countSettled(this.#partition, settled, deadLettered, dropped));
+    if (settled + deadLettered + dropped + exhausted === 0) return;
+    const write = countSettled(this.#partition, settled, deadLettered, dropped);
+    await this.#context.store.incrementCounter(withExhausted(write, exhausted, this.#context.now()));
   }
 
   /** Call after a change that certainly failed. */
@@ -79,6 +81,7 @@ const combine = (a: SettledCounts, b: SettledCounts, how: (a: number, b: number)
   settled: how(a.settled, b.settled),
   deadLettered: how(a.deadLettered, b.deadLettered),
   dropped: how(a.dropped, b.dropped),
+  exhausted: how(a.exhausted, b.exhausted),
 });
 
 export interface UpdateOptions {
@@ -89,6 +92,8 @@ export interface UpdateOptions {
   readonly extraWrites?: readonly Write[];
   /** Messages that are lost, without dead letters. */
   readonly dropped?: number;
+  /** Those among them that have no delivery left. */
+  readonly exhausted?: number;
   /** If false, the change fails unless the dead-letter queue takes all dead letters. */
   readonly mayDrop?: boolean;
 }
@@ -99,11 +104,11 @@ export const writeSettled = async (
   queue: Queue,
   before: MessageBatch,
   after: MessageBatch,
-  { counter, isOnce = false, extraWrites = [], dropped = 0 }: UpdateOptions = {},
+  { counter, isOnce = false, extraWrites = [], dropped = 0, exhausted = 0 }: UpdateOptions = {},
 ): Promise<UpdateResult> => {
   const indexes = newlySettled(before, after);
   const settleCounter = counter ?? new SettleCounter(context, before.key);
-  const counted = { settled: indexes.length, deadLettered: 0, dropped };
+  const counted = { settled: indexes.length, deadLettered: 0, dropped, exhausted };
   await settleCounter.use(counted);
   const write = { ...writeBatch(before, after), ...(isOnce && { needsToken: true as const }) };
   const commit = await context.store.commit([

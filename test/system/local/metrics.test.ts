@@ -4,7 +4,8 @@ import { runService } from "../../../local/service.ts";
 import { fileSources } from "../../../local/triggers/file-source.ts";
 import { onSqlite } from "../../../shared/runtime/sqlite.ts";
 import { client } from "../../support/http/client.ts";
-import { enqueueBodies, expectOk } from "../../support/steps/moves.ts";
+import { enqueueBodies, expectOk, newQueue, take } from "../../support/steps/moves.ts";
+import { idsOf } from "../../support/steps/outcomes.ts";
 import { emptyService, stuckService, xid } from "../console/support.ts";
 
 /** The values by series, without the prefix of their names. */
@@ -37,6 +38,14 @@ test("a scrape shows what is stuck at that moment", async () => {
   const repaired = await scrape(url);
   expect(repaired).toMatchObject({ in_doubt_branches: 0, in_doubt_seconds: 0, 'queue_depth{queue="bills"}': 1 });
   expect(Object.keys(repaired).join()).not.toContain("stock");
+});
+
+test("messages that are dropped after their last delivery are counted, and are no errors", async () => {
+  const { url, c } = await emptyService();
+  const queue = await newQueue(c, ["a", "b", "c"], { maxDeliveries: 1 });
+  expect(await scrape(url)).toMatchObject({ dropped_after_deliveries_total: 0 });
+  await c.release(idsOf(await take(c, queue, 2)));
+  expect(await scrape(url)).toMatchObject({ dropped_after_deliveries_total: 2, errors_total: 0 });
 });
 
 test("requests are counted by the pattern of their route, whatever callers send", async () => {

@@ -5,7 +5,7 @@ import { createdAtOf, liveIn, readBatchOf } from "../../../records/batch.ts";
 import { text } from "../../../records/item-reader.ts";
 import { batchPk, batchSk, counterPk, dispatcherKey, partitionNamed, settingsKey } from "../../../records/keys.ts";
 import { readDispatcher } from "../../../records/push.ts";
-import { type Capacity, depthOf, isLive, readLoad, readQueue } from "../../../records/queue.ts";
+import { type Capacity, depthOf, exhaustedAt, isLive, readLoad, readQueue, totalsOf } from "../../../records/queue.ts";
 import type { Item } from "../../../records/write.ts";
 import { readFreeCapacity } from "../../core/capacity.ts";
 import type { Context } from "../../core/context.ts";
@@ -26,6 +26,8 @@ export interface ListedQueue {
   readonly oldestAgeSeconds: number | null;
   /** Of a message in the first batch of a partition. */
   readonly mostDeliveries: number;
+  /** The messages that were ever dropped after their last delivery, if there are any. */
+  readonly drops?: { readonly messages: number; readonly lastAtMs: number };
   /** Only of a limited queue. */
   readonly free?: Capacity;
   /** Only while the queue has messages. */
@@ -76,7 +78,13 @@ export const listByCounters = async (
         isLimited(queue.settings) ? readFreeCapacity(context, queue, "eventual") : undefined,
       ]);
       const pushFailure = backlog.depth > 0 ? await readPushFailure(context, queue) : undefined;
-      queues[i] = { queue, ...backlog, ...(pushFailure && { pushFailure }), ...(free !== undefined && { free }) };
+      queues[i] = {
+        queue,
+        ...backlog,
+        ...dropsOf(own),
+        ...(pushFailure && { pushFailure }),
+        ...(free !== undefined && { free }),
+      };
     },
   );
   const unreadable = found.flatMap(([name, queue]) => (queue === undefined ? [name] : []));
@@ -97,6 +105,12 @@ export const queuesDeadLetteringTo = async (context: Context, deadLetterQueue: s
   const names = await queueNames(context, { prefix: "", limit: Number.POSITIVE_INFINITY });
   const queues = await readQueues(context, names);
   return names.filter((name) => queues.get(name)?.settings.deadLetterQueue === deadLetterQueue);
+};
+
+const dropsOf = (counters: readonly Item[]): Pick<ListedQueue, "drops"> => {
+  const own = counters.filter((counter) => totalsOf(counter).exhausted > 0);
+  const messages = own.reduce((sum, counter) => sum + totalsOf(counter).exhausted, 0);
+  return messages === 0 ? {} : { drops: { messages, lastAtMs: Math.max(...own.map(exhaustedAt)) } };
 };
 
 const readPushFailure = async ({ store }: Context, { name, settings }: Queue): Promise<PushFailure | undefined> => {

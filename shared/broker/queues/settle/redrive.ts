@@ -155,7 +155,7 @@ const moveToTarget = async (
   const indexes = fitting.map(([index]) => index);
   const messages = fitting.map(([index, message]) => toNewMessage(message, messageIdOf(batch.messageIdBase, index)));
   const counter = new SettleCounter(context, batch.key);
-  const counted = { settled: indexes.length, deadLettered: 0, dropped: 0 };
+  const counted = { settled: indexes.length, deadLettered: 0, dropped: 0, exhausted: 0 };
   const after = settleMessages(batch, indexes);
   const moved = await moveMessages(context, { queue, before: batch, after, counter, counted }, target, messages);
   if (moved !== "conflict" && moved.done) return indexes.length;
