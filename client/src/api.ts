@@ -419,6 +419,7 @@ export type QueuePage = {
     readonly paused?: boolean;
     readonly rateLimit?: { readonly messages: number; readonly seconds: number };
     readonly depth: Counter;
+    readonly enqueued?: Counter;
     readonly oldestAgeSeconds: number | null;
     readonly mostDeliveries?: number;
     readonly droppedAfterDeliveries?: { readonly messages: Counter; readonly lastAt: Time };
@@ -464,6 +465,7 @@ export type QueueWithStats = {
     readonly leased: Counter;
     readonly delayed?: Counter;
     readonly retrying?: Counter;
+    readonly behindGroup?: Counter;
     readonly held: Counter;
     readonly enqueued: Counter;
     readonly settled: Counter;

@@ -5,6 +5,8 @@ import { Card, number } from "./parts.tsx";
 interface Sample {
   readonly atMs: number;
   readonly depth: number;
+  /** All messages so far. An older service doesn't say. */
+  readonly enqueued: number | undefined;
 }
 
 /** By queue, since the page was opened: the API has no history. */
@@ -14,9 +16,27 @@ const KEPT_MS = 300_000;
 /** No queue can have this name. */
 export const ALL_QUEUES = "all queues";
 
-export function record(queue: string, depth: number): void {
+export function record(queue: string, depth: number, total?: string): void {
   const atMs = Date.now();
-  history.set(queue, [...(history.get(queue) ?? []).filter((sample) => sample.atMs > atMs - KEPT_MS), { atMs, depth }]);
+  const kept = (history.get(queue) ?? []).filter((sample) => sample.atMs > atMs - KEPT_MS);
+  history.set(queue, [...kept, { atMs, depth, enqueued: total === undefined ? undefined : Number(total) }]);
+}
+
+/** Longer than the longest pause between two readings. */
+const RATE_MS = 60_000;
+
+/** The messages that have arrived and left in the last minute, or since the page was opened, as rates. */
+export function ratesOf(queue: string): Record<"in" | "out", string> {
+  const samples = history.get(queue) ?? [];
+  const last = samples.at(-1);
+  const first = last && samples.find(({ atMs }) => atMs >= last.atMs - RATE_MS);
+  if (first?.enqueued === undefined || last?.enqueued === undefined || last.atMs - first.atMs < 1_000) {
+    return { in: "–", out: "–" };
+  }
+  const rate = (messages: number): string =>
+    `${number(Math.round((Math.max(0, messages) * 60_000) / (last.atMs - first.atMs)))}/min`;
+  const arrived = last.enqueued - first.enqueued;
+  return { in: rate(arrived), out: rate(arrived - (last.depth - first.depth)) };
 }
 
 export function Chart({ queue }: { readonly queue: string }): VNode {

@@ -1,6 +1,6 @@
 import type { ComponentChildren, VNode } from "preact";
 import { useLayoutEffect, useRef, useState } from "preact/hooks";
-import type { Problem } from "../../shared/diagnosis/problems.ts";
+import type { ListedQueue, Problem } from "../../shared/diagnosis/problems.ts";
 import { duration } from "../../shared/diagnosis/words.ts";
 import { linkTo } from "./links.ts";
 import type { Loaded } from "./load.ts";
@@ -92,6 +92,16 @@ export const Facts = ({
     )}
   </dl>
 );
+
+/** All messages of a dead-letter queue, which several queues may share. */
+export const DeadLetters = ({ queue }: { readonly queue: ListedQueue | undefined }): ComponentChildren =>
+  queue === undefined ? (
+    "–"
+  ) : (
+    <a href={linkTo(["queues", queue.queue])}>
+      {number(queue.depth)} in {queue.queue}
+    </a>
+  );
 
 interface TableProps<T> {
   readonly rows: readonly T[];

@@ -6,10 +6,11 @@ import { route } from "../../shared/route.ts";
 export const handler = route(queueRoutes["queues/list"], async (context, { query }) => {
   const { queues, unreadable, next } = await listQueues(context, { ...query, after: query.cursor });
   return {
-    queues: queues.map(({ queue, depth, oldestAgeSeconds, mostDeliveries, drops, free, pushFailure }) => ({
+    queues: queues.map(({ queue, depth, enqueued, oldestAgeSeconds, mostDeliveries, drops, free, pushFailure }) => ({
       queue: queue.name,
       ...queue.settings,
       depth: String(depth),
+      enqueued: String(enqueued),
       oldestAgeSeconds,
       ...(mostDeliveries > 1 && { mostDeliveries }),
       ...(drops && { droppedAfterDeliveries: { messages: String(drops.messages), lastAt: isoTime(drops.lastAtMs) } }),

@@ -5,6 +5,7 @@ import { listBranches } from "../../shared/broker/transactions/list.ts";
 import type { Service } from "../../shared/runtime/service.ts";
 import { logProblem } from "../../shared/telemetry/log.ts";
 import { Family } from "./exposition.ts";
+import type { QueueTotals } from "./queue-totals.ts";
 
 /** Bounds the number of series. The queues with the oldest messages come first. */
 const MOST_QUEUES = 1_000;
@@ -14,10 +15,10 @@ const TIMEOUT_MS = 10_000;
 const gauge = (name: string, help: string): Family => new Family(name, "gauge", help);
 
 /** Reads what waits in the table. Never throws: the other metrics matter most when the table fails. */
-export async function readContents(service: Service): Promise<readonly Family[]> {
+export async function readContents(service: Service, queueTotals: QueueTotals): Promise<readonly Family[]> {
   const complete = gauge("scrape_complete", "1 if this scrape could read all queues, commands and branches.");
   try {
-    const { families, isComplete } = await read(service);
+    const { families, isComplete } = await read(service, queueTotals);
     return [...families, complete.set(Number(isComplete))];
   } catch (error) {
     logProblem("the metrics lack queues, commands and branches, because the table could not be read", {}, error);
@@ -25,7 +26,10 @@ export async function readContents(service: Service): Promise<readonly Family[]>
   }
 }
 
-async function read(service: Service): Promise<{ families: readonly Family[]; isComplete: boolean }> {
+async function read(
+  service: Service,
+  queueTotals: QueueTotals,
+): Promise<{ families: readonly Family[]; isComplete: boolean }> {
   await service.checkLevel();
   const call = service.openCall(() => TIMEOUT_MS);
   const [backlogs, commands, prepared, restore] = await Promise.all([
@@ -36,7 +40,9 @@ async function read(service: Service): Promise<{ families: readonly Family[]; is
   ]).finally(call.drain);
   const depths = gauge("queue_depth", "Messages on a queue.");
   const ages = gauge("queue_oldest_message_seconds", "Age of the oldest message on a queue.");
-  for (const { name: queue, depth, oldestAgeSeconds } of backlogs.queues.slice(0, MOST_QUEUES)) {
+  const shown = backlogs.queues.slice(0, MOST_QUEUES);
+  const counted = queueTotals.families(shown.map(({ name }) => [name, backlogs.counters.get(name) ?? []]));
+  for (const { name: queue, depth, oldestAgeSeconds } of shown) {
     depths.set(depth, { queue });
     ages.set(oldestAgeSeconds, { queue });
   }
@@ -57,7 +63,7 @@ async function read(service: Service): Promise<{ families: readonly Family[]; is
   const backup = gauge("restored_backup_timestamp_seconds", "Time of the backup that the store was restored from.");
   if (restore !== undefined) backup.set(restore.backupAtMs / 1_000);
   return {
-    families: [depths, ages, backup, ...totals.map(([name, value, help]) => gauge(name, help).set(value))],
+    families: [depths, ages, ...counted, backup, ...totals.map(([name, value, help]) => gauge(name, help).set(value))],
     isComplete: !backlogs.isCutShort && !commands.isCutShort && prepared.next === undefined,
   };
 }

@@ -6,6 +6,7 @@ import type { Handler } from "../handlers.ts";
 import type { Activity } from "./activity.ts";
 import { readContents } from "./contents.ts";
 import { Family, MEDIA_TYPE } from "./exposition.ts";
+import { QueueTotals } from "./queue-totals.ts";
 
 /** Only a local service has it. A deployment reports to CloudWatch. */
 export const metricsRoute: Route = {
@@ -16,13 +17,18 @@ export const metricsRoute: Route = {
   tableAccess: "read",
 };
 
-export const metricsHandler =
-  (service: Service, activity: Activity, tokens: Tokens | undefined, isDiskFull: () => boolean): Handler =>
-  async () => {
+export const metricsHandler = (
+  service: Service,
+  activity: Activity,
+  tokens: Tokens | undefined,
+  isDiskFull: () => boolean,
+): Handler => {
+  const queueTotals = new QueueTotals();
+  return async () => {
     const families = [
       new Family("build_info", "gauge", "The version of the service.").set(1, { version }),
       new Family("disk_full", "gauge", "1 while the disk of the data folder refuses writes.").set(Number(isDiskFull())),
-      ...(await readContents(service)),
+      ...(await readContents(service, queueTotals)),
       ...activity.families,
     ];
     if (tokens !== undefined) {
@@ -31,3 +37,4 @@ export const metricsHandler =
     }
     return { statusCode: 200, headers: { "content-type": MEDIA_TYPE }, body: families.join("") };
   };
+};

@@ -81,6 +81,7 @@ export const queueWithStats = z.strictObject({
     // Optional for clients, which may talk to version 0.1.
     delayed: counter.optional(),
     retrying: counter.optional(),
+    behindGroup: counter.optional(),
     held: counter,
     enqueued: counter,
     settled: counter,
@@ -95,6 +96,8 @@ export const queueWithStats = z.strictObject({
 export const queuePage = page("queues", {
   ...settingsFields,
   depth: counter,
+  // Optional for clients, which may talk to an older service.
+  enqueued: counter.optional(),
   oldestAgeSeconds: orNull(count),
   mostDeliveries: count.optional(),
   droppedAfterDeliveries: z.strictObject({ messages: counter, lastAt: time }).optional(),

@@ -83,12 +83,20 @@ export const messageState = (message: Message, nowMs: number): string => {
 };
 
 /** "1 available, 2 leased, 3 delayed (1 for a retry), 0 held by transactions". An older service counts no delays. */
-export const countsLine = ({ available, leased, delayed, retrying, held }: QueueWithStats["stats"]): string => {
+export const countsLine = ({
+  available,
+  behindGroup,
+  leased,
+  delayed,
+  retrying,
+  held,
+}: QueueWithStats["stats"]): string => {
   const waiting =
     delayed === undefined
       ? `${leased} leased or delayed`
       : `${Number(leased) - Number(delayed)} leased, ${delayed} delayed${retrying === "0" ? "" : ` (${retrying} for a retry)`}`;
-  return `${available} available, ${waiting}, ${held} held by transactions`;
+  const behind = behindGroup === undefined ? "" : ` (${behindGroup} behind their group)`;
+  return `${available} available${behind}, ${waiting}, ${held} held by transactions`;
 };
 
 export const whyDead = ({ deadLetter }: Message): readonly [string, string] => {

@@ -97,8 +97,8 @@ const describe: Readonly<Record<Kind, (state: QueueState, nowMs: number) => stri
     const failure = pushFailure && `has failed for ${age(pushFailure.since, nowMs)}: ${pushFailure.reason}`;
     if (push.paused) return `push is paused${failure ? `, and ${failure}` : ""}`;
     if (failure) return `push ${failure}`;
-    if (stats === undefined || stats.available === "0" || isHeldBack(state)) return undefined;
-    return `${counted(stats.available, "message")} waiting to be pushed, ${counted(push.concurrency, "call")} at a time`;
+    if (deliverable(stats) === 0 || isHeldBack(state)) return undefined;
+    return `${counted(deliverable(stats), "message")} waiting to be pushed, ${counted(push.concurrency, "call")} at a time`;
   },
   failing({ stats, failing }) {
     if (failing === undefined) return undefined;
@@ -123,7 +123,7 @@ const describe: Readonly<Record<Kind, (state: QueueState, nowMs: number) => stri
   "rate-limit"(state) {
     const { rateLimit, paused } = state.listed;
     if (rateLimit === undefined || paused || !isHeldBack(state)) return undefined;
-    const available = Number(state.stats?.available);
+    const available = deliverable(state.stats);
     const seconds = Math.ceil(available / rateLimit.messages) * rateLimit.seconds;
     return `${counted(available, "message")} waiting: the rate limit of ${rateText(rateLimit)} takes about ${duration(seconds)} for that, if a consumer runs`;
   },
@@ -131,10 +131,10 @@ const describe: Readonly<Record<Kind, (state: QueueState, nowMs: number) => stri
     const { listed, stats, leases = [], sources, failing } = state;
     if (listed.push !== undefined || isHeldBack(state)) return undefined;
     // Dead letters wait for an operator.
-    if (stats === undefined || stats.available === "0" || sources.length > 0) return undefined;
-    // They may only wait for a failing message of their group.
+    if (deliverable(stats) === 0 || sources.length > 0) return undefined;
+    // An older service doesn't say whether they only wait for a failing message of their group.
     const hint = leases.length === 0 && failing?.state !== "delayed" ? ": start one" : "";
-    return `${counted(stats.available, "message")} waiting for a consumer${hint}`;
+    return `${counted(deliverable(stats), "message")} waiting for a consumer${hint}`;
   },
   throttled({ listed: { throttledAt } }, nowMs) {
     if (throttledAt === undefined || nowMs - Date.parse(throttledAt) > THROTTLED_MS) return undefined;
@@ -149,11 +149,15 @@ const describe: Readonly<Record<Kind, (state: QueueState, nowMs: number) => stri
   },
 };
 
+/** The available messages, without those that wait for another message of their group. */
+const deliverable = (stats: QueueState["stats"]): number =>
+  Number(stats?.available ?? 0) - Number(stats?.behindGroup ?? 0);
+
 /** Whether the settings explain why messages wait. A rate limit doesn't if one window has room for all, and has passed. */
 const isHeldBack = ({ listed: { paused, rateLimit, oldestAgeSeconds }, stats }: QueueState): boolean => {
   if (paused) return true;
-  if (rateLimit === undefined || stats === undefined || stats.available === "0") return false;
-  return Number(stats.available) > rateLimit.messages || (oldestAgeSeconds ?? 0) <= rateLimit.seconds;
+  if (rateLimit === undefined || deliverable(stats) === 0) return false;
+  return deliverable(stats) > rateLimit.messages || (oldestAgeSeconds ?? 0) <= rateLimit.seconds;
 };
 
 /** "10 in 60 s". Always in seconds, because `duration` rounds. */

@@ -183,6 +183,10 @@ export const totalsOf = (item: Item): MessageTotals => {
   };
 };
 
+/** One of the totals, of all these partitions. */
+export const sumOf = (counters: readonly Item[], total: keyof MessageTotals): number =>
+  counters.reduce((sum, counter) => sum + totalsOf(counter)[total], 0);
+
 /** When a message without deliveries left was last dropped; 0 if none was. */
 export const exhaustedAt = (counter: Item): number => integerOrZero(counter, "exhaustedAt");
 

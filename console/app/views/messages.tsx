@@ -5,7 +5,7 @@ import { messageState, whyDead } from "../../../shared/diagnosis/descriptions.ts
 import { failureLine, findDeadLetters } from "../../../shared/diagnosis/failing.ts";
 import { type Api, PAGE, pagesOf } from "../../../shared/diagnosis/pages.ts";
 import { queuePath } from "../../../shared/diagnosis/paths.ts";
-import type { ListedQueue } from "../../../shared/diagnosis/problems.ts";
+import type { ListedQueue, QueueState } from "../../../shared/diagnosis/problems.ts";
 import { age, oneLine } from "../../../shared/diagnosis/words.ts";
 import { redrive, redriveAll, remove, runNow } from "../actions.tsx";
 import { NotFound, nowMs } from "../api.ts";
@@ -21,8 +21,21 @@ interface Props {
 
 const STATES = { available: "Available", retrying: "Retrying", delayed: "Delayed", leased: "Leased", held: "Held" };
 
-/** Browses and searches a queue without taking its messages. `hasStates`: the service can list them by state. */
-export function Messages({ listed, query, hasStates }: Props & { readonly hasStates: boolean }): VNode {
+/** The number of messages that each tab lists. Undefined if the service can't list them by state. */
+const countsOf = (stats: QueueState["stats"]): Readonly<Record<string, string>> | undefined =>
+  stats?.retrying === undefined
+    ? undefined
+    : {
+        available: `${stats.exact === false ? "about " : ""}${number(stats.available)}`,
+        retrying: number(stats.retrying),
+        delayed: number(Number(stats.delayed)),
+        leased: number(Number(stats.leased) - Number(stats.delayed)),
+        held: number(stats.held),
+      };
+
+/** Browses and searches a queue without taking its messages. */
+export function Messages({ listed, query, stats }: Props & { readonly stats: QueueState["stats"] }): VNode {
+  const counts = countsOf(stats);
   const [searches, setSearches] = useState(0);
   const select = useRef<HTMLSelectElement>(null);
   // After Back, the form shows the search of that address.
@@ -58,7 +71,7 @@ export function Messages({ listed, query, hasStates }: Props & { readonly hasSta
   );
   return (
     <Card title="Messages" tools={form}>
-      {hasStates && (
+      {counts && (
         <nav class="strip states" aria-label="States of messages">
           {Object.entries(STATES).map(([state, title]) => (
             <a
@@ -66,7 +79,7 @@ export function Messages({ listed, query, hasStates }: Props & { readonly hasSta
               href={linkTo(["queues", listed.queue], { state: state === "available" ? undefined : state })}
               aria-current={!query.id && state === (query.state ?? "available") && "page"}
             >
-              {title}
+              {title} ({counts[state]})
             </a>
           ))}
         </nav>
@@ -156,6 +169,11 @@ function Results({ listed, query }: Props): VNode {
               ({ body, bodyEncoding }) =>
                 `${bodyEncoding === "utf8" ? "" : "(binary) "}${oneLine(body.slice(0, 1_000), 80)}`,
               "wide code",
+            ],
+            messages.some(({ group }) => group !== undefined) && [
+              "Group",
+              ({ group = "–" }) => oneLine(group, 40),
+              "code",
             ],
             messages.some(({ priority }) => priority !== undefined) && [
               "Priority",

@@ -6,11 +6,11 @@ import { type ListedQueue, linesOf, notesOf, problemsOf, type QueueState } from 
 import { age, duration, left } from "../../../shared/diagnosis/words.ts";
 import { changeDelivery, changeLimits, endLeases, send, setPaused, setQueuePaused } from "../actions.tsx";
 import { nowMs } from "../api.ts";
-import { Chart, record } from "../chart.tsx";
+import { Chart, ratesOf, record } from "../chart.tsx";
 import { ActionButton } from "../dialog.tsx";
 import { linkTo, type Query } from "../links.ts";
 import { useLive, useLoad } from "../load.ts";
-import { Card, Facts, Failed, number, oldest, shown, Table, toneOf, View } from "../parts.tsx";
+import { Card, DeadLetters, Facts, Failed, number, oldest, shown, Table, toneOf, View } from "../parts.tsx";
 import { Messages } from "./messages.tsx";
 import { Timers } from "./timers.tsx";
 
@@ -20,7 +20,7 @@ export function QueueView({ name, query }: { readonly name: string; readonly que
       queues: [listed],
     } = await api.call<QueuePage>("GET", `/queues?limit=1&prefix=${encodeURIComponent(name)}`);
     if (listed?.queue !== name) throw new Error(`There is no queue ${name}: it was deleted, or the name is wrong.`);
-    record(name, Number(listed.depth));
+    record(name, Number(listed.depth), listed.enqueued);
     return listed;
   });
   const tools = live.data && (
@@ -42,10 +42,12 @@ function Queue({ listed, query }: { readonly listed: ListedQueue; readonly query
   const { data, error } = useLoad(async (api) => {
     const [messages, { entries }] = await Promise.all([messagesOf(api, listed.queue), listQueues(api)]);
     const sources = sourcesOf(listed, entries);
-    return { ...messages, ...(await deadLettersOf(api, listed, sources)), sources, atMs: nowMs() };
+    const letters = entries.find(({ queue }) => queue === listed.deadLetterQueue);
+    return { ...messages, ...(await deadLettersOf(api, listed, sources)), sources, letters, atMs: nowMs() };
   });
   const state: QueueState = { listed, sources: [], ...data };
   const problems = listed.depth === "0" ? problemsOf({ listed, sources: [] }, nowMs()) : problemsOf(state, nowMs());
+  const rates = ratesOf(listed.queue);
   const isLimited = listed.maxMessages !== null || listed.maxBytes !== null;
   return (
     <>
@@ -76,18 +78,22 @@ function Queue({ listed, query }: { readonly listed: ListedQueue; readonly query
           rows={[
             ["Messages", number(listed.depth)],
             ["Oldest message", oldest(listed.oldestAgeSeconds)],
+            ["In", rates.in],
+            ["Out", rates.out],
             ["Leased or delayed", data ? number(data.stats.leased) : "…"],
             ["In transactions", data ? number(data.stats.held) : "…"],
+            data?.stats.behindGroup !== undefined && ["Behind their group", number(data.stats.behindGroup)],
+            data?.letters !== undefined && ["Dead letters", <DeadLetters key="letters" queue={data.letters} />],
           ]}
         />
         <Chart queue={listed.queue} />
       </div>
       <p class="hint">
-        Depth and age are live.{" "}
+        Depth, age and rates are live.{" "}
         {data && `The rest was read ${duration((nowMs() - data.atMs) / 1_000)} ago: Refresh reads it again.`}
       </p>
       <Leases {...state} />
-      <Messages listed={listed} query={query} hasStates={data?.stats.retrying !== undefined} />
+      <Messages listed={listed} query={query} stats={data?.stats} />
       <Timers queue={listed.queue} query={query} />
       <Subscription {...listed} />
       {data && (

@@ -14,16 +14,30 @@ import type { Api } from "../../../shared/diagnosis/pages.ts";
 import { type ListedQueue, linesOf, notesOf, problemsOf } from "../../../shared/diagnosis/problems.ts";
 import { duration } from "../../../shared/diagnosis/words.ts";
 import { NotFound, nowMs } from "../api.ts";
-import { ALL_QUEUES, Chart, Line, record } from "../chart.tsx";
+import { ALL_QUEUES, Chart, Line, ratesOf, record } from "../chart.tsx";
 import { type Query, replaceQuery } from "../links.ts";
 import { useLive, useLoad } from "../load.ts";
-import { Card, Empty, Facts, Failed, Link, number, oldest, shown, Table, toneOf, Unreadable, View } from "../parts.tsx";
+import {
+  Card,
+  DeadLetters,
+  Empty,
+  Facts,
+  Failed,
+  Link,
+  number,
+  oldest,
+  shown,
+  Table,
+  toneOf,
+  Unreadable,
+  View,
+} from "../parts.tsx";
 
 export function QueuesView({ query }: { readonly query: Query }): VNode {
   const oldSeconds = /^\d+$/.test(query.old ?? "") ? Number(query.old) : OLD_SECONDS;
   const live = useLive(async (api) => {
     const [{ entries, unreadable }, inDoubt] = await Promise.all([listQueues(api), oldInDoubt(api, oldSeconds)]);
-    for (const { queue, depth } of entries) record(queue, Number(depth));
+    for (const { queue, depth, enqueued } of entries) record(queue, Number(depth), enqueued);
     record(ALL_QUEUES, depthOf(entries));
     return { entries, unreadable, inDoubt };
   }, oldSeconds);
@@ -84,6 +98,7 @@ function Overview({ queues, oldSeconds, filter }: OverviewProps): VNode {
     })
     .toSorted(byUrgency);
   const matching = checked.filter(({ listed }) => listed.queue.toLowerCase().includes(filter.toLowerCase()));
+  const byName = new Map<string | null, ListedQueue>(queues.map((listed) => [listed.queue, listed]));
   const ages = queues.flatMap(({ oldestAgeSeconds }) => oldestAgeSeconds ?? []);
   return (
     <>
@@ -132,6 +147,13 @@ function Overview({ queues, oldSeconds, filter }: OverviewProps): VNode {
               ],
               ["Messages", ({ listed }) => number(listed.depth), "number"],
               ["Oldest", ({ listed }) => oldest(listed.oldestAgeSeconds), "number"],
+              ["In", ({ listed }) => ratesOf(listed.queue).in, "number"],
+              ["Out", ({ listed }) => ratesOf(listed.queue).out, "number"],
+              queues.some(({ deadLetterQueue }) => deadLetterQueue !== null) && [
+                "Dead letters",
+                ({ listed }) => <DeadLetters queue={byName.get(listed.deadLetterQueue)} />,
+                "number",
+              ],
               ["Trend", ({ listed }) => <Line queue={listed.queue} />, "trend"],
             ]}
           />

@@ -12,6 +12,7 @@ export const queueRoutes = {
       "Sorted by name. `depth` counts all messages of a queue, in any state; `oldestAgeSeconds` is the age of the oldest one. `unreadable` lists queues whose settings can't be read.",
       "A queue with `maxMessages` or `maxBytes` has `freeMessages` or `freeBytes`. Prepared branches reserve capacity for the messages that their commit will enqueue. Both are negative if the queue holds more than a lowered limit. `throttledAt`: DynamoDB has throttled the queue at that time. It is not recorded for queues that can't get more partitions.",
       "`mostDeliveries`: how often one of the oldest messages has been delivered, if that is more than once. It is a cheap sign of messages that keep failing: only the first record of each partition is read.",
+      "`enqueued` counts all messages since the queue was created. Two readings of it and of `depth` give the rates at which messages arrive and leave.",
       "`droppedAfterDeliveries`: how many messages the queue has ever dropped because they reached `maxDeliveries` and no dead-letter queue took them, and when it last did. It is absent if there were none.",
       "`pushFailure`: the queue has messages, and its target has taken none since that time.",
     ],
@@ -62,6 +63,7 @@ export const queueRoutes = {
     summary: "Get settings and stats of a queue",
     description: [
       "`available`, `leased` (including delayed messages) and `held` are exact counts, without expired messages. `delayed` counts the delayed ones among `leased`, and `retrying` those among `delayed` that have been delivered before. Only the first 10,000 records are counted: beyond that `exact` is false, and `available` is an estimate from the queue's counters.",
+      "`behindGroup` counts those among `available` that wait for a leased, held or delayed message of their group. It is absent if there are none.",
       '`settled` includes `dropped`. A message is dropped if it expires, is rejected or reaches `maxDeliveries` and no dead-letter queue takes it, or if a full queue with `overflow: "ring"` evicts it.',
       "`enqueued`, `settled` and `deadLettered` include calls in progress. If such a call fails, they are corrected, and may go back by its messages. `changeCounter` never goes back.",
     ],

@@ -169,10 +169,18 @@ describe("the list of queues", () => {
     expectOk(await c.declare(queue, others), 201);
     const shown = async () => expectOk(await c.listQueues({ prefix: queue })).queues;
     const free = { freeMessages: 1_000, freeBytes: 1_000_000 };
-    expect(await shown()).toEqual([{ queue, ...others, ...free, depth: "0", oldestAgeSeconds: null }]);
+    expect(await shown()).toEqual([{ queue, ...others, ...free, depth: "0", enqueued: "0", oldestAgeSeconds: null }]);
     expectOk(await c.enqueue(queue, [{ body: "a" }, { body: "b" }]), 201);
     expect(await shown()).toEqual([
-      { queue, ...others, freeMessages: 998, freeBytes: 999_998, depth: "2", oldestAgeSeconds: expect.any(Number) },
+      {
+        queue,
+        ...others,
+        freeMessages: 998,
+        freeBytes: 999_998,
+        depth: "2",
+        enqueued: "2",
+        oldestAgeSeconds: expect.any(Number),
+      },
     ]);
   });
 

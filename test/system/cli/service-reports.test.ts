@@ -56,6 +56,24 @@ it.each([
     expect(text.match(/^Note: .*/gm) ?? []).toEqual(notes.map((note) => `Note: orders ${note}.`));
 });
 
+it.each([
+  ["3", {}, ["2 messages waiting for a consumer: start one"]],
+  ["5", {}, []],
+  ["5", { push: { concurrency: 5 } }, []],
+  ["5", { rateLimit: { messages: 1, seconds: 60 } }, []],
+])(
+  "`queue` leaves out %s of 5 messages that wait behind their group, with %j",
+  async (behindGroup, settings, texts) => {
+    const service = serviceWith({
+      "/queues?limit=500": { queues: [{ ...listed, queue: "orders", ...settings }] },
+      "/queues/orders": { stats: { available: "5", behindGroup, leased: "1", delayed: "1", held: "0" } },
+    });
+    const { data, text } = await showQueue(service, "orders");
+    expect(data).toMatchObject({ problems: texts.map((one) => ({ text: one })) });
+    expect(text).toContain(`5 available (${behindGroup} behind their group)`);
+  },
+);
+
 it("`session` finds its transactions on all pages", async () => {
   const service = serviceWith({
     ...noBranches,

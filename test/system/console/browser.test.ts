@@ -128,7 +128,7 @@ it("finds a failing message, reads its error, and runs it now", async () => {
   await see(/charges\s+3 messages waiting for a retry, one failed 3 times: Error: the <b>bank<\/b> is down/);
   await inspect("failing-queues");
 
-  await follow("charges", "Retrying");
+  await follow("charges", "Retrying (3)");
   await see(/tea.*failed 3 times, retry in \d+ min\s+Error: the <b>bank/);
   await inspect("retrying");
   await follow("See the failing message");
@@ -138,7 +138,7 @@ it("finds a failing message, reads its error, and runs it now", async () => {
   await see("Ended 1 delay.");
   expect(await bodiesOf(c, "charges")).toEqual([order("tea")]);
 
-  await follow("← charges", "Retrying");
+  await follow("← charges", "Retrying (2)");
   await page.getByLabel("Select message 1").check();
   await act("Delete");
   await see("Deleted 1 message.");
@@ -152,6 +152,37 @@ it("finds a failing message, reads its error, and runs it now", async () => {
   await see(/It is a dead letter in letters\s+rejected: no such item/);
   await follow("See the dead letter");
   await see(/junk.*Dead letter/s);
+});
+
+it("shows a queue's rates, counts, groups, dead letters and drops", async () => {
+  const { c, url } = await emptyService();
+  await c.declare("letters", { maxMessages: 1 });
+  await c.declare("orders", { deadLetterQueue: "letters", maxDeliveries: 1 });
+  await enqueueBodies(c, "orders", ["dead", "dropped"]);
+  await c.release(idsOf(await take(c, "orders", 2)));
+  await c.enqueue(
+    "orders",
+    ["a", "b", "c"].map((body) => ({ body, group: "ada" })),
+  );
+  await c.enqueue("orders", [{ body: "later", delaySeconds: 3_600 }]);
+  await take(c, "orders", 1, 3_600);
+  await open(url);
+  await see(
+    /orders\s+no problem\s*note: dropped a message after its last delivery.*, 1 in all.*\s0\/min\s+0\/min\s+1 in letters/s,
+  );
+  await inspect("rates");
+
+  await follow("orders");
+  await see(/Note: this queue dropped a message.*Behind their group\s+2\s+Dead letters\s+1 in letters/s);
+  await see(/Available \(2\)\s+Retrying \(0\)\s+Delayed \(1\)\s+Leased \(1\)\s+Held \(0\).*Group.*\sb\s+ada/s);
+  expect(await page.evaluate("document.body.innerText")).not.toContain("waiting for a consumer");
+  await inspect("groups");
+  await enqueueBodies(c, "orders", ["d", "e"]);
+  await see(/In\s+[1-9]\d*\/min\s+Out\s+0\/min/);
+  await c.accept(idsOf(await take(c, "orders", 2)));
+  await see(/Out\s+[1-9]\d*\/min/);
+  await follow("1 in letters");
+  await see("failed 1 time");
 });
 
 it("shows the control characters of users' texts, and applies none", async () => {

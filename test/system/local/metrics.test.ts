@@ -1,7 +1,9 @@
 import { expect, onTestFinished, test } from "vitest";
 import { Family } from "../../../local/metrics/exposition.ts";
+import { QueueTotals } from "../../../local/metrics/queue-totals.ts";
 import { runService } from "../../../local/service.ts";
 import { fileSources } from "../../../local/triggers/file-source.ts";
+import { counterKey } from "../../../shared/records/keys.ts";
 import { onSqlite } from "../../../shared/runtime/sqlite.ts";
 import { client } from "../../support/http/client.ts";
 import { enqueueBodies, expectOk, newQueue, take } from "../../support/steps/moves.ts";
@@ -46,6 +48,33 @@ test("messages that are dropped after their last delivery are counted, and are n
   expect(await scrape(url)).toMatchObject({ dropped_after_deliveries_total: 0 });
   await c.release(idsOf(await take(c, queue, 2)));
   expect(await scrape(url)).toMatchObject({ dropped_after_deliveries_total: 2, errors_total: 0 });
+});
+
+test("messages are counted by queue, and a new queue of the same name begins at 0", async () => {
+  const { url, c } = await emptyService();
+  const queue = await newQueue(c, ["a", "b", "c", "d"], { deadLetterQueue: await newQueue(c, [], { maxMessages: 1 }) });
+  const ids = idsOf(await take(c, queue, 3));
+  await c.accept(ids.slice(0, 1));
+  await c.reject(ids.slice(1));
+  const totals = async () => {
+    const all = await scrape(url);
+    return ["enqueued", "settled", "dead_lettered", "dropped"].map(
+      (name) => all[`queue_${name}_total{queue="${queue}"}`],
+    );
+  };
+  expect(await totals()).toEqual([4, 2, 1, 1]);
+  await c.deleteQueue(queue);
+  await c.declare(queue);
+  expect(await totals()).toEqual([0, 0, 0, 0]);
+});
+
+test("the total of a queue doesn't go back when its counter is corrected", () => {
+  const totals = new QueueTotals();
+  const counter = { ...counterKey({ name: "q", generation: "g", partition: 0 }), next: 5 };
+  for (const nextOver of [0, 2]) {
+    const text = totals.families([["q", [{ ...counter, nextOver }]]]).join("");
+    expect(text).toContain('cairn_queue_enqueued_total{queue="q"} 5\n');
+  }
 });
 
 test("requests are counted by the pattern of their route, whatever callers send", async () => {

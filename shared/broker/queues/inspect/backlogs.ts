@@ -10,6 +10,8 @@ import { type ListedQueue, listByCounters, partitionOf } from "./list.ts";
 export interface Backlogs {
   /** Those with the oldest messages first. */
   readonly queues: readonly { readonly name: string; readonly depth: number; readonly oldestAgeSeconds: number }[];
+  /** The counters of each queue's partitions, by its name. */
+  readonly counters: ReadonlyMap<string, readonly Item[]>;
   /** The age of the oldest message that is neither on a dead-letter queue nor on a paused one. */
   readonly oldestAgeSeconds: number;
   readonly deadLetters: number;
@@ -55,6 +57,7 @@ export const findBacklogs = async (context: Context): Promise<Backlogs> => {
     queues: all
       .map(({ name, depth, oldestAgeSeconds }) => ({ name, depth, oldestAgeSeconds }))
       .toSorted((a, b) => b.oldestAgeSeconds - a.oldestAgeSeconds || (a.name < b.name ? -1 : 1)),
+    counters,
     oldestAgeSeconds: all
       .filter(({ name, isPaused }) => !deadLetterQueues.has(name) && !isPaused)
       .reduce((oldest, queue) => Math.max(oldest, queue.oldestAgeSeconds), 0),

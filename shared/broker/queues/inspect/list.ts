@@ -5,7 +5,16 @@ import { createdAtOf, liveIn, readBatchOf } from "../../../records/batch.ts";
 import { text } from "../../../records/item-reader.ts";
 import { batchPk, batchSk, counterPk, dispatcherKey, partitionNamed, settingsKey } from "../../../records/keys.ts";
 import { readDispatcher } from "../../../records/push.ts";
-import { type Capacity, depthOf, exhaustedAt, isLive, readLoad, readQueue, totalsOf } from "../../../records/queue.ts";
+import {
+  type Capacity,
+  depthOf,
+  exhaustedAt,
+  isLive,
+  readLoad,
+  readQueue,
+  sumOf,
+  totalsOf,
+} from "../../../records/queue.ts";
 import type { Item } from "../../../records/write.ts";
 import { readFreeCapacity } from "../../core/capacity.ts";
 import type { Context } from "../../core/context.ts";
@@ -22,6 +31,7 @@ export interface ListedQueue {
   readonly queue: StoredQueue;
   /** Messages in any state, computed from the queue's counters. */
   readonly depth: number;
+  readonly enqueued: number;
   /** Age of the oldest message; null if there is none. */
   readonly oldestAgeSeconds: number | null;
   /** Of a message in the first batch of a partition. */
@@ -81,6 +91,7 @@ export const listByCounters = async (
       queues[i] = {
         queue,
         ...backlog,
+        enqueued: sumOf(own, "enqueued"),
         ...dropsOf(own),
         ...(pushFailure && { pushFailure }),
         ...(free !== undefined && { free }),
@@ -109,7 +120,7 @@ export const queuesDeadLetteringTo = async (context: Context, deadLetterQueue: s
 
 const dropsOf = (counters: readonly Item[]): Pick<ListedQueue, "drops"> => {
   const own = counters.filter((counter) => totalsOf(counter).exhausted > 0);
-  const messages = own.reduce((sum, counter) => sum + totalsOf(counter).exhausted, 0);
+  const messages = sumOf(own, "exhausted");
   return messages === 0 ? {} : { drops: { messages, lastAtMs: Math.max(...own.map(exhaustedAt)) } };
 };
 

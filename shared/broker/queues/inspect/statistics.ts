@@ -16,7 +16,14 @@ export const getQueue = async (context: Context, name: string) => {
   const queue = await context.queues.findCurrent(context, name);
   if (queue === undefined) return missingQueue(name);
   const partitions = partitionsOf(queue);
-  const counts = { states: new Map(), retrying: 0, oldestMs: Number.POSITIVE_INFINITY, batches: 0, isTimedOut: false };
+  const counts = {
+    states: new Map(),
+    groups: new Map(),
+    retrying: 0,
+    oldestMs: Number.POSITIVE_INFINITY,
+    batches: 0,
+    isTimedOut: false,
+  };
   await forEachConcurrently(partitions, (partition) => countMessages(context, queue, partition, counts));
   const items = await context.store.readAll(partitions.map(counterKey));
   const counters = items.filter((item) => item !== undefined);
@@ -26,6 +33,7 @@ export const getQueue = async (context: Context, name: string) => {
   const sum = (countOf: (counter: Item) => number): string =>
     String(counters.reduce((total, counter) => total + BigInt(countOf(counter)), 0n));
   const found = count("available");
+  const behindGroup = behindGroupIn(counts);
   const unavailable = count("delayed", "leased", "held", "expired", "dropped", "exhausted");
   return {
     queue,
@@ -34,6 +42,7 @@ export const getQueue = async (context: Context, name: string) => {
       leased: String(count("leased", "delayed")),
       delayed: String(count("delayed")),
       retrying: String(counts.retrying),
+      ...(behindGroup > 0 && { behindGroup: String(behindGroup) }),
       held: String(count("held")),
       enqueued: sum((counter) => totalsOf(counter).enqueued),
       settled: sum((counter) => totalsOf(counter).settled),
@@ -48,12 +57,42 @@ export const getQueue = async (context: Context, name: string) => {
 
 interface MessageCounts {
   readonly states: Map<EffectiveState, number>;
+  readonly groups: Map<string, GroupCounts>;
   retrying: number;
   /** When the oldest available message was enqueued. */
   oldestMs: number;
   batches: number;
   isTimedOut: boolean;
 }
+
+interface GroupCounts {
+  available: number;
+  /** Those among `available` that follow a delayed message in their partition. */
+  afterDelay: number;
+  /** A consumer or a branch has one of its messages. */
+  isBusy: boolean;
+}
+
+const behindGroupIn = ({ groups }: MessageCounts): number =>
+  [...groups.values()].reduce((sum, group) => sum + (group.isBusy ? group.available : group.afterDelay), 0);
+
+/** `delayed`: the groups that have a delayed message earlier in this partition. */
+const countGroup = (
+  { groups }: MessageCounts,
+  delayed: Set<string>,
+  name: string,
+  states: readonly EffectiveState[],
+): void => {
+  const group = groups.get(name) ?? { available: 0, afterDelay: 0, isBusy: false };
+  groups.set(name, group);
+  for (const state of states) {
+    if (state === "delayed") delayed.add(name);
+    group.isBusy ||= state === "leased" || state === "held";
+    if (state !== "available") continue;
+    group.available++;
+    if (delayed.has(name)) group.afterDelay++;
+  }
+};
 
 /** Between two queries, the count of a deep queue may stop. */
 const BATCHES_PER_QUERY = 1_000;
@@ -65,9 +104,11 @@ const countMessages = async (
   counts: MessageCounts,
 ): Promise<void> => {
   if (counts.batches > SEARCHED_BATCHES) return;
+  const delayedGroups = new Set<string>();
   for await (const page of refreshedBatchesOf(context, queue, partition, { limit: BATCHES_PER_QUERY })) {
     counts.batches += page.length;
     for (const { batch, states } of page) {
+      if (batch.group !== undefined) countGroup(counts, delayedGroups, batch.group, states);
       for (const [index, state] of states.entries()) {
         counts.states.set(state, (counts.states.get(state) ?? 0) + 1);
         if (isInState("retrying", state, messageStateAt(batch, index))) counts.retrying++;
