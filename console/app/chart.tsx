@@ -6,7 +6,7 @@ interface Sample {
   readonly atMs: number;
   readonly depth: number;
   /** All messages so far. An older service doesn't say. */
-  readonly enqueued: number | undefined;
+  readonly enqueued?: number | undefined;
 }
 
 /** By queue, since the page was opened: the API has no history. */

@@ -41,7 +41,6 @@ async function read(
   const depths = gauge("queue_depth", "Messages on a queue.");
   const ages = gauge("queue_oldest_message_seconds", "Age of the oldest message on a queue.");
   const shown = backlogs.queues.slice(0, MOST_QUEUES);
-  const counted = queueTotals.families(shown.map(({ name }) => [name, backlogs.counters.get(name) ?? []]));
   for (const { name: queue, depth, oldestAgeSeconds } of shown) {
     depths.set(depth, { queue });
     ages.set(oldestAgeSeconds, { queue });
@@ -63,7 +62,13 @@ async function read(
   const backup = gauge("restored_backup_timestamp_seconds", "Time of the backup that the store was restored from.");
   if (restore !== undefined) backup.set(restore.backupAtMs / 1_000);
   return {
-    families: [depths, ages, ...counted, backup, ...totals.map(([name, value, help]) => gauge(name, help).set(value))],
+    families: [
+      depths,
+      ages,
+      ...queueTotals.families(shown),
+      backup,
+      ...totals.map(([name, value, help]) => gauge(name, help).set(value)),
+    ],
     isComplete: !backlogs.isCutShort && !commands.isCutShort && prepared.next === undefined,
   };
 }

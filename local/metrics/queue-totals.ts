@@ -1,6 +1,4 @@
-import { partitionOf } from "../../shared/broker/queues/inspect/list.ts";
-import { sumOf } from "../../shared/records/queue.ts";
-import type { Item } from "../../shared/records/write.ts";
+import type { Backlog } from "../../shared/broker/queues/inspect/backlogs.ts";
 import { Family } from "./exposition.ts";
 
 const TOTALS = [
@@ -15,17 +13,16 @@ export class QueueTotals {
   /** The values of the last scrape. */
   #highest = new Map<string, number>();
 
-  /** `queues`: the counters of each queue's partitions, by its name. */
-  families(queues: readonly (readonly [name: string, counters: readonly Item[]])[]): readonly Family[] {
+  families(queues: readonly Backlog[]): readonly Family[] {
     const before = this.#highest;
     this.#highest = new Map();
     return TOTALS.map(([total, name, help]) => {
       const family = new Family(name, "counter", help);
-      for (const [queue, counters] of queues) {
-        const series = `${total} ${queue} ${counters[0] && partitionOf(counters[0]).generation}`;
-        const value = Math.max(sumOf(counters, total), before.get(series) ?? 0);
+      for (const queue of queues) {
+        const series = `${total} ${queue.name} ${queue.generation}`;
+        const value = Math.max(queue[total], before.get(series) ?? 0);
         this.#highest.set(series, value);
-        family.set(value, { queue });
+        family.set(value, { queue: queue.name });
       }
       return family;
     });

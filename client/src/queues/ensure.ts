@@ -4,7 +4,7 @@ import { ifExists, isCode } from "../errors.ts";
 import type { Connection } from "../http/connection.ts";
 
 type Settings = Partial<Omit<QueueForm, "queue" | "push" | "rateLimit">> & {
-  readonly rateLimit?: object | null;
+  readonly rateLimit?: object | null | undefined;
   readonly push?: { readonly target?: unknown; readonly paused?: boolean | undefined } | null | undefined;
 };
 

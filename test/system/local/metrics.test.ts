@@ -3,7 +3,6 @@ import { Family } from "../../../local/metrics/exposition.ts";
 import { QueueTotals } from "../../../local/metrics/queue-totals.ts";
 import { runService } from "../../../local/service.ts";
 import { fileSources } from "../../../local/triggers/file-source.ts";
-import { counterKey } from "../../../shared/records/keys.ts";
 import { onSqlite } from "../../../shared/runtime/sqlite.ts";
 import { client } from "../../support/http/client.ts";
 import { enqueueBodies, expectOk, newQueue, take } from "../../support/steps/moves.ts";
@@ -70,9 +69,9 @@ test("messages are counted by queue, and a new queue of the same name begins at 
 
 test("the total of a queue doesn't go back when its counter is corrected", () => {
   const totals = new QueueTotals();
-  const counter = { ...counterKey({ name: "q", generation: "g", partition: 0 }), next: 5 };
-  for (const nextOver of [0, 2]) {
-    const text = totals.families([["q", [{ ...counter, nextOver }]]]).join("");
+  const queue = { name: "q", generation: "g", depth: 0, oldestAgeSeconds: 0, settled: 0, deadLettered: 0, dropped: 0 };
+  for (const enqueued of [5, 3]) {
+    const text = totals.families([{ ...queue, enqueued }]).join("");
     expect(text).toContain('cairn_queue_enqueued_total{queue="q"} 5\n');
   }
 });

@@ -1,17 +1,23 @@
 import { fnv1a } from "../../../domain/name.ts";
 import { text } from "../../../records/item-reader.ts";
 import { counterPk } from "../../../records/keys.ts";
-import { changeCountOf, depthOf, isLive } from "../../../records/queue.ts";
+import { changeCountOf, depthOf, isLive, type MessageTotals, sumOf } from "../../../records/queue.ts";
 import type { Item } from "../../../records/write.ts";
 import type { Context, QueueReport } from "../../core/context.ts";
 import { recordsByName } from "../../core/paging.ts";
 import { type ListedQueue, listByCounters, partitionOf } from "./list.ts";
 
+export interface Backlog extends Omit<MessageTotals, "exhausted"> {
+  readonly name: string;
+  /** Tells the totals from those of a deleted queue with this name. */
+  readonly generation: string | undefined;
+  readonly depth: number;
+  readonly oldestAgeSeconds: number;
+}
+
 export interface Backlogs {
   /** Those with the oldest messages first. */
-  readonly queues: readonly { readonly name: string; readonly depth: number; readonly oldestAgeSeconds: number }[];
-  /** The counters of each queue's partitions, by its name. */
-  readonly counters: ReadonlyMap<string, readonly Item[]>;
+  readonly queues: readonly Backlog[];
   /** The age of the oldest message that is neither on a dead-letter queue nor on a paused one. */
   readonly oldestAgeSeconds: number;
   readonly deadLetters: number;
@@ -55,9 +61,13 @@ export const findBacklogs = async (context: Context): Promise<Backlogs> => {
   const deadLetterQueues = new Set(all.map(({ deadLetterQueue }) => deadLetterQueue));
   return {
     queues: all
-      .map(({ name, depth, oldestAgeSeconds }) => ({ name, depth, oldestAgeSeconds }))
+      .map(({ name, depth, oldestAgeSeconds }) => ({
+        name,
+        depth,
+        oldestAgeSeconds,
+        ...totalsIn(counters.get(name) ?? []),
+      }))
       .toSorted((a, b) => b.oldestAgeSeconds - a.oldestAgeSeconds || (a.name < b.name ? -1 : 1)),
-    counters,
     oldestAgeSeconds: all
       .filter(({ name, isPaused }) => !deadLetterQueues.has(name) && !isPaused)
       .reduce((oldest, queue) => Math.max(oldest, queue.oldestAgeSeconds), 0),
@@ -67,6 +77,14 @@ export const findBacklogs = async (context: Context): Promise<Backlogs> => {
     isCutShort: unread.length > 0,
   };
 };
+
+const totalsIn = (counters: readonly Item[]): Omit<Backlog, "name" | "depth" | "oldestAgeSeconds"> => ({
+  generation: counters[0] && partitionOf(counters[0]).generation,
+  enqueued: sumOf(counters, "enqueued"),
+  settled: sumOf(counters, "settled"),
+  deadLettered: sumOf(counters, "deadLettered"),
+  dropped: sumOf(counters, "dropped"),
+});
 
 /** The map is in the order of the reads, so the queues that have waited longest have their turn first. */
 const forgetOutdated = (
