@@ -160,7 +160,8 @@ it.each(["", "5", "5 months", "500ms", "-5m", "1,5h", "1h30"])("the time %j is r
 
 it("a setting may be written like an option", async () => {
   const queue = await newQueue(c);
-  await calls(`cairn change ${queue} --set max-deliveries=3 --set $'lease_seconds = 7\\r'`);
+  const changed = await call(`cairn change ${queue} --set max-deliveries=3 --set $'lease_seconds = 7\\r'`);
+  expect(changed).toMatchObject({ code: 0, err: expect.stringContaining("has maxDeliveries and no deadLetterQueue") });
   expect((await c.getQueue(queue)).body).toMatchObject({ maxDeliveries: 3, leaseSeconds: 7 });
 });
 

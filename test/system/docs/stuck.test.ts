@@ -33,6 +33,10 @@ it("the page explains what `queues` says about a broken service, and its command
   expectOk(
     await c.release([mail?.deliveryId ?? ""], { delaySeconds: 3_600, reason: "Error: the mail server is down" }),
   );
+  expectOk(await c.declare("thumbs", { maxDeliveries: 1 }), 201);
+  await enqueueBodies(c, "thumbs", ["broken"]);
+  const [thumb] = await take(c, "thumbs");
+  expectOk(await c.release([thumb?.deliveryId ?? ""]));
   const s = await newSession(c);
   const branch = await begin(s, "1.6f7264657273.01");
   await consume(branch, "payments");
@@ -54,6 +58,7 @@ it("the page explains what `queues` says about a broken service, and its command
     { queue: "orders", depth: "3" },
     { queue: "payments", depth: "0" },
     { queue: "stock", freeMessages: 98 },
+    { queue: "thumbs", droppedAfterDeliveries: { messages: "1" } },
   ]);
 });
 
