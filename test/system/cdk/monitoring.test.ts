@@ -24,7 +24,12 @@ describe("an alarm", () => {
 });
 
 test("alarms and dashboard use only metrics that the service reports", () => {
-  const reporting = ["shared/telemetry/metrics.ts", "lambdas/schedule/metrics.ts", "lambdas/schedule/recovery.ts"]
+  const reporting = [
+    "shared/telemetry/metrics.ts",
+    "shared/broker/core/drops.ts",
+    "lambdas/schedule/metrics.ts",
+    "lambdas/schedule/recovery.ts",
+  ]
     .map(page)
     .join();
   const graphs = JSON.stringify(dashboard?.[1].Properties.DashboardBody);
