@@ -27,6 +27,9 @@ const runtime = "^shared/runtime/";
 const openApi = "^docs/openapi\\.json$";
 const diagnosis = "^shared/diagnosis/";
 const apiTypes = "^client/src/api\\.ts$";
+/** The client is a package of its own, so it has what all programs share for reading users' input. These files import nothing. */
+const spellings = "^client/src/(nearest|times)\\.ts$";
+const warnings = "^client/src/(unknown-options|warn)\\.ts$";
 const awsErrors = "^shared/aws-errors\\.ts$";
 /** For folders that run outside Lambda. */
 const anyPackage = "^node_modules/";
@@ -39,7 +42,7 @@ const matrix = {
   "shared/store": [domain, records, awsErrors, awsSdk, pure, timers, sqlite],
   "shared/transport": [domain, awsErrors, awsSdk, pure, timers, sqlite],
   "shared/broker": [domain, records, ports, log, pure, timers, "^node_modules/croner/"],
-  "shared/api": [domain, "^node_modules/zod/", pure],
+  "shared/api": [domain, spellings, "^node_modules/zod/", pure],
   "shared/edge": [
     domain,
     ports,
@@ -82,6 +85,8 @@ const matrix = {
     domain,
     resources,
     "^client/src/(index|dynamodb)\\.ts$",
+    spellings,
+    warnings,
     // A wrong schedule fails at synthesis, by the service's own check.
     "^shared/broker/timers/cron\\.ts$",
     awsSdk,
@@ -95,6 +100,7 @@ const matrix = {
     log,
     runtime,
     openApi,
+    warnings,
     "^console/(build|settings)\\.ts$",
     "^shared/((broker|edge)/push/|(broker/(core/level|timers/(clock|job))|domain/(name|push))\\.ts$)",
     // What the start, the checks of tokens and `/metrics` need.

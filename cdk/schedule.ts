@@ -1,5 +1,7 @@
 import { Stack, Token } from "aws-cdk-lib";
 import { Construct } from "constructs";
+import { timeZoneWarning } from "../client/src/times.ts";
+import { warnOnce } from "../client/src/warn.ts";
 import { parseSchedule } from "../shared/api/requests/schedules.ts";
 import { firstOccurrence } from "../shared/broker/timers/cron.ts";
 import { isRefusal } from "../shared/domain/refusal.ts";
@@ -13,7 +15,7 @@ export interface CairnScheduleProps {
   readonly queue: CairnQueue | string;
   /** Names the timer among those of its queue: 1 to 127 characters of `A-Z a-z 0-9 . _ -`. */
   readonly key: string;
-  /** Five fields: minute, hour, day of the month, month, day of the week. */
+  /** Five fields: minute, hour, day of the month, month, day of the week. Or a macro, such as `@daily`. */
   readonly cron: string;
   /**
    * An IANA name, such as `Europe/Berlin`.
@@ -53,6 +55,8 @@ export class CairnSchedule extends Construct {
     super(scope, id);
     const queueName = useQueue(this, queue);
     checkSchedule(this, { queue: queueName, key, ...settings });
+    const warning = timeZoneWarning(settings.timeZone);
+    if (warning !== undefined) warnOnce("CAIRN_TIME_ZONE", `${this.node.path}: ${warning}`);
     const properties = { Queue: queueName, Key: key, Settings: Stack.of(this).toJsonString(settings) };
     cairn._push.addToProvider(this, "CairnSchedule", `timer ${key} of queue ${queueName}`, properties);
   }

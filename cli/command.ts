@@ -36,22 +36,46 @@ export const countUpTo =
     throw new InvalidArgumentError(`It must be a whole number from 1 to ${max}.`);
   };
 
-const unitSeconds: Readonly<Record<string, number>> = { s: 1, m: 60, h: 3_600, d: 86_400 };
+const unitMs: Readonly<Record<string, number>> = { s: 1e3, m: 60e3, h: 3_600e3, d: 86_400e3, w: 604_800e3 };
 
-const TIME_PART = /\s*(\d{1,6}(?:\.\d+)?)\s*(s(?:ec(?:ond)?s?)?|m(?:in(?:ute)?s?)?|h(?:(?:ou)?rs?)?|d(?:ays?)?)\s*/g;
+const TIME_PART =
+  /\s*(\d{1,9}(?:\.\d+)?)\s*(?:(ms(?:ecs?)?|milliseconds?)|(s(?:ec(?:ond)?s?)?|m(?:in(?:ute)?s?)?|h(?:(?:ou)?rs?)?|d(?:ays?)?|w(?:(?:ee)?ks?)?))\s*/g;
 
-/** Takes `5m`, `5 min`, `1.5 hours` and `1h30m`, and rounds up to whole seconds. */
-export const secondsOf = (given: string): number => {
+/** Takes `5m`, `5 min`, `1.5 hours`, `1h30m` and `2w`. Undefined for other texts. */
+export const millisecondsIn = (given: string): number | undefined => {
   const text = given.toLowerCase();
-  if (text === "" || text.replaceAll(TIME_PART, "") !== "") {
-    throw new InvalidArgumentError("It must be a time such as 30s, 5m, 2h or 1d.");
-  }
+  if (text === "" || text.replaceAll(TIME_PART, "") !== "") return undefined;
   const parts = [...text.matchAll(TIME_PART)].map(
-    ([, count, unit = ""]) => Number(count) * (unitSeconds[unit.charAt(0)] ?? 1),
+    ([, count, , unit = ""]) => Number(count) * (unitMs[unit.charAt(0)] ?? 1),
   );
-  // Without the first rounding, 1.1 hours would be a little more than 3,960 seconds.
-  return Math.ceil(Number(parts.reduce((sum, seconds) => sum + seconds).toFixed(6)));
+  // Without the rounding, 1.1 hours would be a little more than 3,960 seconds.
+  return Number(parts.reduce((sum, ms) => sum + ms).toFixed(3));
 };
+
+export const TIME_SHAPE =
+  "a time such as 30s, 5m, 2h, 1d or 2w. Months and years vary in length, so write them as days";
+
+/** Rounds up to whole seconds. */
+export const secondsOf = (text: string): number => {
+  const ms = millisecondsIn(text);
+  if (ms === undefined) throw new InvalidArgumentError(`It must be ${TIME_SHAPE}.`);
+  return Math.ceil(ms / 1_000);
+};
+
+/** A negative delay has passed. */
+export const delayOf = (text: string): number =>
+  text.startsWith("-") && millisecondsIn(text.slice(1)) !== undefined ? 0 : secondsOf(text);
+
+/** For options whose name has the unit: turns a time such as `5m` into a number of that unit, and keeps any other text. */
+export const inUnit = (text: string, unit: "seconds" | "ms"): string => {
+  const ms = millisecondsIn(text);
+  return ms === undefined ? text : String(Math.ceil(unit === "ms" ? ms : ms / 1_000));
+};
+
+export const secondsUpTo =
+  (max: number) =>
+  (text: string): number =>
+    countUpTo(max)(inUnit(text, "seconds"));
 
 export const portOf = (text: string): number => (text.trim() === "0" ? 0 : countUpTo(65_535)(text));
 

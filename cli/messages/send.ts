@@ -3,7 +3,7 @@ import { InvalidArgumentError } from "commander";
 import type { Enqueued, MessageInput } from "../../client/src/api.ts";
 import { exchangePath, queuePath } from "../../shared/diagnosis/paths.ts";
 import { MESSAGE_BYTES } from "../../shared/domain/limits.ts";
-import { type CairnCommand, repeated, secondsOf } from "../command.ts";
+import { type CairnCommand, delayOf, repeated, secondsOf } from "../command.ts";
 import { Failure, misuse } from "../failure.ts";
 import { pairsOf } from "../pairs.ts";
 import { onService, serviceCommand } from "../service/action.ts";
@@ -49,7 +49,7 @@ export function addSendCommands(program: CairnCommand): void {
 
 const withSendOptions = (command: CairnCommand): CairnCommand =>
   withMessageOptions(command)
-    .option("--delay <TIME>", "deliver it after this time, such as 30s or 2h", secondsOf)
+    .option("--delay <TIME>", "deliver it after this time, such as 30s or 2h", delayOf)
     .option("--deduplication-id <ID>", "don't store it if a recent message had this id");
 
 /** The options that the message of a timer has, too. */

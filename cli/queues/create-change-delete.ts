@@ -14,7 +14,7 @@ interface Options {
   readonly force?: true;
 }
 
-const SET = "such as leaseSeconds=60, deadLetterQueue=failed or rateLimit=10/1s; repeatable";
+const SET = "such as leaseSeconds=5m, deadLetterQueue=failed or rateLimit=100/min; repeatable";
 
 /** `cairn create`, `cairn change`, `cairn pause`, `cairn resume` and `cairn delete`. */
 export function addQueueCommands(program: CairnCommand): void {

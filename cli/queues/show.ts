@@ -24,7 +24,7 @@ import {
 } from "../../shared/diagnosis/problems.ts";
 import { counted, left, oneLine } from "../../shared/diagnosis/words.ts";
 import { unusedSettings } from "../../shared/domain/optional-settings.ts";
-import { secondsOf } from "../command.ts";
+import { inUnit, millisecondsIn, TIME_SHAPE } from "../command.ts";
 import { Failure } from "../failure.ts";
 import { facts, paragraphs, type Report, type Steps } from "../service/report.ts";
 import type { Service } from "../service/service.ts";
@@ -186,7 +186,7 @@ export const endLeases = async (
   };
 };
 
-/** `changes`: texts like `maxMessages=20`, `rateLimit=10/1s` and `push.target.url=https://example.com`. */
+/** `changes`: texts like `maxMessages=20`, `leaseSeconds=5m`, `rateLimit=10/1s` and `push.target.url=https://example.com`. */
 export const settingsOf = (changes: readonly string[]): Partial<QueueSettings> => {
   const settings = Object.create(null);
   for (const change of changes) {
@@ -202,19 +202,26 @@ export const settingsOf = (changes: readonly string[]): Partial<QueueSettings> =
     }
     parent[setting] = !isText && /^(0|[1-9]\d*|true|false|null)$/.test(value) ? JSON.parse(value) : value;
     if (setting === "rateLimit" && value !== "null") parent[setting] = rateLimitOf(value);
+    if (setting.endsWith("Seconds") && typeof parent[setting] === "string") parent[setting] = timeOf(setting, value);
   }
   return { ...settings };
 };
 
+const timeOf = (setting: string, text: string): number => {
+  if (millisecondsIn(text) !== undefined) return Number(inUnit(text, "seconds"));
+  throw new Failure([`${setting} can't be "${text}": give whole seconds, or ${TIME_SHAPE}`]);
+};
+
 const rateLimitOf = (text: string): QueueSettings["rateLimit"] => {
-  // A time is rounded up to whole seconds, which would silently make another rate of a fraction.
-  const [, messages, count, unit] = /^(\d+)\s*\/\s*(\d{0,6})\s*([smhd])$/.exec(text) ?? [];
-  if (unit === undefined) {
+  const [, messages, window = ""] = /^(\d+)\s*(?:\/|per\b)\s*(.+)$/i.exec(text) ?? [];
+  const seconds = Number(millisecondsIn(/^[\d.]/.test(window) ? window : `1${window}`)) / 1_000;
+  // Rounding to whole seconds would silently make another rate.
+  if (!Number.isInteger(seconds)) {
     throw new Failure([
-      `rateLimit needs whole numbers of messages and of s, m, h or d, such as 10/1s or 500/15m, not "${text}"`,
+      `rateLimit needs a whole number of messages in a time of whole seconds, such as 10/1s or 500/15m, not "${text}"`,
     ]);
   }
-  return { messages: Number(messages), seconds: secondsOf(`${count || 1}${unit}`) };
+  return { messages: Number(messages), seconds };
 };
 
 const settingText = (value: unknown): string => (typeof value === "string" ? value : JSON.stringify(value ?? null));

@@ -1,5 +1,5 @@
 import { Argument, InvalidArgumentError } from "commander";
-import { type CairnCommand, countUpTo, repeated } from "../command.ts";
+import { type CairnCommand, countUpTo, inUnit, repeated, secondsUpTo } from "../command.ts";
 import { misuse } from "../failure.ts";
 import { databaseUrlOf, type Kind, kindOf } from "./database-url.ts";
 import { dialects } from "./databases.ts";
@@ -20,8 +20,8 @@ export function addRelayCommand(program: CairnCommand): void {
     )
     .usage("[COMMAND] [options]")
     .option("--print-sql [KIND]", "only print the tables' SQL; postgres or mysql, default: as in the URL", checkedKind)
-    .option("--poll-ms <N>", "look for new rows so often", countUpTo(3_600_000), 100)
-    .option("--recover-seconds <N>", "look for unfinished transactions so often", countUpTo(3_600), 30)
+    .option("--poll-ms <N>", "look for new rows so often", pollMsOf, 100)
+    .option("--recover-seconds <N>", "look for unfinished transactions so often", secondsUpTo(3_600), 30)
     .action(async ({ printSql, ...options }: Options) => {
       if (printSql === undefined) return withSides(options, (sides) => runRelay(sides, options));
       const kind = printSql === true ? databaseUrlOf(options.database).kind : printSql;
@@ -62,6 +62,8 @@ const databaseCommand = (parent: CairnCommand, name: string): CairnCommand =>
     .option("--schema <NAME>", "where Cairn's tables are; default: the connection's own", checkedSchema)
     .option("--url <URL>", "the service; default: CAIRN_URL, or this machine")
     .option("--region <REGION>", "its AWS region, for a custom domain");
+
+const pollMsOf = (text: string): number => countUpTo(3_600_000)(inUnit(text, "ms"));
 
 const checkedKind = (text: string): Kind => kindOf(text) ?? refuse("It must be postgres or mysql.");
 

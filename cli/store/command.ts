@@ -1,6 +1,7 @@
 import { InvalidArgumentError, Option } from "commander";
+import { epochMsOf } from "../../client/src/times.ts";
 import { REPLICA_TIMEOUT_SECONDS_MAX } from "../../shared/domain/limits.ts";
-import { type CairnCommand, countUpTo, repeated } from "../command.ts";
+import { type CairnCommand, repeated, secondsUpTo } from "../command.ts";
 import type { PlaceWanted } from "./place.ts";
 
 interface Options extends PlaceWanted {
@@ -65,7 +66,7 @@ export function addStoreCommands(program: CairnCommand): void {
     .option(
       "--timeout <SECONDS>",
       "evict a replica that is silent for so long; default: 10",
-      countUpTo(REPLICA_TIMEOUT_SECONDS_MAX),
+      secondsUpTo(REPLICA_TIMEOUT_SECONDS_MAX),
     )
     .action(async (replica: string, options: Options) =>
       (await verbs()).joinReplica(options, replica, options.timeout),
@@ -105,8 +106,9 @@ export function addStoreCommands(program: CairnCommand): void {
 
 /** Without an offset, the time would depend on this machine's zone. */
 function pastTime(text: string): number {
-  const ms = /^\d{4}-\d\d-\d\dT.*(Z|[+-]\d\d:\d\d)$/.test(text) ? Date.parse(text) : Number.NaN;
-  if (ms > 0 && ms <= Date.now()) return ms;
+  // `Date.parse` takes more of this form, such as the hour 24.
+  const ms = /^\d{4}-\d\d-\d\dT.*(Z|[+-]\d\d:\d\d)$/.test(text) ? Date.parse(text) : epochMsOf(text);
+  if (typeof ms === "number" && ms > 0 && ms <= Date.now()) return ms;
   throw new InvalidArgumentError("It must be a time in the past, with Z or an offset, such as 2025-11-30T09:30:00Z.");
 }
 

@@ -1,11 +1,12 @@
 import { randomUUID } from "node:crypto";
 import type { Cancelled, Scheduled, Timer } from "../../client/src/api.ts";
 import { ofNewService } from "../../client/src/http/older-service.ts";
+import { epochMsOf, timeZoneWarning } from "../../client/src/times.ts";
 import { timerPath } from "../../shared/diagnosis/paths.ts";
 import { listTimers, scheduleOf, timerState } from "../../shared/diagnosis/timers.ts";
 import { oneLine } from "../../shared/diagnosis/words.ts";
-import { type CairnCommand, countUpTo, secondsOf } from "../command.ts";
-import { misuse } from "../failure.ts";
+import { type CairnCommand, countUpTo, delayOf } from "../command.ts";
+import { Failure, misuse } from "../failure.ts";
 import { BODY, messageOf, withMessageOptions } from "../messages/send.ts";
 import { onService, serviceCommand } from "../service/action.ts";
 import { facts, paragraphs, type Report } from "../service/report.ts";
@@ -37,9 +38,9 @@ export function addTimerCommands(program: CairnCommand): void {
 
   const setting = serviceCommand(group, "set <QUEUE> <KEY> [BODY]")
     .explain("Sets a timer, or replaces the one with this key.", `Give one of --at, --in and --cron. ${BODY}`)
-    .option("--at <DATE>", "a time with its zone, such as 2030-01-31T09:00:00+01:00")
-    .option("--in <TIME>", "after this time, such as 30s or 2h", secondsOf)
-    .option("--cron <EXPRESSION>", "repeatedly: five fields in quotes, such as '0 3 * * *'")
+    .option("--at <DATE>", "a time with its zone, such as 2030-01-31T09:00:00+01:00, or milliseconds since 1970")
+    .option("--in <TIME>", "after this time, such as 30s or 2h", delayOf)
+    .option("--cron <EXPRESSION>", "repeatedly: five fields in quotes, such as '0 3 * * *', or @daily")
     .option("--time-zone <ZONE>", "of --cron, such as Europe/Berlin; default: UTC");
   withMessageOptions(setting).action(onService(set));
 
@@ -63,11 +64,14 @@ async function set(
   given: string | undefined,
   options: SetOptions,
 ): Promise<Report> {
-  const { at, in: inSeconds, cron, timeZone } = options;
+  const { in: inSeconds, cron, timeZone } = options;
+  const at = options.at === undefined ? undefined : isoTimeOf(options.at);
   if ([at, inSeconds, cron].filter((one) => one !== undefined).length !== 1) {
     throw misuse("say when the timer fires, with exactly one of --at, --in and --cron");
   }
   if (timeZone !== undefined && cron === undefined) throw misuse("--time-zone needs --cron");
+  const warning = timeZoneWarning(timeZone);
+  if (warning !== undefined) process.stderr.write(`cairn: ${warning}\n`);
   const path = timerPath(queue, key);
   const body = { at, inSeconds, cron, timeZone, message: await messageOf(given, options) };
   const headers = { "idempotency-key": randomUUID() };
@@ -75,6 +79,13 @@ async function set(
     service.cairn.connection.call<Scheduled>("PUT", path, { body, headers, mayLackRoute: true }),
   );
   return { data, text: `Timer ${key} of ${queue} is due at ${data.dueAt}.` };
+}
+
+/** Older services take only this form. */
+function isoTimeOf(text: string): string {
+  const ms = epochMsOf(text);
+  if (typeof ms !== "number") throw new Failure([`--at ${ms.fault}`]);
+  return new Date(ms).toISOString();
 }
 
 async function list(service: Service, queue: string, { prefix = "", limit }: ListOptions): Promise<Report> {

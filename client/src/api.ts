@@ -659,7 +659,7 @@ export type MessageInput = {
   readonly deliveryMode?: "persistent" | "transient";
   /** The message becomes a dead letter this long after its delay has ended. At most ten years. A shorter `messageTtlSeconds` of the queue applies instead. Default: no limit of its own. */
   readonly ttlSeconds?: number;
-  /** No consumer gets the message before this time has passed. At most ten years. Default: 0. */
+  /** No consumer gets the message before this time has passed. At most ten years. A negative delay counts as 0. Default: 0. */
   readonly delaySeconds?: number;
   /** Messages with the same group, of up to 255 characters, are delivered in order, one after the other. Default: none. */
   readonly group?: string;
@@ -687,7 +687,7 @@ export type TimerInput = {
     readonly deliveryMode?: "persistent" | "transient";
     /** The message becomes a dead letter this long after its delay has ended. At most ten years. A shorter `messageTtlSeconds` of the queue applies instead. Default: no limit of its own. */
     readonly ttlSeconds?: number;
-    /** No consumer gets the message before this time has passed. At most ten years. Default: 0. */
+    /** No consumer gets the message before this time has passed. At most ten years. A negative delay counts as 0. Default: 0. */
     readonly delaySeconds?: number;
     /** Messages with the same group, of up to 255 characters, are delivered in order, one after the other. Default: none. */
     readonly group?: string;
@@ -696,11 +696,11 @@ export type TimerInput = {
     /** The queue ignores further messages with this id, of up to 255 characters, for 24 hours. Default: none. */
     readonly deduplicationId?: string;
   };
-  /** When the timer fires, in ISO 8601 with `Z` or an offset. A past time is due at once. */
-  readonly at?: string;
-  /** The timer fires so many seconds after this call. */
+  /** When the timer fires, in ISO 8601 with `Z` or an offset, or in milliseconds since 1970. A past time is due at once. */
+  readonly at?: string | number;
+  /** The timer fires so many seconds after this call. A negative number counts as 0. */
   readonly inSeconds?: number;
-  /** The timer fires repeatedly. Five fields: minute, hour, day of the month, month, day of the week. */
+  /** The timer fires repeatedly. Five fields: minute, hour, day of the month, month, day of the week. Macros such as `@daily`, and a first field of 0 seconds, are stored as five fields. */
   readonly cron?: string;
   /** Only with `cron`: an IANA name, such as `Europe/Berlin`. Default: `UTC`. */
   readonly timeZone?: string;

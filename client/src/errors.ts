@@ -136,7 +136,7 @@ export class RetryLater extends Error {
   readonly seconds: number;
 
   constructor(seconds: number, options?: ErrorOptions) {
-    const delay = asDelay(seconds, "the delay of RetryLater");
+    const delay = asDelay(Number.isFinite(seconds) ? Math.max(0, Number(seconds)) : seconds, "the delay of RetryLater");
     super(`the handler has asked to get the message again in ${delay} s`, options);
     this.seconds = delay;
   }

@@ -203,6 +203,54 @@ describe("the list of timers", () => {
   });
 });
 
+describe("the spellings of a timer", () => {
+  it.for([
+    ["@daily", "0 0 * * *"],
+    [" @Hourly ", "0 * * * *"],
+    ["@weekly", "0 0 * * 0"],
+    ["@monthly", "0 0 1 * *"],
+    ["@annually", "0 0 1 1 *"],
+    ["0/5 * * * *", "*/5 * * * *"],
+    ["5/15,7 1/6 2/10 jan/3 MON/2", "5-59/15,7 1-23/6 2-31/10 jan-12/3 MON-6/2"],
+    ["0 */10 * * * *", "*/10 * * * *"],
+    ["0 0 9 * * 1-5", "0 9 * * 1-5"],
+    ["0 0/30 9 ? * FRI#2 *", "*/30 9 ? * FRI#2"],
+    ["10-40/5  3 * * 6L", "10-40/5  3 * * 6L"],
+  ])("cron %j is stored as %j, also in a transaction", async ([cron, plain]) => {
+    const t = await newTimers();
+    expectOk(await t.set("alone", { cron }));
+    const timers = [{ queue: t.queue, key: "in-work", message: { body: "" }, cron }];
+    expectXa(await c.commit(newXid(), { onePhase: true, timers }), "XA_OK");
+
+    expect(expectOk(await t.list()).timers).toMatchObject([{ cron: plain }, { cron: plain }]);
+    expectOk(await c.deleteQueue(t.queue), 204);
+  });
+
+  it.for([
+    "2030-01-31T09:00Z",
+    "2030-01-31 09:00:00+00",
+    "2030-01-31T10:00:00+0100",
+    "2030-01-31 03:30:00.000123 -05:30",
+    "2030-01-31 09:00:00 UTC",
+    "20300131t090000z",
+    1_896_080_400_000,
+    "1896080400000",
+  ])("at %j is taken", async (at) => {
+    expect(expectOk(await (await newTimers()).set("k", { at })).dueAt).toBe("2030-01-31T09:00:00.000Z");
+  });
+
+  it("a negative delay has passed, for a timer, a message and a release", async () => {
+    const t = await newTimers();
+    expectOk(await t.set("timer", { inSeconds: -5 }));
+    expectOk(await c.enqueue(t.queue, [{ body: "message", delaySeconds: -5 }]), 201);
+    const deliveryIds = (await take(c, t.queue, 1)).map(({ deliveryId }) => deliveryId);
+    expectOk(await c.call("POST", "/deliveries/release", { body: { deliveryIds, delaySeconds: -5 } }));
+    await pass(0);
+
+    expect(await t.fired()).toEqual(["message", "timer"]);
+  });
+});
+
 describe("a wrong timer", () => {
   const message = (fields: object) => ({ inSeconds: 1, message: { body: "", ...fields } });
 
@@ -215,10 +263,18 @@ describe("a wrong timer", () => {
     [{ at: "tomorrow" }, "at must be a date that exists"],
     [{ at: "1969-12-31T00:00:00Z" }, "at must not be before 1970"],
     [{ at: "2300-01-01T00:00:00Z" }, "more than ten years"],
-    [{ inSeconds: -1 }, "inSeconds must be an integer from 0"],
+    [{ at: 1_893_456_000 }, "multiply seconds by 1000"],
+    [{ at: "2030-01-31 09:00 CET" }, "a time with Z or an offset"],
+    [{ inSeconds: 0.5 }, "inSeconds must be an integer from 0"],
     [{ inSeconds: 1, timeZone: "UTC" }, "timeZone applies only to cron"],
     [{ cron: "0 3 * * *", timeZone: "Europe/Bern" }, "timeZone is not a known time zone"],
-    [{ cron: "0 0 3 * * *" }, "cron must have five fields"],
+    [{ cron: "30 0 3 * * *" }, "cron has seconds other than 0"],
+    [{ cron: "*/10 * * * * *" }, 'as in "* * * * *"'],
+    [{ cron: "0 10 * * ? *" }, "cron ends with a year, as in EventBridge"],
+    [{ cron: "cron(0 10 ? * MON *)" }, "cron ends with a year, as in EventBridge"],
+    [{ cron: "0 0 3 * * * 2030" }, "cron can't have a year"],
+    [{ cron: "0 0 3 ? * 6L" }, "name the days of the week"],
+    [{ cron: "@reboot" }, "use one of @yearly"],
     [{ cron: "2030-01-31T09:00:00" }, "cron must have five fields"],
     [{ cron: "0 24 * * *" }, "hour: 24"],
     [{ cron: "0 3 * * SOMEDAY" }, "cron is not valid"],

@@ -52,7 +52,7 @@ describe("a send", () => {
 
   it.each([
     { ttlSeconds: 0 },
-    { delaySeconds: -0.5 },
+    { delaySeconds: "1" },
     { delaySeconds: 315_360_001 },
     { group: "" },
     { messageId: "x".repeat(256) },

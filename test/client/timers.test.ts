@@ -1,6 +1,6 @@
 // tags: nightly-on-newest-postgres
 /** The timers of a queue, and those of transactions without a database. */
-import { describe, expect, it, onTestFinished } from "vitest";
+import { describe, expect, it, onTestFinished, vi } from "vitest";
 import * as z from "zod";
 import { Cairn, type Queue, type ScheduleOptions } from "../../client/src/index.ts";
 import { startCairn } from "../../local/index.ts";
@@ -51,6 +51,32 @@ it("a cron timer keeps its due time when it is declared again, and goes on after
   expect(await bodies()).toEqual([2]);
   expect((await receive(queue))?.timer).toEqual({ key: "y", scheduledAt: dueAt });
   expect((await queue.timer("y"))?.dueAt.getUTCFullYear()).toBe(dueAt.getUTCFullYear() + 1);
+});
+
+it("takes the usual spellings of a time, and delays that have passed", async () => {
+  const { service, cairn, queue, bodies } = await start();
+  const dueAt = new Date("2030-01-31T09:00:00Z");
+  for (const at of ["2030-01-31T09:00Z", "2030-01-31 09:00:00+00", "2030-01-31T10:00:00+0100", dueAt.getTime()]) {
+    expect(await queue.schedule("a", 0, { at })).toEqual({ key: "a", dueAt });
+  }
+  await queue.send(1, { delaySeconds: -0.5 });
+  await cairn.transaction((tx) => tx.schedule(queue, "b", 2, { inSeconds: -1.5 }));
+  await service.advanceTime(0);
+
+  expect(await bodies()).toEqual([1, 2]);
+});
+
+it("warns of an abbreviation that is no IANA zone, and keeps its meaning", async () => {
+  const { queue } = await start();
+  const warnings = vi.spyOn(process, "emitWarning").mockImplementation(() => {});
+  onTestFinished(() => warnings.mockRestore());
+  for (const timeZone of ["UTC", "CET", "Europe/London"]) await queue.schedule("a", 1, { cron: "@daily", timeZone });
+  const { dueAt } = await queue.schedule("a", 1, { cron: "@daily", timeZone: "BST" });
+
+  expect(dueAt.getUTCHours()).toBe(18);
+  expect(warnings.mock.calls).toEqual([
+    [expect.stringContaining("BST is no IANA name, and is read as Asia/Dhaka"), expect.anything()],
+  ]);
 });
 
 it("bodies are encoded and checked as those of a send", async () => {
@@ -125,12 +151,11 @@ it("wrong options and keys are refused with their cause, and change nothing", as
     [{}, "exactly one of at, inSeconds and cron, and has none"],
     [{ at: new Date(), inSeconds: 1 }, "and has at and inSeconds"],
     [{ at: new Date("soon") }, "not Invalid Date"],
-    [{ at: Date.now() }, "at is no valid time"],
+    [{ at: Date.now() / 1_000 }, "multiply seconds by 1000"],
     [{ at: "2030-01-31T09:00:00" }, "ambiguous, because it has no time zone"],
     [{ at: "2030-01-31" }, "ambiguous"],
     [{ at: "2030-02-30T09:00:00Z" }, "at must be a date that exists"],
-    [{ inSeconds: Number.NaN }, "inSeconds must be a number from 0, not NaN"],
-    [{ inSeconds: -1 }, "inSeconds must be a number from 0"],
+    [{ inSeconds: Number.NaN }, "inSeconds must be a finite number, not NaN"],
     [{ inSeconds: 1e12 }, /inSeconds must be .*315360000/],
     [{ inSecond: 1 }, "no option 'inSecond': did you mean inSeconds?"],
     [{ cron: "0 3 * * *", timezone: "UTC" }, "did you mean timeZone?"],

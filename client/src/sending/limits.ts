@@ -9,12 +9,16 @@ export const DEDUPLICATION_IDS_PER_CALL = 90;
 export const BYTES_PER_CALL = 2_000_000;
 export const REASON_LENGTH = 1024;
 
-/** The service counts in whole seconds. Rounding up makes no delay, lease or lifetime shorter than was asked for. */
+/**
+ * The service counts in whole seconds. Rounding up makes no delay, lease or lifetime shorter than was asked for.
+ * A negative delay has passed, and becomes 0 here because older services refuse it.
+ */
 export const withWholeSeconds = <T extends object>(fields: T): T => {
   let rounded = fields;
   for (const [name, value] of Object.entries(fields)) {
-    if (typeof value === "number" && value % 1 > 0 && name.endsWith("Seconds"))
-      rounded = { ...rounded, [name]: Math.ceil(value) };
+    if (!Number.isFinite(value) || !name.endsWith("Seconds")) continue;
+    if (value % 1 > 0) rounded = { ...rounded, [name]: Math.ceil(value) };
+    if (value < 0 && (name === "delaySeconds" || name === "inSeconds")) rounded = { ...rounded, [name]: 0 };
   }
   return rounded;
 };

@@ -2,16 +2,18 @@ import { inspect } from "node:util";
 import { isDate } from "node:util/types";
 import type { MessageInput, TimerInput } from "../api.ts";
 import type { SendOptions } from "../message.ts";
+import { epochMsOf, timeZoneWarning } from "../times.ts";
 import { nearest } from "../unknown-options.ts";
 import { whenReady } from "../waiting.ts";
+import { warnOnce } from "../warn.ts";
 import { withWholeSeconds } from "./limits.ts";
 
 interface Times {
-  /** A date, or a text in ISO 8601 with `Z` or an offset. A time in the past is due at once. Default: none. */
-  readonly at: Date | string;
+  /** A date, milliseconds since 1970, or a text in ISO 8601 with `Z` or an offset. A time in the past is due at once. Default: none. */
+  readonly at: Date | string | number;
   /** By the clock of the service. In a transaction, the time begins when its function has returned. Default: none. */
   readonly inSeconds: number;
-  /** Five fields: minute, hour, day of the month, month, day of the week. Default: none. */
+  /** Five fields: minute, hour, day of the month, month, day of the week. Or a macro, such as `@daily`. Default: none. */
   readonly cron: string;
   /** The zone of `cron`: an IANA name, such as `Europe/Berlin`. Default: `UTC`. */
   readonly timeZone?: string;
@@ -63,9 +65,11 @@ export const encodeTimer = (
 ): TimerInput | Promise<TimerInput> => {
   checkNames(options);
   const { at, inSeconds, cron, timeZone, ...fields } = options;
-  if (inSeconds !== undefined && !(Number.isFinite(inSeconds) && inSeconds >= 0)) {
-    throw new TypeError(`inSeconds must be a number from 0, not ${inspect(inSeconds)}`);
+  if (inSeconds !== undefined && !Number.isFinite(inSeconds)) {
+    throw new TypeError(`inSeconds must be a finite number, not ${inspect(inSeconds)}`);
   }
+  const warning = timeZoneWarning(timeZone);
+  if (warning !== undefined) warnOnce("CAIRN_TIME_ZONE", warning);
   const when = withWholeSeconds({
     ...(at !== undefined && { at: timeOf(at) }),
     ...(inSeconds !== undefined && { inSeconds }),
@@ -104,8 +108,10 @@ const checkNames = (options: ScheduleOptions): void => {
 
 const timeOf = (at: unknown): string => {
   if (isDate(at) && !Number.isNaN(at.getTime())) return at.toISOString();
-  if (typeof at === "string" && /^\d{4}-\d\d-\d\dT[\d:.]+(Z|[+-]\d\d:\d\d)$/.test(at)) return at;
-  const isLocal = typeof at === "string" && /^\d{4}-\d\d-\d\d([T ][\d:.]+)?$/.test(at);
-  const fault = isLocal ? "is ambiguous, because it has no time zone" : "is no valid time";
-  throw new TypeError(`at ${fault}: give a Date, or a text like 2030-01-31T09:00:00+01:00, not ${inspect(at)}`);
+  if (typeof at === "string" && /^\d{4}-\d\d-\d\dT\d\d:\d\d:\d\d(\.\d+)?(Z|[+-]\d\d:\d\d)$/.test(at)) return at;
+  // Older services take only the form above.
+  const ms = typeof at === "string" || typeof at === "number" ? epochMsOf(at) : undefined;
+  if (typeof ms === "number") return new Date(ms).toISOString();
+  const fault = ms?.fault ?? "is no valid time: give a Date, or a text like 2030-01-31T09:00:00+01:00";
+  throw new TypeError(`at ${fault}, not ${inspect(at)}`);
 };

@@ -9,6 +9,15 @@ export const integer = (min: number, max: number) => {
   return z.int({ error }).min(min, { error }).max(max, { error });
 };
 
+/** A delay that was computed from a time in the past is negative, and counts as 0. */
+export const delayUpTo = (max: number) => {
+  const error = `must be an integer from 0 to ${max}`;
+  return z
+    .int({ error })
+    .max(max, { error })
+    .overwrite((seconds) => (Number.isSafeInteger(seconds) ? Math.max(0, seconds) : seconds));
+};
+
 /** An integer in a query string. */
 export const integerText = (min: number, max: number) => {
   const error = `must be an integer from ${min} to ${max}`;

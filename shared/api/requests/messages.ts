@@ -12,7 +12,18 @@ import {
 } from "../../domain/limits.ts";
 import type { Message, Properties, TraceContext } from "../../domain/message.ts";
 import { isRefusal, type Refusal, refuse, refuseFields } from "../../domain/refusal.ts";
-import { flag, integer, isScalar, listOf, parsedText, reasonText, scalars, shortText, unicode } from "./fields.ts";
+import {
+  delayUpTo,
+  flag,
+  integer,
+  isScalar,
+  listOf,
+  parsedText,
+  reasonText,
+  scalars,
+  shortText,
+  unicode,
+} from "./fields.ts";
 
 const headers = scalars(isScalar, "a string, a number, true or false");
 
@@ -58,9 +69,11 @@ export const messageBody = z.strictObject(
       .describe(
         "The message becomes a dead letter this long after its delay has ended. At most ten years. A shorter `messageTtlSeconds` of the queue applies instead. Default: no limit of its own.",
       ),
-    delaySeconds: integer(0, LIFETIME_SECONDS_MAX)
+    delaySeconds: delayUpTo(LIFETIME_SECONDS_MAX)
       .optional()
-      .describe("No consumer gets the message before this time has passed. At most ten years. Default: 0."),
+      .describe(
+        "No consumer gets the message before this time has passed. At most ten years. A negative delay counts as 0. Default: 0.",
+      ),
     group: shortText
       .optional()
       .describe(
@@ -157,7 +170,7 @@ export const acceptBody = z.strictObject({ deliveryIds, failIfLost }).meta({ exa
 
 /** How a release or a rollback returns messages. */
 export const redelivery = {
-  delaySeconds: integer(0, DELAY_SECONDS_MAX).default(0),
+  delaySeconds: delayUpTo(DELAY_SECONDS_MAX).default(0),
   countDelivery: flag.default(true),
   reason,
 };

@@ -1,32 +1,31 @@
 import * as z from "zod";
+import { epochMsOf } from "../../../client/src/times.ts";
+import { plainCron } from "../../domain/cron.ts";
 import { HEADERS_BYTES, LIFETIME_SECONDS_MAX, TIMER_BODY_BYTES, TIMERS_PER_WORK } from "../../domain/limits.ts";
 import type { Message } from "../../domain/message.ts";
 import { isName } from "../../domain/name.ts";
 import { isRefusal, type Refusal, refuseFields } from "../../domain/refusal.ts";
 import { firedMessage, type TimerChange, type When } from "../../domain/timer.ts";
-import { cursorText, integer, nameText, pageLimit, shortText } from "./fields.ts";
+import { cursorText, delayUpTo, nameText, pageLimit, shortText } from "./fields.ts";
 import { messageBody, messageOf } from "./messages.ts";
 
-const EXAMPLE_TIME = "2030-01-31T09:00:00Z or 2030-01-31T09:00:00+01:00";
-
-/** A date, or a date and a time, that ends without `Z` or an offset. */
-const WITHOUT_ZONE = /^\d{4}-\d\d-\d\d([T ][\d:.]+)?$/;
-
-const at = z.iso.datetime({
-  offset: true,
-  error: ({ input }) =>
-    typeof input === "string" && WITHOUT_ZONE.test(input)
-      ? `is ambiguous, because it has no time zone: write it like ${EXAMPLE_TIME}`
-      : `must be a date that exists, and a time with seconds and a zone, like ${EXAMPLE_TIME}`,
-});
+const at = z.union([z.string(), z.number()], { error: "must be a text such as 2030-01-31T09:00:00Z, or a number" });
 
 const timerFields = {
   message: messageBody,
-  at: at.optional().describe("When the timer fires, in ISO 8601 with `Z` or an offset. A past time is due at once."),
-  inSeconds: integer(0, LIFETIME_SECONDS_MAX).optional().describe("The timer fires so many seconds after this call."),
+  at: at
+    .optional()
+    .describe(
+      "When the timer fires, in ISO 8601 with `Z` or an offset, or in milliseconds since 1970. A past time is due at once.",
+    ),
+  inSeconds: delayUpTo(LIFETIME_SECONDS_MAX)
+    .optional()
+    .describe("The timer fires so many seconds after this call. A negative number counts as 0."),
   cron: shortText
     .optional()
-    .describe("The timer fires repeatedly. Five fields: minute, hour, day of the month, month, day of the week."),
+    .describe(
+      "The timer fires repeatedly. Five fields: minute, hour, day of the month, month, day of the week. Macros such as `@daily`, and a first field of 0 seconds, are stored as five fields.",
+    ),
   timeZone: shortText.optional().describe("Only with `cron`: an IANA name, such as `Europe/Berlin`. Default: `UTC`."),
 };
 
@@ -85,10 +84,14 @@ export const timerChangeOf = (queue: string, key: string, body: TimerBody, path 
 };
 
 const whenOf = ({ at, inSeconds, cron, timeZone }: TimerBody, path: string): When | Refusal => {
+  const atMs = at === undefined ? undefined : epochMsOf(at);
+  if (typeof atMs === "object") return refuseFields({ path: `${path}at`, message: atMs.fault });
+  const expression = cron === undefined ? undefined : plainCron(cron);
+  if (typeof expression === "object") return refuseFields({ path: `${path}cron`, message: expression.fault });
   const [when, second]: readonly When[] = [
-    ...(at === undefined ? [] : [{ atMs: Date.parse(at) }]),
+    ...(atMs === undefined ? [] : [{ atMs }]),
     ...(inSeconds === undefined ? [] : [{ inSeconds }]),
-    ...(cron === undefined ? [] : [{ cron: { expression: cron.trim(), timeZone: timeZone ?? "UTC" } }]),
+    ...(expression === undefined ? [] : [{ cron: { expression, timeZone: timeZone ?? "UTC" } }]),
   ];
   if (when === undefined || second !== undefined) {
     const message = "needs exactly one of at, inSeconds and cron";

@@ -7,18 +7,11 @@ export const nextOccurrence = ({ expression, timeZone }: Cron, afterMs: number):
   // As in Vixie cron, `30 2,14 * * *` has fixed times: a change of daylight saving time neither skips nor repeats one.
   new Pattern(expression, { timezone: timeZone, fixedTimeRule: "no-wildcard" }).nextRun(new Date(afterMs))?.getTime();
 
-/** `path` precedes the names of the fields in a refusal. */
+/** Checks a result of `plainCron`. `path` precedes the names of the fields in a refusal. */
 export const firstOccurrence = (cron: Cron, nowMs: number, path: string): number | Refusal => {
   const wrong = (field: string, message: string): Refusal => refuseFields({ path: `${path}${field}`, message });
   if (!isTimeZone(cron.timeZone)) {
     return wrong("timeZone", "is not a known time zone: use an IANA name, such as Europe/Berlin or UTC");
-  }
-  // Croner also takes seconds, years and dates.
-  if (cron.expression.split(/\s+/).length !== 5 || cron.expression.includes(":")) {
-    return wrong(
-      "cron",
-      'must have five fields (minute, hour, day of the month, month, day of the week), as in "0 3 * * *"',
-    );
   }
   const checked = Pattern.validate(cron.expression);
   if (!checked.valid) return wrong("cron", `is not valid: ${checked.message.replace(/^CronPattern: /, "")}`);

@@ -197,7 +197,7 @@ describe("a delayed message", () => {
     const tenYears = 315_360_000;
     expectOk(await c.enqueue(queue, [{ body: "x", delaySeconds: tenYears, ttlSeconds: tenYears }]), 201);
     expect(await countsOf(c, queue)).toEqual({ available: 0, leased: 1, held: 0 });
-    for (const delaySeconds of [tenYears + 1, -1, 0.5]) {
+    for (const delaySeconds of [tenYears + 1, -0.5, 0.5]) {
       expectRefused(await c.enqueue(queue, [{ body: "x", delaySeconds }]), "invalid-argument");
     }
   });

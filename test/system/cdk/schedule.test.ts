@@ -3,7 +3,7 @@
 import { CfnParameter, Stack } from "aws-cdk-lib";
 import { Template } from "aws-cdk-lib/assertions";
 import { Construct } from "constructs";
-import { expect, onTestFinished, test } from "vitest";
+import { expect, onTestFinished, test, vi } from "vitest";
 import { Cairn, CairnQueue, CairnSchedule, type CairnScheduleProps } from "../../../cdk/index.ts";
 import type { TimerPage } from "../../../client/src/api.ts";
 import { contextOf, handlersOf } from "../../../local/handlers.ts";
@@ -43,6 +43,10 @@ test("the synthesis refuses what is wrong, and leaves to the deployment what onl
   for (const [changes, cause] of cases) expect.soft(() => add(changes)).toThrow(cause);
 
   add({ key: parameter, cron: parameter, timeZone: parameter, body: { parameter } });
+  const warnings = vi.spyOn(process, "emitWarning").mockImplementation(() => {});
+  onTestFinished(() => warnings.mockRestore());
+  add({ key: "spelled", cron: "0 0/5 * * * *", timeZone: "BST" });
+  expect(warnings).toHaveBeenCalledWith(expect.stringContaining("Nightly: the time zone BST"), expect.anything());
   add({});
   expect(() => add({})).toThrow("timer nightly of queue reports can have one CairnSchedule");
 });

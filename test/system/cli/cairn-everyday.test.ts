@@ -150,11 +150,14 @@ it.each([
   ["1h30m", 5_400],
   ["0.2 seconds", 1],
   ["1 day", 86_400],
+  ["2w", 1_209_600],
+  ["1 week 1d", 691_200],
+  ["1500ms", 2],
 ])("the time %j is %d seconds", (text, seconds) => {
   expect(secondsOf(text)).toBe(seconds);
 });
 
-it.each(["", "5", "5 months", "500ms", "-5m", "1,5h", "1h30"])("the time %j is refused", (text) => {
+it.each(["", "5", "5 months", "1y", "-5m", "1,5h", "1h30"])("the time %j is refused", (text) => {
   expect(() => secondsOf(text)).toThrow("such as 30s");
 });
 

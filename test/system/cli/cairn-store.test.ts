@@ -204,7 +204,7 @@ describe("cairn store repair", () => {
     for (const time of ["yesterday", "2025-11-30T09:30:00", "2999-01-01T00:00:00Z"]) {
       expect(await repairAt(time)).toMatchObject({ code: 1, err: expect.stringContaining("a time in the past") });
     }
-    expect((await repairAt("2025-11-30T10:30:00+01:00")).out).toContain(
+    expect((await repairAt("2025-11-30 10:30+01")).out).toContain(
       "rolled back: 1; sessions ended: 1\nThe backup is from 2025-11-30T09:30:00.000Z.",
     );
     expect((await statusOf("timed")).restore).toMatchObject({ backupAt: "2025-11-30T09:30:00.000Z", isExact: true });

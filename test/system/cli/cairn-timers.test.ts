@@ -30,6 +30,25 @@ it("sets a body unchanged, lists by pages, and shows users' text without its con
   });
 });
 
+it("takes the usual spellings of times, durations and schedules", async () => {
+  const { queue } = await newQueue("spelled");
+  const set = (...args: string[]) => cairn("timer", "set", "spelled", "a", "1", ...args);
+  for (const at of ["2030-01-31 10:00+01", "1896080400000"]) {
+    expect((await set("--at", at)).out).toContain("2030-01-31T09:00:00.000Z");
+  }
+  expect(await set("--cron=@daily", "--time-zone=IST")).toMatchObject({
+    code: 0,
+    err: expect.stringContaining("IST is no IANA name"),
+  });
+  expect(await queue.timer("a")).toMatchObject({ cron: "0 0 * * *" });
+
+  expect((await cairn("send", "spelled", "1", "--delay=-5m", "--ttl=2w")).code).toBe(0);
+  expect(await queue.stats()).toMatchObject({ available: 1 });
+  expect((await cairn("change", "spelled", "--set=leaseSeconds=5m", "--set=rateLimit=100/min")).out).toBe(
+    'spelled: leaseSeconds is now 300\nspelled: rateLimit is now {"messages":100,"seconds":60}\n',
+  );
+});
+
 it("refuses a wrong time or key with its cause", async () => {
   const { queue } = await newQueue("wrong");
   for (const [cause, ...args] of [

@@ -128,6 +128,12 @@ it.each([
   ["deadLetterQueue=42", { deadLetterQueue: "42" }],
   ["deadLetterQueue=null", { deadLetterQueue: null }],
   ["maxMessages=42", { maxMessages: 42 }],
+  ["message-ttl-seconds=2 weeks", { messageTtlSeconds: 1_209_600 }],
+  ["retentionSeconds=null", { retentionSeconds: null }],
+  ["push.timeoutSeconds=1m30s", { push: { timeoutSeconds: 90 } }],
+  ["deadLetterQueue=5m", { deadLetterQueue: "5m" }],
+  ["rateLimit=5 per Hour", { rateLimit: { messages: 5, seconds: 3_600 } }],
+  ["rateLimit=5/1.5min", { rateLimit: { messages: 5, seconds: 90 } }],
   ["strictOrder=true", { strictOrder: true }],
   ["overflow=ring", { overflow: "ring" }],
 ])("`queue --set %s` sends the type that the setting has", (change, expected) => {

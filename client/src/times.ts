@@ -1,0 +1,46 @@
+/** The spellings of times and time zones. The service, the command and the constructs use this file too, so it imports nothing. */
+
+const EXAMPLE = "2030-01-31T09:00:00Z or 2030-01-31T09:00:00+01:00";
+
+const TIME =
+  /^(\d{4})-?(\d\d)-?(\d\d)[T ]([01]\d|2[0-3]):?([0-5]\d)(?::?([0-5]\d)(?:[.,](\d+))?)? ?(?:Z|UTC|GMT|([+-](?:[01]\d|2[0-3]))(?::?([0-5]\d))?)$/i;
+
+/** As milliseconds, smaller numbers lie before March 1973. As seconds, they reach the year 5138. */
+const LEAST_EPOCH_MS = 1e11;
+const MOST_EPOCH_MS = 1e14;
+
+/** Reads a time with its zone as ISO 8601 and SQL write it, or milliseconds since 1970. A fault follows the name of the field. */
+export const epochMsOf = (given: string | number): number | { readonly fault: string } => {
+  const text = String(given).trim();
+  if (typeof given === "number" || /^\d{9,}$/.test(text)) {
+    const ms = Math.ceil(Number(given));
+    if (ms >= LEAST_EPOCH_MS && ms < MOST_EPOCH_MS) return ms;
+    const advice = ms > 0 && ms < LEAST_EPOCH_MS ? "multiply seconds by 1000, or " : "";
+    return { fault: `is no time in milliseconds since 1970: ${advice}write it like ${EXAMPLE}` };
+  }
+  if (/^\d{4}-\d\d-\d\d([T ][\d:.]+)?$/i.test(text)) {
+    return { fault: `is ambiguous, because it has no time zone: write it like ${EXAMPLE}` };
+  }
+  const [, year, month, day, hour, minute, second = "00", fraction = "0", hours = "+00", minutes = "00"] =
+    TIME.exec(text) ?? [];
+  const date = `${year}-${month}-${day}`;
+  // `Date.parse` takes 30 February for a day in March.
+  return new Date(date).getUTCDate() === Number(day)
+    ? Date.parse(`${date}T${hour}:${minute}:${second}.${fraction.slice(0, 3)}${hours}:${minutes}`)
+    : { fault: `must be a date that exists, and a time with Z or an offset, like ${EXAMPLE}` };
+};
+
+/** The names of three letters that IANA has. */
+const IANA_ABBREVIATION = /^(UTC|UCT|GMT|[CEMW]ET|[EHM]ST|PRC|RO[CK])$/i;
+
+/** JavaScript takes some abbreviations that are no IANA zones, and often not for the place that was meant. */
+export const timeZoneWarning = (timeZone: unknown): string | undefined => {
+  if (typeof timeZone !== "string" || !/^[a-z]{3}$/i.test(timeZone) || IANA_ABBREVIATION.test(timeZone)) return;
+  try {
+    const meaning = new Intl.DateTimeFormat("en", { timeZone }).resolvedOptions().timeZone;
+    return `the time zone ${timeZone} is no IANA name, and is read as ${meaning}: name the zone by its city, as in Europe/London`;
+  } catch {
+    // The service refuses it.
+    return undefined;
+  }
+};
