@@ -3,6 +3,7 @@ import { type CairnCommand, countUpTo, inUnit, repeated, secondsUpTo } from "../
 import { misuse } from "../failure.ts";
 import { databaseUrlOf, type Kind, kindOf } from "./database-url.ts";
 import { dialects } from "./databases.ts";
+import { warnOfIgnoredSchema } from "./errors.ts";
 import { declare, resolve, showStatus } from "./repair.ts";
 import { type Pace, runRelay } from "./run.ts";
 import { type SideOptions, withSides } from "./sides.ts";
@@ -25,6 +26,7 @@ export function addRelayCommand(program: CairnCommand): void {
     .action(async ({ printSql, ...options }: Options) => {
       if (printSql === undefined) return withSides(options, (sides) => runRelay(sides, options));
       const kind = printSql === true ? databaseUrlOf(options.database).kind : printSql;
+      if (printSql === true) warnOfIgnoredSchema(databaseUrlOf(options.database), options.schema);
       process.stdout.write(`${dialects[kind].tables(options.schema)}\n`);
     })
     .commandsGroup("Commands:");

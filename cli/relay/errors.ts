@@ -3,7 +3,7 @@ import { isServerFault as isPostgresFault } from "../../client/src/databases/pos
 import { CairnError, messageOf } from "../../client/src/errors.ts";
 import { Failure } from "../failure.ts";
 import { printable } from "../output.ts";
-import { withoutPasswords } from "./database-url.ts";
+import { type DatabaseUrl, type Kind, withoutPasswords } from "./database-url.ts";
 
 /** The client's errors name its methods. An operator of the relay has commands instead. */
 const COMMANDS: readonly (readonly [method: RegExp, command: string])[] = [
@@ -42,8 +42,49 @@ export const warn = (text: string): void => {
   process.stderr.write(printable(`cairn: ${text}\n`));
 };
 
-export const failureOf = (error: unknown): Failure =>
-  new Failure((error instanceof Failure ? error.lines : [explain(error)]).map(withoutPasswords));
+/** Following `?schema=` would leave the rows behind in the tables that a running relay has used. */
+export const warnOfIgnoredSchema = ({ ignoredSchema }: DatabaseUrl, schema: string | undefined): void => {
+  if (ignoredSchema === undefined || schema !== undefined) return;
+  const name = /^\w+$/.test(ignoredSchema) ? ignoredSchema : "NAME";
+  warn(
+    `the relay ignores ?schema= in the URL, which only Prisma reads, and uses the connection's own schema: if Cairn's tables belong in that other one, add --schema ${name}`,
+  );
+};
+
+export const failureOf = (error: unknown, kind: Kind): Failure =>
+  new Failure(
+    (error instanceof Failure ? error.lines : [explain(error), ...tlsAdvice(error, kind)]).map(withoutPasswords),
+  );
+
+const CHECKS_ALWAYS = "unlike psql, the driver pg checks the certificate with sslmode=prefer and require, too";
+
+const TLS_ADVICE: readonly (readonly [kind: Kind, failure: RegExp, advice: string])[] = [
+  [
+    "postgres",
+    /does not support SSL/,
+    "unlike psql, the driver pg never falls back from sslmode=prefer to plain text: turn on TLS in the server, or on a network that you trust, write sslmode=disable",
+  ],
+  [
+    "postgres",
+    /self.signed certificate|unable to (verify the first|get (local )?issuer) certificate/,
+    `${CHECKS_ALWAYS}: add sslrootcert=FILE to the URL, with the server's certificate or that of its authority. sslmode=no-verify encrypts without the check`,
+  ],
+  [
+    "postgres",
+    /does not match certificate/,
+    `${CHECKS_ALWAYS}: use the host name that the certificate has. sslmode=no-verify encrypts without the check`,
+  ],
+  [
+    "mysql",
+    /self.signed certificate|unable to (verify the first|get (local )?issuer) certificate/,
+    'the certificate is from an unknown authority: name its file in NODE_EXTRA_CA_CERTS, or write ?ssl={"ca":"…"} with its URL-encoded text',
+  ],
+];
+
+const tlsAdvice = (error: unknown, kind: Kind): readonly string[] =>
+  error instanceof CairnError
+    ? []
+    : TLS_ADVICE.flatMap(([of, failure, advice]) => (of === kind && failure.test(explain(error)) ? [advice] : []));
 
 /** Broken connections, whose errors name no system call. `pg` has no codes for them. */
 const BROKEN =

@@ -3,7 +3,7 @@ import { endsWithin } from "../../client/src/waiting.ts";
 import { accessTo } from "../service/service.ts";
 import { databaseUrlOf } from "./database-url.ts";
 import { dialects, type OpenOptions, type Relayed } from "./databases.ts";
-import { failureOf } from "./errors.ts";
+import { failureOf, warnOfIgnoredSchema } from "./errors.ts";
 
 export interface SideOptions {
   readonly database?: string;
@@ -26,7 +26,9 @@ const CLOSE_MS = 1_000;
 
 /** Runs a command of the relay, and lets the process end after it. */
 export const withSides = async (given: SideOptions, work: (sides: Sides) => Promise<void>): Promise<void> => {
-  const { kind, secret, shown } = databaseUrlOf(given.database);
+  const database = databaseUrlOf(given.database);
+  warnOfIgnoredSchema(database, given.schema);
+  const { kind, secret, shown } = database;
   try {
     const access = await accessTo(given);
     const cairn = new Cairn(access);
@@ -44,6 +46,6 @@ export const withSides = async (given: SideOptions, work: (sides: Sides) => Prom
       setTimeout(() => process.exit(), CLOSE_MS).unref();
     }
   } catch (error) {
-    throw failureOf(error);
+    throw failureOf(error, kind);
   }
 };

@@ -143,6 +143,19 @@ describe.each(["postgres", ...flavours] as const)("on %s", (kind) => {
     await arrived('{"order":17}');
   });
 
+  it("takes a URL of JDBC, and says that it ignores Prisma's schema", async () => {
+    const { database, cairn } = await shop();
+    await database.query((await cairn("--print-sql")).out);
+    const { protocol, username, host, pathname } = new URL(database.url);
+    const jdbc = `jdbc:${protocol}//${host}${pathname}?user=${username}&password=${PASSWORD}&allowPublicKeyRetrieval=true`;
+    const relay = startRelay({ DATABASE_URL: jdbc, CAIRN_URL: service.baseUrl });
+    await untilSaid(relay, "Cairn relays from");
+
+    const prisma = ["--print-sql", "--database", `${database.url}?schema=app`];
+    expect((await cairn(...prisma)).err).toMatch(/ignores \?schema= .* add --schema app\n$/);
+    expect((await cairn(...prisma, "--schema", "app")).err).toBe("");
+  });
+
   it("says how to repair a wrong password or a wrong schema", async () => {
     const { env, cairn } = await shop();
     expect((await cairn("status", "--schema", "other")).err).toMatch(/check --schema.*--print-sql --schema other`/);

@@ -15,6 +15,17 @@ it.each([
     "mysql://shop:a%40hunter2@db/shop?ssl={%22verifyIdentity%22:true}",
     "mysql://db/shop",
   ],
+  [
+    "jdbc:postgresql://db/shop?user=shop&password=hunter2&ssl&currentSchema=app",
+    "postgres://db/shop?user=shop&password=hunter2&ssl=true&options=-c+search_path%3Dapp",
+    "postgres://db/shop",
+  ],
+  ["JDBC:postgresql://db/shop?ssl=false", "postgres://db/shop?ssl=0", "postgres://db/shop"],
+  [
+    "jdbc:mysql://db/shop?user=shop&password=1%252&useSSL=false&serverTimezone=UTC&allowPublicKeyRetrieval=true",
+    "mysql://shop:1%252@db/shop?allowPublicKeyRetrieval=true",
+    "mysql://db/shop",
+  ],
 ])("takes %j, and shows it without its password", (given, secret, shown) => {
   expect(databaseUrlOf(given)).toMatchObject({ secret, shown });
 });
@@ -29,6 +40,9 @@ it.each([
   ["mysql://shop:a@hunter2#b@db/shop", "%23"],
   ["mysql://shop:hunter2%@db/shop", "%25"],
   ["mysql://shop:hunter2@db/shop?ssl-mode=REQUIRED", '?ssl={"verifyIdentity":true}'],
+  ["jdbc:mysql://db/shop?password=hunter2&requireSSL=true", '?ssl={"verifyIdentity":true}'],
+  ["jdbc:mariadb://db/shop?password=hunter2&sslMode=verify-full", '?ssl={"verifyIdentity":true}'],
+  ["jdbc:oracle:thin:shop/hunter2@db", "begin with postgres://"],
 ])("refuses %j without repeating it", (given, advice) => {
   expect(() => databaseUrlOf(given)).toThrow(advice);
   expect(() => databaseUrlOf(given)).not.toThrow("hunter2");

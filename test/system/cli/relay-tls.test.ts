@@ -1,0 +1,48 @@
+// tags: slow
+/** The relay checks more than psql does with the same URL, so it says why it fails, and its advice works. */
+import { execFileSync } from "node:child_process";
+import { chmodSync, chownSync, mkdtempSync, rmSync } from "node:fs";
+import { tmpdir } from "node:os";
+import { join } from "node:path";
+import { expect, it, onTestFinished } from "vitest";
+import { usePostgres } from "../../support/postgres.ts";
+import { useService } from "../../support/service.ts";
+import { runCairn } from "./cairn.ts";
+
+const service = useService();
+const postgres = usePostgres();
+
+const status = async (host: string, query: string): Promise<string> => {
+  const DATABASE_URL = `postgres://postgres@${host}:${postgres.env.PGPORT}/postgres?${query}`;
+  return (await runCairn(["relay", "status"], { DATABASE_URL, CAIRN_URL: service.baseUrl })).err;
+};
+
+/** Returns the file of the server's self-signed certificate. */
+async function turnOnTls(): Promise<string> {
+  const folder = mkdtempSync(join(tmpdir(), "cairn-tls-"));
+  onTestFinished(() => rmSync(folder, { recursive: true }));
+  const [certificate, key] = [join(folder, "server.crt"), join(folder, "server.key")];
+  const request = "req -x509 -newkey rsa:2048 -nodes -subj /CN=localhost".split(" ");
+  execFileSync("openssl", [...request, "-keyout", key, "-out", certificate], { stdio: "pipe" });
+  chmodSync(folder, 0o755);
+  // Under root, the server runs as nobody.
+  if (process.getuid?.() === 0) chownSync(key, 65_534, 65_534);
+  for (const setting of [`ssl_cert_file = '${certificate}'`, `ssl_key_file = '${key}'`, "ssl = on"]) {
+    await postgres.pool.query(`alter system set ${setting}`);
+  }
+  await postgres.pool.query("select pg_reload_conf()");
+  await expect.poll(async () => (await postgres.pool.query("show ssl")).rows).toEqual([{ ssl: "on" }]);
+  return certificate;
+}
+
+it("names the cause and the cure for a server without TLS, and for a self-signed certificate", async () => {
+  // It has connected if it misses its tables.
+  const connected = "cairn relay --print-sql";
+  expect(await status("127.0.0.1", "sslmode=prefer")).toMatch(/never falls back .* write sslmode=disable/);
+  expect(await status("127.0.0.1", "sslmode=disable")).toContain(connected);
+
+  const certificate = await turnOnTls();
+  expect(await status("localhost", "sslmode=require")).toMatch(/self.signed.*add sslrootcert=FILE/s);
+  expect(await status("localhost", `sslmode=require&sslrootcert=${certificate}`)).toContain(connected);
+  expect(await status("127.0.0.1", "sslmode=no-verify")).toContain(connected);
+});
