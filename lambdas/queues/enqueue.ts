@@ -14,7 +14,7 @@ export const handler = submitRoute(messageRoutes["queues/enqueue"], async (conte
   if (inSteps && (session ?? xid ?? asyncSession) !== undefined) {
     return refuseFields({
       path: "inSteps",
-      message: "can't be used in a session: send at most 90 deduplication ids in each call",
+      message: "can't be used in a session: send at most 500 messages and 90 deduplication ids in each call",
     });
   }
   const request = { kind: "enqueue", queue: call.name("queue") } as const;

@@ -1,6 +1,6 @@
 /** Checks values against schemas. Refusals name the invalid field and say what is allowed. */
 import type * as z from "zod";
-import { ERRORS_PER_ANSWER, MESSAGES_PER_CALL } from "../domain/limits.ts";
+import { ERRORS_PER_ANSWER, MESSAGES_PER_WORK } from "../domain/limits.ts";
 import { type FieldError, isRefusal, type Refusal, refuseFields } from "../domain/refusal.ts";
 import { isObject, refusingNull } from "./requests/fields.ts";
 
@@ -30,7 +30,7 @@ export const deleteNulls = (schema: z.core.$ZodType, value: unknown): void => {
   const def = definitionOf(schema);
   if (def.type === "nullable") deleteNulls(def.innerType, value);
   if (def.type === "union") for (const option of def.options) deleteNulls(option, value);
-  if (def.type === "array" && Array.isArray(value) && value.length <= MESSAGES_PER_CALL) {
+  if (def.type === "array" && Array.isArray(value) && value.length <= MESSAGES_PER_WORK) {
     for (const entry of value) deleteNulls(def.element, entry);
   }
   if (def.type !== "object" || !isObject(value)) return;

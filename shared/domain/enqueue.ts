@@ -3,7 +3,7 @@ import { DEFAULT_LANE, defaultLanePriorities, laneOfPriority } from "./lanes.ts"
 import { ANSWER_BYTES, DEDUPLICATIONS_PER_CALL, PUBLISH_BYTES, QUEUES_PER_CALL, TEXT_LENGTH } from "./limits.ts";
 import { type Message, type Properties, withMessageId } from "./message.ts";
 import type { Queue, QueueSettings } from "./queue.ts";
-import { type Refusal, refuse, refuseFields } from "./refusal.ts";
+import { AnswerTooLarge, type Refusal, refuse, refuseFields } from "./refusal.ts";
 
 /** A queue and the messages for it, in the order given. */
 export interface QueueTarget {
@@ -100,6 +100,15 @@ export const buildEnqueueAnswer = (
     }
   }
   return { messages: messages.map((message) => enqueuedAs(message, copies.get(message) ?? [])), completed };
+};
+
+/** Tens of thousands of messages leave no room for their sequences. Throws if their ids don't fit either. */
+export const fitAnswer = (answer: EnqueueAnswer): EnqueueAnswer => {
+  const fits = (one: EnqueueAnswer): boolean => Buffer.byteLength(JSON.stringify(one)) <= ANSWER_BYTES;
+  if (fits(answer)) return answer;
+  const short = { ...answer, messages: answer.messages.map((message) => ({ ...message, queues: [] })) };
+  if (fits(short)) return short;
+  throw new AnswerTooLarge();
 };
 
 interface AnsweredCopy extends EnqueuedCopy {

@@ -4,7 +4,7 @@
  * Messages that one call may enqueue, acquire or settle: a number that a function handles well within its time limit.
  */
 export const MESSAGES_PER_CALL = 500;
-/** Messages in the work of one prepare or commit, also those that reach no queue. More don't fit into `ANSWER_BYTES`. */
+/** Messages in the work of one prepare or commit, or in an enqueue with `inSteps`, also those that reach no queue. More don't fit into `ANSWER_BYTES`. */
 export const MESSAGES_PER_WORK = 50_000;
 /** Invalid fields that one refusal names. */
 export const ERRORS_PER_ANSWER = 20;
@@ -43,7 +43,7 @@ export const WRITES_PER_TRANSACTION = 100;
 export const RECORDS_PER_COMMIT = WRITES_PER_TRANSACTION - 5;
 /** Of these, the records of a branch's messages and queues. The others are for the branch, its outcome, and one not expected. */
 export const RECORDS_OF_OPERATIONS = RECORDS_PER_COMMIT - 4;
-/** Records that a prepare with `inSteps` may change. It stores their operations within one call, in one partition of the table. */
+/** Records that a prepare or an enqueue with `inSteps` may change. It stores their operations within one call, in one partition of the table. */
 export const RECORDS_IN_STEPS = 20_000;
 /** Deduplication ids × queues of one call: all their records are written in one transaction. */
 export const DEDUPLICATIONS_PER_CALL = 90;

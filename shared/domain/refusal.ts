@@ -104,6 +104,15 @@ export class JournalTooLarge extends Error {
   }
 }
 
+/** The answer to an enqueue can't be sent or remembered, so its messages were not enqueued. The message is for the caller. */
+export class AnswerTooLarge extends Error {
+  override readonly name = "AnswerTooLarge";
+
+  constructor() {
+    super("the ids of these messages are too long for one answer: send fewer at a time, or use shorter message ids");
+  }
+}
+
 /** For callers that can do their work in smaller transactions, or must clean up. */
 export const orTooLarge = (error: unknown): "too large" => {
   if (error instanceof JournalTooLarge) return "too large";

@@ -12,6 +12,15 @@ export const refuseIfOlder = (error: unknown): never => {
   throw new CairnError({ code: error.code, status: error.status, detail, errors: [{ path: "", message: detail }] });
 };
 
+/** For a send of more than 500 messages. */
+export const refuseIfOlderForMany = (error: unknown): never => {
+  const isOlder = error instanceof CairnError && error.message.includes("messages must have 1 to 500 messages");
+  if (!isOlder) throw error;
+  const detail = "this version of the service takes 500 messages at a time: upgrade it, or send fewer together";
+  const errors = [{ path: "messages", message: detail }];
+  throw new CairnError({ code: error.code, status: error.status, detail, errors }, { cause: error });
+};
+
 /** @internal Version 0.1 refuses the fields `state` and `timers` as unknown, and has no routes for delays and timers. */
 export const ofNewService = async <T>(answer: Promise<T>, does: string, isNewRoute = false): Promise<T> => {
   try {

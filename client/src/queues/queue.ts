@@ -16,7 +16,7 @@ import { Leases } from "../consuming/leases.ts";
 import type { Watched } from "../consuming/outages.ts";
 import { isCode } from "../errors.ts";
 import type { Connection } from "../http/connection.ts";
-import { ofNewService, refuseIfOlder } from "../http/older-service.ts";
+import { ofNewService, refuseIfOlder, refuseIfOlderForMany } from "../http/older-service.ts";
 import type { Message, SendOptions } from "../message.ts";
 import { Batcher, type Share } from "../sending/batcher.ts";
 import { encodeMessage } from "../sending/encoding.ts";
@@ -42,7 +42,7 @@ import { QueueTimers, type Timer } from "./timers.ts";
  */
 export interface Sent {
   readonly messageId: string;
-  /** Its place in the queue. Absent for a transient message, which is stored later. */
+  /** Its place in the queue. Absent for a transient message, which is stored later, and if one call has tens of thousands. */
   readonly sequence?: string;
   /** The queue already had a message with this `deduplicationId`. `messageId` is the id of that one. */
   readonly duplicate: boolean;
@@ -263,7 +263,7 @@ export class Queue<T = unknown> extends Backlog {
   }
 
   /**
-   * Sends up to 500 messages, all or none.
+   * Sends messages in their order, all or none. It takes as many as a transaction: up to 50,000, in a request of 5 MiB.
    *
    * @example
    * import { Cairn } from "cairn-client";
@@ -400,12 +400,19 @@ export class Queue<T = unknown> extends Backlog {
 
   async #enqueue(groups: readonly (readonly MessageInput[])[]): Promise<readonly (readonly Sent[])[]> {
     const all = groups.flat();
-    const { messages } = await this.#connection
-      .call<Enqueued>("POST", `/queues/${this.name}/messages`, {
-        body: { messages: all, ...(countIds(all) > DEDUPLICATION_IDS_PER_CALL && { inSteps: true }) },
-        headers: { "idempotency-key": randomUUID() },
-      })
-      .catch(refuseIfOlder);
+    const isLarge = all.length > MESSAGES_PER_CALL;
+    const options = {
+      body: { messages: all, ...((isLarge || countIds(all) > DEDUPLICATION_IDS_PER_CALL) && { inSteps: true }) },
+      headers: { "idempotency-key": randomUUID() },
+    };
+    const call = (): Promise<Enqueued> => this.#connection.call("POST", `/queues/${this.name}/messages`, options);
+    let { messages, completed } = await call().catch((error) =>
+      isLarge ? refuseIfOlderForMany(error) : refuseIfOlder(error),
+    );
+    // All messages will arrive, so nothing fails from here on. A repetition stores the rest before a later send can overtake it.
+    for (let left = CONTINUATIONS; isLarge && !completed && left > 0; left--) {
+      ({ completed } = await call().catch(() => ({ completed: true })));
+    }
     const sent = messages.map(({ messageId, duplicate, queues: [place] }): Sent => {
       const { sequence } = place ?? {};
       return { messageId, duplicate, ...(sequence !== undefined && { sequence }) };
@@ -442,6 +449,9 @@ const adviseEnsure = (error: unknown): never => {
     error.message += ". To change them, call queue.ensure() or run cairn change";
   throw error;
 };
+
+/** After so many calls, the recovery job of the service stores the rest of a large send. */
+const CONTINUATIONS = 10;
 
 const countIds = (messages: readonly MessageInput[]): number =>
   messages.filter(({ deduplicationId }) => deduplicationId !== undefined).length;

@@ -7,6 +7,7 @@ import {
   LIFETIME_SECONDS_MAX,
   MESSAGE_BYTES,
   MESSAGES_PER_CALL,
+  MESSAGES_PER_WORK,
   PER_GROUP_MAX,
   WAIT_SECONDS_MAX,
 } from "../../domain/limits.ts";
@@ -93,13 +94,37 @@ export const enqueueBody = z
   .strictObject({ messages: listOf(messageBody, "messages") })
   .meta({ examples: [{ messages: [{ body: "hello" }] }] });
 
-export const enqueueInStepsBody = enqueueBody
-  .extend({
+/** The refusals don't name `inSteps`: released clients would take that for a service that is too old. */
+const TOO_MANY = `must have 1 to ${MESSAGES_PER_CALL} messages`;
+const TOO_MANY_FOR_STEPS = `must have at most ${MESSAGES_PER_WORK} messages, like a transaction: send them in several calls`;
+
+/** Zod collects the errors of all entries, and those of a long list would fill the heap. */
+const upToFirstInvalid = (messages: unknown): unknown => {
+  if (!Array.isArray(messages) || messages.length <= MESSAGES_PER_CALL || messages.length > MESSAGES_PER_WORK) {
+    return messages;
+  }
+  const invalid = messages.findIndex((one) => !z.validate(messageBody, one));
+  return invalid < 0 ? messages : messages.slice(0, invalid + 1);
+};
+
+export const enqueueInStepsBody = z
+  .strictObject({
+    messages: z.preprocess(
+      upToFirstInvalid,
+      z
+        .array(messageBody, { error: `must be a list of 1 to ${MESSAGES_PER_CALL} messages` })
+        .min(1, { error: TOO_MANY })
+        .max(MESSAGES_PER_WORK, { error: TOO_MANY_FOR_STEPS }),
+    ),
     inSteps: flag
       .default(false)
       .describe(
-        "Lets each message have a deduplication id. The messages are still stored all or none, also transient ones. If a concurrent call uses one of the ids, only one message is stored, but both answers may say that it is no duplicate. Not in a session.",
+        "Lets the call have 50,000 messages instead of 500, and each message a deduplication id. If the answer would have more than 4 MB, its `queues` are empty. The messages are still stored all or none, also transient ones. If a concurrent call uses one of the ids, only one message is stored, but both answers may say that it is no duplicate. Not in a session.",
       ),
+  })
+  .refine(({ messages, inSteps }) => inSteps || messages.length <= MESSAGES_PER_CALL, {
+    error: TOO_MANY,
+    path: ["messages"],
   })
   .meta({ examples: [{ messages: [{ body: "hello" }] }] });
 

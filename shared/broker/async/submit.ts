@@ -5,10 +5,14 @@ import {
   checkDelays,
   checkLanes,
   checkLimits,
+  type EnqueueAnswer,
+  fitAnswer,
+  type QueueResult,
   type Routing,
   splitByDurability,
   withMessageIds,
 } from "../../domain/enqueue.ts";
+import { MESSAGES_PER_CALL } from "../../domain/limits.ts";
 import type { Message } from "../../domain/message.ts";
 import { isRefusal, type Refusal, type RefusalCode } from "../../domain/refusal.ts";
 import { fence, type SessionRef } from "../../domain/session.ts";
@@ -29,6 +33,7 @@ import { fenceCall, hasPendingCommands, loadSession } from "../core/sessions.ts"
 import { countDropped, type RoutingContext, routeMessages } from "../exchanges/router.ts";
 import { enqueue } from "../queues/send/enqueue.ts";
 import { enqueueInBranch } from "../transactions/enlist.ts";
+import { finishEnqueue } from "../transactions/originals.ts";
 import { awaitResult, storeCommand } from "./store-command.ts";
 import { answerBeforeSending, enqueueTransient } from "./transient.ts";
 
@@ -36,7 +41,7 @@ export interface EnqueueCall extends Caller {
   readonly request: Extract<Request, { kind: "enqueue" | "publish" }>;
   readonly messages: readonly Message[];
   readonly xid?: Xid | undefined;
-  /** It may have more deduplication ids than one transaction stores. Not in a session, whose calls may become commands. */
+  /** It may have more messages than a call, and more deduplication ids than one transaction stores. Not in a session, whose calls may become commands. */
   readonly inSteps?: boolean;
 }
 
@@ -55,13 +60,15 @@ export const submitMessages = async (context: RoutingContext, call: EnqueueCall)
 const enqueueOrStore = async (context: RoutingContext, call: EnqueueCall): Promise<Submitted> => {
   const { session, xid, idempotency, executingCommand } = call;
   const callId = executingCommand ?? requestId(idempotency);
+  // So many messages may need more time than one call has. Their sender repeats the call, so that its next ones don't overtake.
+  const finish = call.messages.length > MESSAGES_PER_CALL ? (branch: Xid) => finishEnqueue(context, branch) : undefined;
   for (let attempt = 0; attempt < MAX_ATTEMPTS; attempt++) {
     // A branch checks its session itself. The session of a command was checked when the command was stored.
     const sender = attempt === 0 && xid === undefined && executingCommand === undefined ? session : undefined;
     const [senderState, routing, earlierAnswer] = await Promise.all([
       sender && loadSession(context, sender.name),
       findTargets(context, call, callId, attempt > 0),
-      idempotency && findAnswer(context, idempotency),
+      idempotency && findAnswer(context, idempotency, finish),
     ]);
     if (earlierAnswer !== undefined) return earlierAnswer;
     if (sender !== undefined) {
@@ -120,15 +127,17 @@ const enqueueRouted = async (
   if (isOnlyOrdered && session !== undefined && xid === undefined && executingCommand === undefined) {
     return storeAsCommand(context, call, session, routing);
   }
+  const answerOf = (results: readonly QueueResult[]): EnqueueAnswer => {
+    const answer = buildEnqueueAnswer(routing.messages, results, true);
+    return call.inSteps ? fitAnswer(answer) : answer;
+  };
   try {
     const answer =
       xid !== undefined
         ? await enqueueInBranch(context, routing, xid, call)
         : transient.length > 0
           ? await enqueueTransient(context, call, routing, callId)
-          : await enqueue(withRememberedAnswer(context, idempotency), stored, session, (results) =>
-              buildEnqueueAnswer(routing.messages, results, true),
-            );
+          : await enqueue(withRememberedAnswer(context, idempotency), stored, session, answerOf);
     const isEnqueued = answer !== "gone" && !isRefusal(answer) && !isStoredCommand(answer);
     if (isEnqueued && request.kind === "publish") await countDropped(context, request.exchange, routing);
     return answer;

@@ -1,8 +1,9 @@
 import { createHash } from "node:crypto";
 import type { EnqueueAnswer } from "../../domain/enqueue.ts";
+import { MESSAGES_PER_CALL, PAYLOAD_CHUNK_BYTES } from "../../domain/limits.ts";
 import type { Message } from "../../domain/message.ts";
 import type { QueueRef } from "../../domain/queue.ts";
-import { ignoreUnavailable, isRefusal, type Refusal, refuse } from "../../domain/refusal.ts";
+import { AnswerTooLarge, ignoreUnavailable, isRefusal, type Refusal, refuse } from "../../domain/refusal.ts";
 import type { SessionRef } from "../../domain/session.ts";
 import type { Xid } from "../../domain/xid.ts";
 import {
@@ -72,14 +73,51 @@ export const findRemembered = async <Answer>(
   if (item === undefined) return undefined;
   const { hash, answer } = readIdempotency(item);
   if (hash !== request.hash) return refuse("idempotency-key-reused", "the key belongs to another request");
-  return decompress(answer) as Answer;
+  return decompress(await withLaterParts(context, request, answer)) as Answer;
 };
 
-/** The same for an enqueue. */
-export const findAnswer = async (context: Context, request: Idempotency): Promise<Submitted | undefined> => {
+/** An enqueue reserves as many writes for its answer and its command, and a large one is never a command. */
+const ANSWER_PARTS = 3;
+
+/** No caller's key has a space. */
+const keyOfPart = (key: string, index: number): string => (index === 0 ? key : `${key} ${index}`);
+
+const withLaterParts = async (
+  context: Context,
+  { principal, key }: Idempotency,
+  first: Uint8Array,
+): Promise<Uint8Array> => {
+  const parts = [first];
+  while (parts.at(-1)?.length === PAYLOAD_CHUNK_BYTES) {
+    const item = await context.store.read(idempotencyKey(principal, keyOfPart(key, parts.length)));
+    const current = unlessExpired(item, context.now());
+    parts.push(current === undefined ? new Uint8Array() : readIdempotency(current).answer);
+  }
+  return Buffer.concat(parts);
+};
+
+/** The answer for thousands of messages may need several records. Older versions refuse such a request, so they never read them. */
+const rememberEnqueue = (request: Idempotency, answer: EnqueueAnswer & Remembered, nowMs: number): readonly Write[] => {
+  if (answer.messages.length <= MESSAGES_PER_CALL) return [rememberAnswer(request, answer, nowMs)];
+  const bytes = compress(answer);
+  const length = Math.ceil(bytes.length / PAYLOAD_CHUNK_BYTES);
+  if (length > ANSWER_PARTS) throw new AnswerTooLarge();
+  return Array.from({ length }, (_, i) => {
+    const part = bytes.subarray(i * PAYLOAD_CHUNK_BYTES, (i + 1) * PAYLOAD_CHUNK_BYTES);
+    return putIdempotency(request.principal, keyOfPart(request.key, i), { hash: request.hash, answer: part }, nowMs);
+  });
+};
+
+/** The same for an enqueue. `finish` continues the branch of one that was interrupted. */
+export const findAnswer = async (
+  context: Context,
+  request: Idempotency,
+  finish?: (branch: Xid) => Promise<void>,
+): Promise<Submitted | undefined> => {
   const remembered = await findRemembered<Remembered>(context, request);
   if (remembered === undefined || isRefusal(remembered)) return remembered;
   const { branch, ...known } = remembered;
+  if (branch !== undefined) await finish?.(branch).catch(ignoreUnavailable);
   // Until the branch has ended, some queues lack their messages.
   const isApplied = branch === undefined || (await context.store.read(branchKey(branch))) === undefined;
   return isApplied ? known : { ...known, completed: false };
@@ -119,7 +157,7 @@ export const withRememberedAnswer = (context: Context, request: Idempotency | un
         extraWrites: (result, left) => [
           ...extraWritesFor(context, result, left),
           ...(result.kind === "enqueued"
-            ? [rememberAnswer(request, { ...result.answer, branch: left.branch } satisfies Remembered, context.now())]
+            ? rememberEnqueue(request, { ...result.answer, branch: left.branch }, context.now())
             : []),
         ],
       };

@@ -20,7 +20,7 @@ export const findOriginals = async (
   const originals = await findDuplicates(context, queue, ids);
   for (const xid of new Set([...originals.values()].flatMap(({ branch }) => branch ?? []))) {
     const own = finishing.get(context) ?? new Map<Xid, Promise<void>>();
-    finishing.set(context, own.set(xid, own.get(xid) ?? finish(context, xid)));
+    finishing.set(context, own.set(xid, own.get(xid) ?? finishEnqueue(context, xid)));
     await own.get(xid);
   }
   return originals;
@@ -29,7 +29,8 @@ export const findOriginals = async (
 /** By call: a publish finds the same branch on each of its queues at once. */
 const finishing = new WeakMap<Context, Map<Xid, Promise<void>>>();
 
-const finish = async (context: Context, xid: Xid): Promise<void> => {
+/** Applies what an interrupted large enqueue has left. */
+export const finishEnqueue = async (context: Context, xid: Xid): Promise<void> => {
   const branch = await readStoredBranch(context, xid);
   if (branch?.state.name === "deciding") await finishDecided(context, branch);
 };

@@ -2,7 +2,7 @@
 import type middy from "@middy/core";
 import type { Description } from "../../api/description.ts";
 import { UnknownLevel } from "../../domain/level.ts";
-import { DiskFull, isRefusal, JournalTooLarge, type Refusal, refuse } from "../../domain/refusal.ts";
+import { AnswerTooLarge, DiskFull, isRefusal, JournalTooLarge, type Refusal, refuse } from "../../domain/refusal.ts";
 import { errorText, logAction, logProblem } from "../../telemetry/log.ts";
 import type { Drainable, Scoped } from "../middlewares.ts";
 import { type LambdaResponse, type RouteResponse, toLambdaResponse } from "./encoding.ts";
@@ -74,7 +74,8 @@ export const encoding: Middleware = {
 
 /** The response does not contain the cause, except for a denied action; the log does. */
 export const refusalOfError = (error: unknown, what = "the call"): Refusal => {
-  if (error instanceof JournalTooLarge) return refuse("payload-too-large", error.message);
+  if (error instanceof JournalTooLarge || error instanceof AnswerTooLarge)
+    return refuse("payload-too-large", error.message);
   const isUnavailable = error instanceof Error && error.name === "Unavailable";
   logProblem(`${what} was answered ${isUnavailable ? 503 : 500}`, {}, error);
   if (error instanceof UnknownLevel || error instanceof DiskFull) return refuse("unavailable", error.message);

@@ -58,6 +58,16 @@ it.each(releases)("ensure works with %s", async (release) => {
   expect(await queue.ensure({ leaseSeconds: 7 })).toMatchObject({ leaseSeconds: 7, maxDeliveries: 3 });
 });
 
+it("commit dd45688 takes the client's spellings of times, and refuses more than 500 messages whole", async () => {
+  const queue = (await serve("dd45688")).queue("work");
+  await queue.create();
+  await queue.schedule("a", 1, { at: "2030-01-31 09:00+00" });
+  await queue.send(1, { delaySeconds: -1 });
+
+  await expect(queue.sendAll(Array(501).fill({ body: 1 }))).rejects.toThrow("500 messages at a time: upgrade it");
+  expect(await queue.stats()).toMatchObject({ enqueued: 1 });
+});
+
 it("RetryLater and an excused rollback use up no delivery, and a rollback loses only its reason", async () => {
   const cairn = await serve("36adadd");
   const queue = cairn.queue("work");

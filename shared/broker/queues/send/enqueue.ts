@@ -1,11 +1,16 @@
 import { randomInt } from "node:crypto";
 import type { EnqueueAnswer, QueueResult, QueueTarget } from "../../../domain/enqueue.ts";
 import { sortedByLane } from "../../../domain/lanes.ts";
-import { RECORDS_PER_COMMIT, WRITES_PER_TRANSACTION } from "../../../domain/limits.ts";
+import {
+  MESSAGES_PER_CALL,
+  RECORDS_IN_STEPS,
+  RECORDS_PER_COMMIT,
+  WRITES_PER_TRANSACTION,
+} from "../../../domain/limits.ts";
 import type { Message } from "../../../domain/message.ts";
 import { type MessageBatch, messageIdOf } from "../../../domain/message-batch.ts";
 import { isLimited, type Queue, SLOTS, slotOf, wireSequence } from "../../../domain/queue.ts";
-import { isRefusal, type Refusal, refuse } from "../../../domain/refusal.ts";
+import { isRefusal, type Refusal, refuse, refuseFields } from "../../../domain/refusal.ts";
 import type { SessionRef } from "../../../domain/session.ts";
 import { shareSpareRecords } from "../../../domain/small-records.ts";
 import { type OriginalMessage, putDeduplications } from "../../../records/expiring.ts";
@@ -103,6 +108,10 @@ const admit = async (
     wanted.map(({ queue, added }) => [queue, addedCapacity(added)]),
   );
   let records = wanted.reduce((sum, { queue, added }) => sum + recordsOf(queue, added), extraRecords);
+  if (records - extraRecords > RECORDS_IN_STEPS && wanted.some(({ added }) => added.length > MESSAGES_PER_CALL)) {
+    const message = `may need ${RECORDS_IN_STEPS} records, like a transaction. Each change of the group and each deduplication id is a record: send fewer in one call`;
+    return refuseFields({ path: "messages", message });
+  }
   // An eviction changes at least one record. All are counted here, so the transaction needs no reserve.
   if (records + full.length > WRITES_PER_TRANSACTION) return "large";
   const evictions = new Map<Queue, readonly Eviction[]>();
@@ -117,7 +126,7 @@ const admit = async (
   return wanted.map((one) => ({ ...one, evicted: evictions.get(one.queue) ?? [], spareRecords: spareOf(one.queue) }));
 };
 
-/** The remembered answer, and the two records that complete a command. */
+/** The remembered answer, and the two records that complete a command or continue a long answer. */
 const EXTRA_RECORDS = 3;
 
 /** The records of one queue in the transaction: batches, deduplication ids, capacity. */
