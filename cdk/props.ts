@@ -1,6 +1,8 @@
 import { type RemovalPolicy, Token } from "aws-cdk-lib";
 import type { IKey } from "aws-cdk-lib/aws-kms";
 import type { RetentionDays } from "aws-cdk-lib/aws-logs";
+import { Construct } from "constructs";
+import { warnOfUnknownOptions } from "../client/src/unknown-options.ts";
 import type { CustomDomain, JwtAuthorizer } from "./constructs/http-api.ts";
 import type { ExistingTable } from "./existing-table.ts";
 import { checkMemoryNames } from "./memory.ts";
@@ -157,4 +159,40 @@ export function checkProps(props: CairnProps): void {
     );
   }
   checkMemoryNames(memoryMegabytes);
+}
+
+/** `path` names the construct. */
+export function warnOfUnknownProps(path: string, props: CairnProps): void {
+  warnOfUnknownOptions(path, props, [
+    "existingTable",
+    "removalPolicy",
+    "deletionProtection",
+    "encryptionKey",
+    "jwtAuthorizer",
+    "customDomain",
+    "sqs",
+    "sqsFifoRuns",
+    "rateLimit",
+    "burstLimit",
+    "logRetention",
+    "formerLogs",
+    "accessLogPrefix",
+    "metrics",
+    "dashboard",
+    "tracing",
+    "alarmTarget",
+    "queueMetrics",
+    "webhooks",
+    "tags",
+    "memoryMegabytes",
+    "reservedConcurrency",
+    "replicas",
+  ]);
+  // A table construct is an `ExistingTable`, too, and has many other fields.
+  const table = Construct.isConstruct(props.existingTable) ? undefined : props.existingTable;
+  warnOfUnknownOptions(`${path}: existingTable`, table, ["tableName", "tableStreamArn"]);
+  warnOfUnknownOptions(`${path}: jwtAuthorizer`, props.jwtAuthorizer, ["issuer", "audience", "scopePrefix"]);
+  warnOfUnknownOptions(`${path}: customDomain`, props.customDomain, ["domainName", "certificate", "hostedZone"]);
+  for (const replica of props.replicas ?? [])
+    warnOfUnknownOptions(`${path}: a replica`, replica, ["region", "tableName"]);
 }

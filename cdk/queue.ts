@@ -1,4 +1,5 @@
 import { Construct } from "constructs";
+import { nearest } from "../client/src/nearest.ts";
 import type { QueueSettings } from "../shared/domain/queue.ts";
 import type { Cairn } from "./cairn.ts";
 
@@ -27,6 +28,9 @@ export class CairnQueue extends Construct {
 
   constructor(scope: Construct, id: string, { cairn, queueName, deadLetterQueue, ...settings }: CairnQueueProps) {
     super(scope, id);
+    const given = queueName === undefined ? nearest("queueName", Object.keys(settings)) : undefined;
+    if (given !== undefined)
+      throw new Error(`${this.node.path}: ${given} is not a known field: did you mean queueName?`);
     this.queueName = queueName;
     cairn._push.addResource(this, "CairnQueue", queueName, {
       ...settings,

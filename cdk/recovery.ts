@@ -7,6 +7,7 @@ import { Grant, Role, ServicePrincipal } from "aws-cdk-lib/aws-iam";
 import { Architecture, Code, type IFunction, Function as LambdaFunction, Runtime } from "aws-cdk-lib/aws-lambda";
 import { RetentionDays } from "aws-cdk-lib/aws-logs";
 import { Construct } from "constructs";
+import { warnOfUnknownOptions } from "../client/src/unknown-options.ts";
 import type { Cairn } from "./cairn.ts";
 import { functionsFolder } from "./constructs/handler-function.ts";
 import { Logs } from "./constructs/logs.ts";
@@ -59,6 +60,15 @@ export class CairnRecovery extends Construct {
 
   constructor(scope: Construct, id: string, props: CairnRecoveryProps) {
     super(scope, id);
+    warnOfUnknownOptions(this.node.path, props, [
+      "cairn",
+      "table",
+      "function",
+      "key",
+      "ttlAttribute",
+      "prefix",
+      "everyMinutes",
+    ]);
     const { cairn, table, key, ttlAttribute, prefix, everyMinutes = 1 } = props;
     if (!Number.isInteger(everyMinutes) || everyMinutes < 1 || everyMinutes > MOST_MINUTES) {
       throw new Error(`everyMinutes must be a whole number from 1 to ${MOST_MINUTES}, not ${everyMinutes}`);

@@ -1,6 +1,7 @@
 /** The main entry of `cairn-server`. */
 
 import { resolve } from "node:path";
+import { warnOfUnknownOptions } from "../client/src/unknown-options.ts";
 import { onSqlite } from "../shared/runtime/sqlite.ts";
 import { Tokens } from "./access/tokens.ts";
 import { sqliteNodeProblem } from "./node-version.ts";
@@ -49,6 +50,7 @@ const mostSeconds = 100 * 365 * 86_400;
 export async function startCairn(options: StartCairnOptions = {}): Promise<CairnService> {
   const problem = sqliteNodeProblem();
   if (problem !== undefined) throw new Error(`startCairn: ${problem}`);
+  warnOfUnknownOptions("startCairn()", options, ["port", "log", "push", "secrets", "sqsFifoRuns", "tokenFile"]);
   const { port, push, sqsFifoRuns = false, tokenFile } = options;
   // Without the level, which `log: console.error` would print.
   const log = (line: string): void => options.log?.(line);

@@ -1,4 +1,5 @@
 import { inspect } from "node:util";
+import { nearest } from "./nearest.ts";
 import { warnOnce } from "./warn.ts";
 
 /** The compiler refuses a list that lacks one of the options. */
@@ -26,28 +27,4 @@ export const warnOfUnknownOptions = <Options extends object, const Names extends
     const advice = Object.hasOwn(ADVICE, name) ? ADVICE[name] : meant && `did you mean ${meant}?`;
     warn(`the unknown option ${inspect(name)}`, advice);
   }
-};
-
-/** A name with a few slips of the keyboard, or else one that is longer or shorter by a word. */
-export const nearest = (given: string, names: readonly string[]): string | undefined => {
-  const word = given.toLowerCase();
-  const ranked = names
-    .map((name) => ({ name, other: name.toLowerCase(), edits: editDistance(word, name.toLowerCase()) }))
-    .sort((a, b) => a.edits - b.edits);
-  const found =
-    ranked.find(({ other, edits }) => edits <= Math.max(word.length, other.length) / 3) ??
-    ranked.find(({ other }) => word.includes(other) || other.includes(word.replace(/(?<=...)(ms|seconds)$/, "")));
-  return found?.name;
-};
-
-const editDistance = (from: string, to: string): number => {
-  let row = Array.from({ length: to.length + 1 }, (_, i) => i);
-  for (const [i, letter] of [...from].entries()) {
-    const next = [i + 1];
-    for (const [j, other] of [...to].entries()) {
-      next.push(Math.min(Number(next[j]) + 1, Number(row[j + 1]) + 1, Number(row[j]) + Number(letter !== other)));
-    }
-    row = next;
-  }
-  return Number(row.at(-1));
 };

@@ -1,5 +1,6 @@
 /** Checks values against schemas. Refusals name the invalid field and say what is allowed. */
 import type * as z from "zod";
+import { didYouMean } from "../../client/src/nearest.ts";
 import { ERRORS_PER_ANSWER, MESSAGES_PER_WORK } from "../domain/limits.ts";
 import { type FieldError, isRefusal, type Refusal, refuseFields } from "../domain/refusal.ts";
 import { isObject, refusingNull } from "./requests/fields.ts";
@@ -13,7 +14,10 @@ export const parseBody = <T>(schema: z.ZodType<T>, body: unknown): T | Refusal =
   const [example] = [schema.meta()?.examples].flat();
   return example === undefined
     ? parsed
-    : { ...parsed, detail: `${parsed.detail}. A body looks like this: ${JSON.stringify(example)}` };
+    : {
+        ...parsed,
+        detail: `${parsed.detail.replace(/[^?]$/, "$&.")} A body looks like this: ${JSON.stringify(example)}`,
+      };
 };
 
 const WRONG_FORM = /is required|is not a known field|must be (an object|a JSON object|a list)/;
@@ -21,7 +25,7 @@ const WRONG_FORM = /is required|is not a known field|must be (an object|a JSON o
 /** `at` is the path of `value` in the request. */
 export const parseWith = <T>(schema: z.ZodType<T>, value: unknown, at = ""): T | Refusal => {
   const result = schema.safeParse(value, { reportInput: true });
-  return result.success ? result.data : refuseFields(...firstErrors(result.error.issues, at));
+  return result.success ? result.data : refuseFields(...firstErrors(result.error.issues, at, schema));
 };
 
 /** Python, Go and Java send null for a field that is not set. It stays where the schema gives it a meaning. */
@@ -42,29 +46,47 @@ export const deleteNulls = (schema: z.core.$ZodType, value: unknown): void => {
   }
 };
 
-const definitionOf = (schema: z.core.$ZodType): z.core.$ZodTypes["_zod"]["def"] => {
+type Definition = z.core.$ZodTypes["_zod"]["def"];
+
+const definitionOf = (schema: z.core.$ZodType): Definition => {
   const { def } = (schema as z.core.$ZodTypes)._zod;
   if (def.type === "optional" || def.type === "default") return definitionOf(def.innerType);
   return def.type === "pipe" ? definitionOf(def.out) : def;
 };
 
-const firstErrors = (issues: readonly z.core.$ZodIssue[], at: string): readonly FieldError[] =>
+/** The definition of the value at `path`. Undefined if the schema doesn't describe it. */
+const definitionAt = (schema: z.core.$ZodType | undefined, path: readonly PropertyKey[]): Definition | undefined => {
+  const def = schema && definitionOf(schema);
+  if (def?.type === "nullable") return definitionAt(def.innerType, path);
+  const [first, ...rest] = path;
+  if (first === undefined) return def;
+  if (def?.type === "array") return definitionAt(def.element, rest);
+  return def?.type === "object" ? definitionAt(def.shape[String(first)], rest) : undefined;
+};
+
+const firstErrors = (
+  issues: readonly z.core.$ZodIssue[],
+  at: string,
+  schema?: z.core.$ZodType,
+): readonly FieldError[] =>
   issues
     .slice(0, ERRORS_PER_ANSWER)
-    .flatMap((issue) => fieldErrorsOf(issue, at))
+    .flatMap((issue) => fieldErrorsOf(issue, at, schema))
     .slice(0, ERRORS_PER_ANSWER);
 
-const fieldErrorsOf = (issue: z.core.$ZodIssue, at: string): readonly FieldError[] => {
+const fieldErrorsOf = (issue: z.core.$ZodIssue, at: string, schema?: z.core.$ZodType): readonly FieldError[] => {
   const path = joinPath(at, issue.path);
+  const def = definitionAt(schema, issue.path);
   if (issue.code === "unrecognized_keys") {
+    const known = def?.type === "object" ? Object.keys(def.shape) : [];
     return issue.keys
       .slice(0, ERRORS_PER_ANSWER)
-      .map((key) => ({ path: joinPath(path, [key]), message: "is not a known field" }));
+      .map((key) => ({ path: joinPath(path, [key]), message: `is not a known field${didYouMean(key, known)}` }));
   }
   if (issue.code === "invalid_union") {
     // The caller most likely meant the alternative that is right up to the deepest field, with the fewest errors.
     const [closest = []] = issue.errors.toSorted((a, b) => depthOf(b) - depthOf(a) || a.length - b.length);
-    return firstErrors(closest, path);
+    return firstErrors(closest, path, def?.type === "union" ? def.options[issue.errors.indexOf(closest)] : undefined);
   }
   const isMissing = issue.code === "invalid_type" && issue.input === undefined && issue.path.length > 0;
   return [{ path, message: isMissing ? "is required" : uncapitalized(issue.message) }];

@@ -5,7 +5,9 @@ import { expect, it, onTestFinished, vi } from "vitest";
 import { fromKysely } from "../../client/src/databases/postgres/adapters/kysely.ts";
 import { withDynamo } from "../../client/src/dynamodb.ts";
 import { Cairn } from "../../client/src/index.ts";
+import { columnsOf } from "../../client/src/outbox/rows.ts";
 import { tables } from "../../client/src/postgres.ts";
+import { startCairn } from "../../local/index.ts";
 import { useShops } from "./shop.ts";
 
 const newShop = useShops();
@@ -16,6 +18,29 @@ const watchWarnings = () => {
   return () =>
     spy.mock.calls.filter(([, options]) => Object(options).code === "CAIRN_UNKNOWN_OPTION").map(([text]) => text);
 };
+
+it("a wrong option of a message or a wrong setting is refused with the nearest name, and changes nothing", async () => {
+  const warnings = watchWarnings();
+  const service = await startCairn({ secret: {} } as object);
+  onTestFinished(() => service.stop());
+  const cairn = new Cairn({ url: service.url });
+  const queue = cairn.queue("orders");
+  await queue.create();
+  const cases: [() => Promise<unknown>, string][] = [
+    [() => queue.send(1, { delay: 5 } as object), "messages[0].delay is not a known field: did you mean delaySeconds?"],
+    [() => cairn.transaction((tx) => tx.send(queue, 1, { groupId: "g" } as object)), "did you mean group?"],
+    [() => cairn.exchange("amq.topic").publish("a", 1, { ttl: 5 } as object), "did you mean ttlSeconds?"],
+    [() => queue.create({ maxDelivery: 3 } as object), "did you mean maxDeliveries?"],
+    [() => queue.change({ rateLimit: { messages: 1, second: 1 } } as object), "did you mean seconds?"],
+    [() => queue.change({ push: { batchsize: 1 } } as object), "did you mean batchSize?"],
+    [() => queue.delete({ ifempty: true } as object), "did you mean ifEmpty?"],
+    [async () => columnsOf({ queue: "orders" }, { body: "1", header: {} } as never), "did you mean headers?"],
+  ];
+  for (const [call, cause] of cases) await expect.soft(call()).rejects.toThrow(cause);
+
+  expect(await queue.stats()).toMatchObject({ enqueued: 0 });
+  expect(warnings()).toEqual(["startCairn() ignores the unknown option 'secret': did you mean secrets?"]);
+});
 
 it.each([
   [{ baseUrl: "http://127.0.0.1:1" }, "'baseUrl': did you mean url?"],

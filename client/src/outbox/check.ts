@@ -1,5 +1,6 @@
 import type { MessageInput } from "../api.ts";
 import type { Addressed } from "../coordinator/branch.ts";
+import { didYouMean } from "../nearest.ts";
 
 /** Throws a `TypeError` for a message that Cairn would refuse on any queue: after the commit, its sender could not be told. */
 export const checkMessage = ({ target, message }: Addressed): void => {
@@ -10,7 +11,8 @@ export const checkMessage = ({ target, message }: Addressed): void => {
   }
   for (const [field, value] of Object.entries(message)) {
     if (value === undefined || value === null) continue;
-    if (!Object.hasOwn(RULES, field)) throw new TypeError(`a message has no field ${JSON.stringify(field)}`);
+    if (!Object.hasOwn(RULES, field))
+      throw new TypeError(`a message has no field ${JSON.stringify(field)}${didYouMean(field, Object.keys(RULES))}`);
     check(field, value, RULES[field as keyof MessageInput]);
   }
   if (Buffer.byteLength(message.body, message.bodyEncoding) > BODY_BYTES) {
