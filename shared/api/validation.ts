@@ -46,47 +46,43 @@ export const deleteNulls = (schema: z.core.$ZodType, value: unknown): void => {
   }
 };
 
-type Definition = z.core.$ZodTypes["_zod"]["def"];
-
-const definitionOf = (schema: z.core.$ZodType): Definition => {
+const definitionOf = (schema: z.core.$ZodType): z.core.$ZodTypes["_zod"]["def"] => {
   const { def } = (schema as z.core.$ZodTypes)._zod;
   if (def.type === "optional" || def.type === "default") return definitionOf(def.innerType);
   return def.type === "pipe" ? definitionOf(def.out) : def;
 };
 
-/** The definition of the value at `path`. Undefined if the schema doesn't describe it. */
-const definitionAt = (schema: z.core.$ZodType | undefined, path: readonly PropertyKey[]): Definition | undefined => {
+/** The fields of the object at `path`, in any alternative of the schema. */
+const fieldsAt = (schema: z.core.$ZodType | undefined, path: readonly PropertyKey[]): readonly string[] => {
   const def = schema && definitionOf(schema);
-  if (def?.type === "nullable") return definitionAt(def.innerType, path);
   const [first, ...rest] = path;
-  if (first === undefined) return def;
-  if (def?.type === "array") return definitionAt(def.element, rest);
-  return def?.type === "object" ? definitionAt(def.shape[String(first)], rest) : undefined;
+  if (def?.type === "nullable") return fieldsAt(def.innerType, path);
+  if (def?.type === "union") return def.options.flatMap((option) => fieldsAt(option, path));
+  if (def?.type === "array") return fieldsAt(def.element, rest);
+  if (def?.type !== "object") return [];
+  return first === undefined ? Object.keys(def.shape) : fieldsAt(def.shape[String(first)], rest);
 };
 
-const firstErrors = (
-  issues: readonly z.core.$ZodIssue[],
-  at: string,
-  schema?: z.core.$ZodType,
-): readonly FieldError[] =>
+const firstErrors = (issues: readonly z.core.$ZodIssue[], at: string, schema: z.core.$ZodType): readonly FieldError[] =>
   issues
     .slice(0, ERRORS_PER_ANSWER)
     .flatMap((issue) => fieldErrorsOf(issue, at, schema))
     .slice(0, ERRORS_PER_ANSWER);
 
-const fieldErrorsOf = (issue: z.core.$ZodIssue, at: string, schema?: z.core.$ZodType): readonly FieldError[] => {
+const fieldErrorsOf = (issue: z.core.$ZodIssue, at: string, schema: z.core.$ZodType): readonly FieldError[] => {
   const path = joinPath(at, issue.path);
-  const def = definitionAt(schema, issue.path);
   if (issue.code === "unrecognized_keys") {
-    const known = def?.type === "object" ? Object.keys(def.shape) : [];
-    return issue.keys
-      .slice(0, ERRORS_PER_ANSWER)
-      .map((key) => ({ path: joinPath(path, [key]), message: `is not a known field${didYouMean(key, known)}` }));
+    const known = fieldsAt(schema, issue.path);
+    return issue.keys.slice(0, ERRORS_PER_ANSWER).map((key) => ({
+      path: joinPath(path, [key]),
+      message: `is not a known field${known.includes(key) ? "" : didYouMean(key, known)}`,
+    }));
   }
   if (issue.code === "invalid_union") {
     // The caller most likely meant the alternative that is right up to the deepest field, with the fewest errors.
     const [closest = []] = issue.errors.toSorted((a, b) => depthOf(b) - depthOf(a) || a.length - b.length);
-    return firstErrors(closest, path, def?.type === "union" ? def.options[issue.errors.indexOf(closest)] : undefined);
+    const nested = closest.slice(0, ERRORS_PER_ANSWER).map((one) => ({ ...one, path: [...issue.path, ...one.path] }));
+    return firstErrors(nested, at, schema);
   }
   const isMissing = issue.code === "invalid_type" && issue.input === undefined && issue.path.length > 0;
   return [{ path, message: isMissing ? "is required" : uncapitalized(issue.message) }];

@@ -263,6 +263,7 @@ describe("a wrong timer", () => {
     [{ at: "tomorrow" }, "at must be a date that exists"],
     [{ at: "1969-12-31T00:00:00Z" }, "at must not be before 1970"],
     [{ at: "2300-01-01T00:00:00Z" }, "more than ten years"],
+    [{ at: true }, "at must be a text such as"],
     [{ at: 1_893_456_000 }, "multiply seconds by 1000"],
     [{ at: "2030-01-31 09:00 CET" }, "a time with Z or an offset"],
     [{ inSeconds: 0.5 }, "inSeconds must be an integer from 0"],

@@ -1,7 +1,7 @@
 // tags: slow
 /** `sendAll` with more messages than a plain call takes. */
 import { randomBytes } from "node:crypto";
-import { expect, it, onTestFinished } from "vitest";
+import { expect, it, onTestFinished, vi } from "vitest";
 import { Cairn, type SomeSettings } from "../../client/src/index.ts";
 import { startCairn } from "../../local/index.ts";
 import { down, intercept } from "./shop.ts";
@@ -46,6 +46,21 @@ it("sends once if the answer is lost, even if remembering it takes several recor
 
   expect(await queue.sendAll(messages)).toMatchObject(messages.map(({ body: _, ...id }) => id));
   expect(await queue.stats()).toMatchObject({ available: 3_000 });
+});
+
+it("resolves only when all are on the queue, even if the service's first call runs out of time", async () => {
+  const queue = await start();
+  const end = intercept(async ({ pass }) => {
+    end();
+    let nowMs = Date.now();
+    const clock = vi.spyOn(Date, "now").mockImplementation(() => (nowMs += 1_000));
+    const response = await pass().finally(() => clock.mockRestore());
+    expect.soft(await response.clone().json()).toMatchObject({ completed: false });
+    return response;
+  });
+  await queue.sendAll(numbered(600, (i) => ({ group: `g${i % 7}` })));
+
+  expect(await Array.fromAsync(queue.messages())).toHaveLength(600);
 });
 
 it("sends as many as a transaction, whose sequences don't fit into the answer", async () => {

@@ -3,6 +3,13 @@ import type { Bug } from "../bug.ts";
 /** The client's coordinator, its databases and the outbox. */
 export const client: readonly Bug[] = [
   {
+    name: "client-large-send-overtaken",
+    rule: "A large send resolves when its messages are on the queue, so that later ones don't overtake them.",
+    file: "client/src/queues/queue.ts",
+    find: "isLarge && !completed && left > 0",
+    replace: "isLarge && !completed && left < 0",
+  },
+  {
     name: "client-timer-survives-savepoint",
     rule: "A rollback to a savepoint undoes the changes of timers since then.",
     file: "client/src/queues/collector.ts",

@@ -9,7 +9,9 @@ import { firedMessage, type TimerChange, type When } from "../../domain/timer.ts
 import { cursorText, delayUpTo, nameText, pageLimit, shortText } from "./fields.ts";
 import { messageBody, messageOf } from "./messages.ts";
 
-const at = z.union([z.string(), z.number()], { error: "must be a text such as 2030-01-31T09:00:00Z, or a number" });
+const AT_SHAPE = { error: "must be a text such as 2030-01-31T09:00:00Z, or milliseconds since 1970" };
+
+const at = z.union([z.string(AT_SHAPE), z.number(AT_SHAPE)]);
 
 const timerFields = {
   message: messageBody,

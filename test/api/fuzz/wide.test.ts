@@ -84,3 +84,8 @@ test("a wrong message at the end of large work is named", async () => {
   const { problem } = await prepare(work(3, 500, '{"body":""}').replace(/\{"body":""\}\]\}\]\}$/, "{}]}]}"));
   expect(problem?.errors).toEqual([{ path: "enqueue[2].messages[499].body", message: "is required" }]);
 });
+
+test("a send in steps of 50,000 messages with many errors is refused", async () => {
+  const rawBody = `{"inSteps":true,"messages":${list(50_000, '{"group":"","replyTo":"","priority":10,"headers":1,"a":1}')}}`;
+  expectRefused(await c.call("POST", "/queues/q/messages", { rawBody }), "invalid-argument");
+});
