@@ -56,7 +56,8 @@ it("a cron timer keeps its due time when it is declared again, and goes on after
 it("takes the usual spellings of a time, and delays that have passed", async () => {
   const { service, cairn, queue, bodies } = await start();
   const dueAt = new Date("2030-01-31T09:00:00Z");
-  for (const at of ["2030-01-31T09:00Z", "2030-01-31 09:00:00+00", "2030-01-31T10:00:00+0100", dueAt.getTime()]) {
+  expect(await queue.schedule("a", 0, { at: dueAt.getTime() })).toEqual({ key: "a", dueAt });
+  for (const at of ["2030-01-31T09:00Z", "2030-01-31 09:00:00+00", "2030-01-31T10:00:00+0100"]) {
     expect(await queue.schedule("a", 0, { at })).toEqual({ key: "a", dueAt });
   }
   await queue.send(1, { delaySeconds: -0.5 });

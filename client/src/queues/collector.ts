@@ -3,7 +3,7 @@ import type { MessageInput, TimerInput } from "../api.ts";
 import type { Target, Work } from "../coordinator/branch.ts";
 import type { Message, SendOptions } from "../message.ts";
 import { encodeMessage } from "../sending/encoding.ts";
-import { checkKey, encodeTimer, type ScheduleOptions } from "../sending/timer-options.ts";
+import { type AtEpochMs, checkKey, encodeTimer, type ScheduleOptions } from "../sending/timer-options.ts";
 import { checkName, type Queue } from "./queue.ts";
 
 /**
@@ -34,7 +34,7 @@ export interface Outgoing {
     queue: string | Queue<T>,
     key: string,
     body: NoInfer<T>,
-    options: ScheduleOptions,
+    options: ScheduleOptions | AtEpochMs,
   ): Promise<void>;
   /** Cancels a timer, if there is one. A message that it has sent is not recalled. It needs Cairn, also with the outbox. */
   cancel<T = unknown>(queue: string | Queue<T>, key: string): Promise<void>;

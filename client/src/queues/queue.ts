@@ -21,7 +21,7 @@ import type { Message, SendOptions } from "../message.ts";
 import { Batcher, type Share } from "../sending/batcher.ts";
 import { encodeMessage } from "../sending/encoding.ts";
 import { BYTES_PER_CALL, DEDUPLICATION_IDS_PER_CALL, MESSAGES_PER_CALL, withWholeSeconds } from "../sending/limits.ts";
-import { encodeTimer, type ScheduleOptions } from "../sending/timer-options.ts";
+import { type AtEpochMs, encodeTimer, type ScheduleOptions } from "../sending/timer-options.ts";
 import { warnOfUnknownOptions } from "../unknown-options.ts";
 import { warnOnce } from "../warn.ts";
 import { Backlog } from "./backlog.ts";
@@ -289,7 +289,7 @@ export class Queue<T = unknown> extends Backlog {
    * const { dueAt } = await receipts.schedule("nightly", { kind: "sales" }, { cron: "0 3 * * *", timeZone: "Europe/Berlin" });
    * console.log("the next report is due at", dueAt);
    */
-  async schedule(key: string, body: T, options: ScheduleOptions): Promise<Pick<Timer, "key" | "dueAt">> {
+  async schedule(key: string, body: T, options: ScheduleOptions | AtEpochMs): Promise<Pick<Timer, "key" | "dueAt">> {
     return this.#timers.set(
       key,
       encodeTimer(options, (fields) => this.encode(body, fields)),

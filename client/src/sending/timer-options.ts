@@ -9,8 +9,8 @@ import { warnOnce } from "../warn.ts";
 import { withWholeSeconds } from "./limits.ts";
 
 interface Times {
-  /** A date, milliseconds since 1970, or a text in ISO 8601 with `Z` or an offset. A time in the past is due at once. Default: none. */
-  readonly at: Date | string | number;
+  /** A date, or a text in ISO 8601 with `Z` or an offset. `schedule` also takes milliseconds since 1970. A time in the past is due at once. Default: none. */
+  readonly at: Date | string;
   /** By the clock of the service. In a transaction, the time begins when its function has returned. Default: none. */
   readonly inSeconds: number;
   /** Five fields: minute, hour, day of the month, month, day of the week. Or a macro, such as `@daily`. Default: none. */
@@ -30,6 +30,13 @@ type Only<Name extends keyof Times> = Pick<Times, Name> & {
  */
 export type ScheduleOptions = (Only<"at"> | Only<"inSeconds"> | Only<"cron" | "timeZone">) &
   Omit<SendOptions, "delaySeconds" | "deduplicationId" | "deliveryMode">;
+
+/**
+ * Not a part of `ScheduleOptions`, whose `at` released programs read as a date or a text.
+ *
+ * @inline
+ */
+export type AtEpochMs = Omit<ScheduleOptions, "at" | "inSeconds" | "cron" | "timeZone"> & { readonly at: number };
 
 const WHEN = ["at", "inSeconds", "cron"] as const;
 
@@ -60,9 +67,11 @@ const ADVICE = new Map([
 
 /** Throws a `TypeError` for wrong options. Only the service checks a cron expression, its zone, and whether a date exists. */
 export const encodeTimer = (
-  options: ScheduleOptions,
+  given: ScheduleOptions | AtEpochMs,
   encode: (fields: SendOptions) => MessageInput | Promise<MessageInput>,
 ): TimerInput | Promise<TimerInput> => {
+  // Only the type of `at` differs, and `timeOf` checks it.
+  const options = given as ScheduleOptions;
   checkNames(options);
   const { at, inSeconds, cron, timeZone, ...fields } = options;
   if (inSeconds !== undefined && !Number.isFinite(inSeconds)) {

@@ -188,7 +188,10 @@ describe("wrong bodies are 400, say where, and write nothing", () => {
     }
     const ids = { deliveryIds: [id] };
     await expectRows("POST", "/deliveries/release", [
-      ...each([...notIntegers.filter((value) => value !== -1), 1e9], "delaySeconds", "delaySeconds", (f) => ({ ...ids, ...f })),
+      ...each([...notIntegers.filter((value) => value !== -1), 1e9], "delaySeconds", "delaySeconds", (f) => ({
+        ...ids,
+        ...f,
+      })),
       ...each(notStrings, "reason", "reason", (f) => ({ ...ids, ...f })),
     ]);
     await expectRows("POST", "/deliveries/reject", [
