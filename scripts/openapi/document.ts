@@ -147,7 +147,9 @@ const valueTypesOf = (schema: z.core.$ZodType): readonly string[] =>
 
 const requestSchema = (schema: z.ZodType, io: "input" | "output" = "input"): z.core.JSONSchema.JSONSchema => {
   const { $schema: _, ...rest } = z.toJSONSchema(schema, { io, unrepresentable: "any", override: spellOut });
-  return rest;
+  // Zod leaves them out if a field is preprocessed.
+  const examples = schema.meta()?.examples;
+  return Array.isArray(examples) ? { ...rest, examples } : rest;
 };
 
 /** Numbers in a query string are validated as text, but documented as integers. */
