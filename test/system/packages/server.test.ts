@@ -113,6 +113,19 @@ describe.each(isFull ? sources : sources.slice(0, 1))("from $name", ({ database,
     expect(await project.npx("cairn", "--version")).toBe(`${manifest.version}\n`);
   });
 
+  it("has one copy of the SDK's core, and at most 60 MB with its dependencies", async () => {
+    const found = await project.run("npm", "query", '[name="cairn-server"], [name="cairn-server"] *');
+    const packages: { name: string; path: string }[] = JSON.parse(found);
+    const sizes = await project.run("du", "--total", "--summarize", "-m", ...packages.map(({ path }) => path));
+
+    expect(packages.filter(({ name }) => name === "@smithy/core")).toHaveLength(1);
+    expect(Number(/(\d+)\s+total\n$/.exec(sizes)?.[1])).toBeLessThanOrEqual(60);
+    // With an exact version, an application with a newer SDK would get a second one.
+    expect(Object.values({ ...manifest.dependencies, ...client.dependencies }).filter((one) => one[0] !== "^")).toEqual(
+      [],
+    );
+  });
+
   it("`npx cairn start` runs the service, and the README's first program pays an order", async () => {
     const url = await urlIn(start(project, "npx", "--no", "--", "cairn", "start", "--port", "0"));
     project.env.CAIRN_URL = url;
