@@ -105,9 +105,10 @@ export function useBenches() {
       async expectEnd(healthy: Iterable<string>, dead: Iterable<string> = []) {
         const left = async () => {
           const { available, leased, held } = (await get("/queues/work")).stats;
-          return Number(available) + Number(leased) + Number(held);
+          const isEmpty = Number(available) + Number(leased) + Number(held) === 0;
+          return isEmpty ? "nothing" : { available, leased, held, errors: errors.map(String) };
         };
-        await expect.poll(left, { timeout: 180_000, interval: 250 }).toBe(0);
+        await expect.poll(left, { timeout: 180_000, interval: 250 }).toEqual("nothing");
         expect({ dead: await bodiesOn("dead"), rows: (await rows()).sort() }).toEqual({
           dead: [...dead],
           rows: store === "queue" ? [] : [...healthy],
