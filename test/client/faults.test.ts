@@ -51,11 +51,17 @@ async function strike(bench: Bench, fault: Fault) {
   await bench.expectEnd("abcd");
 }
 
+/** The client gives up soon only during the fault. On a busy machine it would otherwise abandon a real receive, and its leases. */
 const ofCairn =
   (answer: () => Promise<Response>): Fault =>
-  async ({ service }) => {
+  async ({ service, cairn: { connection } }) => {
+    const { retryForMs } = connection;
+    Object.assign(connection, { retryForMs: 0 });
     answers.set(service.url, answer);
-    return () => answers.delete(service.url);
+    return () => {
+      Object.assign(connection, { retryForMs });
+      answers.delete(service.url);
+    };
   };
 const answers = new Map<string, () => Promise<Response>>();
 
@@ -70,7 +76,7 @@ it.concurrent.each([
   ["answering 500", 4, ofCairn(problem(500, { code: "internal-error", retryable: false }))],
 ])("Cairn is %s", async (_, turn, fault) => {
   intercept(({ origin = "" }) => answers.get(origin)?.());
-  await forEach(some(allKinds, turn, 3), { retryForMs: 5_000 }, (bench) => strike(bench, fault));
+  await forEach(some(allKinds, turn, 3), {}, (bench) => strike(bench, fault));
 });
 
 const silentWire: Fault = async ({ wire }) => {
