@@ -39,7 +39,7 @@ export const timers: readonly Bug[] = [
   {
     name: "timer-slow-clock-repeats",
     rule: "A process whose clock is seconds behind doesn't bring back an occurrence that has fired.",
-    file: "shared/broker/timers/clock.ts",
+    file: "shared/broker/timers/cron.ts",
     find: "const latestMs = nowMs + CRON_SKEW_MS;",
     replace: "const latestMs = nowMs;",
   },

@@ -1,6 +1,5 @@
 /** Corrects the timers whose next time was computed by a clock that was ahead. */
-import { CRON_SKEW_MS, POSTPONED_MS } from "../../domain/limits.ts";
-import type { Timer } from "../../domain/timer.ts";
+import { CRON_SKEW_MS } from "../../domain/limits.ts";
 import { Unreadable } from "../../records/item-reader.ts";
 import { keyOf, keyText, pointerPk, pointerTime, timerKey, timerOfPointer, timerShards } from "../../records/keys.ts";
 import { readTimerState, writeTimer } from "../../records/timer.ts";
@@ -9,21 +8,9 @@ import { retryOnConflict } from "../../store/port.ts";
 import type { Context } from "../core/context.ts";
 import { recordsInShards } from "../core/paging.ts";
 import { writeTimers } from "../core/stored-timers.ts";
-import { nextOccurrence } from "./cron.ts";
+import { broughtForward } from "./cron.ts";
 
 const TIMERS_PER_ROUND = 100;
-
-/** The same timer if it is right. Take `nowMs` after reading the timer: an earlier time could repeat an occurrence that has fired. */
-export const broughtForward = (timer: Timer, nowMs: number): Timer => {
-  const { message, cron, dueAtMs, postponedUntilMs = 0 } = timer;
-  const latestMs = nowMs + CRON_SKEW_MS;
-  if (cron !== undefined && dueAtMs > (nextOccurrence(cron, latestMs) ?? dueAtMs)) {
-    return { message, cron, dueAtMs: nextOccurrence(cron, nowMs) ?? dueAtMs, broughtForwardFromMs: dueAtMs };
-  }
-  if (postponedUntilMs <= latestMs + POSTPONED_MS.most) return timer;
-  const { postponedUntilMs: _, ...rest } = timer;
-  return rest;
-};
 
 /**
  * Goes through the timers that wait, until the call's time runs out. Returns the cursor for the next call, or undefined at the end.

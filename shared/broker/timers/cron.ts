@@ -1,6 +1,7 @@
 import { Cron as Pattern } from "croner";
+import { CRON_SKEW_MS, POSTPONED_MS } from "../../domain/limits.ts";
 import { type Refusal, refuseFields } from "../../domain/refusal.ts";
-import type { Cron } from "../../domain/timer.ts";
+import type { Cron, Timer } from "../../domain/timer.ts";
 
 /** The first occurrence after this time. Undefined if there is none. */
 export const nextOccurrence = ({ expression, timeZone }: Cron, afterMs: number): number | undefined =>
@@ -25,4 +26,19 @@ const isTimeZone = (timeZone: string): boolean => {
   } catch {
     return false;
   }
+};
+
+/**
+ * Corrects a timer whose time was computed by a clock that was ahead, and returns the same timer if it is right.
+ * Take `nowMs` after reading the timer: an earlier time could repeat an occurrence that has fired.
+ */
+export const broughtForward = (timer: Timer, nowMs: number): Timer => {
+  const { message, cron, dueAtMs, postponedUntilMs = 0 } = timer;
+  const latestMs = nowMs + CRON_SKEW_MS;
+  if (cron !== undefined && dueAtMs > (nextOccurrence(cron, latestMs) ?? dueAtMs)) {
+    return { message, cron, dueAtMs: nextOccurrence(cron, nowMs) ?? dueAtMs, broughtForwardFromMs: dueAtMs };
+  }
+  if (postponedUntilMs <= latestMs + POSTPONED_MS.most) return timer;
+  const { postponedUntilMs: _, ...rest } = timer;
+  return rest;
 };

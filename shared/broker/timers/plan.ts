@@ -92,6 +92,6 @@ const keepingDueTime = async (
     after.cron.expression === before?.cron?.expression &&
     after.cron.timeZone === before.cron.timeZone;
   if (!isSameSchedule) return after;
-  const { broughtForward } = await import("./clock.ts");
+  const { broughtForward } = await import("./cron.ts");
   return broughtForward({ ...before, message: after.message }, context.now());
 };

@@ -61,19 +61,20 @@ describe.each(flavours)("%s", (flavour) => {
   });
 
   // MariaDB generates no certificate before version 11.4.
-  it.runIf(flavour === "mysql")("the guide's options for TLS check whose certificate the server has", async () => {
-    const shop = await shopOf();
-    const ca = await readFile(`${await shop.column("select @@datadir")}ca.pem`, "utf8");
-    const open = (ssl: object) => {
-      const pool = createPool(`${mysql.server.url}?ssl=${encodeURIComponent(JSON.stringify(ssl))}`);
-      onTestFinished(() => pool.end().catch(() => {}));
-      return shop.open({ schema: shop.name }, pool);
-    };
+  if (flavour === "mysql")
+    it("the guide's options for TLS check whose certificate the server has", async () => {
+      const shop = await shopOf();
+      const ca = await readFile(`${await shop.column("select @@datadir")}ca.pem`, "utf8");
+      const open = (ssl: object) => {
+        const pool = createPool(`${mysql.server.url}?ssl=${encodeURIComponent(JSON.stringify(ssl))}`);
+        onTestFinished(() => pool.end().catch(() => {}));
+        return shop.open({ schema: shop.name }, pool);
+      };
 
-    await expect(open({ verifyIdentity: true })).rejects.toThrow("self-signed certificate");
-    await expect(open({ verifyIdentity: true, ca })).rejects.toThrow("does not match certificate");
-    expect(await (await open({ ca })).outbox()).toMatchObject({ waiting: 0 });
-  });
+      await expect(open({ verifyIdentity: true })).rejects.toThrow("self-signed certificate");
+      await expect(open({ verifyIdentity: true, ca })).rejects.toThrow("does not match certificate");
+      expect(await (await open({ ca })).outbox()).toMatchObject({ waiting: 0 });
+    });
 
   it("recovery notices a setting that was weakened later", async () => {
     const db = await (await shopOf()).open();
