@@ -8,7 +8,7 @@ import { type Refusal, refuse, Unavailable } from "./refusal.ts";
 export const LOWEST_LEVEL = 1;
 
 /** The highest level that this code knows. From level 2 on, all code that uses the store checks its level. */
-export const NEWEST_LEVEL = 2;
+export const NEWEST_LEVEL = 3;
 
 /** Nothing is wrong with the call, and it succeeds once a newer version serves it. */
 export class UnknownLevel extends Unavailable {
