@@ -139,6 +139,7 @@ export type Delivery = {
   readonly ttlSeconds?: number;
   readonly delaySeconds?: number;
   readonly group?: string;
+  readonly key?: string;
   /** From 0 to 9. On a queue with `priorities`, higher goes first. On other queues it changes no order. Default: 4. */
   readonly priority?: number;
   readonly deduplicationId?: string;
@@ -201,6 +202,41 @@ export type InDoubt = {
   readonly enqueues: readonly { readonly queue: string; readonly messageId: string }[];
   readonly dequeues: readonly { readonly queue: string; readonly messageId: string; readonly sequence: Counter }[];
   readonly more?: true;
+};
+
+export type KeyedMessages = {
+  readonly messages: readonly {
+    readonly sequence: Counter;
+    readonly enqueuedAt: Time;
+    readonly messageId: string;
+    readonly body: string;
+    readonly bodyEncoding: "utf8" | "base64";
+    readonly contentType?: string;
+    readonly correlationId?: string;
+    readonly replyTo?: string;
+    readonly headers?: Readonly<Record<string, string | number | boolean>>;
+    readonly deliveryMode: "persistent" | "transient";
+    readonly ttlSeconds?: number;
+    readonly delaySeconds?: number;
+    readonly group?: string;
+    readonly key?: string;
+    /** From 0 to 9. On a queue with `priorities`, higher goes first. On other queues it changes no order. Default: 4. */
+    readonly priority?: number;
+    readonly deduplicationId?: string;
+    readonly deadLetter?: {
+      readonly queue: string;
+      readonly reason: "rejected" | "max-deliveries" | "expired" | "queue-deleted";
+      readonly note?: string;
+      readonly deliveryCount: number;
+      readonly deadLetteredAt: Time;
+    };
+    readonly lastFailure?: { readonly reason: string; readonly failedAt: Time; readonly deliveryCount: number };
+    readonly state: "running" | "retrying" | "waiting" | "delayed" | "dead";
+    readonly deliveryCount: number;
+    readonly leaseExpiresAt?: Time;
+    readonly availableAt?: Time;
+    readonly queue: string;
+  }[];
 };
 
 export type LeasePage = {
@@ -267,6 +303,7 @@ export type Message = {
   readonly ttlSeconds?: number;
   readonly delaySeconds?: number;
   readonly group?: string;
+  readonly key?: string;
   /** From 0 to 9. On a queue with `priorities`, higher goes first. On other queues it changes no order. Default: 4. */
   readonly priority?: number;
   readonly deduplicationId?: string;
@@ -514,6 +551,8 @@ export type Released = {
   readonly completed: true;
 };
 
+export type Removed = { readonly removed: number };
+
 export type Scheduled = { readonly key: string; readonly dueAt: Time };
 
 export type Session = {
@@ -589,6 +628,7 @@ export type Timer = {
     readonly deliveryMode: "persistent" | "transient";
     readonly ttlSeconds?: number;
     readonly group?: string;
+    readonly key?: string;
     /** From 0 to 9. On a queue with `priorities`, higher goes first. On other queues it changes no order. Default: 4. */
     readonly priority?: number;
   };
@@ -615,6 +655,7 @@ export type TimerPage = {
       readonly deliveryMode: "persistent" | "transient";
       readonly ttlSeconds?: number;
       readonly group?: string;
+      readonly key?: string;
       /** From 0 to 9. On a queue with `priorities`, higher goes first. On other queues it changes no order. Default: 4. */
       readonly priority?: number;
     };
@@ -663,6 +704,8 @@ export type MessageInput = {
   readonly delaySeconds?: number;
   /** Messages with the same group, of up to 255 characters, are delivered in order, one after the other. Default: none. */
   readonly group?: string;
+  /** For each key, of up to 255 characters, one message runs and at most one waits: a message that has yet to start absorbs further ones. It is also the default of `group`. Default: none. */
+  readonly key?: string;
   /** From 0 to 9. On a queue with `priorities`, higher goes first. On other queues it changes no order. Default: 4. */
   readonly priority?: number;
   /** The queue ignores further messages with this id, of up to 255 characters, for 24 hours. Default: none. */
@@ -691,6 +734,8 @@ export type TimerInput = {
     readonly delaySeconds?: number;
     /** Messages with the same group, of up to 255 characters, are delivered in order, one after the other. Default: none. */
     readonly group?: string;
+    /** For each key, of up to 255 characters, one message runs and at most one waits: a message that has yet to start absorbs further ones. It is also the default of `group`. Default: none. */
+    readonly key?: string;
     /** From 0 to 9. On a queue with `priorities`, higher goes first. On other queues it changes no order. Default: 4. */
     readonly priority?: number;
     /** The queue ignores further messages with this id, of up to 255 characters, for 24 hours. Default: none. */
@@ -721,6 +766,8 @@ export type Call =
   | "GET /queues/{queue}/leases"
   | "POST /queues/{queue}/leases/end"
   | "POST /queues/{queue}/delays/end"
+  | "GET /queues/{queue}/keys"
+  | "DELETE /queues/{queue}/keys"
   | "PUT /queues/{queue}/timers/{key}"
   | "GET /queues/{queue}/timers/{key}"
   | "DELETE /queues/{queue}/timers/{key}"

@@ -125,6 +125,7 @@ const messageFields = {
   ttlSeconds: count.optional(),
   delaySeconds: count.optional(),
   group: z.string().optional(),
+  key: z.string().optional(),
   priority,
   deduplicationId: z.string().optional(),
   deadLetter: z
@@ -151,6 +152,18 @@ export const message = z.strictObject({
 });
 
 export const messagePage = z.strictObject({ messages: z.array(message), cursor: z.string().optional() });
+
+export const keyedMessages = z.strictObject({
+  messages: z.array(
+    message.omit({ session: true, xid: true }).extend({
+      queue: z.string(),
+      state: z.enum(["running", "retrying", "waiting", "delayed", "dead"]),
+      deliveryCount: count,
+    }),
+  ),
+});
+
+export const removed = z.strictObject({ removed: count });
 
 export const leasePage = z.strictObject({
   leases: z.array(

@@ -1,7 +1,7 @@
 /** Enqueues and publishes: the queues of their messages, their limits and their answer. */
 import { DEFAULT_LANE, defaultLanePriorities, laneOfPriority } from "./lanes.ts";
 import { ANSWER_BYTES, DEDUPLICATIONS_PER_CALL, PUBLISH_BYTES, QUEUES_PER_CALL, TEXT_LENGTH } from "./limits.ts";
-import { type Message, type Properties, withMessageId } from "./message.ts";
+import { duplicateName, isInOrder, type Message, type Properties, withMessageId } from "./message.ts";
 import type { Queue, QueueSettings } from "./queue.ts";
 import { AnswerTooLarge, type Refusal, refuse, refuseFields } from "./refusal.ts";
 
@@ -73,7 +73,7 @@ export interface EnqueuedCopy {
 export interface QueueResult extends QueueTarget {
   /** The messages that the queue did not have yet, with their ids and sequences. */
   readonly enqueued: ReadonlyMap<Message, EnqueuedCopy>;
-  /** The messages that the queue already had, by deduplication id. */
+  /** The messages that the queue already had, by `duplicateName`. */
   readonly duplicates: ReadonlyMap<string, EnqueuedCopy>;
 }
 
@@ -90,11 +90,12 @@ export const buildEnqueueAnswer = (
     const byId = originals.get(queue.name) ?? new Map<string, EnqueuedCopy>();
     for (const [id, original] of duplicates) byId.set(id, original);
     for (const [{ properties }, copy] of enqueued) {
-      if (properties.deduplicationId !== undefined) byId.set(properties.deduplicationId, copy);
+      const name = duplicateName(properties);
+      if (name !== undefined) byId.set(name, copy);
     }
     for (const message of own) {
       const first = enqueued.get(message);
-      const copy = first ?? byId.get(message.properties.deduplicationId ?? "");
+      const copy = first ?? byId.get(duplicateName(message.properties) ?? "");
       if (copy === undefined) throw new Error("a duplicate has no original");
       copies.get(message)?.push({ ...copy, queue: queue.name, duplicate: first === undefined });
     }
@@ -177,8 +178,7 @@ export const checkDelays = ({ messages, targets }: Routing): Refusal | undefined
 export const checkLanes = ({ messages, targets }: Routing): Refusal | undefined => {
   for (const { queue, messages: own } of targets) {
     const wrong = own.find(
-      ({ properties: { group, priority } }) =>
-        group !== undefined && laneOfPriority(queue.settings, priority) !== DEFAULT_LANE,
+      ({ properties }) => isInOrder(properties) && laneOfPriority(queue.settings, properties.priority) !== DEFAULT_LANE,
     );
     if (wrong === undefined) continue;
     const allowed = defaultLanePriorities(queue.settings);
@@ -206,8 +206,8 @@ const answerBytes = ({ messages, targets }: Routing): number => {
 };
 
 /** The answer for a duplicate has the original's id, which can have any length. */
-const idBytes = ({ properties: { messageId = "", deduplicationId } }: Message): number =>
-  deduplicationId === undefined ? Buffer.byteLength(JSON.stringify(messageId)) : LONGEST_ID_BYTES;
+const idBytes = ({ properties: { messageId = "", ...others } }: Message): number =>
+  duplicateName(others) === undefined ? Buffer.byteLength(JSON.stringify(messageId)) : LONGEST_ID_BYTES;
 
 /**
  * Whether a message must be persisted on a queue. Only this function decides that: by the queue's setting or, with `default`, by

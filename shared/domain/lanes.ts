@@ -2,13 +2,13 @@
  * A queue with `priorities` has so many lanes. Each lane has partitions of its own, and consumers search the lanes from the highest
  * to the lowest. A queue without `priorities` has only the default lane.
  */
-import type { Message } from "./message.ts";
+import { isInOrder, type Message } from "./message.ts";
 import type { OptionalSettings } from "./optional-settings.ts";
 
 /** Of a message that has none, as in JMS. */
 const DEFAULT_PRIORITY = 4;
 
-/** The lane of the default priority, and of all messages with a group. */
+/** The lane of the default priority, and of all messages that stay in the order of their group. */
 export const DEFAULT_LANE = 0;
 
 /**
@@ -36,10 +36,10 @@ export const laneOfPriority = (settings: Priorities, priority = DEFAULT_PRIORITY
 
 /**
  * The messages of a group must stay in order, so they share the default lane whatever their priorities. That includes dead letters,
- * which a redrive returns to their group in the order of their queue.
+ * which a redrive returns to their group in the order of their queue. A message whose group is its key keeps its lane.
  */
-export const laneOfMessage = (settings: Priorities, { properties: { group, priority } }: Message): number =>
-  group === undefined ? laneOfPriority(settings, priority) : DEFAULT_LANE;
+export const laneOfMessage = (settings: Priorities, { properties }: Message): number =>
+  isInOrder(properties) ? DEFAULT_LANE : laneOfPriority(settings, properties.priority);
 
 /** Keeps the order within each lane. A record holds messages of one lane, so alternating priorities would need one each. */
 export const sortedByLane = (settings: Priorities, messages: readonly Message[]): readonly Message[] =>

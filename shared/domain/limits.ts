@@ -48,6 +48,12 @@ export const RECORDS_IN_STEPS = 20_000;
 /** Deduplication ids × queues of one call: all their records are written in one transaction. */
 export const DEDUPLICATIONS_PER_CALL = 90;
 
+/** The record of a key lasts so long after its message is due. Without it, a second message may wait, but none is lost. */
+export const KEY_KEPT_SECONDS = 30 * 86_400;
+
+/** One message of a key runs and one waits. Retries in other lanes and redrives can add more. */
+export const POINTERS_PER_KEY = 4;
+
 /** Bodies of one publish, counted once for each queue: what a function with 1 GB of memory can hold. */
 export const PUBLISH_BYTES = 128 * 1024 * 1024;
 

@@ -31,8 +31,23 @@ export interface Properties {
   readonly deduplicationId?: string;
   /** Messages of one group are delivered one after the other. */
   readonly group?: string;
+  /** At most one message with this key waits for its first delivery. It always has a group: by default, the key. */
+  readonly key?: string;
   readonly deadLetter?: DeadLetter;
 }
+
+/** Equal for messages that are duplicates of each other. */
+export const duplicateName = ({
+  key,
+  deduplicationId,
+}: Pick<Properties, "key" | "deduplicationId">): string | undefined =>
+  key === undefined ? deduplicationId : nameOfKey(key);
+
+/** No deduplication id begins with half of a surrogate pair. */
+export const nameOfKey = (key: string): string => `\ud800${key}`;
+
+/** The group that a key implies only keeps its messages from running at once. It promises no order. */
+export const isInOrder = ({ group, key }: Properties): boolean => group !== undefined && group !== key;
 
 export interface Message {
   readonly properties: Properties;

@@ -155,6 +155,8 @@ export const appliedKey = (id: string): Key => keyAlone("APPLIED", id);
 
 export const deduplicationKey = (queue: QueueRef, id: string): Key => keyAlone("DEDUP", queueId(queue), id);
 
+export const messageKeyKey = (queue: QueueRef, key: string): Key => keyAlone("KEY", queueId(queue), key);
+
 export const idempotencyKey = (principal: string, key: string): Key => keyAlone("IDEMPOTENCY", principal, key);
 
 /** `name`: of a list of queues, or the id of a queue. */

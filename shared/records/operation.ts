@@ -41,12 +41,13 @@ const chunksTuple = (payload: Payload | undefined): readonly [owner?: string, fi
 export const operationValue = (operation: Operation): Value => {
   if (operation.kind === "timer") return { t: JSON.stringify(timerTuple(operation)) };
   if (operation.kind === "remove") return { j: JSON.stringify(removeTuple(operation)) };
-  const { payload, slot, group, deadLetterQueue, delaySeconds } = operation;
+  const { payload, slot, group, key, deadLetterQueue, delaySeconds } = operation;
   return {
     j: JSON.stringify(addTuple(operation)),
     ...(payload.kind === "inline" && { b: payload.bytes }),
     ...(slot !== undefined && { s: slot }),
     ...(group !== undefined && { g: group }),
+    ...(key !== undefined && { k: key === group ? "" : key }),
     ...(deadLetterQueue !== undefined && { d: deadLetterQueue }),
     ...(delaySeconds.some((delay) => delay !== 0) && { y: encodeRunLength(delaySeconds) }),
   };
@@ -65,7 +66,8 @@ export const operationBytes = (values: readonly Value[]): number =>
     const y = typeof value.y === "string" ? value.y.length + 2 : 0;
     const s = value.s === undefined ? 0 : NUMBER_BYTES;
     const g = typeof value.g === "string" ? Buffer.byteLength(value.g) + 2 : 0;
-    return sum + json + d + y + s + g + (value.b instanceof Uint8Array ? value.b.length + 2 : 0) + 6;
+    const k = typeof value.k === "string" ? Buffer.byteLength(value.k) + 2 : 0;
+    return sum + json + d + y + s + g + k + (value.b instanceof Uint8Array ? value.b.length + 2 : 0) + 6;
   }, 0);
 
 export const readOperation = (item: Item, value: Value): Operation => {
@@ -81,7 +83,7 @@ export const readOperation = (item: Item, value: Value): Operation => {
 
 const readAdd = (
   tuple: ReturnType<typeof addTuple>,
-  { b: bytes, d: deadLetterQueue, g: group, s: slot, y: delays }: Item,
+  { b: bytes, d: deadLetterQueue, g: group, k: key, s: slot, y: delays }: Item,
 ): Add => {
   const [, id, queue, generation, partition, count, sizes, overheadBytes, messageIdBase, ttls, deduplications] = tuple;
   const payload = bytes instanceof Uint8Array ? ({ kind: "inline", bytes } as const) : readChunks(tuple[11], tuple[12]);
@@ -94,6 +96,7 @@ const readAdd = (
     partition,
     ...(typeof slot === "number" && { slot }),
     ...(typeof group === "string" && { group }),
+    ...(typeof key === "string" && { key: key || String(group) }),
     sizes: decodeRunLength(sizes, count),
     overheadBytes,
     messageIdBase,

@@ -120,6 +120,7 @@ const shortNames = {
   priority: "p",
   deduplicationId: "u",
   group: "g",
+  key: "k",
   deadLetter: "x",
 } as const satisfies { readonly [Name in keyof Properties]?: string };
 
@@ -129,6 +130,7 @@ const names = Object.entries(shortNames) as [name: keyof Properties, short: stri
 const headerOf = (properties: Properties): Uint8Array => {
   const header: Record<string, unknown> = {};
   for (const [name, short] of names) if (properties[name] !== undefined) header[short] = properties[name];
+  if (header.k !== undefined && header.k === header.g) header.k = 1;
   if (properties.bodyEncoding === "base64") header.e = 1;
   if (properties.deliveryMode === "transient") header.d = 1;
   return Object.keys(header).length === 0 ? new Uint8Array() : Buffer.from(JSON.stringify(header));
@@ -137,6 +139,7 @@ const headerOf = (properties: Properties): Uint8Array => {
 const propertiesOf = (bytes: Uint8Array): Properties => {
   const header = bytes.length === 0 ? {} : (JSON.parse(Buffer.from(bytes).toString()) as Record<string, unknown>);
   const named: Record<string, unknown> = {};
+  if (header.k === 1) header.k = header.g;
   for (const [name, short] of names) if (header[short] !== undefined) named[name] = header[short];
   return {
     bodyEncoding: header.e === 1 ? "base64" : "utf8",

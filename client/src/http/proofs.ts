@@ -54,6 +54,8 @@ const proofs: Readonly<Record<Call | "POST /sqs", Proof>> = {
   "GET /queues/{queue}/leases": has({ leases: "array" }),
   "POST /queues/{queue}/leases/end": ended,
   "POST /queues/{queue}/delays/end": ended,
+  "GET /queues/{queue}/keys": has({ messages: "array" }),
+  "DELETE /queues/{queue}/keys": has({ removed: "number" }),
   "GET /queues/{queue}/timers": has({ timers: "array" }),
   "PUT /queues/{queue}/timers/{key}": timer,
   "GET /queues/{queue}/timers/{key}": timer,

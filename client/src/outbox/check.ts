@@ -63,6 +63,7 @@ const RULES: Readonly<Record<keyof MessageInput, Rule>> = {
   correlationId: text(1),
   replyTo: text(1),
   group: text(1),
+  key: text(1),
   deduplicationId: text(1),
   deliveryMode: oneOf("persistent", "transient"),
   ttlSeconds: integer(1, LIFETIME_SECONDS),

@@ -80,6 +80,11 @@ export const messageBody = z.strictObject(
       .describe(
         "Messages with the same group, of up to 255 characters, are delivered in order, one after the other. Default: none.",
       ),
+    key: shortText
+      .optional()
+      .describe(
+        "For each key, of up to 255 characters, one message runs and at most one waits: a message that has yet to start absorbs further ones. It is also the default of `group`. Default: none.",
+      ),
     priority,
     deduplicationId: shortText
       .optional()
@@ -150,9 +155,20 @@ export const messageOf = (one: MessageBody, path: string, mostBytes = MESSAGE_BY
   if (one.bodyEncoding === "base64" && body.toString("base64") !== one.body) {
     return refuseFields({ path: `${path}.body`, message: "must be base64 with padding" });
   }
+  const conflict = one.key === undefined ? undefined : conflictWithKey(one);
+  if (conflict !== undefined) return refuseFields({ path: `${path}.key`, message: conflict });
   return body.length > mostBytes
     ? refuse("payload-too-large", `${path}.body has more than ${mostBytes} bytes after decoding`)
-    : { body, properties: propertiesOf(one) };
+    : { body, properties: propertiesOf(one.key === undefined ? one : { ...one, group: one.group ?? one.key }) };
+};
+
+const conflictWithKey = ({ deduplicationId, deliveryMode }: MessageBody): string | undefined => {
+  if (deduplicationId !== undefined) {
+    return "can't be used with deduplicationId, which ignores later messages for 24 hours: leave out one of them";
+  }
+  return deliveryMode === "transient"
+    ? "can't be used in a transient message, which may be lost: leave out deliveryMode"
+    : undefined;
 };
 
 const propertiesOf = ({ body: _, ...one }: MessageBody): Properties =>

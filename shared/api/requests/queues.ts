@@ -107,6 +107,8 @@ export const browseQuery = z.strictObject({
   cursor: sequenceText.optional(),
 });
 
+export const keyQuery = z.strictObject({ key: shortText });
+
 /** Queues, or sessions. */
 export const nameListQuery = z.strictObject({
   prefix: z

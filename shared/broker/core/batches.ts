@@ -220,12 +220,13 @@ export const recordOvercount = async (
   }
 };
 
-/** Messages that follow each other in their lane share a batch, unless their groups differ. */
+/** Messages that follow each other in their lane share a batch, unless their groups differ or one has a key. */
 export const splitIntoBatches = (settings: Priorities, messages: readonly Message[]): readonly (readonly Message[])[] =>
   splitWhile(
     sortedByLane(settings, messages),
     (own, next) =>
       own.length < MESSAGES_PER_BATCH &&
+      (own[0].properties.key ?? next.properties.key) === undefined &&
       groupOf(own[0]) === groupOf(next) &&
       laneOfBatch(settings, own) === laneOfMessage(settings, next),
   );

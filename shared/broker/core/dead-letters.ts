@@ -22,6 +22,7 @@ import { addedCapacity, dropOldest, findFitting, takeWhileFits } from "./capacit
 import { type Context, queuesAreCurrent } from "./context.ts";
 import { reportDrops } from "./drops.ts";
 import { loadFailures } from "./failures.ts";
+import { followMove } from "./message-keys.ts";
 import { loadMessages } from "./payloads.ts";
 import { statesNow } from "./sessions.ts";
 import {
@@ -46,10 +47,10 @@ export interface DeadLetterRef {
 }
 
 /**
- * Records of a transaction that moves dead letters: two batches, the capacity of their queues, and two that complete a command or
+ * Records of a transaction that moves dead letters: two batches, the capacity of their queues, a key, and two that complete a command or
  * one delay index.
  */
-const RECORDS_OF_A_MOVE = 6;
+const RECORDS_OF_A_MOVE = 7;
 
 /**
  * Stores a changed batch. Newly settled messages are counted first. The `dead` ones among them move to the dead-letter queue in
@@ -220,10 +221,12 @@ export const moveMessages = async (
   const slot = fnv1a(partitionName(before.key));
   const batches = await buildBatches(context, target, slot, messages);
   if (batches === undefined) return "conflict";
+  const ofKeys = await followMove(context, [queue, target], messages, batches);
   await counter.use(counted);
   const write = writeBatch(before, after);
   const commit = await commitAdded(context, batches, evicted, [
     write,
+    ...ofKeys,
     ...updateCapacity(queue, releasedCapacity(before, newlySettled(before, after))),
     ...updateCapacity(target, addedCapacity(messages), freedBy(evicted)),
     ...extraWrites,

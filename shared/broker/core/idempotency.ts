@@ -1,7 +1,7 @@
 import { createHash } from "node:crypto";
 import type { EnqueueAnswer } from "../../domain/enqueue.ts";
 import { MESSAGES_PER_CALL, PAYLOAD_CHUNK_BYTES } from "../../domain/limits.ts";
-import type { Message } from "../../domain/message.ts";
+import { duplicateName, type Message } from "../../domain/message.ts";
 import type { QueueRef } from "../../domain/queue.ts";
 import { AnswerTooLarge, ignoreUnavailable, isRefusal, type Refusal, refuse } from "../../domain/refusal.ts";
 import type { SessionRef } from "../../domain/session.ts";
@@ -39,15 +39,17 @@ interface RepeatableRequest {
   readonly idempotencyKey: string | undefined;
   readonly method: string;
   readonly rawPath: string;
+  readonly rawQuery?: string;
   readonly rawBody: string;
   readonly session: { readonly name: string } | undefined;
   readonly xid: string | undefined;
 }
 
 export const idempotencyOf = (request: RepeatableRequest): Idempotency | undefined => {
-  const { principal, idempotencyKey: key, method, rawPath, rawBody, session, xid } = request;
+  const { principal, idempotencyKey: key, method, rawPath, rawQuery, rawBody, session, xid } = request;
   if (key === undefined) return undefined;
-  return { principal, key, hash: hashOf([method, rawPath, rawBody, session?.name ?? "", xid ?? ""]) };
+  const target = rawQuery ? `${rawPath}?${rawQuery}` : rawPath;
+  return { principal, key, hash: hashOf([method, target, rawBody, session?.name ?? "", xid ?? ""]) };
 };
 
 const hashOf = (parts: readonly string[]): string =>
@@ -183,13 +185,14 @@ export const findDuplicates = async (
   );
 };
 
-/** The messages whose deduplication id is new to the queue; of several with the same id, the first. */
+/** The messages whose `duplicateName` is not among `duplicates`; of several with the same name, the first. */
 export const withoutDuplicates = (
   messages: readonly Message[],
-  duplicates: ReadonlyMap<string, unknown>,
+  duplicates: ReadonlyMap<string, unknown> = new Map(),
 ): readonly Message[] => {
   const seen = new Set(duplicates.keys());
-  return messages.filter(({ properties: { deduplicationId: id } }) => {
+  return messages.filter(({ properties }) => {
+    const id = duplicateName(properties);
     if (id === undefined) return true;
     const isNew = !seen.has(id);
     seen.add(id);

@@ -286,21 +286,24 @@ export const enqueueInBranch = async (
 
 /** The messages of a call for one queue, and the operations that add them. */
 export interface Listed extends QueueTarget {
-  /** Messages that the queue has already, by deduplication id. */
+  /** Messages that the queue has already, by `duplicateName`. */
   readonly duplicates: ReadonlyMap<string, OriginalMessage>;
   readonly wanted: readonly Message[];
   readonly adds: readonly Add[];
 }
 
-/** Stores the payloads, and returns the operations for the branch. `spareRecords`: see `divideBatches`. */
+/**
+ * Stores the payloads, and returns the operations for the branch. `spareRecords`: see `divideBatches`. Only a send outside a branch
+ * brings its `duplicates`, because only there a waiting message may absorb another before the commit.
+ */
 export const listAdds = async (
   context: Context,
-  target: QueueTarget,
+  target: QueueTarget & Partial<Pick<Listed, "duplicates">>,
   xid: Xid,
   by: SessionRef | undefined,
   spareRecords = 0,
 ): Promise<Listed> => {
-  const duplicates = await findOriginals(context, target.queue, target.messages);
+  const duplicates = target.duplicates ?? (await findOriginals(context, target.queue, target.messages));
   const wanted = withoutDuplicates(target.messages, duplicates);
   const slot = slotOf(by?.name, randomInt(SLOTS));
   const batches = divideBatches(splitIntoBatches(target.queue.settings, wanted).flatMap(withFewIds), spareRecords);
@@ -342,6 +345,7 @@ const addFor = async (
   const id = randomBytes(9).toString("base64url");
   const stats = messageStats(queue.settings, messages);
   const slot = slotOfGroup(stats.group) ?? slotOfSession;
+  const key = messages[0]?.properties.key;
   return {
     kind: "add",
     id,
@@ -350,6 +354,7 @@ const addFor = async (
     partition: partitionFor(queue, slot, laneOfBatch(queue.settings, messages)),
     slot,
     ...stats,
+    ...(key !== undefined && { key }),
     messageIdBase: newMessageIdBase(),
     deduplications: messages.flatMap(({ properties: { deduplicationId, messageId } }, index) => {
       const givenId = messageId === undefined ? ([] as const) : ([messageId] as const);

@@ -4,6 +4,7 @@ import { alreadyDecidedOtherwise, otherOutcome } from "../../domain/branch-verbs
 import type { Delivery } from "../../domain/delivery.ts";
 import type { Routing } from "../../domain/enqueue.ts";
 import { MESSAGES_PER_BRANCH, QUEUES_PER_CALL, RECORDS_IN_STEPS, RECORDS_OF_OPERATIONS } from "../../domain/limits.ts";
+import { duplicateName } from "../../domain/message.ts";
 import { settleMessages } from "../../domain/message-batch.ts";
 import { messagesIn, type Operation } from "../../domain/operation.ts";
 import { isLimited } from "../../domain/queue.ts";
@@ -20,6 +21,7 @@ import type { Write } from "../../records/write.ts";
 import { retryOnConflict } from "../../store/port.ts";
 import { splitIntoBatches } from "../core/batches.ts";
 import type { Context } from "../core/context.ts";
+import { withoutDuplicates } from "../core/idempotency.ts";
 import { mapConcurrently } from "../core/lists.ts";
 import { deletePayloads } from "../core/payloads.ts";
 import { describeFull, loadQueues, reservations, retryWithCapacity } from "./allocate.ts";
@@ -150,7 +152,7 @@ const tooManyRecords = refuseFields({
 
 const tooLargeForSteps = refuseFields({
   path: "",
-  message: `the work may change ${RECORDS_IN_STEPS} records, with ${MESSAGES_PER_BRANCH} messages for ${QUEUES_PER_CALL} partitions. Each change of the group and each deduplication id is a record: send less in one transaction`,
+  message: `the work may change ${RECORDS_IN_STEPS} records, with ${MESSAGES_PER_BRANCH} messages for ${QUEUES_PER_CALL} partitions. Each change of the group and each deduplication id is a record, and a message with a key takes two: send less in one transaction`,
 });
 
 /** Refuses messages that can't fit, before their bodies are written. Those with a deduplication id may need no record. */
@@ -158,14 +160,14 @@ export const checkRecords = (targets: Routing["targets"], inSteps: boolean): Ref
   if (inSteps) {
     const copies = targets.reduce((sum, { messages }) => sum + messages.length, 0);
     const batches = targets.reduce(
-      (sum, { queue, messages }) => sum + splitIntoBatches(queue.settings, messages).length,
+      (sum, { queue, messages }) => sum + splitIntoBatches(queue.settings, withoutDuplicates(messages)).length,
       0,
     );
     return copies > MESSAGES_PER_BRANCH || batches > RECORDS_IN_STEPS ? tooLargeForSteps : undefined;
   }
   const records = targets.reduce((sum, { queue, messages }) => {
     const withoutIds = messages.filter(({ properties }) => properties.deduplicationId === undefined);
-    const batches = splitIntoBatches(queue.settings, withoutIds);
+    const batches = splitIntoBatches(queue.settings, withoutDuplicates(withoutIds));
     return batches.length === 0 ? sum : sum + batches.length + 1;
   }, 0);
   return records > RECORDS_OF_OPERATIONS ? tooManyRecords : undefined;
@@ -174,7 +176,7 @@ export const checkRecords = (targets: Routing["targets"], inSteps: boolean): Ref
 /** What `recordsOf` counts for these messages if none is a duplicate, and no batch is divided. */
 const mostRecordsOf = ({ targets }: Routing): number =>
   targets.reduce((sum, { queue, messages }) => {
-    const ids = messages.filter(({ properties }) => properties.deduplicationId !== undefined);
+    const ids = messages.filter(({ properties }) => duplicateName(properties) !== undefined);
     return sum + splitIntoBatches(queue.settings, messages).length + ids.length + 1;
   }, 0);
 

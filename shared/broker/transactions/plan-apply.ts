@@ -2,6 +2,7 @@
 
 import type { BranchOutcome } from "../../domain/branch.ts";
 import { laneOfPartition } from "../../domain/lanes.ts";
+import { nameOfKey } from "../../domain/message.ts";
 import {
   type BatchKey,
   type MessageBatch,
@@ -23,6 +24,7 @@ import type { TimerState } from "../../domain/timer.ts";
 import { finishHold, putNewBatch } from "../../records/batch.ts";
 import { putDeduplication } from "../../records/expiring.ts";
 import { batchId, partitionName, partitionNamed } from "../../records/keys.ts";
+import { addToKey, type KeyState, unusedKey } from "../../records/message-key.ts";
 import { addDelta, type CapacityDelta, noDelta, updateCapacity } from "../../records/queue.ts";
 import type { Write } from "../../records/write.ts";
 import { createBatch } from "../core/batches.ts";
@@ -70,8 +72,10 @@ export interface ApplyInput extends ApplyOptions {
   readonly queues: ReadonlyMap<string, Queue>;
   /** By operation id. */
   readonly redirects: ReadonlyMap<string, Redirect>;
-  /** Messages whose deduplication id another call has used since: `<operation>/<index>`. They are not added. */
+  /** Messages whose deduplication id another call has used since, or whose key has a waiting message: `<operation>/<index>`. They are not added. */
   readonly duplicates: ReadonlySet<string>;
+  /** The keys of the adds by operation id, as they were read after the decision to commit. */
+  readonly keys: ReadonlyMap<string, KeyState>;
 }
 
 /** The writes of one transaction, and the work that follows them. */
@@ -157,11 +161,11 @@ export const planApply = (given: ApplyInput): ApplyPlan => {
   };
 };
 
-/** Messages with the deduplication id of an earlier message of the same branch. */
+/** Messages with the deduplication id or the key of an earlier message of the same branch. */
 export const repeatsIn = (adds: readonly Add[]): readonly string[] => {
   const known = new Set<string>();
   return adds.flatMap((add) =>
-    add.deduplications.flatMap(([index, id]) => {
+    namesIn(add).flatMap(([index, id]) => {
       const name = `${add.queue}#${add.generation}#${id}`;
       if (known.has(name)) return [messageKey(add, index)];
       known.add(name);
@@ -169,6 +173,10 @@ export const repeatsIn = (adds: readonly Add[]): readonly string[] => {
     }),
   );
 };
+
+/** The messages of an add that may be duplicates. */
+const namesIn = ({ key, deduplications }: Add): Add["deduplications"] =>
+  key === undefined ? deduplications : [[0, nameOfKey(key)]];
 
 /** The accepted messages by batch, as the operations list them. */
 export const removalsOf = (operations: readonly Operation[]): ReadonlyMap<string, Removal> => {
@@ -210,11 +218,16 @@ const applyAdds = (input: ApplyInput, adds: readonly Add[]): ApplyPlan => {
       continue;
     }
     positions[at] = position + add.sizes.length;
-    const duplicates = add.deduplications.filter(([index]) => input.duplicates.has(messageKey(add, index)));
-    dropped += duplicates.length;
+    const duplicates = namesIn(add).filter(([index]) => input.duplicates.has(messageKey(add, index)));
+    // An absorbed message is not lost: the waiting one does its work.
+    if (add.key === undefined) dropped += duplicates.length;
     uncounted.push({ partition: partitionOfAdd(add), messages: duplicates.length });
     if (duplicates.length === add.sizes.length) orphans.push(add);
-    else batches.push(batchOf(input, add, queue, position));
+    else {
+      const batch = batchOf(input, add, queue, position);
+      batches.push(batch);
+      if (add.key !== undefined) writes.push(addToKey(add.key, input.keys.get(add.id) ?? unusedKey, batch));
+    }
     writes.push(...deduplicationsOf(input, add, queue, position));
   }
   return { writes: [...batches.map(putNewBatch), ...writes], batches, positions, orphans, dropped, uncounted };

@@ -46,6 +46,7 @@ export interface Call<D extends Description = Description> extends Headers {
   readonly principal: string;
   readonly method: string;
   readonly rawPath: string;
+  readonly rawQuery: string;
   readonly rawBody: string;
 }
 
@@ -78,6 +79,7 @@ export const parseCall = (spec: Description, event: HttpEvent): Call | Refusal =
     principal: principalOf(event),
     method: event.requestContext.http.method,
     rawPath: event.rawPath,
+    rawQuery: event.rawQueryString ?? "",
     rawBody: event.body ?? "",
   };
 };

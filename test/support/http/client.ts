@@ -125,6 +125,10 @@ function queueCalls(call: Call) {
       call<api.EndedLeases>("POST", `/queues/${queue}/leases/end`, { body: { sequences } }),
     endDelays: (queue: string, sequences: readonly string[]) =>
       call<api.EndedDelays>("POST", `/queues/${queue}/delays/end`, { body: { sequences } }),
+    findKey: (queue: string, key: string) =>
+      call<api.KeyedMessages>("GET", `/queues/${queue}/keys${queryString({ key })}`),
+    removeKey: (queue: string, key: string, headers: Readonly<Record<string, string>> = {}) =>
+      call<api.Removed>("DELETE", `/queues/${queue}/keys${queryString({ key })}`, { headers }),
     redrive: (queue: string, to?: string, sequences?: readonly string[]) =>
       call<api.Redriven>("POST", `/queues/${queue}/redrive`, {
         body: given({ to, sequences }),

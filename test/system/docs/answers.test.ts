@@ -79,6 +79,9 @@ describe("responses match docs/openapi.json:", () => {
     documented("queues/end-leases", await c.endLeases(queue, ["0", "1"]));
     documented("queues/end-delays", await c.endDelays(queue, ["0", "1"]));
     documented("queues/get", await c.getQueue(queue));
+    await c.enqueue(queue, [{ body: "sync", key: "k", delaySeconds: 9 }]);
+    documented("queues/find-key", await c.findKey(queue, "k"));
+    documented("queues/remove-key", await c.removeKey(queue, "k"));
     documented("queues/purge", await c.purge(queue));
     documented("queues/delete", await c.deleteQueue(queue, { ifEmpty: true }));
     documented("queues/delete", await c.deleteQueue(letters));

@@ -83,6 +83,12 @@ const ENTRY_BYTES = 100;
 /** In JSON, a control character takes six bytes. */
 const FAILURE_BYTES = 6 * INLINE_RECORD_BYTES;
 
+export const bytesInAnswer = ({ batch, index }: FoundMessage, withFailure = false): number =>
+  (batch.sizes[index] ?? 0) +
+  batch.overheadBytes +
+  ENTRY_BYTES +
+  (withFailure && deliveriesOf(messageStateAt(batch, index)) > 0 ? FAILURE_BYTES : 0);
+
 const find = async (
   context: Context,
   queue: Queue,
@@ -99,9 +105,7 @@ const find = async (
       if (batches === SEARCHED_BATCHES || context.now() >= context.stopAtMs) return { found, next };
       continue;
     }
-    const { batch, index } = searched.found;
-    bytes += (batch.sizes[index] ?? 0) + batch.overheadBytes + ENTRY_BYTES;
-    if (wanted.withFailures && deliveriesOf(messageStateAt(batch, index)) > 0) bytes += FAILURE_BYTES;
+    bytes += bytesInAnswer(searched.found, wanted.withFailures);
     if (found.length === wanted.limit || (found.length > 0 && bytes > ANSWER_BYTES)) return { found, next };
     found.push(searched.found);
     next = searched.sequence;
@@ -157,7 +161,7 @@ const idOf = (batch: MessageBatch, index: number, message: Message | undefined):
   message?.properties.messageId ?? messageIdOf(batch.messageIdBase, index);
 
 /** Leaves out messages that were settled and deleted since they were found. */
-const loadFound = async (
+export const loadFound = async (
   context: Context,
   queue: Queue,
   found: readonly FoundMessage[],

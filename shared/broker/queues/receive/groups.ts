@@ -50,7 +50,9 @@ export const inspectGroup = async (
   const isBusy = members.some(({ batch, states, indexes }) =>
     indexes.some((index) => isOut(states[index]) || (batch.key.position < from && states[index] !== "settled")),
   );
-  return isBusy ? "busy" : { name, record, abandoned: run.length === 1 ? [] : members.flatMap(abandonedOf) };
+  // A single message is the next of its group again, unless that is in another lane.
+  const isLeasedAgain = run.length === 1 && partition === known.batch.key.partition;
+  return isBusy ? "busy" : { name, record, abandoned: isLeasedAgain ? [] : members.flatMap(abandonedOf) };
 };
 
 /** Whether a message of the group's last run is leased or held, or waits for its retry. */

@@ -7,13 +7,14 @@ import {
   RECORDS_PER_COMMIT,
   WRITES_PER_TRANSACTION,
 } from "../../../domain/limits.ts";
-import type { Message } from "../../../domain/message.ts";
+import { duplicateName, type Message } from "../../../domain/message.ts";
 import { type MessageBatch, messageIdOf } from "../../../domain/message-batch.ts";
 import { isLimited, type Queue, SLOTS, slotOf, wireSequence } from "../../../domain/queue.ts";
 import { isRefusal, type Refusal, refuse, refuseFields } from "../../../domain/refusal.ts";
 import type { SessionRef } from "../../../domain/session.ts";
 import { shareSpareRecords } from "../../../domain/small-records.ts";
 import { type OriginalMessage, putDeduplications } from "../../../records/expiring.ts";
+import { addToKey, type KeyState, unusedKey } from "../../../records/message-key.ts";
 import { type CapacityDelta, updateCapacity } from "../../../records/queue.ts";
 import type { Write } from "../../../records/write.ts";
 import { retryOnConflict } from "../../../store/port.ts";
@@ -23,6 +24,7 @@ import { type Context, extraWritesFor, queuesAreCurrent } from "../../core/conte
 import { AlreadyProcessed } from "../../core/guarded-store.ts";
 import { withoutDuplicates } from "../../core/idempotency.ts";
 import { mapConcurrently } from "../../core/lists.ts";
+import { findWaiting, keyedBatches } from "../../core/message-keys.ts";
 import { deletePayloads } from "../../core/payloads.ts";
 import { deadLetterExpiredHead, sweepExpired } from "../../core/sweep.ts";
 import { commitAdded, type Eviction, freedBy } from "../../core/write-batch.ts";
@@ -41,13 +43,14 @@ export const enqueue = async (
   answerOf: (results: readonly QueueResult[]) => EnqueueAnswer,
   extraRecords = EXTRA_RECORDS,
 ): Promise<EnqueueAnswer | Refusal | "gone"> => {
-  // An attempt fails if another call has used a deduplication id or the capacity first.
+  // An attempt fails if another call has used a deduplication id, a key or the capacity first.
   return retryOnConflict(context, async () => {
     const attempts: readonly Attempt[] = await Promise.all(
-      targets.map(async (target) => ({
-        ...target,
-        duplicates: await findOriginals(context, target.queue, target.messages),
-      })),
+      targets.map(async (target) => {
+        const originals = await findOriginals(context, target.queue, target.messages);
+        const { keys, waiting } = await findWaiting(context, target.queue, target.messages);
+        return { ...target, keys, duplicates: new Map([...originals, ...waiting]) };
+      }),
     );
     // A queue that gets only duplicates allocates no position, so nothing else would show that it was deleted.
     const allDuplicates = attempts.filter(
@@ -56,7 +59,7 @@ export const enqueue = async (
     if (!(await queuesAreCurrent(context, allDuplicates))) return "gone";
     // Before positions are allocated: rejected messages and duplicates take none.
     const admitted = await admit(context, attempts, extraRecords);
-    if (admitted === "large") return enqueueAsBranch(context, targets, session, answerOf);
+    if (admitted === "large") return enqueueAsBranch(context, attempts, session, answerOf);
     if (isRefusal(admitted)) return admitted;
     const built = await buildAll(context, session, admitted);
     if (built === "gone") return "gone";
@@ -74,8 +77,9 @@ export const enqueue = async (
 };
 
 interface Attempt extends QueueTarget {
-  /** The messages that the queue already has, by deduplication id. */
+  /** The messages that the queue already has, by `duplicateName`. */
   readonly duplicates: ReadonlyMap<string, OriginalMessage>;
+  readonly keys: ReadonlyMap<string, KeyState>;
 }
 
 interface AdmittedEnqueue extends Attempt {
@@ -109,7 +113,7 @@ const admit = async (
   );
   let records = wanted.reduce((sum, { queue, added }) => sum + recordsOf(queue, added), extraRecords);
   if (records - extraRecords > RECORDS_IN_STEPS && wanted.some(({ added }) => added.length > MESSAGES_PER_CALL)) {
-    const message = `may need ${RECORDS_IN_STEPS} records, like a transaction. Each change of the group and each deduplication id is a record: send fewer in one call`;
+    const message = `may need ${RECORDS_IN_STEPS} records, like a transaction. Each change of the group and each deduplication id is a record, and a message with a key takes two: send fewer in one call`;
     return refuseFields({ path: "messages", message });
   }
   // An eviction changes at least one record. All are counted here, so the transaction needs no reserve.
@@ -129,9 +133,9 @@ const admit = async (
 /** The remembered answer, and the two records that complete a command or continue a long answer. */
 const EXTRA_RECORDS = 3;
 
-/** The records of one queue in the transaction: batches, deduplication ids, capacity. */
+/** The records of one queue in the transaction: batches, deduplication ids, keys, capacity. */
 const recordsOf = (queue: Queue, added: readonly Message[]): number => {
-  const ids = added.filter(({ properties }) => properties.deduplicationId !== undefined).length;
+  const ids = added.filter(({ properties }) => duplicateName(properties) !== undefined).length;
   return splitIntoBatches(queue.settings, added).length + ids + (isLimited(queue.settings) ? 1 : 0);
 };
 
@@ -191,6 +195,9 @@ const buildFor = async (
 
 const writesOf = (built: BuiltEnqueue, nowMs: number): readonly Write[] => [
   ...putDeduplications(built, nowMs),
+  ...keyedBatches(built.queue.settings, built.added, built.batches).map(([key, batch]) =>
+    addToKey(key, built.keys.get(key) ?? unusedKey, batch),
+  ),
   ...updateCapacity(built.queue, addedCapacity(built.added), freedBy(built.evicted)),
 ];
 

@@ -6,15 +6,15 @@ import {
   messageStateAt,
   type WantedState,
 } from "../../../domain/message-batch.ts";
-import { missingQueue } from "../../../domain/queue.ts";
+import { missingQueue, type Queue } from "../../../domain/queue.ts";
 import type { Refusal } from "../../../domain/refusal.ts";
 import type { Write } from "../../../records/write.ts";
 import type { Context } from "../../core/context.ts";
 import { type MessagesToSettle, selectAllExpired, settleMatching } from "../../core/dead-letters.ts";
 import { emptyDelayIndex, sharingDelayIndex } from "../../core/early-delays.ts";
 import { forEachConcurrently } from "../../core/lists.ts";
-import { announceReturned } from "../../core/returned.ts";
-import { selectMessages } from "./select-messages.ts";
+import { announceNextOfGroups, announceReturned } from "../../core/returned.ts";
+import { type Selected, selectMessages } from "./select-messages.ts";
 
 export interface Purged {
   readonly purged: number;
@@ -42,9 +42,7 @@ export const purge = async (
     await forEachConcurrently(selected, async ({ batch, indexes }) => {
       more ||= context.now() >= context.stopAtMs;
       if (more) return;
-      const settled = await settleMatching(settling, queue, batch, (states, current) =>
-        selectPurged(context, current, states, indexes, taken),
-      );
+      const settled = await purgeBatch(settling, queue, { batch, indexes }, taken);
       purged += settled?.purged ?? 0;
       if (settled !== undefined && batch.group !== undefined) ofGroups.push(batch.key);
     });
@@ -54,6 +52,26 @@ export const purge = async (
   }
   return { purged, more: false };
 };
+
+/** The same for messages that were found already. Returns how many it has settled. */
+export const purgeSelected = async (
+  context: Context,
+  queue: Queue,
+  selected: Selected,
+  taken: readonly WantedState[],
+): Promise<number> => {
+  const settled = await purgeBatch(context, queue, selected, taken);
+  if (settled !== undefined) await announceNextOfGroups(context, [selected]);
+  return settled?.purged ?? 0;
+};
+
+const purgeBatch = (
+  context: Context,
+  queue: Queue,
+  { batch, indexes }: Selected,
+  taken: readonly WantedState[],
+): Promise<ReturnType<typeof selectPurged> | undefined> =>
+  settleMatching(context, queue, batch, (states, current) => selectPurged(context, current, states, indexes, taken));
 
 /** Also selects all expired messages of the batch. */
 const selectPurged = (

@@ -3,6 +3,7 @@ import { ofBranches } from "./branches.ts";
 import { ofCommands } from "./commands.ts";
 import { ofDeliveries } from "./deliveries.ts";
 import { ofFences } from "./fences.ts";
+import { ofKeys } from "./keys.ts";
 import { ofOneCall } from "./one-call.ts";
 import { ofPriorities } from "./priorities.ts";
 import { ofQueues } from "./queues.ts";
@@ -29,6 +30,7 @@ export const catalogue: readonly Scenario[] = [
   ...ofFences,
   ...ofRetries,
   ...ofRuns,
+  ...ofKeys,
   ...ofWaiting,
   ...ofTimers,
 ];

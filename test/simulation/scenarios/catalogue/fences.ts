@@ -164,7 +164,7 @@ const oldLease = (
     }),
   );
 
-const replaced = [deleteQueue("q"), declare("q"), enqueue("q")];
+export const replaced = [deleteQueue("q"), declare("q"), enqueue("q")];
 const heldByBranch = branchAlone("active", { xid: Y, session: "t", work: [consumed("q", 2)] });
 
 const leases: readonly Scenario[] = [

@@ -1,0 +1,100 @@
+/**
+ * A message with a key absorbs further sends until its first delivery, because its handler will see all that their senders have
+ * done. That may be decided only after the sender's own commit, so a branch decides it when it commits, never when it is prepared.
+ */
+import { type Priorities, sortedByLane } from "../../domain/lanes.ts";
+import { type Message, nameOfKey } from "../../domain/message.ts";
+import { effectiveStateOf, hasExpired, type MessageBatch, messageIdOf } from "../../domain/message-batch.ts";
+import { type Queue, type QueueRef, wireSequence } from "../../domain/queue.ts";
+import { readBatch } from "../../records/batch.ts";
+import type { OriginalMessage } from "../../records/expiring.ts";
+import { batchKey, messageKeyKey } from "../../records/keys.ts";
+import { type KeyState, moveOfKey, readKeyRecord } from "../../records/message-key.ts";
+import type { Write } from "../../records/write.ts";
+import type { Context } from "./context.ts";
+import { forEachConcurrently } from "./lists.ts";
+import { loadMessages } from "./payloads.ts";
+
+/** The state of each wanted key, in their order. */
+export const loadKeys = async (
+  { store }: Context,
+  wanted: readonly (readonly [QueueRef, string])[],
+): Promise<readonly KeyState[]> => {
+  if (wanted.length === 0) return [];
+  const records = (await store.readAll(wanted.map((one) => messageKeyKey(...one)))).map((item) => readKeyRecord(item));
+  const all = records.flatMap(({ pointers }) => pointers);
+  const items = all.length === 0 ? [] : await store.readAll(all.map(batchKey));
+  const found = new Map(all.map((pointer, i) => [pointer, items[i]]));
+  return records.map(({ pointers, ...record }) => ({
+    ...record,
+    batches: pointers.flatMap((pointer) => {
+      const [item, { id, ...key }] = [found.get(pointer), pointer];
+      const batch = item && readBatch(item, key);
+      return batch?.messageIdBase === id ? batch : [];
+    }),
+  }));
+};
+
+/** The message that absorbs a send. Never one that waits for a retry: it may be the cause of its failures, and have one delivery left. */
+export const waitingOf = ({ batches }: KeyState, queue: Queue, nowMs: number): MessageBatch | undefined =>
+  batches.find((batch) => {
+    const [message] = batch.states;
+    const isNew = batch.key.name === queue.name && message?.state === "available" && message.deliveries === 0;
+    return isNew && !hasExpired(effectiveStateOf(batch, 0, queue.settings, nowMs, () => true));
+  });
+
+interface KeysOfSend {
+  readonly keys: ReadonlyMap<string, KeyState>;
+  /** The messages that absorb a send, by `duplicateName`. */
+  readonly waiting: ReadonlyMap<string, OriginalMessage>;
+}
+
+export const findWaiting = async (
+  context: Context,
+  queue: Queue,
+  messages: readonly Message[],
+): Promise<KeysOfSend> => {
+  const names = [...new Set(messages.flatMap(({ properties }) => properties.key ?? []))];
+  const states = await loadKeys(
+    context,
+    names.map((key) => [queue, key]),
+  );
+  const keys = new Map(names.map((key, i) => [key, states[i] as KeyState]));
+  const waiting = new Map<string, OriginalMessage>();
+  await forEachConcurrently([...keys], async ([key, state]) => {
+    const batch = waitingOf(state, queue, context.now());
+    const message = batch && (await loadMessages(context, batch.payload, [0])).get(0);
+    if (batch === undefined || message === undefined) return;
+    const { messageId = messageIdOf(batch.messageIdBase, 0) } = message.properties;
+    waiting.set(nameOfKey(key), { messageId, sequence: wireSequence(queue, batch.key) });
+  });
+  return { keys, waiting };
+};
+
+/** Of the batches that `buildBatches` has made of these messages, those with a key. */
+export const keyedBatches = (
+  settings: Priorities,
+  messages: readonly Message[],
+  batches: readonly MessageBatch[],
+): readonly (readonly [key: string, MessageBatch])[] => {
+  if (messages.every(({ properties }) => properties.key === undefined)) return [];
+  const places = batches.flatMap((batch) => batch.states.map(() => batch));
+  return sortedByLane(settings, messages).flatMap(({ properties: { key } }, i) =>
+    key === undefined ? [] : [[key, places[i] as MessageBatch] as const],
+  );
+};
+
+/** Lets the keys of these messages follow them from `source` to their `batches` on `target`. A dead letter keeps its key on `source`. */
+export const followMove = (
+  { store }: Context,
+  [source, target]: readonly [Queue, Queue],
+  messages: readonly Message[],
+  batches: readonly MessageBatch[],
+): Promise<readonly Write[]> => {
+  const home = messages[0]?.properties.deadLetter === undefined ? target : source;
+  return Promise.all(
+    keyedBatches(target.settings, messages, batches).map(async ([key, batch]) =>
+      moveOfKey(home, key, await store.read(messageKeyKey(home, key)), batch),
+    ),
+  );
+};

@@ -1,0 +1,51 @@
+/** Decides, while a branch commits, which of its messages with a key are absorbed. The reason: `core/message-keys.ts`. */
+import type { Add } from "../../domain/operation.ts";
+import { type Queue, queueId } from "../../domain/queue.ts";
+import { messageKeyKey, sameKey } from "../../records/keys.ts";
+import { type KeyState, readKeyRecord, unusedKey } from "../../records/message-key.ts";
+import type { Failure } from "../../store/port.ts";
+import type { Context } from "../core/context.ts";
+import { loadKeys, waitingOf } from "../core/message-keys.ts";
+import { type ApplyInput, addsOf, messageKey, partitionOfAdd } from "./plan-apply.ts";
+
+type KeyedAdd = Add & { readonly key: string };
+
+const hasKey = (add: Add): add is KeyedAdd => add.key !== undefined;
+
+export const readKeysOf = async (
+  context: Context,
+  adds: readonly Add[],
+  queues: ReadonlyMap<string, Queue>,
+): Promise<Pick<ApplyInput, "keys" | "duplicates">> => {
+  const keyed = adds.filter(hasKey);
+  const states = await loadKeys(
+    context,
+    keyed.map((add) => [partitionOfAdd(add), add.key]),
+  );
+  const keys = new Map(keyed.map((add, i) => [add.id, states[i] ?? unusedKey]));
+  const absorbed = keyed.filter((add) => {
+    const queue = queues.get(queueId(partitionOfAdd(add)));
+    return queue !== undefined && waitingOf(keys.get(add.id) ?? unusedKey, queue, context.now()) !== undefined;
+  });
+  return { keys, duplicates: new Set(absorbed.map((add) => messageKey(add, 0))) };
+};
+
+/**
+ * For the next attempt. A message that was sent since the keys were read starts after the sender's commit, too, so it absorbs this
+ * one even if it has started already. That way, a busy key can't starve a commit. A record without a message has only expired.
+ */
+export const keysAfter = (
+  input: ApplyInput,
+  failures: readonly Failure[],
+): { readonly keys: ReadonlyMap<string, KeyState>; readonly absorbed: readonly string[] } => {
+  const keys = new Map(input.keys);
+  const absorbed: string[] = [];
+  for (const add of addsOf(input.operations).filter(hasKey)) {
+    const failure = failures.find(({ write }) => sameKey(write.key, messageKeyKey(partitionOfAdd(add), add.key)));
+    if (failure === undefined) continue;
+    const { newest } = readKeyRecord(failure.found);
+    if (newest === undefined) keys.set(add.id, unusedKey);
+    else if (newest !== keys.get(add.id)?.newest) absorbed.push(messageKey(add, 0));
+  }
+  return { keys, absorbed };
+};

@@ -1,0 +1,70 @@
+/** The record of a key: where its messages were put. No lease or settle writes it, so a reader checks each batch. */
+import { KEY_KEPT_SECONDS, POINTERS_PER_KEY } from "../domain/limits.ts";
+import type { BatchKey, MessageBatch } from "../domain/message-batch.ts";
+import type { QueueRef } from "../domain/queue.ts";
+import { integer, json, text } from "./item-reader.ts";
+import { messageKeyKey } from "./keys.ts";
+import { attributes, hasValue, type Item, update, type Write } from "./write.ts";
+
+/** With the batch's random id: a restored table may give its position to another message. */
+interface Pointer extends BatchKey {
+  readonly id: string;
+}
+
+export interface KeyRecord {
+  /** The id of the batch that was sent last. Only a send that stores a message changes it. */
+  readonly newest: string | undefined;
+  readonly pointers: readonly Pointer[];
+  readonly hasRedriven: boolean;
+}
+
+export interface KeyState extends Omit<KeyRecord, "pointers"> {
+  /** Those that still exist. A message with a key has a batch to itself. */
+  readonly batches: readonly MessageBatch[];
+}
+
+export const unusedKey: KeyState = { newest: undefined, batches: [], hasRedriven: false };
+
+type Tuple = [name: string, generation: string, partition: number, position: number, id: string];
+
+const pointersTo = (batches: readonly MessageBatch[]): string =>
+  JSON.stringify(
+    batches.map(
+      ({ key, messageIdBase }): Tuple => [key.name, key.generation, key.partition, key.position, messageIdBase],
+    ),
+  );
+
+const ttlOf = ({ createdAtMs, states: [only] }: MessageBatch): number =>
+  Math.ceil(Math.max(createdAtMs, only?.state === "available" ? only.visibleAtMs : 0) / 1000) + KEY_KEPT_SECONDS;
+
+/** Fails if another message with this key was sent since `before` was read, or if the record has expired since. */
+export const addToKey = (key: string, before: KeyState, batch: MessageBatch): Write => {
+  const kept = [...before.batches.filter((one) => one.key.name === batch.key.name), batch].slice(-POINTERS_PER_KEY);
+  const set = attributes({ id: batch.messageIdBase, m: pointersTo(kept), ttl: Math.max(...kept.map(ttlOf)) });
+  const remove = before.hasRedriven ? ([["d"], ["r"]] as const) : ([["d"]] as const);
+  return update(messageKeyKey(batch.key, key), { set, remove }, hasValue("id", before.newest));
+};
+
+/**
+ * Points to a dead letter, or to a message that was redriven to `home`. It must leave `id` alone, because a commit takes a change of
+ * that for a newer message. It never shortens the life of the record, which may point to a message with a long delay.
+ */
+export const moveOfKey = (home: QueueRef, key: string, read: Item | undefined, batch: MessageBatch): Write => {
+  const pointer = { [batch.key.name === home.name ? "r" : "d"]: pointersTo([batch]) };
+  const ttl = ttlOf(batch);
+  return read !== undefined && integer(read, "ttl") >= ttl
+    ? update(messageKeyKey(home, key), { set: attributes(pointer) }, { is: "has", path: ["ttl"] })
+    : update(
+        messageKeyKey(home, key),
+        { set: attributes({ ...pointer, ttl }) },
+        { is: "lacks-or-at-most", path: ["ttl"], value: ttl },
+      );
+};
+
+export const readKeyRecord = (item: Item = {}): KeyRecord => ({
+  newest: "id" in item ? text(item, "id") : undefined,
+  pointers: ["m", "r", "d"]
+    .flatMap((name) => (name in item ? (json(item, name) as Tuple[]) : []))
+    .map(([name, generation, partition, position, id]) => ({ name, generation, partition, position, id })),
+  hasRedriven: "r" in item,
+});
