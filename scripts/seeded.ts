@@ -6,6 +6,7 @@ import { allFiles, filesWith } from "../test/support/suite/tags.ts";
 import type { Bug } from "./seeded/bug.ts";
 import { client } from "./seeded/bugs/client.ts";
 import { disk } from "./seeded/bugs/disk.ts";
+import { keys } from "./seeded/bugs/keys.ts";
 import { messages } from "./seeded/bugs/messages.ts";
 import { push } from "./seeded/bugs/push.ts";
 import { quiet } from "./seeded/bugs/quiet.ts";
@@ -23,6 +24,7 @@ const allBugs: readonly Bug[] = [
   ...transactions,
   ...messages,
   ...retries,
+  ...keys,
   ...quiet,
   ...timers,
   ...push,

@@ -1,4 +1,5 @@
 import { branchRows } from "./branch-rows.ts";
+import { keyRows } from "./key-rows.ts";
 import { messageRows } from "./message-rows.ts";
 import { modeRows } from "./mode-rows.ts";
 import { oneCallRows } from "./one-call-rows.ts";
@@ -8,6 +9,7 @@ import { sequenceRows } from "./sequence-rows.ts";
 
 export const capacityRows: readonly Row[] = [
   ...messageRows,
+  ...keyRows,
   ...priorityRows,
   ...branchRows,
   ...oneCallRows,

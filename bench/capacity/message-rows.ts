@@ -10,14 +10,15 @@ export const passing = (
   name: string,
   sizes: { readonly count: number; readonly bytes: number },
   settings: QueueSettings,
-  ceiling?: Units,
+  ceiling?: Partial<Units>,
+  fieldsOf?: (index: number) => object,
 ): Row => ({
   name,
   measure: async ({ baseUrl }) => {
     const c = client(baseUrl);
     const queue = await c.newQueue(settings);
     const pass = async () => {
-      await c.enqueue(queue, bodies(sizes.count, sizes.bytes));
+      await c.enqueue(queue, bodies(sizes.count, sizes.bytes), fieldsOf);
       await c.accept(await exactly(c, queue, sizes.count));
     };
     const costs = await rounds(() => costOf(c, pass));

@@ -19,6 +19,8 @@ export interface Client {
   enqueue(queue: string, bodies: readonly string[], fieldsOf?: (index: number) => object): Promise<void>;
   acquire(queue: string, maxMessages: number, waitSeconds?: number): Promise<readonly Delivery[]>;
   accept(deliveries: readonly Delivery[]): Promise<void>;
+  /** The number of messages with this key. */
+  find(queue: string, key: string): Promise<number>;
   /** Runs a verb that must return XA_OK. Retries 503, with which the service continues a large branch. */
   verb(xid: string, verb: "start" | "end" | "prepare" | "commit", work?: object): Promise<void>;
   /** A client in a new session. */
@@ -77,6 +79,7 @@ const stepsOf = (api: Api, outside: Api, spent: () => Units): Client => ({
     const other = outcomes.find(({ status }) => status !== "accepted" && status !== "not-found");
     if (other !== undefined) throw new Error(`an accept answered ${other.status}`);
   },
+  find: async (queue, key) => (await api.findKey(queue, key)).body.messages.length,
   verb: async (xid, verb, work = {}) => {
     // The transaction manager commits, outside the session.
     const by = verb === "commit" ? outside : api;

@@ -1,7 +1,9 @@
 import { expect, test } from "vitest";
+import { raiseLevel } from "../../shared/broker/core/level.ts";
 import { messageKeyKey, settingsKey } from "../../shared/records/keys.ts";
 import { remove } from "../../shared/records/write.ts";
 import { useInProcessService } from "../support/in-process.ts";
+import { timersOn } from "../support/steps/timers.ts";
 
 const service = useInProcessService();
 let rounds = 0;
@@ -53,4 +55,31 @@ test("nor does the expiry of the key's record", async () => {
 
 test("a message that was sent during the commit takes its place", async () => {
   expect(await commitAround(send)).toBe(1);
+});
+
+test("a dead letter keeps the record of a key whose other message has a long delay", async () => {
+  const { client } = await service.process("one");
+  await client.declare("long-dead");
+  await client.declare("long", { deadLetterQueue: "long-dead" });
+  await send(client, "long");
+  const running = await take(client, "long");
+  await client.enqueue("long", [{ body: "sync", key: "k", delaySeconds: 365 * 86_400 }]);
+  await client.reject([running]);
+  const generation = String((await service.store().read(settingsKey("long")))?.g);
+  const record = await service.store().read(messageKeyKey({ name: "long", generation }, "k"));
+  expect(Number(record?.ttl) - service.now() / 1000).toBeGreaterThan(394 * 86_400);
+});
+
+test("timers fire more keyed messages than one transaction takes, and one for each key", async () => {
+  const one = await service.process("one");
+  await raiseLevel({ store: service.store(), now: service.now });
+  await one.client.declare("timed");
+  for (let i = 0; i < 40; i++) {
+    const message = { body: "sync", key: String(i % 35) };
+    await timersOn(one.client, "timed").set(`t${i}`, { inSeconds: 60, message });
+  }
+  service.wait(61_000);
+  await one.runSchedule();
+  expect((await timersOn(one.client, "timed").list()).body.timers).toEqual([]);
+  expect(await one.client.stats("timed")).toMatchObject({ available: "35" });
 });

@@ -41,10 +41,12 @@ export const findByKey = async (
       bytes += bytesInAnswer(one, true);
       return i === 0 || bytes <= ANSWER_BYTES;
     });
-  const failures = await loadFailures(context, fitting);
+  // A message that runs for the first time has had no failure.
+  const failed = fitting.filter(({ batch, job }) => job !== "running" || deliveriesOf(messageStateAt(batch, 0)) > 1);
+  const failures = await loadFailures(context, failed);
   const loaded = await Promise.all(
-    fitting.map(async (one, i) => {
-      const messages = await loadFound(context, one.queue, [one], [failures[i]]);
+    fitting.map(async (one) => {
+      const messages = await loadFound(context, one.queue, [one], [failures[failed.indexOf(one)]]);
       return messages.map((message) => ({ ...message, queue: one.queue.name, job: one.job }));
     }),
   );

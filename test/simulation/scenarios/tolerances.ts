@@ -117,14 +117,6 @@ export const eachInItsOrder: Tolerance = inAnyOrder(
   "two concurrent publishes may have a different order on each queue",
 );
 
-export const laterTakesItsPlace: Tolerance = {
-  because: "a message that was sent during a commit absorbs the branch's message with that key, even if it has started",
-  allows: (outcome, references) => {
-    const view = ({ responses, messages }: Outcome) => JSON.stringify([responses, messages]).replaceAll(/,?"x01[^"]*"/g, "");
-    return references.map(view).includes(view(outcome));
-  },
-};
-
 export const overtaken: Tolerance = inAnyOrder(
   ["q"],
   "a slow enqueue may have the earlier position, and still waits for its group",

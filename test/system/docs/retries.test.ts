@@ -130,6 +130,14 @@ const retries: Readonly<Record<string, (on: Stage) => Promise<string>>> = {
     }
     return ended.join() === "1,1" ? "ends those that the messages have by then" : "none";
   },
+  "removal of a key": async ({ c, queue }) => {
+    const removed = [];
+    for (let i = 0; i < 2; i++) {
+      await c.enqueue(queue, [{ body: "sync", key: "k" }]);
+      removed.push((await c.removeKey(queue, "k")).body.removed);
+    }
+    return removed.join() === "1,1" ? "removes the messages that the key has by then" : "none";
+  },
   "cancel of a timer": async ({ c, queue }) => {
     const timers = timersOn(c, queue);
     await timers.set("key", { inSeconds: 600 });

@@ -4,7 +4,7 @@ import { accept, acquire, call, commit, enqueue, fail, keyed, onePhase, prepare,
 import { type Act, delays, faults, orders, type Scenario } from "../scenario.ts";
 import { dead, having, large, leased, messages, queue } from "../scenes.ts";
 import { X, Y } from "../state.ts";
-import { laterTakesItsPlace, unlessItHadRead } from "../tolerances.ts";
+import { overtaken, unlessItHadRead } from "../tolerances.ts";
 import { replaced } from "./fences.ts";
 
 const k = { key: "k" };
@@ -19,7 +19,7 @@ const waiting = [queue("q", [1], dead, k), having(/^KEY#/)];
 const running = [waiting, leased("q")];
 const prepared = prepare(X, work("x", large));
 const manyKeys = messages(50).map((message) => ({ ...message, key: message.body }));
-const either = { tolerates: [laterTakesItsPlace] };
+const either = { tolerates: [overtaken] };
 
 export const ofKeys: readonly Scenario[] = [
   faults("with a key", running, send("a", large)),
@@ -42,8 +42,16 @@ export const ofKeys: readonly Scenario[] = [
   orders("commit / reject, with one key", [running, prepared], [commit(), reject]),
   orders("commit / commit, with one key", [running, prepared, prepare(Y, work("y"))], [commit(), commit(Y)]),
   orders("commit / the same again, with a key", [running, prepared], [commit(), commit()]),
-  orders("commit / enqueue and acquire, with one key", [queue("q"), prepared], [commit(), [send("a"), acquire("q")]], either),
-  delays("of a retry: its retry was already executed", [running, fail], remove, remove, { outdated: "attempt", expected: "200" }),
+  orders(
+    "commit / enqueue and acquire, with one key",
+    [queue("q"), prepared],
+    [commit(), [send("a"), acquire("q")]],
+    either,
+  ),
+  delays("of a retry: its retry was already executed", [running, fail], remove, remove, {
+    outdated: "attempt",
+    expected: "200",
+  }),
   delays("of a queue that was replaced", [queue("q", [1], {}, k), queue("r")], remove, replaced, {
     outdated: "incarnation",
     ifHeld: ["not-found", "200"],

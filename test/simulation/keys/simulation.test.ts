@@ -1,0 +1,169 @@
+// tags: slow
+/** Senders change rows and send their keys, while handlers copy the rows and the simulation's faults strike. */
+import { setTimeout as sleep } from "node:timers/promises";
+import { expect, it } from "vitest";
+import { raiseLevel } from "../../../shared/broker/core/level.ts";
+import { dispatch } from "../../../shared/broker/push/dispatch.ts";
+import { ignoreUnavailable } from "../../../shared/domain/refusal.ts";
+import { openDispatcher } from "../../../shared/runtime/invocation.ts";
+import { withLog } from "../../../shared/telemetry/log.ts";
+import type { Targets } from "../../../shared/transport/port.ts";
+import { clientOf } from "../../support/http/client.ts";
+import type { Answer } from "../../support/http/http.ts";
+import { expectOk } from "../../support/steps/moves.ts";
+import { timersOn } from "../../support/steps/timers.ts";
+import { isFull } from "../../support/suite/size.ts";
+import { chaos } from "../history/chaos.ts";
+import { Chance } from "../history/random.ts";
+import { newWorld, Process } from "../scheduler/process.ts";
+import { oldestFirst, Scheduler } from "../scheduler/scheduler.ts";
+
+const SEEDS = process.env.SEED ? [Number(process.env.SEED)] : Array.from({ length: isFull ? 20 : 3 }, (_, i) => i + 1);
+/** A later change would heal a stale row, so there are many rows with few changes. */
+const ROWS = 10;
+const CHANGES_PER_SENDER = 2;
+const CLOCKS_DIFFER_MS = 4_000;
+
+const queues = {
+  "a plain queue": {},
+  priorities: { priorities: 3 },
+  runs: { maxPerGroup: 3 },
+  push: { push: { target: { function: "target" }, concurrency: 3, batchSize: 2, timeoutSeconds: 5 } },
+};
+
+/** Returns the situations that the run has reached. */
+const play = async (kind: keyof typeof queues, scheduler: Scheduler, chance: Chance): Promise<readonly string[]> => {
+  const world = await newWorld(scheduler);
+  const rows = Array.from({ length: ROWS }, () => ({ version: 0, copy: 0, runsUntilMs: 0 }));
+  const [reached, overlaps, dispatchers] = [new Set<string>(), [] as string[], [] as Promise<unknown>[]];
+
+  /** False if it fails. A handler that has outlived its lease changes nothing, as in a transaction. */
+  const handle = async (key: string | undefined, leaseEndMs: number): Promise<boolean> => {
+    const row = rows[Number(key)] ?? expect.unreachable(`a message has the key ${key}`);
+    const [{ version }, endMs] = [row, Date.now() + chance.whole(1, 1_500)];
+    if (endMs > leaseEndMs - CLOCKS_DIFFER_MS) return false;
+    if (row.runsUntilMs > Date.now()) overlaps.push(`row ${key} at ${Date.now()}`);
+    row.runsUntilMs = endMs;
+    await sleep(endMs - Date.now());
+    if (row.version > version) reached.add("a row changed during a run");
+    if (chance.isOneIn(5)) return false;
+    row.copy = version;
+    return true;
+  };
+  const targets: Targets = {
+    check: async () => undefined,
+    call: (_, messages) =>
+      Promise.all(
+        messages.map(async ({ message, lease }) => ({
+          kind: (await handle(message.properties.key, lease?.expiresAtMs ?? 0)) ? "accepted" : "declined",
+        })),
+      ),
+  };
+  const ring = async (queue: string) => {
+    const endMs = Date.now() + 60_000;
+    const invocation = { targets, getRemainingTimeInMillis: () => endMs - Date.now() };
+    const run = () => any().run(async (service) => dispatch(await openDispatcher({ ...invocation, service }), queue));
+    dispatchers.push(scheduler.spawn("dispatcher", run).catch(ignoreUnavailable));
+  };
+  const dispatcher = { ring, check: targets.check };
+  const processes = [-2_000, 0, 2_000].map((ms) => new Process(world, { clock: () => Date.now() + ms, dispatcher }));
+  const any = () => processes[chance.whole(0, 2)] as Process;
+  const c = clientOf((path, request) => any().fetch(path, request));
+  const answered = async <Body>(call: () => Promise<Answer<Body>>, status = 200): Promise<Body> => {
+    const answer = await call();
+    if (answer.problem?.code !== "unavailable") return expectOk(answer, status);
+    await sleep(100);
+    return answered(call, status);
+  };
+
+  let changes = 0;
+  const change = async (key: number) => {
+    const row = rows[key] ?? expect.unreachable();
+    const more = { priorities: { priority: chance.of([0, 4, 9]) }, runs: { group: `g${key % 3}` } }[kind as string];
+    const message = { body: "sync", key: String(key), ...more };
+    const work = { enqueue: [{ queue: "q", messages: [message] }] };
+    const id = (0x1000 + ++changes).toString(16);
+    const how = chance.of(["alone", "two phases", "two phases", "one phase", "timer"] as const);
+    if (how === "two phases") {
+      await answered(() => c.prepare(`1.${id}.01`, work));
+      await sleep(chance.whole(0, 2_000));
+    }
+    row.version++;
+    if (how === "two phases") await answered(() => c.commit(`1.${id}.01`));
+    if (how === "one phase") await answered(() => c.commit(`1.${id}.01`, { onePhase: true, ...work }));
+    if (how === "timer") await answered(() => timersOn(c, "q").set(id, { inSeconds: 0, message }));
+    if (how !== "alone") return;
+    const { messages } = await answered(() => c.enqueue("q", [message]), 201);
+    if (messages[0]?.duplicate) reached.add("a send was absorbed");
+  };
+  const consume = async () => {
+    const { deliveries } = await answered(() => c.acquire("q", { maxMessages: 3, maxPerGroup: 3, waitSeconds: 2 }));
+    for (const { key, leaseExpiresAt, deliveryId } of deliveries) {
+      const isDone = await handle(key, Date.parse(leaseExpiresAt));
+      await answered(() => (isDone ? c.accept([deliveryId]) : c.release([deliveryId], { delaySeconds: 1 })));
+    }
+  };
+  const repeat = (name: string, longestMs: number, isOver: () => boolean, work: () => Promise<unknown>) =>
+    scheduler.spawn(name, async () => {
+      for (; !isOver(); await sleep(chance.whole(0, longestMs))) await work().catch(ignoreUnavailable);
+    });
+
+  await any().run((service) => raiseLevel(service.openCall(() => 30_000)));
+  expectOk(await c.call("PUT", "/queues/q", { body: { leaseSeconds: 20, ...queues[kind] } }), 201);
+  scheduler.strategy = chaos(scheduler, chance, () => {});
+  let phase: "faults" | "calm" | "over" = "faults";
+  const crashes = repeat(
+    "crashes",
+    10_000,
+    () => phase !== "faults",
+    async () => any().crash(),
+  );
+  const background = [
+    ...(kind === "push" ? [] : [1, 2, 3]).map((i) => repeat(`consumer ${i}`, 500, () => phase === "over", consume)),
+    repeat(
+      "job",
+      3_000,
+      () => phase === "over",
+      () => any().invoke("schedule/wake", {}),
+    ),
+  ];
+  const send = async (key: number) => {
+    for (let i = 0; i < CHANGES_PER_SENDER; i++) await sleep(chance.whole(0, 6_000)).then(() => change(key));
+  };
+  await Promise.all([...rows.keys(), ...rows.keys()].map((key, i) => scheduler.spawn(`sender ${i}`, () => send(key))));
+  phase = "calm";
+  await crashes;
+  scheduler.strategy = oldestFirst;
+  const isLeft = () => world.table.rows().some(({ pk, sk }) => pk.startsWith("TIMER#") || sk.startsWith("M#"));
+  for (let waits = 0; waits < 400 && isLeft(); waits++) await sleep(3_000);
+  phase = "over";
+  await Promise.all([...background, ...dispatchers]);
+
+  expect(isLeft()).toBe(false);
+  expect(rows.map(({ copy }) => copy)).toEqual(rows.map(({ version }) => version));
+  expect(overlaps).toEqual([]);
+  return [...reached];
+};
+
+it.for(Object.keys(queues) as (keyof typeof queues)[])(
+  "with %s, no row stays stale, and no two runs of a key overlap",
+  { timeout: 600_000 },
+  async (kind) => {
+    const reached = new Set<string>();
+    const errors: string[] = [];
+    // Expected errors are logged without a stack.
+    const log = (line: string) => line.includes('"stack"') && errors.push(line);
+    for (const seed of SEEDS) {
+      const scheduler = new Scheduler(seed);
+      const situations = await scheduler
+        .run(() => withLog(log, () => play(kind, scheduler, new Chance(seed))))
+        .catch((cause) =>
+          Promise.reject(new Error(`to repeat it: SEED=${seed} npm test -- test/simulation/keys`, { cause })),
+        );
+      for (const one of situations) reached.add(one);
+    }
+
+    expect(errors).toEqual([]);
+    expect([...reached].toSorted()).toEqual(["a row changed during a run", "a send was absorbed"]);
+  },
+);
