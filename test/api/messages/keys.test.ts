@@ -2,7 +2,7 @@
 import { beforeAll, describe, expect, it } from "vitest";
 import { raiseLevel } from "../../../shared/broker/core/level.ts";
 import { useApi } from "../../support/api.ts";
-import type { MessageInput, QueueSettings } from "../../support/http/shapes.ts";
+import type { MessageInput } from "../../support/http/shapes.ts";
 import { newXid } from "../../support/names.ts";
 import { newFanout } from "../../support/steps/exchanges.ts";
 import {
@@ -41,7 +41,7 @@ const prepare = async (queue: string, messages: readonly MessageInput[], more: o
 };
 
 /** Its message `first` runs. */
-async function withRunning(settings: QueueSettings = {}) {
+async function withRunning(settings: object = {}) {
   const queue = await newQueue(c, [], settings);
   await send(queue, "first");
   return { queue, running: await take(c, queue) };
@@ -129,7 +129,7 @@ describe("a send with a key", () => {
   });
 
   it("stays in the order of a group of its own", async () => {
-    const queue = await newQueue(c, [], { maxPerGroup: 5 });
+    const queue = await newQueue(c, [], { maxPerGroup: 5 } as object);
     await sendAll(queue, [job("a", { key: "a", group: "g" }), { body: "b", group: "g" }, job("c", { group: "g" })]);
     const { deliveries } = expectOk(await c.acquire(queue, { maxMessages: 5, maxPerGroup: 5 }));
     expect(deliveries.map(({ body }) => body)).toEqual(["a", "b", "c"]);

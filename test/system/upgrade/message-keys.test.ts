@@ -52,7 +52,7 @@ it.for([
 ] as const)(
   "with %s, it runs one message of a key at a time, and its lease ends the absorbing",
   async ([, settings, more]) => {
-    const queue = await newQueue(old, [], settings);
+    const queue = await newQueue(old, [], settings as object);
     expect([await isAbsorbed(queue, "first"), await isAbsorbed(queue, "absorbed")]).toEqual([false, true]);
     const running = await take(old, queue);
     expect(await isAbsorbed(queue, "second", more)).toBe(false);
