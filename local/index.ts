@@ -2,6 +2,7 @@
 
 import { resolve } from "node:path";
 import { warnOfUnknownOptions } from "../client/src/unknown-options.ts";
+import { raiseLevel } from "../shared/broker/core/level.ts";
 import { onSqlite } from "../shared/runtime/sqlite.ts";
 import { Tokens } from "./access/tokens.ts";
 import { sqliteNodeProblem } from "./node-version.ts";
@@ -68,10 +69,12 @@ export async function startCairn(options: StartCairnOptions = {}): Promise<Cairn
   const memory = onSqlite(":memory:", () => Date.now() + Math.round(aheadSeconds * 1_000));
   const storage = { ...memory, sources: fileSources(memory.queues) };
   const settings = { port, log, push, secrets, sqsFifoRuns, tokens, shutdownMs: 0 };
-  const service = await runService(storage, settings).catch((error: unknown) => {
-    memory.close();
-    throw error;
-  });
+  const service = await raiseLevel({ store: memory.store(), now: Date.now })
+    .then(() => runService(storage, settings))
+    .catch((error: unknown) => {
+      memory.close();
+      throw error;
+    });
   let stopped: Promise<void> | undefined;
   return {
     url: service.url,

@@ -11,6 +11,7 @@ import { ensureTable } from "../../local/storage/table.ts";
 import { startEventSources } from "../../local/triggers/event-source.ts";
 import { sqsSources } from "../../local/triggers/sqs-source.ts";
 import { routes } from "../../shared/api/routes.ts";
+import { raiseLevel } from "../../shared/broker/core/level.ts";
 import { consumers } from "../../shared/resources.ts";
 import { onDynamodb, onSqs } from "../../shared/runtime/aws.ts";
 import { createService } from "../../shared/runtime/service.ts";
@@ -46,9 +47,8 @@ export const startCapacityService = async (): Promise<CapacityService> => {
     const service = createService({
       ...onDynamodb(settings.tableName, engines.dynamodbEndpoint, client),
       ...onSqs(queues.commands.url, engines.sqsEndpoint),
-      // No older version uses the table, so a feature may raise its level.
-      isOnlyService: true,
     });
+    await raiseLevel(service.openCall(() => 30_000));
     const loadHandler = handlersOf({ service });
     const { steps, spent } = countTableCalls(client);
     const whileConsuming = async <T>(work: () => Promise<T>): Promise<T> => {

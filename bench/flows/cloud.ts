@@ -4,8 +4,10 @@ import { contextOf } from "../../local/handlers.ts";
 import { openGateway } from "../../local/http/gateway.ts";
 import { functionOf } from "../../shared/api/route.ts";
 import { routes } from "../../shared/api/routes.ts";
+import { raiseLevel } from "../../shared/broker/core/level.ts";
 import { callFunction, type Functions } from "../../shared/edge/push/function.ts";
 import { createService, type Service } from "../../shared/runtime/service.ts";
+import { SqliteStore } from "../../shared/store/sqlite.ts";
 import { SqliteFile } from "../../shared/store/sqlite-file.ts";
 import type { Targets } from "../../shared/transport/port.ts";
 import { SqliteQueue } from "../../shared/transport/sqlite.ts";
@@ -56,6 +58,7 @@ export class Cloud {
   readonly #processes = new Map<string, Processes<Service>>();
 
   async openApi(): Promise<Fetch> {
+    await raiseLevel({ store: new SqliteStore(this.#records), now: Date.now });
     const loadHandler = async (lambda: string) => (event: unknown) => this.#invoke(lambda, event, 30_000);
     const fetch = fetchThrough(await openGateway({ routes, loadHandler }));
     return (path, request) => {
@@ -83,8 +86,6 @@ export class Cloud {
       store: () => new AwsStore(this.#records, this.table),
       commandQueue: () => this.#commands,
       dispatcher: { ring, check: async () => undefined },
-      // No older version uses the table, so a feature may raise its level.
-      isOnlyService: true,
     });
   }
 

@@ -1,6 +1,5 @@
 /** What timers cost, and how fast the scheduled job fires them. */
 import { QueueCache } from "../../shared/broker/core/context.ts";
-import { raiseLevel } from "../../shared/broker/core/level.ts";
 import { TIMERS_PER_WORK } from "../../shared/domain/limits.ts";
 import { writeTimer } from "../../shared/records/timer.ts";
 import { type Client, client, exactly, type Units } from "../support/client.ts";
@@ -17,7 +16,6 @@ interface Scene extends AwsService {
 }
 
 const sceneOn = async (service: AwsService): Promise<Scene> => {
-  await raiseLevel({ store: service.store, now: Date.now });
   const c = client(service.fetch);
   return { ...service, c, queue: await c.newQueue() };
 };

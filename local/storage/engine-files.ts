@@ -72,6 +72,9 @@ function groupOf(row: Record<string, unknown>): string {
   return session !== undefined && queue !== undefined ? `${session}#${queueId(queue)}` : String(row.message_group_id);
 }
 
+/** No version has opened the file yet. One without records is not new: older code may have used it. */
+export const isNewFile = (file: string): boolean => !hasTable(file, "records");
+
 export const hasRecords = (file: string): boolean =>
   hasTable(file, "records") && run(file, "SELECT 1 FROM records LIMIT 1").length > 0;
 

@@ -1,3 +1,4 @@
+import { raiseLevel } from "../../shared/broker/core/level.ts";
 import { onSqlite, type SqliteParts } from "../../shared/runtime/sqlite.ts";
 import { diskFullOf } from "../../shared/store/sqlite-room.ts";
 import { logLine } from "../log-line.ts";
@@ -8,7 +9,7 @@ import { StartFailure } from "../start-failure.ts";
 import { fileSources } from "../triggers/file-source.ts";
 import { awsEnvironment, setEnvironment } from "./credentials.ts";
 import { fileOf, takeDataFolder } from "./data-folder.ts";
-import { hasReplicas, importCommands, importTables } from "./engine-files.ts";
+import { hasReplicas, importCommands, importTables, isNewFile } from "./engine-files.ts";
 import { findBinary } from "./table-engine.ts";
 
 /** Opens the table and the command queue where the settings say. Adds to `running` what must be stopped, also if it throws. */
@@ -26,8 +27,12 @@ export async function openStorage(settings: Settings, running: Running[]): Promi
   const release = await takeDataFolder(dataDir, tableName);
   running.push({ stop: async () => release() });
   const tableEndpoint = dynamodbEndpoint ?? (await placeTables(settings, running));
-  const file = openFile(fileOf(dataDir, tableName));
+  const path = fileOf(dataDir, tableName);
+  // Beside a table elsewhere, the file has only the command queue. A record would make it pass for the table.
+  const isNew = !tableEndpoint && isNewFile(path);
+  const file = openFile(path);
   running.push({ stop: async () => file.close() });
+  if (isNew) await raiseLevel({ store: file.store(), now: Date.now });
   const storage: Storage = {
     ...file,
     sources: fileSources(file.queues),

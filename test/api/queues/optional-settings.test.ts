@@ -11,6 +11,7 @@ import { expectOk, expectRefused } from "../../support/steps/moves.ts";
 const service = useInProcessService();
 let c: Client;
 beforeAll(async () => {
+  await service.newTable();
   c = (await service.process("one")).client;
 });
 

@@ -114,6 +114,7 @@ class Simulation {
       check: async () => undefined,
     };
     const service = [new Process(world, { dispatcher }), new Process(world, { dispatcher })] as const;
+    await service[0].raiseLevel();
     const anyService: Fetch = (path, request) => chance.of(service).fetch(path, request);
     const operator = clientOf(anyService);
     this.#connect(new Gateway(anyService, this.#network, chance, this.#note));

@@ -103,6 +103,7 @@ class Simulation implements ServiceUnderSoak {
 
   async #play(): Promise<void> {
     const [{ scheduler, table }, chance, to] = [this.#world, this.#chance, this.to];
+    await this.#machines[0].process.raiseLevel();
     await this.#declare();
     this.#phase = "faults";
     scheduler.strategy = chaos(scheduler, chance, this.#reach);

@@ -6,6 +6,7 @@ import { contextOf } from "../../../local/handlers.ts";
 import { openGateway } from "../../../local/http/gateway.ts";
 import type { LocalQueues } from "../../../local/storage/queues.ts";
 import { routes } from "../../../shared/api/routes.ts";
+import { raiseLevel } from "../../../shared/broker/core/level.ts";
 import { schedules } from "../../../shared/resources.ts";
 import { createService, type Service, type ServiceParts } from "../../../shared/runtime/service.ts";
 import { takeTroubles } from "../../../shared/store/client.ts";
@@ -70,6 +71,11 @@ export class Process {
     this.#running.add(scope);
     const answered = scopes.run(scope, work, this.#service).then((answer) => ({ answer }));
     return Promise.race([answered, scope.abandoned.then(() => undefined)]).finally(() => this.#running.delete(scope));
+  }
+
+  /** Gives the table the newest level, as a deployment does with a new one. */
+  async raiseLevel(): Promise<void> {
+    await this.run((service) => raiseLevel(service.openCall(() => 30_000)));
   }
 
   readonly invoke = (lambda: string, event: unknown): Promise<{ readonly answer: unknown } | undefined> =>

@@ -2,7 +2,6 @@
 /** Callers set and cancel timers, alone and in transactions, while three jobs fire them and the simulation's faults strike. */
 import { setTimeout as sleep } from "node:timers/promises";
 import { expect, it } from "vitest";
-import { raiseLevel } from "../../../shared/broker/core/level.ts";
 import { ignoreUnavailable } from "../../../shared/domain/refusal.ts";
 import { withLog } from "../../../shared/telemetry/log.ts";
 import { clientOf } from "../../support/http/client.ts";
@@ -73,7 +72,7 @@ const play = async (scheduler: Scheduler, chance: Chance): Promise<readonly stri
       for (; !isOver; await sleep(chance.whole(0, longestMs))) await work().catch(ignoreUnavailable);
     });
 
-  await any().run((service) => raiseLevel(service.openCall(() => 30_000)));
+  await any().raiseLevel();
   expectOk(await c.declare("q"), 201);
   scheduler.strategy = chaos(scheduler, chance, () => {});
   const background = [

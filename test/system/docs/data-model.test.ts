@@ -15,6 +15,8 @@ const service = useInProcessService();
 let client: Client;
 
 beforeAll(async () => {
+  // The examples have no record of a level.
+  await service.newTable();
   client = (await service.process("one")).client;
 });
 

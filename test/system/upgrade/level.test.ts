@@ -5,6 +5,7 @@ import { join } from "node:path";
 import { DatabaseSync } from "node:sqlite";
 import { describe, expect, it, onTestFinished } from "vitest";
 import { runService } from "../../../local/service.ts";
+import { hasRecords } from "../../../local/storage/engine-files.ts";
 import { fileSources } from "../../../local/triggers/file-source.ts";
 import { loadLevel, raiseLevel } from "../../../shared/broker/core/level.ts";
 import { NEWEST_LEVEL } from "../../../shared/domain/level.ts";
@@ -24,6 +25,8 @@ import { runCairn, useCommandLine } from "../cli/cairn.ts";
 import { useRelease } from "./release-code.ts";
 
 const old = useRelease("36adadd");
+const last = useRelease("dd45688");
+const unknownToLast = `the store has level ${NEWEST_LEVEL}, and this version of Cairn knows only levels up to 2`;
 const commandLine = useCommandLine();
 const unknown = `the store has level 99, and this version of Cairn knows only levels up to ${NEWEST_LEVEL}`;
 
@@ -46,9 +49,11 @@ function newFolder() {
 }
 
 describe("a table", () => {
-  it("starts at the newest level if today's code creates it", async () => {
-    const { c } = await start({ env: newTable() });
+  it("starts at the newest level if today's code creates it, and commit dd45688 refuses it", async () => {
+    const env = newTable();
+    const { c } = await start({ env });
     expect(expectOk(await c.storeStatus()).level).toBe(NEWEST_LEVEL);
+    await expect(startService({ root: last, env })).rejects.toThrow(unknownToLast);
   });
 
   it("of commit 36adadd keeps the lowest level, even if it is empty, until an operator raises it", async () => {
@@ -109,6 +114,7 @@ describe("a table", () => {
 
 it("if commit 36adadd still runs at level 2, it refuses timers, and keeps a branch that holds one", async () => {
   const env = { ...newTable(), CAIRN_SCHEDULE_SECONDS: "3600" };
+  await (await start({ root: last, env })).stop();
   const [{ c }, { c: earlier }] = [await start({ env }), await start({ root: old, env })];
   expectOk(await c.declare("reminders"), 201);
   const work = { timers: [scheduling("reminders", "k", 0)] };
@@ -151,8 +157,39 @@ it("a raise that arrives late does not lower the level", async () => {
 describe("a SQLite file", () => {
   const env = { DYNAMODB_ENDPOINT: undefined, SQS_ENDPOINT: undefined, CAIRN_TABLE: undefined };
 
+  it("starts at the newest level if today's code creates it, and the releases refuse it", async () => {
+    const dataDir = newFolder();
+    const first = await start({ dataDir, env });
+    const queue = await newQueue(first.c, ["kept"]);
+    await first.stop();
+    await expect(startService({ root: old, dataDir, env })).rejects.toThrow("views may not be indexed");
+    await expect(startService({ root: last, dataDir, env })).rejects.toThrow(unknownToLast);
+    const { c } = await start({ dataDir, env });
+    expect([expectOk(await c.storeStatus()).level, await bodiesOf(c, queue)]).toEqual([NEWEST_LEVEL, ["kept"]]);
+  });
+
+  it("that exists is not new, even without records, and rises only as far as a feature needs", async () => {
+    const dataDir = newFolder();
+    onSqlite(join(dataDir, "cairn.sqlite")).close();
+    const { c, stop } = await start({ dataDir, env });
+    expect(expectOk(await c.storeStatus()).level).toBe(1);
+    const queue = await newQueue(c);
+    expectOk(await timersOn(c, queue).set("plain", { inSeconds: 3_600 }));
+    await stop();
+    const back = await start({ root: last, dataDir, env });
+    expect(expectOk(await back.c.storeStatus()).level).toBe(2);
+    expectOk(await timersOn(back.c, queue).get("plain"));
+  });
+
+  it("beside a table elsewhere gets no level", async () => {
+    const dataDir = newFolder();
+    await (await start({ dataDir, env: { ...env, ...newTable(), CAIRN_TABLE: "beside" } })).stop();
+    expect(hasRecords(join(dataDir, "beside.sqlite"))).toBe(false);
+  });
+
   it("opens in commit 36adadd until a feature needs its level, and loses nothing when that release tries", async () => {
     const dataDir = newFolder();
+    await (await start({ root: old, dataDir, env })).stop();
     const first = await start({ dataDir, env });
     const queue = await newQueue(first.c, ["kept"]);
     await first.stop();

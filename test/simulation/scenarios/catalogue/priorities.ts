@@ -1,6 +1,5 @@
 /** Queues with lanes. Where a call writes to several, it must reach all or none. */
 
-import { raiseLevel } from "../../../../shared/broker/core/level.ts";
 import { withPriorities } from "../../../support/steps/priorities.ts";
 import { acquire, change, commit, declare, doing, enqueue, keyed, prepare, reject } from "../acts.ts";
 import { faults, orders, type Scenario } from "../scenario.ts";
@@ -32,6 +31,6 @@ const scenarios: readonly Scenario[] = [
   ),
 ];
 
-const upgraded = doing(({ process }) => process.run((service) => raiseLevel(service.openCall(() => 30_000))));
+const upgraded = doing(({ process }) => process.raiseLevel());
 
 export const ofPriorities: readonly Scenario[] = scenarios.map((one) => ({ ...one, given: [upgraded, ...one.given] }));

@@ -1,5 +1,4 @@
 /** Timers on queue q. The final state has the messages of all that are left. */
-import { raiseLevel } from "../../../../shared/broker/core/level.ts";
 import { fireTimers } from "../../../../shared/broker/timers/job.ts";
 import type { QueueSettings } from "../../../support/http/shapes.ts";
 import { cancelling, scheduling, timersOn } from "../../../support/steps/timers.ts";
@@ -34,7 +33,7 @@ const fire: Act = {
   ...doing(({ process }) => process.run((service) => fireTimers(service.openCall(() => Number.POSITIVE_INFINITY)))),
 };
 
-const upgrade = doing(({ process }) => process.run((service) => raiseLevel(service.openCall(() => 30_000))));
+const upgrade = doing(({ process }) => process.raiseLevel());
 const empty = (settings?: QueueSettings): Acts => [upgrade, queue("q", [], settings)];
 const due = [empty(), set("t01")];
 const yearly = { cron: "0 0 1 1 *" };
