@@ -5,6 +5,7 @@ import { epochMsOf, timeZoneWarning } from "../../client/src/times.ts";
 import { timerPath } from "../../shared/diagnosis/paths.ts";
 import { listTimers, scheduleOf, timerState } from "../../shared/diagnosis/timers.ts";
 import { oneLine } from "../../shared/diagnosis/words.ts";
+import { shownKey } from "../../shared/domain/timer.ts";
 import { type CairnCommand, countUpTo, delayOf } from "../command.ts";
 import { Failure, misuse } from "../failure.ts";
 import { BODY, messageOf, withMessageOptions } from "../messages/send.ts";
@@ -78,7 +79,7 @@ async function set(
   const data = await orTooOld(
     service.cairn.connection.call<Scheduled>("PUT", path, { body, headers, mayLackRoute: true }),
   );
-  return { data, text: `Timer ${key} of ${queue} is due at ${data.dueAt}.` };
+  return { data, text: `Timer ${shownKey(key)} of ${queue} is due at ${data.dueAt}.` };
 }
 
 /** Older services take only this form. */
@@ -92,7 +93,7 @@ async function list(service: Service, queue: string, { prefix = "", limit }: Lis
   const data = await orTooOld(listTimers(service, queue, prefix, limit));
   const { timers, unreadable, more } = data;
   const rows = timers.map((timer) => [
-    timer.key,
+    shownKey(timer.key),
     timer.dueAt,
     timerState(timer, service.nowMs()),
     oneLine(scheduleOf(timer)),
@@ -102,10 +103,10 @@ async function list(service: Service, queue: string, { prefix = "", limit }: Lis
     data,
     text: paragraphs(
       rows.length === 0
-        ? `Queue ${queue} has no timers${prefix && ` whose keys begin with ${prefix}`}.`
+        ? `Queue ${queue} has no timers${prefix && ` whose keys begin with ${shownKey(prefix)}`}.`
         : textTable([["key", "due at", "state", "schedule", "body"], ...rows]),
       more && "There may be more: raise --limit, or narrow the list with --prefix.",
-      unreadable.length > 0 && `These timers can't be read: ${unreadable.join(", ")}`,
+      unreadable.length > 0 && `These timers can't be read: ${unreadable.map(shownKey).join(", ")}`,
     ),
   };
 }
@@ -137,8 +138,8 @@ async function cancel(service: Service, queue: string, key: string): Promise<Rep
   return {
     data: { key, cancelled },
     text: cancelled
-      ? `Timer ${key} of ${queue} is cancelled.`
-      : `Queue ${queue} has no timer ${key}: it was never set, has fired or was cancelled.`,
+      ? `Timer ${shownKey(key)} of ${queue} is cancelled.`
+      : `Queue ${queue} has no timer ${shownKey(key)}: it was never set, has fired or was cancelled.`,
   };
 }
 

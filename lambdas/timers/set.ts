@@ -1,4 +1,4 @@
-import { refuseInBranch, timerChangeOf } from "../../shared/api/requests/timers.ts";
+import { refuseInBranch, timerChangeOf, timerKeyOf } from "../../shared/api/requests/timers.ts";
 import { timerRoutes } from "../../shared/api/routes/timers.ts";
 import { idempotencyOf } from "../../shared/broker/core/idempotency.ts";
 import { setTimer } from "../../shared/broker/timers/change.ts";
@@ -9,8 +9,9 @@ import { route } from "../../shared/route.ts";
 export const handler = route(
   timerRoutes["timers/set"],
   async (context, call) => {
-    const change = refuseInBranch(call.xid) ?? timerChangeOf(call.name("queue"), call.name("key"), call.body);
+    const key = refuseInBranch(call.xid) ?? timerKeyOf(call);
+    const change = isRefusal(key) ? key : timerChangeOf(call.name("queue"), key, call.body);
     return isRefusal(change) ? change : setTimer(context, change, idempotencyOf(call));
   },
-  ({ dueAtMs }, { name }) => ({ key: name("key"), dueAt: isoTime(dueAtMs) }),
+  ({ dueAtMs }, { name, query }) => ({ key: query.key ?? name("key"), dueAt: isoTime(dueAtMs) }),
 );

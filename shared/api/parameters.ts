@@ -1,6 +1,7 @@
 import * as z from "zod";
 import { NAME_LENGTH } from "../domain/limits.ts";
 import { NAME_SHAPE } from "../domain/name.ts";
+import { KEY_IN_PATH_SHAPE, KEY_IN_QUERY } from "../domain/timer.ts";
 import { XID_SHAPE } from "../domain/xid.ts";
 
 interface Parameter {
@@ -25,7 +26,7 @@ const inPath: Readonly<Record<string, Pick<Parameter, "description" | "schema">>
   queue: { description: NAME_SHAPE, schema: name },
   exchange: { description: NAME_SHAPE, schema: name },
   session: { description: NAME_SHAPE, schema: name },
-  key: { description: NAME_SHAPE, schema: name },
+  key: { description: KEY_IN_PATH_SHAPE, schema: { anyOf: [name, { type: "string", const: KEY_IN_QUERY }] } },
   xid: { description: XID_SHAPE, schema: xid },
 };
 

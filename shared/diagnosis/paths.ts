@@ -1,4 +1,6 @@
+import { TEXT_LENGTH } from "../domain/limits.ts";
 import { isName, NAME_SHAPE } from "../domain/name.ts";
+import { isTimerKey, KEY_IN_QUERY, shownKey } from "../domain/timer.ts";
 import { parseXid, XID_SHAPE } from "../domain/xid.ts";
 
 export class InvalidName extends Error {}
@@ -7,8 +9,12 @@ export class InvalidName extends Error {}
 
 export const queuePath = (name: string): string => `/queues/${checkedName("a queue", name)}`;
 
-export const timerPath = (queue: string, key: string): string =>
-  `${queuePath(queue)}/timers/${checkedName("a timer", key)}`;
+export const timerPath = (queue: string, key: string): string => {
+  if (!isTimerKey(key)) {
+    throw new InvalidName(`${shownKey(key)} is not the key of a timer: it must have 1 to ${TEXT_LENGTH} characters`);
+  }
+  return `${queuePath(queue)}/timers/${isName(key) ? key : `${KEY_IN_QUERY}?key=${encodeURIComponent(key)}`}`;
+};
 
 export const exchangePath = (name: string): string => `/exchanges/${checkedName("an exchange", name)}`;
 

@@ -13,7 +13,7 @@ interface Listed {
 
 /** The first timers whose keys begin with `prefix`. */
 export const listTimers = async (service: Api, queue: string, prefix: string, most: number): Promise<Listed> => {
-  const query = new URLSearchParams({ prefix, limit: String(Math.min(most, PAGE)) });
+  const query = `prefix=${encodeURIComponent(prefix)}&limit=${Math.min(most, PAGE)}`;
   const timers: Timer[] = [];
   const unreadable: string[] = [];
   for await (const page of pagesOf<TimerPage>(service, `${queuePath(queue)}/timers?${query}`)) {

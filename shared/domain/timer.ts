@@ -1,7 +1,32 @@
 /** Timers: messages that are enqueued later, once or by a cron expression. Until then they can be changed by their key. */
+import { TEXT_LENGTH } from "./limits.ts";
 import type { Message } from "./message.ts";
+import { isName, NAME_SHAPE } from "./name.ts";
 import type { QueueRef } from "./queue.ts";
 import type { Xid } from "./xid.ts";
+
+/** The same as the key of a message. */
+export const isTimerKey = (text: string): boolean =>
+  text !== "" && text.length <= 2 * TEXT_LENGTH && [...text].length <= TEXT_LENGTH && text.isWellFormed();
+
+export const TIMERS_LEVEL = 2;
+
+/** Of a timer whose key is not a name. Version 0.2 would not fire it. */
+export const ANY_KEY_LEVEL = 3;
+
+/** Takes the place of a key in a path, if the key is in the query. It is no name, so a request that has lost its query is refused. */
+export const KEY_IN_QUERY = "~";
+
+export const KEY_IN_PATH_SHAPE = `${NAME_SHAPE}; put any other key in the query, as in timers/${KEY_IN_QUERY}?key=a%2Fb`;
+
+/** For errors and terminals: a key that is not a name is in quotes, with escapes for what a terminal would execute or hide. */
+export const shownKey = (key: string): string =>
+  isName(key)
+    ? key
+    : JSON.stringify(key).replaceAll(
+        /[\p{Cc}\p{Cf}\p{Zl}\p{Zp}]/gu,
+        (one) => `\\u{${one.codePointAt(0)?.toString(16)}}`,
+      );
 
 export interface Cron {
   readonly expression: string;

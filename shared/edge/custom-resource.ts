@@ -1,7 +1,9 @@
 /** The middy stack of a function that provides CloudFormation's custom resources. */
+import { createHash } from "node:crypto";
 import { setTimeout as sleep } from "node:timers/promises";
 import middy from "@middy/core";
 import type { CloudFormationCustomResourceEvent as ResourceEvent } from "aws-lambda";
+import { isName } from "../domain/name.ts";
 import type { Refusal } from "../domain/refusal.ts";
 import type { Named } from "../domain/template.ts";
 import { errorText, invocationFields, logAction, logProblem } from "../telemetry/log.ts";
@@ -86,6 +88,9 @@ const queueChangeOf = (event: ResourceEvent): QueueChange => ({
       : {},
 });
 
+/** A resource's id may have 1 KB. */
+const idOfKey = (key: string): string => (isName(key) ? key : `~${createHash("sha256").update(key).digest("hex")}`);
+
 const respond = async (
   event: ResourceEvent,
   refusal: Refusal | undefined,
@@ -97,7 +102,7 @@ const respond = async (
   const keepsId = RequestType === "Delete" || (RequestType === "Update" && refusal !== undefined);
   const PhysicalResourceId = keepsId
     ? event.PhysicalResourceId
-    : (Table ?? (Key === undefined ? Queue : `${Queue}/${Key}`));
+    : (Table ?? (Key === undefined ? Queue : `${Queue}/${idOfKey(Key)}`));
   // A response may have 4,096 bytes.
   const outcome = refusal ? { Status: "FAILED", Reason: refusal.detail.slice(0, 900) } : { Status: "SUCCESS" };
   logAction({ operator: StackId, request: { RequestType, ResourceType, Queue, Key }, outcome });

@@ -1,8 +1,9 @@
 /** The keys of all records. `README.md` in this folder lists the records. */
 
+import { createHash } from "node:crypto";
 import { SHARDS, TIMER_SHARDS } from "../domain/limits.ts";
 import type { BatchKey } from "../domain/message-batch.ts";
-import { fnv1a } from "../domain/name.ts";
+import { fnv1a, isName } from "../domain/name.ts";
 import { grownTo, type PartitionRef, type QueueRef, queueId } from "../domain/queue.ts";
 import type { RateWindow } from "../domain/rate-limit.ts";
 import type { TimerRef } from "../domain/timer.ts";
@@ -206,15 +207,22 @@ export const timerPk = (queue: QueueRef, shard: string): string => `TIMER#${queu
 /** Some records are recognized by their sort key alone, and a timer may be named `SETTINGS` or `OUTCOME`. */
 export const timerPrefix = "T#";
 
-export const timerKey = (ref: TimerRef): Key => ({
-  pk: timerPk(ref, shardOfTimer(ref)),
-  sk: `${timerPrefix}${ref.key}`,
-});
+/**
+ * 255 characters of four bytes just fit DynamoDB's 1,024. SQL databases cut or refuse text with U+0000, so that is escaped, in a way
+ * that keeps order and prefixes.
+ */
+export const timerSk = (key: string): string =>
+  timerPrefix + key.replaceAll("\x01", "\x01\x03").replaceAll("\0", "\x01\x02");
+
+export const keyOfTimerSk = (sk: string): string =>
+  sk.slice(timerPrefix.length).replaceAll("\x01\x02", "\0").replaceAll("\x01\x03", "\x01");
+
+export const timerKey = (ref: TimerRef): Key => ({ pk: timerPk(ref, shardOfTimer(ref)), sk: timerSk(ref.key) });
 
 /** Undefined if this is another kind of record. */
 export const timerAt = ({ pk, sk }: Key): TimerRef | undefined => {
   const [kind, name = "", generation = ""] = pk.split("#");
-  return kind === "TIMER" ? { name, generation, key: sk.slice(timerPrefix.length) } : undefined;
+  return kind === "TIMER" ? { name, generation, key: keyOfTimerSk(sk) } : undefined;
 };
 
 export const pointerPk = (shard: string): string => `DUE#${shard}`;
@@ -226,10 +234,9 @@ export const pointerTime = (atMs: number): string => String(Math.floor(atMs)).pa
 /** With the timer's version, so that the key is never used again. */
 export const pointerKey = (ref: TimerRef, atMs: number, version: string): Key => ({
   pk: pointerPk(shardOfTimer(ref)),
-  sk: `${pointerTime(atMs)}#${queueId(ref)}#${ref.key}#${version}`,
+  sk: `${pointerTime(atMs)}#${queueId(ref)}#${shortKey(ref.key)}#${version}`,
 });
 
-export const timerOfPointer = ({ sk }: Key): TimerRef => {
-  const [, name = "", generation = "", key = ""] = sk.split("#");
-  return { name, generation, key };
-};
+/** A name stands for itself. Another key may have `#`, or be too long for a pointer's sort key. */
+const shortKey = (key: string): string =>
+  isName(key) ? key : `~${createHash("sha256").update(key).digest("base64url")}`;

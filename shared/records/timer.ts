@@ -3,6 +3,7 @@
  * branch holds has exactly one pointer.
  */
 import { randomBytes } from "node:crypto";
+import { isName } from "../domain/name.ts";
 import { firesAtMs, type Timer, type TimerHold, type TimerRef, type TimerState } from "../domain/timer.ts";
 import { parseXid } from "../domain/xid.ts";
 import { bytes, integer, map, text, Unreadable } from "./item-reader.ts";
@@ -38,7 +39,7 @@ export const writeTimer = (before: TimerState, timer: Timer | undefined, hold?: 
       ? update(unchanged.key, { set: attributes(item), ...(!hold && { remove: [["h"]] }) }, ...unchanged.require)
       : put(unchanged.key, { ...item, ...(timer && { t: timerValue(timer) }) }, ...unchanged.require);
   const pointer = pointerOf({ ref, version, timer, hold });
-  return [write, ...deletions, ...(pointer ? [put(pointer, {})] : [])];
+  return [write, ...deletions, ...(pointer ? [putPointer(pointer, ref)] : [])];
 };
 
 export const checkTimer = ({ ref, version }: TimerState): Write =>
@@ -48,6 +49,14 @@ export const checkTimer = ({ ref, version }: TimerState): Write =>
 export const pointerOf = (state: TimerState): Key | undefined => {
   const atMs = firesAtMs(state);
   return state.version !== undefined && Number.isFinite(atMs) ? pointerKey(state.ref, atMs, state.version) : undefined;
+};
+
+/** The sort key has only a hash of a key that is not a name. */
+export const putPointer = (pointer: Key, { key }: TimerRef): Write => put(pointer, isName(key) ? {} : { k: key });
+
+export const timerOfPointer = (item: Item): TimerRef => {
+  const [, name = "", generation = "", key = ""] = keyOf(item).sk.split("#");
+  return { name, generation, key: typeof item.k === "string" ? item.k : key };
 };
 
 export const isSameTimer = (a: Timer | undefined, b: Timer | undefined): boolean =>

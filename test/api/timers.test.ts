@@ -1,7 +1,8 @@
 import { beforeAll, describe, expect, it } from "vitest";
 import type { ManyResults } from "../../client/src/api.ts";
 import { raiseLevel } from "../../shared/broker/core/level.ts";
-import { pointerKey, timerKey, timerOfPointer } from "../../shared/records/keys.ts";
+import { pointerKey, timerKey } from "../../shared/records/keys.ts";
+import { timerOfPointer } from "../../shared/records/timer.ts";
 import { put } from "../../shared/records/write.ts";
 import type { Client } from "../support/http/client.ts";
 import type { QueueSettings } from "../support/http/shapes.ts";

@@ -176,7 +176,7 @@ it("wrong options and keys are refused with their cause, and change nothing", as
     });
     await expect.soft(transaction).rejects.toThrow(cause);
   }
-  for (const key of ["", "..", "a/b", "a?b", "x".repeat(128), undefined as never]) {
+  for (const key of ["", "\ud83d", "x".repeat(256), undefined as never]) {
     for (const call of [queue.schedule(key, 1, inAnHour), queue.cancel(key), queue.timer(key)].map((one) =>
       one.catch(String),
     ))
@@ -185,6 +185,24 @@ it("wrong options and keys are refused with their cause, and change nothing", as
   }
 
   expect([await queue.timer("a"), await bodies()]).toEqual([before, []]);
+});
+
+it("takes keys of any characters, also in a transaction and as a prefix", async () => {
+  const { cairn, queue } = await start();
+  const keys = ["%2F", "..", "a b+c&d", "a/b", "😀".repeat(255)];
+  await queue.schedule("..", 1, inAnHour);
+  await cairn.transaction(async (tx) => {
+    for (const key of keys) await tx.schedule(queue, key, 1, inAnHour);
+  });
+  const listed = async (prefix: string) => (await Array.fromAsync(queue.timers({ prefix }))).map(({ key }) => key);
+  expect([await listed(""), await listed("a b+")]).toEqual([keys, ["a b+c&d"]]);
+  for (const key of keys) {
+    expect([(await queue.timer(key))?.key, await queue.cancel(key), await queue.timer(key)]).toEqual([
+      key,
+      true,
+      undefined,
+    ]);
+  }
 });
 
 describe("cairn.transaction", () => {

@@ -21,12 +21,17 @@ export const refuseIfOlderForMany = (error: unknown): never => {
   throw new CairnError({ code: error.code, status: error.status, detail, errors }, { cause: error });
 };
 
-/** @internal Version 0.1 refuses the fields `state` and `timers` as unknown, and has no routes for delays and timers. */
+/** @internal Version 0.1 refuses the fields `state` and `timers` as unknown, and has no routes for delays and timers. Version 0.2 takes only names as their keys. */
 export const ofNewService = async <T>(answer: Promise<T>, does: string, isNewRoute = false): Promise<T> => {
   try {
     return await answer;
   } catch (error) {
     if (!(error instanceof CairnError)) throw error;
+    const takesOnlyNames = error.errors.some(
+      ({ path, message }) =>
+        /^(query\.prefix|(timers\[\d+\]\.)?key)$/.test(path) && /A-Z a-z 0-9 \. _ -(, not \. or \.\.)?$/.test(message),
+    );
+    if (takesOnlyNames) throw tooOld("keep timers with keys other than 1 to 127 of A-Z a-z 0-9 . _ -", error, "0.3");
     const lacksField = error.errors.some(
       ({ path, message }) => /^((query\.)?state|timers)$/.test(path) && message.includes("not a known field"),
     );
@@ -35,12 +40,12 @@ export const ofNewService = async <T>(answer: Promise<T>, does: string, isNewRou
   }
 };
 
-export const tooOld = (does: string, cause?: CairnError): CairnError =>
+export const tooOld = (does: string, cause?: CairnError, version = "0.2"): CairnError =>
   new CairnError(
     {
       code: cause?.code ?? "invalid-argument",
       status: cause?.status ?? 200,
-      detail: `this service is too old to ${does}: upgrade it to version 0.2 or later`,
+      detail: `this service is too old to ${does}: upgrade it to version ${version} or later`,
     },
     cause && { cause },
   );

@@ -279,7 +279,7 @@ export class Queue<T = unknown> extends Backlog {
 
   /**
    * Sets a timer that sends a message later: at a time, after some seconds, or repeatedly by a cron expression. It replaces the
-   * timer that has this key. Setting the same `cron` and `timeZone` again keeps the due time. The body may have 16 KiB.
+   * timer that has this key. Setting the same `cron` and `timeZone` again keeps the due time. The key may have 255 characters, and the body 16 KiB.
    *
    * @example
    * import { Cairn } from "cairn-client";

@@ -59,7 +59,7 @@ export class QueueTimers {
 
   async get(key: string): Promise<Timer | undefined> {
     try {
-      return timerOf(await this.#call("GET", `/${checkKey(key)}`));
+      return timerOf(await this.#call("GET", pathOf(key)));
     } catch (error) {
       if (!isCode(error, "not-found")) throw error;
       // A missing queue has the same code, and must not look like a timer that has fired.
@@ -73,18 +73,19 @@ export class QueueTimers {
     if (typeof options !== "object" || Object.keys(unknown).length > 0) {
       throw new TypeError(`timers needs { prefix } or nothing, not ${JSON.stringify(options)}`);
     }
-    const query = new URLSearchParams({ prefix });
-    for (;;) {
-      const { timers, cursor } = await this.#call<TimerPage>("GET", `?${query}`);
+    // Not `URLSearchParams`: not every gateway takes its `+` for a space.
+    const query = `?prefix=${encodeURIComponent(prefix === "" ? "" : checkKey(String(prefix)))}`;
+    for (let next = ""; ; ) {
+      const { timers, cursor } = await this.#call<TimerPage>("GET", query + next);
       yield* timers.map(timerOf);
       if (cursor === undefined) return;
-      query.set("cursor", cursor);
+      next = `&cursor=${cursor}`;
     }
   }
 
   /** The last change of a key wins, also if the caller has not awaited the earlier ones. */
   #inTurn<R>(key: string, change: (path: string) => Promise<R>): Promise<R> {
-    const path = `/${checkKey(key)}`;
+    const path = pathOf(key);
     const run = (): Promise<R> => change(path);
     const changing: Promise<R> = (this.#changes.get(key)?.then(run, run) ?? run()).finally(() => {
       if (this.#changes.get(key) === changing) this.#changes.delete(key);
@@ -98,6 +99,10 @@ export class QueueTimers {
     return ofNewService(calling, "keep timers", true);
   }
 }
+
+/** Gateways decode `%2F` in a path, and URLs resolve `..`. So only a key that is a name is in the path. */
+const pathOf = (key: string): string =>
+  /^(?!\.\.?$)[\w.-]{1,127}$/.test(checkKey(key)) ? `/${key}` : `/~?key=${encodeURIComponent(key)}`;
 
 const timerOf = ({ dueAt, postponedUntil, message, ...fields }: TimerForm): Timer => ({
   ...fields,

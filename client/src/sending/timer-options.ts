@@ -88,10 +88,9 @@ export const encodeTimer = (
   return whenReady(encode(fields), (message) => ({ ...when, message }));
 };
 
-/** In a path, a slash would lead to another route. */
 export const checkKey = (key: unknown): string => {
-  if (typeof key === "string" && /^(?!\.\.?$)[\w.-]{1,127}$/.test(key)) return key;
-  throw new TypeError(`a timer needs a key with 1 to 127 characters of A-Z a-z 0-9 . _ -, not ${inspect(key)}`);
+  if (typeof key === "string" && /^\P{Surrogate}{1,255}$/u.test(key)) return key;
+  throw new TypeError(`a timer needs a key with 1 to 255 characters of valid Unicode, not ${inspect(key)}`);
 };
 
 const checkNames = (options: ScheduleOptions): void => {

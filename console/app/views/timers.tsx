@@ -20,7 +20,7 @@ export function Timers({ queue, query }: { readonly queue: string; readonly quer
   if (error instanceof NotFound || !(error || prefix || timers.length + unreadable.length > 0)) return null;
   const submit = (event: Event): void => {
     event.preventDefault();
-    location.assign(linkWith({ timer: String(new FormData(event.target as HTMLFormElement).get("key")).trim() }));
+    location.assign(linkWith({ timer: String(new FormData(event.target as HTMLFormElement).get("key")).trimEnd() }));
   };
   const form = (
     <form class="tools" key={prefix} onSubmit={submit}>

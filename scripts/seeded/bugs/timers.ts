@@ -9,6 +9,13 @@ export const timers: readonly Bug[] = [
     replace: "continue;",
   },
   {
+    name: "timer-key-below-its-level",
+    rule: "No timer is stored that a version which may use the store would not fire.",
+    file: "shared/broker/timers/plan.ts",
+    find: "require(context, ANY_KEY_LEVEL,",
+    replace: "require(context, TIMERS_LEVEL,",
+  },
+  {
     name: "timer-waiter-sees-own-record",
     rule: "A transaction that waits for a key doesn't take an uncommitted record of its own outer transaction for a commit.",
     file: "client/src/databases/postgres/commit-records.ts",

@@ -10,7 +10,7 @@ const { headers, group, priority, ttlSeconds } = messageBody.shape;
 
 const schedule = z.strictObject({
   queue: nameText,
-  key: nameText,
+  key: shortText,
   cron: shortText,
   timeZone: shortText.optional(),
   body: z.unknown().refine((body) => JSON.stringify(body) !== undefined, { error: "must be a JSON value" }),

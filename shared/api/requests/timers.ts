@@ -1,11 +1,16 @@
 import * as z from "zod";
 import { epochMsOf } from "../../../client/src/times.ts";
 import { plainCron } from "../../domain/cron.ts";
-import { HEADERS_BYTES, LIFETIME_SECONDS_MAX, TIMER_BODY_BYTES, TIMERS_PER_WORK } from "../../domain/limits.ts";
+import {
+  HEADERS_BYTES,
+  LIFETIME_SECONDS_MAX,
+  TEXT_LENGTH,
+  TIMER_BODY_BYTES,
+  TIMERS_PER_WORK,
+} from "../../domain/limits.ts";
 import type { Message } from "../../domain/message.ts";
-import { isName } from "../../domain/name.ts";
 import { isRefusal, type Refusal, refuseFields } from "../../domain/refusal.ts";
-import { firedMessage, type TimerChange, type When } from "../../domain/timer.ts";
+import { firedMessage, isTimerKey, KEY_IN_QUERY, type TimerChange, type When } from "../../domain/timer.ts";
 import { cursorText, delayUpTo, nameText, pageLimit, shortText } from "./fields.ts";
 import { messageBody, messageOf } from "./messages.ts";
 
@@ -35,7 +40,9 @@ export const timerBody = z
   .strictObject(timerFields)
   .meta({ examples: [{ message: { body: "hello" }, inSeconds: 3600 }] });
 
-const named = { queue: nameText, key: nameText };
+const KEY_SHAPE = { error: `must have 1 to ${TEXT_LENGTH} characters of valid Unicode` };
+
+const named = { queue: nameText, key: z.string(KEY_SHAPE).refine(isTimerKey, KEY_SHAPE) };
 
 const timerChange = z.union([
   z.strictObject({ ...named, ...timerFields }, { error: "must be an object" }),
@@ -49,11 +56,29 @@ export const timerChanges = z.array(timerChange, { error: TOO_MANY }).max(TIMERS
 export const timersQuery = z.strictObject({
   prefix: z
     .string()
-    .regex(/^[A-Za-z0-9._-]{0,127}$/, { error: "must be the beginning of a key: at most 127 of A-Z a-z 0-9 . _ -" })
+    .refine((text) => text === "" || isTimerKey(text), { error: `must have at most ${TEXT_LENGTH} characters` })
     .default(""),
   limit: pageLimit,
-  cursor: cursorText((key) => (isName(key) ? key : undefined)).optional(),
+  cursor: cursorText((key) => (isTimerKey(key) ? key : undefined)).optional(),
 });
+
+export const timerQuery = z.strictObject({
+  key: shortText.optional().describe(`A key of any characters. The path then has \`${KEY_IN_QUERY}\` in its place.`),
+});
+
+interface TimerCall {
+  readonly name: (parameter: string) => string;
+  readonly query: z.infer<typeof timerQuery>;
+}
+
+/** Gateways decode `%2F` in a path, and URLs resolve `..`. So a key that is not a name is in the query. */
+export const timerKeyOf = ({ name, query }: TimerCall): string | Refusal => {
+  const wrong = (message: string): Refusal => refuseFields({ path: "query.key", message });
+  if (name("key") === KEY_IN_QUERY) return query.key ?? wrong(`is required if the path ends with ${KEY_IN_QUERY}`);
+  return query.key === undefined
+    ? name("key")
+    : wrong(`needs a path that ends with ${KEY_IN_QUERY}, not with another key`);
+};
 
 export const timerChangesOf = (entries: z.infer<typeof timerChanges>): readonly TimerChange[] | Refusal => {
   const changes: TimerChange[] = [];

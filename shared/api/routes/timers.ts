@@ -1,5 +1,5 @@
 import type { Descriptions } from "../description.ts";
-import { timerBody, timersQuery } from "../requests/timers.ts";
+import { timerBody, timerQuery, timersQuery } from "../requests/timers.ts";
 
 const whileHeld =
   "While a prepared branch holds the key, the call is refused with 503: repeat it. `heldForMs` says for how long the key has been held.";
@@ -9,6 +9,7 @@ export const timerRoutes = {
   "timers/set": {
     call: "PUT /queues/{queue}/timers/{key}",
     scopes: ["send", "manage"],
+    query: timerQuery,
     body: timerBody,
     summary: "Set or move a timer",
     description: [
@@ -16,7 +17,7 @@ export const timerRoutes = {
       "The fired message has two more `headers`: `cairn-timer` is the key, and `cairn-scheduled-at` the time for which it was scheduled. Its body may have 16 KiB. It can't be transient, nor have `delaySeconds` or `deduplicationId`. While the queue is full, the timer is postponed.",
       "**Cron.** Each occurrence enqueues one message. Occurrences that were missed for more than two minutes become one, with the time of the first. Setting the same `cron` and `timeZone` again keeps the due time, so each process can declare its schedules when it starts.",
       "Without `Idempotency-Key`, a call that is repeated after its timer has fired sets it again.",
-      `${whileHeld} Timers need a store of level 2; below that, the call is 409.`,
+      `${whileHeld} Timers need a store of level 2, and of level 3 if the key can't be in the path; below that, the call is 409.`,
     ],
     headers: ["Idempotency-Key"],
     responses: { 200: ["The timer is set.", "scheduled"] },
@@ -27,6 +28,7 @@ export const timerRoutes = {
     // In IAM, a consumer's right to `GET /queues/*/messages` includes the timer of that name.
     scopes: ["receive", "operate"],
     tableAccess: "read",
+    query: timerQuery,
     summary: "Get a timer",
     description: "A timer without `cron` is gone once it has fired. Changes of a prepared branch are not shown.",
     responses: { 200: ["The timer.", "timer"] },
@@ -35,6 +37,7 @@ export const timerRoutes = {
   "timers/cancel": {
     call: "DELETE /queues/{queue}/timers/{key}",
     scopes: ["send", "manage"],
+    query: timerQuery,
     summary: "Cancel a timer",
     description: [
       "Succeeds also if the key has no timer; 404 means that the queue does not exist. A message that has fired is not recalled.",
@@ -50,7 +53,8 @@ export const timerRoutes = {
     tableAccess: "read",
     query: timersQuery,
     summary: "List a queue's timers",
-    description: "Sorted by key. A page can be shorter than `limit` although there are more.",
+    description:
+      "Sorted by the bytes of their keys in UTF-8. A page can be shorter than `limit` although there are more.",
     responses: { 200: ["A page. `cursor` is present if there may be more.", "timerPage"] },
     problems: ["not-found"],
   },

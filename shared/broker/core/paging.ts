@@ -48,11 +48,10 @@ export const recordsByName = (
 
 type Range = Omit<Query, "pk"> & { readonly from: string; readonly to: string };
 
-/** `start` precedes the name in each sort key. */
-export const rangeOfNames = ({ prefix, after }: Omit<NameFilter, "limit">, start = ""): Range => ({
+const rangeOfNames = ({ prefix, after }: Omit<NameFilter, "limit">): Range => ({
   // `#` and `$` sort before every character of a name, `~` after.
-  from: start + (after !== undefined && after >= prefix ? `${after}$` : prefix || FIRST_NAME),
-  to: `${start}${prefix}~`,
+  from: after !== undefined && after >= prefix ? `${after}$` : prefix || FIRST_NAME,
+  to: `${prefix}~`,
 });
 
 /** The records of several partitions, in the order of their sort keys. */
@@ -61,6 +60,22 @@ export async function* recordsInShards({ store }: Context, pks: readonly string[
   const sources = pks.map((pk) => itemsOf(queryPages(store, { pk, ...range })));
   yield* mergeSorted(sources, (a, b) => text(a, "sk") < text(b, "sk"));
 }
+
+/** The same for sort keys of any characters, which a table orders by their bytes in UTF-8. */
+export async function* recordsWithPrefix(
+  { store }: Context,
+  pks: readonly string[],
+  { prefix, after = "", limit }: NameFilter,
+): AsyncGenerator<Item> {
+  // DynamoDB refuses to start at a key outside the range.
+  const isInRange = after.startsWith(prefix);
+  if (!isInRange && isBeforeInUtf8(prefix, after)) return;
+  const range = { beginsWith: prefix, limit, ...(isInRange && { after }) };
+  const sources = pks.map((pk) => itemsOf(queryPages(store, { pk, ...range })));
+  yield* mergeSorted(sources, (a, b) => isBeforeInUtf8(text(a, "sk"), text(b, "sk")));
+}
+
+const isBeforeInUtf8 = (a: string, b: string): boolean => Buffer.compare(Buffer.from(a), Buffer.from(b)) < 0;
 
 async function* itemsOf(pages: AsyncIterable<readonly Item[]>): AsyncGenerator<Item> {
   for await (const page of pages) yield* page;

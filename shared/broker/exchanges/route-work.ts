@@ -49,7 +49,7 @@ export const executeWork = async (
   };
   const plan = async (): Promise<readonly PlannedTimer[] | Refusal> => {
     const planned = await planTimers(context, timers);
-    return isRefusal(planned) || planned.length === 0 ? planned : ((await requireTimers(context)) ?? planned);
+    return isRefusal(planned) || planned.length === 0 ? planned : ((await requireTimers(context, planned)) ?? planned);
   };
   const answer = await doWork(context, verb, xid, { ...work, route, planTimers: plan });
   if (isRefusal(answer)) return answer;

@@ -1,9 +1,9 @@
 import type { Branch } from "../../domain/branch.ts";
 import { type Operation, timersOf } from "../../domain/operation.ts";
-import type { TimerRef } from "../../domain/timer.ts";
-import { isPointer, keyOf, keyText, timerAt, timerKey, timerOfPointer } from "../../records/keys.ts";
-import { pointerOf, readTimerState } from "../../records/timer.ts";
-import { type Item, type Key, put, remove } from "../../records/write.ts";
+import { shownKey, type TimerRef } from "../../domain/timer.ts";
+import { isPointer, keyOf, keyText, timerAt, timerKey } from "../../records/keys.ts";
+import { pointerOf, putPointer, readTimerState, timerOfPointer } from "../../records/timer.ts";
+import { type Item, remove, type Write } from "../../records/write.ts";
 import type { Context } from "../core/context.ts";
 import { loadTimers } from "../core/stored-timers.ts";
 import { holdTimer } from "../transactions/timer-holds.ts";
@@ -12,29 +12,30 @@ import type { TableSurvey } from "./survey.ts";
 /** Keeps only the pointers whose counterpart it has not seen yet. */
 export class PointerSurvey {
   /** Those that timers need. */
-  readonly missing = new Map<string, Key>();
+  readonly missing = new Map<string, Write>();
   /** Those in the backup. */
-  readonly stale = new Map<string, Key>();
+  readonly stale = new Map<string, Item>();
 
   add(item: Item): void {
     const key = keyOf(item);
-    if (isPointer(key) && !this.missing.delete(keyText(key))) this.stale.set(keyText(key), key);
+    if (isPointer(key) && !this.missing.delete(keyText(key))) this.stale.set(keyText(key), item);
     const ref = timerAt(key);
     const wanted = ref && pointerOf(readTimerState(ref, item));
-    if (wanted !== undefined && !this.stale.delete(keyText(wanted))) this.missing.set(keyText(wanted), wanted);
+    if (ref && wanted && !this.stale.delete(keyText(wanted)))
+      this.missing.set(keyText(wanted), putPointer(wanted, ref));
   }
 }
 
 /** Gives each timer its pointer, and deletes all others. Returns reports for the operator. */
 export const repairPointers = async ({ store }: Context, survey: PointerSurvey): Promise<readonly string[]> => {
   const reports: string[] = [];
-  for (const pointer of survey.missing.values()) await store.commit([put(pointer, {})]);
+  for (const write of survey.missing.values()) await store.commit([write]);
   for (const pointer of survey.stale.values()) {
     const ref = timerOfPointer(pointer);
     if ((await store.read(timerKey(ref))) === undefined) {
       reports.push(`${nameOf(ref)}: was being set, cancelled or fired, and is gone; its message may be missing`);
     }
-    await store.commit([remove(pointer)]);
+    await store.commit([remove(keyOf(pointer))]);
   }
   return reports;
 };
@@ -61,4 +62,4 @@ export const restoreTimerHolds = async (
   return problems;
 };
 
-const nameOf = ({ name, key }: TimerRef): string => `timer ${key} of queue ${name}`;
+const nameOf = ({ name, key }: TimerRef): string => `timer ${shownKey(key)} of queue ${name}`;

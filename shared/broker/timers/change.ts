@@ -25,10 +25,12 @@ export const setTimer = (
     if (planned.after === undefined) throw new Error("the change sets no timer");
     const answer = { dueAtMs: planned.after.dueAtMs };
     const remembered = idempotency === undefined ? [] : [rememberAnswer(idempotency, answer, context.now())];
-    return (await requireTimers(context)) ?? ((await store(context, planned, remembered)) ? answer : "conflict");
+    return (
+      (await requireTimers(context, [planned])) ?? ((await store(context, planned, remembered)) ? answer : "conflict")
+    );
   });
 
-/** Needs no level: a store below it has no timers. */
+/** Needs no level: a store below it has no such timer. */
 export const cancelTimer = (
   context: Context,
   queue: string,

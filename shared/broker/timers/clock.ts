@@ -1,9 +1,9 @@
 /** Corrects the timers whose next time was computed by a clock that was ahead. */
 import { CRON_SKEW_MS } from "../../domain/limits.ts";
 import { Unreadable } from "../../records/item-reader.ts";
-import { keyOf, keyText, pointerPk, pointerTime, timerKey, timerOfPointer, timerShards } from "../../records/keys.ts";
-import { readTimerState, writeTimer } from "../../records/timer.ts";
-import type { Key, Write } from "../../records/write.ts";
+import { keyOf, keyText, pointerPk, pointerTime, timerKey, timerShards } from "../../records/keys.ts";
+import { readTimerState, timerOfPointer, writeTimer } from "../../records/timer.ts";
+import type { Item, Write } from "../../records/write.ts";
 import { retryOnConflict } from "../../store/port.ts";
 import type { Context } from "../core/context.ts";
 import { recordsInShards } from "../core/paging.ts";
@@ -18,19 +18,18 @@ const TIMERS_PER_ROUND = 100;
  */
 export const bringTimersForward = async (context: Context, cursor: string): Promise<string | undefined> => {
   const from = cursor || pointerTime(context.now() + CRON_SKEW_MS);
-  const round: Key[] = [];
+  const round: Item[] = [];
   const range = { from, to: "~", limit: TIMERS_PER_ROUND };
-  for await (const item of recordsInShards(context, timerShards.map(pointerPk), range)) {
-    const pointer = keyOf(item);
+  for await (const pointer of recordsInShards(context, timerShards.map(pointerPk), range)) {
     if (round.push(pointer) < TIMERS_PER_ROUND) continue;
     await correct(context, round.splice(0));
-    if (context.now() >= context.stopAtMs) return pointer.sk;
+    if (context.now() >= context.stopAtMs) return keyOf(pointer).sk;
   }
   if (round.length > 0) await correct(context, round);
   return undefined;
 };
 
-const correct = (context: Context, pointers: readonly Key[]): Promise<"done"> =>
+const correct = (context: Context, pointers: readonly Item[]): Promise<"done"> =>
   retryOnConflict<"done">(context, async () => {
     // A timer that was moved concurrently may have been found twice.
     const refs = [...new Map(pointers.map(timerOfPointer).map((ref) => [keyText(timerKey(ref)), ref])).values()];

@@ -1,9 +1,9 @@
 /** The job that fires timers. It reads only the pointers that are due, and any number of jobs may run at once. */
 import { queueId } from "../../domain/queue.ts";
 import { firesAtMs, isSet, type TimerState } from "../../domain/timer.ts";
-import { keyOf, pointerPk, pointerTime, timerKey, timerOfPointer, timerShards } from "../../records/keys.ts";
-import { checkTimer, pointerOf, readTimerState, writeTimer } from "../../records/timer.ts";
-import { type Key, remove } from "../../records/write.ts";
+import { keyOf, pointerPk, pointerTime, timerKey, timerShards } from "../../records/keys.ts";
+import { checkTimer, pointerOf, readTimerState, timerOfPointer, writeTimer } from "../../records/timer.ts";
+import { type Item, type Key, remove } from "../../records/write.ts";
 import { retryOnConflict } from "../../store/port.ts";
 import { logProblem } from "../../telemetry/log.ts";
 import type { Context } from "../core/context.ts";
@@ -37,17 +37,17 @@ export const fireTimers = async (context: Context): Promise<number | undefined> 
   return earliestMs <= nowMs ? Math.floor((nowMs - earliestMs) / 1000) : undefined;
 };
 
-async function* duePointers(context: Context, nowMs: number): AsyncGenerator<readonly Key[]> {
+async function* duePointers(context: Context, nowMs: number): AsyncGenerator<readonly Item[]> {
   const range = { from: pointerTime(0), to: `${pointerTime(nowMs)}$`, limit: TIMERS_PER_ROUND };
-  const round: Key[] = [];
+  const round: Item[] = [];
   for await (const item of recordsInShards(context, timerShards.map(pointerPk), range)) {
-    if (round.push(keyOf(item)) === TIMERS_PER_ROUND) yield round.splice(0);
+    if (round.push(item) === TIMERS_PER_ROUND) yield round.splice(0);
   }
   if (round.length > 0) yield round;
 }
 
 /** Returns the earliest time at which one of the timers was due. */
-const fireQueue = async (context: Context, pointers: readonly Key[]): Promise<number> => {
+const fireQueue = async (context: Context, pointers: readonly Item[]): Promise<number> => {
   let earliestMs = Number.POSITIVE_INFINITY;
   return retryOnConflict(context, async (retries) => {
     const firings = await loadFirings(context, pointers, retries === 0);
@@ -69,7 +69,7 @@ const fireQueue = async (context: Context, pointers: readonly Key[]): Promise<nu
 /** The timers as they are now: one that has changed since its pointer was read may not be due any more. */
 const loadFirings = async (
   context: Context,
-  pointers: readonly Key[],
+  pointers: readonly Item[],
   isFirst: boolean,
 ): Promise<readonly Firing[]> => {
   const items = await context.store.readAll(pointers.map((pointer) => timerKey(timerOfPointer(pointer))));
@@ -80,7 +80,7 @@ const loadFirings = async (
     const ref = timerOfPointer(pointer);
     try {
       const state = readTimerState(ref, items[i]);
-      if (pointerOf(state)?.sk !== pointer.sk) stale.set(pointer, state);
+      if (pointerOf(state)?.sk !== pointer.sk) stale.set(keyOf(pointer), state);
       if (isSet(state) && firesAtMs(state) <= nowMs) byKey.set(ref.key, firingOf(state, nowMs));
     } catch (error) {
       logProblem("a timer is unreadable, and doesn't fire", { queue: ref.name, key: ref.key }, error);

@@ -1,8 +1,18 @@
 /** Decides what setting and cancelling do, alone and in the work of a branch. */
 import { LIFETIME_SECONDS_MAX, REPLICATED_TIMERS_BYTES } from "../../domain/limits.ts";
+import { isName } from "../../domain/name.ts";
 import { missingQueue } from "../../domain/queue.ts";
 import { isRefusal, type Refusal, refuse, refuseFields } from "../../domain/refusal.ts";
-import type { PlannedTimer, Timer, TimerChange, TimerHold, TimerRef } from "../../domain/timer.ts";
+import {
+  ANY_KEY_LEVEL,
+  type PlannedTimer,
+  shownKey,
+  TIMERS_LEVEL,
+  type Timer,
+  type TimerChange,
+  type TimerHold,
+  type TimerRef,
+} from "../../domain/timer.ts";
 import { Unreadable } from "../../records/item-reader.ts";
 import { encodeMessage } from "../../records/payload.ts";
 import type { Context } from "../core/context.ts";
@@ -15,8 +25,15 @@ export interface TimerContext extends Context {
 }
 
 /** Call before a timer or a hold is written. */
-export const requireTimers = (context: TimerContext): Promise<Refusal | undefined> =>
-  context.level.require(context, 2, "a timer");
+export const requireTimers = (
+  context: TimerContext,
+  planned: readonly PlannedTimer[],
+): Promise<Refusal | undefined> => {
+  const key = planned.map(({ before }) => before.ref.key).find((one) => !isName(one));
+  return key === undefined
+    ? context.level.require(context, TIMERS_LEVEL, "a timer")
+    : context.level.require(context, ANY_KEY_LEVEL, `a timer with a key such as ${shownKey(key)}`);
+};
 
 /** One result for each key: of several changes, the last one counts. Writes nothing. */
 export const planTimers = async (
@@ -36,8 +53,8 @@ export const planTimers = async (
   }
   const wanted = [...byKey.values()];
   if (context.isReplicated) {
-    const bytes = wanted.reduce((sum, { timer }) => sum + (timer ? encodeMessage(timer.message).length : 0), 0);
-    const message = `may have ${REPLICATED_TIMERS_BYTES} bytes of messages in a store with replicas, not ${bytes}: set fewer in one transaction`;
+    const bytes = wanted.reduce((sum, { ref, timer }) => sum + journalBytes(ref, timer), 0);
+    const message = `may have ${REPLICATED_TIMERS_BYTES} bytes of messages and keys in a store with replicas, not ${bytes}: set fewer in one transaction`;
     if (bytes > REPLICATED_TIMERS_BYTES) return refuseFields({ path: "timers", message });
   }
   const states = await loadTimers(
@@ -53,6 +70,10 @@ export const planTimers = async (
   );
 };
 
+/** A journal has a key up to four times. `REPLICATED_TIMERS_BYTES` leaves room only for names. */
+const journalBytes = ({ key }: TimerRef, timer: Timer | undefined): number =>
+  (timer ? encodeMessage(timer.message).length : 0) + (isName(key) ? 0 : 4 * Buffer.byteLength(JSON.stringify(key)));
+
 /** Doesn't name the branch: any caller that knows its xid can end it. */
 const refuseHeld = async (context: Context, { name, key }: TimerRef, { xid }: TimerHold): Promise<Refusal> => {
   const branch = await readStoredBranch(context, xid).catch((error) => {
@@ -60,7 +81,7 @@ const refuseHeld = async (context: Context, { name, key }: TimerRef, { xid }: Ti
   });
   const state = branch?.state;
   const heldForMs = state && "preparedAtMs" in state ? Math.max(0, Math.round(context.now() - state.preparedAtMs)) : 0;
-  const detail = `timer ${key} of queue ${name} is held by a prepared transaction: repeat the call when that has ended. If its process has died, a recovery ends it`;
+  const detail = `timer ${shownKey(key)} of queue ${name} is held by a prepared transaction: repeat the call when that has ended. If its process has died, a recovery ends it`;
   return { ...refuse("unavailable", detail), heldForMs };
 };
 

@@ -1,12 +1,12 @@
 import { ANSWER_BYTES } from "../../domain/limits.ts";
 import { missingQueue } from "../../domain/queue.ts";
 import { type Refusal, refuse } from "../../domain/refusal.ts";
-import { isSet, type SetTimer } from "../../domain/timer.ts";
-import { keyOf, timerPk, timerPrefix, timerShards } from "../../records/keys.ts";
+import { isSet, type SetTimer, shownKey } from "../../domain/timer.ts";
+import { keyOf, keyOfTimerSk, timerPk, timerShards, timerSk } from "../../records/keys.ts";
 import { readTimerState } from "../../records/timer.ts";
 import { deliveredBytes } from "../core/batches.ts";
 import type { Context } from "../core/context.ts";
-import { type NameFilter, rangeOfNames, recordsInShards, tryRead } from "../core/paging.ts";
+import { type NameFilter, recordsWithPrefix, tryRead } from "../core/paging.ts";
 import { loadTimers } from "../core/stored-timers.ts";
 
 export const getTimer = async (context: Context, name: string, key: string): Promise<SetTimer | Refusal> => {
@@ -15,7 +15,7 @@ export const getTimer = async (context: Context, name: string, key: string): Pro
   const states = await loadTimers(context, [{ name, generation: queue.generation, key }]);
   return (
     states.find(isSet) ??
-    refuse("not-found", `queue ${name} has no timer ${key}: it was never set, has fired or was cancelled`)
+    refuse("not-found", `queue ${name} has no timer ${shownKey(key)}: it was never set, has fired or was cancelled`)
   );
 };
 
@@ -26,22 +26,25 @@ export interface TimerPage {
   readonly next?: string | undefined;
 }
 
-/** More than the key, the expression, the zone and the xid of a timer take in a response. */
+/** More than the expression, the zone and the xid of a timer take in a response. */
 const FIELDS_BYTES = 1024;
 
 export const listTimers = async (context: Context, name: string, filter: NameFilter): Promise<TimerPage | Refusal> => {
   const queue = await context.queues.findCurrent(context, name);
   if (queue === undefined) return missingQueue(name);
-  const { limit } = filter;
+  const { prefix, after, limit } = filter;
+  const range = { prefix: timerSk(prefix), after: after && timerSk(after), limit: limit + 1 };
   const pks = timerShards.map((shard) => timerPk(queue, shard));
   const timers: SetTimer[] = [];
   const unreadable: string[] = [];
   let bytes = 0;
   let next: string | undefined;
-  for await (const item of recordsInShards(context, pks, { ...rangeOfNames(filter, timerPrefix), limit: limit + 1 })) {
-    const key = keyOf(item).sk.slice(timerPrefix.length);
+  for await (const item of recordsWithPrefix(context, pks, range)) {
+    const key = keyOfTimerSk(keyOf(item).sk);
     const state = tryRead(() => readTimerState({ name, generation: queue.generation, key }, item));
-    bytes += FIELDS_BYTES + (state?.timer === undefined ? 0 : deliveredBytes(state.timer.message));
+    // The response is JSON in the JSON of a function's result.
+    bytes += FIELDS_BYTES + 2 * Buffer.byteLength(JSON.stringify(key));
+    bytes += state?.timer === undefined ? 0 : deliveredBytes(state.timer.message);
     if (timers.length + unreadable.length === limit || bytes > ANSWER_BYTES) return { timers, unreadable, next };
     if (state === undefined) unreadable.push(key);
     else if (isSet(state)) timers.push(state);

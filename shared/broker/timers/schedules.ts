@@ -1,7 +1,7 @@
 /** Cron timers that a CloudFormation template declares. */
 import { isName } from "../../domain/name.ts";
 import { isRefusal, type Refusal, refuse } from "../../domain/refusal.ts";
-import type { TimerChange } from "../../domain/timer.ts";
+import { isTimerKey, shownKey, type TimerChange } from "../../domain/timer.ts";
 import type { Context } from "../core/context.ts";
 import { cancelTimer, setTimer } from "./change.ts";
 import type { TimerContext } from "./plan.ts";
@@ -22,7 +22,7 @@ export const declareSchedule = async (
   const { queue, key } = change;
   const current = (await ownerOf(context, queue, key)) ?? owner;
   if (current !== owner) {
-    const detail = `timer ${key} of queue ${queue} is declared by ${current}: remove that one first, or use another key`;
+    const detail = `timer ${shownKey(key)} of queue ${queue} is declared by ${current}: remove that one first, or use another key`;
     return refuse("precondition-failed", detail);
   }
   const set = await setTimer(context, change, undefined);
@@ -36,7 +36,7 @@ export const removeSchedule = async (
   key: string,
   owner: string,
 ): Promise<Refusal | undefined> => {
-  if (!isName(queue) || !isName(key) || (await ownerOf(context, queue, key)) !== owner) return undefined;
+  if (!isName(queue) || !isTimerKey(key) || (await ownerOf(context, queue, key)) !== owner) return undefined;
   const cancelled = await cancelTimer(context, queue, key);
   return isRefusal(cancelled) && cancelled.refusal !== "not-found" ? cancelled : undefined;
 };

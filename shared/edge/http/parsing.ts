@@ -7,6 +7,7 @@ import type { TraceContext } from "../../domain/message.ts";
 import { isName, NAME_SHAPE } from "../../domain/name.ts";
 import { type FieldError, isRefusal, type Refusal, refuseFields } from "../../domain/refusal.ts";
 import type { SessionRef } from "../../domain/session.ts";
+import { KEY_IN_PATH_SHAPE, KEY_IN_QUERY } from "../../domain/timer.ts";
 import { parseXid, XID_SHAPE, type Xid } from "../../domain/xid.ts";
 import { readJson } from "./json.ts";
 
@@ -108,13 +109,14 @@ export const principalOf = ({ requestContext: { authorizer } }: HttpEvent): stri
   return authorizer?.iam?.userArn?.replace(/^(arn:[^:]+:sts::\d+:assumed-role\/[^/]+)\/.*$/, "$1") ?? "anonymous";
 };
 
-/** The path parameters. Each is a name, except `xid`. */
+/** The path parameters. Each is a name, except `xid`, and the placeholder of a key. */
 const parsePath = (event: HttpEvent): ReadonlyMap<string, string> | Refusal => {
   const names = new Map<string, string>();
   for (const [path, value = ""] of Object.entries(event.pathParameters ?? {})) {
     const isXid = path === "xid";
-    if (isXid ? parseXid(value) === undefined : !isName(value)) {
-      return refuseFields({ path, message: isXid ? XID_SHAPE : NAME_SHAPE });
+    const isKey = path === "key";
+    if (isXid ? parseXid(value) === undefined : !isName(value) && !(isKey && value === KEY_IN_QUERY)) {
+      return refuseFields({ path, message: isXid ? XID_SHAPE : isKey ? KEY_IN_PATH_SHAPE : NAME_SHAPE });
     }
     names.set(path, value);
   }

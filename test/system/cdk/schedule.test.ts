@@ -35,7 +35,7 @@ test("the synthesis refuses what is wrong, and leaves to the deployment what onl
     [{ cron: "61 * * * *", key: parameter }, "cron is not valid"],
     [{ timeZone: "Berlin" }, "timeZone is not a known time zone"],
     [{ timezone: "UTC" }, "timezone is not a known field"],
-    [{ key: "a/b" }, "key must"],
+    [{ key: "x".repeat(256) }, "key must"],
     [{ body: undefined }, "body must be a JSON value"],
     [{ body: "x".repeat(17_000) }, "more than 16384 bytes"],
     [{ priority: 10 }, "priority must"],
@@ -79,6 +79,7 @@ async function deployed() {
       ...{ RequestType: old ? "Update" : "Create", LogicalResourceId, ResourceProperties },
       ...(old && { PhysicalResourceId: old.PhysicalResourceId, OldResourceProperties: old.ResourceProperties }),
     });
+    expect(Buffer.byteLength(PhysicalResourceId)).toBeLessThanOrEqual(1_024);
     if (Status !== "SUCCESS") {
       if (old === undefined) await remove({ PhysicalResourceId, ResourceProperties });
       throw new Error(Reason);
@@ -126,6 +127,16 @@ test("an update keeps the due time, also one that has passed, unless the schedul
   expect(await timers()).toMatchObject([{ dueAt: dueAt.replace("T03", "T05") }]);
 });
 
+test("a key may have any characters, and the resource's id stays short", async () => {
+  const { deploy, timers } = await deployed();
+  for (const key of ["a/b#c", "😀".repeat(255)]) {
+    await deploy("A", propertiesOf({ key }));
+    expect(await timers()).toMatchObject([{ key }]);
+  }
+  await deploy("A");
+  expect(await timers()).toEqual([]);
+});
+
 test("another key, another queue and a removal each cancel the former timer, and a failed update none", async () => {
   const { deploy, timers } = await deployed();
   const keys = async () => [await timers(), await timers("other")].map((all) => all.map(({ key }) => key));
@@ -146,7 +157,7 @@ test("a resource neither takes nor cancels the timer of another, and its removal
   await call("PUT", "reports/timers/nightly", ofProgram);
   await deploy("A", propertiesOf());
   await expect(deploy("Renamed", propertiesOf())).rejects.toThrow("is declared by Shop/A: remove that one first");
-  await expect(deploy("Wrong", propertiesOf({ key: "a b" }))).rejects.toThrow("key must");
+  await expect(deploy("Wrong", propertiesOf({ key: "" }))).rejects.toThrow("key must");
   expect(await timers()).toMatchObject([{ cron: "0 3 * * *" }]);
 
   await call("PUT", "reports/timers/nightly", ofProgram);

@@ -49,12 +49,25 @@ it("takes the usual spellings of times, durations and schedules", async () => {
   );
 });
 
+it("takes keys of any characters, and shows their control characters as escapes", async () => {
+  await newQueue("keys");
+  const [key, shown] = ["../é\u001b\u009b", '"../é\\u001b\\u{9b}"'];
+  for (const args of [
+    ["set", "keys", key, "1", "--in=1h"],
+    ["list", "keys", "--prefix=../"],
+    ["cancel", "keys", key],
+  ]) {
+    expect(await cairn("timer", ...args)).toMatchObject({ code: 0, out: expect.stringContaining(shown) });
+  }
+  expect(await cairn("timer", "show", "keys", key)).toMatchObject({ code: 1, err: expect.stringContaining(shown) });
+});
+
 it("refuses a wrong time or key with its cause", async () => {
   const { queue } = await newQueue("wrong");
   for (const [cause, ...args] of [
     ["exactly one of --at, --in and --cron", "a", "1", "--in=1h", "--cron=* * * * *"],
     ["ambiguous, because it has no time zone", "a", "1", "--at=2099-01-31 09:00"],
-    ["is not the name of a timer", "..", "1", "--in=1h"],
+    ["is not the key of a timer", "x".repeat(256), "1", "--in=1h"],
   ] as const) {
     expect(await cairn("timer", "set", "wrong", ...args)).toEqual({
       code: 1,

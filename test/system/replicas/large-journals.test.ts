@@ -90,3 +90,25 @@ test("a branch whose messages don't fit one journal commits in steps, and one ph
   expect(Number(available) + Number(leased)).toBe(3_900);
   expect(expectOk(await timersOn(c, queue).list()).timers).toHaveLength(17);
 });
+
+test("the longest keys count towards the journal, and their timers fire after a promotion", async () => {
+  const { c, one, replicas, join, promote } = await start("long keys", 1);
+  const [replica] = replicas;
+  if (replica === undefined) throw new Error("there is no replica");
+  replica.start();
+  await join(replica);
+  const queue = await newQueue(c);
+  const long = keys.map((key) => key + "😀".repeat(252));
+  const workOf = (bytes: number) => ({ timers: long.map((key) => scheduling(queue, key, 60, "x".repeat(bytes))) });
+  const xid = newXid();
+
+  expect((await c.prepare(xid, workOf(13_000))).problem?.detail).toMatch(/^timers may have 400000 bytes/);
+  expectXa(await c.prepare(xid, workOf(9_200)), "XA_OK");
+  expectXa(await c.commit(xid), "XA_OK");
+  await replica.stop();
+  await promote(replica);
+  await one.restart(replica.table);
+  one.aheadMs = 120_000;
+  await one.runSchedule();
+  expect(await c.stats(queue)).toMatchObject({ available: "30" });
+});

@@ -82,6 +82,16 @@ describe("A table restored from a backup taken during", () => {
     }
   });
 
+  it("the setting of a key that is not a name fires that timer, or reports it by its key", async () => {
+    const { store, call, restore } = await newWorld();
+    for (const half of await halvesOf(store, () => setTimer(call, set("a#b", "new"), undefined))) {
+      const has = (text: string) => half.changes.some((one) => one.includes(text));
+      const { fired, reports, why } = await restore(half);
+      expect(fired.includes("new"), why).toBe(has(" T#a#b"));
+      expect(reports.includes('timer "a#b"'), why).toBe(has("DUE#") && !has(" T#a#b"));
+    }
+  });
+
   it("a move and a cancel has each timer as it was before or after", async () => {
     const { store, call, restore } = await newWorld();
     const change = () =>

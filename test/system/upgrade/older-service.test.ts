@@ -115,3 +115,21 @@ it("timers are refused with the advice to upgrade, and nothing is committed", as
   }
   expect([(await postgres.pool.query("select from paid")).rowCount, (await queue.stats()).enqueued]).toEqual([0, 0]);
 });
+
+it("the client says that commit dd45688 is too old for a timer's key that is not a name", async () => {
+  const cairn = await serve("dd45688");
+  const queue = cairn.queue("work");
+  await queue.create();
+  for (const call of [
+    () => queue.schedule("a/b", 1, { inSeconds: 60 }),
+    () => queue.timer("a/b"),
+    () => queue.cancel("a/b"),
+    () => queue.timers({ prefix: "a/" }).next(),
+    () => cairn.transaction((tx) => tx.schedule(queue, "a/b", 1, { inSeconds: 60 })),
+    () => cairn.transaction((tx) => tx.cancel(queue, "a/b")),
+  ]) {
+    await expect.soft(call()).rejects.toThrow(/too old to keep timers with keys .* version 0\.3/);
+  }
+  await queue.schedule("plain", 1, { inSeconds: 60 });
+  expect(await Array.fromAsync(queue.timers())).toMatchObject([{ key: "plain" }]);
+});
