@@ -1,13 +1,15 @@
 import { InvalidArgumentError, Option } from "commander";
 import { epochMsOf } from "../../client/src/times.ts";
+import { NEWEST_LEVEL } from "../../shared/domain/level.ts";
 import { REPLICA_TIMEOUT_SECONDS_MAX } from "../../shared/domain/limits.ts";
-import { type CairnCommand, repeated, secondsUpTo } from "../command.ts";
+import { type CairnCommand, countUpTo, repeated, secondsUpTo } from "../command.ts";
 import type { PlaceWanted } from "./place.ts";
 
 interface Options extends PlaceWanted {
   readonly json?: true;
   readonly without?: readonly string[];
   readonly timeout?: number;
+  readonly level?: number;
   readonly incomplete?: true;
   /** In ms. */
   readonly backupTime?: number;
@@ -23,6 +25,7 @@ export function addStoreCommands(program: CairnCommand): void {
     store
       .command(nameAndArguments)
       .option("--table <NAME>", "the table")
+      .option("--data <FOLDER>", "its data folder")
       .option("--endpoint <URL>", "its DynamoDB API")
       .option("--region <REGION>", "its AWS region");
 
@@ -97,9 +100,14 @@ export function addStoreCommands(program: CairnCommand): void {
     .explain(
       "Raises the store's level, which turns on the features that older versions would misread.",
       `Run it only when no older version uses the table: in AWS, 16 minutes after the deployment has ended. It can't be undone,
-      and you can't go back to such a version afterwards. Use the command of the deployed version.`,
+      and you can't go back to such a version afterwards. Use the command of the deployed version. Stop the service of a data folder first.`,
     )
-    .action(async (options: Options) => (await verbs()).upgradeStore(options));
+    .option(
+      "--level <N>",
+      `default: ${NEWEST_LEVEL}, the newest; version 0.2 can still use level 2`,
+      countUpTo(NEWEST_LEVEL),
+    )
+    .action(async (options: Options) => (await verbs()).upgradeStore(options, options.level ?? NEWEST_LEVEL));
 
   allowOptionsFirst(store);
 }
@@ -129,7 +137,7 @@ function allowOptionsFirst(store: CairnCommand): void {
 const verbs = (): Promise<typeof import("./verbs.ts")> => import("./verbs.ts");
 
 const WHERE = `
-The options --table, --endpoint and --region take precedence over these variables:
+The options --table, --data, --endpoint and --region override these variables:
 
   CAIRN_TABLE            name of the table                              [cairn]
   DYNAMODB_ENDPOINT      URL of the DynamoDB API                        [none]

@@ -14,6 +14,7 @@ export interface Place {
 /** Options of the command line; the environment provides missing ones. */
 export interface PlaceWanted {
   readonly table?: string | undefined;
+  readonly data?: string | undefined;
   readonly endpoint?: string | undefined;
   readonly region?: string | undefined;
 }
@@ -21,9 +22,9 @@ export interface PlaceWanted {
 export const tableOf = (given: string | undefined): string =>
   tableName(given ?? (process.env.CAIRN_TABLE?.trim() || "cairn"));
 
-export const placeOf = ({ table, endpoint, region }: PlaceWanted): Place => {
-  const name = tableOf(table);
-  return { table: name, at: atOf(name, endpoint, region) };
+export const placeOf = (wanted: PlaceWanted): Place => {
+  const table = tableOf(wanted.table);
+  return { table, at: atOf(table, wanted) };
 };
 
 /** Parses `NAME`, `NAME@<endpoint>` or `NAME@<region>`. */
@@ -48,8 +49,15 @@ export const placeBeside = (own: Place, other: TableLocation): Place => {
   return { table: other.table, at: { ...(isShared && { endpoint }), ...regionOf(other.region) } };
 };
 
-const atOf = (table: string, endpoint: string | undefined, region: string | undefined): Place["at"] => {
+const atOf = (table: string, { data, endpoint, region }: PlaceWanted): Place["at"] => {
   const env = trimmed(process.env);
+  if (data !== undefined) {
+    if ((endpoint ?? region) !== undefined)
+      throw misuse("--data names a store in a folder: leave out --endpoint and --region");
+    // An unset variable of a script must not lead to the default folder.
+    if (data.trim() === "") throw misuse("--data needs the path of a data folder");
+    return { file: fileOf(dataDirOf(data), table) };
+  }
   if (endpoint !== undefined) return { endpoint: endpointUrl(endpoint), ...regionOf(region) };
   if (region !== undefined) return regionOf(region);
   if (env.DYNAMODB_ENDPOINT) return { endpoint: endpointUrl(env.DYNAMODB_ENDPOINT) };
@@ -58,10 +66,13 @@ const atOf = (table: string, endpoint: string | undefined, region: string | unde
     return { file: fileOf(dataDir, table) };
   const own = env.CAIRN_DATA ? undefined : env.AWS_REGION || env.AWS_DEFAULT_REGION;
   if (own !== undefined) return regionOf(own);
-  throw new Failure([
-    `there is no table ${table} in ${dataDir} (CAIRN_DATA): set that variable to the data folder, or add --endpoint or --region`,
-  ]);
+  throw missingTable(table, dataDir);
 };
+
+export const missingTable = (table: string, dataDir: string): Failure =>
+  new Failure([
+    `there is no table ${table} in ${dataDir} (CAIRN_DATA): name the data folder with --data, or add --endpoint or --region`,
+  ]);
 
 const fileOf = (dataDir: string, table: string): string => join(dataDir, `${table}.sqlite`);
 

@@ -2,8 +2,9 @@ import { existsSync } from "node:fs";
 import { dirname } from "node:path";
 import type { DynamoDBClient } from "@aws-sdk/client-dynamodb";
 import { sqliteNodeProblem } from "../../local/node-version.ts";
-import { oneLine } from "../../local/start-failure.ts";
+import { oneLine, StartFailure } from "../../local/start-failure.ts";
 import { awsEnvironment, setEnvironment } from "../../local/storage/credentials.ts";
+import { tryLock } from "../../local/storage/data-folder.ts";
 import { isInEngine } from "../../local/storage/engine-files.ts";
 import { reachOwnEngine } from "../../local/storage/own-engine.ts";
 import { CannotChangeCluster } from "../../shared/broker/cluster/membership.ts";
@@ -16,7 +17,7 @@ import { type ScannableStore, Unavailable } from "../../shared/store/port.ts";
 import { SqliteStore, SqliteTable } from "../../shared/store/sqlite.ts";
 import { SqliteFile } from "../../shared/store/sqlite-file.ts";
 import { Failure } from "../failure.ts";
-import type { Place } from "./place.ts";
+import { missingTable, type Place } from "./place.ts";
 
 /** A command has one data folder. */
 let ownEngine: Promise<string> | undefined;
@@ -36,9 +37,16 @@ export const reach = async ({ table, at }: Place): Promise<Place> => {
     throw new Failure([oneLine(error)]);
   }
   if (existsSync(at.file)) return { table, at };
-  throw new Failure([
-    `there is no table ${table} in ${dataDir} (CAIRN_DATA): set that variable to the data folder, or add --endpoint or --region`,
-  ]);
+  throw missingTable(table, dataDir);
+};
+
+/** Keeps services away from a file during `work`, and refuses one that is in use. Nothing shows who uses a table. */
+export const whileStopped = async <T>({ at }: Place, work: () => Promise<T>): Promise<T> => {
+  if (!("file" in at)) return work();
+  const dataDir = dirname(at.file);
+  const lock = tryLock(dataDir);
+  if (lock === undefined) throw new Failure([`Cairn is running on the data folder ${dataDir}: stop it first`]);
+  return work().finally(() => lock.close());
 };
 
 export const openTable = ({ table, at }: Place): ScannableStore =>
@@ -85,7 +93,7 @@ export const reading = async <T>(named: string, work: () => Promise<T>): Promise
     return await work();
   } catch (error) {
     if (error instanceof Failure) throw error;
-    if (error instanceof CannotChangeCluster) throw new Failure([error.message]);
+    if (error instanceof CannotChangeCluster || error instanceof StartFailure) throw new Failure([error.message]);
     const endpoint = endpointOf(error);
     throw new Failure([`${named}: ${problemOf(error)}${endpoint === undefined ? "" : ` (at ${endpoint})`}`]);
   }

@@ -12,7 +12,7 @@ import { type ShutDown, shutDown, storeStatus } from "../../shared/broker/cluste
 import type { StoreContext } from "../../shared/broker/core/context.ts";
 import { loadLevel, raiseLevel } from "../../shared/broker/core/level.ts";
 import { repair } from "../../shared/broker/restore/repair.ts";
-import { NEWEST_LEVEL } from "../../shared/domain/level.ts";
+import { FIRST_VERSIONS, NEWEST_LEVEL } from "../../shared/domain/level.ts";
 import { backupTimeText } from "../../shared/domain/restore.ts";
 import { type Member, statusDocument } from "../../shared/domain/store-status.ts";
 import { storeKey } from "../../shared/records/keys.ts";
@@ -22,7 +22,7 @@ import { reopenedText } from "../backup/report.ts";
 import { Failure } from "../failure.ts";
 import { jsonOf, print } from "../output.ts";
 import { locationFrom, type Place, type PlaceWanted, placeBeside, placeOf } from "./place.ts";
-import { openKnownTable, openTable, reach, reading, setCredentials } from "./tables.ts";
+import { openKnownTable, openTable, reach, reading, setCredentials, whileStopped } from "./tables.ts";
 
 export const showStatus = (wanted: PlaceWanted, isJson: boolean): Promise<void> =>
   onTable(wanted, async ({ context }) => {
@@ -81,8 +81,8 @@ export const promoteStore = (wanted: PlaceWanted, incomplete: boolean): Promise<
 
 /** The exit code is 2 if the operator has to check something. */
 export const repairStore = (wanted: PlaceWanted, backupAtMs: number | undefined): Promise<void> =>
-  onTable(wanted, async ({ context }) => {
-    const { finished, reports, ...reopened } = await repair(context, backupAtMs);
+  onTable(wanted, async ({ context, place }) => {
+    const { finished, reports, ...reopened } = await whileStopped(place, () => repair(context, backupAtMs));
     const lines = [
       `repaired; transactions finished: ${finished.length}, records to check: ${reports.length}`,
       ...finished.map((xid) => `finished  ${xid}`),
@@ -92,20 +92,22 @@ export const repairStore = (wanted: PlaceWanted, backupAtMs: number | undefined)
     return lines.map((line) => `${line}\n`).join("") + reopenedText(reopened);
   });
 
-export const upgradeStore = (wanted: PlaceWanted): Promise<void> =>
-  onTable(wanted, async ({ context, isFile }) => {
-    if (isFile) return "a SQLite file needs no upgrade: its level is raised when a feature first needs that\n";
+export const upgradeStore = (wanted: PlaceWanted, level: number): Promise<void> =>
+  onTable(wanted, async ({ context, place }) => {
     if ((await readConfiguration(context.store))?.role === "replica") {
       throw new Failure(["this store is a replica, which gets its level from the primary: upgrade that table"]);
     }
-    const before = await raiseLevel(context);
-    return before === NEWEST_LEVEL
-      ? `the store has level ${before} already, the newest of this version\n`
-      : `raised the store from level ${before} to ${NEWEST_LEVEL}: older versions must not use it any more\n`;
+    const current = await loadLevel(context.store);
+    // The service on a file may be an older version, and none survives the fence of another process.
+    const before = current < level ? await whileStopped(place, () => raiseLevel(context, level)) : current;
+    if (before < level) {
+      return `raised the store from level ${before} to ${level}: versions before ${FIRST_VERSIONS[level]} must not use it any more\n`;
+    }
+    return `the store has level ${before} already${before === NEWEST_LEVEL ? ", the newest of this version" : ""}\n`;
   });
 
 interface OpenedTable {
-  readonly isFile: boolean;
+  readonly place: Place;
   readonly context: StoreContext & { readonly store: ScannableStore };
   /** Opens other members of its cluster. */
   readonly open: OpenStore;
@@ -121,7 +123,7 @@ const onTable = async (wanted: PlaceWanted, work: (table: OpenedTable) => Promis
       context: { store: await openKnownTable(place), now: Date.now },
       open: (member) => openTable(placeBeside(place, member)),
       location: locationOf(place),
-      isFile: "file" in place.at,
+      place,
     }),
   );
   print(text);

@@ -10,6 +10,9 @@ export const LOWEST_LEVEL = 1;
 /** The highest level that this code knows. From level 2 on, all code that uses the store checks its level. */
 export const NEWEST_LEVEL = 3;
 
+/** By level: the first version that may use such a store. */
+export const FIRST_VERSIONS: Readonly<Record<number, string>> = { 2: "0.2.0", 3: "0.3.0" };
+
 /** Nothing is wrong with the call, and it succeeds once a newer version serves it. */
 export class UnknownLevel extends Unavailable {
   constructor(level: number) {
@@ -19,8 +22,9 @@ export class UnknownLevel extends Unavailable {
   }
 }
 
+/** Names the level that is needed, because the newest would lock out versions that know the feature. */
 export const levelTooLow = (feature: string, needed: number, level: number): Refusal =>
   refuse(
     "illegal-state",
-    `${feature} needs a store of level ${needed}, and this one has level ${level}: run \`cairn store upgrade\` once no older version uses it`,
+    `${feature} needs a store of level ${needed}, and this one has level ${level}: run \`cairn store upgrade${needed < NEWEST_LEVEL ? ` --level ${needed}` : ""}\` once no version before ${FIRST_VERSIONS[needed]} uses it`,
   );

@@ -424,7 +424,9 @@ it("below the store's level, timers are refused and name the command that raises
   const { client } = await service.process("on an old table");
   const queue = await newQueue(client);
 
-  expect((await timersOn(client, queue).set("k", { inSeconds: 1 })).problem?.detail).toContain("cairn store upgrade");
+  expect((await timersOn(client, queue).set("k", { inSeconds: 1 })).problem?.detail).toContain(
+    "`cairn store upgrade --level 2`",
+  );
   expectRefused(await client.prepare(newXid(), { timers: [cancelling(queue, "k")] }), "illegal-state");
   expect(expectOk(await timersOn(client, queue).cancel("k"))).toEqual({ cancelled: false });
   expect(await recordsOf(queue)).toEqual([]);

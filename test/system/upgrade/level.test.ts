@@ -179,6 +179,33 @@ describe("a SQLite file", () => {
     const back = await start({ root: last, dataDir, env });
     expect(expectOk(await back.c.storeStatus()).level).toBe(2);
     expectOk(await timersOn(back.c, queue).get("plain"));
+    await back.stop();
+    const again = await start({ dataDir, env });
+    expectOk(await timersOn(again.c, queue).set("a/b", { inSeconds: 3_600 }));
+    expect(expectOk(await again.c.storeStatus()).level).toBe(3);
+  });
+
+  it("is raised by the command while no service runs, and commit dd45688 opens it up to level 2", async () => {
+    const dataDir = newFolder();
+    // The option outranks the variable.
+    const store = (...args: string[]) => runCairn(["store", ...args, "--data", dataDir], newTable());
+    const onFile = (...args: string[]) => store(...args, "--table=cairn");
+    const refusal = (cause: string) => ({ code: 1, err: expect.stringContaining(cause) });
+    expect(await onFile("upgrade")).toMatchObject(refusal("there is no table cairn"));
+    const first = await start({ root: last, dataDir, env });
+    const queue = await newQueue(first.c, ["kept"]);
+    for (const verb of ["upgrade", "repair"]) expect(await onFile(verb)).toMatchObject(refusal("stop it first"));
+    expect(await onFile("status", "--endpoint", commandLine.endpoint)).toMatchObject(refusal("leave out --endpoint"));
+    expect((await onFile("status")).out).toMatch(/^level +1$/m);
+    await first.stop();
+
+    expect((await onFile("upgrade", "--level=2")).out).toContain("from level 1 to 2: versions before 0.2.0");
+    const second = await start({ root: last, dataDir, env });
+    expect(await onFile("upgrade", "--level=1")).toMatchObject({ code: 0, out: "the store has level 2 already\n" });
+    await second.stop();
+    expect((await onFile("upgrade")).out).toContain(`from level 2 to ${NEWEST_LEVEL}`);
+    await expect(startService({ root: last, dataDir, env })).rejects.toThrow(unknownToLast);
+    expect(await bodiesOf((await start({ dataDir, env })).c, queue)).toEqual(["kept"]);
   });
 
   it("beside a table elsewhere gets no level", async () => {
@@ -193,7 +220,6 @@ describe("a SQLite file", () => {
     const first = await start({ dataDir, env });
     const queue = await newQueue(first.c, ["kept"]);
     await first.stop();
-    expect((await runCairn(["store", "upgrade"], { CAIRN_DATA: dataDir })).out).toContain("needs no upgrade");
     const back = await start({ root: old, dataDir, env });
     expect(await bodiesOf(back.c, queue)).toEqual(["kept"]);
     await back.stop();
