@@ -13,8 +13,8 @@ const plain = (count: number, bytes: number, queue: "default" | "`retentionSecon
 
 const works: readonly Work[] = [
   ...[1, 10, 100].flatMap((count) => [plain(count, 300), plain(count, 1024), plain(count, 1024, "`retentionSeconds`")]),
-  ["the same with a `key`, 1 a call", 300, "default", 3, passingWithKeys(1)],
-  ["the same with keys, 40 a call", 300, "default", 3 / 40, passingWithKeys(40)],
+  ["the same, 1 a call, with a `key`", 300, "default", 3, passingWithKeys(1)],
+  ["the same, 40 a call, with keys", 300, "default", 3 / 40, passingWithKeys(40)],
   ["send with a database transaction", 300, "default", 2, preparedSend],
   ["accept and send with a database transaction", 300, "default", 2, preparedAcceptAndSend],
   ["accept and send together, without a database", 300, "default", 1, onePhase],

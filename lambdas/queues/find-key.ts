@@ -9,7 +9,7 @@ export const handler = route(
   (context, call) => findByKey(context, call.name("queue"), call.query.key),
   ({ messages }) => ({
     messages: messages.map((one) => {
-      // Whoever knows a session's name or an xid can end it.
+      // A caller that knows a session's name or an xid can end it.
       const { session: _, xid: _xid, ...state } = stateResponse(one.state, one.stored, undefined);
       return {
         queue: one.queue,

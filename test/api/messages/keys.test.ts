@@ -1,6 +1,5 @@
 // tags: on-dynamodb
-import { beforeAll, describe, expect, it } from "vitest";
-import { raiseLevel } from "../../../shared/broker/core/level.ts";
+import { describe, expect, it } from "vitest";
 import { useApi } from "../../support/api.ts";
 import type { MessageInput } from "../../support/http/shapes.ts";
 import { newXid } from "../../support/names.ts";
@@ -22,8 +21,6 @@ import { idsOf } from "../../support/steps/outcomes.ts";
 
 const service = useApi();
 const c = service.client;
-
-beforeAll(() => raiseLevel({ store: service.store(), now: service.now }).then(() => {}));
 
 const job = (body: string, more: Partial<MessageInput> = {}): MessageInput => ({ body, key: "k", ...more });
 const sendAll = async (queue: string, messages: readonly MessageInput[]) =>
