@@ -35,6 +35,8 @@ export interface Message<T = unknown> {
   readonly replyTo?: string;
   /** Messages of one group are handled one after the other. */
   readonly group?: string;
+  /** As the sender gave it. For each key, one message runs and at most one waits. */
+  readonly key?: string;
   /** 0 to 9, if the sender gave one. */
   readonly priority?: number;
   /** The number of deliveries so far, including this one. */
@@ -56,11 +58,27 @@ export interface Message<T = unknown> {
   readonly signal: AbortSignal;
 }
 
+type Fields = Omit<Message, "body" | "queue" | "deliveryId" | "deliveryCount" | "lastDelivery" | "signal">;
+
+/** What a message has apart from its body and its delivery. */
+export const fieldsOf = (form: Pick<DeliveryForm, Exclude<keyof Fields, "timer">>): Fields => {
+  const { messageId, correlationId, replyTo, group, key, priority, deadLetter, headers = {} } = form;
+  return {
+    messageId,
+    headers,
+    enqueuedAt: new Date(form.enqueuedAt),
+    ...timerIn(headers),
+    ...(correlationId !== undefined && { correlationId }),
+    ...(replyTo !== undefined && { replyTo }),
+    ...(group !== undefined && { group }),
+    ...(key !== undefined && { key }),
+    ...(priority !== undefined && { priority }),
+    ...(deadLetter !== undefined && { deadLetter }),
+  };
+};
+
 /** The service names the timer of a message in two headers. */
-export const timerIn = ({
-  "cairn-timer": key,
-  "cairn-scheduled-at": at,
-}: Message["headers"]): Pick<Message, "timer"> =>
+const timerIn = ({ "cairn-timer": key, "cairn-scheduled-at": at }: Message["headers"]): Pick<Message, "timer"> =>
   typeof key === "string" && typeof at === "string" ? { timer: { key, scheduledAt: new Date(at) } } : {};
 
 /** Messages whose leases a transaction has ended: it has removed them from their queue, or its rollback has returned them. */

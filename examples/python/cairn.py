@@ -229,6 +229,8 @@ def _fields_of(options: dict[str, Any]) -> dict[str, Any]:
         if field in fields:
             raise TypeError(f"the option {field} is given in two spellings: remove one")
         fields[field] = _RULES[field](name, json.loads(_json(value)))
+    if "key" in fields and ("deduplicationId" in fields or fields.get("deliveryMode") == "transient"):
+        raise ValueError("a message with a key can't have a deduplication_id, or be transient: leave one of them out")
     return fields
 
 
@@ -282,6 +284,7 @@ def _is_unicode(text: str) -> bool:
 
 _RULES: dict[str, Callable[[str, Any], Any]] = {
     "group": _text,
+    "key": _text,
     "headers": _headers,
     "delaySeconds": functools.partial(_integer, 0, _LIFETIME_SECONDS),
     "ttlSeconds": functools.partial(_integer, 1, _LIFETIME_SECONDS),

@@ -47,6 +47,11 @@ const withTimer =
   async (given) =>
     given.shop.queue.schedule("key", 1, { inSeconds: 3_600 }).then(() => row(given));
 
+const withKey =
+  (row: (given: Given) => Awaited<ReturnType<Row>>): Row =>
+  async (given) =>
+    given.shop.queue.send(1, { key: "key" }).then(() => row(given));
+
 const settling =
   (settle: (delivery: Delivery) => Promise<void>, stats: object): Row =>
   async ({ queue, shop }) => {
@@ -94,6 +99,8 @@ const rows: Record<string, Row> = {
     const { sequence = "" } = await shop.queue.send(1, { delaySeconds: 3_600 });
     return [() => queue.runNow([sequence]), returns(1)];
   },
+  "queue.find": withKey(({ queue }) => [() => queue.find("key"), returns({ state: "waiting" })]),
+  "queue.remove": withKey(({ queue }) => [() => queue.remove("key"), (result) => expect(result).toBe(true)]),
   "queue.schedule": async ({ queue, shop }) => [
     () => queue.schedule("key", 1, { inSeconds: 3_600 }),
     async () => expect(await shop.queue.timer("key")).toBeDefined(),

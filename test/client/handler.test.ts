@@ -14,12 +14,12 @@ const eventOf = async ({ call, name }: Shop) => {
   const { deliveries } = await call("POST", `/queues/${name}/deliveries`, { maxMessages: 10, leaseSeconds: 300 });
   return {
     Records: (deliveries as Required<Delivery>[]).map(
-      ({ body, deliveryId, deliveryCount, messageId, contentType }) => ({
+      ({ body, deliveryId, deliveryCount, messageId, contentType, key }) => ({
         messageId: String(JSON.parse(body)),
         receiptHandle: deliveryId,
         body,
         attributes: { ApproximateReceiveCount: String(deliveryCount), SentTimestamp: "0" },
-        cairn: { queue: name, messageId, contentType },
+        cairn: { queue: name, messageId, contentType, key },
       }),
     ),
   };
@@ -28,6 +28,15 @@ const eventOf = async ({ call, name }: Shop) => {
 const failed = (...ids: string[]) => ({ batchItemFailures: ids.map((itemIdentifier) => ({ itemIdentifier })) });
 const countsOn = async (shop: Shop) =>
   (await eventOf(shop)).Records.map(({ messageId, attributes }) => messageId + attributes.ApproximateReceiveCount);
+
+it("gives a handler the message's key", async () => {
+  const shop = await newShop();
+  await shop.queue.send("a", { key: "page:7" });
+  const keys: unknown[] = [];
+  await (await shop.open()).handler(({ key }) => keys.push(key))(await eventOf(shop));
+
+  expect(keys).toEqual(["page:7"]);
+});
 
 it("commits each message once, names the others, and dead-letters as a consumer does", async () => {
   const dead = await newShop();

@@ -132,13 +132,14 @@ describe("a consumer", () => {
 
 // The outbox keeps the order in another way, which `two-processes.test.ts` tests.
 postgresOnly.describe("the order of a group", () => {
-  it("holds when a commit call is slow, and other groups don't wait", async () => {
+  it.each(["group", "key"])("holds when a commit call is slow, and other groups don't wait: %s", async (field) => {
     const { name, open, bodies } = await newShop();
     const db = await open();
     const slow = Promise.withResolvers<void>();
     let commits = 0;
     intercept(({ path, pass }) => path.endsWith("/commit") && commits++ === 0 && slow.promise.then(pass));
-    for (const body of ["a1", "a2", "b1"]) await db.transaction((tx) => tx.send(name, body, { group: body.charAt(0) }));
+    await db.transaction((tx) => tx.send(name, "a1", { [field]: "a" }));
+    for (const body of ["a2", "b1"]) await db.transaction((tx) => tx.send(name, body, { group: body.charAt(0) }));
     await expect.poll(bodies).toEqual(["b1"]);
     slow.resolve();
 

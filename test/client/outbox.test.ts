@@ -55,6 +55,9 @@ describe("a send", () => {
     { delaySeconds: "1" },
     { delaySeconds: 315_360_001 },
     { group: "" },
+    { key: "" },
+    { key: "a", deduplicationId: "b" },
+    { key: "a", deliveryMode: "transient" },
     { messageId: "x".repeat(256) },
     { replyTo: "\ud800" },
     { priority: 10 },
@@ -115,6 +118,7 @@ describe("a hand-over", () => {
   it.each([
     ["groups", 300, `n, ${jsonObject}('group', concat(n))`],
     ["deduplication ids", 300, `n, ${jsonObject}('deduplicationId', concat(n))`],
+    ["keys, which are numbers", 100, `n, ${jsonObject}('key', n)`],
     ["bytes", 8, "repeat('\"', 900000), null"],
   ])("takes no more than fit one prepare: %s", async (_, count, values) => {
     const { name, db, add, call, errors } = await start();
@@ -135,6 +139,20 @@ describe("a hand-over", () => {
         .map(({ message }) => message.body)
         .join(" "),
     ).toBe("a1 a2 b1 p1 b2 a3! b3! b4 a4");
+  });
+
+  it("takes a key for its group, and lets no message pass an earlier one with its key", () => {
+    const fields = [
+      {},
+      { group: "a" },
+      { key: "a" },
+      { group: "a" },
+      { key: "b", group: "c" },
+      { key: "b", group: "a" },
+    ];
+    const messages = fields.map((one, n) => ({ target: { queue: "q" }, message: { body: String(n), ...one } }));
+
+    expect(sorted(messages)).toEqual(messages);
   });
 
   it("keeps the rows of a missing queue in order, and lets other queues go on", async () => {

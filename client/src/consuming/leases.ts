@@ -2,7 +2,7 @@ import type { StandardSchemaV1 } from "@standard-schema/spec";
 import type { Accepted, Deliveries, Delivery as DeliveryForm, Extended, Rejected } from "../api.ts";
 import { CairnError, isUnavailable, messageOf, orOnOlderService, Reject } from "../errors.ts";
 import type { CallOptions, Connection } from "../http/connection.ts";
-import { LONGEST_BACK_OFF_SECONDS, type Message, type Redelivery, timerIn } from "../message.ts";
+import { fieldsOf, LONGEST_BACK_OFF_SECONDS, type Message, type Redelivery } from "../message.ts";
 import { Batcher } from "../sending/batcher.ts";
 import { decodeBody, validate } from "../sending/encoding.ts";
 import { MESSAGES_PER_CALL, PER_GROUP_MAX, REASON_LENGTH } from "../sending/limits.ts";
@@ -172,23 +172,14 @@ export class Leases<T = unknown> {
   }
 
   async #decode({ form, lost }: Leased): Promise<Message<T>> {
-    const { messageId, deliveryId, deliveryCount, correlationId, replyTo, group, deadLetter, headers = {} } = form;
     return {
       body: await validate(this.#schema, decodeBody(form)),
-      messageId,
-      deliveryId,
+      ...fieldsOf(form),
+      deliveryId: form.deliveryId,
       queue: this.#queue,
-      headers,
-      deliveryCount,
+      deliveryCount: form.deliveryCount,
       ...(form.lastDelivery && { lastDelivery: true }),
-      enqueuedAt: new Date(form.enqueuedAt),
       signal: lost.signal,
-      ...timerIn(headers),
-      ...(correlationId !== undefined && { correlationId }),
-      ...(replyTo !== undefined && { replyTo }),
-      ...(group !== undefined && { group }),
-      ...(form.priority !== undefined && { priority: form.priority }),
-      ...(deadLetter !== undefined && { deadLetter }),
     };
   }
 

@@ -232,7 +232,7 @@ export class Coordinator {
 }
 
 const groupsOf = ({ sent }: Work): readonly string[] => [
-  ...new Set(sent.flatMap(({ message }) => message.group ?? [])),
+  ...new Set(sent.flatMap(({ message }) => message.group ?? message.key ?? [])),
 ];
 
 const rolledBackUnnoticed = (): Error =>

@@ -1,4 +1,4 @@
-import { CairnError } from "../errors.ts";
+import { CairnError, LacksKeys } from "../errors.ts";
 
 /**
  * For a call with `inSteps`, which lets the service store more than fits one transaction of its table. A service that doesn't know
@@ -21,6 +21,25 @@ export const refuseIfOlderForMany = (error: unknown): never => {
   throw new CairnError({ code: error.code, status: error.status, detail, errors }, { cause: error });
 };
 
+/** For a call with messages. */
+export const refuseIfOlderForKey = (error: unknown): never => {
+  const lacksField =
+    error instanceof CairnError &&
+    error.errors.some(
+      ({ path, message }) => /message(s\[\d+])?\.key$/.test(path) && message.includes("not a known field"),
+    );
+  throw lacksField ? new LacksKeys(error) : error;
+};
+
+export const refuseIfOlderForKeyRoute = (error: unknown): never => {
+  throw lacksRoute(error) ? new LacksKeys(error) : error;
+};
+
+const lacksRoute = (error: unknown): error is CairnError =>
+  error instanceof CairnError &&
+  error.code === "not-found" &&
+  (error.isFromGateway || error.message.includes("no route"));
+
 /** @internal Version 0.1 refuses the fields `state` and `timers` as unknown, and has no routes for delays and timers. Version 0.2 takes only names as their keys. */
 export const ofNewService = async <T>(answer: Promise<T>, does: string, isNewRoute = false): Promise<T> => {
   try {
@@ -35,8 +54,8 @@ export const ofNewService = async <T>(answer: Promise<T>, does: string, isNewRou
     const lacksField = error.errors.some(
       ({ path, message }) => /^((query\.)?state|timers)$/.test(path) && message.includes("not a known field"),
     );
-    const lacksRoute = error.code === "not-found" && (error.isFromGateway || error.message.includes("no route"));
-    throw (isNewRoute ? lacksRoute : lacksField) ? tooOld(does, error) : error;
+    if (isNewRoute ? lacksRoute(error) : lacksField) throw tooOld(does, error);
+    return refuseIfOlderForKey(error);
   }
 };
 

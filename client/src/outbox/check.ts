@@ -15,6 +15,9 @@ export const checkMessage = ({ target, message }: Addressed): void => {
       throw new TypeError(`a message has no field ${JSON.stringify(field)}${didYouMean(field, Object.keys(RULES))}`);
     check(field, value, RULES[field as keyof MessageInput]);
   }
+  if (message.key && (message.deduplicationId || message.deliveryMode === "transient")) {
+    throw new TypeError("a message with a key can't have a deduplicationId, or be transient: leave one of them out");
+  }
   if (Buffer.byteLength(message.body, message.bodyEncoding) > BODY_BYTES) {
     throw new TypeError(`a body may have ${BODY_BYTES} bytes: store a larger one elsewhere, and send its address`);
   }

@@ -1,6 +1,6 @@
 import type { Addressed } from "../coordinator/branch.ts";
 import type { Branch } from "../coordinator/coordinator.ts";
-import { type CairnError, isRefusal, isTooMuchWork, messageOf } from "../errors.ts";
+import { type CairnError, isRefusal, isTooMuchWork, LacksKeys, messageOf } from "../errors.ts";
 import { MESSAGES_PER_CALL, SizeThatFits } from "../sending/limits.ts";
 import type { HeldOutbox, Outbox, Source } from "./port.ts";
 import { messageIn, type Row, sorted } from "./rows.ts";
@@ -122,7 +122,9 @@ export class HandOvers {
     }
     this.#fits.reset();
     const row = rows[0] as Row;
-    if (error.code === "invalid-argument" || error.code === "payload-too-large") {
+    // A row with a key is right, and can be sent once the service is upgraded.
+    const isWrong = error.code === "invalid-argument" && !(error instanceof LacksKeys);
+    if (isWrong || error.code === "payload-too-large") {
       await this.#setAside(this.#participant.outbox, row, error);
       return "more";
     }

@@ -77,22 +77,23 @@ const fieldsIn = (options: string): Partial<MessageInput> => {
   return { ...fields, ...Object.fromEntries(numbers.map((name) => [name, exact[name]])) };
 };
 
-const TEXTS = ["group", "messageId", "correlationId", "replyTo", "deduplicationId"];
+const TEXTS = ["group", "key", "messageId", "correlationId", "replyTo", "deduplicationId"];
 const STRING_OR_NUMBER = /"(?:[^"\\]|\\.)*"|-?\d[\d.eE+-]*/g;
 
 /**
  * Brings the messages of each queue and group together, because neighbours share a record in Cairn. No message passes a publish,
- * which may reach its queue, or an earlier one with its deduplication id.
+ * which may reach its queue, or an earlier one with its deduplication id or key.
  */
 export const sorted = (messages: readonly Addressed[]): readonly Addressed[] => {
   const runs: Addressed[][] = [];
   const open = new Map<string, Addressed[]>();
   const ids = new Set<string>();
   for (const one of messages) {
-    const { group, deduplicationId } = one.message;
+    const group = one.message.group ?? one.message.key;
+    const id = one.message.deduplicationId ?? one.message.key;
     const key = "queue" in one.target ? `${one.target.queue} ${group ?? ""}` : undefined;
-    if (key === undefined || (deduplicationId && ids.has(deduplicationId))) open.clear();
-    if (deduplicationId) ids.add(deduplicationId);
+    if (key === undefined || (id && ids.has(id))) open.clear();
+    if (id) ids.add(id);
     const run = open.get(key ?? "") ?? [];
     if (run.push(one) === 1) runs.push(run);
     if (key !== undefined) open.set(key, run);

@@ -1,6 +1,7 @@
 import { randomUUID } from "node:crypto";
 import type { Binding, Enqueued, Exchange as ExchangeForm } from "../api.ts";
 import type { Connection } from "../http/connection.ts";
+import { refuseIfOlderForKey } from "../http/older-service.ts";
 import type { SendOptions } from "../message.ts";
 import { encodeMessage } from "../sending/encoding.ts";
 import { warnOfUnknownOptions } from "../unknown-options.ts";
@@ -23,7 +24,7 @@ interface Published {
   readonly messageId: string;
   /** The names of the queues that it reached. */
   readonly queues: readonly string[];
-  /** Each of them already had a message with this `deduplicationId`. */
+  /** Each of them already had a message with this `deduplicationId`, or a waiting one with this `key`. */
   readonly duplicate: boolean;
 }
 
@@ -107,10 +108,11 @@ export class Exchange<T = unknown> {
    */
   async publish(routingKey: string, body: T, { mandatory, ...options }: PublishOptions = {}): Promise<Published> {
     if (typeof routingKey !== "string") throw new TypeError('write publish(routingKey, body); the key may be ""');
-    const { messages } = await this.#connection.call<Enqueued>("POST", `/exchanges/${this.name}/messages`, {
+    const publishing = this.#connection.call<Enqueued>("POST", `/exchanges/${this.name}/messages`, {
       body: { routingKey, mandatory, messages: [await encodeMessage(body, options, this.#schema)] },
       headers: { "idempotency-key": randomUUID() },
     });
+    const { messages } = await publishing.catch(refuseIfOlderForKey);
     const { messageId, duplicate, queues } = messages[0] as Enqueued["messages"][number];
     return { messageId, duplicate, queues: queues.map(({ queue }) => queue) };
   }

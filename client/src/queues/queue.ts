@@ -16,7 +16,7 @@ import { Leases } from "../consuming/leases.ts";
 import type { Watched } from "../consuming/outages.ts";
 import { isCode } from "../errors.ts";
 import type { Connection } from "../http/connection.ts";
-import { ofNewService, refuseIfOlder, refuseIfOlderForMany } from "../http/older-service.ts";
+import { ofNewService, refuseIfOlder, refuseIfOlderForKey, refuseIfOlderForMany } from "../http/older-service.ts";
 import type { Message, SendOptions } from "../message.ts";
 import { Batcher, type Share } from "../sending/batcher.ts";
 import { encodeMessage } from "../sending/encoding.ts";
@@ -27,6 +27,7 @@ import { warnOnce } from "../warn.ts";
 import { Backlog } from "./backlog.ts";
 import { deleteResource } from "./delete.ts";
 import { ensureQueue } from "./ensure.ts";
+import { type FoundMessage, QueueKeys } from "./keys.ts";
 import { QueueTimers, type Timer } from "./timers.ts";
 
 /**
@@ -44,7 +45,7 @@ export interface Sent {
   readonly messageId: string;
   /** Its place in the queue. Absent for a transient message, which is stored later, and if one call has tens of thousands. */
   readonly sequence?: string;
-  /** The queue already had a message with this `deduplicationId`. `messageId` is the id of that one. */
+  /** The queue already had a message with this `deduplicationId`, or a waiting one with this `key`. `messageId` is the id of that one. */
   readonly duplicate: boolean;
 }
 
@@ -125,6 +126,7 @@ export class Queue<T = unknown> extends Backlog {
   readonly #schema: StandardSchemaV1<unknown, T> | undefined;
   readonly #sends: Batcher<readonly MessageInput[], readonly Sent[]>;
   readonly #timers: QueueTimers;
+  readonly #keys: QueueKeys;
 
   constructor(connection: Connection, name: string, options: QueueOptions<T> = {}) {
     super(connection, checkName(name));
@@ -134,6 +136,7 @@ export class Queue<T = unknown> extends Backlog {
     this.#schema = options.schema;
     this.#sends = new Batcher((groups) => this.#enqueue(groups), sharesOfCall);
     this.#timers = new QueueTimers(connection, name);
+    this.#keys = new QueueKeys(connection, name);
   }
 
   /**
@@ -278,6 +281,34 @@ export class Queue<T = unknown> extends Backlog {
   }
 
   /**
+   * Reads the message that was sent with this `key`, without taking it. Of several, it prefers them in this order: running,
+   * retrying, waiting, delayed, dead. Undefined if there is none. It needs the scope `receive` or `operate`.
+   *
+   * @example
+   * import { Cairn } from "cairn-client";
+   *
+   * const orders = new Cairn().queue("orders");
+   * await orders.send({ item: "tea" }, { key: "order:17" });
+   * console.log((await orders.find("order:17"))?.state);
+   */
+  find(key: string): Promise<FoundMessage<T> | undefined> {
+    return this.#keys.find(key, this.#schema);
+  }
+
+  /**
+   * Deletes the waiting, delayed and retrying messages with this `key`, and returns whether there was one. A running message
+   * stays, and so does a dead letter. It needs the scope `send`.
+   *
+   * @example
+   * import { Cairn } from "cairn-client";
+   *
+   * await new Cairn().queue("orders").remove("order:17");
+   */
+  async remove(key: string): Promise<boolean> {
+    return (await this.#keys.remove(key)) > 0;
+  }
+
+  /**
    * Sets a timer that sends a message later: at a time, after some seconds, or repeatedly by a cron expression. It replaces the
    * timer that has this key. Setting the same `cron` and `timeZone` again keeps the due time. The key may have 255 characters, and the body 16 KiB.
    *
@@ -402,13 +433,13 @@ export class Queue<T = unknown> extends Backlog {
     const all = groups.flat();
     const isLarge = all.length > MESSAGES_PER_CALL;
     const options = {
-      body: { messages: all, ...((isLarge || countIds(all) > DEDUPLICATION_IDS_PER_CALL) && { inSteps: true }) },
+      body: { messages: all, ...((isLarge || countOwnRecords(all) > DEDUPLICATION_IDS_PER_CALL) && { inSteps: true }) },
       headers: { "idempotency-key": randomUUID() },
     };
     const call = (): Promise<Enqueued> => this.#connection.call("POST", `/queues/${this.name}/messages`, options);
-    let { messages, completed } = await call().catch((error) =>
-      isLarge ? refuseIfOlderForMany(error) : refuseIfOlder(error),
-    );
+    let { messages, completed } = await call()
+      .catch(refuseIfOlderForKey)
+      .catch(isLarge ? refuseIfOlderForMany : refuseIfOlder);
     // All messages will arrive, so nothing fails from here on. A repetition stores the rest before a later send can overtake it.
     for (let left = CONTINUATIONS; isLarge && !completed && left > 0; left--) {
       ({ completed } = await call().catch(() => ({ completed: true })));
@@ -453,11 +484,12 @@ const adviseEnsure = (error: unknown): never => {
 /** After so many calls, the recovery job of the service stores the rest of a large send. */
 const CONTINUATIONS = 10;
 
-const countIds = (messages: readonly MessageInput[]): number =>
-  messages.filter(({ deduplicationId }) => deduplicationId !== undefined).length;
+/** A deduplication id takes a record in the service's transaction. A key takes two, because its message shares none with others. */
+const countOwnRecords = (messages: readonly MessageInput[]): number =>
+  messages.reduce((sum, { key, deduplicationId }) => sum + (key ? 2 : deduplicationId ? 1 : 0), 0);
 
 const sharesOfCall = (messages: readonly MessageInput[]): readonly Share[] => [
   [messages.length, MESSAGES_PER_CALL],
-  [countIds(messages), DEDUPLICATION_IDS_PER_CALL],
+  [countOwnRecords(messages), DEDUPLICATION_IDS_PER_CALL],
   [messages.reduce((bytes, { body }) => bytes + body.length, 0), BYTES_PER_CALL],
 ];

@@ -50,6 +50,7 @@ const OPTIONS: readonly string[] = [
   "headers",
   "ttlSeconds",
   "group",
+  "key",
   "priority",
 ] satisfies (keyof ScheduleOptions)[];
 

@@ -7,6 +7,7 @@ import { expect, it, onTestFinished } from "vitest";
 import { Cairn, RetryLater } from "../../../client/src/index.ts";
 import { withPostgres } from "../../../client/src/postgres.ts";
 import { intercept } from "../../client/shop.ts";
+import { startProxy } from "../../support/http/proxy.ts";
 import { usePostgres } from "../../support/postgres.ts";
 import { startService } from "../../support/servers/service.ts";
 import { useRelease } from "./release-code.ts";
@@ -66,6 +67,52 @@ it("commit dd45688 takes the client's spellings of times, and refuses more than 
 
   await expect(queue.sendAll(Array(501).fill({ body: 1 }))).rejects.toThrow("500 messages at a time: upgrade it");
   expect(await queue.stats()).toMatchObject({ enqueued: 1 });
+});
+
+it("commit dd45688 refuses keys with the advice to upgrade, and the outbox keeps their rows until then", async () => {
+  const dataDir = mkdtempSync(join(tmpdir(), "cairn-older-"));
+  let service = await startService({ root: roots.dd45688, dataDir });
+  onTestFinished(() => service.stop().then(() => rmSync(dataDir, { recursive: true })));
+  const proxy = await startProxy(service.baseUrl);
+  const cairn = new Cairn({ url: proxy.url });
+  const [queue, other, key] = [cairn.queue("work"), cairn.queue("other"), "k"];
+  for (const one of [queue, other]) await one.create();
+  await postgres.pool.query("create schema keyed");
+  const options = { schema: "keyed", recoverEverySeconds: 0, onError() {} };
+  await using db = await withPostgres(cairn, postgres.pool, options);
+  await using outbox = await withPostgres(cairn, postgres.pool, { ...options, outbox: true });
+  const tooOld = "this service is too old for message keys: upgrade it";
+
+  for (const call of [
+    () => queue.send(1, { key }),
+    () => queue.sendAll(Array(100).fill({ body: 1, key })),
+    () => queue.find(key),
+    () => queue.remove(key),
+    () => queue.schedule("a", 1, { inSeconds: 1, key }),
+    () => cairn.exchange("amq.direct").publish("", 1, { key }),
+    () => cairn.transaction((tx) => tx.send(queue, 1, { key })),
+    () => db.transaction((tx) => tx.send(queue, 1, { key })),
+  ]) {
+    await expect(call()).rejects.toMatchObject({ code: "invalid-argument", message: expect.stringContaining(tooOld) });
+  }
+  await Promise.allSettled([other.send(0, { key }), other.send(1)]);
+  await outbox.transaction((tx) =>
+    Promise.all([tx.send(queue, 1), tx.send(queue, 2, { key }), tx.send(queue, 3, { group: key }), tx.send(other, 2)]),
+  );
+  await expect(outbox.flush({ withinMs: 200_000 })).rejects.toThrow(`waiting: ${tooOld}`);
+  expect(await outbox.outbox()).toMatchObject({ waiting: 2, setAside: 0 });
+  const bodies = () =>
+    Promise.all([queue, other].map(async (one) => (await Array.fromAsync(one.messages())).map(({ body }) => body)));
+  expect(await bodies()).toEqual([[1], [1, 2]]);
+
+  await service.stop();
+  service = await startService({ dataDir });
+  proxy.target = service.baseUrl;
+  await outbox.flush({ withinMs: 200_000 });
+  expect(await bodies()).toEqual([
+    [1, 2, 3],
+    [1, 2],
+  ]);
 });
 
 it("RetryLater and an excused rollback use up no delivery, and a rollback loses only its reason", async () => {
