@@ -1,7 +1,9 @@
+import { InvalidArgumentError, Option } from "commander";
 import { OLD_SECONDS } from "../shared/diagnosis/diagnosis.ts";
 import { type CairnCommand, repeated, secondsOf } from "./command.ts";
 import { misuse } from "./failure.ts";
-import { purge, redrive, runNow, showMessages } from "./messages/list-redrive-purge.ts";
+import { purgeKey, showKey } from "./messages/by-key.ts";
+import { purge, redrive, runNow, showMessages, type Wanted } from "./messages/list-redrive-purge.ts";
 import { showQueues } from "./queues/list.ts";
 import { changeQueue, endLeases, showQueue } from "./queues/show.ts";
 import { onService, serviceCommand } from "./service/action.ts";
@@ -17,6 +19,7 @@ interface Options {
   readonly endLeases?: boolean;
   readonly session?: string;
   readonly state?: string;
+  readonly messageKey?: string;
   readonly to?: string;
   readonly reason?: string;
   readonly end?: boolean;
@@ -41,9 +44,10 @@ export function addOperatorCommands(program: CairnCommand): void {
     .explain("Shows the messages of a queue without taking them.", "--json shows whole bodies and errors.")
     .option("--state <STATE>", "available (the default), retrying, delayed, leased or held")
     .option("--id <ID>", "find messages by their id, in any state, or else in the dead-letter queue")
+    .addOption(keyOption("find the messages with this key, in any state", ["state", "id", "after", "limit"]))
     .option("--after <SEQUENCE>", "begin after this message")
     .option("--limit <N>", "at most 500; default: 20")
-    .action(onService(showMessages));
+    .action(onService(onMessages));
 
   serviceCommand(program, "run-now <QUEUE> [SEQUENCE...]")
     .explain(
@@ -69,6 +73,7 @@ export function addOperatorCommands(program: CairnCommand): void {
     .explain("Deletes messages.", "Leased and held ones stay.")
     .option("--state <STATE>", "available (the default), retrying, or delayed, which includes retrying")
     .option("--all", "delete all messages in that state")
+    .addOption(keyOption("delete the waiting, delayed and retrying messages with this key", ["state", "all"]))
     .action(onService(onPurge));
 
   serviceCommand(program, "in-doubt [XID]")
@@ -109,11 +114,25 @@ function onQueue(service: Service, queue: string, sequences: string[], options: 
   return set ? changeQueue(service, queue, set) : showQueue(service, queue);
 }
 
+const keyOption = (does: string, conflicts: string[]): Option =>
+  new Option("--message-key <KEY>", does).conflicts(conflicts).argParser((key: string) => {
+    if (key.length >= 1 && key.length <= 255) return key;
+    throw new InvalidArgumentError("It must have 1 to 255 characters.");
+  });
+
+function onMessages(service: Service, queue: string, options: Wanted & Options): Promise<Report> {
+  const { messageKey } = options;
+  return messageKey === undefined ? showMessages(service, queue, options) : showKey(service, queue, messageKey);
+}
+
 function onRunNow(service: Service, queue: string, sequences: string[], { all }: Options): Promise<Report> {
   return runNow(service, queue, chosen(sequences, all));
 }
 
-function onPurge(service: Service, queue: string, sequences: string[], { all, state }: Options): Promise<Report> {
+function onPurge(service: Service, queue: string, sequences: string[], options: Options): Promise<Report> {
+  const { all, state, messageKey } = options;
+  if (messageKey !== undefined && sequences.length > 0) throw misuse("sequences and --message-key can't be combined");
+  if (messageKey !== undefined) return purgeKey(service, queue, messageKey);
   if (state !== undefined && state !== "available" && state !== "retrying" && state !== "delayed") {
     throw misuse(`--state must be available, retrying or delayed, not ${state}`);
   }

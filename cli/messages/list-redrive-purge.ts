@@ -53,7 +53,7 @@ const reportOf = (service: Service, queue: string, page: MessagePage, wanted: Wa
 };
 
 /** Of the first message that has one. Its lines are marked, so that none can pass for the command's own. */
-const wholeError = (messages: readonly Message[], nowMs: number): string => {
+export const wholeError = (messages: readonly Omit<Message, "state">[], nowMs: number): string => {
   const { sequence, lastFailure } = messages.find((message) => message.lastFailure !== undefined) ?? {};
   if (lastFailure === undefined) return "";
   const { reason, deliveryCount, failedAt } = lastFailure;
@@ -101,15 +101,20 @@ const notOnQueue = async (service: Service, queue: string, data: MessagePage, id
 /** A body has what is left of a wide terminal. */
 const BODY_WIDTH = 60;
 
+export const bodyLine = ({ body, bodyEncoding }: Pick<Message, "body" | "bodyEncoding">): string =>
+  `${bodyEncoding === "utf8" ? "" : "(binary) "}${oneLine(body, BODY_WIDTH)}`;
+
 const rowsOf = (messages: readonly Message[], nowMs: number): readonly (readonly string[])[] => {
   const isDead = messages.some(({ deadLetter }) => deadLetter !== undefined);
   const hasFailed = messages.some(({ lastFailure }) => lastFailure !== undefined);
   const hasState = messages.some(({ state }) => state !== undefined);
   const hasPriority = messages.some(({ priority }) => priority !== undefined);
+  const hasKey = messages.some(({ key }) => key !== undefined);
   const head = [
     "sequence",
     "id",
     "age",
+    ...(hasKey ? ["key"] : []),
     ...(hasPriority ? ["priority"] : []),
     ...(hasState ? ["state"] : []),
     ...(isDead ? ["from", "why"] : []),
@@ -122,13 +127,12 @@ const rowsOf = (messages: readonly Message[], nowMs: number): readonly (readonly
       message.sequence,
       oneLine(message.messageId, 40),
       age(message.enqueuedAt, nowMs),
+      ...(hasKey ? [oneLine(message.key ?? "-", 40)] : []),
       ...(hasPriority ? [String(message.priority ?? "-")] : []),
       ...(hasState ? [messageState(message, nowMs)] : []),
       ...(isDead ? whyDead(message) : []),
       ...(hasFailed ? [message.lastFailure === undefined ? "-" : failureLine(message, 40)] : []),
-      message.bodyEncoding === "utf8"
-        ? oneLine(message.body, BODY_WIDTH)
-        : `(binary) ${oneLine(message.body, BODY_WIDTH)}`,
+      bodyLine(message),
     ]),
   ];
 };

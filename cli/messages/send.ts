@@ -1,6 +1,7 @@
 import { randomUUID } from "node:crypto";
 import { InvalidArgumentError } from "commander";
 import type { Enqueued, MessageInput } from "../../client/src/api.ts";
+import { refuseIfOlderForKey } from "../../client/src/http/older-service.ts";
 import { exchangePath, queuePath } from "../../shared/diagnosis/paths.ts";
 import { MESSAGE_BYTES } from "../../shared/domain/limits.ts";
 import { type CairnCommand, delayOf, repeated, secondsOf } from "../command.ts";
@@ -18,6 +19,7 @@ interface Options
   readonly delay?: number;
   readonly ttl?: number;
   readonly key?: string;
+  readonly messageKey?: string;
 }
 
 export const BODY =
@@ -58,6 +60,7 @@ export const withMessageOptions = (command: CairnCommand): CairnCommand =>
     .option("--content-type <TYPE>", "default: JSON, text or bytes, whichever the body is")
     .option("--header <NAME=VALUE>", "a header with a text; repeatable", repeated)
     .option("--group <GROUP>", "messages of a group are handled in order, one at a time")
+    .option("--message-key <KEY>", "for each key, one message runs and at most one waits")
     .option("--priority <0-9>", "on a queue with priorities, higher goes first; default: 4", priorityOf)
     .option("--ttl <TIME>", "let it expire after this time", secondsOf)
     .option("--id <ID>", "its message id")
@@ -72,7 +75,9 @@ function priorityOf(text: string): number {
 /** Not the client's `send`, which takes values: parsing the user's JSON would round its large numbers. */
 async function post({ cairn }: Service, path: string, body: object): Promise<Report> {
   const headers = { "idempotency-key": randomUUID() };
-  const { messages } = await cairn.connection.call<Enqueued>("POST", `${path}/messages`, { body, headers });
+  const { messages } = await cairn.connection
+    .call<Enqueued>("POST", `${path}/messages`, { body, headers })
+    .catch(refuseIfOlderForKey);
   const sent = messages[0] as Enqueued["messages"][number];
   return {
     data: sent,
@@ -95,6 +100,7 @@ export async function messageOf(given: string | undefined, options: Options): Pr
     ttlSeconds: ttl,
     headers,
     group,
+    key: options.messageKey,
     priority,
     deduplicationId,
     correlationId,

@@ -113,7 +113,7 @@ async function list(service: Service, queue: string, { prefix = "", limit }: Lis
 
 async function show(service: Service, queue: string, key: string): Promise<Report> {
   const timer = await orTooOld(service.call<Timer>("GET", timerPath(queue, key)));
-  const { body, bodyEncoding, deliveryMode: _, headers, ...fields } = timer.message;
+  const { body, bodyEncoding, deliveryMode: _, headers, key: messageKey, ...fields } = timer.message;
   return {
     data: timer,
     text: facts([
@@ -121,6 +121,7 @@ async function show(service: Service, queue: string, key: string): Promise<Repor
       ["state", timerState(timer, service.nowMs())],
       ["schedule", oneLine(scheduleOf(timer))],
       ...Object.entries(fields).map(([name, value]) => [name, oneLine(String(value), 255)] as const),
+      messageKey !== undefined && ["message key", oneLine(messageKey, 255)],
       headers !== undefined && ["headers", oneLine(JSON.stringify(headers), 255)],
       [bodyEncoding === "utf8" ? "body" : "body in base64", oneLine(body, 255)],
     ]),

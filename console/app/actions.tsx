@@ -44,22 +44,32 @@ export const send = (queue: string): Action => ({
         <input name="group" />
       </label>
       <label>
+        Key (optional; for each key, one message runs and at most one waits)
+        <input name="key" />
+      </label>
+      <label>
         Priority (optional, 0 to 9; higher goes first on a queue with priorities)
         <input name="priority" type="number" min={0} max={9} />
       </label>
     </>
   ),
-  async *run(api, { body = "", contentType, headers, group, priority }) {
+  async *run(api, { body = "", contentType, headers, group, key, priority }) {
     if (contentType) parsed(body, "The body is not JSON: correct it, or choose the format Text.");
     const message = {
       body,
       ...(contentType && { contentType }),
       ...(group && { group }),
+      ...(key && { key }),
       ...(priority && { priority: Number(priority) }),
       ...(headers && { headers: headersOf(headers) }),
     };
     const { messages } = await api.call<Enqueued>("POST", `${queuePath(queue)}/messages`, { messages: [message] });
-    yield { text: `Sent the message ${messages[0]?.messageId}.` };
+    const { messageId, duplicate } = messages[0] ?? {};
+    yield {
+      text: duplicate
+        ? `Not sent: the message ${messageId} with this key still waits.`
+        : `Sent the message ${messageId}.`,
+    };
   },
 });
 

@@ -1,5 +1,5 @@
 /** Branches, messages, sessions and queues in words, for the command and the console. It also runs in a browser. */
-import type { Branch, Message, QueueWithStats, Session } from "../../client/src/api.ts";
+import type { Branch, KeyedMessages, Message, QueueWithStats, Session } from "../../client/src/api.ts";
 import { type QueueState, rateText } from "./problems.ts";
 import { age, counted, duration, type Fact, left, oneLine, someQueues } from "./words.ts";
 
@@ -80,6 +80,12 @@ export const messageState = (message: Message, nowMs: number): string => {
   }
   if (xid !== undefined) return `held by ${xid}`;
   return deliveryCount === 0 ? state : `${state}, delivered ${counted(deliveryCount, "time")}`;
+};
+
+/** For a message that was found by its key. */
+export const keyedState = ({ state, ...message }: KeyedMessages["messages"][number], nowMs: number): string => {
+  if (state === "dead") return `dead, ${whyDead(message)[1]}`;
+  return message.availableAt === undefined ? state : messageState(message, nowMs);
 };
 
 /** "1 available, 2 leased, 3 delayed (1 for a retry), 0 held by transactions". An older service counts no delays. */

@@ -13,6 +13,7 @@ import { ActionButton, Ask } from "../dialog.tsx";
 import { linkTo, linkWith, type Query } from "../links.ts";
 import { useLoad } from "../load.ts";
 import { Card, Empty, Failed, number, shown, Table } from "../parts.tsx";
+import { MessagesOfKey } from "./key.tsx";
 
 interface Props {
   readonly listed: ListedQueue;
@@ -41,13 +42,13 @@ export function Messages({ listed, query, stats }: Props & { readonly stats: Que
   // After Back, the form shows the search of that address.
   useLayoutEffect(() => {
     select.current?.form?.reset();
-    if (select.current && query.id) select.current.value = "id";
-  }, [query.id, query.text]);
+    if (select.current && (query.id || query.key)) select.current.value = query.key ? "key" : "id";
+  }, [query.id, query.key, query.text]);
   const submit = (event: Event): void => {
     event.preventDefault();
     const { by, wanted } = Object.fromEntries(new FormData(event.target as HTMLFormElement));
     const link = linkTo(["queues", listed.queue], {
-      state: by === "id" ? undefined : query.state,
+      state: by === "text" ? query.state : undefined,
       [String(by)]: String(wanted),
     });
     if (link === location.hash) setSearches(searches + 1);
@@ -58,13 +59,14 @@ export function Messages({ listed, query, stats }: Props & { readonly stats: Que
       <select name="by" aria-label="Find by" ref={select}>
         <option value="text">Text</option>
         <option value="id">Id</option>
+        <option value="key">Key</option>
       </select>
       <input
         name="wanted"
         type="search"
         aria-label="Find messages"
         placeholder="Find messages"
-        defaultValue={query.id ?? query.text ?? ""}
+        defaultValue={query.key ?? query.id ?? query.text ?? ""}
       />
       <button type="submit">Find</button>
     </form>
@@ -77,14 +79,18 @@ export function Messages({ listed, query, stats }: Props & { readonly stats: Que
             <a
               key={state}
               href={linkTo(["queues", listed.queue], { state: state === "available" ? undefined : state })}
-              aria-current={!query.id && state === (query.state ?? "available") && "page"}
+              aria-current={!query.id && !query.key && state === (query.state ?? "available") && "page"}
             >
               {title} ({counts[state]})
             </a>
           ))}
         </nav>
       )}
-      <Results key={JSON.stringify([query, searches])} listed={listed} query={query} />
+      {query.key ? (
+        <MessagesOfKey key={JSON.stringify([query, searches])} queue={listed.queue} wanted={query.key} />
+      ) : (
+        <Results key={JSON.stringify([query, searches])} listed={listed} query={query} />
+      )}
     </Card>
   );
 }
@@ -170,7 +176,8 @@ function Results({ listed, query }: Props): VNode {
                 `${bodyEncoding === "utf8" ? "" : "(binary) "}${oneLine(body.slice(0, 1_000), 80)}`,
               "wide code",
             ],
-            messages.some(({ group }) => group !== undefined) && [
+            messages.some(({ key }) => key !== undefined) && ["Key", ({ key = "–" }) => oneLine(key, 40), "code"],
+            messages.some(({ group, key }) => group !== key) && [
               "Group",
               ({ group = "–" }) => oneLine(group, 40),
               "code",
@@ -277,7 +284,7 @@ async function find(
 }
 
 const contains = (
-  { body, messageId, correlationId, group, headers = {}, deadLetter, lastFailure }: Message,
+  { body, messageId, correlationId, group, key, headers = {}, deadLetter, lastFailure }: Message,
   text: string,
 ): boolean =>
   [
@@ -285,6 +292,7 @@ const contains = (
     messageId,
     correlationId,
     group,
+    key,
     deadLetter?.note,
     lastFailure?.reason,
     ...Object.entries(headers).flat(),

@@ -71,7 +71,7 @@ async function act(verb: string, fields: Readonly<Record<string, string>> = {}, 
   await button(verb, page.getByRole("dialog")).click();
 }
 
-async function find(by: "Id" | "Text", wanted: string): Promise<void> {
+async function find(by: "Id" | "Key" | "Text", wanted: string): Promise<void> {
   await page.getByLabel("Find by").selectOption(by);
   await page.getByLabel("Find messages").fill(wanted);
   await page.keyboard.press("Enter");
@@ -152,6 +152,29 @@ it("finds a failing message, reads its error, and runs it now", async () => {
   await see(/It is a dead letter in letters\s+rejected: no such item/);
   await follow("See the dead letter");
   await see(/junk.*Dead letter/s);
+});
+
+it("sends with a key, shows it as text, and finds its messages", async () => {
+  const { c, url } = await emptyService();
+  const key = '<img src=x onerror="alert(1)"> &a=+#';
+  await c.declare("letters");
+  await c.declare("orders", { deadLetterQueue: "letters" });
+  await c.enqueue("orders", [{ body: "first", key }, { body: "other" }]);
+  const running = idsOf(await take(c, "orders", 1, 3_600));
+  await open(url, "queues/orders");
+  await act("Send a message", { Body: '"second"', "Key (optional": key });
+  await see(/Key.*"second"\s+<img src=x/s);
+  await c.reject(running, "no such item");
+
+  await find("Key", key);
+  await see(/"second"\s+orders\s+waiting.*first\s+letters\s+dead, rejected: no such item/s);
+  expect([await rows().count(), await page.locator("main img").count()]).toEqual([2, 0]);
+  await inspect("key");
+  await rows().last().getByRole("link").click();
+  await see(/first.*Dead letter.*key\s+<img src=x/s);
+
+  await open(url, "queues/orders?key=none");
+  await see("No message has this key");
 });
 
 it("shows a queue's rates, counts, groups, dead letters and drops", async () => {

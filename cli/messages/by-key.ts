@@ -1,0 +1,62 @@
+import type { KeyedMessages } from "../../client/src/api.ts";
+import { QueueKeys } from "../../client/src/queues/keys.ts";
+import { keyedState } from "../../shared/diagnosis/descriptions.ts";
+import { checkedName } from "../../shared/diagnosis/paths.ts";
+import { age, counted, oneLine } from "../../shared/diagnosis/words.ts";
+import { paragraphs, type Report, type Steps } from "../service/report.ts";
+import type { Service } from "../service/service.ts";
+import { typed } from "../service/typed.ts";
+import { textTable } from "../text-table.ts";
+import { bodyLine, wholeError } from "./list-redrive-purge.ts";
+
+/** `cairn messages --message-key`. */
+export const showKey = async (service: Service, queue: string, key: string): Promise<Report> => {
+  const all = await keysOf(service, queue).list(key);
+  const nowMs = service.nowMs();
+  const rows = all.map((message) => [
+    message.queue,
+    message.sequence,
+    oneLine(message.messageId, 40),
+    age(message.enqueuedAt, nowMs),
+    keyedState(message, nowMs),
+    bodyLine(message),
+  ]);
+  return {
+    // Apart, because a script would use the sequences of dead letters on the wrong queue.
+    data: {
+      messages: all.filter((message) => message.queue === queue),
+      deadLetters: all.filter((message) => message.queue !== queue),
+    },
+    text:
+      all.length === 0
+        ? `${queue} has no message with the key ${oneLine(key, 255)}.`
+        : paragraphs(textTable([["queue", "sequence", "id", "age", "state", "body"], ...rows]), wholeError(all, nowMs)),
+    next: all.flatMap((message) => stepsFor(message, key)),
+  };
+};
+
+/** `cairn purge --message-key`. */
+export const purgeKey = async (service: Service, queue: string, key: string): Promise<Report> => {
+  const purged = await keysOf(service, queue).remove(key);
+  return {
+    data: { purged, more: false },
+    text: paragraphs(
+      `Deleted ${counted(purged, "message")} of ${queue}.`,
+      purged === 0 && "No message with this key waits. A running one stays, and so does a dead letter.",
+    ),
+    isOpen: purged === 0,
+  };
+};
+
+const keysOf = ({ cairn }: Service, queue: string): QueueKeys =>
+  new QueueKeys(cairn.connection, checkedName("a queue", queue));
+
+const stepsFor = ({ queue, sequence, state, availableAt }: KeyedMessages["messages"][number], key: string): Steps => [
+  state === "dead" && { command: typed("redrive", [queue, sequence]), does: "once the cause is fixed: run it again" },
+  availableAt !== undefined && {
+    command: typed("run-now", [queue, sequence]),
+    does: `deliver message ${sequence} at once`,
+  },
+  state !== "dead" &&
+    state !== "running" && { command: typed("purge", [queue], { "message-key": key }), does: "delete those that wait" },
+];

@@ -1,0 +1,68 @@
+// tags: slow
+import { expect, it } from "vitest";
+import { Cairn } from "../../../client/src/index.ts";
+import { useService } from "../../support/service.ts";
+import { callCairn } from "./cairn.ts";
+
+const service = useService();
+const cairn = (...args: string[]) => callCairn(args, { CAIRN_URL: service.baseUrl });
+
+async function newQueue(name: string) {
+  const queue = new Cairn({ url: service.baseUrl }).queue(name);
+  await queue.ensure({ deadLetterQueue: `${name}-failed` });
+  return queue;
+}
+
+it("sends, shows, finds and deletes by a key", async () => {
+  const queue = await newQueue("sync");
+  const key = "page 1&\u001b[2J";
+  const flag = `--message-key=${key}`;
+  await cairn("send", "sync", "1", flag);
+  for await (const delivery of queue.deliveries()) {
+    await cairn("send", "sync", "2", flag);
+    await delivery.reject("no such page");
+    break;
+  }
+  await cairn("send", "sync", "3");
+  expect((await cairn("send", "sync", "4", flag)).out).toContain("Not sent again");
+
+  expect((await cairn("messages", "sync")).out).toMatch(/ key +body\n.* page 1& \[2J +2\n.* - +3\n/);
+  const found = await cairn("messages", "sync", flag);
+  expect(found.out).toMatch(
+    /\nsync .* waiting +2\nsync-failed .* dead, rejected: no such page +1\n.*redrive sync-failed/s,
+  );
+  expect(found.out).not.toContain("\u001b");
+  expect(JSON.parse((await cairn("messages", "sync", flag, "--json")).out)).toMatchObject({
+    messages: [{ key, body: "2" }],
+    deadLetters: [{ key, body: "1", queue: "sync-failed" }],
+  });
+
+  expect(await cairn("purge", "sync", flag)).toMatchObject({ code: 0, out: "Deleted 1 message of sync.\n" });
+  expect(await cairn("purge", "sync", flag)).toMatchObject({ code: 2 });
+  expect((await cairn("messages", "sync", "--message-key=other")).out).toContain("no message with the key other");
+  expect(await queue.stats()).toMatchObject({ available: 1 });
+});
+
+it("publish tells the routing key from the message's key, and a timer its own", async () => {
+  const queue = await newQueue("mails");
+  await cairn("exchange", "bind", "amq.direct", "mails", "--key=route");
+  await cairn("publish", "amq.direct", "1", "--key=route", "--message-key=a");
+  await cairn("publish", "amq.direct", "2", "--key=route");
+  await cairn("timer", "set", "mails", "nightly", "3", "--in=1h", "--message-key=b");
+
+  expect((await Array.fromAsync(queue.messages())).map(({ key }) => key)).toEqual(["a", undefined]);
+  expect((await cairn("timer", "show", "mails", "nightly")).out).toMatch(/^message key +b$/m);
+});
+
+it("an empty key, or one with another choice of messages, deletes nothing", async () => {
+  const queue = await newQueue("kept");
+  const { sequence = "" } = await queue.send(1, { key: "a" });
+
+  for (const more of [["", "--all"], [""], ["a", "--all"], ["a", sequence], ["a", "--state=delayed"]]) {
+    expect(await cairn("purge", "kept", "--message-key", ...more)).toMatchObject({
+      code: 1,
+      err: expect.stringContaining("--message-key"),
+    });
+  }
+  expect(await queue.stats()).toMatchObject({ available: 1 });
+});
