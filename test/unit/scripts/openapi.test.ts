@@ -60,6 +60,10 @@ describe("docs/openapi.json", () => {
         one.in === "query" && one.required ? [`${method} ${path} ${one.name}`] : [],
       );
     });
-    expect(required).toEqual(["DELETE /exchanges/{exchange}/bindings queue"]);
+    expect(required).toEqual([
+      "GET /queues/{queue}/keys key",
+      "DELETE /queues/{queue}/keys key",
+      "DELETE /exchanges/{exchange}/bindings queue",
+    ]);
   });
 });
