@@ -10,8 +10,10 @@ import { measurePush } from "./push/push.ts";
 import { measureRelay } from "./relay.ts";
 import { measureSpeed } from "./speed.ts";
 import { measureSqs } from "./sqs.ts";
+import { measureUntidy } from "./untidy/untidy.ts";
 
 const helpText = `Usage: npm run bench [-- --only <pattern>] [--chart <file.svg>]
+       npm run bench -- --untidy [--only <pattern>]
        npm run bench -- --api
        npm run bench -- --capacity
        npm run bench -- --aws [--only <text>] [--real-time]
@@ -23,8 +25,11 @@ const helpText = `Usage: npm run bench [-- --only <pattern>] [--chart <file.svg>
        npm run bench -- --cold-start
 
 Without an option: compares Cairn with pg-boss, graphile-worker and BullMQ on this machine, in real time.
-This takes about five minutes; close other programs.
+This takes about ten minutes; close other programs.
 
+  --untidy     applications with slow handlers, hot rows, failing COMMITs and the like, compared with the last
+               release, in five minutes. The exit code is 1 if one has less than 0.9 of its rate, or a p99
+               that is both 10 % and 15 ms higher.
   --api        throughput and latency of the HTTP API, with the table in a file and with a DynamoDB API.
   --capacity   table capacity and number of table calls for each kind of work, compared with its
                ceiling. The exit code is 1 if one is exceeded. The speed of the machine does not matter.
@@ -59,6 +64,7 @@ async function main(): Promise<number> {
       aws: { type: "boolean" },
       only: { type: "string" },
       "real-time": { type: "boolean" },
+      untidy: { type: "boolean" },
       api: { type: "boolean" },
       chart: { type: "string" },
       postgres: { type: "boolean" },
@@ -74,6 +80,7 @@ async function main(): Promise<number> {
     print(helpText.trimEnd());
     return 0;
   }
+  if (values.untidy === true) return (await measureUntidy(print, { only: values.only })) ? 0 : 1;
   if (values.capacity === true) return (await measureCapacity(print)) ? 0 : 1;
   if (values.mysql === true) return (await measureMysql(print)) ? 0 : 1;
   if (values.sqs === true) return (await measureSqs(print)) ? 0 : 1;
@@ -88,7 +95,8 @@ async function main(): Promise<number> {
     return (await measureGrowth(print, values.only)) && isMet ? 0 : 1;
   }
   if (values.api === true) await measureSpeed(print);
-  else await measurePeers(print, { only: values.postgres === true ? " row" : values.only, chart: values.chart });
+  else
+    await measurePeers(print, { only: values.postgres === true ? " row|example" : values.only, chart: values.chart });
   return 0;
 }
 

@@ -1,17 +1,16 @@
 /** The CPU time that loading a function takes, compared with the functions that the same routes have in a release. */
 import { execFileSync } from "node:child_process";
-import { mkdtempSync, rmSync, symlinkSync } from "node:fs";
+import { mkdtempSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
-import { fileURLToPath, pathToFileURL } from "node:url";
+import { pathToFileURL } from "node:url";
 import { bundleFunctions } from "../cdk/bundle.ts";
 import { functionNames, routesByFunction } from "../cdk/functions.ts";
+import { checkOut } from "./support/release.ts";
 
 const RELEASE = "36adadd";
 const MOST_RATIO = 1.2;
 const PAIRS = 15;
-
-const root = fileURLToPath(new URL("../", import.meta.url));
 
 /** Returns whether all functions are within the limit. */
 export async function measureColdStarts(print: (line: string) => void): Promise<boolean> {
@@ -39,18 +38,11 @@ export async function measureColdStarts(print: (line: string) => void): Promise<
 
 /** Bundles the release's sources with its own script and the installed packages. Returns the names of its functions. */
 async function bundleRelease(folder: string): Promise<readonly string[]> {
-  const archive = join(folder, "sources.tar");
-  const sources = ["cdk", "client", "lambdas", "shared", "package.json", "tsconfig.json"];
-  try {
-    execFileSync("git", ["archive", "--output", archive, RELEASE, ...sources], { cwd: root });
-  } catch (cause) {
-    throw new Error(`commit ${RELEASE} is needed: use a clone of the repository, and git fetch --unshallow`, { cause });
-  }
-  execFileSync("tar", ["xf", archive], { cwd: folder });
-  symlinkSync(join(root, "node_modules"), join(folder, "node_modules"));
-  const urlOf = (file: string): string => pathToFileURL(join(folder, file)).href;
-  await (await import(urlOf("cdk/bundle.ts"))).bundleFunctions(join(folder, "released"));
-  return (await import(urlOf("cdk/functions.ts"))).lambdas;
+  const load = checkOut(RELEASE, folder);
+  await (await load<{ bundleFunctions: typeof bundleFunctions }>("cdk/bundle.ts")).bundleFunctions(
+    join(folder, "released"),
+  );
+  return (await load<{ lambdas: readonly string[] }>("cdk/functions.ts")).lambdas;
 }
 
 /** Medians of pairs. The two loads of a pair follow each other, so that other work on the machine slows both alike. */

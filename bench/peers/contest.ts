@@ -1,10 +1,11 @@
 import type { Queue } from "../../client/src/index.ts";
-import { newName, order, type Stage } from "./stage.ts";
+import { upTo } from "./ledger.ts";
+import { newName, order, type Stage, type Usage } from "./stage.ts";
 
 export interface Figure {
   readonly value: number;
-  /** Write units a message. */
-  readonly wru?: number;
+  /** For each message. */
+  readonly used?: Usage;
 }
 
 export type Measure = (stage: Stage) => Promise<Figure>;
@@ -13,24 +14,39 @@ export type Measure = (stage: Stage) => Promise<Figure>;
 export interface Contest {
   readonly name: string;
   readonly unit: "a second" | "ms" | "RRU" | "MB";
+  /** It is the whole life of a message, so it has a price. */
+  readonly isPriced?: true;
   readonly ways: Readonly<Record<string, Measure>>;
 }
+
+/** Those whose name matches the regular expression. */
+export const chosen = <T extends { readonly name: string }>(all: readonly T[], only = ""): readonly T[] => {
+  const some = all.filter(({ name }) => new RegExp(only).test(name));
+  if (some.length === 0) throw new Error(`--only must match one of: ${all.map(({ name }) => name).join("; ")}`);
+  return some;
+};
 
 export const scaled = ({ scale }: Stage, count: number): number => Math.ceil(count * scale);
 
 /** The rate of work that handles `count` messages. */
 export const timed = async ({ used }: Stage, count: number, work: () => Promise<unknown>): Promise<Figure> => {
-  const [startMs, wru] = [performance.now(), used.wru];
+  const [startMs, before] = [performance.now(), { ...used }];
   await work();
-  return { value: (count * 1_000) / (performance.now() - startMs), wru: (used.wru - wru) / count };
+  return { value: (count * 1_000) / (performance.now() - startMs), used: usedByEach(count, before, used) };
 };
 
-/** Calls `one` so often in all, from several loops at once. */
-export const repeat = async (count: number, callers: number, one: () => Promise<unknown>): Promise<void> => {
-  let left = count;
+const usedByEach = (count: number, before: Usage, after: Usage): Usage => ({
+  wru: (after.wru - before.wru) / count,
+  rru: (after.rru - before.rru) / count,
+  calls: (after.calls - before.calls) / count,
+});
+
+/** Calls `one` with each number below `count`, from several loops at once. */
+export const repeat = async (count: number, callers: number, one: (n: number) => Promise<unknown>): Promise<void> => {
+  let next = 0;
   await Promise.all(
     Array.from({ length: callers }, async () => {
-      while (left-- > 0) await one();
+      while (next < count) await one(next++);
     }),
   );
 };
@@ -39,28 +55,32 @@ export const repeat = async (count: number, callers: number, one: () => Promise<
 export const drained = async (
   stage: Stage,
   count: number,
-  start: (seen: (messages?: number) => void) => () => Promise<unknown>,
+  start: (seen: (messages?: number) => void, fail: (error: unknown) => void) => () => Promise<unknown>,
 ): Promise<Figure> => {
   let left = count;
   let stop: (() => Promise<unknown>) | undefined;
-  const { promise, resolve } = Promise.withResolvers<void>();
+  const { promise, resolve, reject } = Promise.withResolvers<void>();
+  const before = { ...stage.used };
   const figure = await timed(stage, count, () => {
     stop = start((messages = 1) => {
       left -= messages;
       if (left <= 0) resolve();
-    });
+    }, reject);
     return promise;
   });
   await stop?.();
-  return figure;
+  // The last messages are removed after their handlers.
+  return { ...figure, used: usedByEach(count, before, stage.used) };
 };
 
-/** A new queue with messages that were sent 100 a call. */
+/** A new queue with numbered messages that were sent 100 a call. */
 export const filled = async ({ cairn }: Pick<Stage, "cairn">, count: number, options: object = {}): Promise<Queue> => {
   const queue = cairn.queue(newName());
   await queue.create();
-  for (let left = count; left > 0; left -= 100)
-    await queue.sendAll(Array(Math.min(left, 100)).fill({ body: order, ...options }));
+  for (let first = 0; first < count; first += 100) {
+    const numbers = upTo(Math.min(count - first, 100));
+    await queue.sendAll(numbers.map((i) => ({ body: { ...order, n: first + i }, ...options })));
+  }
   return queue;
 };
 

@@ -9,14 +9,19 @@ import pg from "pg";
 import { PgBoss } from "pg-boss";
 import { Cairn } from "../../client/src/index.ts";
 import { freePort } from "../../local/storage/free-port.ts";
+import { NEWEST_LEVEL } from "../../shared/domain/level.ts";
 import { startPostgres } from "../../test/support/servers/postgres.ts";
 import { type Service, startService } from "../../test/support/servers/service.ts";
+import { stopOnInterrupt } from "../support/interrupt.ts";
+
+/** Calls of the service, and the table capacity that its answers report. */
+export type Usage = Readonly<Record<"wru" | "rru" | "calls", number>>;
 
 /** Cairn and its peers. Each store flushes to disk before it answers. */
 export interface Stage {
   readonly cairn: Cairn;
-  /** The table capacity that the calls of `cairn` have used. */
-  readonly used: { wru: number; rru: number };
+  /** By `cairn`, so far. */
+  readonly used: Usage;
   readonly pool: pg.Pool;
   readonly boss: PgBoss;
   /** Starts Redis at the first call. */
@@ -31,22 +36,40 @@ export const silent: Logger = new Logger(() => () => {});
 
 export const newName = (): string => `q${randomUUID().slice(0, 8)}`;
 
-/** 277 bytes as JSON. */
+/** 277 bytes as JSON, and about 10 more with its number. */
 export const order = { item: "coffee", note: "x".repeat(250) };
 
-export const startOnFile = (): Promise<Service> =>
-  startService({ env: { DYNAMODB_ENDPOINT: undefined, SQS_ENDPOINT: undefined } });
+/** A new store, which has the highest level. `root` is the folder of another version's code. */
+export const startOnFile = (root?: string): Promise<Service> =>
+  startService({ env: { DYNAMODB_ENDPOINT: undefined, SQS_ENDPOINT: undefined }, ...(root && { root }) });
+
+/** Stops what the work has started, in reverse order, also at Ctrl-C. */
+export const withStops = <T>(work: (defer: Defer) => Promise<T>): Promise<T> => {
+  const stops: (() => unknown)[] = [];
+  const stop = stopOnInterrupt(async () => {
+    for (const one of stops.toReversed()) await one();
+  });
+  return work((one) => stops.push(one)).finally(stop);
+};
+
+/** Starts PostgreSQL. */
+export const startPool = async (max: number, defer: Defer): Promise<pg.Pool> => {
+  const postgres = await startPostgres();
+  defer(postgres.stop);
+  // Connections that are still closing break when the server stops.
+  const pool = new pg.Pool({ ...postgres.connection, max, idleTimeoutMillis: 0 }).on("error", () => {});
+  pool.on("connect", (client) => client.on("error", () => {}));
+  defer(() => pool.end());
+  return pool;
+};
 
 export const startStage = async (scale: number, defer: Defer): Promise<Stage> => {
   const service = await startOnFile();
   defer(service.stop);
-  const postgres = await startPostgres();
-  defer(postgres.stop);
-  // Connections that are still closing break when the server stops.
-  const pool = new pg.Pool({ ...postgres.connection, max: 24, idleTimeoutMillis: 0 }).on("error", () => {});
-  pool.on("connect", (client) => client.on("error", () => {}));
-  defer(() => pool.end());
-  await pool.query("create table orders (id bigserial primary key, item text not null)");
+  const pool = await startPool(24, defer);
+  await pool.query(
+    "create table orders (n int, item text not null, payments int default 0); create index on orders (n)",
+  );
   await runMigrations({ pgPool: pool, logger: silent });
   const boss = new PgBoss({
     db: { executeSql: (text, values) => pool.query(text, values) },
@@ -56,18 +79,23 @@ export const startStage = async (scale: number, defer: Defer): Promise<Stage> =>
   await boss.on("error", console.error).start();
   defer(() => boss.stop({ graceful: false }));
   let redis: ReturnType<Stage["redis"]> | undefined;
-  return { ...metered(service.baseUrl), pool, boss, scale, redis: () => (redis ??= startRedis(defer)) };
+  const { cairn, used } = metered(service.baseUrl);
+  // At a lower level, the client would silently do without its optimizations.
+  const { level } = await cairn.connection.call<{ readonly level: number }>("GET", "/store/status");
+  if (level !== NEWEST_LEVEL) throw new Error(`the new store has level ${level} instead of ${NEWEST_LEVEL}`);
+  return { cairn, used, pool, boss, scale, redis: () => (redis ??= startRedis(defer)) };
 };
 
 const metered = (url: string): Pick<Stage, "cairn" | "used"> => {
   const cairn = new Cairn({ url });
-  const used = { wru: 0, rru: 0 };
+  const used = { wru: 0, rru: 0, calls: 0 };
   const call = cairn.connection.call.bind(cairn.connection);
   cairn.connection.call = (method, path, options) =>
     call(method, path, {
       ...options,
       onAnswer(headers) {
         const [wru = 0, rru = 0] = headers.get("consumed-capacity")?.match(/[\d.]+/g) ?? [];
+        used.calls++;
         used.wru += Number(wru);
         used.rru += Number(rru);
         options?.onAnswer?.(headers);

@@ -1,15 +1,20 @@
+import { setTimeout as sleep } from "node:timers/promises";
 import type pg from "pg";
 import { fromPool } from "../../client/src/databases/postgres/adapters/pg.ts";
 import { withPostgres } from "../../client/src/postgres.ts";
-import { type Contest, drained, filled, type Measure, repeat, scaled, timed } from "./contest.ts";
+import { type Contest, drained, type Figure, filled, type Measure, repeat, scaled, timed } from "./contest.ts";
+import { expectOnce, type Numbered, takeMessages, takeRows, upTo } from "./ledger.ts";
 import { newName, order, type Stage } from "./stage.ts";
 
 type Client = { query(text: string, values: unknown[]): Promise<unknown> };
 
-const insert = (client: Client, rows = 1): Promise<unknown> =>
-  rows === 1
-    ? client.query("insert into orders (item) values ($1)", [order.item])
-    : client.query("insert into orders (item) select unnest($1::text[])", [Array(rows).fill(order.item)]);
+/** Between two fetches of pg-boss that find nothing. Its own workers would pause for half a second at best. */
+const POLL_MS = 10;
+
+const insert = (client: Client, numbers: readonly number[]): Promise<unknown> =>
+  numbers.length === 1
+    ? client.query("insert into orders (item, n) values ($1, $2)", [order.item, numbers[0]])
+    : client.query("insert into orders (item, n) select $1, unnest($2::int[])", [order.item, numbers]);
 
 /** Makes pg-boss use the caller's transaction. */
 const inside = (client: pg.PoolClient) => ({
@@ -24,82 +29,180 @@ const newBossQueue = async ({ boss }: Stage): Promise<string> => {
   return name;
 };
 
+const waitingJobs = async ({ pool }: Stage, name: string): Promise<readonly number[]> => {
+  const text = "select (data ->> 'n')::int as n from pgboss.job where name = $1 and state <> 'completed'";
+  return (await pool.query<Numbered>(text, [name])).rows.map(({ n }) => n);
+};
+
+const openDb = ({ cairn, pool }: Stage, outbox = false) =>
+  withPostgres(cairn, pool, { outbox, recoverEverySeconds: 0 });
+
 const sending = (callers: number, messages: number): Contest => {
   const withCairn =
     (outbox: boolean): Measure =>
     async (stage) => {
-      const [queue, count] = [await filled(stage, 0), scaled(stage, messages)];
-      const db = await withPostgres(stage.cairn, stage.pool, { outbox, recoverEverySeconds: 0 });
-      return timed(stage, count, async () => {
-        await repeat(count, callers, () => db.transaction((tx) => insert(tx).then(() => tx.send(queue, order))));
+      const [queue, count, db] = [await filled(stage, 0), scaled(stage, messages), await openDb(stage, outbox)];
+      const figure = await timed(stage, count, async () => {
+        await repeat(count, callers, (n) =>
+          db.transaction((tx) => insert(tx, [n]).then(() => tx.send(queue, { ...order, n }))),
+        );
         if (outbox) await db.flush();
         await db.stop();
       });
+      expectOnce("rows", await takeRows(stage.pool), upTo(count));
+      expectOnce("messages", await takeMessages(stage.cairn, queue.name), upTo(count));
+      return figure;
     };
-  const withPeer = (stage: Stage, send: (client: pg.PoolClient) => Promise<unknown>): ReturnType<Measure> => {
+  const withPeer = (stage: Stage, send: (client: pg.PoolClient, n: number) => Promise<unknown>): Promise<Figure> => {
     const [database, count] = [fromPool(stage.pool), scaled(stage, messages)];
     return timed(stage, count, () =>
-      repeat(count, callers, () => database.transaction((tx) => insert(tx).then(() => send(tx)))),
-    );
+      repeat(count, callers, (n) => database.transaction((tx) => insert(tx, [n]).then(() => send(tx, n)))),
+    ).finally(() => takeRows(stage.pool));
   };
   return {
     name: `a row and a message, ${callers} at once`,
     unit: "a second",
     ways: {
-      "pg-boss": (stage) =>
-        newBossQueue(stage).then((name) => withPeer(stage, (tx) => stage.boss.send(name, order, inside(tx)))),
+      async "pg-boss"(stage) {
+        const name = await newBossQueue(stage);
+        const figure = await withPeer(stage, (tx, n) => stage.boss.send(name, { ...order, n }, inside(tx)));
+        expectOnce("jobs", await waitingJobs(stage, name), upTo(scaled(stage, messages)));
+        return figure;
+      },
       "graphile-worker": (stage) =>
-        withPeer(stage, (tx) => tx.query("select graphile_worker.add_job('order', $1)", [order])).finally(() =>
-          stage.pool.query("truncate graphile_worker._private_jobs"),
+        withPeer(stage, (tx, n) => tx.query("select graphile_worker.add_job('order', $1)", [{ ...order, n }])).finally(
+          () => stage.pool.query("truncate graphile_worker._private_jobs"),
         ),
-      "two rows, no message": (stage) => withPeer(stage, insert),
+      "two rows, no message": (stage) => withPeer(stage, (tx, n) => insert(tx, [n])),
       "Cairn, outbox": withCairn(true),
       "Cairn, two phases": withCairn(false),
     },
   };
 };
 
+/** Fetches in loops until it has had `count` jobs, and completes each batch in the transaction of its handler. */
+const workOnJobs = (
+  { boss, pool }: Stage,
+  name: string,
+  { count, batchSize, concurrency }: Readonly<Record<"count" | "batchSize" | "concurrency", number>>,
+  handler: (tx: pg.PoolClient, numbers: readonly number[]) => Promise<unknown>,
+): Promise<void> => {
+  const database = fromPool(pool);
+  let left = count;
+  return repeat(concurrency, concurrency, async () => {
+    while (left > 0) {
+      const jobs = await boss.fetch<Numbered>(name, { batchSize });
+      left -= jobs.length;
+      const [ids, numbers] = [jobs.map(({ id }) => id), jobs.map(({ data }) => data.n)];
+      if (jobs.length === 0) await sleep(left > 0 ? POLL_MS : 0);
+      else
+        await database.transaction((tx) => handler(tx, numbers).then(() => boss.complete(name, ids, null, inside(tx))));
+    }
+  });
+};
+
 const consuming = (batchSize: number, concurrency: number, messages: number): Contest => ({
   name: `take ${batchSize === 1 ? "a message and write a row" : `${batchSize} messages and write their rows`}, ${concurrency} at once`,
   unit: "a second",
   ways: {
-    // Its own workers poll every half second at best, so these loops fetch without a pause.
     async "pg-boss"(stage) {
-      const { boss, pool } = stage;
-      const [name, count, database] = [await newBossQueue(stage), scaled(stage, messages), fromPool(pool)];
-      await boss.insert(name, Array(count).fill({ data: order }));
-      await pool.query("analyze pgboss.job");
-      const work = async (): Promise<void> => {
-        for (;;) {
-          const ids = (await boss.fetch(name, { batchSize })).map(({ id }) => id);
-          if (ids.length === 0) return;
-          await database.transaction((tx) =>
-            insert(tx, ids.length).then(() => boss.complete(name, ids, null, inside(tx))),
-          );
-        }
-      };
-      return timed(stage, count, () => repeat(concurrency, concurrency, work));
+      const [name, count] = [await newBossQueue(stage), scaled(stage, messages)];
+      await stage.boss.insert(
+        name,
+        upTo(count).map((n) => ({ data: { ...order, n } })),
+      );
+      await stage.pool.query("analyze pgboss.job");
+      const figure = await timed(stage, count, () =>
+        workOnJobs(stage, name, { count, batchSize, concurrency }, insert),
+      );
+      expectOnce("rows", await takeRows(stage.pool), upTo(count));
+      expectOnce("jobs", await waitingJobs(stage, name), []);
+      return figure;
     },
     async Cairn(stage) {
       const count = scaled(stage, messages);
-      const queue = await filled(stage, count);
-      const db = await withPostgres(stage.cairn, stage.pool, { recoverEverySeconds: 0 });
-      return drained(stage, count, (seen) => {
-        const options = { batchSize, concurrency, waitSeconds: 1 };
-        const consumer = db.consumeBatch(
-          queue,
-          ({ length }, tx) => insert(tx, length).then(() => seen(length)),
-          options,
+      const [queue, db] = [await filled(stage, count), await openDb(stage)];
+      const figure = await drained(stage, count, (seen) => {
+        const consumer = db.consumeBatch<Numbered>(
+          queue.name,
+          async (batch, tx) => {
+            await insert(
+              tx,
+              batch.map(({ body }) => body.n),
+            );
+            seen(batch.length);
+          },
+          { batchSize, concurrency, waitSeconds: 1 },
         );
         return () => consumer.stop().then(() => db.stop());
       });
+      expectOnce("rows", await takeRows(stage.pool), upTo(count));
+      expectOnce("messages", await takeMessages(stage.cairn, queue.name), []);
+      return figure;
     },
   },
 });
 
+/** The senders and the consumer run at the same time, and share the pool. */
+const example = (callers: number, messages: number): Contest => {
+  const pay = (client: Client, n: number | undefined): Promise<unknown> =>
+    client.query("update orders set payments = payments + 1 where n = $1", [n]);
+  return {
+    name: `the README's example, ${callers} at once`,
+    unit: "a second",
+    isPriced: true,
+    ways: {
+      async "pg-boss"(stage) {
+        const { boss, pool } = stage;
+        const [payments, receipts] = [await newBossQueue(stage), await newBossQueue(stage)];
+        const [count, database] = [scaled(stage, messages), fromPool(pool)];
+        const send = (tx: pg.PoolClient, name: string, n: number | undefined): Promise<unknown> =>
+          boss.send(name, { ...order, n }, inside(tx));
+        const figure = await timed(stage, count, () =>
+          Promise.all([
+            repeat(count, callers, (n) =>
+              database.transaction((tx) => insert(tx, [n]).then(() => send(tx, payments, n))),
+            ),
+            workOnJobs(stage, payments, { count, batchSize: 1, concurrency: callers }, (tx, [n]) =>
+              pay(tx, n).then(() => send(tx, receipts, n)),
+            ),
+          ]),
+        );
+        expectOnce("paid orders", await takeRows(pool, "payments = 1"), upTo(count));
+        expectOnce("receipts", await waitingJobs(stage, receipts), upTo(count));
+        return figure;
+      },
+      async Cairn(stage) {
+        const [payments, receipts] = [await filled(stage, 0), await filled(stage, 0)];
+        const [count, db] = [scaled(stage, messages), await openDb(stage)];
+        const figure = await drained(stage, count, (seen, fail) => {
+          const consumer = db.consume<Numbered>(
+            payments.name,
+            async ({ body }, tx) => {
+              await pay(tx, body.n);
+              await tx.send(receipts, body);
+              seen();
+            },
+            { concurrency: callers, waitSeconds: 1 },
+          );
+          repeat(count, callers, (n) =>
+            db.transaction((tx) => insert(tx, [n]).then(() => tx.send(payments, { ...order, n }))),
+          ).catch(fail);
+          return () => consumer.stop().then(() => db.stop());
+        });
+        expectOnce("paid orders", await takeRows(stage.pool, "payments = 1"), upTo(count));
+        expectOnce("receipts", await takeMessages(stage.cairn, receipts.name), upTo(count));
+        expectOnce("payments", await takeMessages(stage.cairn, payments.name), []);
+        return figure;
+      },
+    },
+  };
+};
+
 export const transactionContests: readonly Contest[] = [
-  sending(1, 1_000),
-  sending(20, 2_000),
-  consuming(1, 20, 1_500),
-  consuming(100, 2, 20_000),
+  sending(1, 500),
+  sending(20, 1_200),
+  consuming(1, 20, 1_200),
+  example(20, 800),
+  consuming(100, 2, 15_000),
 ];
