@@ -84,12 +84,8 @@ describe("statements of the application", () => {
     using query = vi.spyOn(pg.Client.prototype, "query");
     await db.transaction(sell(name));
 
-    expect(query.mock.calls.slice(0, 4).map(([text]) => text.split(" ")[0])).toEqual([
-      "begin",
-      "insert",
-      "insert",
-      "commit",
-    ]);
+    const statements = query.mock.calls.flatMap(([text]) => text.split("; "));
+    expect(statements.slice(0, 4).map((text) => text.split(" ")[0])).toEqual(["begin", "insert", "insert", "commit"]);
   });
 
   it("a ROLLBACK during the prepare discards the messages", async () => {

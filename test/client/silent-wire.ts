@@ -4,7 +4,7 @@ import { onTestFinished } from "./side-by-side.ts";
 import { byDialect } from "./sql/database.ts";
 
 /** Matches the bytes of this statement. */
-export const COMMIT = byDialect({ postgres: /\0[^a-z]commit;?\0/i, mysql: /[^a-z ]commit$/i });
+export const COMMIT = byDialect({ postgres: /(\0[^a-z]|; )commit;?\0/i, mysql: /[^a-z ]commit$/i });
 
 interface Silence {
   /** The first request that matches gets no answer, and neither does any later one on its connection. */

@@ -186,7 +186,7 @@ describe("a transaction with messages", () => {
     let toLose = 0;
     const pool = driver.around(newPool(), async (text, run) => {
       const result = await run();
-      if (/^commit$/i.test(text) && toLose-- > 0) throw new Error("Connection terminated unexpectedly");
+      if (/(^|; )commit$/i.test(text) && toLose-- > 0) throw new Error("Connection terminated unexpectedly");
       return result;
     });
     const db = await open({}, pool);

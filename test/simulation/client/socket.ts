@@ -49,7 +49,7 @@ export class SimulatedSocket extends Duplex {
   async #exchange(): Promise<void> {
     const request = Buffer.concat(this.#unsent.splice(0));
     if (this.destroyed) return;
-    const kind = /^Q.{4}commit\b/is.test(request.toString("latin1")) ? "a COMMIT" : "a statement";
+    const kind = /^Q.{4}(.*; )?commit\b/is.test(request.toString("latin1")) ? "a COMMIT" : "a statement";
     const send = async (): Promise<Buffer | undefined> => {
       const answer = await this.#session.send(request);
       this.#isTravelling = false;

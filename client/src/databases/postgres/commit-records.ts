@@ -14,6 +14,13 @@ const SCAN_EVERY_MS = 3_600_000;
 const PAGE_RECORDS = 2_000;
 const FEWEST_RECORDS = 20;
 
+const IS_IN_TIME = `clock_timestamp() - now() < interval '${LONGEST_HOURS} hours'`;
+/** Only an error stops a COMMIT that is already sent. Casting one of these to a number raises one that quotes it. */
+const TOO_LATE = "cairn: too late";
+const IN_SAVEPOINT = "cairn: BEGIN has only set a savepoint";
+
+const tookTooLong = (): Error => new Error(`a transaction with messages may take at most ${LONGEST_HOURS} hours`);
+
 /** A transaction with timers whose outcome is being looked up. Until that is known, it holds their keys. */
 interface Holder {
   readonly gtrid: string;
@@ -23,7 +30,7 @@ interface Holder {
 
 /** The records that say which transactions PostgreSQL has committed. */
 export class PostgresRecords<Tx> implements CommitRecords {
-  readonly wasRefused = wasRefused;
+  readonly wasRefused = (error: unknown): boolean => error instanceof TransactionAbortedError || wasRefused(error);
   readonly #sql: Sql<Tx>;
   readonly #tables: Tables;
   readonly #holders = new Set<Holder>();
@@ -38,12 +45,20 @@ export class PostgresRecords<Tx> implements CommitRecords {
   }
 
   /** The last step of a transaction: when the record commits, so does everything else. */
-  async prepareAndRecord({ query, marks, watch }: Open<Tx>, branch: Branch, gtrid: string, work: Work): Promise<void> {
+  async prepareAndRecord(
+    { client, query, marks, watch }: Open<Tx>,
+    branch: Branch,
+    gtrid: string,
+    work: Work,
+  ): Promise<void> {
     const { transactions, schema } = this.#tables;
     await branch.prepare(gtrid, work, () => this.#helpHolders(query));
+    // Marks need a look at the result. A hand-over would gain little, because it has many messages.
+    if (watch.owner === "application" && !marks.isWatched && this.#recordWithCommit(client, gtrid))
+      return branch.mayCommit();
     const [row] = await query(
       `insert into ${transactions} (gtrid, outcome)
-       select $1::text, 'committed' where ${marks.isIntact} and clock_timestamp() - now() < interval '${LONGEST_HOURS} hours'
+       select $1::text, 'committed' where ${marks.isIntact} and ${IS_IN_TIME}
        returning txid_current()::text as id, xmin::text as writer, pg_backend_pid()::text as pid, ${MAKE_DURABLE} as durable`,
       [gtrid],
     ).catch((error) => {
@@ -52,7 +67,7 @@ export class PostgresRecords<Tx> implements CommitRecords {
     });
     if (row === undefined) {
       await marks.remaining();
-      throw new Error(`a transaction with messages may take at most ${LONGEST_HOURS} hours`);
+      throw tookTooLong();
     }
     watch.pid = Number(row.pid);
     const id = String(row.id);
@@ -61,6 +76,24 @@ export class PostgresRecords<Tx> implements CommitRecords {
     if (!isOutermost) await marks.watch();
     const lookUp = () => (work.timers?.length ? this.#lookUpHolder(gtrid, id) : this.#lookUp(gtrid, id));
     branch.mayCommit(isOutermost ? undefined : lookUp);
+  }
+
+  /** Saves a round trip, if the adapter can. Such a request has no parameters, so only a key of hex digits may be in its text. */
+  #recordWithCommit(client: Tx, gtrid: string): boolean {
+    if (!/^[0-9a-f]+$/.test(gtrid)) return false;
+    const { transactions, schema } = this.#tables;
+    const text = `insert into ${transactions} (gtrid, outcome) values ('${gtrid}', 'committed') returning ${MAKE_DURABLE},
+      (case when not ${IS_IN_TIME} then '${TOO_LATE}'
+            when xmin::text <> (txid_current() % 4294967296)::text then '${IN_SAVEPOINT}' end)::int`;
+    const explain = (error: unknown): never => {
+      const { code, table, message, where } = Object(error);
+      // The application's deferred constraints and triggers can fail with the same codes. An error of a trigger has a context.
+      if (where !== undefined) throw error;
+      if (code === "23505" && /^cairn_transactions/.test(table)) throw new TransactionAbortedError(gtrid);
+      if (code === "22P02" && String(message).includes(TOO_LATE)) throw Object.assign(tookTooLong(), { cause: error });
+      return withGrants(schema, `select, insert on ${transactions}`)(error);
+    };
+    return this.#sql.database.sendWithCommit?.(client, text, explain) ?? false;
   }
 
   /** Waits for a transaction that is about to commit, and rejects after 2 s. */

@@ -35,6 +35,11 @@ export interface Database<Tx> {
    * transaction is rolled back, but keeps its connection until the function returns.
    */
   abandon?(tx: Tx): void;
+  /**
+   * @internal Sends a statement in one request with the transaction's COMMIT, which its failure prevents. `explain` rethrows the
+   * error of either. Returns false if it can't: the caller must then run the statement itself.
+   */
+  sendWithCommit?(tx: Tx, text: string, explain: (error: unknown) => never): boolean;
   /** @internal It looks like a transaction, but its statements commit at once. */
   readonly orm?: unknown;
   /** @internal Runs a statement on a new connection outside the pool, which may be full. */

@@ -38,6 +38,11 @@ export class TransactionMarks implements Marks {
     this.#query = query;
   }
 
+  /** Other code may have reached the connection. */
+  get isWatched(): boolean {
+    return this.#first !== undefined;
+  }
+
   /** An SQL condition: mark 0 is still there, and so is the last one. */
   get isIntact(): string {
     if (this.#hasLast) return `${LAST} = ${this.#value}`;

@@ -1,6 +1,6 @@
 import type { OnConnect } from "../../sql/connection.ts";
 import type { Database } from "../database.ts";
-import { statementFailed } from "../errors.ts";
+import { isReadOnly, statementFailed } from "../errors.ts";
 import { endedByOthers } from "../marks.ts";
 import { besidePool, surviveDisconnects, takenFrom } from "./pg-connections.ts";
 
@@ -22,10 +22,17 @@ export interface PgPool<Client extends PgClient = PgClient> {
   query: Client["query"];
 }
 
+interface LastStatement {
+  readonly text: string;
+  readonly explain: (error: unknown) => never;
+}
+
 /** Transactions on a pool of `pg`. */
 export const fromPool = <Client extends PgClient>(pool: PgPool<Client>): Database<Client> => {
   surviveDisconnects(pool);
   const abandoned = new WeakSet<Client>();
+  /** The working connections whose BEGIN has begun a transaction. */
+  const outermost = new WeakMap<Client, { last?: LastStatement }>();
   const discard = (client: Client): void => {
     if (!abandoned.has(client)) client.release(true);
     abandoned.add(client);
@@ -38,6 +45,7 @@ export const fromPool = <Client extends PgClient>(pool: PgPool<Client>): Databas
     let broken: Error | undefined;
     const onBroken = (error: Error): void => {
       broken = error;
+      outermost.delete(client);
     };
     client.on("error", onBroken);
     try {
@@ -52,16 +60,26 @@ export const fromPool = <Client extends PgClient>(pool: PgPool<Client>): Databas
     ...besidePool(pool),
     transaction: (work, onConnect) =>
       withClient(onConnect, async (client, onBroken) => {
+        const ending: { last?: LastStatement } = {};
         try {
-          await client.query("begin");
-          const result = await work(client);
-          await commit(client);
+          // Some test helpers replace BEGIN and COMMIT. They would not recognize a COMMIT behind another statement.
+          const { command, warnings } = await run(client, "begin");
+          if (command === "BEGIN" && !warnings.includes("25001")) outermost.set(client, ending);
+          const result = await work(client).finally(() => outermost.delete(client));
+          await commit(client, ending.last);
           return result;
         } catch (error) {
+          // After a failover, the pool would keep its connection to the former primary.
+          if (ending.last !== undefined && isReadOnly(error)) discard(client);
           if (!abandoned.has(client)) await client.query("rollback").catch(onBroken);
           throw error;
         }
       }),
+    sendWithCommit(client, text, explain) {
+      const ending = outermost.get(client);
+      if (ending !== undefined) ending.last = { text, explain };
+      return ending !== undefined;
+    },
     query(tx, text, values, onConnect) {
       if (tx !== undefined) return tx.query(text, [...values]);
       return withClient(onConnect, (client, onBroken) =>
@@ -81,14 +99,22 @@ export const fromPool = <Client extends PgClient>(pool: PgPool<Client>): Databas
 };
 
 /** A COMMIT also succeeds if a statement has failed, and with only a warning if other code has just ended the transaction. */
-const commit = async (client: PgClient): Promise<void> => {
-  const notices: Pick<NodeJS.EventEmitter, "on" | "off"> = Object(client);
-  let hadEnded = false;
-  const onNotice = ({ code }: { readonly code?: string }): void => {
-    hadEnded ||= code === "25P01";
-  };
-  notices.on("notice", onNotice);
-  const { command } = await client.query("commit").finally(() => notices.off("notice", onNotice));
+const commit = async (client: PgClient, last: LastStatement | undefined): Promise<void> => {
+  const { command, warnings } = await run(client, last ? `${last.text}; commit` : "commit").catch(last?.explain);
   if (command === "ROLLBACK") throw statementFailed();
+  const hadEnded = warnings.includes("25P01");
   if (hadEnded) throw endedByOthers();
+};
+
+/** Returns the tag of the text's last statement, and the SQLSTATEs of the server's notices. */
+const run = async (client: PgClient, text: string): Promise<{ command: string | undefined; warnings: unknown[] }> => {
+  const notices: Pick<NodeJS.EventEmitter, "on" | "off"> = Object(client);
+  const warnings: unknown[] = [];
+  const onNotice = ({ code }: { readonly code?: string }): void => void warnings.push(code);
+  notices.on("notice", onNotice);
+  try {
+    return { command: [await client.query(text)].flat().at(-1)?.command, warnings };
+  } finally {
+    notices.off("notice", onNotice);
+  }
 };
