@@ -35,15 +35,22 @@ const DRAIN_MS = 3_000;
 /** `fetch` is replaced, and this name leads nowhere. */
 const url = "http://cairn.invalid";
 
-/** A process can measure only one flow at a time. */
-export const measureFlow = async (flow: Flow): Promise<Result> => {
+export const measureFlow = (flow: Flow): Promise<Result> => inFlow((stage) => stage.play(flow));
+
+/** Runs work in simulated time, with a new deployment that has the queue. A process can do that only once at a time. */
+export const inFlow = async <T>(work: (stage: Stage) => Promise<T>): Promise<T> => {
   const [scheduler, cloud, { fetch }] = [new Scheduler(1), new Cloud(), globalThis];
   const api = await cloud.openApi();
   Object.assign(globalThis, { fetch: (to: string, request: RequestInit) => api(to.slice(url.length), request) });
   try {
     // Throttled calls are logged, and repeated.
     const silent = (): void => {};
-    return await scheduler.run(() => withLog(silent, () => new Stage(scheduler, cloud).play(flow)));
+    const run = async (): Promise<T> => {
+      const stage = new Stage(scheduler, cloud);
+      await stage.openQueue().create();
+      return work(stage);
+    };
+    return await scheduler.run(() => withLog(silent, run));
   } finally {
     Object.assign(globalThis, { fetch });
     cloud.close();
@@ -98,7 +105,6 @@ export class Stage {
   }
 
   async play({ parts, warmMs, measuredMs }: Flow): Promise<Result> {
-    await this.openQueue().create();
     for (const part of parts) await part(this);
     await sleep(warmMs);
     const before = this.#counts();

@@ -28,7 +28,7 @@ export const unlessAborted = <T>(signal: AbortSignal | undefined, work: Promise<
 };
 
 /** Ends early, without an error, when the signal aborts. */
-export const pause = (ms: number, signal: AbortSignal): Promise<void> =>
+export const pause = (ms: number, signal: AbortSignal | undefined): Promise<void> =>
   sleep(ms, undefined, { signal }).catch(() => {});
 
 /** Lets the event loop run timers and I/O. All that a caller does without them is done before the next caller continues. */

@@ -9,6 +9,7 @@ import { Failures, type Report } from "./failures.ts";
 import { Handling, type Runner } from "./handling.ts";
 import { type Leased, type Leases, OUTAGE_PAUSE_MS } from "./leases.ts";
 import type { Watched } from "./outages.ts";
+import { Polls } from "./polls.ts";
 import { batchesOf, runsOf } from "./runs.ts";
 
 /** Does the work for one message. A result is awaited, and otherwise ignored. */
@@ -84,6 +85,7 @@ export class Consumer implements AsyncDisposable {
   readonly #handling: Handling<unknown>;
   readonly #options: BatchOptions;
   readonly #report: Report;
+  readonly #polls: Polls;
   readonly #working = new Set<Promise<void>>();
   readonly #stopping = new AbortController();
   #abandoning: Promise<unknown> | undefined;
@@ -99,6 +101,7 @@ export class Consumer implements AsyncDisposable {
       "batchSize",
       "leaseSeconds",
       "waitSeconds",
+      "maxPollIntervalSeconds",
       "handlerTimeoutSeconds",
       "retryDelaySeconds",
       "signal",
@@ -110,6 +113,7 @@ export class Consumer implements AsyncDisposable {
         throw new TypeError(`${name} must be an integer from 1, not ${value}`);
     }
     this.#leases = leases;
+    this.#polls = new Polls(options);
     this.#report = reporterOf(options);
     const failures = new Failures(options, database);
     this.#failures = failures;
@@ -156,14 +160,16 @@ export class Consumer implements AsyncDisposable {
       while (!signal.aborted) {
         if (this.#working.size >= concurrency) {
           this.#leases.refills.allow(signal);
-          await new Promise<void>((resolve) => {
-            this.#onIdleSlot = resolve;
-          });
+          await this.#nextIdleSlot();
         } else if (outages.isDown) {
           await pause(OUTAGE_PAUSE_MS, signal);
           // The outage was reported when it began.
           if (!signal.aborted) await unlessAborted(signal, outages.checkAgain()).catch(() => {});
-        } else await this.#fill(concurrency - this.#working.size);
+        } else {
+          await this.#fill(concurrency - this.#working.size);
+          const { pauseMs } = this.#polls;
+          if (pauseMs > 0 && !signal.aborted) await endsWithin(pauseMs, this.#nextIdleSlot());
+        }
       }
     } finally {
       await this.#leases.releaseUncounted(await this.#leases.refills.take(0, async () => [])).catch(this.#report);
@@ -174,9 +180,10 @@ export class Consumer implements AsyncDisposable {
 
   async #fill(slots: number): Promise<void> {
     const { batchSize } = this.#handling;
-    const { waitSeconds = 5 } = this.#options;
     const { signal } = this.#stopping;
-    const leased = await this.#leases.receive(slots * batchSize, waitSeconds, signal, this.#report, batchSize);
+    const leased = await this.#polls.ask((waitSeconds) =>
+      this.#leases.receive(slots * batchSize, waitSeconds, signal, this.#report, batchSize),
+    );
     const alone = runsOf(leased).filter((run) => run.some((one) => this.#failures.mustRunAlone(one)));
     const others = leased.filter((one) => !alone.some((run) => run.includes(one)));
     await this.#start(batchesOf(others, batchSize));
@@ -197,10 +204,18 @@ export class Consumer implements AsyncDisposable {
       if (signal.aborted) return this.#leases.releaseUncounted(batches.slice(i).flat()).catch(this.#report);
       const work = this.#handling.handle(batch).finally(() => {
         this.#working.delete(work);
+        this.#polls.noteWork();
         this.#onIdleSlot();
       });
       this.#working.add(work);
     }
+  }
+
+  /** Also resolves at `stop`. */
+  #nextIdleSlot(): Promise<void> {
+    return new Promise((resolve) => {
+      this.#onIdleSlot = resolve;
+    });
   }
 
   /** Ends early at `stop`. */

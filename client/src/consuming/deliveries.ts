@@ -1,6 +1,8 @@
 import type { Message } from "../message.ts";
 import { warnOfUnknownOptions } from "../unknown-options.ts";
+import { pause } from "../waiting.ts";
 import type { Leases } from "./leases.ts";
+import type { Polls } from "./polls.ts";
 
 /**
  * A message that the caller settles.
@@ -42,8 +44,13 @@ export interface DeliveriesOptions {
    * dies, the message is delivered again when the lease ends. Default: 30.
    */
   readonly leaseSeconds?: number;
-  /** How long one call waits for messages, in seconds; at most 20. Default: 5. */
+  /** How long one call waits for messages, in seconds; at most 20. Default: 5, or 0 with `maxPollIntervalSeconds`. */
   readonly waitSeconds?: number;
+  /**
+   * Lets the client wait instead of the service, which costs less in AWS. While calls find nothing, they begin a quarter of the
+   * idle time apart: at least 0.25 s, and at most this many seconds, up to 3,600. Default: 0.25.
+   */
+  readonly maxPollIntervalSeconds?: number;
   /** Ends the loop, or stops the consumer. Default: none. */
   readonly signal?: AbortSignal;
   /** Called for each message that can't be read, and while the service is unavailable. The loop continues. Default: `console.error`. */
@@ -52,11 +59,12 @@ export interface DeliveriesOptions {
 
 export async function* deliveriesOf<T>(
   leases: Leases<T>,
-  { waitSeconds = 5, signal, onError = console.error }: DeliveriesOptions,
+  polls: Polls,
+  { signal, onError = console.error }: DeliveriesOptions,
 ): AsyncGenerator<Delivery<T>> {
   const isEnded = () => signal?.aborted === true;
   while (!isEnded()) {
-    for (const leased of await leases.receive(1, waitSeconds, signal, onError)) {
+    for (const leased of await polls.ask((waitSeconds) => leases.receive(1, waitSeconds, signal, onError))) {
       try {
         // It came after the loop was ended: others may take it at once.
         if (isEnded()) return await leases.releaseUncounted([leased]);
@@ -75,5 +83,6 @@ export async function* deliveriesOf<T>(
         leases.forget(leased.form.deliveryId);
       }
     }
+    if (polls.pauseMs > 0) await pause(polls.pauseMs, signal);
   }
 }

@@ -14,6 +14,7 @@ import { type DeliveriesOptions, type Delivery, deliveriesOf } from "../consumin
 import type { Runner } from "../consuming/handling.ts";
 import { Leases } from "../consuming/leases.ts";
 import type { Watched } from "../consuming/outages.ts";
+import { Polls } from "../consuming/polls.ts";
 import { isCode } from "../errors.ts";
 import type { Connection } from "../http/connection.ts";
 import { ofNewService, refuseIfOlder, refuseIfOlderForKey, refuseIfOlderForMany } from "../http/older-service.ts";
@@ -416,8 +417,14 @@ export class Queue<T = unknown> extends Backlog {
    * }
    */
   deliveries(options: DeliveriesOptions = {}): AsyncGenerator<Delivery<T>> {
-    warnOfUnknownOptions("deliveries()", options, ["leaseSeconds", "waitSeconds", "signal", "onError"]);
-    return deliveriesOf(this.#leases(options), options);
+    warnOfUnknownOptions("deliveries()", options, [
+      "leaseSeconds",
+      "waitSeconds",
+      "maxPollIntervalSeconds",
+      "signal",
+      "onError",
+    ]);
+    return deliveriesOf(this.#leases(options), new Polls(options), options);
   }
 
   /** @internal Fails when a body does not fit the schema. */

@@ -1,0 +1,48 @@
+import { inspect } from "node:util";
+import { secondsIn } from "../message.ts";
+
+/** From the start of a call that finds nothing to that of the next. Without it, a consumer that doesn't wait would spin. */
+const SHORTEST_INTERVAL_MS = 250;
+const LONGEST_INTERVAL_SECONDS = 3_600;
+/** A message waits for at most this part of the time for which its queue was empty. */
+const SHARE_OF_IDLE_TIME = 1 / 4;
+
+type PollOptions = Readonly<Partial<Record<"waitSeconds" | "maxPollIntervalSeconds", number>>>;
+
+/** When a loop asks for messages, and how long its calls wait. */
+export class Polls {
+  readonly #waitSeconds: number;
+  readonly #longestMs: number;
+  #idleSinceMs: number | undefined;
+  #nextAtMs = 0;
+
+  constructor({ maxPollIntervalSeconds: longest, waitSeconds = longest === undefined ? 5 : 0 }: PollOptions) {
+    this.#waitSeconds = waitSeconds;
+    this.#longestMs = longest === undefined ? SHORTEST_INTERVAL_MS : Number(secondsIn(longest)) * 1_000;
+    if (!(this.#longestMs >= SHORTEST_INTERVAL_MS && this.#longestMs <= LONGEST_INTERVAL_SECONDS * 1_000)) {
+      throw new TypeError(
+        `maxPollIntervalSeconds must be a number from ${SHORTEST_INTERVAL_MS / 1_000} to ${LONGEST_INTERVAL_SECONDS}, not ${inspect(longest)}`,
+      );
+    }
+  }
+
+  /** How long to wait before the next `ask`. */
+  get pauseMs(): number {
+    return this.#idleSinceMs === undefined ? 0 : Math.max(0, Math.ceil(this.#nextAtMs - performance.now()));
+  }
+
+  async ask<M>(receive: (waitSeconds: number) => Promise<readonly M[]>): Promise<readonly M[]> {
+    const startMs = performance.now();
+    this.#idleSinceMs ??= startMs;
+    const intervalMs = Math.min((startMs - this.#idleSinceMs) * SHARE_OF_IDLE_TIME, this.#longestMs);
+    this.#nextAtMs = startMs + Math.max(intervalMs, SHORTEST_INTERVAL_MS);
+    const messages = await receive(this.#waitSeconds);
+    if (messages.length > 0) this.noteWork();
+    return messages;
+  }
+
+  /** Ends the idle time. Call it when a handler has ended, because the next message of its group may be available now. */
+  noteWork(): void {
+    this.#idleSinceMs = undefined;
+  }
+}
