@@ -6,8 +6,8 @@ export const messages: readonly Bug[] = [
     name: "group-follows-priority",
     rule: "The messages of a group share the default lane.",
     file: "shared/domain/lanes.ts",
-    find: "group === undefined ? laneOfPriority(settings, priority) : DEFAULT_LANE",
-    replace: "laneOfPriority(settings, priority)",
+    find: "isInOrder(properties) ? DEFAULT_LANE : laneOfPriority(settings, properties.priority)",
+    replace: "laneOfPriority(settings, properties.priority)",
   },
   {
     name: "move-stores-one-lane",
@@ -167,8 +167,8 @@ export const messages: readonly Bug[] = [
     name: "run-leases-not-revoked",
     rule: "An ended lease of a run can't be settled once the group was delivered again.",
     file: "shared/broker/queues/receive/groups.ts",
-    find: "run.length === 1 ? []",
-    replace: "run.length >= 1 ? []",
+    find: "isLeasedAgain = run.length === 1",
+    replace: "isLeasedAgain = run.length >= 1",
   },
   {
     name: "redrive-passes-delayed-message",

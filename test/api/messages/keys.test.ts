@@ -28,7 +28,8 @@ const sendAll = async (queue: string, messages: readonly MessageInput[]) =>
 const send = async (queue: string, body: string, more?: Partial<MessageInput>) =>
   (await sendAll(queue, [job(body, more)]))[0];
 const found = async (queue: string, key = "k") => expectOk(await c.findKey(queue, key)).messages;
-const states = async (queue: string, key = "k") => (await found(queue, key)).map(({ body, state }) => `${body} ${state}`);
+const states = async (queue: string, key = "k") =>
+  (await found(queue, key)).map(({ body, state }) => `${body} ${state}`);
 const removed = async (queue: string, key = "k") => expectOk(await c.removeKey(queue, key)).removed;
 const offered = async (queue: string) => expectOk(await c.acquire(queue, { maxMessages: 10 })).deliveries;
 const prepare = async (queue: string, messages: readonly MessageInput[], more: object = {}) => {
@@ -85,7 +86,12 @@ describe("a send with a key", () => {
 
   it("is no duplicate of a message with that deduplication id", async () => {
     const queue = await newQueue(c);
-    const sent = await sendAll(queue, [{ body: "id", deduplicationId: "k" }, job("key"), { body: "plain" }, job("again")]);
+    const sent = await sendAll(queue, [
+      { body: "id", deduplicationId: "k" },
+      job("key"),
+      { body: "plain" },
+      job("again"),
+    ]);
     expect(sent.map(({ duplicate }) => duplicate)).toEqual([false, false, false, true]);
     expect(await bodiesOf(c, queue)).toEqual(["id", "key", "plain"]);
   });
