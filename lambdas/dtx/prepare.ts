@@ -1,4 +1,5 @@
 import { workOf } from "../../shared/api/requests/branches.ts";
+import { checkPack } from "../../shared/api/requests/packs.ts";
 import { branchRoutes } from "../../shared/api/routes/branches.ts";
 import { executeWork } from "../../shared/broker/exchanges/route-work.ts";
 import { prepareBranch } from "../../shared/broker/transactions/verbs.ts";
@@ -6,7 +7,7 @@ import { isRefusal } from "../../shared/domain/refusal.ts";
 import { route } from "../../shared/route.ts";
 
 export const handler = route(branchRoutes["dtx/prepare"], async (context, call) => {
-  const work = workOf(call.body, call.trace);
+  const work = checkPack(call.body, call.rawBody) ?? workOf(call.body, call.trace);
   if (isRefusal(work)) return work;
   return work === undefined
     ? prepareBranch(context, call.branch(), call.session)

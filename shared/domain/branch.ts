@@ -66,6 +66,8 @@ export interface Branch {
   readonly operations: readonly Operation[];
   /** Number of messages in all operations, including those in blocks. */
   readonly messages: number;
+  /** Of a pack: for each operation, the number of the part that each of its messages belongs to. */
+  readonly parts?: readonly (readonly number[])[];
   /** Of a branch that was made in one call: the hash of that call's work. */
   readonly work?: string;
 }

@@ -33,6 +33,8 @@ export interface Hold {
   /** The branch's deadline when it accepted the messages. A branch that was prepared since has none. */
   readonly deadlineMs: number;
   readonly session: SessionRef;
+  /** Of a pack: the number of the part that holds each index. */
+  readonly parts?: Readonly<Record<number, number>>;
 }
 
 /**

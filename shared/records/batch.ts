@@ -215,8 +215,8 @@ export const readBatch = (item: Item, key: BatchKey): MessageBatch => {
       expiries: "e" in item ? decodeRunLength(text(item, "e"), states.length) : states.map(() => 0),
       dropAtMs: integerOrZero(item, "d"),
       holds: Object.fromEntries(
-        holds.flatMap(({ incarnation, xid, deadlineMs, session, end }) =>
-          end === undefined ? [[incarnation, { xid, deadlineMs, session }]] : [],
+        holds.flatMap(({ incarnation, xid, deadlineMs, session, parts, end }) =>
+          end === undefined ? [[incarnation, { xid, deadlineMs, session, ...(parts && { parts }) }]] : [],
         ),
       ),
       ...("g" in item && { group: text(item, "g") }),
@@ -327,9 +327,10 @@ const holdEntries = (batch: MessageBatch, incarnations: readonly string[]): read
   incarnations.flatMap((incarnation) => {
     const [hold, indexes] = [batch.holds[incarnation], indexesHeldBy(batch, incarnation)];
     if (hold === undefined || indexes.length === 0) return [];
-    const { xid, deadlineMs, session } = hold;
+    const { xid, deadlineMs, session, parts } = hold;
     const by = session.name === noSession.name ? { x: packXid(xid) } : { x: xid, n: session.name, e: session.epoch };
-    return [[incarnation, { ...by, t: deadlineMs, i: encodeRanges(indexes) }]];
+    const packed = parts && { p: Buffer.from(indexes.map((index) => parts[index] ?? 0)) };
+    return [[incarnation, { ...by, t: deadlineMs, i: encodeRanges(indexes), ...packed }]];
   });
 
 /** Half as long as the text: the format id, the length of the gtrid, the gtrid and the bqual. */
@@ -361,7 +362,7 @@ export interface StoredHold extends Hold, Released {
 export const readAllHolds = (item: Item): readonly StoredHold[] =>
   Object.entries("h" in item ? map(item, "h") : {}).map(([incarnation, entry]) => {
     const fields = isMap(entry) ? entry : {};
-    const { x, t, i, d, a, u } = fields;
+    const { x, t, i, p, d, a, u } = fields;
     const { n, e } = x instanceof Uint8Array ? { n: noSession.name, e: noSession.epoch } : fields;
     const xid = parseXid(x instanceof Uint8Array ? unpackXid(x) : String(x));
     if (
@@ -374,12 +375,14 @@ export const readAllHolds = (item: Item): readonly StoredHold[] =>
       throw new Unreadable(item, `hold ${incarnation} is broken`);
     }
     const end = d === "s" ? "settle" : "release";
+    const indexes = decodeRanges(i);
     return {
       incarnation,
       xid,
       session: { name: n, epoch: e },
       deadlineMs: t,
-      indexes: decodeRanges(i),
+      indexes,
+      ...(p instanceof Uint8Array && { parts: Object.fromEntries(indexes.map((index, at) => [index, p[at] ?? 0])) }),
       ...(d !== undefined && { end }),
       ...(typeof a === "number" && { visibleAtMs: a }),
       ...(u === true && { isUncounted: true }),

@@ -51,6 +51,7 @@ export const branchItem = (branch: Branch): Item => {
     ops,
     ob: operationBytes(ops),
     n: branch.messages,
+    ...(branch.parts !== undefined && { pt: JSON.stringify(branch.parts) }),
     ...(branch.work !== undefined && { wh: branch.work }),
   };
 };
@@ -71,6 +72,7 @@ export const readBranch = (item: Item): Branch => {
     blocks: "bl" in item ? jsonList(item, "bl", Number.isSafeInteger) : [],
     operations: list(item, "ops").map((value) => readOperation(item, value)),
     messages: integer(item, "n"),
+    ...("pt" in item && { parts: jsonList<readonly number[]>(item, "pt", Array.isArray) }),
     ...("wh" in item && { work: text(item, "wh") }),
   };
 };

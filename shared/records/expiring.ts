@@ -2,14 +2,17 @@
  * Records that expire: deduplication ids, idempotency keys, outcomes of branches. Check `until`, because DynamoDB
  * deletes expired records late.
  */
+
 import type { Branch, RememberedOutcome } from "../domain/branch.ts";
 import type { EnqueuedCopy, QueueResult } from "../domain/enqueue.ts";
 import { INLINE_RECORD_BYTES, REMEMBERED_SECONDS } from "../domain/limits.ts";
 import type { Add } from "../domain/operation.ts";
+import { type Pack, UNPACKED } from "../domain/pack.ts";
 import type { Queue } from "../domain/queue.ts";
 import { parseXid, type Xid } from "../domain/xid.ts";
-import { bytes, integer, integerOrZero, list, text } from "./item-reader.ts";
-import { deduplicationKey, idempotencyKey, outcomeKey } from "./keys.ts";
+import { branchItem, readBranch } from "./branch.ts";
+import { bytes, integer, integerOrZero, list, map, text } from "./item-reader.ts";
+import { branchKey, deduplicationKey, idempotencyKey, outcomeKey } from "./keys.ts";
 import { operationValue, readOperation } from "./operation.ts";
 import { check, type Item, itemBytes, mustHaveExpired, put, remove, type Write } from "./write.ts";
 
@@ -82,26 +85,48 @@ export const readIdempotency = (item: Item): Answered => ({ hash: text(item, "h"
  * extra write unit, and helps to repair a restored backup in which the messages are missing.
  */
 export const putOutcome = (
-  { xid, incarnation, work }: Pick<Branch, "xid" | "incarnation" | "work">,
-  outcome: Omit<RememberedOutcome, "incarnation" | "work">,
+  branch: Ended,
+  outcome: Outcome,
   added?: readonly Add[],
   keptFromMs = outcome.completedAtMs,
 ): Write => {
-  const key = outcomeKey(xid);
-  const item = {
-    inc: incarnation,
-    o: outcome.outcome,
-    r: outcome.reason,
-    ...(outcome.isRepeatable && { ok: true }),
-    at: outcome.completedAtMs,
-    ...(outcome.dropped > 0 && { x: outcome.dropped }),
-    ...(work !== undefined && { wh: work }),
-    ...expiryAttributes(keptFromMs),
-  };
+  const key = outcomeKey(branch.xid);
+  const item = outcomeItem(branch, outcome, keptFromMs);
   const withAdded = { ...item, ops: (added ?? []).map(operationValue) };
   const isKept = added !== undefined && itemBytes({ ...key, ...withAdded }) <= INLINE_RECORD_BYTES;
   return put(key, isKept ? withAdded : item);
 };
+
+type Ended = Pick<Branch, "xid" | "incarnation" | "work">;
+type Outcome = Omit<RememberedOutcome, "incarnation" | "work">;
+
+const outcomeItem = ({ incarnation, work }: Ended, outcome: Outcome, keptFromMs: number): Item => ({
+  inc: incarnation,
+  o: outcome.outcome,
+  r: outcome.reason,
+  ...(outcome.isRepeatable && { ok: true }),
+  at: outcome.completedAtMs,
+  ...(outcome.dropped > 0 && { x: outcome.dropped }),
+  ...(work !== undefined && { wh: work }),
+  ...expiryAttributes(keptFromMs),
+});
+
+/** The outcome of a pack that was unpacked. It stops a late prepare, and has the pack for the repair of a backup that lacks a part. */
+export const putUnpacked = (pack: Ended | Pack, atMs: number, keptFromMs = atMs): Write => {
+  const outcome = {
+    outcome: "rolled-back",
+    reason: UNPACKED,
+    isRepeatable: false,
+    completedAtMs: atMs,
+    dropped: 0,
+  } as const;
+  const item = outcomeItem(pack, outcome, keptFromMs);
+  return put(outcomeKey(pack.xid), { ...item, ...("parts" in pack && { un: branchItem(pack) }) });
+};
+
+/** Undefined if the outcome has no pack. */
+export const readUnpacked = (xid: Xid, item: Item): Branch | undefined =>
+  "un" in item ? readBranch({ ...map(item, "un"), ...branchKey(xid) }) : undefined;
 
 /** What the commit enqueued; undefined if the record does not have it. */
 export const readAdded = (item: Item): readonly Add[] | undefined =>

@@ -4,6 +4,7 @@ import { createHash } from "node:crypto";
 import { SHARDS, TIMER_SHARDS } from "../domain/limits.ts";
 import type { BatchKey } from "../domain/message-batch.ts";
 import { fnv1a, isName } from "../domain/name.ts";
+import { packOf } from "../domain/pack.ts";
 import { grownTo, type PartitionRef, type QueueRef, queueId } from "../domain/queue.ts";
 import type { RateWindow } from "../domain/rate-limit.ts";
 import type { TimerRef } from "../domain/timer.ts";
@@ -111,7 +112,11 @@ export const branchPk = (shard: string): string => `TPL#${shard}`;
 
 export const branchPrefix = "XID#";
 
-export const branchKey = (xid: Xid): Key => ({ pk: branchPk(shardOf(xid)), sk: `${branchPrefix}${xid}` });
+/** A part follows its pack in the same shard, so a listing finds one of the two, whenever the pack is unpacked. */
+export const branchKey = (xid: Xid): Key => ({
+  pk: branchPk(shardOf(packOf(xid) ?? xid)),
+  sk: `${branchPrefix}${xid}`,
+});
 
 /** In the partition of the branch, but outside the range of sort keys that listings of branches read. */
 export const blockKey = (xid: Xid, incarnation: string, block: number): Key => ({

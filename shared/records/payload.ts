@@ -8,7 +8,7 @@ import type { Message, Properties } from "../domain/message.ts";
 import type { Payload } from "../domain/message-batch.ts";
 import { decodeRunLength, encodeRunLength, text } from "./item-reader.ts";
 import { payloadKey } from "./keys.ts";
-import { type Item, put, remove, type Write } from "./write.ts";
+import { type Item, mustExist, put, remove, update, type Write } from "./write.ts";
 
 export const encodeMessage = (message: Message): Uint8Array => {
   const header = headerOf(message.properties);
@@ -61,6 +61,9 @@ export const putChunk = (owner: string, number: number, bytes: Uint8Array, ttlSe
   put(payloadKey(owner, number), { b: bytes, ...(ttlSeconds !== undefined && { ttl: ttlSeconds }) });
 
 export const deleteChunk = (owner: string, number: number): Write => remove(payloadKey(owner, number));
+
+export const expireChunk = (owner: string, number: number, ttlSeconds: number): Write =>
+  update(payloadKey(owner, number), { set: [[["ttl"], ttlSeconds]] }, mustExist);
 
 export const chunkBytes = (item: Item): Uint8Array | undefined => (item.b instanceof Uint8Array ? item.b : undefined);
 

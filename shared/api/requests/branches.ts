@@ -4,6 +4,7 @@ import { type Delivery, deliveryId } from "../../domain/delivery.ts";
 import type { Outgoing } from "../../domain/enqueue.ts";
 import {
   BRANCH_TIMEOUT_SECONDS_MAX,
+  BRANCHES_PER_CALL,
   MESSAGES_PER_CALL,
   MESSAGES_PER_WORK,
   RECORDS_IN_STEPS,
@@ -73,8 +74,21 @@ export const work = {
   timers: timerChanges.optional(),
 };
 
+const PARTS_SHAPE = `must be a list of 2 to ${BRANCHES_PER_CALL} parts`;
+const PART_SHAPE =
+  "must be a pair: the number of deliveries that the part accepts, and the queue of each of its messages";
+
+const queuesOfPart = z
+  .array(nameText, { error: PART_SHAPE })
+  .max(MESSAGES_PER_CALL, { error: atMost(MESSAGES_PER_CALL) });
+
+const parts = z
+  .array(z.tuple([integer(0, 1), queuesOfPart], { error: PART_SHAPE }), { error: PARTS_SHAPE })
+  .min(2, { error: PARTS_SHAPE })
+  .max(BRANCHES_PER_CALL, { error: PARTS_SHAPE });
+
 export const prepareBody = z
-  .strictObject({ ...work, enqueue: targetList(RECORDS_IN_STEPS), inSteps: isSet })
+  .strictObject({ ...work, enqueue: targetList(RECORDS_IN_STEPS), inSteps: isSet, parts: parts.optional() })
   .refine(({ inSteps, enqueue = [] }) => inSteps || enqueue.length <= MESSAGES_PER_CALL, {
     error: atMost(MESSAGES_PER_CALL),
     path: ["enqueue"],
@@ -91,7 +105,7 @@ export const commitBody = z
 
 /** Undefined when the call brings no work. */
 export const workOf = (
-  { accept, enqueue, timers: given }: Omit<z.infer<typeof prepareBody>, "inSteps">,
+  { accept, enqueue, timers: given, parts }: Omit<z.infer<typeof prepareBody>, "inSteps">,
   trace: TraceContext | undefined,
 ) => {
   if ((accept ?? enqueue ?? given) === undefined) return undefined;
@@ -105,6 +119,7 @@ export const workOf = (
   const timers = timerChangesOf(given ?? []);
   if (isRefusal(timers)) return timers;
   // Work without timers has the same hash in all versions, so that another version recognizes a repeated call.
-  const text = JSON.stringify([deliveries.map(deliveryId), enqueue ?? [], ...(given ?? [])]);
-  return { deliveries, enqueue: sends, timers, hash: createHash("sha256").update(text).digest("base64url") };
+  const text = JSON.stringify([deliveries.map(deliveryId), enqueue ?? [], ...(given ?? []), ...(parts ?? [])]);
+  const hash = createHash("sha256").update(text).digest("base64url");
+  return { deliveries, enqueue: sends, timers, hash, ...(parts && { parts }) };
 };

@@ -250,9 +250,12 @@ export const withGivenIds = <C extends EnqueuedCopy>(
 /** The prefix of the ids that messages of a batch get if they have none: 72 random bits. */
 export const newMessageIdBase = (): string => randomBytes(9).toString("base64url");
 
+export const overheadOf = (messages: readonly Message[]): number =>
+  messages.reduce((most, message) => Math.max(most, deliveredBytes(message) - message.body.length), 0);
+
 export const messageStats = (settings: QueueSettings, messages: readonly Message[]): MessageStats => ({
   sizes: messages.map(({ body }) => body.length),
-  overheadBytes: messages.reduce((most, message) => Math.max(most, deliveredBytes(message) - message.body.length), 0),
+  overheadBytes: overheadOf(messages),
   ttlSeconds: messages.map(({ properties }) => ttlOf(settings, properties)),
   delaySeconds: messages.map(({ properties }) => properties.delaySeconds ?? 0),
   ...groupIn(messages),

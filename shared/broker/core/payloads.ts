@@ -2,8 +2,18 @@ import { brotliCompressSync, brotliDecompressSync, constants } from "node:zlib";
 import type { Message } from "../../domain/message.ts";
 import type { Payload } from "../../domain/message-batch.ts";
 import { ignoreUnavailable } from "../../domain/refusal.ts";
+import { expiryAttributes } from "../../records/expiring.ts";
 import { payloadKey } from "../../records/keys.ts";
-import { chunkBytes, chunksFor, decode, deleteChunk, putChunk, splitIntoChunks } from "../../records/payload.ts";
+import {
+  chunkBytes,
+  chunksFor,
+  decode,
+  deleteChunk,
+  expireChunk,
+  putChunk,
+  splitIntoChunks,
+} from "../../records/payload.ts";
+import type { Write } from "../../records/write.ts";
 import type { Consistency } from "../../store/port.ts";
 import type { Context } from "./context.ts";
 import { forEachConcurrently } from "./lists.ts";
@@ -64,14 +74,23 @@ export interface WithPayload {
 /**
  * Deletes chunks that no record refers to. Leftover chunks only cost storage, so a call whose work is done must not fail here.
  */
-export const deletePayloads = async (context: Context, records: readonly WithPayload[]): Promise<void> => {
+export const deletePayloads = (context: Context, records: readonly WithPayload[]): Promise<void> =>
+  writeChunks(context, records, deleteChunk);
+
+/** The same, but the table deletes them only after a day. It costs as much. */
+export const expirePayloads = (context: Context, records: readonly WithPayload[]): Promise<void> =>
+  writeChunks(context, records, (owner, number) => expireChunk(owner, number, expiryAttributes(context.now()).ttl));
+
+const writeChunks = async (
+  context: Context,
+  records: readonly WithPayload[],
+  write: (owner: string, number: number) => Write,
+): Promise<void> => {
   const chunks = records.flatMap(({ payload }) =>
     payload?.kind === "chunks" ? payload.firsts.map((_, number) => ({ owner: payload.owner, number })) : [],
   );
-  const deleting = forEachConcurrently(chunks, ({ owner, number }) =>
-    context.store.commit([deleteChunk(owner, number)]),
-  );
-  await deleting.catch(ignoreUnavailable);
+  const writing = forEachConcurrently(chunks, ({ owner, number }) => context.store.commit([write(owner, number)]));
+  await writing.catch(ignoreUnavailable);
 };
 
 const readChunks = (

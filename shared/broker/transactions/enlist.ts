@@ -365,7 +365,12 @@ const addFor = async (
   };
 };
 
-const payloadOf = async (context: Context, xid: Xid, id: string, messages: readonly Message[]): Promise<Payload> => {
+export const payloadOf = async (
+  context: Context,
+  xid: Xid,
+  id: string,
+  messages: readonly Message[],
+): Promise<Payload> => {
   const encoded = messages.map(encodeMessage);
   const bytes = encoded.reduce((sum, one) => sum + one.length, 0);
   if (bytes <= INLINE_BYTES) return { kind: "inline", bytes: Buffer.concat(encoded) };

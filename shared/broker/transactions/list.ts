@@ -1,4 +1,5 @@
 import { applyTimeouts, type StateName, stateNameOf } from "../../domain/branch.ts";
+import { partXid, partXids, stemOf } from "../../domain/pack.ts";
 import type { ListCursor } from "../../domain/recovery.ts";
 import type { Xid } from "../../domain/xid.ts";
 import { readBranch } from "../../records/branch.ts";
@@ -49,7 +50,7 @@ export const listBranches = async (
   for await (const page of branchPages(context, from, xidPrefix)) {
     if (context.now() > context.stopAtMs) return { branches, unreadable, next };
     for (const placed of page) {
-      const listed = viewOf(placed.item, wanted, context.now());
+      const listed = viewOf(placed, wanted, context.now());
       if (listed !== undefined && branches.length + unreadable.length === limit) return { branches, unreadable, next };
       if (typeof listed === "string") unreadable.push(listed);
       else if (listed !== undefined) branches.push(listed);
@@ -60,12 +61,12 @@ export const listBranches = async (
 };
 
 /** Only the xid of an unreadable branch; undefined for one that is not listed. */
-const viewOf = (item: Item, wanted: ListedState, nowMs: number): ListedBranch | string | undefined => {
+const viewOf = ({ item, part }: ListedItem, wanted: ListedState, nowMs: number): ListedBranch | string | undefined => {
   // The sessions are not read: the recovery job notices within a minute if one has ended.
   const branch = tryRead(() => applyTimeouts(readBranch(item), () => "alive", nowMs));
   if (branch === undefined) return xidIn(item);
   const { xid, state, session, deadlineMs } = branch;
-  const view = { xid, state: stateNameOf(branch), session };
+  const view = { xid: part === undefined ? xid : partXid(xid, part), state: stateNameOf(branch), session };
   switch (state.name) {
     case "prepared":
     case "heuristic":
@@ -84,6 +85,8 @@ const BRANCHES_PER_QUERY = 100;
 /** The record of a branch, and the position after it. */
 export interface ListedItem {
   readonly item: Item;
+  /** The record is that of a pack, and stands for the part with this number. */
+  readonly part?: number;
   readonly place: ListCursor;
 }
 
@@ -98,17 +101,46 @@ export async function* branchPages(
   }
 }
 
+/** A pack is replaced by its parts, each at the position that it will have after an unpack. So an unpack changes no listing. */
 export async function* shardPages(
   context: Context,
   shard: number,
   after?: string,
   xidPrefix = "",
 ): AsyncGenerator<readonly ListedItem[]> {
-  const query = { pk: branchPk(shards[shard] ?? ""), beginsWith: branchPrefix + xidPrefix, limit: BRANCHES_PER_QUERY };
-  for await (const items of queryPages(context.store, { ...query, ...(after !== undefined && { after }) })) {
-    if (items.length > 0) yield items.map((item) => ({ item, place: { shard, after: text(item, "sk") } }));
+  const beginsWith = branchPrefix + xidPrefix;
+  const query = { pk: branchPk(shards[shard] ?? ""), beginsWith: withPack(beginsWith), limit: BRANCHES_PER_QUERY };
+  const wanted = (found: readonly Found[]): readonly ListedItem[] =>
+    found.flatMap(({ sk, ...own }) =>
+      sk > (after ?? "") && sk.startsWith(beginsWith) ? { ...own, place: { shard, after: sk } } : [],
+    );
+  // Parts whose positions the query has not reached yet.
+  let ahead: readonly Found[] = [];
+  for await (const items of queryPages(context.store, { ...query, ...(after && { after: withPack(after) }) })) {
+    const end = String(items.at(-1)?.sk ?? "");
+    // The query may find a pack, and then its parts.
+    const bySk = new Map([...ahead, ...items.flatMap(foundIn)].map((found) => [found.sk, found]));
+    const sorted = [...bySk.values()].toSorted((a, b) => (a.sk < b.sk ? -1 : 1));
+    ahead = sorted.filter(({ sk }) => sk > end);
+    const page = wanted(sorted.filter(({ sk }) => sk <= end));
+    if (page.length > 0) yield page;
   }
+  if (ahead.length > 0) yield wanted(ahead);
 }
+
+type Found = Omit<ListedItem, "place"> & { readonly sk: string };
+
+const foundIn = (item: Item): readonly Found[] => {
+  const pack = "pt" in item ? tryRead(() => readBranch(item)) : undefined;
+  if (pack === undefined) return [{ item, sk: text(item, "sk") }];
+  return partXids(pack.xid).map((xid, part) => ({ item, part, sk: branchPrefix + xid }));
+};
+
+/** Shortens a sort key or its beginning, so that a query for parts also finds their pack. */
+const withPack = (sk: string): string => {
+  const stem = stemOf(sk.slice(branchPrefix.length));
+  return stem === undefined ? sk : branchPrefix + stem;
+};
 
 /** The defined results of `pick` for all branches, in no order. Reads all shards concurrently. */
 export const filterBranches = async <T>(

@@ -7,6 +7,7 @@ import { MESSAGES_PER_BRANCH, QUEUES_PER_CALL, RECORDS_IN_STEPS, RECORDS_OF_OPER
 import { duplicateName } from "../../domain/message.ts";
 import { settleMessages } from "../../domain/message-batch.ts";
 import { messagesIn, type Operation } from "../../domain/operation.ts";
+import { refusePartXid } from "../../domain/pack.ts";
 import { isLimited } from "../../domain/queue.ts";
 import { isRefusal, JournalTooLarge, orTooLarge, type Refusal, refuse, refuseFields } from "../../domain/refusal.ts";
 import { noSession } from "../../domain/session.ts";
@@ -29,6 +30,7 @@ import { type ApplyResult, applyInOneTransaction, fitsOneCommit, recordsOf } fro
 import { deleteBlocks, storeBlocks } from "./blocks.ts";
 import { listAdds, planRemovals } from "./enlist.ts";
 import { refuseLost } from "./lost.ts";
+import { type GivenPart, Packing, tooLargeForPack } from "./pack.ts";
 import { addsOf, partitionOfAdd } from "./plan-apply.ts";
 import { loadOutcome, readStoredBranch } from "./stored.ts";
 import { holdTimer, timerOperation } from "./timer-holds.ts";
@@ -45,6 +47,8 @@ export interface Work {
   readonly hash: string;
   /** Of a prepare: work that doesn't fit one transaction is stored in blocks, and committed in steps. */
   readonly inSteps?: boolean;
+  /** Of a prepare: the branch is a pack. */
+  readonly parts?: readonly GivenPart[];
 }
 
 interface Plan {
@@ -63,6 +67,8 @@ export const doWork = (
   work: Work,
 ): Promise<VerbAnswer | Refusal> =>
   retryOnConflict<VerbAnswer | Refusal>(context, async () => {
+    const reserved = refusePartXid(xid);
+    if (reserved !== undefined) return reserved;
     const plan = await planWork(context, verb, xid, work);
     if (isRefusal(plan)) return (await answerBefore(context, xid, work.hash)) ?? plan;
     if ("xa" in plan) return plan;
@@ -184,14 +190,18 @@ const planWork = async (
   context: Context,
   verb: "prepare" | "commit",
   xid: Xid,
-  { deliveries, route, planTimers, hash, inSteps }: Work,
+  { deliveries, route, planTimers, hash, inSteps, parts }: Work,
 ): Promise<Plan | VerbAnswer | Refusal> => {
   const opened = open(xid, randomBytes(6).toString("base64url"), noSession, 0, context.now());
   const branch = { ...opened, associations: [], workers: [], work: hash };
+  const packing = parts && new Packing(parts, deliveries);
+  const unpackable = await packing?.check(context, xid);
+  if (unpackable !== undefined) return unpackable;
+  const change = verb === "commit" ? settleMessages : packing?.hold.bind(packing, branch);
   const [routing, timers = [], removals, known] = await Promise.all([
     route(),
     planTimers?.(),
-    planRemovals(context, branch, undefined, deliveries, "strong", verb === "commit" ? settleMessages : undefined),
+    planRemovals(context, branch, undefined, deliveries, "strong", change),
     // A commit counts its messages first, and a repeated one must not count them again. Large work takes long to store.
     verb === "commit" || inSteps ? context.store.readAll([branchKey(xid), outcomeKey(xid)], "eventual") : [],
   ]);
@@ -214,8 +224,12 @@ const planWork = async (
   const plan = { operations, batchWrites: [...removals.extraWrites, ...timerWrites] };
   // A commit changes its timers at once, so it has no holds to end.
   const own = verb === "prepare" ? operations : operations.filter(({ kind }) => kind !== "timer");
-  if (fitsOneCommit(operations, [])) return { ...plan, branch: { ...branch, operations: own, messages } };
-  const refusal = inSteps ? checkSteps(operations, routing, taken) : tooManyRecords;
+  const packed = packing?.partsOf(operations);
+  const isTooLarge = packing !== undefined && packed === undefined;
+  if (fitsOneCommit(operations, []) && !isTooLarge) {
+    return { ...plan, branch: { ...branch, operations: own, messages, ...(packed && { parts: packed }) } };
+  }
+  const refusal = inSteps ? checkSteps(operations, routing, taken) : isTooLarge ? tooLargeForPack : tooManyRecords;
   if (refusal === undefined)
     return { ...plan, branch: await storeBlocks(context, { ...branch, messages }, operations) };
   await deletePayloads(context, addsOf(operations));

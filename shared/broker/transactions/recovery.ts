@@ -2,6 +2,7 @@ import { type Branch, isRollingBack } from "../../domain/branch.ts";
 import { ANSWER_BYTES, IN_DOUBT_PER_ANSWER } from "../../domain/limits.ts";
 import { type MessageBatch, messageIdOf } from "../../domain/message-batch.ts";
 import { messagesIn, type Operation } from "../../domain/operation.ts";
+import { indexesOfPart, isPack, type Pack, partXid } from "../../domain/pack.ts";
 import { defaultSettings, type Queue, type QueueRef, wireSequence } from "../../domain/queue.ts";
 import type { InDoubt, ListCursor, MessageRef, Recovery } from "../../domain/recovery.ts";
 import { readBatch } from "../../records/batch.ts";
@@ -28,10 +29,10 @@ export const recoverPage = async (context: Context, from: ListCursor = { shard: 
   let next = from;
   const mustStop = () => report.isFull() || isLate(context);
   let isCut = false;
-  const add = async (outcome: RecoveryOutcome, { place }: ListedItem) => {
+  const add = async (outcome: RecoveryOutcome, { place, part }: ListedItem) => {
     isCut ||= mustStop();
     if (isCut) return;
-    await report.add(outcome);
+    await report.add(outcome, part);
     next = place;
   };
   const isComplete = await recoverEach(context, branchPages(context, from), add, mustStop);
@@ -177,7 +178,7 @@ class Report implements Recovery {
     return this.inDoubt.length + this.unreadable.length >= IN_DOUBT_PER_ANSWER || this.#bytes > REPLAY_BYTES;
   }
 
-  async add(recovered: RecoveryOutcome): Promise<void> {
+  async add(recovered: RecoveryOutcome, part?: number): Promise<void> {
     const isListed = recovered.is === "in-doubt" || recovered.is === "unreadable";
     if (recovered.is === "finished") this.finished++;
     else if (recovered.is === "rolled-back") this.rolledBack++;
@@ -185,7 +186,7 @@ class Report implements Recovery {
     else if (recovered.is === "unreadable") this.unreadable.push(recovered.xid);
     else if (recovered.is === "in-doubt") {
       const { branch, preparedAtMs } = recovered;
-      const replayed = await replayIfUnchanged(this.#context, branch, preparedAtMs);
+      const replayed = await replayIfUnchanged(this.#context, branch, preparedAtMs, part);
       if ("is" in replayed) return this.add(replayed);
       this.inDoubt.push(replayed);
       this.#bytes += ENTRY_BYTES + Buffer.byteLength(JSON.stringify(replayed));
@@ -203,8 +204,13 @@ const replayIfUnchanged = async (
   context: Context,
   branch: Branch,
   preparedAtMs: number,
+  part: number | undefined,
 ): Promise<InDoubt | RecoveryOutcome> => {
-  const replayed = await isolateErrors(branch.xid, () => replay(context, branch, preparedAtMs));
+  const replayed = await isolateErrors(branch.xid, () =>
+    isPack(branch) && part !== undefined
+      ? replayPart(context, branch, preparedAtMs, part)
+      : replay(context, branch, preparedAtMs),
+  );
   const isUnreadable = "is" in replayed && replayed.is === "unreadable";
   return isUnreadable && (await hasChanged(context, branch)) ? { is: "nothing" } : replayed;
 };
@@ -232,15 +238,33 @@ const replay = async (context: Context, branch: Branch, preparedAtMs: number): P
   return { xid: branch.xid, preparedAtMs, enqueues, dequeues, more };
 };
 
+/** A part is small, so it is never cut short. */
+const replayPart = async (context: Context, pack: Pack, preparedAtMs: number, part: number): Promise<InDoubt> => {
+  const mappings = await Promise.all(
+    pack.operations.flatMap((operation, at) => {
+      const indexes = indexesOfPart(pack, at, part);
+      return indexes.length === 0 ? [] : mappingsOf(context, pack, operation, indexes);
+    }),
+  );
+  const enqueues = mappings.flatMap((one) => one.enqueues);
+  const dequeues = mappings.flatMap((one) => one.dequeues);
+  return { xid: partXid(pack.xid, part), preparedAtMs, enqueues, dequeues, more: false };
+};
+
 type Mappings = Pick<InDoubt, "enqueues" | "dequeues">;
 
-const mappingsOf = async (context: Context, branch: Branch, operation: Operation): Promise<Mappings> => {
+const mappingsOf = async (
+  context: Context,
+  branch: Branch,
+  operation: Operation,
+  only?: readonly number[],
+): Promise<Mappings> => {
   if (operation.kind === "timer") return { enqueues: [], dequeues: [] };
   if (operation.kind === "add") {
-    const ids = await messageIds(context, branch, operation, [...operation.sizes.keys()]);
+    const ids = await messageIds(context, branch, operation, only ?? [...operation.sizes.keys()]);
     return { enqueues: ids.map((messageId) => ({ queue: operation.queue, messageId })), dequeues: [] };
   }
-  const { batch: key, indexes } = operation;
+  const [key, indexes] = [operation.batch, only ?? operation.indexes];
   const [item, queue] = await Promise.all([context.store.read(batchKey(key)), findQueue(context, key)]);
   if (item === undefined) throw unreadable(branch, "a batch that it holds is missing");
   const ids = await messageIds(context, branch, readBatch(item, key), indexes);

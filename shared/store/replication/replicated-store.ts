@@ -5,7 +5,7 @@
  * - payload chunks, before the record that refers to them;
  * - the journal of a transaction of several records, before the transaction. A replica that received only a part of the
  *   transaction can then finish it;
- * - the record that replaces a payload chunk, before the chunk is deleted.
+ * - the record that replaces a payload chunk, before the chunk is deleted or begins to expire.
  */
 import { randomBytes } from "node:crypto";
 import { setTimeout as sleep } from "node:timers/promises";
@@ -104,7 +104,7 @@ export class ReplicatedStore implements Store {
   }
 
   async #commitChunks(writes: readonly Write[]): Promise<CommitResult> {
-    if (writes.some(({ kind }) => kind === "delete")) await this.#waitForReplicas(this.#written, "recent");
+    if (writes.some(({ kind }) => kind !== "put")) await this.#waitForReplicas(this.#written, "recent");
     const metadata = { version: this.#versions.next() };
     const commit = await this.#apply(
       withReplicationMetadata(writes, metadata, randomId(), { commit: () => undefined, tombstone: () => undefined }),

@@ -40,6 +40,7 @@ export type BindingInput = With<Partial<Omit<api.Binding, "exchange">>, "queue">
 /** What a prepare or a one-phase commit may bring along. */
 export interface Work {
   readonly inSteps?: boolean;
+  readonly parts?: readonly unknown[];
   readonly timers?: readonly object[];
   readonly accept?: readonly string[];
   readonly enqueue?: readonly ((

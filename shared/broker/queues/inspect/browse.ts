@@ -12,6 +12,7 @@ import {
   messageStateAt,
   type WantedState,
 } from "../../../domain/message-batch.ts";
+import { partXid } from "../../../domain/pack.ts";
 import {
   missingQueue,
   type PartitionRef,
@@ -183,8 +184,14 @@ export const loadFound = async (
       enqueuedAtMs: batch.createdAtMs,
       state,
       stored,
-      hold: stored.state === "held" ? batch.holds[stored.incarnation] : undefined,
+      hold: stored.state === "held" ? holdOf(batch.holds[stored.incarnation], index) : undefined,
       lastFailure: failures[i],
     };
   });
+};
+
+/** Callers know the parts of a pack, and not the pack. */
+const holdOf = (hold: Hold | undefined, index: number): Hold | undefined => {
+  const part = hold?.parts?.[index];
+  return hold === undefined || part === undefined ? hold : { ...hold, xid: partXid(hold.xid, part) };
 };

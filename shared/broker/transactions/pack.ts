@@ -1,0 +1,78 @@
+/** What a prepare with `parts` adds to one with ordinary work. */
+import type { Branch } from "../../domain/branch.ts";
+import type { Delivery } from "../../domain/delivery.ts";
+import { levelTooLow } from "../../domain/level.ts";
+import { JOURNAL_BYTES } from "../../domain/limits.ts";
+import { holdForBranch, type MessageBatch } from "../../domain/message-batch.ts";
+import type { Operation } from "../../domain/operation.ts";
+import { countParts, PACKS_LEVEL, type Parts } from "../../domain/pack.ts";
+import { type Refusal, refuseFields } from "../../domain/refusal.ts";
+import { noSession } from "../../domain/session.ts";
+import type { Xid } from "../../domain/xid.ts";
+import { batchId } from "../../records/keys.ts";
+import type { Context } from "../core/context.ts";
+
+/** How many deliveries a part accepts, and the queue of each message that it sends. The parts take both in the order of the call. */
+export type GivenPart = readonly [accepts: number, queues: readonly string[]];
+
+/** Assigns the work of one attempt to the parts, which must match it. */
+export class Packing {
+  readonly #given: readonly GivenPart[];
+  /** By batch: the part that accepts each index. */
+  readonly #accepted = new Map<string, Record<number, number>>();
+  #messagesInBatches = 0;
+
+  constructor(given: readonly GivenPart[], deliveries: readonly Delivery[]) {
+    this.#given = given;
+    const accepting = given.flatMap(([accepts], part) => (accepts === 0 ? [] : part));
+    for (const [i, { batch, index }] of deliveries.entries()) {
+      this.#accepted.set(batchId(batch), { ...this.#accepted.get(batchId(batch)), [index]: accepting[i] ?? 0 });
+    }
+  }
+
+  async check(context: Context, xid: Xid): Promise<Refusal | undefined> {
+    if (countParts(xid) !== this.#given.length) {
+      const message =
+        "need the xid of a pack: format id 1129467393, a gtrid of 20 bytes and the number of parts, no bqual";
+      return refuseFields({ path: "parts", message });
+    }
+    const level = await context.level.recent(context);
+    return level < PACKS_LEVEL ? levelTooLow("a pack", PACKS_LEVEL, level) : undefined;
+  }
+
+  hold({ xid, incarnation, deadlineMs }: Branch, batch: MessageBatch, indexes: readonly number[]): MessageBatch {
+    this.#messagesInBatches += batch.states.length;
+    const parts = this.#accepted.get(batchId(batch.key)) ?? {};
+    return holdForBranch(batch, indexes, incarnation, { xid, deadlineMs, session: noSession, parts });
+  }
+
+  /** Undefined if the unpack might not fit a journal. Also without replicas: one may join while the pack is prepared. */
+  partsOf(operations: readonly Operation[]): Parts | undefined {
+    const sent = Map.groupBy(
+      this.#given.flatMap(([, queues], part) => queues.map((queue) => ({ queue, part }))),
+      ({ queue }) => queue,
+    );
+    const parts = operations.map((operation) => {
+      if (operation.kind === "timer") return [];
+      if (operation.kind === "remove") return Object.values(this.#accepted.get(batchId(operation.batch)) ?? {});
+      return (sent.get(operation.queue)?.splice(0, operation.sizes.length) ?? []).map(({ part }) => part);
+    });
+    // Each operation is in the pack's outcome, and in the record of each of its parts.
+    const entries =
+      this.#given.length + this.#accepted.size + parts.reduce((sum, own) => sum + 1 + new Set(own).size, 0);
+    const bytes = entries * ENTRY_BYTES + parts.flat().length * SENT_BYTES + this.#messagesInBatches * STATE_BYTES;
+    return bytes <= JOURNAL_BYTES ? parts : undefined;
+  }
+}
+
+/** The most for a part's record without its operations, for an operation with inline bodies, or for a batch without its states. */
+const ENTRY_BYTES = 1200;
+/** The most for the size, delay and time to live of a message, in the outcome and in its part. */
+const SENT_BYTES = 64;
+/** The most for one message of a batch: another branch may come to hold it, with the longest xid and session name. */
+const STATE_BYTES = 550;
+
+export const tooLargeForPack = refuseFields({
+  path: "parts",
+  message: "have too much work for one pack: prepare fewer in one call",
+});

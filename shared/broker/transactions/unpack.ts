@@ -1,0 +1,155 @@
+/** Turns a pack into ordinary prepared branches, in one transaction. */
+import { randomBytes } from "node:crypto";
+import type { Branch } from "../../domain/branch.ts";
+import { type Message, withMessageId } from "../../domain/message.ts";
+import { holdForBranch, indexesHeldBy, type MessageBatch, messageIdOf, sizeOf } from "../../domain/message-batch.ts";
+import { type Add, messagesIn, type Operation } from "../../domain/operation.ts";
+import { idOfPart, indexesOfPart, isPack, type Pack, packOf, partXid, partXids } from "../../domain/pack.ts";
+import type { Xid } from "../../domain/xid.ts";
+import { readBatch, writeBatch } from "../../records/batch.ts";
+import { deleteBranch, putNewBranch } from "../../records/branch.ts";
+import { putUnpacked } from "../../records/expiring.ts";
+import { Unreadable } from "../../records/item-reader.ts";
+import { batchId, batchKey, branchKey, operationOwner } from "../../records/keys.ts";
+import { retryOnConflict } from "../../store/port.ts";
+import { overheadOf } from "../core/batches.ts";
+import type { Context } from "../core/context.ts";
+import { mapConcurrently } from "../core/lists.ts";
+import { deletePayloads, expirePayloads, loadMessages } from "../core/payloads.ts";
+import { finishDecided } from "./complete.ts";
+import { payloadOf } from "./enlist.ts";
+import { addsOf, removalsOf } from "./plan-apply.ts";
+import { hasChanged, readStoredBranch } from "./stored.ts";
+
+/** By call. The branches of one `POST /dtx` would otherwise each copy all bodies of their pack, and only one could succeed. */
+const running = new WeakMap<Context, Map<Xid, Promise<void>>>();
+
+/** Call it before a branch is read for a caller. If it was in a pack, it then has its own record, or the pack is committed. */
+export const unpackFor = async (context: Context, xid: Xid): Promise<void> => {
+  const pack = packOf(xid);
+  if (pack === undefined) return;
+  const own = running.get(context) ?? new Map<Xid, Promise<void>>();
+  const unpacking = own.get(pack) ?? unpackIfStored(context, pack).finally(() => own.delete(pack));
+  running.set(context, own.set(pack, unpacking));
+  await unpacking;
+};
+
+const unpackIfStored = (context: Context, xid: Xid): Promise<void> =>
+  retryOnConflict(context, async () => {
+    const pack = await readStoredBranch(context, xid);
+    if (!isPack(pack)) return undefined;
+    if (pack.state.name === "prepared") return unpack(context, pack);
+    return (await finishDecided(context, pack)) === "done" ? undefined : "conflict";
+  });
+
+/** `conflict`: another call has committed or unpacked it. */
+const unpack = async (context: Context, pack: Pack): Promise<"conflict" | undefined> => {
+  const bodies = await loadBodies(context, pack);
+  if (addsOf(pack.operations).some((add) => bodies.get(add)?.size !== add.sizes.length)) {
+    if (await hasChanged(context, pack)) return "conflict";
+    throw new Unreadable({ ...branchKey(pack.xid) }, "a payload is missing");
+  }
+  const loaded = await loadHeld(context, pack);
+  const parts = await Promise.all(partXids(pack.xid).map((_, part) => copyPart(context, pack, part, bodies, loaded)));
+  const deletion = deleteBranch(pack);
+  const isDone = await retryOnConflict(context, async (retries) => {
+    const batches = retries === 0 ? loaded : await loadHeld(context, pack);
+    const commit = await context.store.commit([
+      deletion,
+      putUnpacked(pack, context.now()),
+      ...parts.map(putNewBranch),
+      ...batches.map((batch) => writeBatch(batch, withHoldsOfParts(batch, pack.incarnation))),
+    ]);
+    if (commit.done) return true;
+    return commit.failures.some(({ write }) => write === deletion) ? false : "conflict";
+  });
+  // A backup that lacks the copies then still has the originals.
+  if (isDone) await expirePayloads(context, addsOf(pack.operations));
+  else await deletePayloads(context, addsOf(parts.flatMap(({ operations }) => operations)));
+  return isDone ? undefined : "conflict";
+};
+
+/** The messages of each add, by index. Those of a missing chunk are left out. */
+export type Bodies = ReadonlyMap<Add, ReadonlyMap<number, Message>>;
+
+export const loadBodies = async (context: Context, { operations }: Pack): Promise<Bodies> => {
+  const load = async (add: Add) => [add, await loadMessages(context, add.payload, [...add.sizes.keys()])] as const;
+  return new Map(await mapConcurrently(addsOf(operations), load));
+};
+
+export const loadHeld = async (context: Context, { operations }: Pack): Promise<readonly MessageBatch[]> => {
+  const keys = [...removalsOf(operations).values()].map(({ key }) => key);
+  const items = await context.store.readAll(keys.map(batchKey));
+  return keys.flatMap((key, i) => (items[i] === undefined ? [] : readBatch(items[i], key)));
+};
+
+/**
+ * The branch of a part. Stores copies of its bodies, under the `ids` of each `messageIdBase`. By default they are random, so
+ * that the loser of a race can delete its own. If bodies are missing, so is the part's payload.
+ */
+export const copyPart = async (
+  context: Context,
+  pack: Pack,
+  part: number,
+  bodies: Bodies,
+  batches: readonly MessageBatch[],
+  ids: ReadonlyMap<string, string> = new Map(),
+): Promise<Branch> => {
+  const xid = partXid(pack.xid, part);
+  const operations: Operation[] = [];
+  for (const [at, operation] of pack.operations.entries()) {
+    const indexes = indexesOfPart(pack, at, part);
+    if (indexes.length === 0 || operation.kind === "timer") continue;
+    if (operation.kind === "remove") {
+      const batch = batches.find(({ key }) => batchId(key) === batchId(operation.batch));
+      const holdsAllUnsettled = operation.holdsAllUnsettled && operation.indexes.length === indexes.length;
+      operations.push({ ...operation, indexes, bytes: batch ? sizeOf(batch, indexes) : 0, holdsAllUnsettled });
+      continue;
+    }
+    // They keep the ids that a recovery may have reported.
+    const messages = indexes.flatMap((index) => {
+      const message = bodies.get(operation)?.get(index);
+      return message === undefined ? [] : withMessageId(message, messageIdOf(operation.messageIdBase, index));
+    });
+    const messageIdBase = idOfPart(operation.messageIdBase, part);
+    const id = ids.get(messageIdBase) ?? randomBytes(9).toString("base64url");
+    const own = (values: readonly number[]) => values.filter((_, index) => indexes.includes(index));
+    operations.push({
+      ...operation,
+      id,
+      messageIdBase,
+      sizes: own(operation.sizes),
+      ttlSeconds: own(operation.ttlSeconds),
+      delaySeconds: own(operation.delaySeconds),
+      overheadBytes: overheadOf(messages),
+      payload:
+        messages.length === indexes.length
+          ? await payloadOf(context, xid, id, messages)
+          : { kind: "chunks", owner: operationOwner(xid, id), firsts: [0] },
+    });
+  }
+  const { parts: _parts, work: _work, ...shared } = pack;
+  const messages = operations.reduce((sum, operation) => sum + messagesIn(operation), 0);
+  return {
+    ...shared,
+    xid,
+    incarnation: idOfPart(pack.incarnation, part),
+    version: context.now(),
+    operations,
+    messages,
+  };
+};
+
+/** Gives each message that the pack of this incarnation holds to its part. */
+export const withHoldsOfParts = (batch: MessageBatch, incarnation: string): MessageBatch => {
+  const { [incarnation]: held, ...holds } = batch.holds;
+  let after = { ...batch, holds };
+  if (held !== undefined) {
+    const { parts, ...hold } = held;
+    for (const index of indexesHeldBy(batch, incarnation)) {
+      const part = parts?.[index] ?? 0;
+      after = holdForBranch(after, [index], idOfPart(incarnation, part), { ...hold, xid: partXid(hold.xid, part) });
+    }
+  }
+  return { ...after, version: batch.version + 1 };
+};

@@ -1,0 +1,66 @@
+/**
+ * A pack stores several small prepared branches, its parts, as one. It can only be committed whole, and any call for a part first
+ * unpacks it into ordinary branches. Reasons: `docs/internals/adr/0034-packs.md`.
+ */
+import type { Branch } from "./branch.ts";
+import { BRANCHES_PER_CALL } from "./limits.ts";
+import { type Refusal, refuse } from "./refusal.ts";
+import type { Xid } from "./xid.ts";
+
+/** Older code would list a pack as one branch, which no commit record names, and so have it rolled back. */
+export const PACKS_LEVEL = 3;
+
+export type Parts = NonNullable<Branch["parts"]>;
+
+export type Pack = Branch & { readonly parts: Parts };
+
+export const isPack = (branch: Branch | undefined): branch is Pack => branch?.parts !== undefined;
+
+/** The format id of Cairn's clients, and 21 bytes of a gtrid. Their other gtrids have 12 or 20. */
+const beginning = /^1129467393\.[0-9a-f]{42}/;
+
+/** The text with which a pack's xid and those of its parts begin, if this text begins like them. */
+export const stemOf = (text: string): string | undefined => beginning.exec(text)?.[0];
+
+/** The last byte of a pack's gtrid is the number of its parts. 0 for an xid that no pack can have. */
+export const countParts = (xid: Xid): number => {
+  const count = xid === `${stemOf(xid)}.` ? lastByteOf(xid) : 0;
+  return count >= 2 && count <= BRANCHES_PER_CALL ? count : 0;
+};
+
+/** A part's gtrid is that of its pack, and one byte with its number. */
+export const partXid = (pack: Xid, part: number): Xid => `${pack.slice(0, -1)}${byteText(part)}.` as Xid;
+
+export const partXids = (pack: Xid): readonly Xid[] =>
+  Array.from({ length: countParts(pack) }, (_, part) => partXid(pack, part));
+
+/** Undefined for an xid that no part can have. */
+export const packOf = (xid: Xid): Xid | undefined => {
+  const pack = `${xid.slice(0, -3)}.` as Xid;
+  return xid.endsWith(".") && lastByteOf(xid) < countParts(pack) ? pack : undefined;
+};
+
+/** A part's incarnation, and the ids of its batches, follow from the pack's. So a repair knows them without the part's record. */
+export const idOfPart = (idOfPack: string, part: number): string => `${idOfPack}${byteText(part)}`;
+
+const lastByteOf = (xid: Xid): number => Number.parseInt(xid.slice(-3, -1), 16);
+
+const byteText = (byte: number): string => byte.toString(16).padStart(2, "0");
+
+/** The indexes of an operation's messages that belong to a part. */
+export const indexesOfPart = ({ operations, parts }: Pack, at: number, part: number): readonly number[] => {
+  const operation = operations[at];
+  const owners = parts[at] ?? [];
+  const indexes = operation?.kind === "remove" ? operation.indexes : [...owners.keys()];
+  return indexes.filter((_, i) => owners[i] === part);
+};
+
+/** Only an unpack creates a branch with a part's xid: otherwise two transactions could have it. */
+export const refusePartXid = (xid: Xid): Refusal | undefined =>
+  packOf(xid) && refuse("not-allowed", `xid ${xid} is reserved for a part of a pack: use another format id`);
+
+/** The reason in the outcome of a pack that was not committed whole. */
+export const UNPACKED = "it was unpacked, and each of its parts has its own outcome";
+
+export const onlyCommitted = (xid: Xid): Refusal =>
+  refuse("illegal-state", `branch ${xid} is a pack, which can only be committed: use the xids of its parts`);
