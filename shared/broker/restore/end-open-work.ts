@@ -1,4 +1,5 @@
 import { markRollbackOnly } from "../../domain/branch.ts";
+import { countParts, isPack } from "../../domain/pack.ts";
 import { close } from "../../domain/session.ts";
 import { readBranch, writeBranch } from "../../records/branch.ts";
 import { branchPrefix, keyOf, sessionKey } from "../../records/keys.ts";
@@ -24,7 +25,7 @@ export const endOpenWork = async (store: ScannableStore, nowMs: number): Promise
     const commits = items.flatMap((item): (readonly Write[])[] => {
       const { pk, sk } = keyOf(item);
       const branch = sk.startsWith(branchPrefix) ? tryRead(() => readBranch(item)) : undefined;
-      if (branch?.state.name === "prepared") counts.branchesPrepared++;
+      if (branch?.state.name === "prepared") counts.branchesPrepared += isPack(branch) ? countParts(branch.xid) : 1;
       if (branch?.state.name === "open") {
         counts.branchesRolledBack++;
         return [[writeBranch(branch, markRollbackOnly(branch, "the store was restored from a backup"))]];

@@ -3,10 +3,11 @@ import { type Branch, type BranchState, type Decision, withNextVersion } from ".
 import { type BatchKey, messageIdOf } from "../../domain/message-batch.ts";
 import { type Add, messagesIn, type Operation, type Remove } from "../../domain/operation.ts";
 import { queueId, wireSequence } from "../../domain/queue.ts";
+import type { Xid } from "../../domain/xid.ts";
 import { deleteBlock, putNewBranch, replaceBlock, writeBranch } from "../../records/branch.ts";
 import { putDeduplication, readDeduplication, rememberedSince } from "../../records/expiring.ts";
-import { deduplicationKey } from "../../records/keys.ts";
-import { type Key, remove } from "../../records/write.ts";
+import { deduplicationKey, outcomeKey } from "../../records/keys.ts";
+import { type Item, type Key, remove } from "../../records/write.ts";
 import type { Context } from "../core/context.ts";
 import { mapConcurrently } from "../core/lists.ts";
 import { loadAllMessages } from "../core/payloads.ts";
@@ -104,11 +105,17 @@ const selectMissing = async (
   batches: ReadonlyMap<string, BatchKey>,
 ): Promise<readonly Add[]> => {
   const missing = adds.filter((add) => !batches.has(add.messageIdBase));
-  const hasPayload = await mapConcurrently(
-    missing,
-    async ({ payload }) => payload.kind === "inline" || (await loadAllMessages(context, payload)).size > 0,
-  );
-  return missing.filter((_, i) => hasPayload[i]);
+  const isStored = await mapConcurrently(missing, (add) => hasPayload(context, add));
+  return missing.filter((_, i) => isStored[i]);
+};
+
+export const hasPayload = async (context: Context, { payload }: Pick<Add, "payload">): Promise<boolean> =>
+  payload.kind === "inline" || (await loadAllMessages(context, payload)).size > 0;
+
+/** Also if it has expired: the backup may be old. */
+export const outcomeItemOf = async ({ store }: Context, xid: Xid, incarnation: string): Promise<Item | undefined> => {
+  const item = await store.read(outcomeKey(xid));
+  return item?.inc === incarnation ? item : undefined;
 };
 
 /** The operations that end all holds which the backup shows. */

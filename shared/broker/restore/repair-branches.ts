@@ -1,5 +1,4 @@
 import { type Branch, type BranchOutcome, open } from "../../domain/branch.ts";
-import { BRANCH_TIMEOUT_SECONDS_MAX, REMEMBERED_SECONDS } from "../../domain/limits.ts";
 import { holdForBranch, indexesHeldBy, releaseMessages } from "../../domain/message-batch.ts";
 import type { Operation, Remove } from "../../domain/operation.ts";
 import type { Xid } from "../../domain/xid.ts";
@@ -7,7 +6,7 @@ import { readBatch, writeBatch } from "../../records/batch.ts";
 import { readBlock } from "../../records/branch.ts";
 import { readAdded, readOutcome } from "../../records/expiring.ts";
 import { Unreadable } from "../../records/item-reader.ts";
-import { batchId, batchKey, blockKey, outcomeKey, partitionNamed } from "../../records/keys.ts";
+import { batchId, batchKey, blockKey, partitionNamed } from "../../records/keys.ts";
 import type { Item } from "../../records/write.ts";
 import { batchesOf } from "../core/batches.ts";
 import type { Context } from "../core/context.ts";
@@ -17,14 +16,12 @@ import {
   type FoundBranch,
   finishBranch,
   holdsOf,
+  outcomeItemOf,
   ownDeduplicationKeys,
   replaceOperations,
 } from "./finish.ts";
 import { restoreTimerHolds } from "./repair-timers.ts";
 import type { TableSurvey } from "./survey.ts";
-
-/** If a branch's deadline passed less than this before the backup, the record of its outcome has not expired. */
-const OUTCOME_KEPT_MS = (REMEMBERED_SECONDS - BRANCH_TIMEOUT_SECONDS_MAX) * 1000;
 
 /** Finishes branches whose last transaction is only partly in the backup. Reports those whose outcome is unknown. */
 export class BranchRepair {
@@ -49,7 +46,7 @@ export class BranchRepair {
       await this.#repairOnce(xid, incarnation, () => this.#repairGone(xid, incarnation, item));
     }
     for (const [incarnation, { xid }] of this.#survey.timerHolds) {
-      const outcome = await this.#readOutcome(xid, incarnation);
+      const outcome = await outcomeItemOf(this.#context, xid, incarnation);
       await this.#repairOnce(xid, incarnation, () => this.#repairGone(xid, incarnation, outcome));
     }
     for (const [incarnation, [first]] of this.#survey.holds) {
@@ -59,7 +56,7 @@ export class BranchRepair {
     for (const name of this.#survey.blocks.keys()) {
       const [xid = "", incarnation = ""] = name.split("#");
       if (this.#repaired.has(incarnation)) continue;
-      const outcome = await this.#readOutcome(xid as Xid, incarnation);
+      const outcome = await outcomeItemOf(this.#context, xid as Xid, incarnation);
       if (outcome === undefined) this.#report(xid, "has ended, but some of its operations were never applied");
     }
   }
@@ -123,9 +120,9 @@ export class BranchRepair {
   async #repairFromHolds(xid: Xid, incarnation: string): Promise<void> {
     const held = this.#survey.heldBy(incarnation);
     const isHolding = held.some(({ end }) => end === undefined);
-    const isRecent = held.some(({ deadlineMs }) => deadlineMs > this.#survey.newestMs - OUTCOME_KEPT_MS);
+    const isRecent = held.some(({ deadlineMs }) => this.#survey.keepsOutcomeOf(deadlineMs));
     if (!isHolding && !isRecent) return;
-    const outcome = await this.#readOutcome(xid, incarnation);
+    const outcome = await outcomeItemOf(this.#context, xid, incarnation);
     if (isHolding || outcome === undefined) await this.#repairGone(xid, incarnation, outcome);
   }
 
@@ -146,11 +143,6 @@ export class BranchRepair {
     if (await finishBranch(this.#context, this.#survey, found, end)) this.finished.push(branch.xid);
   }
 
-  async #readOutcome(xid: Xid, incarnation: string): Promise<Item | undefined> {
-    const item = await this.#context.store.read(outcomeKey(xid));
-    return item?.inc === incarnation ? item : undefined;
-  }
-
   /** Undefined if no record shows that the branch has ended. */
   async #findEnd(
     { xid, incarnation, state }: Branch,
@@ -161,7 +153,7 @@ export class BranchRepair {
       const { outcome, reason, completedAtMs: decidedAtMs } = state;
       return { outcome, reason, isRepeatable: false, leaves: "heuristic", decidedAtMs };
     }
-    const outcome = await this.#readOutcome(xid, incarnation);
+    const outcome = await outcomeItemOf(this.#context, xid, incarnation);
     if (outcome !== undefined) return endIn(outcome);
     // It was rolled back, and is only kept until its client asks.
     if (state.name === "rollback-only" || state.name === "timed-out") return undefined;

@@ -13,6 +13,7 @@ import { endOpenWork } from "./end-open-work.ts";
 import { BranchRepair } from "./repair-branches.ts";
 import { ExchangeSurvey, repairExchanges } from "./repair-exchanges.ts";
 import { deleteExecutedCommands, repairDeadLetters, repairPayloads } from "./repair-messages.ts";
+import { PackRepair } from "./repair-packs.ts";
 import { QueueSurvey, repairQueues } from "./repair-queues.ts";
 import { repairSessions, SessionSurvey } from "./repair-sessions.ts";
 import { PointerSurvey, repairPointers } from "./repair-timers.ts";
@@ -64,8 +65,11 @@ export const repair = async (
   const timerReports = await repairPointers(context, pointers);
   // Finished branches get positions from these counters, and change the capacity again.
   await repairReadableCounters(store);
+  const packs = new PackRepair(context, survey);
+  await packs.unpackAll();
   const branches = new BranchRepair(context, survey);
   await branches.run();
+  await packs.rollBackIncomplete();
   await deleteExecutedCommands(context, survey, sessions.commands);
   await repairDeadLetters(context, survey);
   const payloadReports = await repairPayloads(context, survey);
@@ -75,7 +79,14 @@ export const repair = async (
     ...(await endOpenWork(store, now())),
     restore: await endRestore(store, begun, now()),
     finished: branches.finished,
-    reports: [...unreadable, ...queueReports, ...timerReports, ...branches.reports, ...payloadReports],
+    reports: [
+      ...unreadable,
+      ...queueReports,
+      ...timerReports,
+      ...packs.reports,
+      ...branches.reports,
+      ...payloadReports,
+    ],
   };
 };
 

@@ -1,5 +1,6 @@
 import type { Branch } from "../../domain/branch.ts";
-import type { BatchKey } from "../../domain/message-batch.ts";
+import { BRANCH_TIMEOUT_SECONDS_MAX, REMEMBERED_SECONDS } from "../../domain/limits.ts";
+import { type BatchKey, indexesHeldBy, type MessageBatch } from "../../domain/message-batch.ts";
 import type { TimerOperation } from "../../domain/operation.ts";
 import { MAX_SKEW_MS } from "../../domain/restore.ts";
 import type { TimerHold, TimerState } from "../../domain/timer.ts";
@@ -7,7 +8,7 @@ import { parseXid, type Xid } from "../../domain/xid.ts";
 import { readAllHolds, readBatch, type StoredHold } from "../../records/batch.ts";
 import { readBranch } from "../../records/branch.ts";
 import { integer } from "../../records/item-reader.ts";
-import { branchPrefix, keyOf, timerAt } from "../../records/keys.ts";
+import { batchId, branchPrefix, keyOf, timerAt } from "../../records/keys.ts";
 import { batchKeyAt } from "../../records/queue-changes.ts";
 import { readTimerState } from "../../records/timer.ts";
 import type { Item } from "../../records/write.ts";
@@ -63,6 +64,21 @@ export class TableSurvey {
 
   heldBy(incarnation: string): readonly Held[] {
     return this.holds.get(incarnation) ?? [];
+  }
+
+  /** Notes what a branch holds of a batch that the repair has changed. Keeps what shows that the branch has ended. */
+  setHold(incarnation: string, batch: MessageBatch): void {
+    const others = this.heldBy(incarnation).filter(
+      (held) => held.end !== undefined || batchId(held.batch) !== batchId(batch.key),
+    );
+    const [hold, indexes] = [batch.holds[incarnation], indexesHeldBy(batch, incarnation)];
+    const own = hold === undefined || indexes.length === 0 ? [] : [{ ...hold, incarnation, indexes, batch: batch.key }];
+    this.holds.set(incarnation, [...others, ...own]);
+  }
+
+  /** Whether the outcome of a branch with this deadline can't have expired before the backup. */
+  keepsOutcomeOf(deadlineMs: number): boolean {
+    return deadlineMs > this.#newestMs - (REMEMBERED_SECONDS - BRANCH_TIMEOUT_SECONDS_MAX) * 1000;
   }
 
   /** The numbers of all blocks that the branch lists, or that are in the backup. */
