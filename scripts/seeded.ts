@@ -8,6 +8,7 @@ import { client } from "./seeded/bugs/client.ts";
 import { disk } from "./seeded/bugs/disk.ts";
 import { keys } from "./seeded/bugs/keys.ts";
 import { messages } from "./seeded/bugs/messages.ts";
+import { packs } from "./seeded/bugs/packs.ts";
 import { push } from "./seeded/bugs/push.ts";
 import { quiet } from "./seeded/bugs/quiet.ts";
 import { retries } from "./seeded/bugs/retries.ts";
@@ -27,6 +28,7 @@ const allBugs: readonly Bug[] = [
   ...keys,
   ...quiet,
   ...timers,
+  ...packs,
   ...push,
   ...tokens,
   ...disk,

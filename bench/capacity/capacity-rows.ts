@@ -3,6 +3,7 @@ import { keyRows } from "./key-rows.ts";
 import { messageRows } from "./message-rows.ts";
 import { modeRows } from "./mode-rows.ts";
 import { oneCallRows } from "./one-call-rows.ts";
+import { packRows } from "./pack-rows.ts";
 import { priorityRows } from "./priority-rows.ts";
 import type { Figure, Row } from "./row.ts";
 import { sequenceRows } from "./sequence-rows.ts";
@@ -15,6 +16,7 @@ export const capacityRows: readonly Row[] = [
   ...oneCallRows,
   ...sequenceRows,
   ...modeRows,
+  ...packRows,
 ];
 
 /** Tolerates rounding errors. */

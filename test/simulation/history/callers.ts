@@ -269,7 +269,7 @@ const finish = async (caller: Caller, xid: string, session: SessionAt): Promise<
   await decide(caller, xid, session);
 };
 
-const decide = async (caller: Caller, xid: string, session?: SessionAt): Promise<void> => {
+export const decide = async (caller: Caller, xid: string, session?: SessionAt): Promise<void> => {
   const { who, to, chance } = caller;
   const how = chance.whole(1, 14);
   if (how <= 8) return settled(caller, () => verb(to, who, "commit", xid, session));

@@ -1,4 +1,5 @@
 /** Faults and rare situations. A search that never reaches one of them proves nothing about it. */
+
 import { parseDelivery } from "../../../shared/domain/delivery.ts";
 import { SEQUENCES_OF_A_GROWTH } from "../../../shared/domain/queue.ts";
 import { delayIndexSk, pickListSk } from "../../../shared/records/keys.ts";
@@ -6,6 +7,7 @@ import { type FaultName, faults } from "../scheduler/faults.ts";
 import type { Row } from "../scheduler/table.ts";
 import { branchIn, gather, isCertain, isPrepared } from "./facts.ts";
 import type { Entry } from "./history.ts";
+import { racedCommits } from "./packing.ts";
 
 const events = [
   "a call held for seconds",
@@ -43,6 +45,8 @@ export const situationsIn = (entries: readonly Entry[], rows: readonly Row[]): T
     "one-call work with a lost lease": refused("delivery-lost", work),
     "one-call work for a full queue": refused("resource-limit-exceeded", work),
     "committed together with other branches": committed.filter(({ who }) => who.startsWith("busy client")),
+    "a whole commit has won against an unpack": racedCommits(entries, "xa"),
+    "an unpack has won against a whole commit": racedCommits(entries, "refused"),
     "a branch in doubt recovered": entries.filter((entry) => entry.who === "resolver" && isCertain(entry)),
     "a large branch committed": [...facts.branches.values()].filter(
       ({ adds, outcome }) => adds.length > 150 && outcome === "committed",

@@ -1,8 +1,10 @@
 /** The soak in one process and in virtual time. Its seed decides everything: callers, queues, faults, and the order of steps. */
+
 import { hash } from "node:crypto";
 import { setTimeout as sleep } from "node:timers/promises";
 import { inspect } from "node:util";
 import { withinMs } from "../../../local/within.ts";
+import { raiseLevel } from "../../../shared/broker/core/level.ts";
 import { dispatch } from "../../../shared/broker/push/dispatch.ts";
 import { ignoreUnavailable } from "../../../shared/domain/refusal.ts";
 import { openDispatcher } from "../../../shared/runtime/invocation.ts";
@@ -18,6 +20,7 @@ import { attach, declare, drain, enqueue, stats } from "./calls.ts";
 import { chaos } from "./chaos.ts";
 import { check } from "./checker.ts";
 import { toLines } from "./history.ts";
+import { transactPacked } from "./packing.ts";
 import { Chance } from "./random.ts";
 import { noFaults, type Reach, situationsIn, type Tally } from "./reached.ts";
 import { heavy, keep, PatientRecorder } from "./repeating-clients.ts";
@@ -65,6 +68,7 @@ const sometimes: readonly Role[] = [
   ["reminder", remind],
   ["grower", grow],
   ["importer", importAll],
+  ["packing client", transactPacked],
 ];
 
 interface Machine {
@@ -138,6 +142,7 @@ class Simulation implements ServiceUnderSoak {
       batchSize: chance.whole(1, 5),
       timeoutSeconds: 1,
     };
+    await this.#machines[0].process.run((service) => raiseLevel(service.openCall(() => 30_000)));
     await declareAll(to);
     await declare(to, who, heavy, {}, 2);
     await declare(to, who, pushedQueue, { deadLetterQueue, maxDeliveries: 4, push }, 2);

@@ -1,13 +1,20 @@
 /** Reads through the API what a case has left. The table only says which queues, branches, sessions and exchanges there are. */
+
 import type { Client } from "../../support/http/client.ts";
 import type { BranchView } from "../../support/http/shapes.ts";
 import { drain, expectOk } from "../../support/steps/moves.ts";
+import { packXids } from "../../support/steps/packs.ts";
 import { timersOn } from "../../support/steps/timers.ts";
+import type { Row } from "../scheduler/table.ts";
 import type { Outcome } from "./judge.ts";
 import type { Scenario, Stage } from "./scenario.ts";
 import { deliverySummary, detailsOf, summaryOf } from "./summary.ts";
 
 export const [X, Y] = ["1.0a.01", "1.0b.01"] as const;
+
+const pack = packXids(2, "0c".repeat(20));
+/** A pack, and its parts. */
+export const [P, P0 = P, P1 = P] = [pack.xid, ...pack.parts];
 
 /** Longer than the leases in the scenarios, but shorter than their sessions. */
 const PAST_LEASES_MS = 60_000;
@@ -42,7 +49,7 @@ export const readFinal = async (stage: Stage): Promise<Outcome> => {
   await sweep();
   if (hasTimers(stage)) await process.invoke("schedule/wake", {});
   messages.push(await drainAll());
-  const left = namesIn(stage, /^(PAYLOAD|TIMER|DUE)#|(?<=^TPL#.*)(XID|OPS)#|(?<= )(M|COMMAND)#/);
+  const left = namesIn(stage, /^(PAYLOAD|TIMER|DUE)#|(?<=^TPL#.*)(XID|OPS)#|(?<= )(M|COMMAND)#/, isKeptForRepair);
   const limited = namesIn(stage, /(?<=^QUEUE#)\w+(?= CAPACITY#)/).filter((queue) => queuesOf(stage).includes(queue));
   return { ...state, messages, left, freeCapacity: await each(limited, (queue) => freeCapacityOf(client, queue)) };
 };
@@ -51,8 +58,11 @@ export const deletesQueue = ({ given, actors }: Scenario): boolean =>
   [...given, ...actors.flat()].some(({ route }) => route === "DELETE /queues/{queue}");
 
 /** What the pattern finds in the keys of the records, which are written `<pk> <sk>`. */
-export const namesIn = ({ table }: Stage, pattern: RegExp): readonly string[] =>
-  table.rows().flatMap(({ pk, sk }) => pattern.exec(`${pk} ${sk}`)?.[0] ?? []);
+export const namesIn = ({ table }: Stage, pattern: RegExp, isIgnored?: (row: Row) => boolean): readonly string[] =>
+  table.rows().flatMap((row) => (isIgnored?.(row) ? [] : (pattern.exec(`${row.pk} ${row.sk}`)?.[0] ?? [])));
+
+/** The bodies of a pack that was unpacked, until they expire. */
+const isKeptForRepair = ({ pk, item }: Row): boolean => pk.startsWith(`PAYLOAD#${P}@`) && "ttl" in item;
 
 /** The dead-letter queue d comes last, because reading another queue may add messages to it. */
 export const queuesOf = (stage: Stage): readonly string[] =>
@@ -69,7 +79,7 @@ const readTimers = async (stage: Stage, queue: string): Promise<string> => {
 
 const branchesOf = (stage: Stage): readonly string[] => {
   const known = namesIn(stage, /(?<=(XID|OUTCOME)#)\S+/);
-  return [X, Y].filter((xid) => known.includes(xid));
+  return [...[X, Y].filter((xid) => known.includes(xid)), ...(known.includes(P) ? [P0, P1] : [])];
 };
 
 const readState = async (stage: Stage): Promise<Outcome> => {
@@ -110,6 +120,9 @@ const findBranch = async (client: Client, xid: string): Promise<Shown | undefine
 };
 
 const readBranch = async (client: Client, xid: string): Promise<string | undefined> => {
+  // A call for a part would unpack it, and a listing does not.
+  const listed = xid === P0 || xid === P1 ? (await client.recover()).find((one) => one.xid === xid) : undefined;
+  if (listed !== undefined) return listed.state;
   const branch = await findBranch(client, xid);
   if (branch === undefined) return undefined;
   const { state, associations = [], operations = [], dropped = 0 } = branch;

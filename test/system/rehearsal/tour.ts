@@ -1,6 +1,8 @@
 /** Calls that together reach each route, each in a way that needs the most rights. */
+
 import type { Attached, Deliveries } from "../../../client/src/api.ts";
 import { scopeOfAction } from "../../../shared/api/sqs.ts";
+import { packBody, packXids } from "../../support/steps/packs.ts";
 import type { Rehearsal } from "./rehearsal.ts";
 
 const messages = [{ body: "tea" }];
@@ -14,6 +16,7 @@ export async function callRoutes(rehearsal: Rehearsal): Promise<void> {
   await useExchanges(rehearsal);
   await useCommands(rehearsal);
   await useBranches(rehearsal);
+  await usePacks(rehearsal);
 }
 
 async function lease(rehearsal: Rehearsal): Promise<{ readonly deliveryIds: readonly unknown[] }> {
@@ -104,6 +107,24 @@ async function useBranches(rehearsal: Rehearsal): Promise<void> {
   await rehearsal.call("POST /dtx/1.03.01/forget");
   await rehearsal.call("POST /recovery", {});
   await rehearsal.call("GET /store/status");
+}
+
+/** Also the routes that otherwise only read must be able to unpack. */
+async function usePacks(rehearsal: Rehearsal): Promise<void> {
+  const part = { send: [["tour", { body: "x".repeat(600) }]] } as const;
+  for (const unpack of [
+    (xid: string) => rehearsal.call(`GET /dtx/${xid}`),
+    (xid: string) => rehearsal.call(`GET /dtx/${xid}/timeout`),
+    (xid: string) => rehearsal.call(`PUT /dtx/${xid}/timeout`, { timeoutSeconds: 900 }),
+    (xid: string) => rehearsal.call(`POST /dtx/${xid}/prepare`),
+    (xid: string) => rehearsal.call(`POST /dtx/${xid}/commit`),
+    (xid: string) => rehearsal.call("POST /dtx", { commit: [{ xid }] }),
+  ]) {
+    const { xid, parts } = packXids(2);
+    await rehearsal.call(`POST /dtx/${xid}/prepare`, packBody([part, part]));
+    await unpack(parts[0] ?? xid);
+    await rehearsal.call("POST /dtx", { commit: parts.map((one) => ({ xid: one })) });
+  }
 }
 
 /** Both paths of each scope. */

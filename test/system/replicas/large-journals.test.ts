@@ -1,10 +1,12 @@
 // tags: slow
 /** With replicas, one record of 400 KB has all writes of a transaction. */
+
 import { expect, test } from "vitest";
 import { raiseLevel } from "../../../shared/broker/core/level.ts";
 import { useCluster } from "../../support/cluster.ts";
 import { newXid } from "../../support/names.ts";
-import { expectOk, expectRefused, expectXa, newQueue } from "../../support/steps/moves.ts";
+import { expectOk, expectRefused, expectXa, newQueue, take } from "../../support/steps/moves.ts";
+import { packBody, packXids } from "../../support/steps/packs.ts";
 import { cancelling, scheduling, timersOn } from "../../support/steps/timers.ts";
 
 const { service, cluster } = useCluster();
@@ -111,4 +113,26 @@ test("the longest keys count towards the journal, and their timers fire after a 
   one.aheadMs = 120_000;
   await one.runSchedule();
   expect(await c.stats(queue)).toMatchObject({ available: "30" });
+});
+
+test("the largest pack that a prepare takes can be unpacked", async () => {
+  const { c } = await start("pack");
+  const long = (i: number) => `${i}`.padEnd(127, "q");
+  const queues = Array.from({ length: 19 }, (_, i) => long(100 + i));
+  expectOk(await c.declare(long(0)), 201);
+  for (const queue of queues) expectOk(await c.declare(queue, { deadLetterQueue: long(0) }), 201);
+  const source = await newQueue(c, keys.slice(0, 25));
+  const taken = await take(c, source, 25, 600);
+  const { xid, parts } = packXids(25);
+  // Each part gets an operation for each queue, with its body inline.
+  const prepare = (count: number) => {
+    const send = queues.slice(0, count).map((queue) => [queue, { body: "x".repeat(470), delaySeconds: 9 }] as const);
+    return c.prepare(xid, packBody(taken.map(({ deliveryId }) => ({ accept: deliveryId, send }))));
+  };
+
+  let count = queues.length;
+  while ((await prepare(count)).problem?.detail.includes("too much work for one pack")) count--;
+  expect(count).toBeGreaterThan(8);
+  expectXa(await c.commit(parts[24] ?? xid), "XA_OK");
+  expect(await c.stats(source)).toMatchObject({ held: "24" });
 });

@@ -1,9 +1,11 @@
 // tags: slow
 /** After a promotion, a transaction is complete if the replica had any part of it. Otherwise it never happened. */
+
 import { setTimeout as sleep } from "node:timers/promises";
 import { beforeEach, expect, it } from "vitest";
 import { applyImages } from "../../../shared/broker/cluster/apply-changes.ts";
 import { promote } from "../../../shared/broker/cluster/promote.ts";
+import { raiseLevel } from "../../../shared/broker/core/level.ts";
 import { pagesOf } from "../../../shared/broker/core/paging.ts";
 import type { Item } from "../../../shared/records/write.ts";
 import type { DynamoStore } from "../../../shared/store/dynamodb.ts";
@@ -23,6 +25,7 @@ import {
   swap,
   take,
 } from "../../support/steps/moves.ts";
+import { packBody, packXids } from "../../support/steps/packs.ts";
 import { Died, dyingStore } from "./crashing-store.ts";
 import { type Happening, partsOf, promotedWith, textOf } from "./half.ts";
 import { MemoryStore } from "./memory-store.ts";
@@ -37,6 +40,7 @@ let fed: Item[] = [];
 // Each promotion reads the whole table, so no test keeps the records of another.
 beforeEach(async () => {
   started = await cluster(1);
+  await raiseLevel({ store: started.primary, now: Date.now });
   replica = started.replicas[0] as Replica;
   process = await service.process(started.table);
   replica.start();
@@ -120,6 +124,14 @@ const works: Readonly<Record<string, Work>> = {
       await endAndPrepare(session, xid);
       expectXa(await c.rollback(xid), "XA_OK");
     };
+  },
+  "an unpack, and the commit of a part": async (c) => {
+    const [a, b] = await twoQueues(c);
+    const { xid, parts } = packXids(2);
+    const send = [[b, { body: "x".repeat(600) }]] as const;
+    const taken = await take(c, a, 2, 300);
+    expectXa(await c.prepare(xid, packBody(taken.map(({ deliveryId }) => ({ accept: deliveryId, send })))), "XA_OK");
+    return async () => expectXa(await c.commit(parts[0] ?? xid), "XA_OK");
   },
   "a dead letter": async (c) => {
     const letters = await newQueue(c);

@@ -5,6 +5,7 @@ import { ofDeliveries } from "./deliveries.ts";
 import { ofFences } from "./fences.ts";
 import { ofKeys } from "./keys.ts";
 import { ofOneCall } from "./one-call.ts";
+import { ofPacks } from "./packs.ts";
 import { ofPriorities } from "./priorities.ts";
 import { ofQueues } from "./queues.ts";
 import { ofRateLimits } from "./rate-limits.ts";
@@ -25,6 +26,7 @@ export const catalogue: readonly Scenario[] = [
   ...ofSessions,
   ...ofBranches,
   ...ofOneCall,
+  ...ofPacks,
   ...ofRecovery,
   ...ofCommands,
   ...ofFences,
