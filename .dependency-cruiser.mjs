@@ -104,7 +104,7 @@ const matrix = {
     "^console/(build|settings)\\.ts$",
     "^shared/((broker|edge)/push/|(broker/(core/level|timers/(clock|job))|domain/(name|push))\\.ts$)",
     // What the start, the checks of tokens and `/metrics` need.
-    "^shared/(domain/(refusal|restore)|broker/(async/open-commands|queues/inspect/backlogs|restore/backup-time|transactions/list))\\.ts$",
+    "^shared/(domain/(refusal|restore|rights)|edge/http/rights|broker/(async/open-commands|queues/inspect/backlogs|restore/backup-time|transactions/list))\\.ts$",
     "^shared/(version|domain/queue|records/write|store/(requests|sqlite|sqlite-file|sqlite-room|stream)|transport/(port|sqlite)|edge/http/(parsing|problem)|edge/sqs/(errors|request|response))\\.ts$",
     anyPackage,
     anyNodeModule,

@@ -14,7 +14,8 @@ export function addStartCommand(program: CairnCommand): void {
     .command("start")
     .explain(
       "Runs the service on this machine, until Ctrl-C.",
-      "Each option takes precedence over the variable in brackets.",
+      `Each option takes precedence over the variable in brackets. A line of the token file is "TOKEN name=admin", or for a token
+      that is limited to some queues and exchanges, "TOKEN name=shop send=payments,mail.* receive=orders publish=events".`,
     )
     .option("--port <PORT>", "0 = any free port; default: 8080 [PORT]")
     .option("--data <FOLDER>", "for one service at a time; default: .cairn [CAIRN_DATA]")

@@ -26,8 +26,8 @@ export interface StartCairnOptions {
   /** FIFO queues that SQS clients create get `maxPerGroup: 10`, so a receive returns several messages of a group. Default: false. */
   readonly sqsFifoRuns?: boolean | undefined;
   /**
-   * The path of a file with lines like `TOKEN name=shop scopes=send,receive`. Each call then needs one of its tokens, and pushed
-   * modules get one in `CAIRN_TOKEN`. Default: no call needs a token.
+   * The path of a file with lines like `TOKEN name=admin` or `TOKEN name=shop send=payments receive=orders`. Each call then needs
+   * one of its tokens, and pushed modules get one in `CAIRN_TOKEN`. Default: no call needs a token.
    */
   readonly tokenFile?: string | undefined;
 }

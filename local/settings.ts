@@ -151,6 +151,9 @@ Settings are environment variables:
 
 --push calls the Lambda handler of a module with the messages of a queue.
 
+A line of the token file is "TOKEN name=admin", or for a limited token
+"TOKEN name=shop send=payments,mail.* receive=orders publish=events".
+
 With your own endpoint, AWS_REGION, AWS_ACCESS_KEY_ID,
 AWS_SECRET_ACCESS_KEY and AWS_PROFILE apply.
 

@@ -1,5 +1,8 @@
 import type { Route } from "../../shared/api/route.ts";
+import { sqsFunction } from "../../shared/api/sqs.ts";
 import { type Refusal, refuse } from "../../shared/domain/refusal.ts";
+import { notForLimited } from "../../shared/domain/rights.ts";
+import { isForLimited } from "../../shared/edge/http/rights.ts";
 import type { Caller } from "./token-file.ts";
 import type { Tokens } from "./tokens.ts";
 
@@ -19,6 +22,11 @@ export function admit(
   const caller = tokens.find(token);
   if (caller === undefined) {
     return refuse("unauthorized", "the service does not know this token: use one from its token file");
+  }
+  if (caller.rights !== undefined && route !== undefined) {
+    const call = `${route.method} ${route.path}`;
+    // Their handlers check the rights, once they have parsed the request.
+    return isForLimited(call) || route.lambda === sqsFunction.lambda ? caller : notForLimited(call, needed ?? []);
   }
   if (needed === undefined || needed.some((scope) => caller.scopes.includes(scope))) return caller;
   const detail = `this call needs the scope ${needed.join(" or ")}, but the token has only ${caller.scopes.join(", ")}`;

@@ -1,11 +1,14 @@
 /** The format of a token file. No error quotes the file, because a token may stand in the wrong place of a line. */
 import type { Scope } from "../../shared/api/route.ts";
 import { isName, NAME_SHAPE } from "../../shared/domain/name.ts";
+import { isPattern, type Rights, rightKinds } from "../../shared/domain/rights.ts";
 
 /** The owner of a token. */
 export interface Caller {
   readonly name: string | undefined;
   readonly scopes: readonly Scope[];
+  /** Of a token that is limited to some queues and exchanges. It has no scopes. */
+  readonly rights?: Rights;
 }
 
 export const allScopes: readonly Scope[] = ["send", "receive", "manage", "transact", "operate"];
@@ -34,21 +37,37 @@ export function parseTokens(text: string): ReadonlyMap<string, Caller> | string 
 export const wordsByLine = (text: string): readonly (readonly string[])[] =>
   text.split(/\r\n?|\n/).map((line) => line.replace(/(^|\s)#.*/s, "").match(/\S+/g) ?? []);
 
-function callerOf(token: string, fields: readonly string[]): Caller | string {
+/** Returns the caller of one line, or what is wrong with it. */
+export function callerOf(token: string, fields: readonly string[]): Caller | string {
   if (!tokenShape.test(token) || token.length < SHORTEST_TOKEN || token.length > LONGEST_TOKEN) {
     return `must begin with a token of ${SHORTEST_TOKEN} to ${LONGEST_TOKEN} characters of A-Z a-z 0-9 . _ ~ + / -: make one with \`openssl rand -hex 32\``;
   }
-  const [name, list] = ["name=", "scopes="].map((key) =>
-    fields.find((field) => field.startsWith(key))?.slice(key.length),
+  const values = ["name", "scopes", ...rightKinds].map((key) =>
+    fields.find((field) => field.startsWith(`${key}=`))?.slice(key.length + 1),
   );
-  if (fields.length > [name, list].filter((value) => value !== undefined).length) {
-    return 'has an unknown or repeated field: write it like "TOKEN name=shop scopes=send,receive", without spaces between the scopes';
+  if (fields.length > values.filter((value) => value !== undefined).length) {
+    return 'has an unknown or repeated field: write it like "TOKEN name=shop scopes=send,receive" or "TOKEN name=shop send=payments,mail.* receive=orders publish=events", without spaces in the lists';
   }
+  const [name, list, ...limits] = values;
   if (name !== undefined && !isName(name)) return `has an invalid name: it ${NAME_SHAPE}`;
   if (name?.includes(token)) return "has its token in its name, which is logged: choose another name";
+  if (limits.some((limit) => limit !== undefined)) {
+    if (list !== undefined) return "has both scopes= and send=, receive= or publish=: use a token for each";
+    return limitedCaller(name, limits);
+  }
   const scopes = list?.split(",") ?? allScopes;
   if (!scopes.every(isScope)) return `has an unknown scope: use ${allScopes.join(", ")}, with commas and no spaces`;
   return { name, scopes };
+}
+
+/** `limits`: in the order of `rightKinds`. */
+function limitedCaller(name: string | undefined, limits: readonly (string | undefined)[]): Caller | string {
+  // Without a name, it would share the idempotency keys of all callers that have none.
+  if (name === undefined) return "limits its token to some queues, so it needs a name: add one, such as name=shop";
+  const [send = [], receive = [], publish = []] = limits.map((limit) => limit?.split(","));
+  return [...send, ...receive, ...publish].every(isPattern)
+    ? { name, scopes: [], rights: { send, receive, publish } }
+    : "has an invalid queue or exchange: list names, or their beginnings with a * at the end, as in send=payments,mail.*";
 }
 
 const isScope = (word: string): word is Scope => allScopes.some((scope) => scope === word);

@@ -1,10 +1,11 @@
 import { hash, randomBytes, timingSafeEqual } from "node:crypto";
 import { readFile, stat } from "node:fs/promises";
+import { isDeepStrictEqual } from "node:util";
 import type { Log } from "../../shared/telemetry/log.ts";
 import { type Running, together } from "../shutdown.ts";
 import { oneLine, StartFailure } from "../start-failure.ts";
 import { repeat } from "../triggers/schedule.ts";
-import { allScopes, type Caller, parseTokens, wordsByLine } from "./token-file.ts";
+import { allScopes, type Caller, callerOf, parseTokens, wordsByLine } from "./token-file.ts";
 
 interface Entry {
   /** Of the token. Digests have one length, which a comparison in constant time needs. */
@@ -91,11 +92,16 @@ export class Tokens {
       this.#log(`read the changed token file ${this.#path}; tokens in it: ${callers.size}`, "info");
       return;
     }
-    // A mistake in one line must neither lock out all callers nor keep a deleted token valid.
-    const words = wordsByLine(text).flat().map(digestOf);
-    this.#listed = this.#listed.filter(({ digest }) => words.some((word) => word.equals(digest)));
+    // A mistake in one line must neither lock out all callers, nor leave a token the rights that the change was meant to take away.
+    const words = wordsByLine(text).flatMap((line) =>
+      line.map((word, at) => ({ digest: digestOf(word), caller: at === 0 && callerOf(word, line.slice(1)) })),
+    );
+    this.#listed = this.#listed.filter(({ digest, caller }) => {
+      const mentions = words.filter((word) => word.digest.equals(digest));
+      return mentions.length > 0 && mentions.every((word) => isDeepStrictEqual(word.caller, caller));
+    });
     this.#log(
-      `cannot use the token file ${this.#path}: ${callers}. Until you correct it, only earlier tokens that are still in it are valid`,
+      `cannot use the token file ${this.#path}: ${callers}. Until you correct it, only earlier tokens whose lines have not changed are valid`,
     );
   }
 }

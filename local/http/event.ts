@@ -47,7 +47,7 @@ export function httpEvent({
       ...(route.scopes !== "public" && {
         authorizer: {
           iam: { userArn: caller?.name ?? "arn:aws:iam::000000000000:user/local" },
-          ...(caller && { scopes: caller.scopes }),
+          ...(caller && (caller.rights ? { rights: caller.rights } : { scopes: caller.scopes })),
         },
       }),
     },

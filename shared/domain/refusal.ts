@@ -35,7 +35,7 @@ export interface Refusal {
   readonly refusal: RefusalCode;
   /** One sentence for the caller; names nothing internal. */
   readonly detail: string;
-  /** With `invalid-argument` and `delivery-lost`. */
+  /** With `invalid-argument` and `delivery-lost`, and with `forbidden` if a right for one queue is missing. */
   readonly errors?: readonly FieldError[];
   /** Only with `other-outcome`: how the branch ended or will end. */
   readonly state?: string;

@@ -7,6 +7,7 @@ import { errorText, logAction, logProblem } from "../../telemetry/log.ts";
 import type { Drainable, Scoped } from "../middlewares.ts";
 import { type LambdaResponse, type RouteResponse, toLambdaResponse } from "./encoding.ts";
 import { type Call, callerOf, type HttpEvent, parseCall } from "./parsing.ts";
+import { checkRights } from "./rights.ts";
 
 export interface HttpScope extends Drainable {
   readonly receipt: { readonly wru: number; readonly rru: number };
@@ -33,7 +34,9 @@ export type Middleware<C extends Scoped<HttpScope> = HttpContext> = Partial<
 /** Sets `context.call`, also to a refusal: an early response would skip the other middlewares. */
 export const validation = (description: Description): Middleware => ({
   before: ({ event, context }) => {
-    context.call = parseCall(description, event);
+    const call = parseCall(description, event);
+    const rights = event.requestContext.authorizer?.rights;
+    context.call = rights === undefined || isRefusal(call) ? call : (checkRights(rights, description, call) ?? call);
   },
 });
 

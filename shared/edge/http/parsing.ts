@@ -6,6 +6,7 @@ import { ERRORS_PER_ANSWER } from "../../domain/limits.ts";
 import type { TraceContext } from "../../domain/message.ts";
 import { isName, NAME_SHAPE } from "../../domain/name.ts";
 import { type FieldError, isRefusal, type Refusal, refuseFields } from "../../domain/refusal.ts";
+import type { Rights } from "../../domain/rights.ts";
 import type { SessionRef } from "../../domain/session.ts";
 import { KEY_IN_PATH_SHAPE, KEY_IN_QUERY } from "../../domain/timer.ts";
 import { parseXid, XID_SHAPE, type Xid } from "../../domain/xid.ts";
@@ -29,6 +30,8 @@ export interface HttpEvent {
       readonly iam?: { readonly userArn?: string };
       /** Only from a local service with tokens. */
       readonly scopes?: readonly string[];
+      /** Instead of `scopes`, if the token is limited to some queues. */
+      readonly rights?: Rights;
       readonly jwt?: { readonly claims: { readonly iss: string; readonly sub?: string } };
     };
   };

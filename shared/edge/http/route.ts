@@ -15,6 +15,7 @@ import {
   validation,
 } from "./middlewares.ts";
 import { type Call, type HttpEvent, parseTrace } from "./parsing.ts";
+import { withoutSecrets } from "./responses/secrets.ts";
 
 export type HttpHandler = Handler<HttpEvent, LambdaResponse>;
 
@@ -35,9 +36,11 @@ export const httpHandler = <C extends HttpScope, D extends Description>(
       ...(isAudited(description) ? [audit] : []),
       validation(description),
     ])
-    .handler(async (_event, { scope, call }) =>
-      isRefusal(call) ? call : outcomeOf(await run(scope, call as Call<D>)),
-    );
+    .handler(async ({ requestContext: { authorizer } }, { scope, call }) => {
+      if (isRefusal(call)) return call;
+      const outcome = outcomeOf(await run(scope, call as Call<D>));
+      return authorizer?.rights === undefined ? outcome : withoutSecrets(description, outcome);
+    });
   return logging(logFieldsOf, stack) as HttpHandler;
 };
 

@@ -19,6 +19,7 @@ import { logging, type Open, type Scoped, scope } from "../middlewares.ts";
 import { parseSqsCall, type SqsCall } from "./call.ts";
 import { protocolOf } from "./request.ts";
 import { errorResponse, resultResponse } from "./response.ts";
+import { checkSqsRights } from "./rights.ts";
 
 type SqsContext<C = HttpScope> = Scoped<C> & { call: SqsCall | Refusal };
 
@@ -39,7 +40,9 @@ export const sqsHandler = <C extends HttpScope>(
 
 const parsing: Middleware<SqsContext> = {
   before: ({ event, context }) => {
-    context.call = parseSqsCall(event, context.invokedFunctionArn);
+    const call = parseSqsCall(event, context.invokedFunctionArn);
+    const rights = event.requestContext.authorizer?.rights;
+    context.call = rights === undefined || isRefusal(call) ? call : (checkSqsRights(rights, call) ?? call);
   },
 };
 

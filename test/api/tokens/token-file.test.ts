@@ -28,6 +28,15 @@ test("a line has a token, and optionally a name and scopes, also in a file from 
   ]);
 });
 
+test("a line may limit its token to queues and exchanges", async () => {
+  const file = tokenFileWith(`${a} publish=events send=payments,mail.* name=shop receive=*`, `${b} name=b send=x`);
+  const tokens = await Tokens.open(file, () => {});
+  expect([a, b].map((token) => tokens.find(token))).toEqual([
+    { name: "shop", scopes: [], rights: { send: ["payments", "mail.*"], receive: ["*"], publish: ["events"] } },
+    { name: "b", scopes: [], rights: { send: ["x"], receive: [], publish: [] } },
+  ]);
+});
+
 test.each([
   [[], "it has no token"],
   [["", " ", `# ${a}`], "it has no token"],
@@ -41,6 +50,12 @@ test.each([
   [[`${a} scopes=send scopes=operate`], "line 1 has an unknown or repeated field"],
   [[`${a} scopes=`], "line 1 has an unknown scope"],
   [[`${a} scopes=send,${b}`], "line 1 has an unknown scope"],
+  [[`${a} send=orders`], "line 1 limits its token to some queues, so it needs a name"],
+  [[`${a} name=a send=orders scopes=send`], "line 1 has both scopes= and send="],
+  [[`${a} name=a send=x send=y`], "line 1 has an unknown or repeated field"],
+  [[`${a} name=a send=`], "line 1 has an invalid queue or exchange"],
+  [[`${a} name=a receive=x,`], "line 1 has an invalid queue or exchange"],
+  [[`${a} name=a publish=*.${b}`], "line 1 has an invalid queue or exchange"],
   [[`${a} name=push:orders`], "line 1 has an invalid name"],
   [[`${a} name=${a}`], "line 1 has its token in its name"],
   [[a, b, `${a} scopes=send`], "line 3 repeats the token"],
@@ -92,6 +107,17 @@ test("a change with a mistake adds no token, but still revokes", async () => {
   expect(await change("")).toEqual([]);
   expect(await change(c)).toEqual([c]);
   expect([tokens.isValid, tokens.find(issued)?.name]).toEqual([true, "push:orders"]);
+});
+
+test.each([
+  ["a typo in its limit", `${a} name=a sned=orders`],
+  ["a limit, and a mistake in another line", `${a} name=a send=orders\nshort`],
+  ["a limit in a second line", `${a}\n${a} name=a send=orders`],
+  ["a line that has become part of another", `${c} ${a}`],
+])("a token does not keep its earlier rights after %s", async (_, lines) => {
+  const { change } = await followed();
+  expect(await change(`${lines}\n  ${b} # a new comment`)).toEqual([b]);
+  expect(await change(`${a}\n${b}`)).toEqual([a, b]);
 });
 
 test("a file that disappears leaves the tokens as they are", async () => {

@@ -116,7 +116,7 @@ export function checkProblem(httpStatus: number, path: string, body: unknown): P
 
 function checkErrors(problem: Problem, where: string): void {
   if (problem.errors === undefined) return;
-  expect(["invalid-argument", "delivery-lost"], `${where}: has errors`).toContain(problem.code);
+  expect(["invalid-argument", "delivery-lost", "forbidden"], `${where}: has errors`).toContain(problem.code);
   expect(problem.errors.length, where).toBeGreaterThan(0);
   for (const error of problem.errors) {
     expect(Object.keys(error).sort(), where).toEqual(["message", "path"]);
