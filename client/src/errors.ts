@@ -87,6 +87,9 @@ export const orOnOlderService = async <T>(answer: Promise<T>, older: () => Promi
 /** The service has answered, and has done nothing. */
 export const isRefusal = (error: unknown): error is CairnError => error instanceof CairnError && !error.retryable;
 
+/** A limited token lacks the right for a queue or an exchange of this call. Calls for others may succeed. */
+export const isMissingRight = (error: unknown): boolean => isCode(error, "forbidden") && error.errors.length > 0;
+
 /** The service was busy, could not be reached, or has failed. It has not refused the call. */
 export const isUnavailable = (error: unknown): boolean =>
   error instanceof CairnError && (error.retryable || error.status >= 500);

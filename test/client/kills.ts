@@ -42,9 +42,9 @@ const scenariosOf = ({ on, steps }: Store, does: Scenario["does"], fault: Scenar
     return fault.startsWith("killed") ? [one] : both;
   });
 
-export const useKills = async () => {
+export const useKills = async (serviceEnv: Record<string, string> = {}) => {
   // A restart must come back at the same address.
-  const service = useService({ PORT: String(await freePort()) });
+  const service = useService({ ...serviceEnv, PORT: String(await freePort()) });
   const newShop = useShops(service);
   let restarted = Promise.resolve();
 
@@ -70,7 +70,10 @@ export const useKills = async () => {
         expect(steps[at], `no step is without faults: ${does}`).toBeLessThanOrEqual(Number(store.steps[does]));
   };
 
-  return async (storeOf: (shop: Shop) => Store | Promise<Store>, faults: readonly Scenario["fault"][]) => {
+  const expectAgreement = async (
+    storeOf: (shop: Shop) => Store | Promise<Store>,
+    faults: readonly Scenario["fault"][],
+  ) => {
     const shop = await newShop();
     const store = await storeOf(shop);
     const kinds = Object.keys(store.steps) as Scenario["does"][];
@@ -86,7 +89,8 @@ export const useKills = async () => {
       }),
     );
     await Promise.all([restarted, shop.waitForLocks()]);
-    expect(await service.client.recover(), "in doubt after the kills").not.toEqual([]);
+    const inDoubt = async () => (await shop.call("GET", "/dtx")).branches;
+    expect(await inDoubt(), "in doubt after the kills").not.toEqual([]);
     const end = intercept(aMinuteLater);
     // Two processes recover at the same time.
     await Promise.all([1, 2].map(() => store.recover([...calm, ...struck])));
@@ -98,10 +102,11 @@ export const useKills = async () => {
       const { available, leased, held } = await shop.cairn.queue(one.item).stats();
       expect.soft(available + leased + held, one.item).toBe(one.does === "send" ? rowsOf(one) : 1 - rowsOf(one));
     }
-    expect(await service.client.recover(), "in doubt after the recovery").toEqual([]);
+    expect(await inDoubt(), "in doubt after the recovery").toEqual([]);
     for (const does of kinds) {
       const rows = struck.filter((one) => one.does === does).map(rowsOf);
       expect(new Set(rows), `not all end the same way: ${does}`).toEqual(new Set([0, 1]));
     }
   };
+  return Object.assign(expectAgreement, { service, newShop });
 };

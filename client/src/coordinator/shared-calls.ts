@@ -1,7 +1,7 @@
 // Not the global ones, which the tests of an application may have stopped.
 import { clearTimeout, setTimeout } from "node:timers";
 import type { ManyResults } from "../api.ts";
-import { CairnError, isTooMuchWork } from "../errors.ts";
+import { CairnError, isMissingRight, isTooMuchWork } from "../errors.ts";
 import type { CallOptions, Connection } from "../http/connection.ts";
 import { refuseIfOlder } from "../http/older-service.ts";
 import { BRANCHES_PER_CALL, BYTES_OF_BRANCHES, MESSAGES_PER_CALL } from "../sending/limits.ts";
@@ -108,6 +108,7 @@ export class SharedCalls {
       const results = await this.#track(this.#connection.call<ManyResults>("POST", "/dtx", options));
       return results[this.#verb].filter((result) => "xa" in result).map(({ xid }) => xid);
     } catch (error) {
+      if (isMissingRight(error)) return [];
       const { status = 0, retryable } = error as Partial<CairnError>;
       if (status >= 403) this.#aloneUntilMs = Date.now() + (status <= 405 && !retryable ? REFUSED_MS : OVERLOADED_MS);
       return [];

@@ -1,6 +1,6 @@
 import type { Addressed } from "../coordinator/branch.ts";
 import type { Branch } from "../coordinator/coordinator.ts";
-import { type CairnError, isRefusal, isTooMuchWork, LacksKeys, messageOf } from "../errors.ts";
+import { type CairnError, isMissingRight, isRefusal, isTooMuchWork, LacksKeys, messageOf } from "../errors.ts";
 import { MESSAGES_PER_CALL, SizeThatFits } from "../sending/limits.ts";
 import type { HeldOutbox, Outbox, Source } from "./port.ts";
 import { messageIn, type Row, sorted } from "./rows.ts";
@@ -163,4 +163,5 @@ const concernsRows = (error: unknown): error is CairnError =>
     error.code !== "unauthorized" &&
     error.code !== "forbidden" &&
     error.status < 500) ||
+  isMissingRight(error) ||
   isTooMuchWork(error);

@@ -4,11 +4,14 @@ import { mkdirSync, mkdtempSync, rmSync, symlinkSync, writeFileSync } from "node
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { fileURLToPath } from "node:url";
-import { afterAll, afterEach, beforeAll, expect, it } from "vitest";
+import { afterAll, afterEach, beforeAll, expect, it, onTestFinished } from "vitest";
+import { Cairn } from "../../../client/src/index.ts";
+import { startCairn } from "../../../local/index.ts";
 import { blocks, page } from "../../../scripts/docs/markdown.ts";
 import { eventually } from "../../support/poll.ts";
 import { usePostgres } from "../../support/postgres.ts";
 import { bodiesOf, countsOf } from "../../support/steps/moves.ts";
+import { tokenFileWith, tokenOf } from "../../support/token-file.ts";
 import { useOwnService } from "./own-service.ts";
 
 const service = useOwnService();
@@ -31,11 +34,11 @@ const codeOf = (path: string): readonly string[] =>
   blocks(page(path)).flatMap(({ language, lines }) => (language === "js" ? [lines.join("\n")] : []));
 
 /** Starts the code in a process of its own, whose errors fail the test's next look at the output. */
-function start(code = ""): { readonly output: () => string; readonly ended: Promise<unknown> } {
+function start(code = "", env = {}): { readonly output: () => string; readonly ended: Promise<unknown> } {
   const file = join(app, "code.mjs");
   writeFileSync(file, code);
   const child = spawn(process.execPath, ["--conditions=cairn-source", file], {
-    env: { ...process.env, ...postgres.env, CAIRN_URL: service.baseUrl },
+    env: { ...process.env, ...postgres.env, CAIRN_URL: service.baseUrl, ...env },
   });
   const ended = once(child, "close");
   kill = () => {
@@ -73,6 +76,18 @@ it("the README's code creates its table and queues, and pays an order", async ()
   const id = await pay("README.md", "coffee");
 
   expect(await bodiesOf(service.client, "receipts")).toEqual([`{"order":${id}}`]);
+});
+
+it("the README's code needs no more than the manual's limited token", async () => {
+  const line = /^TOKEN (name=shop send=.*)$/m.exec(page("docs/operations/tokens-and-metrics.md"))?.[1];
+  const { url, stop } = await startCairn({ tokenFile: tokenFileWith(tokenOf("root"), `${tokenOf("shop")} ${line}`) });
+  onTestFinished(stop);
+  const cairn = new Cairn({ url, token: tokenOf("root") });
+  for (const name of ["payments", "receipts"]) await cairn.queue(name).create();
+  const { output } = start(codeOf("README.md")[0], { CAIRN_URL: url, CAIRN_TOKEN: tokenOf("shop") });
+  const state = async () => [output(), (await cairn.queue("receipts").stats()).available];
+  await expect.poll(state, { timeout: 120_000 }).toEqual(["", 1]);
+  await postgres.pool.query("delete from orders");
 });
 
 it("the code of the client's README pays an order", () => pay("client/README.md", "tea"));

@@ -18,6 +18,7 @@ import { type Database, LONG, run, startRelay, untilSaid, useDatabase } from "..
 const example = join(import.meta.dirname, "../../../examples/python");
 const ALL = "a".repeat(32);
 const CONSUMER = "c".repeat(32);
+const RELAY = "r".repeat(32);
 
 function newFolder(): string {
   const folder = mkdtempSync(join(tmpdir(), "cairn-python-"));
@@ -25,10 +26,11 @@ function newFolder(): string {
   return folder;
 }
 
-/** A service with a running relay. Python reaches it through `proxy`, with the scopes that the README names. */
+/** A service with a running relay. Python reaches it through `proxy`, with the scopes or the right that the README names. */
 async function setUp(database: Database, library: string, schema = "") {
   const tokenFile = join(newFolder(), "tokens");
-  writeFileSync(tokenFile, `${ALL}\n${CONSUMER} scopes=receive,transact\n`, { mode: 0o600 });
+  const rights = library === "django" ? "scopes=receive,transact" : "name=shop receive=orders";
+  writeFileSync(tokenFile, `${ALL}\n${CONSUMER} ${rights}\n${RELAY} name=relay send=*\n`, { mode: 0o600 });
   const service = await startCairn({ tokenFile });
   onTestFinished(service.stop);
   const cairn = new Cairn({ url: service.url, token: ALL });
@@ -37,7 +39,7 @@ async function setUp(database: Database, library: string, schema = "") {
   );
   for (const name of ["orders", "receipts", "later"]) await cairn.queue(name).create();
   await database.query("create table shop_order (id serial primary key, item varchar(100))");
-  const ofRelay = { DATABASE_URL: database.url, CAIRN_URL: service.url, CAIRN_TOKEN: ALL };
+  const ofRelay = { DATABASE_URL: database.url, CAIRN_URL: service.url, CAIRN_TOKEN: RELAY };
   const relay = startRelay(ofRelay, "--recover-seconds", "600", ...(schema ? ["--schema", schema] : []));
   await untilSaid(relay, "Cairn relays from");
   const table = (name: string) => (schema ? `${schema}.${name}` : name);

@@ -5,7 +5,7 @@ import { OutcomeUnknownError } from "../../coordinator/outcome-unknown.ts";
 import { isAnyOverdue } from "../../coordinator/recovery.ts";
 import { STARVED_MS } from "../../db/pushed-event.ts";
 import type { Driver, Plan } from "../../db/transactions.ts";
-import { isRefusal, isUnavailable } from "../../errors.ts";
+import { isCode, isRefusal, isUnavailable } from "../../errors.ts";
 import { Relay } from "../../outbox/relay.ts";
 import { endsWithin } from "../../waiting.ts";
 import { recover, type SqlParticipant } from "./participant.ts";
@@ -20,6 +20,7 @@ export class SqlDriver<Tx, Foreign> implements Driver<Tx> {
   readonly relay: Relay | undefined;
   readonly #participant: SqlParticipant<Tx, Foreign>;
   #cleanAtMs = 0;
+  #mayListAll = true;
   #loading: Promise<unknown> | undefined;
 
   constructor(participant: SqlParticipant<Tx, Foreign>, outboxWaitMs: number | undefined) {
@@ -77,7 +78,7 @@ export class SqlDriver<Tx, Foreign> implements Driver<Tx> {
         return waking;
       };
       await recover(this.#participant, wake).finally(wake);
-    } else if (relay !== undefined || Date.now() >= this.#cleanAtMs || (await isAnyOverdue(coordinator))) {
+    } else if (relay !== undefined || Date.now() >= this.#cleanAtMs || (await this.#mayBeOverdue())) {
       const isClean = await coordinator.background.failIfReported(recoverAll);
       this.#cleanAtMs = isClean ? Date.now() + CLEAN_EVERY_MS : 0;
     }
@@ -85,6 +86,18 @@ export class SqlDriver<Tx, Foreign> implements Driver<Tx> {
 
   async drain(withinMs: number): Promise<void> {
     await this.relay?.drain(withinMs);
+  }
+
+  /** A limited token may list only the branches of its database, so it must ask the database for its id each time. */
+  async #mayBeOverdue(): Promise<boolean> {
+    try {
+      return !this.#mayListAll || (await isAnyOverdue(this.coordinator));
+    } catch (error) {
+      if (!isCode(error, "forbidden")) throw error;
+      // Each refusal raises an alert.
+      this.#mayListAll = false;
+      return true;
+    }
   }
 
   /** The outbox works while Cairn is down. So its transactions share one attempt, and wait only at its beginning. */
