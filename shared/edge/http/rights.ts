@@ -83,16 +83,19 @@ interface Naming {
   readonly deliveryIds?: readonly Delivery[];
   readonly enqueue?: readonly ({ readonly queue: string } | { readonly exchange: string })[];
   readonly timers?: readonly { readonly queue: string }[];
+  readonly parts?: readonly (readonly [accepts: number, queues: readonly string[]])[];
   readonly prepare?: readonly Naming[];
   readonly commit?: readonly Naming[];
 }
 
 const inBody = (body: Naming): readonly Need[] => {
-  const { xid, accept = [], deliveryIds = [], enqueue = [], timers = [], prepare = [], commit = [] } = body;
+  const { xid, accept = [], deliveryIds = [], enqueue = [], timers = [], parts = [] } = body;
+  const { prepare = [], commit = [] } = body;
   return [
     ...(xid === undefined ? [] : ofClient(xid)),
     ...[...accept, ...deliveryIds].map(({ batch }): Need => ["receive", batch.name]),
     ...[...enqueue, ...timers].map((to): Need => ("queue" in to ? ["send", to.queue] : ["publish", to.exchange])),
+    ...parts.flatMap(([, queues]) => queues.map((queue): Need => ["send", queue])),
     ...[...prepare, ...commit].flatMap(inBody),
   ];
 };

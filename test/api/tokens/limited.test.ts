@@ -27,6 +27,12 @@ const withWork = (wrap: (work: object) => ReturnType<Attempt>) =>
 const settling = (verb: string, more = {}) =>
   [["receive", (_: string, id: string) => [`/deliveries/${verb}`, { deliveryIds: [id], ...more }] as const]] as const;
 
+/** The last byte of its gtrid is the number of its parts. */
+const pack = (queues: readonly string[], ofParts: readonly string[]): ReturnType<Attempt> => [
+  `/dtx/${clientXid().slice(0, -1)}02./prepare`,
+  { enqueue: queues.map((queue) => ({ queue, messages })), parts: ofParts.map((queue) => [0, [queue]]) },
+];
+
 /** Each route that a limited token may call, with each place where it can name a queue or an exchange. */
 const allowed: Readonly<Record<string, readonly (readonly [right: string, Attempt])[]>> = {
   "POST /queues/{queue}/messages": [["send", (name) => [`/queues/${name}/messages`, { messages }]]],
@@ -52,7 +58,11 @@ const allowed: Readonly<Record<string, readonly (readonly [right: string, Attemp
       ],
     },
   ]),
-  "POST /dtx/{xid}/prepare": withWork((work) => [`/dtx/${clientXid()}/prepare`, work]),
+  "POST /dtx/{xid}/prepare": [
+    ...withWork((work) => [`/dtx/${clientXid()}/prepare`, work]),
+    ["send", (name) => pack(["ours", name], ["ours", name])],
+    ["send", (name) => pack(["ours", "ours"], ["ours", name])],
+  ],
   "POST /dtx/{xid}/commit": withWork((work) => [`/dtx/${clientXid()}/commit`, { ...work, onePhase: true }]),
   "POST /dtx/{xid}/rollback": [],
   "POST /dtx/{xid}/forget": [],
@@ -196,7 +206,7 @@ test("each request field of these routes is known to the check of rights", () =>
     .map((path) => path.replace(/^.*\bmessages?\./, "message.").replace(/^prepare\./, ""));
   // If a new field names a queue, an exchange, a session or a branch, check it in `shared/edge/http/rights.ts`, and try it above.
   const checked =
-    "accept commit commit.xid deliveryIds enqueue enqueue.exchange enqueue.queue prepare timers timers.queue xid xidPrefix";
+    "accept commit commit.xid deliveryIds enqueue enqueue.exchange enqueue.queue parts prepare timers timers.queue xid xidPrefix";
   const harmless = `at countDelivery cron cursor delaySeconds drop enqueue.mandatory enqueue.messages enqueue.routingKey failIfLost
     inSeconds inSteps key leaseSeconds limit mandatory maxMessages maxPerGroup message message.body message.bodyEncoding
     message.contentType message.correlationId message.deduplicationId message.delaySeconds message.deliveryMode message.group

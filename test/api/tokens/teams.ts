@@ -4,6 +4,7 @@ import { onTestFinished } from "vitest";
 import { Tokens } from "../../../local/access/tokens.ts";
 import { runService } from "../../../local/service.ts";
 import { fileSources } from "../../../local/triggers/file-source.ts";
+import { raiseLevel } from "../../../shared/broker/core/level.ts";
 import { onSqlite } from "../../../shared/runtime/sqlite.ts";
 import type { SqliteStore } from "../../../shared/store/sqlite.ts";
 import { clientOf } from "../../support/http/client.ts";
@@ -25,6 +26,7 @@ export async function twoTeams() {
   );
   const log = () => {};
   const memory = onSqlite(":memory:");
+  await raiseLevel({ store: memory.store(), now: Date.now });
   const service = await runService(
     { ...memory, sources: fileSources(memory.queues) },
     { log, tokens: await Tokens.open(tokenFile, log), scheduleSeconds: 0, shutdownMs: 0 },
