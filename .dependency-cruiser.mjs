@@ -7,6 +7,8 @@ const pure = "^(buffer|crypto|util|zlib)$";
 const timers = "^timers/promises$";
 /** For the implementations that store everything in one file. */
 const sqlite = "^(node:sqlite|v8)$";
+/** The driver itself is loaded by the local service, and only if it is needed. */
+const pgTypes = "^node_modules/(@types/)?pg/";
 /** Tells the dispatcher whether a failed call has used an idle connection. */
 const diagnostics = "^diagnostics_channel$";
 const domain = "^shared/domain/";
@@ -39,7 +41,7 @@ const matrix = {
   "shared/domain": [],
   // The version of a timer is random.
   "shared/records": [domain, "^crypto$"],
-  "shared/store": [domain, records, awsErrors, awsSdk, pure, timers, sqlite],
+  "shared/store": [domain, records, awsErrors, awsSdk, pure, timers, sqlite, pgTypes],
   "shared/transport": [domain, awsErrors, awsSdk, pure, timers, sqlite],
   "shared/broker": [domain, records, ports, log, pure, timers, "^node_modules/croner/"],
   "shared/api": [domain, spellings, "^node_modules/zod/", pure],
@@ -103,6 +105,8 @@ const matrix = {
     warnings,
     "^console/(build|settings)\\.ts$",
     "^shared/((broker|edge)/push/|(broker/(core/level|timers/(clock|job))|domain/(name|push))\\.ts$)",
+    // The store in PostgreSQL.
+    "^shared/(store/postgres/|(domain/level|records/level|transport/wake-ups)\\.ts$)",
     // What the start, the checks of tokens and `/metrics` need.
     "^shared/(domain/(refusal|restore|rights)|edge/http/rights|broker/(async/open-commands|queues/inspect/backlogs|restore/backup-time|transactions/list))\\.ts$",
     "^shared/(version|domain/queue|records/write|store/(requests|sqlite|sqlite-file|sqlite-room|stream)|transport/(port|sqlite)|edge/http/(parsing|problem)|edge/sqs/(errors|request|response))\\.ts$",

@@ -1,11 +1,12 @@
 /** Which tests run. Each file says that in its first line: see `test/README.md`. */
 import { defineConfig, type TestProjectConfiguration } from "vitest/config";
 import { filesThatNeedMysql, flavours } from "./test/support/needs/mysql.ts";
+import { hasPgbouncer, hasPostgres } from "./test/support/needs/postgres.ts";
 import { missingFor } from "./test/support/suite/missing.ts";
 import { LongestFirst, slowestFiles } from "./test/support/suite/schedule.ts";
 import { allFiles, filesWith, type Repeat, repeats } from "./test/support/suite/tags.ts";
 
-const { SUITE, SECOND_POSTGRES_BIN } = process.env;
+const { CI, SUITE, SECOND_POSTGRES_BIN } = process.env;
 const suite = SUITE || "quick";
 if (!["quick", "slow", "all"].includes(suite)) throw new Error(`SUITE must be quick, slow or all, not ${suite}`);
 /** `npm test -- test/simulation/scenarios` runs all files with this name, whatever their tags. */
@@ -20,7 +21,15 @@ const environments: Record<Repeat, Record<string, string> | undefined> = {
   mysql: flavours.includes("mysql") ? { CLIENT_DATABASE: "mysql" } : undefined,
   "newest-postgres": SECOND_POSTGRES_BIN ? { POSTGRES_BIN: SECOND_POSTGRES_BIN } : undefined,
   dynamodb: { TABLE: "dynamodb" },
+  "postgres-store": CI || hasPostgres() ? { STORE: "postgres" } : undefined,
+  pgbouncer: CI || (hasPostgres() && hasPgbouncer()) ? { STORE: "pgbouncer" } : undefined,
 };
+
+/** Each test of the API runs on the store in PostgreSQL, unless it says why not. */
+const nightlyOn = (name: Repeat): readonly string[] =>
+  name === "postgres-store"
+    ? allFiles.filter((file) => file.startsWith("test/api/") && !filesWith("not-on-postgres-store").includes(file))
+    : [];
 
 const projects = [
   // These share processes. With a process for each file, loading modules took a third of the CPU time.
@@ -31,8 +40,12 @@ const projects = [
   },
   ...(suite === "quick" ? [] : repeats).map((name) => {
     const env = environments[name];
-    const include = suite === "all" ? filesWith(`on-${name}`, `nightly-on-${name}`) : filesWith(`on-${name}`);
-    return env !== undefined && { name, env, include: [...include] };
+    const include =
+      suite === "all"
+        ? [...filesWith(`on-${name}`, `nightly-on-${name}`), ...nightlyOn(name)]
+        : filesWith(`on-${name}`);
+    const setupFiles = env?.STORE ? ["test/support/postgres-store.setup.ts"] : [];
+    return env !== undefined && { name, env, setupFiles, include: [...new Set(include)] };
   }),
 ].filter((project) => project !== false);
 

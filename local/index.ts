@@ -7,7 +7,8 @@ import { onSqlite } from "../shared/runtime/sqlite.ts";
 import { Tokens } from "./access/tokens.ts";
 import { sqliteNodeProblem } from "./node-version.ts";
 import { secretVariable } from "./push/senders.ts";
-import { runService } from "./service.ts";
+import { runService, type Storage } from "./service.ts";
+import { openPostgres } from "./storage/postgres/open.ts";
 import { fileSources } from "./triggers/file-source.ts";
 
 export interface StartCairnOptions {
@@ -30,6 +31,13 @@ export interface StartCairnOptions {
    * one of its tokens, and pushed modules get one in `CAIRN_TOKEN`. Default: no call needs a token.
    */
   readonly tokenFile?: string | undefined;
+  /**
+   * The URL of a PostgreSQL database that keeps the data, and that several services can share. Needs the package `pg`, which takes
+   * what the URL lacks from variables such as `PGPASSWORD`. Default: the data is in memory.
+   */
+  readonly database?: string | undefined;
+  /** With `database`, the data is in the schema `<table>_service`, which is created if it is missing. Default: `cairn`. */
+  readonly table?: string | undefined;
 }
 
 export interface CairnService {
@@ -40,7 +48,7 @@ export interface CairnService {
    * recovery, have run at the new time.
    */
   advanceTime(seconds: number): Promise<void>;
-  /** Closes all connections and discards the data. May be called again. */
+  /** Closes all connections and discards the data, unless it is in a database. May be called again. */
   stop(): Promise<void>;
 }
 
@@ -51,8 +59,17 @@ const mostSeconds = 100 * 365 * 86_400;
 export async function startCairn(options: StartCairnOptions = {}): Promise<CairnService> {
   const problem = sqliteNodeProblem();
   if (problem !== undefined) throw new Error(`startCairn: ${problem}`);
-  warnOfUnknownOptions("startCairn()", options, ["port", "log", "push", "secrets", "sqsFifoRuns", "tokenFile"]);
-  const { port, push, sqsFifoRuns = false, tokenFile } = options;
+  warnOfUnknownOptions("startCairn()", options, [
+    "port",
+    "log",
+    "push",
+    "secrets",
+    "sqsFifoRuns",
+    "tokenFile",
+    "database",
+    "table",
+  ]);
+  const { port, push, sqsFifoRuns = false, tokenFile, database, table = "cairn" } = options;
   // Without the level, which `log: console.error` would print.
   const log = (line: string): void => options.log?.(line);
   if (typeof sqsFifoRuns !== "boolean") {
@@ -66,15 +83,16 @@ export async function startCairn(options: StartCairnOptions = {}): Promise<Cairn
   }
   const tokens = tokenFile === undefined ? undefined : await Tokens.open(resolve(tokenFile), log);
   let aheadSeconds = 0;
-  const memory = onSqlite(":memory:", () => Date.now() + Math.round(aheadSeconds * 1_000));
-  const storage = { ...memory, sources: fileSources(memory.queues) };
+  const clock = (): number => Date.now() + Math.round(aheadSeconds * 1_000);
+  const storage =
+    database === undefined
+      ? await inMemory(clock)
+      : await openPostgres({ url: database, setting: "database", table }, log, clock);
   const settings = { port, log, push, secrets, sqsFifoRuns, tokens, shutdownMs: 0 };
-  const service = await raiseLevel({ store: memory.store(), now: Date.now })
-    .then(() => runService(storage, settings))
-    .catch((error: unknown) => {
-      memory.close();
-      throw error;
-    });
+  const service = await runService(storage, settings).catch(async (error: unknown) => {
+    await storage.close();
+    throw error;
+  });
   let stopped: Promise<void> | undefined;
   return {
     url: service.url,
@@ -89,8 +107,14 @@ export async function startCairn(options: StartCairnOptions = {}): Promise<Cairn
       return service.runSchedule();
     },
     stop() {
-      stopped ??= service.stop().finally(memory.close);
+      stopped ??= service.stop().finally(storage.close);
       return stopped;
     },
   };
+}
+
+async function inMemory(clock: () => number): Promise<Storage & { close(): void }> {
+  const memory = onSqlite(":memory:", clock);
+  await raiseLevel({ store: memory.store(), now: Date.now });
+  return { ...memory, sources: fileSources(memory.queues) };
 }

@@ -22,8 +22,10 @@ import { withinMs } from "./within.ts";
 /** A table and a command queue, with the side of the queue that its consumers read. */
 export interface Storage extends ServiceParts {
   readonly sources: EventSourcesWanted["queues"];
-  /** Of a storage in a file. */
-  readonly room?: ServeOptions["room"];
+  /** `shortage` is set while the disk is full. */
+  readonly room?: { readonly shortage: Error | undefined };
+  /** Asks a database whether it takes writes. */
+  readonly findOutage?: ServeOptions["findOutage"];
 }
 
 export interface RunOptions extends Listening, PushOptions {
@@ -83,7 +85,7 @@ export async function runService(storage: Storage, options: RunOptions): Promise
     log,
     onReply: (route, status, seconds) => metrics.countRequest(route, status, seconds),
     clock: storage.clock,
-    room: storage.room,
+    findOutage: storage.findOutage ?? (async () => storage.room?.shortage),
   });
   const schedule = await startSchedule({
     schedules: storage.isReplicated ? [...localSchedules, rejoinSchedule] : localSchedules,

@@ -12,6 +12,7 @@ export interface StartOptions {
   readonly host?: string | undefined;
   readonly allowHosts?: readonly string[] | undefined;
   readonly dataDir?: string | undefined;
+  readonly database?: string | undefined;
   readonly tableName?: string | undefined;
   readonly dynamodbEndpoint?: string | undefined;
   readonly sqsEndpoint?: string | undefined;
@@ -32,6 +33,8 @@ export interface Settings {
   readonly host: string;
   readonly allowHosts: readonly string[];
   readonly dataDir: string;
+  /** The URL of a PostgreSQL database, which takes the place of the data folder. It may have a password. */
+  readonly database: string | undefined;
   readonly tableName: string;
   /** If undefined, the table is in the data folder. */
   readonly dynamodbEndpoint: string | undefined;
@@ -72,6 +75,7 @@ export function readSettings(variables: NodeJS.ProcessEnv, options: StartOptions
       hostName("--allow-host (CAIRN_ALLOW_HOST)", isIPv6(name) ? name : name.replace(/:\d+$/, "")),
     ),
     dataDir: dataDirOf(options.dataDir || variables.CAIRN_DATA),
+    database: database(env, options),
     tableName: tableName("CAIRN_TABLE", table),
     dynamodbEndpoint: endpoint("DYNAMODB_ENDPOINT", options.dynamodbEndpoint ?? env.DYNAMODB_ENDPOINT),
     sqsEndpoint: endpoint("SQS_ENDPOINT", options.sqsEndpoint ?? env.SQS_ENDPOINT),
@@ -96,6 +100,7 @@ export function readArguments(args: readonly string[]): StartOptions {
   const one = { type: "string" } as const;
   const options = {
     host: one,
+    database: one,
     "allow-host": list,
     push: list,
     "allow-target": list,
@@ -111,6 +116,7 @@ export function readArguments(args: readonly string[]): StartOptions {
   const { values } = parseArgs({ args, options });
   return {
     host: values.host,
+    database: values.database,
     allowHosts: values["allow-host"],
     push: values.push,
     allowTargets: values["allow-target"],
@@ -123,6 +129,7 @@ export const helpText = `Usage: npm start
        npm start -- [--host ADDRESS] [--allow-host NAME]...
        npm start -- [--push QUEUE=MODULE]... [--allow-target TARGET]...
        npm start -- [--token-file FILE] [--log-format text|json]
+       npm start -- [--database URL]
        npm start -- --help
 
 Starts Cairn on this machine, in one process. Ctrl-C stops it.
@@ -136,6 +143,8 @@ Settings are environment variables:
   CAIRN_ALLOW_HOST        or --allow-host: more host names that
                           callers may use, as name,...               [none]
   CAIRN_DATA              data folder, for one service at a time     [.cairn/]
+  CAIRN_DATABASE          or --database: keep all data in this
+                          PostgreSQL, which services can share       [none]
   CAIRN_TABLE             name of the table; created if missing      [cairn]
   DYNAMODB_ENDPOINT       keep the table in this DynamoDB            [none]
   SQS_ENDPOINT            keep the command queue in this SQS         [none]
@@ -180,6 +189,22 @@ function tokenFile(text: string | undefined): string | undefined {
   if (text?.trim() === "")
     throw new StartFailure("--token-file (CAIRN_TOKEN_FILE) is empty: name a file, or leave it out");
   return text && resolve(pathAsMeant(text));
+}
+
+/** With two places for the data, a service that uses the wrong one would seem to have lost all messages. */
+function database(env: NodeJS.ProcessEnv, options: StartOptions): string | undefined {
+  const url = options.database ?? (env.CAIRN_DATABASE || undefined);
+  const [other] =
+    Object.entries({
+      "--data (CAIRN_DATA)": options.dataDir || env.CAIRN_DATA,
+      "--dynamodb-endpoint (DYNAMODB_ENDPOINT)": options.dynamodbEndpoint ?? env.DYNAMODB_ENDPOINT,
+      "--sqs-endpoint (SQS_ENDPOINT)": options.sqsEndpoint ?? env.SQS_ENDPOINT,
+      "--replicas (CAIRN_REPLICAS)": options.replicas ?? env.CAIRN_REPLICAS,
+    }).find(([, value]) => value) ?? [];
+  if (url === undefined || other === undefined) return url;
+  throw new StartFailure(
+    `--database (CAIRN_DATABASE) keeps all data in PostgreSQL, so it can't be combined with ${other}: leave one of them out`,
+  );
 }
 
 function hostName(setting: string, text: string): string {

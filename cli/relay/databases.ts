@@ -1,8 +1,8 @@
-import { createRequire } from "node:module";
 import type { Cairn } from "../../client/src/cairn.ts";
 import type { SqlTransactions } from "../../client/src/databases/sql/transactions.ts";
 import * as mysql from "../../client/src/mysql.ts";
 import * as postgres from "../../client/src/postgres.ts";
+import { loadDriver } from "../../local/driver.ts";
 import { Failure } from "../failure.ts";
 import type { Kind } from "./database-url.ts";
 
@@ -59,17 +59,5 @@ export const dialects: Readonly<Record<Kind, Dialect>> = {
   },
 };
 
-/** npx and a global installation keep the command outside the project, so this looks in the project, too. */
-const driver = <Module>(entry: string, database: string): Module => {
-  const require = createRequire(import.meta.url);
-  let path: string;
-  try {
-    path = require.resolve(entry, { paths: [process.cwd(), import.meta.dirname] });
-  } catch {
-    const [name] = entry.split("/");
-    throw new Failure([
-      `the relay needs the driver ${name} for ${database}: run \`npm install ${name}\` here, or with --global if cairn is installed so`,
-    ]);
-  }
-  return require(path) as Module;
-};
+const driver = <Module>(entry: string, database: string): Module =>
+  loadDriver<Module>(entry, (needed) => new Failure([`the relay needs ${needed}`]), database);

@@ -5,8 +5,8 @@ import { problemReply } from "./reply.ts";
 import { type HttpApi, type ServerOptions, startServer } from "./server.ts";
 
 export interface ServeOptions extends GatewayOptions, ServerOptions {
-  /** `shortage` is set while the disk is full. */
-  readonly room?: { readonly shortage: Error | undefined } | undefined;
+  /** Why the storage takes no writes, if it doesn't. */
+  readonly findOutage?: (() => Promise<Error | undefined>) | undefined;
 }
 
 /** The limit of API Gateway. */
@@ -22,12 +22,9 @@ export async function serve(options: ServeOptions): Promise<HttpApi> {
     const [path = ""] = (request.url ?? "").split("?");
     // Tools that wait for a service ask with HEAD. Node leaves out the body of the response.
     if (request.method === "HEAD" && path === "/health") request.method = "GET";
-    const shortage = request.method === "GET" && path === "/health" ? options.room?.shortage : undefined;
-    if (shortage !== undefined) {
-      return problemReply(
-        { refusal: "unavailable", detail: shortage.message },
-        { "consumed-capacity": "wru=0, rru=0" },
-      );
+    const outage = request.method === "GET" && path === "/health" ? await options.findOutage?.() : undefined;
+    if (outage !== undefined) {
+      return problemReply({ refusal: "unavailable", detail: outage.message }, { "consumed-capacity": "wru=0, rru=0" });
     }
     return (
       (await pageFor(request, path)) ?? replyTo(gateway, request, () => readBody(request, maxBodyBytes), requestId)

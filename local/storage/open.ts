@@ -10,6 +10,7 @@ import { fileSources } from "../triggers/file-source.ts";
 import { awsEnvironment, setEnvironment } from "./credentials.ts";
 import { fileOf, takeDataFolder } from "./data-folder.ts";
 import { hasReplicas, importCommands, importTables, isNewFile } from "./engine-files.ts";
+import { openPostgres } from "./postgres/open.ts";
 import { findBinary } from "./table-engine.ts";
 
 /** Opens the table and the command queue where the settings say. Adds to `running` what must be stopped, also if it throws. */
@@ -18,6 +19,12 @@ export async function openStorage(settings: Settings, running: Running[]): Promi
   const sqsTargets = settings.allowTargets.filter((target) => !target.includes("="));
   const given = [dynamodbEndpoint, sqsEndpoint, ...sqsTargets, ...replicas.map(({ endpoint }) => endpoint)];
   setEnvironment(awsEnvironment(process.env, given));
+  if (settings.database !== undefined) {
+    const place = { url: settings.database, setting: "--database (CAIRN_DATABASE)", table: tableName };
+    const storage = await openPostgres(place, logLine);
+    running.push({ stop: storage.close });
+    return storage;
+  }
   // Imported on demand: loading the AWS SDK takes longer than the rest of a start.
   const tableAt = async (url: string) => (await import("./endpoints.ts")).openTable(url, settings, running);
   const queuesAt = async (url: string) => (await import("./endpoints.ts")).openQueues(url, tableName);

@@ -1,6 +1,6 @@
 import { setTimeout as sleep } from "node:timers/promises";
 import type { Message } from "@aws-sdk/client-sqs";
-import { DiskFull } from "../../shared/domain/refusal.ts";
+import { Outage } from "../../shared/domain/refusal.ts";
 import type { QueueConsumer, QueueName } from "../../shared/resources.ts";
 import { functionSeconds } from "../../shared/resources.ts";
 import { contextOf, type Handler, type LoadHandler } from "../handlers.ts";
@@ -70,7 +70,7 @@ export function startConsumer(
         if (isStopping) await queue.giveBack(messages);
         else start(messages);
       } catch (error) {
-        if (!isFailing && !(error instanceof DiskFull)) log(`cannot receive from ${source}: ${oneLine(error)}`);
+        if (!isFailing && !(error instanceof Outage)) log(`cannot receive from ${source}: ${oneLine(error)}`);
         isFailing = true;
         await sleep(pauseAfterFailureMs);
       }
@@ -87,7 +87,7 @@ export function startConsumer(
       await queue.remove(messages.filter((message) => !failed.has(message)));
       await queue.retryLater([...failed]);
     } catch (error) {
-      if (!(error instanceof DiskFull)) log(`cannot delete from ${source}: ${oneLine(error)}`);
+      if (!(error instanceof Outage)) log(`cannot delete from ${source}: ${oneLine(error)}`);
     }
   };
   const invoke = async (messages: readonly Message[]): Promise<unknown> => {

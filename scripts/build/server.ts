@@ -35,6 +35,7 @@ await build({
   entryPoints: ["local/index.ts"],
   outfile: "dist/index.cjs",
   format: "cjs",
+  define: { "import.meta.url": "__filename", "import.meta.dirname": "__dirname" },
   external: Object.keys(manifest.dependencies).filter((name) => !name.startsWith("@middy/")),
   footer: { js: `// This file contains middy:\n${copyright}` },
 });

@@ -89,11 +89,13 @@ export class Unavailable extends Error {
   override readonly name = "Unavailable";
 }
 
-/** The disk of a service on one machine takes no writes. The message is for the caller. */
-export class DiskFull extends Unavailable {
-  /** The service logs when the shortage begins and ends. A line for each call would take the room that an operator makes. */
+/** The file or the database of a local service fails. The message is for the caller. */
+export class Outage extends Unavailable {
+  /** The service logs when the outage begins and ends. A line for each call would take the room that an operator makes. */
   readonly isLogged = true;
 }
+
+export class DiskFull extends Outage {}
 
 /** A transaction does not fit its journal, and nothing of it was written. The message is for the caller. */
 export class JournalTooLarge extends Error {

@@ -8,7 +8,7 @@ import { type Item, put, type Write } from "./write.ts";
 export const readLevel = (item: Item | undefined): number => (item === undefined ? LOWEST_LEVEL : integer(item, "l"));
 
 /** Fails if the level is that high already. It always has a version, so that replicas take it from any writer. */
-export const putLevel = (level: number, read: Item | undefined, nowMs: number): Write =>
+export const putLevel = (level: number, read: Item | undefined, nowMs: number): Write & { kind: "put" } =>
   put(
     levelKey,
     { l: level, rv: Math.max(nowMs * 1_000, versionOf(read) + 1) },

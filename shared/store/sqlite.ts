@@ -1,37 +1,41 @@
 /** The table in a SQLite file, for a service on one machine. Limits, pages and costs are those of DynamoDB. */
 import { deserialize, serialize } from "node:v8";
-import { applyUpdates, meetsCondition } from "../records/evaluate.ts";
 import { isMap } from "../records/item-reader.ts";
 import { keyOf, keyText, levelKey, payloadPk } from "../records/keys.ts";
-import { type Item, itemBytes, type Key, type UpdateWrite, type Write } from "../records/write.ts";
+import type { Item, Key, UpdateWrite, Write } from "../records/write.ts";
 import type { Troubles } from "./client.ts";
+import {
+  applyCommit,
+  applyIncrement,
+  chargeRead,
+  checked,
+  isSingleWrite,
+  pageOf,
+  type Records,
+  type Stored,
+  sizeOf,
+  ttlOf,
+} from "./like-dynamodb.ts";
 import {
   type CommitResult,
   type Consistency,
   checkCommit,
-  needsToken,
   type Page,
   type Query,
   type ScannableStore,
   type ScanPage,
-  withWriteId,
 } from "./port.ts";
 import { Receipt } from "./receipt.ts";
 import type { SqliteFile, WrittenAhead } from "./sqlite-file.ts";
 import { fence, openStatements, type Statements } from "./sqlite-schema.ts";
 
-/** Bytes that a query or scan reads for one page. */
-const PAGE_BYTES = 1024 * 1024;
-const ITEM_BYTES = 400 * 1024;
-const PARTITION_KEY_BYTES = 2048;
-const SORT_KEY_BYTES = 1024;
-
-type Row = Key & Stored;
-
-interface Stored {
+interface Row {
+  readonly sk: string;
   readonly item: Uint8Array;
   readonly bytes: number;
 }
+
+const storedOf = ({ item, bytes }: Omit<Row, "sk">): Stored => ({ bytes, item: () => deserialize(item) as Item });
 
 /** The records, shared by all calls of the process. */
 export class SqliteTable {
@@ -71,14 +75,14 @@ export class SqliteTable {
   }
 
   get({ pk, sk }: Key): Stored | undefined {
-    return this.#statements.get.get(pk, sk) as Stored | undefined;
+    const row = this.#statements.get.get(pk, sk) as Omit<Row, "sk"> | undefined;
+    return row && storedOf(row);
   }
 
   /** Returns the record's size. */
   put({ pk, sk }: Key, item: Item): number {
-    const bytes = itemBytes(item);
-    if (bytes > ITEM_BYTES) throw new Error(`a record has ${bytes} bytes, more than ${ITEM_BYTES}`);
-    this.#statements.put.run(pk, sk, serialize(stored(item)), bytes, typeof item.ttl === "number" ? item.ttl : null);
+    const bytes = sizeOf(item);
+    this.#statements.put.run(pk, sk, serialize(stored(item)), bytes, ttlOf(item));
     return bytes;
   }
 
@@ -106,15 +110,15 @@ export class SqliteTable {
   }
 
   /** The records of a query in order, read one by one. */
-  *range({ pk, from = "", after = "", to, beginsWith = "" }: Query): Generator<Row> {
+  *range({ pk, from = "", after = "", to, beginsWith = "" }: Query): Generator<Stored> {
     for (const row of this.#statements.range.iterate(pk, beginsWith || from, after, to ?? null) as Iterable<unknown>) {
       if (!(row as Row).sk.startsWith(beginsWith)) return;
-      yield row as Row;
+      yield storedOf(row as Row);
     }
   }
 
-  scan({ pk, sk }: Key = { pk: "", sk: "" }): Iterable<Row> {
-    return this.#statements.all.iterate(pk, sk) as unknown as Iterable<Row>;
+  *scan({ pk, sk }: Key = { pk: "", sk: "" }): Generator<Stored> {
+    for (const row of this.#statements.all.iterate(pk, sk) as Iterable<unknown>) yield storedOf(row as Row);
   }
 }
 
@@ -141,8 +145,8 @@ export class SqliteStore implements ScannableStore {
 
   async read(key: Key, consistency: Consistency = "strong"): Promise<Item | undefined> {
     const row = await this.#table.read(key.pk, () => this.#table.get(checked(key)));
-    this.#readBytes(row?.bytes ?? 0, consistency);
-    return row && itemOf(row);
+    chargeRead(this.receipt, row?.bytes ?? 0, consistency);
+    return row?.item();
   }
 
   async readAll(keys: readonly Key[], consistency: Consistency = "strong"): Promise<readonly (Item | undefined)[]> {
@@ -158,13 +162,13 @@ export class SqliteStore implements ScannableStore {
     const { items, bytes, last } = await this.#table.read(query.pk, () =>
       pageOf(this.#table.range(query), query.limit),
     );
-    this.#readBytes(bytes, query.consistency);
+    chargeRead(this.receipt, bytes, query.consistency);
     return { items, ...(last !== undefined && { next: last.sk }) };
   }
 
   async scan(after?: Key): Promise<ScanPage> {
     const { items, bytes, last } = await this.#table.read(undefined, () => pageOf(this.#table.scan(after)));
-    this.#readBytes(bytes);
+    chargeRead(this.receipt, bytes);
     return { items, ...(last !== undefined && { next: last }) };
   }
 
@@ -172,21 +176,16 @@ export class SqliteStore implements ScannableStore {
     checkCommit(writes);
     const [only] = writes;
     if (only === undefined) return Promise.resolve({ done: true });
-    const isAlone = writes.length === 1 && !needsToken(only);
-    const apply = () => this.#apply(writes, isAlone);
+    const apply = () => this.#apply((records) => applyCommit(records, this.receipt, writes));
     const { pk } = only.key;
     if (pk === levelKey.pk) this.#table.fence();
-    if (!isAlone || !pk.startsWith(payloadPk(""))) return this.#table.write(apply);
+    if (!isSingleWrite(writes) || !pk.startsWith(payloadPk(""))) return this.#table.write(apply);
     // A chunk counts only while a record refers to it. So no response has to wait until its deletion is on the disk.
     return only.kind === "delete" ? this.#table.writeAhead(pk, apply, false).result : this.#writeAhead(pk, apply);
   }
 
   incrementCounter(write: UpdateWrite): Promise<Item | undefined> {
-    return this.#writeAhead(write.key.pk, () => {
-      const commit = this.#apply([write], false, 1);
-      const row = commit.done ? this.#table.get(write.key) : undefined;
-      return row && changedAttributes(itemOf(row), write);
-    });
+    return this.#writeAhead(write.key.pk, () => this.#apply((records) => applyIncrement(records, this.receipt, write)));
   }
 
   /** Returns before the flush, so that the commit which follows shares it. If the flush fails, so do the call's later writes. */
@@ -198,82 +197,11 @@ export class SqliteStore implements ScannableStore {
     return result;
   }
 
-  /** A transaction costs twice as much as a single write. */
-  #apply(writes: readonly Write[], hasWriteId: boolean, price = hasWriteId ? 1 : 2): CommitResult {
+  #apply<T>(run: (records: Records) => T): T {
     if (this.#lost !== undefined) throw this.#lost;
-    const found = writes.map(({ key }) => this.#table.get(checked(key)));
-    const items = found.map((row) => row && itemOf(row));
-    const failures = writes.flatMap((write, i) =>
-      write.require.every((term) => meetsCondition(term, items[i])) ? [] : [{ write, found: items[i] }],
-    );
-    if (failures.length > 0) {
-      const shown = new Map(failures.map((failure) => [failure.write, failure.found]));
-      this.receipt.refused(writes, shown, price === 2);
-      return { done: false, failures, repeated: false };
-    }
-    for (const [i, write] of writes.entries()) {
-      const before = found[i]?.bytes ?? 0;
-      const after = this.#write(hasWriteId ? withWriteId(write, WRITE_ID) : write, items[i]);
-      this.receipt.wrote({ CapacityUnits: price * unitsOf(Math.max(before, after), 1024) });
-    }
-    return { done: true };
-  }
-
-  /** Returns the record's size after the write. */
-  #write(write: Write, item: Item | undefined): number {
-    switch (write.kind) {
-      case "put":
-        return this.#table.put(write.key, { ...write.item, ...write.key });
-      case "update":
-        return this.#table.put(write.key, applyUpdates(item ?? { ...write.key }, write.change));
-      case "delete":
-        this.#table.remove(write.key);
-        return 0;
-      case "check":
-        return 0;
-    }
-  }
-
-  #readBytes(bytes: number, consistency: Consistency = "strong"): void {
-    this.receipt.read({ CapacityUnits: unitsOf(bytes, 4096) * (consistency === "strong" ? 1 : 0.5) });
+    return run(this.#table);
   }
 }
-
-/** `DynamoStore` adds a random `w` to each single write. The same attribute here keeps record sizes and costs equal. */
-const WRITE_ID = "embedded";
-
-/** DynamoDB charges for each started block, and at least for one. */
-const unitsOf = (bytes: number, block: number): number => Math.max(1, Math.ceil(bytes / block));
-
-const itemOf = ({ item }: Stored): Item => deserialize(item) as Item;
-
-/** Reads one page. `last` is set if there may be more records. */
-const pageOf = (rows: Iterable<Row>, limit = Number.POSITIVE_INFINITY) => {
-  const items: Item[] = [];
-  let bytes = 0;
-  for (const row of rows) {
-    items.push(itemOf(row));
-    bytes += row.bytes;
-    if (items.length === limit || bytes >= PAGE_BYTES) return { items, bytes, last: { pk: row.pk, sk: row.sk } };
-  }
-  return { items, bytes, last: undefined };
-};
-
-const checked = (key: Key): Key => {
-  for (const [part, most] of [
-    [key.pk, PARTITION_KEY_BYTES],
-    [key.sk, SORT_KEY_BYTES],
-  ] as const) {
-    const bytes = Buffer.byteLength(part);
-    if (bytes === 0 || bytes > most) throw new Error(`a key has ${bytes} bytes, not 1 to ${most}`);
-  }
-  return key;
-};
-
-const changedAttributes = (item: Item, { change }: UpdateWrite): Item =>
-  Object.fromEntries(
-    [...(change.set ?? []), ...(change.add ?? [])].map(([[attribute]]) => [attribute, item[attribute]]),
-  );
 
 /** Removes undefined attributes, which DynamoDB does not store. */
 const stored = (item: Item): Item =>

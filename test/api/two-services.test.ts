@@ -1,4 +1,4 @@
-// tags: slow
+// tags: slow on-postgres-store on-pgbouncer
 import { describe, expect, it } from "vitest";
 import type { Client } from "../support/http/client.ts";
 import { newXid, unique } from "../support/names.ts";

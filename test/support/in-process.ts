@@ -23,6 +23,7 @@ import type { Queued, QueuesUnderTest } from "./queues.ts";
 import { type RequestScope, Scope } from "./request-scope.ts";
 import type { ObservedCall } from "./tables/around-sdk.ts";
 import { MemoryBackend } from "./tables/memory-backend.ts";
+import { PostgresBackend } from "./tables/postgres-backend.ts";
 import { isOnDynamodb } from "./tables/table-endpoint.ts";
 import { type Deliveries, runWorkers } from "./workers.ts";
 
@@ -137,6 +138,8 @@ export function useInProcessService(needs: "any store" | "files" | "dynamodb" = 
       // Most files don't need what it loads.
       const { DynamodbBackend } = await import("./tables/dynamodb-backend.ts");
       backend = await DynamodbBackend.open();
+    } else if (process.env.STORE_URL) {
+      backend = new PostgresBackend(process.env.STORE_URL);
     } else {
       backend = new MemoryBackend(needs === "files" ? "files" : "memory");
     }

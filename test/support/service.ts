@@ -105,6 +105,10 @@ export function useTwoServices(): SharedServices {
   let services: Service[] = [];
   beforeAll(async () => {
     dataDir = await newDataDir();
+    if (process.env.STORE_URL) {
+      services = await Promise.all([startService({ dataDir }), startService({ dataDir })]);
+      return;
+    }
     engines = await startEngines({ dataDir });
     proxy = process.env.TABLE ? await startDynamodbProxy(engines.dynamodbEndpoint) : undefined;
     const env = { DYNAMODB_ENDPOINT: proxy?.url ?? engines.dynamodbEndpoint, SQS_ENDPOINT: engines.sqsEndpoint };

@@ -2,7 +2,7 @@
 import type middy from "@middy/core";
 import type { Description } from "../../api/description.ts";
 import { UnknownLevel } from "../../domain/level.ts";
-import { AnswerTooLarge, DiskFull, isRefusal, JournalTooLarge, type Refusal, refuse } from "../../domain/refusal.ts";
+import { AnswerTooLarge, isRefusal, JournalTooLarge, Outage, type Refusal, refuse } from "../../domain/refusal.ts";
 import { errorText, logAction, logProblem } from "../../telemetry/log.ts";
 import type { Drainable, Scoped } from "../middlewares.ts";
 import { type LambdaResponse, type RouteResponse, toLambdaResponse } from "./encoding.ts";
@@ -81,7 +81,7 @@ export const refusalOfError = (error: unknown, what = "the call"): Refusal => {
     return refuse("payload-too-large", error.message);
   const isUnavailable = error instanceof Error && error.name === "Unavailable";
   logProblem(`${what} was answered ${isUnavailable ? 503 : 500}`, {}, error);
-  if (error instanceof UnknownLevel || error instanceof DiskFull) return refuse("unavailable", error.message);
+  if (error instanceof UnknownLevel || error instanceof Outage) return refuse("unavailable", error.message);
   if (isUnavailable) {
     return refuse("unavailable", "the table is busy or cannot be reached: repeat the call");
   }

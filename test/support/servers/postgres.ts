@@ -2,7 +2,7 @@ import { execFile, spawn } from "node:child_process";
 import { hash } from "node:crypto";
 import { once } from "node:events";
 import { existsSync, statSync } from "node:fs";
-import { chown, mkdir, mkdtemp, rename, rm } from "node:fs/promises";
+import { chown, mkdir, mkdtemp, rename, rm, writeFile } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { basename, delimiter, dirname, join } from "node:path";
 import { promisify } from "node:util";
@@ -18,6 +18,9 @@ export interface PostgresServer {
   /** Also deletes its data. */
   stop(): Promise<void>;
 }
+
+export const urlOf = ({ connection: { user, host, port, database } }: PostgresServer): string =>
+  `postgres://${user}@${host}:${port}/${database}`;
 
 /** PostgreSQL refuses to run as root. */
 const nobody = 65_534;
@@ -79,6 +82,28 @@ export const startStandby = async (
   );
 };
 
+/** Starts PgBouncer in front of a server. It lends a connection for one transaction, and each time another. */
+export async function startPgbouncer({ connection }: PostgresServer): Promise<PostgresServer> {
+  const [folder, port] = await Promise.all([newFolder(), freePort()]);
+  const settings = `[databases]
+* = host=${connection.host} port=${connection.port}
+[pgbouncer]
+listen_addr = 127.0.0.1
+listen_port = ${port}
+unix_socket_dir =
+auth_type = trust
+auth_file = users
+pool_mode = transaction
+server_round_robin = 1
+log_connections = 0
+log_disconnections = 0
+`;
+  await writeFile(join(folder, "pgbouncer.ini"), settings);
+  await writeFile(join(folder, "users"), `"${connection.user}" ""\n`);
+  const guard = 'pgbouncer pgbouncer.ini </dev/null & exec 2>&-; read -r _; kill $!; wait; rm -rf "$PWD"';
+  return { connection: { ...connection, port }, stop: await runGuarded("PgBouncer", folder, [guard], /process up/) };
+}
+
 const newFolder = async (): Promise<string> => {
   const folder = await mkdtemp(join(tmpdir(), "cairn-postgres-"));
   if (isRoot) await chown(folder, nobody, nobody);
@@ -90,7 +115,19 @@ const start = async (folder: string, createData: string, settings: readonly stri
   const flags = ["max_connections=200", "listen_addresses=127.0.0.1", "unix_socket_directories=", ...settings].flatMap(
     (flag) => ["-c", flag],
   );
-  const server = spawn("/bin/sh", ["-c", guardOf(createData), "cairn-postgres", "-p", String(port), ...flags], {
+  const script = [guardOf(createData), "cairn-postgres", "-p", String(port), ...flags];
+  const stop = await runGuarded("PostgreSQL", folder, script, /ready to accept (read.only )?connections/);
+  return { connection: { host: "127.0.0.1", port, user: "postgres", database: "postgres" }, stop };
+};
+
+/** Runs a shell script with its arguments, until the returned function closes its input. */
+const runGuarded = async (
+  name: string,
+  folder: string,
+  script: readonly string[],
+  ready: RegExp,
+): Promise<() => Promise<void>> => {
+  const server = spawn("/bin/sh", ["-c", ...script], {
     cwd: folder,
     detached: true,
     stdio: ["pipe", "ignore", "pipe"],
@@ -106,7 +143,7 @@ const start = async (folder: string, createData: string, settings: readonly stri
     server.stderr.on("close", () => resolve(false));
     server.stderr.on("data", (chunk) => {
       output = (output + chunk).slice(-4_000);
-      if (/ready to accept (read.only )?connections/.test(output)) resolve(true);
+      if (ready.test(output)) resolve(true);
     });
   });
   if (!isReady) {
@@ -114,8 +151,8 @@ const start = async (folder: string, createData: string, settings: readonly stri
     throw new Error(
       /initdb: (command )?not found/.test(output)
         ? "PostgreSQL is not installed: install it, or install micromamba, with which this command can do it"
-        : `PostgreSQL did not start: ${output}`,
+        : `${name} did not start: ${output}`,
     );
   }
-  return { connection: { host: "127.0.0.1", port, user: "postgres", database: "postgres" }, stop };
+  return stop;
 };

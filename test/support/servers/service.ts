@@ -1,4 +1,5 @@
 import { spawn } from "node:child_process";
+import { hash } from "node:crypto";
 import { mkdtemp, rm } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { join, resolve } from "node:path";
@@ -62,6 +63,14 @@ export async function startEngines(wanted: Pick<ServiceWanted, "dataDir" | "env"
 /** The compile cache of `npm start`, which makes the many starts of the tests faster. */
 const compileCache = fileURLToPath(new URL("../../../node_modules/.cache/node", import.meta.url));
 
+/** With `STORE_URL`, a schema takes the place of each data folder. */
+function placeOf(dataDir: string, env: Readonly<Record<string, string | undefined>>): Record<string, string> {
+  if (env.CAIRN_DATABASE) return {};
+  const { STORE_URL } = process.env;
+  if (!STORE_URL || env.DYNAMODB_ENDPOINT || env.SQS_ENDPOINT) return { CAIRN_DATA: dataDir };
+  return { CAIRN_DATABASE: STORE_URL, CAIRN_TABLE: hash("sha256", dataDir).slice(0, 16) };
+}
+
 async function launch(
   script: string,
   givenDir: string | undefined,
@@ -77,7 +86,7 @@ async function launch(
     env: {
       NODE_COMPILE_CACHE: compileCache,
       ...process.env,
-      CAIRN_DATA: dataDir,
+      ...placeOf(dataDir, env),
       CAIRN_PARENT: String(process.pid),
       ...env,
     },

@@ -2,7 +2,7 @@
 import { spawnSync } from "node:child_process";
 import { chromiumPath } from "../needs/chromium.ts";
 import { filesThatNeedMysql, flavours, howToInstall, missingFlavours } from "../needs/mysql.ts";
-import { filesThatNeedPostgres, hasPostgres } from "../needs/postgres.ts";
+import { filesThatNeedPostgres, hasPgbouncer, hasPostgres } from "../needs/postgres.ts";
 import { filesWith } from "./tags.ts";
 
 interface Need {
@@ -57,6 +57,12 @@ const needs: readonly Need[] = [
     files: () => filesWith("needs-caddy"),
     isInstalled: () => spawnSync("caddy", ["version"]).status === 0,
     advice: "put caddy on the PATH",
+  },
+  {
+    name: "PgBouncer",
+    files: () => filesWith("needs-pgbouncer"),
+    isInstalled: hasPgbouncer,
+    advice: "put pgbouncer on the PATH",
   },
   {
     name: "promtool",

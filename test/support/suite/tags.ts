@@ -3,7 +3,7 @@ import { globSync, readFileSync } from "node:fs";
 import { join } from "node:path";
 
 /** Where a file can run again. */
-export const repeats = ["mariadb", "mysql", "newest-postgres", "dynamodb"] as const;
+export const repeats = ["mariadb", "mysql", "newest-postgres", "dynamodb", "postgres-store", "pgbouncer"] as const;
 export type Repeat = (typeof repeats)[number];
 
 const known = [
@@ -14,8 +14,10 @@ const known = [
     "needs-caddy",
     "needs-chromium",
     "needs-java",
+    "needs-pgbouncer",
     "needs-promtool",
     "needs-python",
+    "not-on-postgres-store",
   ] as const),
   ...repeats.flatMap((repeat) => [`on-${repeat}`, `nightly-on-${repeat}`] as const),
 ];

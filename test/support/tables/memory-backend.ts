@@ -48,7 +48,7 @@ export class MemoryBackend implements Backend {
   }
 
   async load(table: string, { commands }: LocalQueues, { call }: Observer): Promise<LoadedProcess> {
-    const { records } = this.#at(table);
+    const openStore = this.storesOf(table);
     const send = async (command: { readonly input: object }) => {
       // The test decides when a message is delivered again.
       if (!(command instanceof SendMessageBatchCommand)) return {};
@@ -56,7 +56,7 @@ export class MemoryBackend implements Backend {
       return call({ operation: "SendMessageBatch", input }, async () => this.queues.send(input));
     };
     const service = createService({
-      store: () => new ObservedStore(this.#storeOf(records), table, call),
+      store: () => new ObservedStore(openStore(), table, call),
       commandQueue: () => new SqsCommandQueue({ send } as unknown as SQSClient, commands.url),
       metrics: metricsOf({ ...process.env, CAIRN_TABLE: table }),
     });
@@ -66,6 +66,12 @@ export class MemoryBackend implements Backend {
   async close(): Promise<void> {
     for (const file of this.#files) file.close();
     if (this.#dataDir !== undefined) rmSync(this.#dataDir, { recursive: true, force: true });
+  }
+
+  /** Creates the stores for the calls of a process. */
+  protected storesOf(table: string): () => ProductStore {
+    const { records } = this.#at(table);
+    return () => this.#storeOf(records);
   }
 
   #newPath(): string {

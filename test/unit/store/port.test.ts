@@ -1,4 +1,5 @@
-/** Makes the same calls on both implementations of the table. Results and costs must be equal. */
+// tags: on-postgres-store on-pgbouncer
+/** Makes the same calls on DynamoDB and on a store in SQL. Results and costs must be equal. */
 import { mkdtemp, rm } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
@@ -26,6 +27,8 @@ import { SqliteStore, SqliteTable } from "../../../shared/store/sqlite.ts";
 import { SqliteFile } from "../../../shared/store/sqlite-file.ts";
 import { Table } from "../../simulation/scheduler/table.ts";
 import { isFull } from "../../support/suite/size.ts";
+import type { ProductStore } from "../../support/tables/observed-store.ts";
+import { PostgresBackend } from "../../support/tables/postgres-backend.ts";
 
 type Call =
   | { readonly call: "read"; readonly key: Key; readonly consistency: "strong" | "eventual" }
@@ -40,6 +43,7 @@ let dataDir = "";
 const tableName = `cairn-port-${process.pid}-${Date.now()}`;
 const file = new SqliteFile(":memory:");
 const table = new SqliteTable(file);
+const postgres = process.env.STORE_URL ? new PostgresBackend(process.env.STORE_URL) : undefined;
 
 beforeAll(async () => {
   const given = process.env.DYNAMODB_ENDPOINT;
@@ -49,10 +53,12 @@ beforeAll(async () => {
   const endpoint = engine?.endpoint ?? given ?? "";
   await ensureTable(endpoint, tableName);
   client = tableClient(endpoint);
+  await postgres?.createTable(tableName);
 });
 afterAll(async () => {
   client?.destroy();
   file.close();
+  await postgres?.close();
   await engine?.stop();
   await rm(dataDir, { recursive: true, force: true });
 });
@@ -64,9 +70,9 @@ const partitions = ["QUEUE#a", "QUEUE#b"];
 const sortKeys = ["M#1", "M#2", "M#10", "SETTINGS", "é", "\u{1f600}", "\uffee"];
 
 /** Both implementations, for one call. */
-const open = (): readonly [DynamoStore, SqliteStore] => {
+const open = (): readonly [DynamoStore, ProductStore] => {
   if (client === undefined) throw new Error("the table is not there yet");
-  return [new DynamoStore(client, tableName), new SqliteStore(table)];
+  return [new DynamoStore(client, tableName), postgres?.store(tableName) ?? new SqliteStore(table)];
 };
 
 const newSimulated = (): DynamoStore => {
@@ -82,7 +88,7 @@ const empty = async (): Promise<void> => {
   for (const store of open()) await store.commit(deletions);
 };
 
-type AnyStore = DynamoStore | SqliteStore;
+type AnyStore = DynamoStore | ProductStore;
 
 const answerOf = (store: AnyStore, call: Call): Promise<unknown> => {
   switch (call.call) {
@@ -201,16 +207,16 @@ const calls: fc.Arbitrary<Call> = fc.oneof(
   }),
 );
 
-describe("DynamoDB and SQLite", () => {
+describe(`DynamoDB and ${postgres ? "PostgreSQL" : "SQLite"}`, () => {
   it("return the same results at the same cost, and the table of the simulations returns them too", async () => {
     await fc.assert(
       fc.asyncProperty(fc.array(calls, { minLength: 5, maxLength: 40, size: "max" }), async (history) => {
         await empty();
         const simulated = newSimulated();
         for (const call of history) {
-          const [inDynamo, inSqlite] = open();
+          const [inDynamo, inSql] = open();
           const expected = await play(inDynamo, call);
-          expect(await play(inSqlite, call)).toEqual(expected);
+          expect(await play(inSql, call)).toEqual(expected);
           expect((await play(simulated, call)).answer).toEqual(expected.answer);
         }
       }),

@@ -1,0 +1,83 @@
+import { randomBytes } from "node:crypto";
+import { setTimeout as sleep } from "node:timers/promises";
+import type { Client } from "pg";
+import { ignoreUnavailable } from "../../../shared/domain/refusal.ts";
+import type { Database } from "../../../shared/store/postgres/database.ts";
+import { bytesOf, hex } from "../../../shared/store/postgres/literals.ts";
+import type { WakeCause } from "../../../shared/transport/port.ts";
+import { ProcessWakeUps } from "../../../shared/transport/wake-ups.ts";
+import type { Running } from "../../shutdown.ts";
+import { repeat } from "../../triggers/schedule.ts";
+import { withinMs } from "../../within.ts";
+
+/** NOTIFY holds a lock of the whole server until its commit. So it is rare, and in no transaction that waits for the disk. */
+const NOTIFY_EVERY_MS = 20;
+const RECONNECT_MS = 1_000;
+
+/** Also wakes the acquires of the other services. Behind a pooler, those only poll. */
+export class SharedWakeUps extends ProcessWakeUps implements Running {
+  readonly #id = randomBytes(8).toString("hex");
+  readonly #database: Database;
+  readonly #newClient: () => Client;
+  readonly #unsent = new Set<string>();
+  readonly #reconnecting = repeat(RECONNECT_MS, () => this.#listen());
+  #listener: Client | undefined;
+  #isBehindPooler = false;
+  #isSending = false;
+
+  constructor(database: Database, newClient: () => Client) {
+    super();
+    this.#database = database;
+    this.#newClient = newClient;
+    void this.#listen();
+  }
+
+  override wake(queue: string, cause: WakeCause): void {
+    super.wake(queue, cause);
+    if (this.#listener === undefined) return;
+    this.#unsent.add(`${this.#id} ${cause} ${hex(queue)}`);
+    if (!this.#isSending) void this.#send();
+  }
+
+  async stop(): Promise<void> {
+    await this.#reconnecting.stop();
+    if (this.#listener !== undefined) await this.#drop(this.#listener);
+  }
+
+  async #send(): Promise<void> {
+    this.#isSending = true;
+    const { schema } = this.#database;
+    while (this.#unsent.size > 0) {
+      const statements = [...this.#unsent].map((text) => `NOTIFY ${schema}, '${text}';`);
+      this.#unsent.clear();
+      await this.#database.read(`SET LOCAL synchronous_commit = off; ${statements.join("")}`).catch(ignoreUnavailable);
+      await sleep(NOTIFY_EVERY_MS);
+    }
+    this.#isSending = false;
+  }
+
+  async #listen(): Promise<void> {
+    if (this.#listener !== undefined || this.#isBehindPooler) return;
+    const client = this.#newClient();
+    this.#listener = client;
+    client.on("error", () => this.#drop(client));
+    client.on("notification", ({ payload = "" }) => {
+      const [id, cause, queue] = payload.split(" ");
+      if (id !== this.#id) super.wake(bytesOf(queue).toString(), cause === "commit" ? cause : "message");
+    });
+    try {
+      await client.connect();
+      // A pooler makes up the id that it tells its client. LISTEN would stay on a connection that it lends to others.
+      const { rows } = await client.query("SELECT pg_backend_pid() AS id");
+      this.#isBehindPooler = Number(rows[0].id) !== (client as { processID?: number }).processID;
+      await (this.#isBehindPooler ? this.#drop(client) : client.query(`LISTEN ${this.#database.schema}`));
+    } catch {
+      await this.#drop(client);
+    }
+  }
+
+  #drop(client: Client): Promise<void> {
+    if (this.#listener === client) this.#listener = undefined;
+    return withinMs(RECONNECT_MS, client.end(), () => {});
+  }
+}

@@ -1,0 +1,93 @@
+/** Whether PostgreSQL takes writes. */
+import { DiskFull, Outage } from "../../domain/refusal.ts";
+
+const PROBE_EVERY_MS = 1_000;
+/** On a disk that is almost full, some writes succeed. One success is therefore no sign that the trouble is over. */
+const GOOD_PROBES = 3;
+
+/** Follows an outage from the first failed statement to its end, even if no caller writes any more. */
+export class Availability {
+  /** Set while it lasts. */
+  outage: Outage | undefined;
+  /** Called when an outage begins or changes its kind, and with undefined when it ends. */
+  onChange: (outage: Outage | undefined) => void = () => {};
+  readonly #write: (needsRoom: boolean) => Promise<unknown>;
+  #probe: Promise<void> | undefined;
+  #probing: NodeJS.Timeout | undefined;
+  #probesToPass = 0;
+  #isStopped = false;
+
+  /** `write` commits something. Its errors have been through `note`. */
+  constructor(write: (needsRoom: boolean) => Promise<unknown>) {
+    this.#write = write;
+  }
+
+  /** Takes the error of the driver, and returns the one for the caller. */
+  note(cause: unknown): Outage {
+    const outage = outageOf(cause);
+    if (this.#isStopped) return outage;
+    const isNews = outage.message !== this.outage?.message;
+    this.outage = outage;
+    this.#probesToPass = outage instanceof DiskFull ? GOOD_PROBES : 1;
+    this.#probing ??= setInterval(() => this.#ask(), PROBE_EVERY_MS).unref();
+    if (isNews) this.onChange(outage);
+    return outage;
+  }
+
+  /** Asks the database now. A full disk is asked only each second. */
+  async findOutage(): Promise<Outage | undefined> {
+    if (!(this.outage instanceof DiskFull)) await this.#ask();
+    return this.outage;
+  }
+
+  /**
+   * In an outage, only the probe writes. A commit that waits for a missing standby keeps its connection on the server after we have
+   * given up, so further commits would use up all connections. On a full disk, writes are still tried: they may make room.
+   */
+  async beforeWrite(): Promise<void> {
+    const outage = this.outage && (await this.findOutage());
+    if (outage !== undefined && !(outage instanceof DiskFull)) throw outage;
+  }
+
+  stop(): void {
+    this.#isStopped = true;
+    clearInterval(this.#probing);
+  }
+
+  #ask(): Promise<void> {
+    this.#probe ??= this.#write(this.outage instanceof DiskFull)
+      .then(
+        () => this.#passed(),
+        () => {},
+      )
+      .finally(() => {
+        this.#probe = undefined;
+      });
+    return this.#probe;
+  }
+
+  #passed(): void {
+    if (this.outage === undefined || --this.#probesToPass > 0) return;
+    clearInterval(this.#probing);
+    this.#probing = undefined;
+    this.outage = undefined;
+    this.onChange(undefined);
+  }
+}
+
+/** The SQLSTATE of the driver's error behind an outage. */
+export const sqlStateOf = (error: unknown): unknown => ((error as Error).cause as { code?: unknown } | undefined)?.code;
+
+/** Callers without a token read these texts at `/health`, so they name no host and no role. */
+function outageOf(cause: unknown): Outage {
+  switch (sqlStateOf({ cause })) {
+    case "53100":
+      return new DiskFull("the disk of Cairn's database is full: free some space there, and try again", { cause });
+    // The second is a standby's answer to READ WRITE.
+    case "25006":
+    case "0A000":
+      return new Outage("Cairn's database is read-only: try again when it takes writes", { cause });
+    default:
+      return new Outage("Cairn's database is unavailable: try again, and see the service's log", { cause });
+  }
+}

@@ -1,0 +1,18 @@
+/**
+ * Statements carry their values, so that several share a round trip, and a pooler needs no session. Only digits reach them.
+ * Lists are arrays, so `pg_stat_statements` sees one statement whatever their length.
+ */
+
+/** Bytes as hexadecimal digits, which sort as the bytes do. */
+export type Hex = string & { readonly isHex: true };
+
+export const hex = (value: string | Buffer): Hex =>
+  (typeof value === "string" ? Buffer.from(value) : value).toString("hex") as Hex;
+
+export const bytesOf = (digits: string | null | undefined): Buffer => Buffer.from(digits ?? "", "hex");
+
+/** Dollar quotes mean the same whatever `standard_conforming_strings` says. */
+export const byteas = (values: readonly Hex[]): string => `$$\{${values.map((value) => `\\\\x${value}`)}}$$::bytea[]`;
+
+export const bigints = (values: readonly (number | bigint | null)[]): string =>
+  `'{${values.map((value) => value ?? "NULL")}}'::bigint[]`;

@@ -1,0 +1,83 @@
+/** Reads that arrive together share a statement. */
+import type { Key } from "../../records/write.ts";
+import { PAGE_BYTES, type Stored } from "../like-dynamodb.ts";
+import type { Query } from "../port.ts";
+import { Batches } from "./batches.ts";
+import type { Database } from "./database.ts";
+import { bigints, byteas, type Hex, hex } from "./literals.ts";
+import { keyColumns, NOT_TEXT, pkOf, type RowKey, rowKeyOf, storedOf } from "./rows.ts";
+
+/** The sort keys from `sk` on, and below `below`. */
+interface Range extends RowKey {
+  readonly below: Hex;
+  readonly limit: number;
+}
+
+/** The server looks at this many records for a page, even if the first few fill it. */
+export const ROWS_PER_PAGE = 25_000;
+export const ROWS_PER_SCAN = 1_000;
+
+/** A page may be three times as large as a record, so a statement returns at most about 50 MB. */
+const WEIGHT = { record: 1, page: 3, statement: 120 } as const;
+
+const justAfter = (text: string): Hex => hex(`${text}\0`);
+
+/** Selects from the rows of `source` those that begin within a page. */
+const pageSql = (source: string): string => `
+  SELECT * FROM (
+    SELECT *, sum(bytes) OVER (ORDER BY pk, sk ROWS UNBOUNDED PRECEDING) - bytes AS start FROM (${source}) source
+  ) sized WHERE start < ${PAGE_BYTES}`;
+
+export class Reads {
+  readonly #database: Database;
+  readonly #batches = new Batches<Range, readonly Stored[]>({
+    run: (ranges) => this.#readAll(ranges),
+    lanes: 2,
+    maxWeight: WEIGHT.statement,
+  });
+
+  constructor(database: Database) {
+    this.#database = database;
+  }
+
+  range({ pk, from = "", after, to, beginsWith, limit = ROWS_PER_PAGE }: Query): Promise<readonly Stored[]> {
+    const first = hex(beginsWith || from);
+    const sk = after === undefined || hex(after) < first ? first : justAfter(after);
+    const below = to === undefined ? (`${hex(beginsWith ?? "")}${NOT_TEXT}` as Hex) : justAfter(to);
+    const range = { pk: pkOf(pk), sk, below, limit };
+    return this.#batches.add(range, limit === 1 ? WEIGHT.record : WEIGHT.page);
+  }
+
+  async scan(after: Key = { pk: "", sk: "" }): Promise<readonly Stored[]> {
+    const { pk, sk } = rowKeyOf(after);
+    const source = `SELECT * FROM ${this.#database.schema}.records
+      WHERE (pk, sk) > (decode('${pk}', 'hex'), decode('${sk}', 'hex')) ORDER BY pk, sk LIMIT ${ROWS_PER_SCAN}`;
+    const rows = await this.#database.read(
+      `SELECT encode(item, 'hex'), bytes FROM (${pageSql(source)}) r ORDER BY start`,
+    );
+    return rows.map(([item, bytes]) => storedOf({ item: item as Hex, bytes: Number(bytes) }));
+  }
+
+  /** Equal ranges, such as those of the consumers of one queue, are read once. */
+  async #readAll(ranges: readonly Range[]): Promise<readonly PromiseFulfilledResult<readonly Stored[]>[]> {
+    const distinct = new Map<string, Range & { readonly found: Stored[] }>();
+    const results = ranges.map((range) => {
+      const name = `${range.pk} ${range.sk} ${range.below} ${range.limit}`;
+      const read = distinct.get(name) ?? { ...range, found: [] };
+      distinct.set(name, read);
+      return { status: "fulfilled", value: read.found } as const;
+    });
+    const reads = [...distinct.values()];
+    const source = `SELECT * FROM ${this.#database.schema}.records
+      WHERE pk = q.pk AND sk >= q.sk AND sk < q.below ORDER BY sk LIMIT q.most`;
+    const rows = await this.#database.read(`
+      SELECT i, start, encode(item, 'hex'), bytes FROM unnest(
+        ${keyColumns(reads)}, ${byteas(reads.map(({ below }) => below))}, ${bigints(reads.map(({ limit }) => limit))}
+      ) WITH ORDINALITY q (pk, sk, below, most, i), LATERAL (${pageSql(source)}) r`);
+    // Sorted here, because the server would sort the records themselves, on its disk if they are large.
+    for (const [i, , item, bytes] of rows.toSorted((a, b) => Number(a[1]) - Number(b[1]))) {
+      reads[Number(i) - 1]?.found.push(storedOf({ item: item as Hex, bytes: Number(bytes) }));
+    }
+    return results;
+  }
+}

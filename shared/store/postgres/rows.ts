@@ -1,0 +1,52 @@
+/** A record as a row of the table `records`. */
+import { hash } from "node:crypto";
+import { keyOf } from "../../records/keys.ts";
+import type { Item, Key } from "../../records/write.ts";
+import { type Stored, sizeOf, ttlOf } from "../like-dynamodb.ts";
+import { decodeItem, encodeItem } from "./encoding.ts";
+import { bigints, byteas, bytesOf, type Hex, hex } from "./literals.ts";
+
+export interface RowKey {
+  readonly pk: Hex;
+  readonly sk: Hex;
+}
+
+export interface RecordRow extends RowKey {
+  /** Null if it was not read. */
+  readonly item: Hex | null;
+  readonly bytes: number;
+  readonly ttl: number | null;
+}
+
+/** An entry of an index ends near 2,700 bytes, and a sort key may take 1,024 of them. */
+const LONGEST_PLAIN_PK_BYTES = 1_024;
+
+/** No UTF-8 has this byte, so it also sorts after all text. */
+export const NOT_TEXT = "ff";
+
+export const pkOf = (pk: string): Hex =>
+  Buffer.byteLength(pk) > LONGEST_PLAIN_PK_BYTES ? (`${NOT_TEXT}${hash("sha256", pk)}` as Hex) : hex(pk);
+
+export const rowKeyOf = ({ pk, sk }: Key): RowKey => ({ pk: pkOf(pk), sk: hex(sk) });
+
+export const nameOf = ({ pk, sk }: RowKey): string => `${pk} ${sk}`;
+
+export function rowOf(item: Item, key = rowKeyOf(keyOf(item))): RecordRow {
+  const ttl = ttlOf(item);
+  return { ...key, bytes: sizeOf(item), item: hex(encodeItem(item)), ttl: ttl === null ? null : Math.ceil(ttl) };
+}
+
+export const storedOf = ({ item, bytes }: Pick<RecordRow, "item" | "bytes">): Stored => ({
+  bytes,
+  item: () => decodeItem(bytesOf(item)),
+});
+
+/** Two arguments of `unnest`. */
+export const keyColumns = (keys: readonly RowKey[]): string =>
+  `${byteas(keys.map(({ pk }) => pk))}, ${byteas(keys.map(({ sk }) => sk))}`;
+
+export const putSql = (schema: string, rows: readonly RecordRow[]): string => `
+  INSERT INTO ${schema}.records SELECT * FROM unnest(
+    ${keyColumns(rows)}, ${byteas(rows.map(({ item }) => item as Hex))},
+    ${bigints(rows.map(({ bytes }) => bytes))}, ${bigints(rows.map(({ ttl }) => ttl))}
+  ) ON CONFLICT (pk, sk) DO UPDATE SET item = excluded.item, bytes = excluded.bytes, ttl = excluded.ttl`;
