@@ -4,6 +4,7 @@ import { pathAsMeant } from "../../local/as-typed.ts";
 import { hasRecords } from "../../local/storage/engine-files.ts";
 import { backupAt } from "../../shared/domain/restore.ts";
 import { setRestore } from "../../shared/records/store.ts";
+import { databaseOf } from "../database.ts";
 import { Failure } from "../failure.ts";
 import { print } from "../output.ts";
 import { changing, copyDatabase, explaining } from "./copy.ts";
@@ -11,6 +12,12 @@ import { type Folder, type FolderWanted, folderOf } from "./folder.ts";
 
 export const backUp = (name: string, wanted: FolderWanted, mayReplace: boolean): Promise<void> =>
   explaining(`cannot back up to ${name}`, async () => {
+    const database = databaseOf(wanted);
+    if (database !== undefined) {
+      throw new Failure([
+        `${database.setting} names a store in PostgreSQL: back it up with pg_dump, in one dump with the application's tables if they share the database. Its schema is ${database.table}_service`,
+      ]);
+    }
     const folder = folderOf(wanted);
     const target = resolve(pathAsMeant(name));
     checkSource(folder);

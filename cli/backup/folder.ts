@@ -8,6 +8,7 @@ import { tableOf } from "../store/place.ts";
 /** Options of the command line; the environment provides missing ones. */
 export interface FolderWanted {
   readonly data?: string;
+  readonly database?: string;
   readonly table?: string;
 }
 

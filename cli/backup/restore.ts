@@ -1,20 +1,26 @@
 import { existsSync, statSync } from "node:fs";
 import { resolve } from "node:path";
 import { pathAsMeant } from "../../local/as-typed.ts";
+import { sqliteNodeProblem } from "../../local/node-version.ts";
 import { oneLine } from "../../local/start-failure.ts";
 import { makePrivateFolder, tryLock } from "../../local/storage/data-folder.ts";
+import type { DatabasePlace } from "../../local/storage/postgres/connect.ts";
 import { loadLevel } from "../../shared/broker/core/level.ts";
 import { type Reopened, reopenSnapshot } from "../../shared/broker/restore/after-snapshot.ts";
+import { databaseOf } from "../database.ts";
 import { Failure } from "../failure.ts";
 import { print } from "../output.ts";
 import { changing, copyDatabase, explaining, reading } from "./copy.ts";
 import { type FolderWanted, folderOf } from "./folder.ts";
 import { reopenedText } from "./report.ts";
+import { copyToDatabase } from "./to-database.ts";
 
 export const restore = (name: string, wanted: FolderWanted): Promise<void> =>
   explaining(`cannot restore ${name}`, async () => {
-    const { dataDir, table, file } = folderOf(wanted);
     const backup = resolve(pathAsMeant(name));
+    const database = databaseOf(wanted);
+    if (database !== undefined) return restoreToDatabase(backup, database);
+    const { dataDir, table, file } = folderOf(wanted);
     checkBackup(backup);
     makePrivateFolder(dataDir, table);
     const lock = tryLock(dataDir);
@@ -30,6 +36,14 @@ export const restore = (name: string, wanted: FolderWanted): Promise<void> =>
       lock.close();
     }
   });
+
+async function restoreToDatabase(backup: string, database: DatabasePlace): Promise<void> {
+  const problem = sqliteNodeProblem();
+  if (problem !== undefined) throw new Failure([problem]);
+  checkBackup(backup);
+  const [schema, reopened] = await copyToDatabase(backup, database, reopen);
+  print(`restored ${backup} to ${schema}\n${reopenedText(reopened)}`);
+}
 
 function checkBackup(path: string): void {
   if (!statSync(path, { throwIfNoEntry: false })?.isFile()) throw new Failure([`there is no file ${path}`]);

@@ -28,6 +28,8 @@ export function addStoreCommands(program: CairnCommand): void {
       .option("--data <FOLDER>", "its data folder")
       .option("--endpoint <URL>", "its DynamoDB API")
       .option("--region <REGION>", "its AWS region");
+  const onStore = (name: string): CairnCommand =>
+    onTable(name).option("--database <URL>", "its PostgreSQL [CAIRN_DATABASE]");
 
   store
     .command("identify <STORE...>")
@@ -41,7 +43,7 @@ export function addStoreCommands(program: CairnCommand): void {
       (await import("./identify.ts")).identifyStores(stores, json === true),
     );
 
-  onTable("status")
+  onStore("status")
     .explain("Prints a store's status.")
     .option("--json", "print JSON")
     .action(async (options: Options) => (await verbs()).showStatus(options, options.json === true));
@@ -96,7 +98,7 @@ export function addStoreCommands(program: CairnCommand): void {
     .option("--backup-time <TIME>", "such as 2025-11-30T09:30:00Z; default: that of its newest message", pastTime)
     .action(async (options: Options) => (await verbs()).repairStore(options, options.backupTime));
 
-  onTable("upgrade")
+  onStore("upgrade")
     .explain(
       "Raises the store's level, which turns on the features that older versions would misread.",
       `Run it only when no older version uses the table: in AWS, 16 minutes after the deployment has ended. It can't be undone,

@@ -15,6 +15,7 @@ export interface Place {
 export interface PlaceWanted {
   readonly table?: string | undefined;
   readonly data?: string | undefined;
+  readonly database?: string | undefined;
   readonly endpoint?: string | undefined;
   readonly region?: string | undefined;
 }

@@ -18,14 +18,16 @@ import { type Member, statusDocument } from "../../shared/domain/store-status.ts
 import { storeKey } from "../../shared/records/keys.ts";
 import type { Configuration } from "../../shared/records/store.ts";
 import type { ScannableStore } from "../../shared/store/port.ts";
+import { PostgresStore, tableIn } from "../../shared/store/postgres/store.ts";
 import { reopenedText } from "../backup/report.ts";
+import { databaseOf, inDatabase } from "../database.ts";
 import { Failure } from "../failure.ts";
 import { jsonOf, print } from "../output.ts";
 import { locationFrom, type Place, type PlaceWanted, placeBeside, placeOf } from "./place.ts";
 import { openKnownTable, openTable, reach, reading, setCredentials, whileStopped } from "./tables.ts";
 
 export const showStatus = (wanted: PlaceWanted, isJson: boolean): Promise<void> =>
-  onTable(wanted, async ({ context }) => {
+  onStore(wanted, async ({ context }) => {
     const document = { ...statusDocument(await storeStatus(context)), level: await loadLevel(context.store) };
     if (isJson) return jsonOf(document);
     const { restore, ...others } = document;
@@ -93,7 +95,7 @@ export const repairStore = (wanted: PlaceWanted, backupAtMs: number | undefined)
   });
 
 export const upgradeStore = (wanted: PlaceWanted, level: number): Promise<void> =>
-  onTable(wanted, async ({ context, place }) => {
+  onStore(wanted, async ({ context, place }) => {
     if ((await readConfiguration(context.store))?.role === "replica") {
       throw new Failure(["this store is a replica, which gets its level from the primary: upgrade that table"]);
     }
@@ -116,6 +118,11 @@ interface OpenedTable {
 
 /** Prints the text that `work` returns. */
 const onTable = async (wanted: PlaceWanted, work: (table: OpenedTable) => Promise<string>): Promise<void> => {
+  if (databaseOf(wanted) !== undefined) {
+    throw new Failure([
+      "CAIRN_DATABASE is set, but only status and upgrade work on a store in PostgreSQL: name another store with --data, --endpoint or --region",
+    ]);
+  }
   const place = await reach(placeOf(wanted));
   setCredentials([place]);
   const text = await reading(`table ${place.table}`, async () =>
@@ -126,6 +133,21 @@ const onTable = async (wanted: PlaceWanted, work: (table: OpenedTable) => Promis
       place,
     }),
   );
+  print(text);
+};
+
+/** For the commands that also work in PostgreSQL. */
+const onStore = async (
+  wanted: PlaceWanted,
+  work: (table: Pick<OpenedTable, "context" | "place">) => Promise<string>,
+): Promise<void> => {
+  const where = databaseOf(wanted);
+  if (where === undefined) return onTable(wanted, work);
+  const text = await inDatabase(where, async ({ database, shown, hasStore }) => {
+    if (!hasStore) throw new Failure([`there is no store in ${shown}: check the URL and --table`]);
+    const store = new PostgresStore(tableIn(database));
+    return reading(shown, () => work({ context: { store, now: Date.now }, place: { table: where.table, at: {} } }));
+  });
   print(text);
 };
 

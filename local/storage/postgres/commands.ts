@@ -28,10 +28,7 @@ export class PostgresQueue implements CommandQueue, MessageSource {
   }
 
   async send(messages: readonly QueuedMessage[]): Promise<void> {
-    if (messages.length === 0) return;
-    await this.#change(`
-      INSERT INTO ${this.#table} (queue, grp, body) SELECT '${this.#name}', sha256(grp), body
-      FROM unnest(${byteas(messages.map(({ group }) => hex(group)))}, ${byteas(messages.map(({ body }) => hex(body)))}) m (grp, body)`);
+    if (messages.length > 0) await this.#change(insertCommandsSql(this.#database.schema, this.#name, messages));
   }
 
   /** Nothing to wait for: each send is complete when its call returns. */
@@ -91,3 +88,14 @@ export class PostgresQueue implements CommandQueue, MessageSource {
     this.#changed.resolve();
   }
 }
+
+/** A group is stored as its hash, because it may be too long for an index. */
+export const insertCommandsSql = (
+  schema: string,
+  queue: QueueName,
+  messages: readonly Omit<QueuedMessage, "id">[],
+): string => `
+  INSERT INTO ${schema}.commands (queue, grp, body)
+  SELECT '${queue === "commands" ? queue : "failed-commands"}', sha256(grp), body FROM unnest(
+    ${byteas(messages.map(({ group }) => hex(group)))}, ${byteas(messages.map(({ body }) => hex(body)))}
+  ) m (grp, body)`;

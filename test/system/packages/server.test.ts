@@ -3,7 +3,7 @@
 
 import { type ChildProcess, spawn } from "node:child_process";
 import { once } from "node:events";
-import { existsSync, readdirSync } from "node:fs";
+import { existsSync, readdirSync, renameSync } from "node:fs";
 import { join } from "node:path";
 import { beforeAll, describe, expect, it, onTestFinished } from "vitest";
 import client from "../../../client/package.json" with { type: "json" };
@@ -18,7 +18,7 @@ import { copyRepository, jest, linters, Project, useFolder } from "./project.ts"
 const INSTALL_MS = 900_000;
 
 const folder = useFolder();
-const postgres = usePostgres();
+const postgres = usePostgres("fsync=on");
 const { pg } = manifest.devDependencies;
 const subpaths = [".", ...Object.keys(client.exports).map((path) => `./${join("client", path)}`)];
 let copy: Project;
@@ -166,6 +166,23 @@ describe.each(isFull ? sources : sources.slice(0, 1))("from $name", ({ database,
     const messages = async () => (await fetch(`${url}/queues/relayed/messages`)).json();
     await expect.poll(messages).toMatchObject({ messages: [{ body: "17" }] });
     await expect(project.npx(...relay, "mysql://127.0.0.1:1/shop")).rejects.toThrow("npm install mysql2");
+  });
+
+  it("`npx cairn start --database` shares its store with startCairn(), and names a driver that is missing", async () => {
+    const url = `postgres:///${database}`;
+    const command = ["cairn", "start", "--port", "0", "--database", url];
+    const orders = ordersAt(await urlIn(start(project, "npx", "--no", "--", ...command)));
+    await orders.declare();
+    const send = `require("cairn-server").startCairn({ database: "${url}" }).then(({ url, stop }) =>
+      new (require("cairn-server/client").Cairn)({ url }).queue("orders").send("tea").finally(stop))`;
+    await project.run("node", "--eval", send);
+    expect(await orders.browse()).toMatchObject([{ body: expect.stringContaining("tea") }]);
+
+    const driver = join(project.folder, "node_modules/pg");
+    renameSync(driver, `${driver}-hidden`);
+    onTestFinished(() => renameSync(`${driver}-hidden`, driver));
+    await expect(project.npx(...command)).rejects.toThrow("npm install pg");
+    await expect(project.run("node", "--eval", send)).rejects.toThrow("npm install pg");
   });
 
   it("a test with startCairn() passes under vitest", async () => {

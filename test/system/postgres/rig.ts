@@ -1,0 +1,117 @@
+import { once } from "node:events";
+import { type AddressInfo, connect, createServer, type Socket } from "node:net";
+import pg from "pg";
+import { afterAll, onTestFinished } from "vitest";
+import { type CairnService, type StartCairnOptions, startCairn } from "../../../local/index.ts";
+import { openPostgres, type PostgresStorage } from "../../../local/storage/postgres/open.ts";
+import { type Client, client } from "../../support/http/client.ts";
+import { type PostgresServer, startPostgres, urlOf } from "../../support/servers/postgres.ts";
+
+export interface Started extends CairnService {
+  readonly client: Client;
+  readonly log: readonly string[];
+}
+
+export interface DatabaseUnderTest {
+  readonly server: PostgresServer;
+  readonly url: string;
+  /** As the superuser. */
+  sql(text: string): Promise<readonly Record<string, unknown>[]>;
+  /** A service, until the test ends. Like a process, it shares only the database with others. */
+  start(table: string, options?: StartCairnOptions): Promise<Started>;
+  /** The storage of such a service. */
+  open(table: string, url?: string, clock?: () => number): Promise<PostgresStorage>;
+}
+
+/** A PostgreSQL for the tests of a file. */
+export async function useDatabase(...settings: readonly string[]): Promise<DatabaseUnderTest> {
+  const server = await startPostgres(...settings);
+  const pool = new pg.Pool(server.connection).on("error", () => {});
+  afterAll(() => pool.end().finally(server.stop));
+  const url = urlOf(server);
+  return {
+    server,
+    url,
+    sql: async (text) => (await pool.query(text)).rows,
+    async start(table, options) {
+      const log: string[] = [];
+      const service = await startCairn({ database: url, table, log: (line) => log.push(line), ...options });
+      onTestFinished(service.stop);
+      return { ...service, client: client(service.url), log };
+    },
+    async open(table, at = url, clock = Date.now) {
+      const storage = await openPostgres({ url: at, setting: "database", table }, () => {}, clock);
+      onTestFinished(storage.close);
+      return storage;
+    },
+  };
+}
+
+export interface Wire {
+  readonly url: string;
+  /** Closes all connections, and each new one until `mend`. */
+  cut(): void;
+  mend(): void;
+  /** Passes on the next statement that matches, and closes its connection in place of the answer. */
+  loseAnswerTo(statement: RegExp): void;
+  /** Never passes on the next statement that matches, as if its process had frozen. Resolves when it has come. */
+  hold(statement: RegExp): Promise<unknown>;
+  /** New connections lead to this server. */
+  leadTo(server: PostgresServer): void;
+}
+
+/** The network between a service and its database, until the test ends. */
+export async function startWire(first: PostgresServer): Promise<Wire> {
+  const sockets = new Set<Socket>();
+  let [server, isCut] = [first, false];
+  let fault: { readonly statement: RegExp; readonly onHold?: (value: unknown) => void } | undefined;
+  const proxy = createServer((near) => {
+    if (isCut) return void near.destroy();
+    const far = connect(server.connection.port, server.connection.host);
+    for (const [one, other] of [
+      [near, far],
+      [far, near],
+    ] as const) {
+      sockets.add(one);
+      one
+        .setNoDelay()
+        .on("error", () => {})
+        .on("close", () => other.end());
+    }
+    let losesAnswer = false;
+    far.on("data", (chunk) => (losesAnswer ? near.destroy() : near.write(chunk)));
+    near.on("data", (chunk) => {
+      const met = fault?.statement.test(chunk.toString()) ? fault : undefined;
+      if (met !== undefined) fault = undefined;
+      if (met?.onHold) return met.onHold(undefined);
+      losesAnswer ||= met !== undefined;
+      far.write(chunk);
+    });
+  }).listen(0, "127.0.0.1");
+  await once(proxy, "listening");
+  const cut = (): void => {
+    isCut = true;
+    for (const socket of sockets) socket.destroy();
+  };
+  onTestFinished(() => {
+    cut();
+    proxy.close();
+  });
+  return {
+    url: urlOf({ ...first, connection: { ...first.connection, port: (proxy.address() as AddressInfo).port } }),
+    cut,
+    mend() {
+      isCut = false;
+    },
+    loseAnswerTo(statement) {
+      fault = { statement };
+    },
+    hold: (statement) =>
+      new Promise((onHold) => {
+        fault = { statement, onHold };
+      }),
+    leadTo(other) {
+      server = other;
+    },
+  };
+}
