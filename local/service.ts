@@ -6,6 +6,7 @@ import { isRecentRestore, lossText } from "../shared/domain/restore.ts";
 import { consumers, rejoinSchedule, schedules } from "../shared/resources.ts";
 import { createService, type Service, type ServiceParts } from "../shared/runtime/service.ts";
 import { type Log, withLog } from "../shared/telemetry/log.ts";
+import { SharedTokens } from "./access/shared-tokens.ts";
 import { handlersOf, type LoadHandler } from "./handlers.ts";
 import { type ServeOptions, serve } from "./http/serve.ts";
 import type { Listening } from "./http/server.ts";
@@ -22,6 +23,8 @@ import { withinMs } from "./within.ts";
 /** A table and a command queue, with the side of the queue that its consumers read. */
 export interface Storage extends ServiceParts {
   readonly sources: EventSourcesWanted["queues"];
+  /** Other processes may serve it at the same time, with other functions to push to. */
+  readonly isShared?: boolean;
   /** `shortage` is set while the disk is full. */
   readonly room?: { readonly shortage: Error | undefined };
   /** Asks a database whether it takes writes. */
@@ -59,7 +62,8 @@ export async function runService(storage: Storage, options: RunOptions): Promise
     if (level === "error") metrics.errors.add(1);
     options.log(line, level);
   };
-  const dispatcher = new LocalDispatcher({ ...options, log }, storage.wakeUps);
+  const sharedTokens = tokens && storage.isShared ? new SharedTokens(tokens, storage.store) : undefined;
+  const dispatcher = new LocalDispatcher({ ...options, log, sharedTokens }, storage);
   const service = createService({ ...storage, dispatcher, metrics, sqsFifoRuns, checksLevel: true });
   await checkStore(service, log).catch((error: unknown) => {
     throw new StartFailure(`cannot use the table: ${error instanceof Error ? error.message : error}`);
@@ -81,6 +85,7 @@ export async function runService(storage: Storage, options: RunOptions): Promise
   const api = await serve({
     ...options,
     routes: localRoutes,
+    sharedTokens,
     loadHandler,
     log,
     onReply: (route, status, seconds) => metrics.countRequest(route, status, seconds),
@@ -102,7 +107,14 @@ export async function runService(storage: Storage, options: RunOptions): Promise
     stop: async () => {
       // First, because its targets may need the API.
       await dispatcher.stop(options.shutdownMs ?? lastPushesMs);
-      await Promise.all([api.close(), schedule.stop(), timers?.stop(), eventSources.stop(), tokenFile?.stop()]);
+      await Promise.all([
+        api.close(),
+        schedule.stop(),
+        timers?.stop(),
+        eventSources.stop(),
+        tokenFile?.stop(),
+        sharedTokens?.stop(),
+      ]);
       await withinMs<unknown>(lastCallsMs, Promise.allSettled(calls), () => {});
     },
   };

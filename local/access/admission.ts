@@ -17,7 +17,7 @@ export function admit(
 ): Caller | Refusal | undefined {
   const needed = route?.scopes;
   if (tokens === undefined || needed === "public") return undefined;
-  const [, token] = /^Bearer +(.+)$/i.exec(authorization?.join() ?? "") ?? [];
+  const token = tokenIn(authorization);
   if (token === undefined) return refuse("unauthorized", noToken);
   const caller = tokens.find(token);
   if (caller === undefined) {
@@ -32,6 +32,9 @@ export function admit(
   const detail = `this call needs the scope ${needed.join(" or ")}, but the token has only ${caller.scopes.join(", ")}`;
   return refuse("forbidden", `${detail}: use another token, or add the scope in the token file`);
 }
+
+export const tokenIn = (authorization: readonly string[] | undefined): string | undefined =>
+  /^Bearer +(.+)$/i.exec(authorization?.join() ?? "")?.[1];
 
 const noToken =
   'this service needs a token: send "Authorization: Bearer TOKEN". The client takes it as the option `token`, the command as CAIRN_TOKEN, and SQS clients use `cairn proxy`';

@@ -53,6 +53,10 @@ export class Tokens {
     return this.#isValid;
   }
 
+  get issued(): readonly Entry[] {
+    return this.#issued;
+  }
+
   /** Compares with all entries, so the time tells nothing about a token. */
   find(token: string): Caller | undefined {
     const digest = digestOf(token);
@@ -106,7 +110,7 @@ export class Tokens {
   }
 }
 
-const digestOf = (token: string): Buffer => hash("sha256", token, "buffer");
+export const digestOf = (token: string): Buffer => hash("sha256", token, "buffer");
 
 const entriesOf = (callers: ReadonlyMap<string, Caller>): readonly Entry[] =>
   [...callers].map(([token, caller]) => ({ digest: digestOf(token), caller }));

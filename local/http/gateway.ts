@@ -1,11 +1,12 @@
 import type { Route } from "../../shared/api/route.ts";
 import { sqsFunction } from "../../shared/api/sqs.ts";
-import { isRefusal } from "../../shared/domain/refusal.ts";
+import { isRefusal, refuse } from "../../shared/domain/refusal.ts";
 import { requestTooLarge } from "../../shared/edge/http/problem.ts";
 import { requestTooLong, type SqsRefusal } from "../../shared/edge/sqs/errors.ts";
 import { protocolOf } from "../../shared/edge/sqs/request.ts";
 import { errorResponse } from "../../shared/edge/sqs/response.ts";
-import { admit } from "../access/admission.ts";
+import { admit, tokenIn } from "../access/admission.ts";
+import type { SharedTokens } from "../access/shared-tokens.ts";
 import type { Tokens } from "../access/tokens.ts";
 import { contextOf, type LoadHandler } from "../handlers.ts";
 import { logLine } from "../log-line.ts";
@@ -23,6 +24,8 @@ export interface GatewayOptions {
   readonly log?: (line: string) => void;
   /** Without them, every caller may make every call. */
   readonly tokens?: Tokens | undefined;
+  /** Those that other processes of the store have issued. */
+  readonly sharedTokens?: SharedTokens | undefined;
   /** `route` is undefined if the request matched none. */
   readonly onReply?: (route: Route | undefined, status: number, seconds: number) => void;
 }
@@ -31,7 +34,7 @@ const maxTimeoutMs = 30_000;
 
 /** Throws `StartFailure` if a handler is missing. */
 export async function openGateway(options: GatewayOptions) {
-  const { routes, loadHandler, timeoutMs = maxTimeoutMs, log = logLine, tokens, onReply } = options;
+  const { routes, loadHandler, timeoutMs = maxTimeoutMs, log = logLine, tokens, sharedTokens, onReply } = options;
   const names = [...new Set(routes.map((route) => route.lambda))];
   const loaded = await Promise.all(names.map(async (name) => [name, await loadHandler(name)] as const));
   const patterns = routes
@@ -41,7 +44,7 @@ export async function openGateway(options: GatewayOptions) {
     }))
     // As in API Gateway, literal segments take precedence over parameters, whatever the order of the list.
     .toSorted((a, b) => (sortable(a.route) < sortable(b.route) ? -1 : 1));
-  return { patterns, handlers: new Map(loaded), timeoutMs, log, tokens, onReply };
+  return { patterns, handlers: new Map(loaded), timeoutMs, log, tokens, sharedTokens, onReply };
 }
 
 const parameter = /\{(\w+)\}/g;
@@ -64,7 +67,12 @@ export async function replyTo(
   const match = fitting.find(({ route }) => route.method === request.method);
   const answer = async (): Promise<Reply> => {
     // Before the body is read, so that a caller without a token can't fill the memory.
-    const caller = admit(gateway.tokens, request.headersDistinct.authorization, match?.route);
+    const { authorization } = request.headersDistinct;
+    let caller = admit(gateway.tokens, authorization, match?.route);
+    if (isRefusal(caller) && caller.refusal === "unauthorized") {
+      const shared = gateway.sharedTokens?.find(tokenIn(authorization));
+      caller = (await shared?.catch((error: Error) => refuse("unavailable", error.message))) ?? caller;
+    }
     const call = { route: match?.route, request, requestId };
     if (isRefusal(caller)) return refusalReply(call, caller);
     if (match === undefined) return noRouteReply(request, rawPath, fitting);

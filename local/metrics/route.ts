@@ -27,7 +27,9 @@ export const metricsHandler = (
   return async () => {
     const families = [
       new Family("build_info", "gauge", "The version of the service.").set(1, { version }),
-      new Family("disk_full", "gauge", "1 while the disk of the data folder refuses writes.").set(Number(isDiskFull())),
+      new Family("disk_full", "gauge", "1 while the disk of the data folder or the database refuses writes.").set(
+        Number(isDiskFull()),
+      ),
       ...(await readContents(service, queueTotals)),
       ...activity.families,
     ];

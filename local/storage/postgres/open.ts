@@ -59,6 +59,7 @@ function storageOf({ database, shown, newClient }: Connected, log: Log, clock: (
     commandQueue: () => commands,
     sources: { commands, "failed-commands": new PostgresQueue(database, "failed-commands") },
     wakeUps,
+    isShared: true,
     clock,
     room: {
       get shortage() {

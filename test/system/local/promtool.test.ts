@@ -44,3 +44,16 @@ test("promtool accepts the configuration and the alert rules of the docs", () =>
   writeFileSync(join(dirname(path), "cairn-rules.yml"), rules);
   expect(promtool(["check", "config", path])).toContain(`SUCCESS: ${rules.match(/- alert:/g)?.length} rules found`);
 });
+
+test("two processes of one store raise one alert for its dead letters", () => {
+  const folder = dirname(tokenFileWith());
+  writeFileSync(join(folder, "rules.yml"), blocks(section(guide, "Alerts"))[1]?.lines.join("\n") ?? "");
+  const input_series = ["a", "b"].map((one) => ({
+    series: `cairn_dead_letters{job="cairn",instance="${one}"}`,
+    values: "3 3",
+  }));
+  const alert = { eval_time: "1m", alertname: "CairnDeadLetters", exp_alerts: [{ exp_labels: { job: "cairn" } }] };
+  const tests = [{ interval: "1m", input_series, alert_rule_test: [alert] }];
+  writeFileSync(join(folder, "test.yml"), JSON.stringify({ rule_files: ["rules.yml"], tests }));
+  expect(promtool(["test", "rules", join(folder, "test.yml")])).toContain("SUCCESS");
+});
