@@ -9,6 +9,7 @@ import { disk } from "./seeded/bugs/disk.ts";
 import { keys } from "./seeded/bugs/keys.ts";
 import { messages } from "./seeded/bugs/messages.ts";
 import { packs } from "./seeded/bugs/packs.ts";
+import { postgres } from "./seeded/bugs/postgres.ts";
 import { push } from "./seeded/bugs/push.ts";
 import { quiet } from "./seeded/bugs/quiet.ts";
 import { retries } from "./seeded/bugs/retries.ts";
@@ -29,6 +30,7 @@ const allBugs: readonly Bug[] = [
   ...quiet,
   ...timers,
   ...packs,
+  ...postgres,
   ...push,
   ...tokens,
   ...disk,

@@ -9,10 +9,16 @@ export type Row = readonly (string | null)[];
 export type Send = (sql: string) => Promise<readonly Row[]>;
 
 /**
+ * Statistics are outdated as soon as a backlog grows. With them, the planner may read and sort a whole queue for its first record, or
+ * spend far longer on compiling a statement than on running it.
+ */
+const BY_INDEX = "SET LOCAL enable_seqscan = off; SET LOCAL enable_bitmapscan = off; SET LOCAL jit = off;";
+
+/**
  * A process that freezes or is cut off in a transaction holds up the others for 2 s, or for 4 s if the server is still sending to
  * it. A commit waits for the disk and for synchronous standbys, whatever the database's default is.
  */
-const BEGIN = `BEGIN ISOLATION LEVEL READ COMMITTED;
+const BEGIN = `BEGIN ISOLATION LEVEL READ COMMITTED; ${BY_INDEX}
   SET LOCAL idle_in_transaction_session_timeout = '2s'; SET LOCAL tcp_user_timeout = '4s'; SET LOCAL lock_timeout = '6s';
   SELECT FROM set_config('synchronous_commit',
     CASE current_setting('synchronous_commit') WHEN 'remote_apply' THEN 'remote_apply' ELSE 'on' END, true);`;
@@ -47,7 +53,7 @@ export class Database {
   }
 
   read(sql: string): Promise<readonly Row[]> {
-    return this.#connected((send) => send(`${ON_PRIMARY} ${sql}`));
+    return this.#connected((send) => send(`${ON_PRIMARY} ${BY_INDEX} ${sql}`));
   }
 
   /** A transaction of one round trip. */

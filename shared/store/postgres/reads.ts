@@ -23,9 +23,9 @@ const WEIGHT = { record: 1, page: 3, statement: 120 } as const;
 const justAfter = (text: string): Hex => hex(`${text}\0`);
 
 /** Selects from the rows of `source` those that begin within a page. */
-const pageSql = (source: string): string => `
+const pageSql = (source: string, order: string): string => `
   SELECT * FROM (
-    SELECT *, sum(bytes) OVER (ORDER BY pk, sk ROWS UNBOUNDED PRECEDING) - bytes AS start FROM (${source}) source
+    SELECT *, sum(bytes) OVER (ORDER BY ${order} ROWS UNBOUNDED PRECEDING) - bytes AS start FROM (${source}) source
   ) sized WHERE start < ${PAGE_BYTES}`;
 
 export class Reads {
@@ -53,7 +53,7 @@ export class Reads {
     const source = `SELECT * FROM ${this.#database.schema}.records
       WHERE (pk, sk) > (decode('${pk}', 'hex'), decode('${sk}', 'hex')) ORDER BY pk, sk LIMIT ${ROWS_PER_SCAN}`;
     const rows = await this.#database.read(
-      `SELECT encode(item, 'hex'), bytes FROM (${pageSql(source)}) r ORDER BY start`,
+      `SELECT encode(item, 'hex'), bytes FROM (${pageSql(source, "pk, sk")}) r ORDER BY start`,
     );
     return rows.map(([item, bytes]) => storedOf({ item: item as Hex, bytes: Number(bytes) }));
   }
@@ -73,7 +73,7 @@ export class Reads {
     const rows = await this.#database.read(`
       SELECT i, start, encode(item, 'hex'), bytes FROM unnest(
         ${keyColumns(reads)}, ${byteas(reads.map(({ below }) => below))}, ${bigints(reads.map(({ limit }) => limit))}
-      ) WITH ORDINALITY q (pk, sk, below, most, i), LATERAL (${pageSql(source)}) r`);
+      ) WITH ORDINALITY q (pk, sk, below, most, i), LATERAL (${pageSql(source, "sk")}) r`);
     // Sorted here, because the server would sort the records themselves, on its disk if they are large.
     for (const [i, , item, bytes] of rows.toSorted((a, b) => Number(a[1]) - Number(b[1]))) {
       reads[Number(i) - 1]?.found.push(storedOf({ item: item as Hex, bytes: Number(bytes) }));

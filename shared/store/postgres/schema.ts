@@ -24,8 +24,7 @@ CREATE TABLE ${schema}.commands (
   number bigint GENERATED ALWAYS AS IDENTITY PRIMARY KEY, queue text NOT NULL, grp bytea NOT NULL, body bytea NOT NULL,
   receives int NOT NULL DEFAULT 0, visible_at timestamptz NOT NULL DEFAULT now()
 ) WITH (${VACUUM});
-CREATE INDEX in_order ON ${schema}.commands (queue, grp, number);
-CREATE TABLE ${schema}.push_tokens (digest bytea PRIMARY KEY, name bytea NOT NULL, expires_at timestamptz NOT NULL);`;
+CREATE INDEX in_order ON ${schema}.commands (queue, grp, number);`;
 
 /** Undefined if the schema has no store yet. Takes no lock that a running service would wait for. */
 export async function readLayout({ schema }: Database, send: Send): Promise<number | undefined> {

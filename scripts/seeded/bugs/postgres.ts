@@ -1,0 +1,47 @@
+import type { Bug } from "../bug.ts";
+
+/** The store in PostgreSQL, and processes that share it. */
+export const postgres: readonly Bug[] = [
+  {
+    name: "pgstore-no-locks",
+    rule: "No other process changes a record between the check of a condition and the commit.",
+    file: "shared/store/postgres/writes.ts",
+    find: "pg_advisory_xact_lock(id)",
+    replace: "pg_advisory_xact_lock_shared(id)",
+  },
+  {
+    name: "pgstore-group-sees-old-records",
+    rule: "A commit sees the earlier commits of its group.",
+    file: "shared/store/postgres/writes.ts",
+    find: "after.has(name) ? after : before",
+    replace: "before",
+  },
+  {
+    name: "pgstore-expires-renewed",
+    rule: "A record that was renewed does not expire.",
+    file: "shared/store/postgres/writes.ts",
+    find: "(current(name)?.ttl ?? Number.POSITIVE_INFINITY) <= now",
+    replace: "current(name) !== undefined",
+  },
+  {
+    name: "pgstore-no-flush",
+    rule: "A commit is answered when the disk has it.",
+    file: "shared/store/postgres/database.ts",
+    find: "ELSE 'on' END",
+    replace: "ELSE current_setting('synchronous_commit') END",
+  },
+  {
+    name: "pgstore-commands-overtake",
+    rule: "Only the first command of a group is delivered.",
+    file: "local/storage/postgres/commands.ts",
+    find: "AND number = (SELECT min(number)",
+    replace: "AND number >= (SELECT min(number)",
+  },
+  {
+    name: "pgstore-reads-standby",
+    rule: "No strong read comes from a standby.",
+    file: "shared/store/postgres/database.ts",
+    find: "READ COMMITTED, READ WRITE;",
+    replace: "READ COMMITTED;",
+  },
+];
