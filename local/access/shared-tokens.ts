@@ -38,7 +38,7 @@ export class SharedTokens implements Running {
   async find(token: string | undefined): Promise<Caller | undefined> {
     if (token === undefined || !/^[\da-f]{64}$/.test(token)) return undefined;
     const item = await this.#store().read(keyOf(digestOf(token)));
-    return Number(item?.ttl) > Date.now() / 1_000 ? { name: String(item?.n), scopes: allScopes } : undefined;
+    return Number(item?.ttl) > Date.now() / 1_000 ? { name: item?.n as Caller["name"], scopes: allScopes } : undefined;
   }
 
   async stop(): Promise<void> {
@@ -46,7 +46,7 @@ export class SharedTokens implements Running {
     await this.#writeEach((key) => remove(key)).catch(ignoreUnavailable);
   }
 
-  async #writeEach(writeOf: (key: Key, name: string) => Write): Promise<void> {
+  async #writeEach(writeOf: (key: Key, name: Caller["name"]) => Write): Promise<void> {
     await Promise.all(
       this.#tokens.issued.map(({ digest, caller }) => this.#store().commit([writeOf(keyOf(digest), caller.name)])),
     );

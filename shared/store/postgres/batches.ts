@@ -1,5 +1,5 @@
 export interface BatchRules<Request, Answer> {
-  /** Returns what became of each request. If it throws, all fail. */
+  /** Returns the result of each request. If it throws, all fail. */
   readonly run: (requests: readonly Request[]) => Promise<readonly PromiseSettledResult<Answer>[]>;
   /** How many batches may run at once. */
   readonly lanes: number;

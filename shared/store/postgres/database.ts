@@ -15,7 +15,7 @@ export type Send = (sql: string) => Promise<readonly Row[]>;
 const BY_INDEX = "SET LOCAL enable_seqscan = off; SET LOCAL enable_bitmapscan = off; SET LOCAL jit = off;";
 
 /**
- * A process that freezes or is cut off in a transaction holds up the others for 2 s, or for 4 s if the server is still sending to
+ * A process that freezes or loses its network in a transaction holds up the others for 2 s, or for 4 s if the server is still sending to
  * it. A commit waits for the disk and for synchronous standbys, whatever the database's default is.
  */
 const BEGIN = `BEGIN ISOLATION LEVEL READ COMMITTED; ${BY_INDEX}

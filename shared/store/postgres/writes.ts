@@ -49,7 +49,7 @@ export class Writes {
     return this.#batches.add(change, writes.length + bytes / BYTES_PER_KEY) as Promise<T>;
   }
 
-  /** Deletes some expired records, and returns whether there may be more. A record that a commit renews meanwhile stays. */
+  /** Deletes some expired records, and returns whether there may be more. A record that a commit renews concurrently stays. */
   async expire(nowMs: number): Promise<boolean> {
     const now = Math.floor(nowMs / 1_000);
     const due = await this.#database.read(`

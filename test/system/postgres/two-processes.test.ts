@@ -100,16 +100,17 @@ test("after both have swept, the tables have only what is alive", async () => {
     await consume(await begin(session, xid), queue);
     await endAndPrepare(session, xid);
     expectXa(await a.client.commit(xid), "XA_OK");
+    expectOk(await session.detach(String(session.context.session)), 204);
     await acceptAll(a.client, await take(b.client, queue, 10));
-    for (const _ of numbers(3)) await Promise.all([a, b].map((one) => one.advanceTime(200 * 86_400)));
-    days += 600;
+    for (const _ of numbers(3)) await Promise.all([a, b].map((one) => one.advanceTime(20 * 86_400)));
+    days += 60;
     const { expire, store } = await database.open("sweep", database.url, () => Date.now() + days * 86_400_000);
     await expire();
     return (await allRecords(store())).map(({ pk }) => String(pk).replace(/#.*/, ""));
   };
   await work();
   expect(await work()).toEqual(["LEVEL", "QUEUE", "STORE", "TAIL"]);
-  expect([...a.log, ...b.log]).toEqual([]);
+  expect([...a.log, ...b.log].filter((line) => !line.includes("DELETE /"))).toEqual([]);
 });
 
 describe("push", () => {
