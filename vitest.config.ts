@@ -25,7 +25,7 @@ const environments: Record<Repeat, Record<string, string> | undefined> = {
   pgbouncer: CI || (hasPostgres() && hasPgbouncer()) ? { STORE: "pgbouncer" } : undefined,
 };
 
-/** Each test of the API runs on the store in PostgreSQL, unless it says why not. */
+/** Each test of the API runs on the store in PostgreSQL, unless its tag says otherwise. */
 const nightlyOn = (name: Repeat): readonly string[] =>
   name === "postgres-store"
     ? allFiles.filter((file) => file.startsWith("test/api/") && !filesWith("not-on-postgres-store").includes(file))

@@ -1,3 +1,4 @@
+// tags: not-on-postgres-store
 import { PutItemCommand } from "@aws-sdk/client-dynamodb";
 import { afterEach, beforeEach, describe, expect, test, vi } from "vitest";
 import type { Xid } from "../../shared/domain/xid.ts";

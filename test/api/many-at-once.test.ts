@@ -1,4 +1,4 @@
-// tags: slow
+// tags: slow not-on-postgres-store
 import { describe, expect, it } from "vitest";
 import { deferred } from "../support/http/client.ts";
 import type { Answer } from "../support/http/http.ts";

@@ -1,3 +1,4 @@
+// tags: not-on-postgres-store
 import { afterAll, beforeEach, describe, expect, test, vi } from "vitest";
 import { raiseLevel } from "../../shared/broker/core/level.ts";
 import { repair } from "../../shared/broker/restore/repair.ts";

@@ -1,4 +1,4 @@
-// tags: slow
+// tags: slow not-on-postgres-store
 import { afterEach, describe, expect, it } from "vitest";
 import { useServiceBehindProxy } from "../../support/service.ts";
 import {

@@ -1,3 +1,4 @@
+// tags: not-on-postgres-store
 /** The code that only runs in AWS, with the real SDK. A server of the test answers for Lambda, Secrets Manager and CloudFormation. */
 import { afterEach, beforeEach, describe, expect, onTestFinished, test, vi } from "vitest";
 import { contextOf, handlersOf } from "../../../local/handlers.ts";

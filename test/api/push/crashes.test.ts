@@ -1,3 +1,4 @@
+// tags: not-on-postgres-store
 import { expect, test } from "vitest";
 import { numbered, type Pushed, pushing } from "./simulated.ts";
 

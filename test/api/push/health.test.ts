@@ -1,3 +1,4 @@
+// tags: not-on-postgres-store
 import { expect, test } from "vitest";
 import { TargetHealth } from "../../../shared/broker/push/health.ts";
 import { retrySeconds } from "../../../shared/domain/push.ts";

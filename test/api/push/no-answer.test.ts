@@ -1,4 +1,4 @@
-// tags: slow
+// tags: slow not-on-postgres-store
 /** Calls that fail in the network, with the real SDK and `fetch`. All go to ports of this test. */
 import { once } from "node:events";
 import type { ServerResponse } from "node:http";

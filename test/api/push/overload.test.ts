@@ -1,4 +1,4 @@
-// tags: slow
+// tags: slow not-on-postgres-store
 /** Targets that can't take more. All times are simulated, and one counted delivery is enough to dead-letter a message. */
 import { setTimeout as sleep } from "node:timers/promises";
 import { describe, expect, test } from "vitest";

@@ -1,4 +1,4 @@
-// tags: slow
+// tags: slow not-on-postgres-store
 /** An operator stops the service while a dispatcher runs. All times are simulated. */
 import { setTimeout as sleep } from "node:timers/promises";
 import { expect, test, vi } from "vitest";

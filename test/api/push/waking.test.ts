@@ -1,4 +1,4 @@
-// tags: slow
+// tags: slow not-on-postgres-store
 import { describe, expect, onTestFinished, test } from "vitest";
 import type { PushOutcome } from "../../../shared/domain/push.ts";
 import { Unavailable } from "../../../shared/domain/refusal.ts";

@@ -1,4 +1,4 @@
-// tags: slow
+// tags: slow on-postgres-store
 import { expect, it, onTestFinished } from "vitest";
 import { startService } from "../../support/servers/service.ts";
 import { startBranch } from "./branch.ts";

@@ -1,3 +1,4 @@
+// tags: not-on-postgres-store
 import { request } from "node:http";
 import { text } from "node:stream/consumers";
 import { afterEach, beforeEach, expect, it, onTestFinished, vi } from "vitest";

@@ -1,3 +1,4 @@
+// tags: not-on-postgres-store
 import { rmSync, writeFileSync } from "node:fs";
 import { dirname } from "node:path";
 import { expect, test } from "vitest";
