@@ -102,6 +102,7 @@ test("runs from one CommonJS file without the AWS SDK, prints nothing, and leave
     entryPoints: ["local/index.ts"],
     outfile,
     bundle: true,
+    define: { "import.meta.url": "__filename", "import.meta.dirname": "__dirname" },
     platform: "node",
     external,
     plugins: [builtConsole],
