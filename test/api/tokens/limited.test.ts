@@ -1,3 +1,4 @@
+// tags: not-on-postgres-store
 import { describe, expect, test } from "vitest";
 import * as z from "zod";
 import { localRoutes } from "../../../local/service.ts";

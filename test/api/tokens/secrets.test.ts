@@ -1,3 +1,4 @@
+// tags: not-on-postgres-store
 /** What a limited token must not learn from the calls that it may make. */
 import { expect, test } from "vitest";
 import { listCursorText } from "../../../shared/api/requests/recovery.ts";
