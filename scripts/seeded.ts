@@ -9,6 +9,7 @@ import { disk } from "./seeded/bugs/disk.ts";
 import { keys } from "./seeded/bugs/keys.ts";
 import { messages } from "./seeded/bugs/messages.ts";
 import { packs } from "./seeded/bugs/packs.ts";
+import { packsInClient } from "./seeded/bugs/packs-in-client.ts";
 import { postgres } from "./seeded/bugs/postgres.ts";
 import { push } from "./seeded/bugs/push.ts";
 import { quiet } from "./seeded/bugs/quiet.ts";
@@ -35,6 +36,7 @@ const allBugs: readonly Bug[] = [
   ...tokens,
   ...disk,
   ...client,
+  ...packsInClient,
 ];
 
 /** The cheapest first. The other folders of `system` compile the code, so they would fail for a bug's types. */

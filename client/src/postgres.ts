@@ -39,6 +39,7 @@ export const withPostgres = async <Tx = PgClient>(
   warnOfUnknownOptions("withPostgres()", options, [
     "schema",
     "outbox",
+    "packs",
     "createTables",
     "recoverEverySeconds",
     "outboxWaitMs",

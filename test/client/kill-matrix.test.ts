@@ -2,7 +2,7 @@
 import { describe, it } from "vitest";
 import { withDynamo } from "../../client/src/dynamodb.ts";
 import { useDynamo } from "./dynamo.ts";
-import { type Store, sqlOf, useKills } from "./kills.ts";
+import { packsOf, type Store, sqlOf, useKills } from "./kills.ts";
 import type { Shop } from "./shop.ts";
 import { databaseName } from "./sql/database.ts";
 import { postgresOnly } from "./sql/server.ts";
@@ -34,6 +34,8 @@ async function dynamoOf({ cairn, quick: { onError } }: Shop): Promise<Store> {
 
 describe("row and message agree if the process, service or database fails at any step", { timeout: 1_200_000 }, () => {
   it(`on ${databaseName}`, () => expectAgreement(sqlOf, faults));
+
+  postgresOnly.it("in a pack", () => expectAgreement(packsOf, faults));
 
   postgresOnly.it("on dynamodb", () => expectAgreement(dynamoOf, faults));
 });

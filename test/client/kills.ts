@@ -4,6 +4,7 @@ import { expect } from "vitest";
 import { freePort } from "../../local/storage/free-port.ts";
 import { useService } from "../support/service.ts";
 import { isFull } from "../support/suite/size.ts";
+import { isPart, PARTS } from "./crowd.ts";
 import { aMinuteLater, intercept, type Shop, useShops } from "./shop.ts";
 import { byDialect } from "./sql/database.ts";
 import type { Scenario } from "./victim.ts";
@@ -11,6 +12,8 @@ import type { Scenario } from "./victim.ts";
 /** Where the victim writes its rows. */
 export interface Store {
   readonly on: Scenario["on"];
+  /** Begins the names of its queues, which the tests of a file must not share. Default: `on`. */
+  readonly name?: string;
   readonly steps: Partial<Record<Scenario["does"], number>>;
   readonly env?: Readonly<Record<string, string>>;
   /** As a process that finishes what these scenarios have left. */
@@ -31,9 +34,12 @@ export const sqlOf = (shop: Shop): Store => ({
   items: shop.items,
 });
 
-const scenariosOf = ({ on, steps }: Store, does: Scenario["does"], fault: Scenario["fault"]): Scenario[] =>
+/** The prepare, the commit of each part with its record, and the first two calls that end them. */
+export const packsOf = (shop: Shop): Store => ({ ...sqlOf(shop), steps: { pack: 3 + PARTS.length } });
+
+const scenariosOf = ({ on, name = on, steps }: Store, does: Scenario["does"], fault: Scenario["fault"]): Scenario[] =>
   Array.from({ length: steps[does] ?? 0 }, (_, step) => step).flatMap((step) => {
-    const one = { on, does, fault, step, item: `${on}-${does}-${fault.replace(" ", "-")}-${step}` };
+    const one = { on, does, fault, step, item: `${name}-${does}-${fault.replace(" ", "-")}-${step}` };
     // What a fault begins, a kill may end.
     const killed = { ...one, killedAfter: step + 1, item: `${one.item}-then-killed` };
     // CI tries both for a lost answer, and otherwise lets them take turns.
@@ -41,6 +47,8 @@ const scenariosOf = ({ on, steps }: Store, does: Scenario["does"], fault: Scenar
       fault === "answer lost" || isFull ? [one, killed] : [(step + Number(does === "send")) % 2 === 0 ? one : killed];
     return fault.startsWith("killed") ? [one] : both;
   });
+
+const shareOf = (rows: number) => (rows === 0 ? "none" : rows < PARTS.length ? "some" : "all");
 
 export const useKills = async (serviceEnv: Record<string, string> = {}) => {
   // A restart must come back at the same address.
@@ -53,6 +61,9 @@ export const useKills = async (serviceEnv: Record<string, string> = {}) => {
     for (const { item, does } of scenarios) {
       await shop.cairn.queue(item).create();
       if (does === "consume") await shop.cairn.queue(item).send(item);
+      if (does !== "pack") continue;
+      await shop.cairn.queue(`${item}-out`).create();
+      await shop.cairn.queue(item).sendAll(PARTS.map((part) => ({ body: `${item}/${part}` })));
     }
     const env = { ...process.env, ...store.env, SQL_SETTINGS: JSON.stringify(shop.settings), CAIRN_URL: shop.url };
     const child = fork(new URL("./victim.ts", import.meta.url), [JSON.stringify(scenarios)], { env });
@@ -65,8 +76,9 @@ export const useKills = async (serviceEnv: Record<string, string> = {}) => {
       if (child.connected) child.send("restarted");
     });
     expect(await new Promise((ended) => child.once("close", (_, signal) => ended(signal)))).toBe("SIGKILL");
+    // How many calls end the parts of a pack depends on the machine.
     for (const [at, { step, does }] of scenarios.entries())
-      if (step === -1)
+      if (step === -1 && does !== "pack")
         expect(steps[at], `no step is without faults: ${does}`).toBeLessThanOrEqual(Number(store.steps[does]));
   };
 
@@ -79,7 +91,13 @@ export const useKills = async (serviceEnv: Record<string, string> = {}) => {
     const kinds = Object.keys(store.steps) as Scenario["does"][];
     const struck = faults.flatMap((fault) => kinds.flatMap((does) => scenariosOf(store, does, fault)));
     const calm = kinds.map(
-      (does): Scenario => ({ on: store.on, does, item: `${store.on}-${does}`, fault: "refused", step: -1 }),
+      (does): Scenario => ({
+        on: store.on,
+        does,
+        item: `${store.name ?? store.on}-${does}`,
+        fault: "refused",
+        step: -1,
+      }),
     );
     const waiting = [...calm, ...struck];
     // In a full run, each scenario has a process of its own, and a restart of the service also strikes those beside it.
@@ -90,22 +108,29 @@ export const useKills = async (serviceEnv: Record<string, string> = {}) => {
     );
     await Promise.all([restarted, shop.waitForLocks()]);
     const inDoubt = async () => (await shop.call("GET", "/dtx")).branches;
-    expect(await inDoubt(), "in doubt after the kills").not.toEqual([]);
+    const xids: string[] = (await inDoubt()).map(({ xid }: { xid: string }) => xid);
+    expect(kinds.includes("pack") ? xids.filter(isPart) : xids, "in doubt after the kills").not.toEqual([]);
     const end = intercept(aMinuteLater);
     // Two processes recover at the same time.
     await Promise.all([1, 2].map(() => store.recover([...calm, ...struck])));
     end();
 
     const items = await store.items();
-    const rowsOf = ({ item }: Scenario) => items.filter((stored) => stored === item).length;
+    const itemsOf = ({ item }: Scenario) => items.filter((stored) => String(stored).split("/")[0] === item);
+    const rowsOf = (one: Scenario) => itemsOf(one).length;
     for (const one of struck) {
       const { available, leased, held } = await shop.cairn.queue(one.item).stats();
-      expect.soft(available + leased + held, one.item).toBe(one.does === "send" ? rowsOf(one) : 1 - rowsOf(one));
+      const left = { send: rowsOf(one), consume: 1 - rowsOf(one), pack: PARTS.length - rowsOf(one) };
+      expect.soft(available + leased + held, one.item).toBe(left[one.does]);
+      if (one.does === "pack")
+        expect.soft((await shop.bodiesOn(`${one.item}-out`)).sort(), one.item).toEqual(itemsOf(one).sort());
     }
     expect(await inDoubt(), "in doubt after the recovery").toEqual([]);
     for (const does of kinds) {
       const rows = struck.filter((one) => one.does === does).map(rowsOf);
-      expect(new Set(rows), `not all end the same way: ${does}`).toEqual(new Set([0, 1]));
+      const shares = rows.map((count) => (does === "pack" ? shareOf(count) : count));
+      const expected = does === "pack" ? ["none", "some", "all"] : [0, 1];
+      expect(new Set(shares), `not all end the same way: ${does}`).toEqual(new Set<unknown>(expected));
     }
   };
   return Object.assign(expectAgreement, { service, newShop });

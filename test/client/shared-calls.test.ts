@@ -3,6 +3,7 @@ import { expect, it, onTestFinished, vi } from "vitest";
 import { newGtrid } from "../../client/src/coordinator/branch.ts";
 import { SharedCalls } from "../../client/src/coordinator/shared-calls.ts";
 import { down, insert, intercept, useShops } from "./shop.ts";
+import { isPostgres } from "./sql/database.ts";
 
 const newShop = useShops();
 const items = ["a", "b", "c", "d"];
@@ -99,7 +100,7 @@ it("twenty handlers write each row once, while shared calls and their answers ge
   const shop = await stage((pass) => (++calls % 3 === 0 ? down() : pass().then(calls % 3 === 1 ? down : undefined)));
   const sent = Array.from({ length: 100 }, (_, i) => String(100 + i));
   await shop.queue.sendAll(sent.map((body) => ({ body })));
-  const db = await shop.open();
+  const db = await shop.open(isPostgres ? { packs: false } : {});
   const consumer = db.consume(shop.queue, async ({ body }, tx) => void (await tx.query(insert, [body])), {
     ...shop.quick,
     concurrency: 20,

@@ -5,14 +5,16 @@
 import { AsyncLocalStorage } from "node:async_hooks";
 import { once } from "node:events";
 import { flushCompileCache } from "node:module";
-import { Cairn, type Outgoing } from "../../client/src/index.ts";
+import { Cairn, type Message, type Outgoing } from "../../client/src/index.ts";
+import { meetingOf, PARTS } from "./crowd.ts";
 import { driver } from "./sql/database.ts";
 import { insert } from "./sql/statements.ts";
 
 export interface Scenario {
   readonly on: "sql" | "outbox" | "dynamodb";
   readonly item: string;
-  readonly does: "send" | "consume";
+  /** `pack`: the transactions of a pack each accept a message, and send its body to the queue `<item>-out`. */
+  readonly does: "send" | "consume" | "pack";
   /** From 0. */
   readonly step: number;
   readonly fault: "killed before" | "killed after" | "answer lost" | "service killed" | "connection killed" | "refused";
@@ -47,13 +49,37 @@ class Victim {
   }
 
   async run(): Promise<void> {
+    await (this.#scenario.does === "pack" ? this.#inPack() : this.#alone());
+    await this.#die();
+  }
+
+  async #alone(): Promise<void> {
     const { on, does, item } = this.#scenario;
     const transact = await (on === "dynamodb" ? this.#onDynamo() : this.#onSql());
     // A restart for another process can lose the answer with the message. It returns when its lease ends.
     const taken = does === "consume" && (await this.#cairn.queue(item).deliveries({ leaseSeconds: 20 }).next());
     this.steps = 0;
     await transact((tx) => (taken ? tx.accept(taken.value) : tx.send(item, item))).catch(() => {});
-    await this.#die();
+  }
+
+  /** The steps begin at the prepare. */
+  async #inPack(): Promise<void> {
+    const { item } = this.#scenario;
+    const db = await this.#openSql();
+    const source = this.#cairn.queue<string>(item);
+    const taken = await Promise.all(PARTS.map(() => source.deliveries({ leaseSeconds: 20 }).next()));
+    const meet = meetingOf(PARTS.length);
+    const transactions = taken.map(({ value: message }) =>
+      db.transaction(async (tx) => {
+        const { body } = message as Message<string>;
+        await tx.query(insert, [body]);
+        tx.accept(message as Message);
+        await tx.send(`${item}-out`, body);
+        await meet();
+        this.steps = 0;
+      }),
+    );
+    await Promise.allSettled(transactions);
   }
 
   /** Runs one step with what is to happen there. */
@@ -87,7 +113,7 @@ class Victim {
     await restarted;
   }
 
-  async #onSql(): Promise<Transact> {
+  #openSql() {
     const { on, item } = this.#scenario;
     const pool = driver.newPool({ ...JSON.parse(process.env.SQL_SETTINGS ?? ""), max: 5 }).on("error", () => {});
     driver.around(pool, (text, run, { id }) =>
@@ -95,14 +121,19 @@ class Victim {
     );
     // A hand-over that stands still would keep the others from the same outbox.
     const own = on === "outbox" && { outbox: true, schema: item };
-    const db = await driver.open(this.#cairn, pool, { ...options, ...own });
+    return driver.open(this.#cairn, pool, { ...options, ...own });
+  }
+
+  async #onSql(): Promise<Transact> {
+    const { on, item } = this.#scenario;
+    const db = await this.#openSql();
     return async (work) => {
       await db.transaction(async (tx) => {
         // Through `tx.client`, so that the marks are steps, too.
         await tx.client.query(insert, [item]);
         await work(tx);
       });
-      if (own) await db.flush();
+      if (on === "outbox") await db.flush();
     };
   }
 

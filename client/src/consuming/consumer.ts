@@ -1,7 +1,7 @@
 import type { Message } from "../message.ts";
 import { SizeThatFits } from "../sending/limits.ts";
 import { warnOfUnknownOptions } from "../unknown-options.ts";
-import { endsWithin, pause, unlessAborted } from "../waiting.ts";
+import { endsWithin, nextTurn, pause, unlessAborted } from "../waiting.ts";
 import { warnOnce } from "../warn.ts";
 import type { HandlerControls } from "./controls.ts";
 import type { DeliveriesOptions } from "./deliveries.ts";
@@ -161,6 +161,8 @@ export class Consumer implements AsyncDisposable {
         if (this.#working.size >= concurrency) {
           this.#leases.refills.allow(signal);
           await this.#nextIdleSlot();
+          // Handlers that have shared a call end in the same turn, and one acquire serves them all.
+          await nextTurn();
         } else if (outages.isDown) {
           await pause(OUTAGE_PAUSE_MS, signal);
           // The outage was reported when it began.

@@ -58,7 +58,12 @@ export const RECOVERED_AFTER_MS = 10_000;
 /** The branch of a transaction; `gtrid` is hex. */
 export const xidOf = (gtrid: string): string => `${FORMAT_ID}.${gtrid}.`;
 
-export const newGtrid = (prefix = ""): string => prefix + randomBytes(12).toString("hex");
+const RANDOM_BYTES = 12;
+
+export const newGtrid = (prefix = ""): string => prefix + randomBytes(RANDOM_BYTES).toString("hex");
+
+/** What `newGtrid` was given. */
+export const prefixOf = (gtrid: string): string => gtrid.slice(0, -2 * RANDOM_BYTES);
 
 /** Calls a verb of a transaction. Each can be repeated. */
 export const callBranch = (

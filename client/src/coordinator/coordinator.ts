@@ -1,12 +1,14 @@
-import { isRefusal, isUnavailable } from "../errors.ts";
+import { isCode, isRefusal, isUnavailable } from "../errors.ts";
 import type { Connection } from "../http/connection.ts";
 import { backOffSeconds, type Redelivery } from "../message.ts";
 import { reasonOf } from "../reason.ts";
 import { endsWithin, pause } from "../waiting.ts";
+import { TransactionAbortedError } from "./aborted.ts";
 import type { Background } from "./background.ts";
 import { callBranch, markEnded, newGtrid, type Work } from "./branch.ts";
 import { type Decision, type Ending, Endings } from "./endings.ts";
 import { OutcomeUnknownError } from "./outcome-unknown.ts";
+import { type Name, Packer } from "./packer.ts";
 import { SharedCalls } from "./shared-calls.ts";
 import { KeyTurns, onHeldKey, type Turn, type Waiter, waitForTurn } from "./timer-keys.ts";
 
@@ -27,7 +29,8 @@ export type LookUp = () => Promise<Decision | undefined>;
 
 /** Cairn's side of a database transaction. One without messages calls neither method. */
 export interface Branch {
-  prepare(gtrid: string, work: Work, helpHolders?: Waiter["helpHolders"]): Promise<void>;
+  /** Returns the gtrid for the commit record. It is another than the given one only in a pack. */
+  prepare(gtrid: string, work: Work, helpHolders?: Waiter["helpHolders"]): Promise<string>;
   /** From now on the database may commit the record. Give `lookUp` if its report of success would not prove that. */
   mayCommit(lookUp?: LookUp): void;
 }
@@ -51,6 +54,8 @@ export interface RunOptions extends Pick<Waiter, "recoverNow"> {
   readonly redeliveryAfter?: (error: unknown) => Promise<Redelivery>;
   /** The accepted messages are a batch, so a failure is not known to be the fault of any one of them. */
   readonly isBatch?: boolean;
+  /** The caller neither needs the gtrid that it gives, nor limits the prepare other than by `signal`. */
+  readonly mayPack?: boolean;
 }
 
 /** How long a transaction waits for the end of its branch, which then continues in the background. */
@@ -62,13 +67,15 @@ const RETURN_MS = 500;
 /** Attempts to find out whether a commit without a response has succeeded. */
 const DECIDE_ATTEMPTS = 5;
 
-interface Prepared {
-  readonly gtrid: string;
+interface Prepared extends Name {
   readonly work: Work;
   hadNoAnswer?: true;
   mayCommit?: true;
   lookUp?: LookUp | undefined;
 }
+
+/** Calls Cairn. It may rename the branch. */
+type Prepare = (prepared: Prepared, helpHolders: Waiter["helpHolders"]) => Promise<void>;
 
 /** Two-phase commit between Cairn and any database: Cairn prepares, the database's commit decides, and Cairn follows. */
 export class Coordinator {
@@ -76,43 +83,53 @@ export class Coordinator {
   readonly records: CommitRecords;
   readonly background: Background;
   readonly endings: Endings;
+  readonly #packer: Packer | undefined;
   readonly #prepares: SharedCalls;
   readonly #turns = new KeyTurns();
 
-  constructor(connection: Connection, records: CommitRecords, background: Background) {
+  /** With `packs`, commit records must have the gtrid that `Branch.prepare` returns. */
+  constructor(connection: Connection, records: CommitRecords, background: Background, { packs = false } = {}) {
     this.connection = connection;
     this.records = records;
     this.background = background;
-    this.#prepares = new SharedCalls(connection, "prepare", background.signal);
+    this.#packer = packs ? new Packer(connection, background.signal) : undefined;
+    this.#prepares = new SharedCalls(connection, "prepare", background.signal, this.#packer);
     this.endings = new Endings(connection, background, async (gtrid) => records.expire?.(gtrid));
   }
 
   /** `transact` runs the database's transaction: it prepares the branch, writes the commit record, and commits. */
   async run(transact: (branch: Branch) => Promise<void>, options: RunOptions = {}): Promise<void> {
     let turn = undefined as Turn | undefined;
-    const prepare: Branch["prepare"] = (gtrid, work, helpHolders) => {
-      if (!work.timers?.length) return this.#prepares.call(gtrid, work, options);
+    const packer = options.mayPack && !options.isBatch ? this.#packer : undefined;
+    const prepare: Prepare = (prepared, helpHolders) => {
+      const { gtrid, work } = prepared;
+      const rename = packer && ((name: Name): void => void Object.assign(prepared, { pack: undefined }, name));
+      if (!work.timers?.length) {
+        const preparing = this.#prepares.call(gtrid, work, { ...options, rename });
+        return preparing.catch((error) => this.#prepareIfUnpacked(error, prepared, options));
+      }
       turn = this.#turns.take(work);
       return this.#prepareInTurn(gtrid, work, turn, { ...options, helpHolders });
     };
-    await this.#run(transact, prepare, options).finally(() => turn?.end());
+    const run = (): Promise<void> => this.#run(transact, prepare, options).finally(() => turn?.end());
+    await (packer?.crowd.during(run) ?? run());
   }
 
-  async #run(
-    transact: (branch: Branch) => Promise<void>,
-    prepare: Branch["prepare"],
-    options: RunOptions,
-  ): Promise<void> {
+  async #run(transact: (branch: Branch) => Promise<void>, prepare: Prepare, options: RunOptions): Promise<void> {
     let prepared = undefined as Prepared | undefined;
     try {
       await transact({
         prepare: async (gtrid, work, helpHolders) => {
           if (prepared !== undefined) throw new Error("the adapter has repeated a transaction: use `retries` instead");
-          prepared = { gtrid, work };
-          await prepare(gtrid, work, helpHolders).catch((error) => {
-            prepared = isRefusal(error) && !isUnavailable(error) ? undefined : { gtrid, work, hadNoAnswer: true };
+          const branch: Prepared = { gtrid, work };
+          prepared = branch;
+          await prepare(branch, helpHolders).catch((cause) => {
+            // The prepare was repeated, and a recovery had rolled back the branch of its first attempt.
+            const error = isCode(cause, "other-outcome") ? new TransactionAbortedError(branch.gtrid) : cause;
+            prepared = isRefusal(error) && !isUnavailable(error) ? undefined : { ...branch, hadNoAnswer: true };
             throw error;
           });
+          return branch.gtrid;
         },
         mayCommit: (lookUp) => Object.assign(prepared ?? {}, { mayCommit: true, lookUp }),
       });
@@ -155,6 +172,14 @@ export class Coordinator {
     await this.#prepares.call(gtrid, work, { ...options, retryForMs: leftMs, onHeld: onHeldKey(turn, options) });
   }
 
+  /** A pack that was unpacked before its prepare was repeated no longer answers for its parts. This one may still be prepared. */
+  async #prepareIfUnpacked(error: unknown, { gtrid, pack }: Prepared, { signal }: RunOptions): Promise<void> {
+    if (pack === undefined || !isCode(error, "other-outcome")) throw error;
+    await callBranch(this.connection, gtrid, "prepare", undefined, { signal }).catch((failure) => {
+      throw isRefusal(failure) && !isUnavailable(failure) ? error : failure;
+    });
+  }
+
   async #decideAfter(error: unknown, { gtrid, mayCommit, lookUp }: Prepared, options: RunOptions): Promise<Decision> {
     if (!mayCommit) return "rollback";
     if (this.records.wasRefused(error)) {
@@ -181,7 +206,7 @@ export class Coordinator {
 
   /** The database has decided: from here on nothing can fail for the caller. */
   async #end(prepared: Prepared, decision: Decision, options: RunOptions, error?: unknown): Promise<void> {
-    const { gtrid, work, hadNoAnswer } = prepared;
+    const { gtrid, pack, work, hadNoAnswer } = prepared;
     markEnded(work, decision === "commit" ? "accepted" : "returned");
     const ending: Ending =
       decision === "commit"
@@ -194,13 +219,13 @@ export class Coordinator {
           };
     await endsWithin(
       Math.min(this.patienceMs(options.context), options.patienceMs ?? Number.POSITIVE_INFINITY),
-      this.background.run(() => this.endings.end(gtrid, ending)),
+      this.background.run(() => this.endings.end(gtrid, { ...ending, pack })),
     );
   }
 
   /** An ORM also reports success if it has only released a savepoint, or if other code has rolled its transaction back. */
   async #confirm(prepared: Prepared, lookUp: LookUp, options: RunOptions): Promise<void> {
-    const { gtrid, work } = prepared;
+    const { gtrid, pack, work } = prepared;
     let decision = undefined as Decision | undefined;
     const first = this.background.run(async () => {
       decision = await lookUp();
@@ -216,7 +241,7 @@ export class Coordinator {
     markEnded(work, "accepted");
     const decide = (): Promise<Decision> => first.then(() => decision ?? this.#follow(gtrid, lookUp));
     const ending = { decide, groups: groupsOf(work), redelivery: redeliveryOf(work, options, rolledBackUnnoticed()) };
-    void this.background.run(() => this.endings.end(gtrid, ending));
+    void this.background.run(() => this.endings.end(gtrid, { ...ending, pack }));
   }
 
   async #follow(gtrid: string, lookUp: LookUp): Promise<Decision> {

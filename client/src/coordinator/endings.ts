@@ -3,6 +3,7 @@ import type { Connection } from "../http/connection.ts";
 import type { Redelivery } from "../message.ts";
 import type { Background } from "./background.ts";
 import { callBranch, xidOf } from "./branch.ts";
+import type { Pack } from "./pack.ts";
 import { SharedCalls } from "./shared-calls.ts";
 
 export type Decision = "commit" | "rollback";
@@ -13,6 +14,8 @@ export interface Ending {
   /** The groups of the branch's messages. */
   readonly groups?: readonly string[];
   readonly redelivery?: Redelivery | undefined;
+  /** The pack in which the branch was prepared. */
+  readonly pack?: Pack | undefined;
   readonly retryForMs?: number;
   /** The branch may have ended so long ago that Cairn doesn't remember it. */
   readonly mayBeOld?: true;
@@ -82,15 +85,17 @@ export class Endings {
 
   async #attempt(
     gtrid: string,
-    { decide, after, groups = [], redelivery, retryForMs, mayBeOld }: Unfinished,
+    { decide, after, groups = [], redelivery, pack, retryForMs, mayBeOld }: Unfinished,
   ): Promise<void> {
     const verb = await decide();
     for (const earlier of after) await this.finish(earlier);
     const options = { signal: this.#background.signal, ...(retryForMs !== undefined && { retryForMs }) };
-    const call = (body?: object): Promise<void> =>
-      verb === "commit"
-        ? this.#commits.call(gtrid, undefined, options)
-        : callBranch(this.#connection, gtrid, verb, body, options);
+    const call = async (body?: object): Promise<void> => {
+      if (verb === "rollback") {
+        pack?.rollBack(gtrid);
+        await callBranch(this.#connection, gtrid, verb, body, options);
+      } else if (!(await pack?.commit(gtrid))) await this.#commits.call(gtrid, undefined, options);
+    };
     // Each older service knows fewer fields.
     const rollBack = ({ reason, ...rest }: Redelivery): Promise<void> =>
       orOnOlderService(call({ ...rest, reason }), () => (reason === undefined ? call() : rollBack(rest)));

@@ -1,18 +1,20 @@
 // Not the global ones, which the tests of an application may have stopped.
 import { clearTimeout, setTimeout } from "node:timers";
 import type { ManyResults } from "../api.ts";
-import { CairnError, isMissingRight, isTooMuchWork } from "../errors.ts";
+import { type CairnError, isMissingRight, isTooMuchWork } from "../errors.ts";
 import type { CallOptions, Connection } from "../http/connection.ts";
 import { refuseIfOlder } from "../http/older-service.ts";
 import { BRANCHES_PER_CALL, BYTES_OF_BRANCHES, MESSAGES_PER_CALL } from "../sending/limits.ts";
 import { unlessAborted } from "../waiting.ts";
-import { TransactionAbortedError } from "./aborted.ts";
 import { bodyOf, callBranch, sizeOf, type Work, xidOf } from "./branch.ts";
+import type { Candidate, Packer } from "./packer.ts";
 
 /** How long a branch waits for a running call, to share the next one with others. */
 const COLLECT_MS = 50;
 /** Branches that have shared a call come back at about the same time. The first of them waits up to so long for the others. */
 const GATHER_MS = 3;
+/** How long a branch that may be packed waits for the rest of its crowd. */
+const CROWD_MS = 10;
 /** How long branches call alone after an older service or an older IAM policy has refused a shared call. */
 const REFUSED_MS = 600_000;
 /** The same if the service is overloaded: the route of a single commit may have reserved capacity. */
@@ -23,81 +25,125 @@ const TWO_ATTEMPTS_MS = 10_000;
 interface Waiting {
   readonly entry: { readonly xid: string };
   readonly signal: AbortSignal | undefined;
+  readonly candidate: Candidate | undefined;
   /** Without `isDone`, the branch makes its own call. */
   readonly resolve: (isDone: boolean) => void;
+  readonly reject: (error: unknown) => void;
+}
+
+interface Options extends Pick<CallOptions, "signal" | "retryForMs" | "repeatForMs" | "onHeld"> {
+  readonly isBatch?: boolean;
+  /** With it, the branch may be packed. */
+  readonly rename?: Candidate["rename"] | undefined;
 }
 
 /**
  * Lets concurrent prepares, or concurrent commits, share a call, and so their writes. That is only a first attempt: a branch that
- * doesn't succeed in it repeats its call alone, and gets its own retries and errors.
+ * doesn't succeed in it repeats its call alone, and gets its own retries and errors. With a packer, prepares try a pack before that.
  */
 export class SharedCalls {
   readonly #connection: Connection;
   readonly #verb: "prepare" | "commit";
   readonly #stopping: AbortSignal;
+  readonly #packer: Packer | undefined;
   readonly #waiting: Waiting[] = [];
   #running = 0;
   /** The branches that were waiting for the last call. */
   #lastCount = 0;
   #timer: NodeJS.Timeout | undefined;
+  #waitsForCrowd = false;
   #aloneUntilMs = 0;
 
-  constructor(connection: Connection, verb: "prepare" | "commit", stopping: AbortSignal) {
+  constructor(connection: Connection, verb: "prepare" | "commit", stopping: AbortSignal, packer?: Packer) {
     this.#connection = connection;
     this.#verb = verb;
     this.#stopping = stopping;
+    this.#packer = packer;
   }
 
-  async call(
-    gtrid: string,
-    work: Work | undefined,
-    options: Pick<CallOptions, "signal" | "retryForMs" | "repeatForMs" | "onHeld"> & { readonly isBatch?: boolean },
-  ): Promise<void> {
-    const { signal, repeatForMs, onHeld, retryForMs = this.#connection.retryForMs } = options;
+  async call(gtrid: string, work: Work | undefined, options: Options): Promise<void> {
+    const { signal, rename, repeatForMs, onHeld, retryForMs = this.#connection.retryForMs } = options;
     const body = work && bodyOf(work);
     const startMs = Date.now();
-    const isBusy = this.#running > 0 || this.#lastCount > 1;
-    if (isBusy && retryForMs >= TWO_ATTEMPTS_MS && startMs >= this.#aloneUntilMs && isSmall(work, body)) {
-      if (await unlessAborted(signal, this.#share({ xid: xidOf(gtrid), ...body }, signal))) return;
+    const candidate = work && rename && this.#packer?.takes(work) ? { gtrid, work, rename } : undefined;
+    const isBusy = this.#running > 0 || this.#lastCount > 1 || this.#waiting.length > 0;
+    const mayShare = candidate ? isBusy || this.#packer?.crowd.isWorthWaiting : isBusy && startMs >= this.#aloneUntilMs;
+    if (mayShare && retryForMs >= TWO_ATTEMPTS_MS && isSmall(work, body)) {
+      const entry = { xid: xidOf(gtrid), ...body };
+      if (await unlessAborted(signal, this.#share({ entry, signal, candidate }))) return;
     }
     const alone = (more?: object): Promise<void> => {
       const rest = { signal, repeatForMs, onHeld, retryForMs: retryForMs - (Date.now() - startMs) };
       return this.#track(callBranch(this.#connection, gtrid, this.#verb, body && { ...body, ...more }, rest));
     };
-    await alone()
-      .catch((error) => {
-        // A batch learns its size from the refusal. No steps make a request smaller.
-        if (options.isBatch || !isTooMuchWork(error) || error.code === "payload-too-large") throw error;
-        return alone({ inSteps: true }).catch(refuseIfOlder);
-      })
-      .catch((error) => {
-        // The prepare was repeated, and a recovery had rolled back the branch of its first attempt.
-        const isAborted = this.#verb === "prepare" && error instanceof CairnError && error.code === "other-outcome";
-        throw isAborted ? new TransactionAbortedError(gtrid) : error;
-      });
+    await alone().catch((error) => {
+      // A batch learns its size from the refusal. No steps make a request smaller.
+      if (options.isBatch || !isTooMuchWork(error) || error.code === "payload-too-large") throw error;
+      return alone({ inSteps: true }).catch(refuseIfOlder);
+    });
   }
 
-  #share(entry: Waiting["entry"], signal: Waiting["signal"]): Promise<boolean> {
-    const waitMs = this.#running > 0 ? COLLECT_MS : Math.min(this.#lastCount - 1, GATHER_MS);
-    return new Promise((resolve) => {
-      if (this.#waiting.push({ entry, signal, resolve }) === BRANCHES_PER_CALL) void this.#sendWaiting();
-      else this.#timer ??= setTimeout(() => this.#sendWaiting(), waitMs);
+  /** Only for a pack is it worth more than a short wait. */
+  get #crowd(): Packer["crowd"] | undefined {
+    return this.#waiting.some(({ candidate }) => candidate !== undefined) ? this.#packer?.crowd : undefined;
+  }
+
+  #share(branch: Omit<Waiting, "resolve" | "reject">): Promise<boolean> {
+    return new Promise((resolve, reject) => {
+      const count = this.#waiting.push({ ...branch, resolve, reject });
+      if (count === BRANCHES_PER_CALL || this.#crowd?.isComplete(count)) this.#sendWaiting();
+      else if (this.#running > 0) this.#timer ??= setTimeout(() => this.#sendWaiting(), COLLECT_MS);
+      else if (this.#timer === undefined) this.#gather(Math.min(this.#lastCount - 1, GATHER_MS));
     });
+  }
+
+  #gather(usualMs: number): void {
+    clearTimeout(this.#timer);
+    const crowd = this.#crowd;
+    if (crowd?.isWorthWaiting) {
+      this.#waitsForCrowd = true;
+      this.#timer = setTimeout(() => {
+        this.#waitsForCrowd = false;
+        crowd.noteTimeout();
+        this.#sendWaiting();
+      }, CROWD_MS);
+    } else if (usualMs > 0) this.#timer = setTimeout(() => this.#sendWaiting(), usualMs);
+    else this.#sendWaiting();
   }
 
   #track<T>(call: Promise<T>): Promise<T> {
     this.#running++;
+    this.#packer?.crowd.noteCall();
     return call.finally(() => {
-      if (--this.#running === 0 && this.#waiting.length > 0) void this.#sendWaiting();
+      if (--this.#running === 0 && this.#waiting.length > 0 && !this.#waitsForCrowd) this.#gather(0);
     });
   }
 
-  async #sendWaiting(): Promise<void> {
+  #sendWaiting(): void {
+    if (this.#waitsForCrowd) this.#packer?.crowd.noteSuccess();
+    this.#waitsForCrowd = false;
     clearTimeout(this.#timer);
     this.#timer = undefined;
-    const all = this.#waiting.splice(0).filter(({ signal }) => !signal?.aborted);
+    const all = this.#waiting.splice(0).filter(isWanted);
     this.#lastCount = all.length;
-    const done = all.length > 1 ? await this.#attempt(all.map(({ entry }) => entry)) : [];
+    const parts = this.#packer?.choose(all.flatMap(({ candidate }) => candidate ?? [])) ?? [];
+    const isPart = ({ candidate }: Waiting): boolean => candidate !== undefined && parts.includes(candidate);
+    if (this.#packer && parts.length > 0) void this.#follow(this.#packer.prepare(parts), all.filter(isPart));
+    void this.#sendTogether(all.filter((one) => !isPart(one)));
+  }
+
+  async #follow(packing: Promise<boolean>, parts: readonly Waiting[]): Promise<void> {
+    try {
+      if (await this.#track(packing)) for (const { resolve } of parts) resolve(true);
+      else await this.#sendTogether(parts.filter(isWanted));
+    } catch (error) {
+      for (const { reject } of parts) reject(error);
+    }
+  }
+
+  async #sendTogether(all: readonly Waiting[]): Promise<void> {
+    const mayShare = all.length > 1 && Date.now() >= this.#aloneUntilMs;
+    const done = mayShare ? await this.#attempt(all.map(({ entry }) => entry)) : [];
     for (const { entry, resolve } of all) resolve(done.includes(entry.xid));
   }
 
@@ -115,6 +161,8 @@ export class SharedCalls {
     }
   }
 }
+
+const isWanted = ({ signal }: Waiting): boolean => !signal?.aborted;
 
 /** Whether a full call of such branches stays within the limits. */
 const isSmall = (work: Work = { accepted: [], sent: [] }, body: object = {}): boolean =>

@@ -100,7 +100,7 @@ export class DatabaseTransactions<Tx> implements AsyncDisposable {
    */
   transaction<R>(work: (tx: Tx) => Promise<R> | R, options: TransactionOptions = {}): Promise<R> {
     warnOfUnknownOptions("transaction()", options, ["retries", "signal", "context"]);
-    return this.#run(work, options);
+    return this.#run(work, { ...options, mayPack: true });
   }
 
   /**
@@ -149,7 +149,7 @@ export class DatabaseTransactions<Tx> implements AsyncDisposable {
     checkHandler(handler);
     const source = typeof queue === "string" ? this.#cairn.queue<T>(queue) : queue;
     const database = this.#forConsumers();
-    return source.consumeWith(inTransaction(database, handler), options, database);
+    return source.consumeWith(inTransaction(database, handler, { mayPack: true }), options, database);
   }
 
   /**

@@ -13,6 +13,7 @@ import {
   type Transactions,
   withPostgres,
 } from "../../../client/src/postgres.ts";
+import { meetingOf } from "../../client/crowd.ts";
 import type { Chance } from "../history/random.ts";
 import type { Happening, Send, Situation } from "./history.ts";
 
@@ -118,16 +119,22 @@ export class Application {
     const { chance, isOver } = this.#at;
     while (!isOver() && !this.#isStopping) {
       // A burst lets transactions share their calls, and a quick sequence lets one overtake another.
-      await Promise.all(Array.from({ length: chance.of([1, 1, 1, 4]) }, () => this.#transact(db)));
+      const length = chance.of(this.#at.hasOutbox ? [1, 1, 1, 4] : [1, 4]);
+      const crowd = length > 1 && !chance.isOneIn(4) ? meetingOf(length) : undefined;
+      await Promise.all(Array.from({ length }, () => this.#transact(db, crowd)));
       await sleep(chance.whole(0, chance.of([10, 10, 200, 8_000])));
     }
   }
 
-  async #transact(db: Transactions<unknown>): Promise<void> {
+  /** The transactions of a crowd end at about the same time, and have no groups, so that they can share a pack. */
+  async #transact(db: Transactions<unknown>, crowd: (() => Promise<void>) | undefined): Promise<void> {
     const { chance, hasOutbox, note } = this.#at;
     const transaction = this.#newName();
     const work = async (tx: Tx): Promise<void> => {
-      for (let left = chance.of([1, 1, 2, 3]); left > 0; left--) await this.#sendAny(tx, transaction);
+      for (let left = chance.of([1, 1, 2, 3]); left > 0; left--)
+        await this.#sendAny(tx, transaction, crowd === undefined);
+      // The others may have failed, or be waiting for this connection.
+      if (crowd !== undefined) await Promise.race([crowd(), sleep(500)]);
       if (chance.isOneIn(12)) throw new Abort();
     };
     const isOwn = hasOutbox && !this.#hasOrm && chance.isOneIn(5);
@@ -160,10 +167,10 @@ export class Application {
     }
   }
 
-  async #sendAny(tx: Tx, transaction: string): Promise<void> {
+  async #sendAny(tx: Tx, transaction: string, hasGroups: boolean): Promise<void> {
     const { chance, hasOutbox, writesInvalidRows } = this.#at;
     const queue = chance.of(["orders", "orders", "pushed", "pushed", "plain", "plain", "archive", "archive", "small"]);
-    const group = chance.of<{ group?: string }>([{}, { group: "g" }, { group: "g" }, { group: "h" }]);
+    const group = hasGroups ? chance.of<{ group?: string }>([{}, { group: "g" }, { group: "g" }, { group: "h" }]) : {};
     if (hasOutbox && writesInvalidRows && chance.isOneIn(10)) {
       const message = await this.#write(tx, { transaction, queue, fate: "invalid" });
       await tx.query("insert into cairn.cairn_outbox (queue, body, options) values ($1, $2, '[]')", [queue, message]);

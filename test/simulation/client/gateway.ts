@@ -1,5 +1,6 @@
 /** Brings the HTTP requests of the clients to the service, and notes what they show. */
-
+import { setTimeout as sleep } from "node:timers/promises";
+import { isPack, isPart, partsOf } from "../../client/crowd.ts";
 import type { Fetch, Response } from "../../support/http/fetch.ts";
 import { type ForeignAnswer, foreignAnswers } from "../../support/http/foreign-answers.ts";
 import type { Chance } from "../history/random.ts";
@@ -28,9 +29,9 @@ export class Gateway {
     const { pathname, search } = new URL(url);
     const kind = request.method === "POST" && pathname.startsWith("/dtx") ? "a call for a branch" : "a call";
     const send = async (): Promise<Response> => {
-      for (const xid of preparedBy(pathname, request))
+      for (const xid of preparedBy(pathname, request).flatMap((one) => (isPack(one) ? partsOf(one) : one)))
         if (!this.#prepares.has(xid)) this.#prepares.set(xid, { who: host.actor.name, atMs: Date.now() });
-      const response = await this.#service(pathname + search, request);
+      const response = await this.#serve(host.actor.name, pathname + search, request);
       // Recovery takes the age of a branch from it.
       response.headers.set("date", new Date(Date.now()).toUTCString());
       this.#observe(host.actor.name, pathname, request, response.status, await response.text());
@@ -45,6 +46,21 @@ export class Gateway {
     return { status, headers: new Headers(headers), text: async () => text };
   }
 
+  /** Lets an unpack race some whole commits. The prepare of a part unpacks, and decides nothing. */
+  async #serve(who: string, path: string, request: RequestInit): Promise<Response> {
+    const [, , xid = "", verb] = path.split("/");
+    if (!isPack(xid) || verb !== "commit" || this.#chance.isOneIn(3)) return this.#service(path, request);
+    const [commitMs, unpackMs] = [this.#chance.of([0, 0, 2]), this.#chance.of([0, 2, 5])];
+    const [commit] = await Promise.all([
+      sleep(commitMs).then(() => this.#service(path, request)),
+      sleep(unpackMs).then(() => this.#service(`/dtx/${partsOf(xid)[0]}/prepare`, { method: "POST" })),
+    ]);
+    if (commit.status === 200) this.#note(who, { what: "situation", name: "a whole commit overtook an unpack" });
+    if (commit.status === 404 || commit.status === 409)
+      this.#note(who, { what: "situation", name: "an unpack overtook a whole commit" });
+    return commit;
+  }
+
   #observe(who: string, path: string, { method, body }: RequestInit, status: number, text: string): void {
     const reach = (name: Situation): void => this.#note(who, { what: "situation", name });
     const isOfBranch = method === "POST" && path.startsWith("/dtx");
@@ -54,18 +70,24 @@ export class Gateway {
       what: "call",
       line: `${method} ${path} ${shown} → ${status} ${isOfBranch ? text : ""}`.trim(),
     });
+    const [, , xid, verb] = path.split("/");
+    if (isPack(xid ?? "") && verb === "prepare" && status >= 400 && status < 500) reach("a pack refused");
     if (status >= 300) return;
     if (path === "/deliveries/extend") reach("a lease renewed");
     if (path.endsWith("/deliveries") && text.includes('"status":"accepted"')) reach("an acquire accepted messages");
     if (!isOfBranch) return;
-    const [, , xid, verb] = path.split("/");
+    const isRepeated = text.includes('"remembered":true');
+    if (isPack(xid ?? "") && verb === "commit") reach("a pack committed whole");
+    if (isPack(xid ?? "") && verb === "prepare" && isRepeated) reach("a prepare of a pack repeated");
+    if (isPart(xid ?? "") && verb === "commit" && !isRepeated) reach("a part committed alone");
+    if (isPart(xid ?? "") && verb === "rollback") reach("a part rolled back");
     const { prepare = [], commit = [] }: Shared = xid === undefined ? JSON.parse(text) : {};
     if (prepare.length > 1) reach("prepares shared a call");
     if (commit.length > 1) reach("commits shared a call");
     if (prepare.some(({ problem }) => problem !== undefined)) reach("a prepare refused in a shared call");
     const prepared = this.#prepares.get(xid ?? "");
-    if (xid === undefined || prepared === undefined || prepared.who === who || text.includes('"remembered":true'))
-      return;
+    if (xid === undefined || prepared === undefined || prepared.who === who || isRepeated) return;
+    if (isPart(xid)) reach("a part ended by another process");
     if (verb === "commit") reach("a branch committed by another process");
     if (verb !== "rollback") return;
     reach("a branch rolled back by another process");

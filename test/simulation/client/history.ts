@@ -1,11 +1,24 @@
 /** What a run of the clients records, in the order in which it happens. Each message has a unique name, which is its body. */
 import type { Fault } from "./network.ts";
 
+/** Also the few runs of CI must reach these. */
+export const situationsOfPacks = [
+  "a pack committed whole",
+  "a part committed alone",
+  "a whole commit overtook an unpack",
+  "an unpack overtook a whole commit",
+] as const;
+
 /** Rare situations. A search that never reaches one of them proves nothing about it. */
 export const situations = [
+  ...situationsOfPacks,
   "prepares shared a call",
   "commits shared a call",
   "a prepare refused in a shared call",
+  "a pack refused",
+  "a part rolled back",
+  "a prepare of a pack repeated",
+  "a part ended by another process",
   "a branch committed by another process",
   "a branch rolled back by another process",
   "a transaction with an unknown outcome",

@@ -3,6 +3,7 @@ import { afterAll, expect, it } from "vitest";
 import { isFull, sampleOf } from "../../support/suite/size.ts";
 import { sumOf, type Tally } from "../history/reached.ts";
 import { report } from "./checker.ts";
+import { situationsOfPacks } from "./history.ts";
 import { simulateClients } from "./simulation.ts";
 import { startVirtualPostgres } from "./virtual-postgres.ts";
 
@@ -12,17 +13,18 @@ const USUAL_RUNS = 30;
 const server = await startVirtualPostgres();
 afterAll(server.stop);
 
-const seeds = isFull ? FIXED_SEEDS : sampleOf(FIXED_SEEDS.slice(0, USUAL_RUNS), 4);
+const usual = sampleOf(FIXED_SEEDS.slice(0, USUAL_RUNS), 4);
+const seeds = [...usual, ...FIXED_SEEDS.slice(USUAL_RUNS)];
 
 it("fixed seeds of the clients have no anomaly, and a full run reaches each fault and each rare situation", async () => {
   let reached: Tally = {};
-  const missing = () => Object.keys(reached).filter((name) => reached[name] === 0);
+  const missing = () => (isFull ? Object.keys(reached) : situationsOfPacks).filter((name) => reached[name] === 0);
   for (const [i, seed] of seeds.entries()) {
     // Any change of the client changes the runs. More seeds keep that from failing this test by chance.
-    if (i >= USUAL_RUNS && missing().length === 0) break;
+    if (i >= usual.length && missing().length === 0) break;
     const { anomalies, faults, situations } = await simulateClients(seed, server);
     expect(report(anomalies), `npm run simulate -- --only client --seed ${seed}`).toBe("");
     reached = sumOf(reached, { ...faults, ...situations });
   }
-  if (isFull) expect(missing()).toEqual([]);
+  expect(missing()).toEqual([]);
 }, 1_800_000);

@@ -48,11 +48,11 @@ export class PostgresRecords<Tx> implements CommitRecords {
   async prepareAndRecord(
     { client, query, marks, watch }: Open<Tx>,
     branch: Branch,
-    gtrid: string,
+    given: string,
     work: Work,
   ): Promise<void> {
     const { transactions, schema } = this.#tables;
-    await branch.prepare(gtrid, work, () => this.#helpHolders(query));
+    const gtrid = await branch.prepare(given, work, () => this.#helpHolders(query));
     // Marks need a look at the result. A hand-over would gain little, because it has many messages.
     if (watch.owner === "application" && !marks.isWatched && this.#recordWithCommit(client, gtrid))
       return branch.mayCommit();

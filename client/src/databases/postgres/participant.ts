@@ -15,7 +15,13 @@ import { Sql } from "./sql.ts";
 import { openTables, type TableOptions } from "./tables.ts";
 import { runTransaction, type Transaction } from "./user-transaction.ts";
 
-export interface PostgresOptions extends TableOptions, SqlOptions {}
+export interface PostgresOptions extends TableOptions, SqlOptions {
+  /**
+   * Whether concurrent transactions with few messages share one branch in Cairn, which is faster and cheaper. Each still commits or
+   * fails alone. It needs a store of level 3. Default: true.
+   */
+  readonly packs?: boolean;
+}
 
 /** Needs only the database, not Cairn. */
 export const openParticipant = async <Tx>(
@@ -41,7 +47,7 @@ export const openParticipant = async <Tx>(
   const tables = await openTables(sql, options);
   for (const doubt of await checkRowSecurity(sql.outside, tables.needs)) background.report(doubt);
   const records = new PostgresRecords(sql, tables);
-  const coordinator = new Coordinator(connection, records, background);
+  const coordinator = new Coordinator(connection, records, background, { packs: options.packs ?? true });
   const outbox = options.outbox ? new OutboxTable(sql, tables, records) : undefined;
   const identity = new Identity(connection, identityTableOf(sql, tables, outbox), (error) => background.report(error));
   return {
