@@ -1,5 +1,5 @@
 // tags: slow
-/** Runs the commands of the guide for one server, in a folder of its own and as this user. It needs neither systemd nor a proxy. */
+/** Runs the commands of the guide for your own servers with SQLite, in a folder of its own and as this user. It needs neither systemd nor a proxy. */
 import { execFile } from "node:child_process";
 import {
   existsSync,
@@ -15,14 +15,16 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { promisify } from "node:util";
 import { expect, it, onTestFinished } from "vitest";
+import { page } from "../../../scripts/docs/markdown.ts";
+import { startPostgres, urlOf } from "../../support/servers/postgres.ts";
 import { bundled } from "../cli/bundle.ts";
 import { compileCache } from "../cli/cairn.ts";
 import { serviceOn } from "./rig.ts";
 
-it("the guide's service starts, is backed up by its unit, and is restored", async () => {
+it("the guide's service starts, is backed up by its unit, is restored, and moves to PostgreSQL", async () => {
   const root = mkdtempSync(join(tmpdir(), "cairn-guide-"));
   onTestFinished(() => rmSync(root, { recursive: true, force: true }));
-  const guide = readFileSync(new URL("../../../docs/operations/one-server.md", import.meta.url), "utf8").replaceAll(
+  const guide = (page("docs/operations/own-servers.md") + page("docs/operations/running.md")).replaceAll(
     /\/(etc|var\/lib|var\/backups)\/cairn\b/g,
     (path) => root + path,
   );
@@ -37,9 +39,10 @@ it("the guide's service starts, is backed up by its unit, and is restored", asyn
     const options = { cwd: root, env: { ...compileCache, PATH: `${root}:${process.env.PATH}`, ...env } };
     return (await promisify(execFile)("sh", ["-c", command], options)).stdout;
   };
-  const start = () =>
-    serviceOn(line(/^ExecStart=cairn start --data (\S+)/m), {
-      args: line(/^ExecStart=cairn start --data \S+ (.*)/m).split(" "),
+  const start = (env = {}) =>
+    serviceOn(line(/`CAIRN_DATA=(\S+)`/), {
+      args: line(/^ExecStart=cairn start (.*)/m).split(" "),
+      env,
     });
 
   await run(line(/^(echo .*tokens)$/m));
@@ -58,6 +61,19 @@ it("the guide's service starts, is backed up by its unit, and is restored", asyn
   expect(names).toEqual([expect.stringMatching(/^cairn-\d{8}T\d{6}Z\.sqlite$/)]);
 
   expect(await first.stop()).toBe(0);
-  await run(`${line(/^(mv .*)/m)} && ${line(/^runuser -u cairn -- (.*)/m)}`, { BACKUP: join(backups, ...names) });
-  expect(await run("cairn receive q", { CAIRN_TOKEN, CAIRN_URL: (await start()).baseUrl })).toBe("kept\n");
+  await run(`${line(/^(mv .*)/m)} && ${line(/^runuser -u cairn -- (cairn restore .*)/m)}`, {
+    BACKUP: join(backups, ...names),
+  });
+  const second = await start();
+  expect(await run("cairn receive q", { CAIRN_TOKEN, CAIRN_URL: second.baseUrl })).toBe("kept\n");
+
+  await run("cairn send q moved", { CAIRN_TOKEN, CAIRN_URL: second.baseUrl });
+  expect(await second.stop()).toBe(0);
+  const postgres = await startPostgres();
+  onTestFinished(postgres.stop);
+  await run(`${line(/^runuser -u cairn -- (cairn backup .*)/m)} && ${line(/^(cairn restore .*)/m)}`, {
+    URL: urlOf(postgres),
+  });
+  const third = await start({ CAIRN_DATABASE: urlOf(postgres) });
+  expect(await run("cairn receive q", { CAIRN_TOKEN, CAIRN_URL: third.baseUrl })).toBe("moved\n");
 });
