@@ -104,7 +104,7 @@ log_disconnections = 0
   return { connection: { ...connection, port }, stop: await runGuarded("PgBouncer", folder, [guard], /process up/) };
 }
 
-const newFolder = async (): Promise<string> => {
+export const newFolder = async (): Promise<string> => {
   const folder = await mkdtemp(join(tmpdir(), "cairn-postgres-"));
   if (isRoot) await chown(folder, nobody, nobody);
   return folder;
@@ -121,7 +121,7 @@ const start = async (folder: string, createData: string, settings: readonly stri
 };
 
 /** Runs a shell script with its arguments, until the returned function closes its input. */
-const runGuarded = async (
+export const runGuarded = async (
   name: string,
   folder: string,
   script: readonly string[],

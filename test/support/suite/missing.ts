@@ -59,6 +59,12 @@ const needs: readonly Need[] = [
     advice: "put caddy on the PATH",
   },
   {
+    name: "nginx",
+    files: () => filesWith("needs-nginx"),
+    isInstalled: () => spawnSync("nginx", ["-v"]).status === 0,
+    advice: "put nginx on the PATH",
+  },
+  {
     name: "PgBouncer",
     files: () => filesWith("needs-pgbouncer"),
     isInstalled: hasPgbouncer,

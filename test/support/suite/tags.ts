@@ -14,6 +14,7 @@ const known = [
     "needs-caddy",
     "needs-chromium",
     "needs-java",
+    "needs-nginx",
     "needs-pgbouncer",
     "needs-promtool",
     "needs-python",

@@ -60,8 +60,8 @@ export interface Wire {
   leadTo(server: PostgresServer): void;
 }
 
-/** The network between a service and its database, until the test ends. */
-export async function startWire(first: PostgresServer): Promise<Wire> {
+/** The network between a service and its database, until the test ends. A concurrent test passes its own `onTestFinished`. */
+export async function startWire(first: PostgresServer, onEnd = onTestFinished): Promise<Wire> {
   const sockets = new Set<Socket>();
   let [server, isCut] = [first, false];
   let fault: { readonly statement: RegExp; readonly onHold?: (value: unknown) => void } | undefined;
@@ -93,7 +93,7 @@ export async function startWire(first: PostgresServer): Promise<Wire> {
     isCut = true;
     for (const socket of sockets) socket.destroy();
   };
-  onTestFinished(() => {
+  onEnd(() => {
     cut();
     proxy.close();
   });
