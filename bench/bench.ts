@@ -5,6 +5,7 @@ import { measureConsumers } from "./load/consumers.ts";
 import { measureContention } from "./load/contention.ts";
 import { measureGrowth } from "./load/growth.ts";
 import { measureMysql } from "./mysql.ts";
+import { measureDatabase } from "./peers/database.ts";
 import { measurePeers } from "./peers/peers.ts";
 import { measurePush } from "./push/push.ts";
 import { measureRelay } from "./relay.ts";
@@ -18,6 +19,7 @@ const helpText = `Usage: npm run bench [-- --only <pattern>] [--chart <file.svg>
        npm run bench -- --capacity
        npm run bench -- --aws [--only <text>] [--real-time]
        npm run bench -- --postgres
+       npm run bench -- --database [--only <pattern>]
        npm run bench -- --mysql
        npm run bench -- --sqs
        npm run bench -- --push
@@ -38,6 +40,8 @@ This takes about ten minutes; close other programs.
                simulated time. The exit code is 1 if a limit is missed. --only: the rows whose name
                contains the text. --real-time: the speed of this machine counts, too.
   --postgres   only the comparisons that write rows in PostgreSQL.
+  --database   a service with its store in PostgreSQL, compared with one on SQLite, and its memory for two
+               backlogs, in four minutes. The exit code is 1 if a row misses the target that it shows.
   --mysql      a row and a message, compared with two rows, on MariaDB and MySQL. The exit code is 1
                if it has less than 0.6 of their rate.
   --sqs        send, receive and delete in both protocols of SQS, compared with the native calls.
@@ -68,6 +72,7 @@ async function main(): Promise<number> {
       api: { type: "boolean" },
       chart: { type: "string" },
       postgres: { type: "boolean" },
+      database: { type: "boolean" },
       mysql: { type: "boolean" },
       sqs: { type: "boolean" },
       push: { type: "boolean" },
@@ -82,6 +87,7 @@ async function main(): Promise<number> {
   }
   if (values.untidy === true) return (await measureUntidy(print, { only: values.only })) ? 0 : 1;
   if (values.capacity === true) return (await measureCapacity(print)) ? 0 : 1;
+  if (values.database === true) return (await measureDatabase(print, { only: values.only })) ? 0 : 1;
   if (values.mysql === true) return (await measureMysql(print)) ? 0 : 1;
   if (values.sqs === true) return (await measureSqs(print)) ? 0 : 1;
   if (values.push === true) return (await measurePush(print)) ? 0 : 1;

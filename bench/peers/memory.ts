@@ -1,14 +1,15 @@
 import { execFile } from "node:child_process";
 import { readFile } from "node:fs/promises";
 import { promisify } from "node:util";
+import type { Service } from "../../test/support/servers/service.ts";
 import { type Contest, scaled } from "./contest.ts";
 import { order, type Stage, startOnFile } from "./stage.ts";
 
 type Peaks = Readonly<Record<"service" | "client", number>>;
 
 /** The peak resident memory of a new service and a new client that fill a queue and drain it. Works only on Linux. */
-const peaksOf = async (messages: number): Promise<Peaks> => {
-  const service = await startOnFile();
+export const peaksOf = async (messages: number, start: () => Promise<Service> = startOnFile): Promise<Peaks> => {
+  const service = await start();
   try {
     const given = [`${import.meta.dirname}/memory-client.ts`, service.baseUrl, String(messages), JSON.stringify(order)];
     const { stdout } = await promisify(execFile)(process.execPath, given);

@@ -45,7 +45,7 @@ export const measurePeers = (
   });
 
 /** The ways take turns, so that a busy moment of the machine meets all of them. The first round only warms up. */
-const run = async (
+export const run = async (
   stage: Stage,
   { unit, ways }: Contest,
   rounds: number,

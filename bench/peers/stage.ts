@@ -63,10 +63,14 @@ export const startPool = async (max: number, defer: Defer): Promise<pg.Pool> => 
   return pool;
 };
 
-export const startStage = async (scale: number, defer: Defer): Promise<Stage> => {
-  const service = await startOnFile();
-  defer(service.stop);
+export const startStage = async (
+  scale: number,
+  defer: Defer,
+  start: (pool: pg.Pool) => Promise<Service> = () => startOnFile(),
+): Promise<Stage> => {
   const pool = await startPool(24, defer);
+  const service = await start(pool);
+  defer(service.stop);
   await pool.query(
     "create table orders (n int, item text not null, payments int default 0); create index on orders (n)",
   );
