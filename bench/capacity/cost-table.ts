@@ -12,7 +12,11 @@ const plain = (count: number, bytes: number, queue: "default" | "`retentionSecon
 };
 
 const works: readonly Work[] = [
-  ...[1, 10, 100].flatMap((count) => [plain(count, 300), plain(count, 1024), plain(count, 1024, "`retentionSeconds`")]),
+  plain(1, 300),
+  plain(1, 1024),
+  plain(10, 300),
+  plain(100, 300),
+  plain(100, 1024, "`retentionSeconds`"),
   ["the same, 1 a call, with a `key`", 300, "default", 3, passingWithKeys(1)],
   ["the same, 40 a call, with keys", 300, "default", 3 / 40, passingWithKeys(40)],
   ["send with a database transaction", 300, "default", 2, preparedSend],

@@ -21,6 +21,7 @@ export const findMistakes = (): string[] =>
     "*.md",
     "docs/**/*.md",
     "{local,shared,test,bench,examples}/**/README.md",
+    "bench/figures.md",
     "{cdk,cli,client}/README.md",
   ).flatMap((path) => mistakesIn(path, page(path)));
 

@@ -125,6 +125,7 @@ async function use(c: Client): Promise<void> {
   // Behind so many leased messages, consumers share a list.
   for (let i = 0; i < 101; i += 1) await c.enqueue("busy", [{ body: "one of many" }]);
   await c.enqueue("busy", [{ body: "of a group", group: "customer-3" }]);
+  await c.enqueue("busy", [{ body: "with a key", key: "page:1", delaySeconds: 600 }]);
   await c.acquire("busy", { maxMessages: 100 });
   const [failed] = (await c.acquire("busy", { maxMessages: 2 })).body.deliveries;
   await c.release([failed?.deliveryId ?? ""], { reason: "the bank is down" });
