@@ -10,7 +10,8 @@ import { startCairn } from "../../../local/index.ts";
 import { blocks, page } from "../../../scripts/docs/markdown.ts";
 import { eventually } from "../../support/poll.ts";
 import { usePostgres } from "../../support/postgres.ts";
-import { bodiesOf, countsOf } from "../../support/steps/moves.ts";
+import { readme } from "../../support/readme.ts";
+import { countsOf } from "../../support/steps/moves.ts";
 import { tokenFileWith, tokenOf } from "../../support/token-file.ts";
 import { useOwnService } from "./own-service.ts";
 
@@ -54,8 +55,17 @@ function start(code = "", env = {}): { readonly output: () => string; readonly e
   return { output: () => output, ended };
 }
 
+it("the README's first block runs as pasted on an empty database, prints its receipt, and ends", async () => {
+  await postgres.pool.query("create database empty");
+  const { url, stop } = await startCairn();
+  onTestFinished(stop);
+  const { output, ended } = start(readme.whole, { CAIRN_URL: url, PGDATABASE: "empty" });
+
+  expect([await ended, output()]).toEqual([[0, null], readme.output]);
+});
+
 beforeAll(async () => {
-  const { output, ended } = start(codeOf("README.md")[1]);
+  const { output, ended } = start(readme.setup);
   await ended;
   expect(output()).toBe("");
 });
@@ -72,19 +82,13 @@ async function pay(path: string, item: string): Promise<number> {
   return eventually(paid, { withinMs: 120_000 });
 }
 
-it("the README's code creates its table and queues, and pays an order", async () => {
-  const id = await pay("README.md", "coffee");
-
-  expect(await bodiesOf(service.client, "receipts")).toEqual([`{"order":${id}}`]);
-});
-
-it("the README's code needs no more than the manual's limited token", async () => {
+it("once its queues exist, the README's code needs no more than the manual's limited token", async () => {
   const line = /^TOKEN (name=shop send=.*)$/m.exec(page("docs/operations/tokens-and-metrics.md"))?.[1];
   const { url, stop } = await startCairn({ tokenFile: tokenFileWith(tokenOf("root"), `${tokenOf("shop")} ${line}`) });
   onTestFinished(stop);
   const cairn = new Cairn({ url, token: tokenOf("root") });
   for (const name of ["payments", "receipts"]) await cairn.queue(name).create();
-  const { output } = start(codeOf("README.md")[0], { CAIRN_URL: url, CAIRN_TOKEN: tokenOf("shop") });
+  const { output } = start(readme.shop, { CAIRN_URL: url, CAIRN_TOKEN: tokenOf("shop") });
   const state = async () => [output(), (await cairn.queue("receipts").stats()).available];
   await expect.poll(state, { timeout: 120_000 }).toEqual(["", 1]);
   await postgres.pool.query("delete from orders");

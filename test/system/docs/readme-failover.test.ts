@@ -6,13 +6,12 @@ import pg from "pg";
 import { expect, it, onTestFinished } from "vitest";
 import { Cairn } from "../../../client/src/index.ts";
 import { withPostgres } from "../../../client/src/postgres.ts";
-import { blocks, page } from "../../../scripts/docs/markdown.ts";
+import { readme } from "../../support/readme.ts";
 import { type PostgresServer, startPostgres, startStandby } from "../../support/servers/postgres.ts";
 import { useService } from "../../support/service.ts";
 import { bodiesOf } from "../../support/steps/moves.ts";
 
 const service = useService();
-const [shop, setup] = blocks(page("README.md")).filter(({ language }) => language === "js");
 const patiently = { timeout: 120_000, interval: 100 };
 
 function poolOf(server: PostgresServer) {
@@ -50,20 +49,20 @@ it("the README's first program runs through the promotion of a standby, and no m
     .poll(async () => (await before.query("select sync_state from pg_stat_replication")).rows)
     .toEqual([{ sync_state: "sync" }]);
   const address = await startAddress(primary);
-  const start = (lines: readonly string[] = []) => {
+  const start = (code: string) => {
     const database = { PGHOST: "127.0.0.1", PGPORT: `${address.port}`, PGUSER: "postgres", PGDATABASE: "postgres" };
-    const flags = ["--conditions=cairn-source", "--input-type=module", "--eval", lines.join("\n")];
+    const flags = ["--conditions=cairn-source", "--input-type=module", "--eval", code];
     const env = { ...process.env, ...database, CAIRN_URL: service.baseUrl };
     const child = spawn(process.execPath, flags, { env, stdio: "ignore" });
     onTestFinished(() => void child.kill("SIGKILL"));
     return child;
   };
-  await once(start(setup?.lines), "close");
+  await once(start(readme.setup), "close");
   const cairn = new Cairn({ url: service.baseUrl });
   await cairn.queue("failed").create();
   // The crash itself may cost the running message one delivery.
   await cairn.queue("payments").change({ maxDeliveries: 2, deadLetterQueue: "failed" });
-  const program = start(shop?.lines);
+  const program = start(readme.shop);
   const paid = async (pool: pg.Pool) =>
     (await pool.query("select id from orders where state = 'paid' order by id")).rows.map(({ id }) => id);
   await expect.poll(() => paid(before), patiently).toEqual([1]);

@@ -5,23 +5,18 @@ import { expect, it, onTestFinished } from "vitest";
 import { Cairn } from "../../../client/src/index.ts";
 import { withPostgres } from "../../../client/src/postgres.ts";
 import { freePort } from "../../../local/storage/free-port.ts";
-import { blocks, page } from "../../../scripts/docs/markdown.ts";
 import { usePostgres } from "../../support/postgres.ts";
+import { readme } from "../../support/readme.ts";
 import { useService } from "../../support/service.ts";
 
 const service = useService({ PORT: String(await freePort()) });
 const postgres = usePostgres();
-const [shop, setup] = blocks(page("README.md")).filter(({ language }) => language === "js");
 
-const start = (lines: readonly string[] = []) => {
-  const child = spawn(
-    process.execPath,
-    ["--conditions=cairn-source", "--input-type=module", "--eval", lines.join("\n")],
-    {
-      env: { ...process.env, ...postgres.env, CAIRN_URL: service.baseUrl },
-      stdio: "ignore",
-    },
-  );
+const start = (code: string) => {
+  const child = spawn(process.execPath, ["--conditions=cairn-source", "--input-type=module", "--eval", code], {
+    env: { ...process.env, ...postgres.env, CAIRN_URL: service.baseUrl },
+    stdio: "ignore",
+  });
   onTestFinished(() => void child.kill("SIGKILL"));
   return child;
 };
@@ -36,8 +31,8 @@ const crashPostgres = async () => {
 };
 
 it("the README's first program runs through a restart of PostgreSQL and one of Cairn", async () => {
-  await once(start(setup?.lines), "close");
-  const program = start(shop?.lines);
+  await once(start(readme.setup), "close");
+  const program = start(readme.shop);
   const paid = async () =>
     (await postgres.pool.query("select id from orders where state = 'paid' order by id")).rows.map(({ id }) => id);
   await expect.poll(paid).toEqual([1]);

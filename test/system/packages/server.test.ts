@@ -8,9 +8,9 @@ import { join } from "node:path";
 import { beforeAll, describe, expect, it, onTestFinished } from "vitest";
 import client from "../../../client/package.json" with { type: "json" };
 import manifest from "../../../package.json" with { type: "json" };
-import { blocks, page } from "../../../scripts/docs/markdown.ts";
 import { ordersAt } from "../../api/push/support.ts";
 import { usePostgres } from "../../support/postgres.ts";
+import { readme } from "../../support/readme.ts";
 import { isFull } from "../../support/suite/size.ts";
 import { copyRepository, jest, linters, Project, useFolder } from "./project.ts";
 
@@ -129,16 +129,9 @@ describe.each(isFull ? sources : sources.slice(0, 1))("from $name", ({ database,
   it("`npx cairn start` runs the service, and the README's first program pays an order", async () => {
     const url = await urlIn(start(project, "npx", "--no", "--", "cairn", "start", "--port", "0"));
     project.env.CAIRN_URL = url;
-    const [shop = "", setup = ""] = blocks(page("README.md"))
-      .filter(({ language }) => language === "js")
-      .map(({ lines }) => lines.join("\n"));
-    project.write("setup.mjs", setup);
-    project.write("shop.mjs", shop);
-    await project.run("node", "setup.mjs");
-    const output = start(project, "node", "shop.mjs");
+    project.write("shop.mjs", readme.whole);
 
-    const state = async () => [output(), await (await fetch(`${url}/queues/receipts/messages`)).json()];
-    await expect.poll(state).toMatchObject(["", { messages: [{ body: '{"order":1}' }] }]);
+    expect(await project.run("node", "shop.mjs")).toBe(readme.output);
     expect(await project.npx("cairn", "queues")).toContain("receipts");
     expect(await (await fetch(`${url}/console/main.js`)).text()).toContain("Transactions in doubt");
     expect(existsSync(join(project.folder, ".cairn"))).toBe(true);

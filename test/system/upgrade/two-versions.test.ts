@@ -12,6 +12,7 @@ import { describe, expect, it, onTestFinished } from "vitest";
 import { blocks } from "../../../scripts/docs/markdown.ts";
 import { type Client, client } from "../../support/http/client.ts";
 import { usePostgres } from "../../support/postgres.ts";
+import { readme } from "../../support/readme.ts";
 import { startEngines, startService } from "../../support/servers/service.ts";
 import {
   acceptAll,
@@ -91,7 +92,7 @@ it("programs run through old, mixed, old and new services without a 500, and row
   const newService = await serve(today);
   await gateway.use(oldService.baseUrl, newService.baseUrl);
   const newSeller = run(today, traffic);
-  const newShops = [run(today, readmeOf(old).shop), run(today, readmeOf(today).shop)];
+  const newShops = [run(today, readmeOf(old).shop), run(today, readme.shop)];
   await goOn(old, today);
   expect(gateway.served.get(newService.baseUrl)).toBeGreaterThan(30);
 
