@@ -1,7 +1,7 @@
 /** The README's program in a process of its own, with customers who keep ordering. */
 import { type ChildProcess, spawn } from "node:child_process";
 import { once } from "node:events";
-import { blocks, page } from "../../../scripts/docs/markdown.ts";
+import { readme } from "../../support/readme.ts";
 import { type OnEnd, replaced, type Site } from "./site.ts";
 
 export interface Shop {
@@ -17,9 +17,7 @@ export interface Shop {
   kill9(): Promise<void>;
 }
 
-const [program = "", setup = ""] = blocks(page("README.md"))
-  .filter(({ language }) => language === "js")
-  .map(({ lines }) => lines.join("\n"));
+const { shop: program, setup } = readme;
 
 const customers = `
 let isOpen = false;
