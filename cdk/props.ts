@@ -21,8 +21,10 @@ export interface CairnProps {
    */
   readonly removalPolicy?: RemovalPolicy;
   /**
-   * Protects a new table. CloudFormation can't delete a protected table, not even the empty one of a failed first deployment. With
-   * `false` and no `removalPolicy` it deletes that one, and keeps any other.
+   * Protects a new table.
+   *
+   * CloudFormation can't delete a protected table, not even the empty one of a failed first deployment. With `false` and no
+   * `removalPolicy` it deletes that one, and keeps any other.
    * @default - true, unless `removalPolicy` is `DESTROY`
    */
   readonly deletionProtection?: boolean | undefined;
@@ -48,8 +50,9 @@ export interface CairnProps {
    */
   readonly sqs?: boolean;
   /**
-   * FIFO queues that SQS clients create get `maxPerGroup: 10`, so a receive returns several messages of a group, as on AWS. Needs
-   * `sqs`. After an upgrade from version 0.1, run `cairn store upgrade` first.
+   * FIFO queues that SQS clients create get `maxPerGroup: 10`, so a receive returns several messages of a group, as on AWS. Needs `sqs`.
+   *
+   * After an upgrade from version 0.1, run `cairn store upgrade` first.
    * @default false
    */
   readonly sqsFifoRuns?: boolean | undefined;
@@ -75,8 +78,10 @@ export interface CairnProps {
    */
   readonly formerLogs?: boolean | undefined;
   /**
-   * The access log goes to a group of this name, followed by the API's id. With `/aws/vendedlogs/cairn`, a deployment also succeeds
-   * in an account whose resource policy for CloudWatch Logs is full. Earlier lines stay in their group.
+   * The access log goes to a group of this name, followed by the API's id. With `/aws/vendedlogs/cairn`, a deployment also succeeds in an
+   * account whose resource policy for CloudWatch Logs is full.
+   *
+   * Earlier lines stay in their group.
    * @default - a group with a generated name
    */
   readonly accessLogPrefix?: string | undefined;
@@ -117,8 +122,10 @@ export interface CairnProps {
    */
   readonly tags?: Readonly<Record<string, string>>;
   /**
-   * Memory by function, such as `{ "queues/acquire": 512, "api/write": 1769 }`. The name of a route's file in `lambdas/` is allowed,
-   * too: a function gets the most that one of its routes has, by this option or by default.
+   * Memory by function, such as `{ "queues/acquire": 512, "api/write": 1769 }`.
+   *
+   * The name of a route's file in `lambdas/` is allowed, too: a function gets the most that one of its routes has, by this option or by
+   * default.
    * @default - 256 to 1,769 MB
    */
   readonly memoryMegabytes?: Readonly<Record<string, number>>;
@@ -131,7 +138,7 @@ export interface CairnProps {
   /**
    * Up to two tables in other regions that receive all changes. Create each of them with a `ReplicaStack`. They can't be combined
    * with `encryptionKey`.
-   * @experimental Replicas are experimental, and have never run in AWS.
+   * @experimental Replicas are experimental.
    * @default - none
    */
   readonly replicas?: readonly Replica[];

@@ -7,9 +7,9 @@ import { readDocstrings } from "./reference/project.ts";
 const marker = "<!-- scripts/reference.ts writes the rest of this page from the docstrings. -->";
 
 // Writes the reference of the client and the constructs. With --check, only tests whether it is current.
-const docstrings = await readDocstrings();
-const mistakes = undescribed(docstrings.exported);
-for (const [name, generated] of generatedParts(docstrings)) {
+const exported = await readDocstrings();
+const mistakes = undescribed(exported);
+for (const [name, generated] of generatedParts(exported)) {
   const path = `docs/reference/${name}`;
   const current = page(path);
   const fresh = `${current.split(marker)[0]}${marker}\n\n${generated}\n`;

@@ -42,8 +42,10 @@ export interface Message<T = unknown> {
   /** The number of deliveries so far, including this one. */
   readonly deliveryCount: number;
   /**
-   * True in the last of the queue's `maxDeliveries`, and otherwise absent. If this delivery counts as failed, the message becomes a
-   * dead letter or is dropped. An older service never sets it.
+   * True in the last of the queue's `maxDeliveries`, and otherwise absent. If this delivery counts as failed, the message becomes a dead
+   * letter or is dropped.
+   *
+   * An older service never sets it.
    */
   readonly lastDelivery?: boolean;
   /** When it arrived on this queue. */

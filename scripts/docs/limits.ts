@@ -1,5 +1,4 @@
 import * as limits from "../../shared/domain/limits.ts";
-import { tableRows } from "./markdown.ts";
 
 /** In bytes or seconds. */
 const units: Readonly<Record<string, number>> = {
@@ -14,12 +13,11 @@ const units: Readonly<Record<string, number>> = {
   years: 365 * 86_400,
 };
 
-/** Each row of the page of limits must have the value of the constant that it names. */
+/** Each item of the page of limits must have the value of the constant that it names. */
 export function* wrongLimits(text: string): Iterable<readonly [at: string, mistake: string]> {
   const values = new Map<string, unknown>(Object.entries(limits));
-  for (const line of text.split("\n")) {
-    const [, said = "", name = "constant"] = tableRows(line)[0] ?? [];
-    if (name === "constant") continue;
+  for (const line of text.match(/^- .*/gm) ?? []) {
+    const [, said = "", name = "at the end of this line"] = /: ([^:]+) \(`(\w+)`\)$/.exec(line) ?? [];
     const [number = "", unit = ""] = said.replaceAll(",", "").split(" ");
     const value = Number(number) * Number(units[unit]) * (name.endsWith("_MS") ? 1_000 : 1);
     if (!values.has(name)) yield [line, `shared/domain/limits.ts has no constant ${name}`];

@@ -39,3 +39,15 @@ export const codeRows = (text: string): readonly (readonly string[])[] =>
 /** Removes backticks. */
 export const tableRows = (text: string): readonly (readonly string[])[] =>
   codeRows(text).map((row) => row.map((cell) => cell.replaceAll("`", "")));
+
+/** An item of a list that begins with one or more names in bold, and a colon. */
+interface Definition {
+  readonly name: string;
+  readonly says: string;
+}
+
+/** One for each name. */
+export const definitions = (text: string): readonly Definition[] =>
+  [...text.matchAll(/^- (\*\*.+?\*\*): (.+)$/gm)].flatMap(([, names = "", says = ""]) =>
+    names.split(/(?<=\*\*), /).map((name) => ({ name: name.slice(2, -2), says })),
+  );

@@ -20,6 +20,7 @@ export const findMistakes = (): string[] =>
   files(
     "*.md",
     "docs/**/*.md",
+    "test/guarantees.md",
     "{local,shared,test,bench,examples}/**/README.md",
     "bench/figures.md",
     "{cdk,cli,client}/README.md",
@@ -90,11 +91,20 @@ const table = (heading: string | undefined, rows: () => readonly (readonly (stri
   };
 
 const guarantees: Rule = function* (text) {
+  const tested = captured(page("test/guarantees.md"), /^(\d+)\. \[.+\]\(.+\.ts\)$/gm).map(Number);
   for (const [i, one] of text.split(/^### /m).slice(1).entries()) {
     if (Number.parseInt(one, 10) !== i + 1) yield [one, `this guarantee must have the number ${i + 1}`];
-    if (!/^Tests: \[.+\]\(\.\.\/\.\.\/test\//m.test(one))
-      yield [one, 'this guarantee needs a line "Tests:" with links'];
+    if (!tested.includes(i + 1)) yield [one, "this guarantee needs a line with links in test/guarantees.md"];
   }
+};
+
+const codes: Rule = function* (text) {
+  const items = section(text, "Codes").match(/^- .*/gm) ?? [];
+  for (const [i, refusal] of refusalCodes.entries()) {
+    const wanted = `- \`${refusal}\` (${problemOf({ refusal, detail: "" }).statusCode})`;
+    if (!items[i]?.startsWith(wanted)) yield [items[i] ?? "## Codes", `item ${i + 1} must begin with: ${wanted}`];
+  }
+  for (const item of items.slice(refusalCodes.length)) yield [item, "this item describes nothing that exists"];
 };
 
 const dollars: Rule = function* (text) {
@@ -128,11 +138,7 @@ const dollars: Rule = function* (text) {
 const rulesOfPages: Readonly<Record<string, readonly Rule[]>> = {
   "docs/README.md": [contents],
   "docs/reference/cost.md": [dollars],
-  "docs/reference/errors.md": [
-    table("Codes", () =>
-      refusalCodes.map((refusal) => [refusal, String(problemOf({ refusal, detail: "" }).statusCode)]),
-    ),
-  ],
+  "docs/reference/errors.md": [codes],
   "docs/reference/limits.md": [wrongLimits],
   "docs/reference/guarantees.md": [guarantees],
   "docs/operations/running.md": [

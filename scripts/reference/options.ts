@@ -24,29 +24,34 @@ export function explanationOf({ comment }: DeclarationReflection): {
   readonly description: string;
   readonly byDefault: string | undefined;
 } {
-  const summary = Comment.combineDisplayParts(comment?.summary).replaceAll(/\s+/g, " ");
-  const [description = "", sentence] = summary.split(/ ?Default: /);
+  const summary = Comment.combineDisplayParts(comment?.summary);
+  const [text = "", sentence] = summary.split(/\s*Default:\s/);
   const tag = comment?.getTag("@default")?.content;
   // TypeDoc puts the tag's text into a code block. After a dash, it is prose.
   const tagged = tag && Comment.combineDisplayParts(tag).replace(/^```ts\n(.*)\n```$/s, "$1");
   const ofTag = tagged && (tagged.startsWith("- ") ? tagged.slice(2) : `\`${tagged}\``);
-  return { description, byDefault: ofTag ?? sentence?.replace(/\.$/, "") };
+  const ofSentence = sentence && firstParagraphOf(sentence).replace(/\.$/, "");
+  return { description: firstParagraphOf(text), byDefault: ofTag ?? ofSentence };
 }
+
+/** The reference has the first paragraph of a docstring. The others are details, which the editor shows. */
+export const firstParagraphOf = (text: string): string => text.replace(/\n\n.*/s, "").replaceAll(/\s+/g, " ");
 
 /** Its members, except those that the reference shows at another type. */
 export function ownMembers(type: DeclarationReflection, exported: readonly Exported[]): DeclarationReflection[] {
-  const inherited = new Set(parentsOf(type, exported).flatMap(({ children = [] }) => children.map(({ name }) => name)));
+  const inherited = new Set(
+    parentsOf(type, exported).flatMap(({ reflection: { children = [] } }) => children.map(({ name }) => name)),
+  );
   return (type.children ?? []).filter(
     ({ name, inheritedFrom }) => /^[a-z]/.test(name) && !(inheritedFrom !== undefined && inherited.has(name)),
   );
 }
 
 /** The types in the reference that it extends. */
-export function parentsOf(type: DeclarationReflection, exported: readonly Exported[]): DeclarationReflection[] {
-  const all = exported.map(({ reflection }) => reflection);
+export function parentsOf(type: DeclarationReflection, exported: readonly Exported[]): Exported[] {
   // It extends the service's own type, which has the same settings.
-  if (type.name === "CairnQueueProps") return all.filter(({ name }) => name === "QueueSettings");
-  return all.filter((other) =>
-    type.extendedTypes?.some((parent) => parent.type === "reference" && parent.reflection === other),
+  if (type.name === "CairnQueueProps") return exported.filter(({ reflection }) => reflection.name === "QueueSettings");
+  return exported.filter((other) =>
+    type.extendedTypes?.some((parent) => parent.type === "reference" && parent.reflection === other.reflection),
   );
 }

@@ -1,30 +1,45 @@
-/**
- * Arranges the docstrings on pages by the reader's task. The Markdown plugin writes the types and signatures. Its own layout, with a
- * page for each module and a section for each parameter and result, is three times as long.
- */
-import { Comment, type DeclarationReflection, type Reflection, ReflectionKind } from "typedoc";
-import { MarkdownPageEvent, MarkdownTheme, MarkdownThemeContext, ModuleRouter } from "typedoc-plugin-markdown";
-import { explanationOf, hasOptions, ownMembers, parentsOf } from "./options.ts";
-import type { Docstrings, Exported } from "./project.ts";
+/** Arranges the docstrings on pages by the reader's task, with one short entry for each function, method, option and field. */
+import { Comment, type DeclarationReflection, ReflectionKind } from "typedoc";
+import { explanationOf, firstParagraphOf, hasOptions, ownMembers, parentsOf } from "./options.ts";
+import type { Exported } from "./project.ts";
+import { linkedType, signatureOf, type UrlOf } from "./types.ts";
 
 interface Writer {
-  readonly context: MarkdownThemeContext;
   readonly exported: readonly Exported[];
+  readonly urlOf: UrlOf;
 }
 
+/** Those that most users need come first. All others follow in the order of their export. */
+const leading = [
+  ...["Cairn", "CairnProps", "Queue", "Backlog", "Consumer", "Message", "Delivery", "Outgoing", "Exchange"],
+  ...["CairnQueue", "CairnQueueProps", "CairnSubscription", "CairnSubscriptionProps"],
+  ...["CairnSchedule", "CairnScheduleProps", "CairnRecovery", "CairnRecoveryProps"],
+  ...["withPostgres", "withMysql", "withDynamo", "DatabaseTransactions", "SqlTransactions", "Transaction"],
+  ...["DynamoTransaction", "CairnError", "Reject", "RetryLater"],
+  ...["ConnectionOptions", "QueueSettings", "SomeSettings", "SendOptions", "PublishOptions", "ScheduleOptions"],
+  ...["ConsumeOptions", "BatchOptions", "DeliveriesOptions", "PostgresOptions", "MysqlOptions", "DynamoOptions"],
+];
+
+/** The reference only names the fields of these results. The editor describes them. */
+const results = ["FoundMessage", "ListedMessage", "Timer", "QueueStats", "OutboxStatus"];
+
+const thrown = ["Reject", "RetryLater"];
+
 /** The text of each page, by the name of its file. */
-export function generatedParts(docstrings: Docstrings): Map<string, string> {
-  const { exported } = docstrings;
-  const writer = { context: contextOf(docstrings), exported };
+export function generatedParts(exported: readonly Exported[]): Map<string, string> {
+  const urlOf: UrlOf = (type) => {
+    const one = type.type === "reference" && exported.find(({ reflection }) => reflection === type.reflection);
+    return one ? addressOf(one, exported) : undefined;
+  };
+  const writer = { exported, urlOf };
   const pages = new Map<string, string>();
   for (const [name, all] of Map.groupBy(exported, pageOf)) {
-    const sorted = all.toSorted((a, b) =>
-      name === "options.md"
-        ? a.reflection.name.localeCompare(b.reflection.name, "en")
-        : rankOf(a) - rankOf(b) || sizeOf(b) - sizeOf(a),
-    );
-    const contents = sorted.map(({ reflection }) => linkTo(reflection, writer)).join(" · ");
-    const parts = [contents, ...sorted.flatMap((one) => sectionOf(one, writer))];
+    const types = all.filter((one) => !isFunction(one)).toSorted(byRank);
+    const functions = all
+      .filter(isFunction)
+      .toSorted(byRank)
+      .map((one) => functionEntry(one, writer));
+    const parts = [...functions, ...types.flatMap((one, i) => sectionOf(one, types.slice(0, i), writer))];
     pages.set(name, parts.filter(Boolean).join("\n\n").replaceAll(`](${name}#`, "](#"));
   }
   return pages;
@@ -38,16 +53,12 @@ function pageOf(one: Exported): string {
   return modules.includes("cairn-client") ? "client.md" : "databases.md";
 }
 
-/** What users call comes first, and the types that it takes and returns follow. */
-function rankOf({ reflection, modules }: Exported): number {
-  if (reflection.kindOf(ReflectionKind.Function | ReflectionKind.Variable))
-    return /^with/.test(reflection.name) ? 0 : 2;
-  if (modules.length === 0 || reflection.name === "Cairn" || reflection.name === "CairnError") return 1;
-  return reflection.children?.some((member) => member.signatures !== undefined) ? 3 : 4;
-}
+const isFunction = ({ reflection }: Exported): boolean => reflection.kindOf(ReflectionKind.Function);
 
-const sizeOf = ({ reflection, modules }: Exported): number =>
-  modules.length === 0 ? 0 : (reflection.children?.length ?? 0);
+const rankOf = ({ reflection: { name } }: Exported): number =>
+  leading.includes(name) ? leading.indexOf(name) : leading.length;
+
+const byRank = (a: Exported, b: Exported): number => rankOf(a) - rankOf(b);
 
 /** Several databases export the same names. */
 function titleOf({ reflection, modules }: Exported, exported: readonly Exported[]): string {
@@ -58,79 +69,94 @@ function titleOf({ reflection, modules }: Exported, exported: readonly Exported[
   return isAmbiguous && database !== undefined ? `${reflection.name} of ${database}` : reflection.name;
 }
 
-function contextOf({ app, project, exported }: Docstrings): MarkdownThemeContext {
-  app.options.setValue("expandParameters", true);
-  app.options.setValue("expandObjects", true);
-  app.renderer.router = new ModuleRouter(app);
-  app.renderer.router.buildPages(project);
-  const event = new MarkdownPageEvent<Reflection>(project);
-  const context = new MarkdownThemeContext(new MarkdownTheme(app.renderer), event, app.options);
-  context.urlTo = (target: Reflection): string => {
-    const one = exported.find(({ reflection }) => reflection === target);
-    return one === undefined ? "" : `${pageOf(one)}#${titleOf(one, exported).toLowerCase().replaceAll(" ", "-")}`;
-  };
-  return context;
+const addressOf = (one: Exported, exported: readonly Exported[]): string =>
+  `${pageOf(one)}#${titleOf(one, exported).toLowerCase().replaceAll(" ", "-")}`;
+
+const linkTo = (one: Exported, { exported }: Writer): string =>
+  `[${titleOf(one, exported)}](${addressOf(one, exported)})`;
+
+const summaryOf = ({ comment, signatures }: DeclarationReflection): string =>
+  firstParagraphOf(Comment.combineDisplayParts((comment ?? signatures?.[0]?.comment)?.summary));
+
+const sentences = (...parts: readonly (string | false | undefined)[]): string => parts.filter(Boolean).join(" ");
+
+const codes = (names: readonly string[]): string => names.map((name) => `\`${name}\``).join(", ");
+
+const nameOf = ({ name, flags }: DeclarationReflection): string => `${name}${flags.isOptional ? "?" : ""}`;
+
+const isConstructor = (member: DeclarationReflection): boolean => member.kindOf(ReflectionKind.Constructor);
+
+/** The last overload has all parameters. */
+function callOf(callable: DeclarationReflection, { urlOf }: Writer): string {
+  const signature = callable.signatures?.at(-1);
+  if (signature === undefined) throw new Error(`${callable.name} has no signature`);
+  const name = isConstructor(callable) ? `new ${callable.parent?.name}` : nameOf(callable);
+  return signatureOf(name, signature, urlOf);
 }
 
-function linkTo(target: DeclarationReflection, { context, exported }: Writer): string {
-  const one = exported.find(({ reflection }) => reflection === target);
-  return `[${one === undefined ? target.name : titleOf(one, exported)}](${context.urlTo(target)})`;
-}
+const functionEntry = ({ reflection, modules }: Exported, writer: Writer): string =>
+  `${callOf(reflection, writer)}, from ${codes(modules)}. ${summaryOf(reflection)}`;
 
-function sectionOf(one: Exported, writer: Writer): string[] {
+function sectionOf(one: Exported, earlier: readonly Exported[], writer: Writer): string[] {
   const { reflection, modules } = one;
-  const { context, exported } = writer;
-  const members = ownMembers(reflection, exported).filter(({ name }) => name !== "name" || pageOf(one) !== "errors.md");
-  const [constructors, methods, properties] = [
-    ReflectionKind.Constructor,
-    ReflectionKind.Method,
-    ReflectionKind.Property,
-  ].map((kind) => members.filter((member) => member.kindOf(kind))) as [
-    DeclarationReflection[],
-    DeclarationReflection[],
-    DeclarationReflection[],
-  ];
-  const parents = parentsOf(reflection, exported).map((parent) => linkTo(parent, writer));
-  const origin = [
-    modules.length > 0 && `Exported by ${modules.map((name) => `\`${name}\``).join(", ")}.`,
-    parents.length > 0 && `It also has the members of ${parents.join(" and ")}.`,
-  ];
-  const isCalled = reflection.kindOf(ReflectionKind.Function | ReflectionKind.Variable | ReflectionKind.Class);
-  const comment = reflection.comment ?? reflection.signatures?.[0]?.comment;
-  return [
-    `## ${titleOf(one, exported)}`,
-    ...[reflection, ...constructors].flatMap((callable) => signaturesOf(callable, context)),
-    reflection.type === undefined ? "" : `> ${context.partials.someType(reflection.type)}`,
-    Comment.combineDisplayParts(comment?.summary),
-    origin.filter(Boolean).join(" "),
-    isCalled ? Comment.combineDisplayParts(comment?.getTag("@example")?.content) : "",
-    tableOf(properties, hasOptions(one), context),
-    ...methods.flatMap((method) => [
-      `### ${method.name}()`,
-      ...signaturesOf(method, context),
-      Comment.combineDisplayParts((method.comment ?? method.signatures?.[0]?.comment)?.summary),
-    ]),
-  ];
+  const isError = pageOf(one) === "errors.md";
+  const members = ownMembers(reflection, writer.exported).filter((member) => !isError || mattersInError(member));
+  const isNamed = (member: DeclarationReflection) =>
+    member.kindOf(ReflectionKind.Property) && (summaryOf(member) === "" || results.includes(reflection.name));
+  const { notes, own } = withoutRepeats(one, members, earlier, writer);
+  const parents = parentsOf(reflection, writer.exported).map((parent) => linkTo(parent, writer));
+  const named = own.filter(isNamed).map(nameOf);
+  const isAlias = reflection.type?.type === "union" || reflection.type?.type === "reflection";
+  const introduction = sentences(
+    summaryOf(reflection),
+    isAlias && `It is ${linkedType(reflection.type, writer.urlOf)}.`,
+    parents.length > 0 && `It extends ${parents.join(" and ")}.`,
+    ...notes,
+    named.length > 0 && `It has ${codes(named)}.`,
+    isError && !modules.includes("cairn-client") && `Import it from ${codes(modules)}.`,
+  );
+  const entries = own
+    .filter((member) => !isNamed(member))
+    .toSorted((a, b) => Number(isConstructor(b)) - Number(isConstructor(a)))
+    .map((member) => entryOf(member, one, writer));
+  return [`## ${titleOf(one, writer.exported)}`, introduction, ...entries];
 }
 
-const signaturesOf = ({ signatures = [] }: DeclarationReflection, context: MarkdownThemeContext): string[] =>
-  signatures.map((signature) =>
-    context.partials
-      .signatureTitle(signature)
-      .replaceAll("__namedParameters", signature.kindOf(ReflectionKind.ConstructorSignature) ? "props" : "options"),
-  );
+/** Users construct only the errors that they throw. */
+const mattersInError = (member: DeclarationReflection): boolean =>
+  isConstructor(member) ? thrown.includes(String(member.parent?.name)) : member.name !== "name";
 
-function tableOf(fields: readonly DeclarationReflection[], areOptions: boolean, context: MarkdownThemeContext): string {
-  if (fields.length === 0) return "";
-  const rows = fields.map((field) => {
-    const { description, byDefault = "required" } = explanationOf(field);
-    const type = context.partials
-      .someType(field.type)
-      .replace(/ \\\| `undefined`$/, "")
-      .replaceAll(/(?<!\\)\|/g, "\\|");
-    const name = `\`${field.name}${field.flags.isOptional && !areOptions ? "?" : ""}\``;
-    return [name, type, description, ...(areOptions ? [byDefault] : [])];
-  });
-  const head = areOptions ? ["option", "type", "meaning", "default"] : ["field", "type", "meaning"];
-  return [head, head.map(() => "---"), ...rows].map((cells) => `| ${cells.join(" | ")} |`).join("\n");
+/** A member that an earlier section of the page has, too, is only named. */
+function withoutRepeats(
+  one: Exported,
+  members: readonly DeclarationReflection[],
+  earlier: readonly Exported[],
+  writer: Writer,
+): { readonly notes: readonly string[]; readonly own: readonly DeclarationReflection[] } {
+  const notes: string[] = [];
+  let own = members;
+  for (const other of earlier) {
+    const theirs = ownMembers(other.reflection, writer.exported);
+    const entries = new Set(theirs.filter(summaryOf).map((member) => entryOf(member, other, writer)));
+    const same = own.filter((member) => entries.has(entryOf(member, one, writer))).map(({ name }) => name);
+    if (same.length === 0) continue;
+    const missing = namesOf(other).filter((name) => !namesOf(one).includes(name));
+    const link = linkTo(other, writer);
+    if (missing.length >= same.length || same.length === 1) notes.push(`It has ${codes(same)} of ${link}.`);
+    else notes.push(`It extends ${link}${missing.length > 0 ? `, without ${codes(missing)}` : ""}.`);
+    own = own.filter(({ name }) => !same.includes(name));
+  }
+  return { notes, own };
+}
+
+const namesOf = ({ reflection: { children = [] } }: Exported): string[] => children.map(({ name }) => name);
+
+function entryOf(member: DeclarationReflection, owner: Exported, writer: Writer): string {
+  if (member.signatures !== undefined) return sentences(`${callOf(member, writer)}.`, summaryOf(member));
+  const { description, byDefault } = explanationOf(member);
+  const type = linkedType(member.type, writer.urlOf).replace("|undefined`", "`");
+  // The name, the description and the default show these.
+  const shown = /^`(string|number|boolean|object|unknown)`$/.test(type) ? "" : `: ${type}`;
+  if (!hasOptions(owner)) return `**${nameOf(member)}**${shown}. ${description}`;
+  return `**${member.name}**${shown}. ${description} ${byDefault === undefined ? "Required." : `Default: ${byDefault}.`}`;
 }

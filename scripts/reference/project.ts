@@ -6,10 +6,8 @@ import {
   Converter,
   type DeclarationReflection,
   IntrinsicType,
-  type ProjectReflection,
   ReflectionKind,
 } from "typedoc";
-import { load } from "typedoc-plugin-markdown";
 import ts from "typescript";
 import { page } from "../docs/markdown.ts";
 
@@ -19,18 +17,12 @@ export interface Exported {
   readonly modules: readonly string[];
 }
 
-export interface Docstrings {
-  readonly app: Application;
-  readonly project: ProjectReflection;
-  readonly exported: readonly Exported[];
-}
-
 const root = join(import.meta.dirname, "../..");
 
 /** No entry point exports these files' classes, but the classes of transactions inherit all their methods from them. */
 const bases = ["client/src/db/transactions.ts", "client/src/databases/sql/transactions.ts"];
 
-export async function readDocstrings(): Promise<Docstrings> {
+export async function readDocstrings(): Promise<readonly Exported[]> {
   const app = await Application.bootstrap(
     {
       name: "Cairn",
@@ -46,7 +38,6 @@ export async function readDocstrings(): Promise<Docstrings> {
     },
     [],
   );
-  load(app);
   app.converter.on(Converter.EVENT_CREATE_DECLARATION, nameUnknownType);
   const entries = [...entryPoints(), ...bases.map((file) => [file, file] as const)];
   const program = programOf(entries.map(([, file]) => join(root, file)));
@@ -58,7 +49,7 @@ export async function readDocstrings(): Promise<Docstrings> {
     }),
   );
   const modules = entries.map(([name]) => project.getChildByName([name]) as DeclarationReflection);
-  return { app, project, exported: exportsOf(modules) };
+  return exportsOf(modules);
 }
 
 function entryPoints(): (readonly [module: string, file: string])[] {

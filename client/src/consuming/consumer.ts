@@ -134,8 +134,10 @@ export class Consumer implements AsyncDisposable {
   }
 
   /**
-   * Takes no more messages, and waits for the handlers. After `withinMs` (default: 30,000), aborts the signals of those that
-   * still run, rolls their transactions back, and releases their messages. That takes at most half a second more.
+   * Takes no more messages, and waits for the handlers. After `withinMs` (default: 30,000), aborts the signals of those that still run,
+   * rolls their transactions back, and releases their messages.
+   *
+   * That takes at most half a second more.
    */
   async stop(options?: DeadlineOptions): Promise<void> {
     this.#stopping.abort();

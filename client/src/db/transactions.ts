@@ -79,7 +79,7 @@ export class DatabaseTransactions<Tx> implements AsyncDisposable {
   }
 
   /**
-   * Runs a database transaction. Its messages are sent and removed exactly if it commits. If the function throws, nothing has
+   * Runs a database transaction. Its messages are sent and removed if and only if it commits. If the function throws, nothing has
    * happened. A rollback to a savepoint also undoes the sends, accepts and changes of timers since that savepoint.
    *
    * @example
@@ -104,8 +104,8 @@ export class DatabaseTransactions<Tx> implements AsyncDisposable {
   }
 
   /**
-   * Handles messages, each in a transaction of its own: the message is removed exactly when its rows are written. While the
-   * database is down or read-only, the consumer takes no messages.
+   * Handles messages, each in a transaction of its own: the message is removed if and only if its rows commit. While the database is down
+   * or read-only, the consumer takes no messages.
    *
    * @example
    * import { Cairn } from "cairn-client";
@@ -128,8 +128,10 @@ export class DatabaseTransactions<Tx> implements AsyncDisposable {
   }
 
   /**
-   * Like `consume`, with up to `batchSize` messages in one transaction. When the handler throws, the transaction is rolled back,
-   * and the handler gets each half of the batch, until the failing message is alone. Only that one uses up a delivery.
+   * Like `consume`, with up to `batchSize` messages in one transaction.
+   *
+   * When the handler throws, the transaction is rolled back, and the handler gets each half of the batch, until the failing message is
+   * alone. Only that one uses up a delivery.
    *
    * @example
    * import { Cairn } from "cairn-client";
@@ -192,8 +194,9 @@ export class DatabaseTransactions<Tx> implements AsyncDisposable {
   }
 
   /**
-   * `recover` as a Lambda function, for `CairnRecovery`. It fails if it has reported an error. Without the outbox, it uses an SQL
-   * database only when a transaction is in doubt, and once a day.
+   * `recover` as a Lambda function, for `CairnRecovery`. It fails if it has reported an error.
+   *
+   * Without the outbox, it uses an SQL database only when a transaction is in doubt, and once a day.
    */
   readonly recoveryHandler = (): Promise<void> => this.#driver.recover("function");
 

@@ -62,7 +62,10 @@ export interface QueueOptions<T> {
  */
 export type QueueSettings = Omit<QueueForm, "queue">;
 
-/** A subscription, too, needs only some of its fields. `push: null` ends it, and `rateLimit: null` removes the limit. */
+/**
+ * Any of the `QueueSettings`. A subscription, too, needs only some of its fields. `push: null` ends it, and `rateLimit: null` removes
+ * the limit.
+ */
 export type SomeSettings = Partial<Omit<QueueSettings, "push" | "rateLimit">> & {
   readonly rateLimit?: QueueSettings["rateLimit"] | null;
   readonly push?: Partial<QueueSettings["push"]> | null;
@@ -141,8 +144,9 @@ export class Queue<T = unknown> extends Backlog {
   }
 
   /**
-   * Creates the queue, unless it exists with the same settings. Of `maxPerGroup`, `priorities` and `rateLimit`, it compares only
-   * those that are given, and it never compares `paused`.
+   * Creates the queue, unless it exists with the same settings.
+   *
+   * Of `maxPerGroup`, `priorities` and `rateLimit`, it compares only those that are given, and it never compares `paused`.
    *
    * @example
    * import { Cairn } from "cairn-client";
@@ -172,7 +176,9 @@ export class Queue<T = unknown> extends Backlog {
   }
 
   /**
-   * Changes the given settings, and returns all of them. They apply everywhere within 30 s.
+   * Changes the given settings, and returns all of them.
+   *
+   * They apply everywhere within 30 s.
    *
    * @example
    * import { Cairn } from "cairn-client";
@@ -211,8 +217,10 @@ export class Queue<T = unknown> extends Backlog {
   }
 
   /**
-   * Deletes all available messages, or those with the given sequences (up to 500), and returns how many. With a `state`, it
-   * deletes the messages in that state instead. Leased and held messages stay. A message that is sent before it resolves may be deleted, too.
+   * Deletes all available messages, or those with the given sequences (up to 500), and returns how many. With a `state`, it deletes the
+   * messages in that state instead. Leased and held messages stay.
+   *
+   * A message that is sent before it resolves may be deleted, too.
    *
    * @example
    * import { Cairn } from "cairn-client";
@@ -252,8 +260,10 @@ export class Queue<T = unknown> extends Backlog {
   }
 
   /**
-   * Sends a JSON value or bytes. Resolves when the message is stored. Messages of one `group` are handled in the order in
-   * which they were sent, by one handler at a time. Messages that are sent at the same time share a call.
+   * Sends a JSON value or bytes. Resolves when the message is stored. Messages of one `group` are handled in the order in which they were
+   * sent, by one handler at a time.
+   *
+   * Messages that are sent at the same time share a call.
    *
    * @example
    * import { Cairn } from "cairn-client";
@@ -267,7 +277,8 @@ export class Queue<T = unknown> extends Backlog {
   }
 
   /**
-   * Sends messages in their order, all or none. It takes as many as a transaction: up to 50,000, in a request of 5 MiB.
+   * Sends messages in their order, all or none. Each has a `body` and the options of `send`. It takes as many as a transaction: up to
+   * 50,000, in a request of 5 MiB.
    *
    * @example
    * import { Cairn } from "cairn-client";
@@ -310,8 +321,10 @@ export class Queue<T = unknown> extends Backlog {
   }
 
   /**
-   * Sets a timer that sends a message later: at a time, after some seconds, or repeatedly by a cron expression. It replaces the
-   * timer that has this key. Setting the same `cron` and `timeZone` again keeps the due time. The key may have 255 characters, and the body 16 KiB.
+   * Sets a timer that sends a message later: at a time, after some seconds, or repeatedly by a cron expression. It replaces the timer that
+   * has this key. Setting the same `cron` and `timeZone` again keeps the due time.
+   *
+   * The key may have 255 characters, and the body 16 KiB.
    *
    * @example
    * import { Cairn } from "cairn-client";
@@ -329,8 +342,8 @@ export class Queue<T = unknown> extends Backlog {
   }
 
   /**
-   * Cancels a timer. A message that it has sent is not recalled. Returns whether the key had a timer, which is false also if
-   * the call had to be repeated because its answer was lost.
+   * Cancels a timer. A message that it has sent is not recalled. Returns whether the key had a timer, which can be false if the call had
+   * to be repeated because its answer was lost.
    *
    * @example
    * import { Cairn } from "cairn-client";

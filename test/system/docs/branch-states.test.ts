@@ -1,5 +1,5 @@
 import { describe, expect, it } from "vitest";
-import { page, section, tableRows } from "../../../scripts/docs/markdown.ts";
+import { definitions, page, section } from "../../../scripts/docs/markdown.ts";
 import {
   type Association,
   applyTimeouts,
@@ -84,7 +84,7 @@ const caseOf = (state: BranchState, us: Standing, others: Standing): Case => {
 };
 
 const columnOf = (branch: Branch): string => {
-  if (branch.state.name === "rollback-only" && branch.associations.length > 0) return "rollback-only, in use";
+  if (branch.state.name === "rollback-only" && branch.associations.length > 0) return "in use";
   if (branch.state.name !== "deciding") return shortName(stateNameOf(branch));
   const { outcome, leaves } = branch.state.decision;
   return leaves === "none" ? `${outcome} decided` : `an operator's ${outcome}`;
@@ -162,7 +162,6 @@ const calls: Readonly<Record<string, Call>> = {
   commit: { verb: (b) => commit(b, false), onNone: unknown },
   rollback: { verb: rollback, onNone: unknown },
   forget: { verb: forget, onNone: unknown },
-  heuristic: { verb: (b) => decideByOperator(b, "commit", ""), onNone: unknown },
   "heuristic commit": { verb: (b) => decideByOperator(b, "commit", ""), onNone: unknown },
   "heuristic rollback": { verb: (b) => decideByOperator(b, "rollback", ""), onNone: unknown },
   "set timeout": { verb: (b) => setTimeout(b, 200, nowMs), onNone: unknown },
@@ -216,7 +215,7 @@ const metCell = (branch: Branch, fate: Fate, atMs: number): string => {
   const after = shortName(stateNameOf(met));
   const before = shortName(stateNameOf(branch));
   // The branch may be suspended or idle afterwards; only rollback-only counts as an event.
-  return after === before || (met.state.name === branch.state.name && after !== before) ? "stays" : after;
+  return after === before || (met.state.name === branch.state.name && after !== before) ? "unchanged" : `→ ${after}`;
 };
 
 interface Event {
@@ -236,14 +235,31 @@ const events: Readonly<Record<string, Event>> = {
 interface Cell {
   readonly row: string;
   readonly column: string;
-  readonly says: string;
+  /** What the page says of this state by name. */
+  readonly named: string | undefined;
+  readonly otherwise: string | undefined;
 }
 
-/** The cells of a table, with the names of their row and column. */
-const cellsOf = (heading: string): readonly Cell[] => {
-  const [head = [], ...rows] = tableRows(section(text, heading));
-  return rows.flatMap(([row = "", ...cells]) => cells.map((says, i) => ({ row, column: head[i + 1] ?? "", says })));
-};
+const columnsOf = (isDeciding: boolean): readonly string[] => [
+  ...new Set(
+    cases.filter(({ branch }) => (branch.state.name === "deciding") === isDeciding).map(({ column }) => column),
+  ),
+];
+
+/** One for each call or event of a section, in each of these states. */
+const cellsOf = (heading: string, columns: readonly string[]): readonly Cell[] =>
+  definitions(section(text, heading)).flatMap(({ name: row, says }) => {
+    const clauses = says.replace(/\.$/, "").split("; ");
+    const otherwise = /^(?:otherwise|always) (.+)/.exec(clauses.at(-1) ?? "")?.[1];
+    return columns.map((column) => {
+      const named = clauses.find((clause) => clause.includes(`\`${column}\``))?.replace(/^.*` /, "");
+      return { row, column, named, otherwise };
+    });
+  });
+
+/** The page must not name a state in which the call is impossible. */
+const expectCell = ({ named, otherwise }: Cell, answer: string) =>
+  answer === "–" ? expect(named).toBeUndefined() : expect(named ?? otherwise).toBe(answer);
 
 /** The responses for all branches of a cell, joined like those for the two heuristic outcomes on the page. */
 const answers = (column: string, of: Call["of"], cell: (branch: Branch) => string): string => {
@@ -251,37 +267,37 @@ const answers = (column: string, of: Call["of"], cell: (branch: Branch) => strin
   return [...new Set(meant.map(({ branch }) => cell(branch)))].join(" / ") || "–";
 };
 
-describe.each(["Verbs", "Deciding"])("%s", (heading) => {
-  it.each(cellsOf(heading))("$row | $column", ({ row, column, says }) => {
-    const call = calls[row];
-    if (call === undefined) throw new Error(`the page names a call that is none: ${row}`);
-    if (column === "none") expect(says).toBe(String(call.onNone ?? "–"));
-    else expect(says).toBe(answers(column, call.of, (branch) => cellOf(row, branch, call.verb(branch))));
-  });
-});
+const verbs = cellsOf("Verbs", ["none", ...columnsOf(false)]);
+const deciding = cellsOf("Deciding", columnsOf(true));
+const deadlines = cellsOf("Sessions and deadlines", columnsOf(false));
 
-describe("Setting the timeout", () => {
-  it.each(cellsOf("Setting the timeout"))("$row | $column", ({ column, says }) => {
-    expect(says).toBe(column === "none" ? String(unknown) : answers(column, undefined, timeoutCell));
+const answerTo = (row: string, column: string): string => {
+  const call = calls[row];
+  if (call === undefined) throw new Error(`the page names a call that is none: ${row}`);
+  if (column === "none") return String(call.onNone ?? "–");
+  return answers(column, call.of, row === "set timeout" ? timeoutCell : (one) => cellOf(row, one, call.verb(one)));
+};
+
+describe("calls", () => {
+  it.each([...verbs, ...deciding])("$row | $column", (cell) => {
+    expectCell(cell, answerTo(cell.row, cell.column));
   });
 });
 
 describe("Sessions and deadlines", () => {
-  it.each(cellsOf("Sessions and deadlines"))("$row | $column", ({ row, column, says }) => {
-    const event = events[row];
-    if (event === undefined) throw new Error(`the page names an event that is none: ${row}`);
-    expect(says).toBe(answers(column, event.of, event.cell));
+  it.each(deadlines)("$row | $column", (cell) => {
+    const event = events[cell.row];
+    if (event === undefined) throw new Error(`the page names an event that is none: ${cell.row}`);
+    expectCell(cell, answers(cell.column, event.of, event.cell));
   });
 });
 
 describe("the page", () => {
-  it("has a row for every call and event, and a column for every state", () => {
-    const rows = (...headings: readonly string[]) => new Set(headings.flatMap(cellsOf).map(({ row }) => row));
-    const columns = (...headings: readonly string[]) => new Set(headings.flatMap(cellsOf).map(({ column }) => column));
-    expect(rows("Verbs", "Deciding")).toEqual(new Set(Object.keys(calls)));
-    expect(rows("Sessions and deadlines")).toEqual(new Set(Object.keys(events)));
-    expect(columns("Verbs", "Deciding")).toEqual(new Set(["none", ...cases.map(({ column }) => column)]));
-    expect(columns("Verbs")).toEqual(columns("Setting the timeout"));
-    expect(new Set(["none", ...columns("Sessions and deadlines")])).toEqual(columns("Verbs"));
+  it("has every call and event", () => {
+    const rows = (cells: readonly Cell[]) => new Set(cells.map(({ row }) => row));
+    const possible = Object.keys(calls).filter((row) => answerTo(row, "commit decided") !== "–");
+    expect(rows(verbs)).toEqual(new Set(Object.keys(calls)));
+    expect(rows(deciding)).toEqual(new Set(possible));
+    expect(rows(deadlines)).toEqual(new Set(Object.keys(events)));
   });
 });

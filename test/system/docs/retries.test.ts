@@ -1,5 +1,5 @@
 import { describe, expect, it } from "vitest";
-import { page, section, tableRows } from "../../../scripts/docs/markdown.ts";
+import { definitions, page, section } from "../../../scripts/docs/markdown.ts";
 import type { Client } from "../../support/http/client.ts";
 import type { Answer } from "../../support/http/http.ts";
 import type { Settled, XaAnswer } from "../../support/http/shapes.ts";
@@ -50,7 +50,7 @@ const prepared = async ({ c, s, xid }: Stage) => {
   await c.prepare(xid);
 };
 
-/** Makes each call of the table twice, and returns the second response. */
+/** Makes each call of the list twice, and returns the second response. */
 const retries: Readonly<Record<string, (on: Stage) => Promise<string>>> = {
   start: async ({ s, xid }) => told(await s.start(xid)),
   "start with join": async ({ c, xid }) => {
@@ -61,17 +61,22 @@ const retries: Readonly<Record<string, (on: Stage) => Promise<string>>> = {
     await s.end(xid, { suspend: true });
     return twice(() => s.start(xid, { resume: true }));
   },
-  "end, end with fail": async ({ s, xid }) => twice(() => s.end(xid)),
+  end: async ({ s, xid }) => twice(() => s.end(xid)),
+  "end with fail": async ({ s, xid }) => twice(() => s.end(xid, { fail: true })),
   "end with suspend": async ({ s, xid }) => twice(() => s.end(xid, { suspend: true })),
   prepare: async ({ c, s, xid }) => {
     await s.end(xid);
     return twice(() => c.prepare(xid));
   },
-  "commit, rollback": async (on) => {
+  rollback: async (on) => {
+    await prepared(on);
+    return twice(() => on.c.rollback(on.xid));
+  },
+  commit: async (on) => {
     await prepared(on);
     return twice(() => on.c.commit(on.xid));
   },
-  "after RBROLLBACK, RBTIMEOUT": async ({ c, s, xid }) => {
+  "after RBROLLBACK or RBTIMEOUT": async ({ c, s, xid }) => {
     await s.end(xid, { fail: true });
     return twice(() => c.commit(xid));
   },
@@ -120,7 +125,7 @@ const retries: Readonly<Record<string, (on: Stage) => Promise<string>>> = {
     await take();
     await c.endLeases(queue, ["0"]);
     await take();
-    return (await c.endLeases(queue, ["0"])).body.ended === 1 ? "ends those that the messages have by then" : "none";
+    return (await c.endLeases(queue, ["0"])).body.ended === 1 ? "acts again" : "none";
   },
   "end of delays": async ({ c, queue, take }) => {
     const ended = [];
@@ -128,7 +133,7 @@ const retries: Readonly<Record<string, (on: Stage) => Promise<string>>> = {
       await c.release(await take(), { delaySeconds: 600 });
       ended.push((await c.endDelays(queue, ["0"])).body.ended);
     }
-    return ended.join() === "1,1" ? "ends those that the messages have by then" : "none";
+    return ended.join() === "1,1" ? "acts again" : "none";
   },
   "removal of a key": async ({ c, queue }) => {
     const removed = [];
@@ -136,7 +141,7 @@ const retries: Readonly<Record<string, (on: Stage) => Promise<string>>> = {
       await c.enqueue(queue, [{ body: "sync", key: "k" }]);
       removed.push((await c.removeKey(queue, "k")).body.removed);
     }
-    return removed.join() === "1,1" ? "removes the messages that the key has by then" : "none";
+    return removed.join() === "1,1" ? "acts again" : "none";
   },
   "cancel of a timer": async ({ c, queue }) => {
     const timers = timersOn(c, queue);
@@ -147,7 +152,7 @@ const retries: Readonly<Record<string, (on: Stage) => Promise<string>>> = {
   purge: async ({ c, queue }) => {
     await c.purge(queue);
     await c.enqueue(queue, [{ body: "3" }]);
-    return (await c.purge(queue)).body.purged === 1 ? "purges what has come since" : "purges nothing";
+    return (await c.purge(queue)).body.purged === 1 ? "acts again" : "purges nothing";
   },
   attach: async ({ c }) => {
     const name = unique();
@@ -168,17 +173,17 @@ const retries: Readonly<Record<string, (on: Stage) => Promise<string>>> = {
   },
 };
 
-const rows = tableRows(section(page("docs/reference/http-api.md"), "Repeating a call")).slice(1);
+const rows = definitions(section(page("docs/reference/http-api.md"), "Repeating a call"));
 
 describe("a call that is sent again", () => {
-  it.each(rows)("%s: %s", async (call, says) => {
+  it.each(rows)("$name: $says", async ({ name: call, says }) => {
     const retry = retries[call];
     if (retry === undefined) throw new Error(`the page names a call that is none: ${call}`);
     const answered = await retry(await stage());
-    expect(says.slice(0, answered.length)).toBe(answered);
+    expect(says.replaceAll("`", "").slice(0, answered.length)).toBe(answered);
   });
 
   it("is on the page for every call that writes", () => {
-    expect(rows.map(([call]) => call).toSorted()).toEqual(Object.keys(retries).toSorted());
+    expect(rows.map(({ name }) => name).toSorted()).toEqual(Object.keys(retries).toSorted());
   });
 });

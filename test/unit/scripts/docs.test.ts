@@ -11,9 +11,10 @@ test.each([
   ["docs/operations/deploying.md", "| `send`", "| `manage`", "row 1 must have: producer | send"],
   ["docs/internals/adr/README.md", "| [0001]", "| [0000]", "row 1 must have: [0001]"],
   ["docs/reference/guarantees.md", "### 2", "### 3", "this guarantee must have the number 2"],
-  ["docs/reference/limits.md", "| 1 MiB", "| 2 MiB", "MESSAGE_BYTES is 1048576"],
+  ["docs/reference/limits.md", ": 1 MiB", ": 2 MiB", "MESSAGE_BYTES is 1048576"],
   ["docs/reference/limits.md", "`NAME_LENGTH`", "`NAME_SIZE`", "shared/domain/limits.ts has no constant NAME_SIZE"],
-  ["docs/reference/errors.md", "| 401", "| 402", "row 1 must have: unauthorized | 401"],
+  ["docs/reference/errors.md", "(401)", "(402)", "item 1 must begin with: - `unauthorized` (401)"],
+  ["test/guarantees.md", "/killed.test.ts", "/gone.test.ts", "test/client/gone.test.ts does not exist"],
   ["docs/README.md", "# The manual", "# The manual of 36adadd", "call the release 36adadd by its name"],
   ["docs/reference/cost.md", "|  3.00 |", "|  4.00 |", "the units and the prices give"],
 ])("%s: the check names the line where %s becomes %s", (path, right, wrong, mistake) => {
@@ -22,6 +23,15 @@ test.each([
     .findIndex((each) => each.includes(right));
 
   expect(mistakesIn(path, page(path).replace(right, wrong)).join("\n")).toContain(`${path}:${line + 1}: ${mistake}`);
+});
+
+test("each guarantee must have tests", () => {
+  const path = "docs/reference/guarantees.md";
+  const next = page(path).split(/^### /m).length;
+
+  expect(mistakesIn(path, `${page(path)}\n### ${next}. Nothing fails\n`)).toEqual([
+    expect.stringContaining("this guarantee needs a line with links in test/guarantees.md"),
+  ]);
 });
 
 test("the contents must link to every page of the manual", () => {

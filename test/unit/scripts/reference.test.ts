@@ -27,8 +27,9 @@ test("an option needs a description and a default", () => {
 
 test.each([
   [option("sentence", "A size,\nin bytes. Default: no limit."), "no limit"],
+  [option("details", "A size, in bytes.\n\nOnly the editor shows this. Default: 7."), "7"],
   [option("value", "A size, in bytes.", "5"), "`5`"],
   [option("prose", "A size, in bytes.", "- half of the rate"), "half of the rate"],
-])("the default of option %# gets a column of its own", (field, byDefault) => {
+])("the default of option %# is kept apart from its first paragraph", (field, byDefault) => {
   expect(explanationOf(field)).toEqual({ description: "A size, in bytes.", byDefault });
 });

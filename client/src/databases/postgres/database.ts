@@ -21,8 +21,9 @@ export interface Database<Tx> {
   /** Commits when the work resolves, and rolls back when it rejects. Rejects when the commit failed. */
   transaction<R>(work: (tx: Tx) => Promise<R>, onConnect?: OnConnect): Promise<R>;
   /**
-   * Runs one statement with `$1`, `$2` …: in the transaction, or on its own without one. If it binds values by position instead
-   * of by number, it gets each placeholder once and in order.
+   * Runs one statement with `$1`, `$2` …: in the transaction, or on its own without one.
+   *
+   * If it binds values by position instead of by number, it gets each placeholder once and in order.
    */
   query(
     tx: Tx | undefined,
@@ -31,8 +32,9 @@ export interface Database<Tx> {
     onConnect?: OnConnect,
   ): Promise<{ readonly rows: Rows }>;
   /**
-   * Makes sure that a transaction runs no further statement, although its function has not returned. Without it, such a
-   * transaction is rolled back, but keeps its connection until the function returns.
+   * Makes sure that a transaction runs no further statement, although its function has not returned.
+   *
+   * Without it, such a transaction is rolled back, but keeps its connection until the function returns.
    */
   abandon?(tx: Tx): void;
   /**
