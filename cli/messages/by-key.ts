@@ -29,7 +29,10 @@ export const showKey = async (service: Service, queue: string, key: string): Pro
     },
     text:
       all.length === 0
-        ? `${queue} has no message with the key ${oneLine(key, 255)}.`
+        ? paragraphs(
+            `No message that was sent to ${queue} has the key ${oneLine(key, 255)}.`,
+            "For a dead letter, name the queue that it came from. For a timer, use cairn timer show.",
+          )
         : paragraphs(textTable([["queue", "sequence", "id", "age", "state", "body"], ...rows]), wholeError(all, nowMs)),
     next: all.flatMap((message) => stepsFor(message, key)),
   };
@@ -42,7 +45,8 @@ export const purgeKey = async (service: Service, queue: string, key: string): Pr
     data: { purged, more: false },
     text: paragraphs(
       `Deleted ${counted(purged, "message")} of ${queue}.`,
-      purged === 0 && "No message with this key waits. A running one stays, and so does a dead letter.",
+      purged === 0 &&
+        "No message with this key waits. A running one stays, and so does a dead letter. For a timer, use cairn timer cancel.",
     ),
     isOpen: purged === 0,
   };

@@ -38,8 +38,9 @@ it("sends, shows, finds and deletes by a key", async () => {
   });
 
   expect(await cairn("purge", "sync", flag)).toMatchObject({ code: 0, out: "Deleted 1 message of sync.\n" });
-  expect(await cairn("purge", "sync", flag)).toMatchObject({ code: 2 });
-  expect((await cairn("messages", "sync", "--message-key=other")).out).toContain("no message with the key other");
+  expect(await cairn("purge", "sync", flag)).toMatchObject({ code: 2, out: expect.stringContaining("timer cancel") });
+  expect((await cairn("messages", "sync", "--message-key=other")).out).toContain("sent to sync has the key other");
+  expect((await cairn("messages", "sync-failed", flag)).out).toContain("name the queue that it came from");
   expect(await queue.stats()).toMatchObject({ available: 1 });
 });
 
