@@ -41,6 +41,11 @@ it("find follows a job through its states, and remove takes only what waits", as
   await queue.runNow([sequence]);
   await (await take(queue)).reject("wrong");
   expect(await queue.find("k")).toMatchObject({ state: "dead", queue: deadLetterQueue, deadLetter: { note: "wrong" } });
+  expect((await queue.find("k"))?.lastFailure).toEqual({
+    reason: "wrong",
+    failedAt: expect.any(String),
+    deliveryCount: 2,
+  });
   expect(await queue.remove("k")).toBe(false);
 });
 

@@ -52,7 +52,7 @@ export class QueueKeys {
   async find<T>(key: string, schema: StandardSchemaV1<unknown, T> | undefined): Promise<FoundMessage<T> | undefined> {
     const [form] = await this.list(key);
     if (form === undefined) return undefined;
-    const { state, queue, sequence, deliveryCount, availableAt, lastFailure } = form;
+    const { state, queue, sequence, deliveryCount, availableAt, lastFailure = failureOfDead(form) } = form;
     return {
       body: await bodyOf(form, schema),
       ...fieldsOf(form),
@@ -73,6 +73,12 @@ export class QueueKeys {
     return this.#connection.call<R>(method, path, { ...options, mayLackRoute: true }).catch(refuseIfOlderForKeyRoute);
   }
 }
+
+/** The service keeps the last failure of a dead letter as its note. */
+const failureOfDead = ({ state, deadLetter }: Form): Form["lastFailure"] =>
+  state === "dead" && deadLetter?.note !== undefined
+    ? { reason: deadLetter.note, failedAt: deadLetter.deadLetteredAt, deliveryCount: deadLetter.deliveryCount }
+    : undefined;
 
 /** In a query, `undefined` would be a key. */
 const checkKey = (key: unknown): string => {
