@@ -1,6 +1,6 @@
 import { execFile } from "node:child_process";
 import { promisify } from "node:util";
-import { beforeAll, expect, it } from "vitest";
+import { expect, it } from "vitest";
 import { Cairn } from "../../../client/src/index.ts";
 import { withPostgres } from "../../../client/src/postgres.ts";
 import { blocks, page } from "../../../scripts/docs/markdown.ts";
@@ -9,33 +9,28 @@ import { useOwnService } from "./own-service.ts";
 
 const service = useOwnService();
 const postgres = usePostgres();
-beforeAll(async () => {
-  await postgres.pool.query("create table orders (item text)");
-  await new Cairn({ url: service.baseUrl }).queue("payments").create();
-});
 
-const examples = ["docs/guides/transactions.md", "docs/guides/outbox.md"].flatMap((path) =>
-  blocks(page(path))
-    // `test/client/schema.test.ts` runs the SQL that moves the tables.
-    .filter(({ language, lines }) => /^(js|sql)$/.test(language) && lines[0] !== "begin;")
-    .map(({ language, lines }) => ({ path, language, code: lines.join("\n") })),
-);
+const run = (lines: readonly string[] = []) => {
+  const flags = ["--conditions=cairn-source", "--input-type=module", "--eval", lines.join("\n")];
+  const env = { ...process.env, ...postgres.env, CAIRN_URL: service.baseUrl };
+  return promisify(execFile)(process.execPath, flags, { env });
+};
 
-it.each(examples)("example %# sends one message, and ends on its own: $path", async ({ language, code }) => {
-  if (language === "sql") {
-    await using _ = await withPostgres(new Cairn({ url: service.baseUrl }), postgres.pool, {
-      schema: "cairn",
-      outbox: true,
-    });
-    await postgres.pool.query(code);
-  } else {
-    const flags = ["--conditions=cairn-source", "--input-type=module", "--eval", code];
-    const env = { ...process.env, ...postgres.env, CAIRN_URL: service.baseUrl };
-    expect(await promisify(execFile)(process.execPath, flags, { env })).toEqual({ stdout: "", stderr: "" });
+it("the examples of transactions.md and outbox.md run in their order on an empty database, and end on their own", async () => {
+  const [first, output, ...others] = ["transactions", "outbox"].flatMap((name) =>
+    blocks(page(`docs/guides/${name}.md`)),
+  );
+
+  expect(await run(first?.lines)).toEqual({ stdout: `${output?.lines.join("\n")}\n`, stderr: "" });
+  expect((await postgres.pool.query("select state from orders")).rows).toEqual([{ state: "paid" }]);
+
+  for (const { lines } of others.filter(({ language }) => language === "js")) {
+    expect(await run(lines)).toEqual({ stdout: "", stderr: "" });
+
+    const { rows } = await postgres.pool.query('select max(id) as "order" from orders');
+    const { body } = await service.client.acquire("payments", { maxMessages: 2, settle: "none" });
+    expect(body).toMatchObject({ deliveries: [{ body: JSON.stringify(rows[0]) }] });
   }
-
-  const { body } = await service.client.acquire("payments", { maxMessages: 2, settle: "none" });
-  expect(body).toMatchObject({ deliveries: [{ contentType: "application/json" }] });
 });
 
 it("stop() reports nothing if it meets the first recovery, and a hand-over takes longer than outboxWaitMs", async () => {
