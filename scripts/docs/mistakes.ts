@@ -28,7 +28,7 @@ export const findMistakes = (): string[] =>
 
 export function mistakesIn(path: string, text: string): string[] {
   const lineOf = (at: string): number => text.slice(0, Math.max(0, text.indexOf(at))).split("\n").length;
-  return [links, names, hashes, ...(rulesOfPages[path] ?? [])].flatMap((rule) => {
+  return [links, names, hashes, plainTerms, ...(rulesOfPages[path] ?? [])].flatMap((rule) => {
     try {
       return [...rule(text, path)].map(([at, mistake]) => `${path}:${lineOf(at)}: ${mistake}`);
     } catch (error) {
@@ -105,6 +105,25 @@ const codes: Rule = function* (text) {
     if (!items[i]?.startsWith(wanted)) yield [items[i] ?? "## Codes", `item ${i + 1} must begin with: ${wanted}`];
   }
   for (const item of items.slice(refusalCodes.length)) yield [item, "this item describes nothing that exists"];
+};
+
+/** They take a job user to production, who needs none of the advanced terms. */
+const firstPages = [
+  "docs/guides/queues.md",
+  "docs/guides/transactions.md",
+  "docs/guides/retries.md",
+  "docs/guides/timers.md",
+  "docs/operations/own-servers.md",
+];
+const advancedTerm = /\b(level|(capacity|read|write) unit|[RW][CR]U|partition|session|XA|replica)s?\b/i;
+
+const plainTerms: Rule = function* (text, path) {
+  if (!firstPages.includes(path)) return;
+  for (const line of text.split("\n")) {
+    // A reader doesn't see the target of a link.
+    const [term] = advancedTerm.exec(line.replaceAll(/\]\([^)]*\)/g, "]")) ?? [];
+    if (term !== undefined) yield [line, `a job user doesn't need "${term}": say this in the reference`];
+  }
 };
 
 const dollars: Rule = function* (text) {

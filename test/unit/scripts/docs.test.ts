@@ -16,6 +16,8 @@ test.each([
   ["docs/reference/errors.md", "(401)", "(402)", "item 1 must begin with: - `unauthorized` (401)"],
   ["test/guarantees.md", "/killed.test.ts", "/gone.test.ts", "test/client/gone.test.ts does not exist"],
   ["docs/README.md", "# The manual", "# The manual of 36adadd", "call the release 36adadd by its name"],
+  ["docs/guides/queues.md", "share a queue", "share Partitions", 'a job user doesn\'t need "Partitions"'],
+  ["docs/guides/retries.md", "for seven days", "for a write unit", 'a job user doesn\'t need "write unit"'],
   ["docs/reference/cost.md", "|  3.00 |", "|  4.00 |", "the units and the prices give"],
 ])("%s: the check names the line where %s becomes %s", (path, right, wrong, mistake) => {
   const line = page(path)
