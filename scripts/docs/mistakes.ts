@@ -5,6 +5,7 @@ import { dollarsPerMillion } from "../../cli/verify/cost.ts";
 import { helpText } from "../../local/settings.ts";
 import { refusalCodes } from "../../shared/domain/refusal.ts";
 import { problemOf } from "../../shared/edge/http/problem.ts";
+import { excessOfWords } from "./length.ts";
 import { wrongLimits } from "./limits.ts";
 import { page, section, tableRows } from "./markdown.ts";
 
@@ -16,15 +17,21 @@ const files = (...patterns: string[]): string[] => globSync(patterns, { cwd: roo
 const captured = (text: string, pattern: RegExp): string[] => [...text.matchAll(pattern)].map(([, one = ""]) => one);
 
 /** Each as `file:line: mistake`. */
-export const findMistakes = (): string[] =>
-  files(
+export const findMistakes = (): string[] => [
+  ...files(
     "*.md",
     "docs/**/*.md",
     "test/guarantees.md",
     "{local,shared,test,bench,examples}/**/README.md",
     "bench/figures.md",
     "{cdk,cli,client}/README.md",
-  ).flatMap((path) => mistakesIn(path, page(path)));
+  ).flatMap((path) => mistakesIn(path, page(path))),
+  ...excessOfWords(
+    files("docs/**/*.md")
+      .filter((path) => !path.includes("/adr/"))
+      .map(page),
+  ),
+];
 
 export function mistakesIn(path: string, text: string): string[] {
   const lineOf = (at: string): number => text.slice(0, Math.max(0, text.indexOf(at))).split("\n").length;
