@@ -16,6 +16,8 @@ import { TransactionsView, TransactionView } from "./views/transactions.tsx";
 import { escapeControlsInAllText } from "./visible-text.ts";
 
 const sections = { queues: "Queues", transactions: "Transactions", sessions: "Sessions", store: "Store" };
+/** Most users never need these, so they must not compete with the queues for attention. */
+const minorSections = ["sessions", "store"];
 
 function Console(): VNode {
   const [{ path, query }, setPlace] = useState(currentPlace);
@@ -48,7 +50,12 @@ function Console(): VNode {
         </a>
         <nav>
           {Object.entries(sections).map(([name, title]) => (
-            <a key={name} href={linkTo([name])} aria-current={name === (path[0] ?? "queues") && "page"}>
+            <a
+              key={name}
+              href={linkTo([name])}
+              class={minorSections.includes(name) ? "minor" : undefined}
+              aria-current={name === (path[0] ?? "queues") && "page"}
+            >
               {title}
             </a>
           ))}

@@ -292,6 +292,27 @@ it("finds and fixes the four stuck situations through `cairn console`, in views 
     expect(await countsOf(c, queue)).toEqual({ available: 0, leased: 0, held: 0 });
 });
 
+it("shows Sessions and Store smaller than the queues, and opens them by keyboard", async () => {
+  await open((await emptyService()).url);
+  await page.locator("h1:focus").waitFor();
+  const fontSizeOf = async (name: string): Promise<number> =>
+    Number(
+      await page.evaluate(`parseFloat(getComputedStyle(document.querySelector('nav [href="#/${name}"]')).fontSize)`),
+    );
+
+  for (const [before, name] of [
+    ["Transactions", "Sessions"],
+    ["Sessions", "Store"],
+  ] as const) {
+    await page.getByRole("link", { name: before, exact: true }).focus();
+    await page.keyboard.press("Tab");
+    await page.keyboard.press("Enter");
+    await page.locator("h1:focus", { hasText: name }).waitFor();
+    expect(await fontSizeOf(name.toLowerCase())).toBeLessThan(await fontSizeOf("queues"));
+  }
+  await inspect("minor-sections");
+});
+
 it("says from when the backup of a restored store is", async () => {
   const CAIRN_DATA = newFolder();
   await (await serviceOn(CAIRN_DATA)).stop();
