@@ -168,6 +168,12 @@ const rulesOfPages: Readonly<Record<string, readonly Rule[]>> = {
   "docs/reference/limits.md": [wrongLimits],
   "docs/reference/guarantees.md": [guarantees],
   "docs/operations/running.md": [
+    table("Packages", () =>
+      [".", "client", "cdk", "cli"].map((folder) => {
+        const { name, engines } = JSON.parse(page(`${folder}/package.json`));
+        return [name, undefined, engines.node.replace(">=", "")];
+      }),
+    ),
     table("Settings", () => captured(helpText, /^ {2}([A-Z_]+) {2,}/gm).map((name) => [name])),
   ],
   "docs/operations/deploying.md": [

@@ -1,5 +1,5 @@
 // tags: slow
-/** The AWS commands of operating.md and replicas.md can't run here, so they are compared with the synthesized templates. */
+/** The AWS commands of the operators' pages can't run here, so they are compared with the synthesized templates. */
 import { execFileSync } from "node:child_process";
 import { readFileSync } from "node:fs";
 import { Template } from "aws-cdk-lib/assertions";
@@ -11,7 +11,9 @@ import { blocks, page } from "../../../scripts/docs/markdown.ts";
 import { table } from "../../../shared/resources.ts";
 import { resourcesOf, synthesized, testApp } from "./synthesized.ts";
 
-const commands = blocks(page("docs/operations/operating.md") + page("docs/operations/replicas.md"))
+const commands = blocks(
+  ["operating", "upgrading", "replicas"].map((name) => page(`docs/operations/${name}.md`)).join(""),
+)
   .filter(({ language }) => language === "console")
   .flatMap(({ lines }) => lines.join("\n").split(/(?<!\\)\n/))
   .map((command) => command.replaceAll(/\\\n\s*/g, "").trim());
@@ -93,10 +95,8 @@ const checks: readonly (readonly [RegExp, (command: string) => void])[] = [
 const general = [
   /^aws dynamodb (restore-table-to-point-in-time|wait table-exists|describe-table) /,
   /^aws lambda (put|delete)-function-concurrency --function-name \$name/,
-  /^aws lambda get-account-settings /,
   /^(for name in (\$\((dispatcher|others)\) ?){2}; do|done|export AWS_REGION=\S+)$/,
-  /^(npm run -s cairn --|cairn) /,
-  /^(umask|sqlite3) /,
+  /^cairn /,
 ];
 
 describe("the AWS commands of the operating guide", () => {

@@ -8,10 +8,10 @@ import { page, section } from "../../../scripts/docs/markdown.ts";
 import { client } from "../../support/http/client.ts";
 import { enqueueBodies, expectOk, expectXa } from "../../support/steps/moves.ts";
 import { openTableEndpoint, type TableEndpoint } from "../../support/tables/table-endpoint.ts";
-import { type Shell, startShell, withoutNpm } from "./shell.ts";
+import { inClone, type Shell, startShell, withoutNpm } from "./shell.ts";
 import { answerOf, stepsOf } from "./steps.ts";
 
-const operating = page("docs/operations/operating.md") + page("docs/operations/replicas.md");
+const operating = inClone(page("docs/operations/operating.md") + page("docs/operations/replicas.md"));
 const xid = "1.6f7264657273.01";
 
 /** Replaces the names of the page by those of this test. */

@@ -14,6 +14,9 @@ export const withoutNpm = async (command: string): Promise<string> =>
     ? command
     : command.replace("npm run -s cairn --", `npm_lifecycle_event=cairn "${process.execPath}" "${await bundled()}"`);
 
+/** The operators' pages call an installed `cairn`. A clone has it as a script. */
+export const inClone = (text: string): string => text.replaceAll(/^cairn /gm, "npm run -s cairn -- ");
+
 /** A shell with job control in the repository's root, which behaves like a terminal. */
 export interface Shell {
   /** Runs a command and returns its output. For a background command, waits until the output contains `until`. */

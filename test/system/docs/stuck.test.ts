@@ -1,13 +1,13 @@
 // tags: slow
 import { afterAll, beforeAll, expect, it } from "vitest";
-import { blocks, page, section } from "../../../scripts/docs/markdown.ts";
+import { page, section } from "../../../scripts/docs/markdown.ts";
 import { useService } from "../../support/service.ts";
 import { begin, consume, endAndPrepare, enqueueBodies, expectOk, newSession, take } from "../../support/steps/moves.ts";
-import { type Shell, startShell, withoutNpm } from "./shell.ts";
+import { inClone, type Shell, startShell, withoutNpm } from "./shell.ts";
 import { stepsOf } from "./steps.ts";
 
 const operating = page("docs/operations/operating.md");
-const text = section(operating, "When messages are stuck");
+const text = inClone(section(operating, "When messages are stuck"));
 const service = useService();
 let shell: Shell;
 
@@ -62,13 +62,10 @@ it("the page explains what `queues` says about a broken service, and its command
   ]);
 });
 
-it("the other sections use commands that exist", async () => {
-  const lines = blocks(operating).flatMap(({ language, lines }) => (language === "console" ? lines : []));
-  const commands = new Set(lines.filter((line) => /^cairn (?!store)/.test(line)));
+it("the alarms name commands that exist", async () => {
+  const commands = new Set(section(operating, "Alarms").match(/(?<=`)cairn [^`]+/g));
   expect(commands.size).toBeGreaterThan(3);
   for (const command of commands) {
-    expect(await shell.type(await withoutNpm(command.replace("cairn", "npm run -s cairn --"))), command).not.toContain(
-      "Usage:",
-    );
+    expect(await shell.type(await withoutNpm(inClone(command))), command).not.toContain("Usage:");
   }
 });

@@ -6,7 +6,8 @@ import { mistakesIn } from "../../../scripts/docs/mistakes.ts";
 test.each([
   ["docs/operations/running.md", "/testing.md)", "/tasting.md)", "docs/guides/tasting.md does not exist"],
   ["docs/operations/running.md", "/testing.md)", "/testing.md#no)", "docs/guides/testing.md has no heading #no"],
-  ["docs/operations/running.md", "npm run test:all", "npm run test:none", "package.json has no script test:none"],
+  ["CONTRIBUTING.md", "npm run test:all", "npm run test:none", "package.json has no script test:none"],
+  ["docs/operations/running.md", "| 22.18", "| 22.17", "row 1 must have: cairn-server |  | 22.18"],
   ["docs/operations/running.md", "| `PORT`", "| `PART`", "row 1 must have: PORT"],
   ["CONTRIBUTING.md", "`shared/domain/`", "`shared/realm/`", "shared/realm/ does not exist"],
   ["docs/operations/deploying.md", "| `send`", "| `manage`", "row 1 must have: producer | send"],
