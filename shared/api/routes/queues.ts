@@ -1,6 +1,15 @@
 import type { Descriptions } from "../description.ts";
 import { changeBody, deleteQuery, nameListQuery, purgeBody, redriveBody, settingsBody } from "../requests/queues.ts";
 
+/** What the author of a push target needs to know. */
+const aboutTargets: readonly string[] = [
+  "**Push to a function.** `function` is a name or an ARN. The function gets the event of Lambda's SQS trigger. A record's `messageId` is made by Cairn, and is the same at each delivery. `receiptHandle` is the delivery id, `messageAttributes` has the headers, and a `body` of bytes is in base64. `eventSourceARN` is no real queue; `SenderId` and `ApproximateFirstReceiveTimestamp` are placeholders. The field `cairn` has `queue`, the sender's `messageId`, `bodyEncoding`, `contentType`, `headers`, `correlationId`, `replyTo`, `key` and `deadLetter`. It also has `lastDelivery` in the last of `maxDeliveries`, and `countsIfBlocked`, which says whether being blocked once more would use up a delivery.",
+  "An unknown id in the result's `batchItemFailures` fails all messages. The result may name a failed id again in `cairn.blocked` or `cairn.untried`, if its record has `countsIfBlocked`. A blocked message returns after 1 s, doubling up to 30 s, and every eighth time in a row uses up a delivery. An untried one returns at once, and never does.",
+  "**Push to SQS.** `sqs` is a queue's URL. The first nine headers that SQS allows become attributes. The attribute `cairn` is JSON with the fields that a function gets, the `group`, and the unique `id`. A FIFO queue gets a hash of the group, and deduplicates by the id; a message without a group is a group of its own. A message that SQS can't take, because it is empty, has control characters or exceeds 1 MiB, goes to the dead-letter queue or stays.",
+  "**Push to a webhook.** Each message is one POST of at most 300 s, whose `webhook-id` is the same at each delivery. `secret` names a value of `whsec_` and at least 24 random bytes in base64, which is read again after a minute in AWS. 2xx accepts the message, and 410 pauses the subscription. After 429, the subscription waits for `Retry-After`, from 1 s to 12 hours, and the delivery doesn't count. 400, 409, 413, 415 and 422 fail only this message. Any other status, or none, counts against the target too. Redirects are not followed, and no message is repeated before its `Retry-After`.",
+  "A call that fails at once on an idle connection, or that SQS doesn't answer, may have arrived, and counts as blocked. `push.owner` is set by `CairnSubscription` and `cairn start --push`, which change only their own subscription.",
+];
+
 export const queueRoutes = {
   "queues/list": {
     call: "GET /queues",
@@ -30,6 +39,7 @@ export const queueRoutes = {
       "The `deadLetterQueue` must exist (404) and be another queue. `maxDeliveries` defaults to 10 with a dead-letter queue, and to 0 (no limit) without one.",
       "`messageDurability` selects the messages that are persisted on this queue: `always` all, `never` none, `default` those whose `deliveryMode` is `persistent`. With `strictOrder`, persistent and transient messages of one session stay in order.",
       "With `push`, Cairn delivers the messages to a function, an SQS queue or a webhook: see `docs/guides/push.md`. A target that the deployment does not allow is refused. A declaration without `push` leaves a subscription as it is.",
+      ...aboutTargets,
       "`maxPerGroup`: how many messages of one group a consumer may get at once (default 1). `priorities` divides the `priority` of messages into so many lanes, and higher ones are delivered first. While a queue is `paused`, no consumer gets messages. With a `rateLimit`, all consumers together get at most `messages` in each window of `seconds`.",
       "These four settings need a store of level 2 (409 `illegal-state`), and responses have them only while the queue uses them. A declaration that leaves one out accepts the queue's value. `paused` applies only to a new queue, and is never compared.",
     ],
