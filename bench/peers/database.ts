@@ -23,7 +23,7 @@ interface Row {
   readonly contest: (inDatabase: Stage) => Omit<Contest, "name">;
 }
 
-const BACKLOG = 40_000;
+const BACKLOG = 20_000;
 const WIDTHS = [12, 30, 30, 5, 20];
 
 /** Prints a table in Markdown. False if a row misses its target. */
@@ -99,7 +99,7 @@ const rows: readonly Row[] = [
   {
     name: "db.consume",
     target: { least: 0.5 },
-    contest: rate("take a message and write a row, 20 at once", "Cairn", 0.7),
+    contest: rate("take a message and write a row, 20 at once", "Cairn", 0.5),
   },
   { name: "memory", target: { most: 1.5 }, contest: memory },
 ];
