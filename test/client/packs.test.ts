@@ -456,24 +456,26 @@ describe("a crowd", () => {
       return () => Promise.resolve(resolve()).then(() => running);
     });
     const skipped = (): number => {
-      crowd.noteTimeout();
+      crowd.noteArrival(1);
+      crowd.noteTimeout(1);
       let calls = 0;
-      for (; !crowd.isWorthWaiting; calls++) crowd.noteCall();
+      for (; !crowd.isWorthWaiting(1); calls++) crowd.noteCall();
       return calls;
     };
     return { crowd, ends, skipped };
   };
 
   it("has at least four transactions", () => {
-    expect([3, 4].map((size) => crowdOf(size).crowd.isWorthWaiting)).toEqual([false, true]);
+    expect([3, 4].map((size) => crowdOf(size).crowd.isWorthWaiting(1))).toEqual([false, true]);
+    expect([3, 4].map((last) => crowdOf(1).crowd.isWorthWaiting(last))).toEqual([false, true]);
   });
 
   it("is complete with as many as have run at once since a timeout", async () => {
     const { crowd, ends } = crowdOf(6);
     await ends[0]?.();
-    expect([5, 6].map((count) => crowd.isComplete(count))).toEqual([false, true]);
-    crowd.noteTimeout();
-    expect([4, 5].map((count) => crowd.isComplete(count))).toEqual([false, true]);
+    expect([5, 6].map((count) => crowd.noteArrival(count))).toEqual([false, true]);
+    crowd.noteTimeout(5);
+    expect([4, 5].map((count) => crowd.noteArrival(count))).toEqual([false, true]);
   });
 
   it("is waited for ever less often after timeouts, and more often after successes", () => {
@@ -492,5 +494,17 @@ describe("a crowd", () => {
       .finally(done.resolve);
     await Promise.all(idle);
     await shop.expectOnly(["a"]);
+  });
+
+  it("keeps waiting after a timeout if it has only become smaller, or the missing transaction has just begun", async () => {
+    const { crowd, ends } = crowdOf(6);
+    await ends[0]?.();
+    crowd.noteArrival(5);
+    void crowd.during(() => new Promise(() => {}));
+    crowd.noteTimeout(5);
+    expect(crowd.isWorthWaiting(1)).toBe(true);
+    crowd.noteArrival(5);
+    crowd.noteTimeout(5);
+    expect(crowd.isWorthWaiting(1)).toBe(false);
   });
 });

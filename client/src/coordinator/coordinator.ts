@@ -100,7 +100,7 @@ export class Coordinator {
   /** `transact` runs the database's transaction: it prepares the branch, writes the commit record, and commits. */
   async run(transact: (branch: Branch) => Promise<void>, options: RunOptions = {}): Promise<void> {
     let turn = undefined as Turn | undefined;
-    const packer = options.mayPack && !options.isBatch ? this.#packer : undefined;
+    const packer = this.#packerFor(options);
     const prepare: Prepare = (prepared, helpHolders) => {
       const { gtrid, work } = prepared;
       const rename = packer && ((name: Name): void => void Object.assign(prepared, { pack: undefined }, name));
@@ -111,8 +111,16 @@ export class Coordinator {
       turn = this.#turns.take(work);
       return this.#prepareInTurn(gtrid, work, turn, { ...options, helpHolders });
     };
-    const run = (): Promise<void> => this.#run(transact, prepare, options).finally(() => turn?.end());
-    await (packer?.crowd.during(run) ?? run());
+    await this.#run(transact, prepare, options).finally(() => turn?.end());
+  }
+
+  /** Run a transaction's function and its prepare in this, once it has a connection. No pack waits for one that has none. */
+  inCrowd(options: RunOptions, work: () => Promise<void>): Promise<void> {
+    return this.#packerFor(options)?.crowd.during(work) ?? work();
+  }
+
+  #packerFor({ mayPack, isBatch }: RunOptions): Packer | undefined {
+    return mayPack && !isBatch ? this.#packer : undefined;
   }
 
   async #run(transact: (branch: Branch) => Promise<void>, prepare: Prepare, options: RunOptions): Promise<void> {

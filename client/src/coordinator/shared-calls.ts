@@ -13,8 +13,10 @@ import type { Candidate, Packer } from "./packer.ts";
 const COLLECT_MS = 50;
 /** Branches that have shared a call come back at about the same time. The first of them waits up to so long for the others. */
 const GATHER_MS = 3;
-/** How long a branch that may be packed waits for the rest of its crowd. */
+/** How long branches that may be packed wait for the next one of their crowd. */
 const CROWD_MS = 10;
+/** For so long, each arrival begins that wait again: a busy process needs more than 10 ms to run the functions of a large crowd. */
+const EXTENDS_MS = 20;
 /** How long branches call alone after an older service or an older IAM policy has refused a shared call. */
 const REFUSED_MS = 600_000;
 /** The same if the service is overloaded: the route of a single commit may have reserved capacity. */
@@ -52,6 +54,7 @@ export class SharedCalls {
   #lastCount = 0;
   #timer: NodeJS.Timeout | undefined;
   #waitsForCrowd = false;
+  #extendsUntilMs = 0;
   #aloneUntilMs = 0;
 
   constructor(connection: Connection, verb: "prepare" | "commit", stopping: AbortSignal, packer?: Packer) {
@@ -67,7 +70,8 @@ export class SharedCalls {
     const startMs = Date.now();
     const candidate = work && rename && this.#packer?.takes(work) ? { gtrid, work, rename } : undefined;
     const isBusy = this.#running > 0 || this.#lastCount > 1 || this.#waiting.length > 0;
-    const mayShare = candidate ? isBusy || this.#packer?.crowd.isWorthWaiting : isBusy && startMs >= this.#aloneUntilMs;
+    const isCrowded = this.#packer?.crowd.isWorthWaiting(this.#lastCount);
+    const mayShare = candidate ? isBusy || isCrowded : isBusy && startMs >= this.#aloneUntilMs;
     if (mayShare && retryForMs >= TWO_ATTEMPTS_MS && isSmall(work, body)) {
       const entry = { xid: xidOf(gtrid), ...body };
       if (await unlessAborted(signal, this.#share({ entry, signal, candidate }))) return;
@@ -91,7 +95,8 @@ export class SharedCalls {
   #share(branch: Omit<Waiting, "resolve" | "reject">): Promise<boolean> {
     return new Promise((resolve, reject) => {
       const count = this.#waiting.push({ ...branch, resolve, reject });
-      if (count === BRANCHES_PER_CALL || this.#crowd?.isComplete(count)) this.#sendWaiting();
+      if (this.#crowd?.noteArrival(count) || count === BRANCHES_PER_CALL) this.#sendWaiting();
+      else if (this.#waitsForCrowd && Date.now() < this.#extendsUntilMs) this.#waitForNext();
       else if (this.#running > 0) this.#timer ??= setTimeout(() => this.#sendWaiting(), COLLECT_MS);
       else if (this.#timer === undefined) this.#gather(Math.min(this.#lastCount - 1, GATHER_MS));
     });
@@ -99,16 +104,21 @@ export class SharedCalls {
 
   #gather(usualMs: number): void {
     clearTimeout(this.#timer);
-    const crowd = this.#crowd;
-    if (crowd?.isWorthWaiting) {
+    if (this.#crowd?.isWorthWaiting(this.#lastCount)) {
       this.#waitsForCrowd = true;
-      this.#timer = setTimeout(() => {
-        this.#waitsForCrowd = false;
-        crowd.noteTimeout();
-        this.#sendWaiting();
-      }, CROWD_MS);
+      this.#extendsUntilMs = Date.now() + EXTENDS_MS;
+      this.#waitForNext();
     } else if (usualMs > 0) this.#timer = setTimeout(() => this.#sendWaiting(), usualMs);
     else this.#sendWaiting();
+  }
+
+  #waitForNext(): void {
+    clearTimeout(this.#timer);
+    this.#timer = setTimeout(() => {
+      this.#waitsForCrowd = false;
+      this.#packer?.crowd.noteTimeout(this.#waiting.length);
+      this.#sendWaiting();
+    }, CROWD_MS);
   }
 
   #track<T>(call: Promise<T>): Promise<T> {

@@ -51,8 +51,10 @@ export const runTransaction = <Tx, R>(
   plan: Plan<Tx>,
 ): Promise<R> =>
   runAttempts({ identity, coordinator, isConflict, hasOutbox: plan.outbox !== undefined }, plan, (finish) =>
-    sql.transaction(async (open) =>
-      finish(await callUser(sql, open, userFunction, plan), (...given) => records.prepareAndRecord(open, ...given)),
+    sql.transaction((open) =>
+      coordinator.inCrowd(plan, async () =>
+        finish(await callUser(sql, open, userFunction, plan), (...given) => records.prepareAndRecord(open, ...given)),
+      ),
     ),
   );
 
