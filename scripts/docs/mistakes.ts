@@ -5,6 +5,7 @@ import { dollarsPerMillion } from "../../cli/verify/cost.ts";
 import { helpText } from "../../local/settings.ts";
 import { refusalCodes } from "../../shared/domain/refusal.ts";
 import { problemOf } from "../../shared/edge/http/problem.ts";
+import { wrongFigures } from "./headline.ts";
 import { excessOfWords } from "./length.ts";
 import { wrongLimits } from "./limits.ts";
 import { page, section, tableRows } from "./markdown.ts";
@@ -162,6 +163,7 @@ const dollars: Rule = function* (text) {
 };
 
 const rulesOfPages: Readonly<Record<string, readonly Rule[]>> = {
+  "README.md": [wrongFigures],
   "docs/README.md": [contents],
   "docs/reference/cost.md": [dollars],
   "docs/reference/errors.md": [codes],

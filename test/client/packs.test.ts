@@ -480,7 +480,9 @@ describe("a crowd", () => {
 
   it("is waited for ever less often after timeouts, and more often after successes", () => {
     const { crowd, skipped } = crowdOf(4);
+    expect(crowd.isWorthWaitingAlone).toBe(true);
     expect([skipped(), skipped(), skipped(), skipped()]).toEqual([8, 64, 256, 256]);
+    expect(crowd.isWorthWaitingAlone).toBe(false);
     for (let i = 0; i < 7; i++) crowd.noteSuccess();
     expect(skipped()).toBe(16);
   });

@@ -32,6 +32,11 @@ export class Crowd {
     return Math.max(this.#running, lastShared) >= FEWEST && this.#callsToSkip <= 0;
   }
 
+  /** For a prepare that meets no other. After a wait in vain, the others are probably waiting for its rows. */
+  get isWorthWaitingAlone(): boolean {
+    return this.#backOff === 1 && this.isWorthWaiting(0);
+  }
+
   /** Returns whether the crowd is complete. */
   noteArrival(gathered: number): boolean {
     this.#recent = { count: 0 };

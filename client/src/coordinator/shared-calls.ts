@@ -70,7 +70,7 @@ export class SharedCalls {
     const startMs = Date.now();
     const candidate = work && rename && this.#packer?.takes(work) ? { gtrid, work, rename } : undefined;
     const isBusy = this.#running > 0 || this.#lastCount > 1 || this.#waiting.length > 0;
-    const isCrowded = this.#packer?.crowd.isWorthWaiting(this.#lastCount);
+    const isCrowded = this.#packer?.crowd.isWorthWaitingAlone;
     const mayShare = candidate ? isBusy || isCrowded : isBusy && startMs >= this.#aloneUntilMs;
     if (mayShare && retryForMs >= TWO_ATTEMPTS_MS && isSmall(work, body)) {
       const entry = { xid: xidOf(gtrid), ...body };

@@ -113,6 +113,31 @@ test("after both have swept, the tables have only what is alive", async () => {
   expect([...a.log, ...b.log].filter((line) => !line.includes("DELETE /"))).toEqual([]);
 });
 
+test("after an hour of traffic, only records that expire have been added", async () => {
+  const [a, b] = await startTwo("hour");
+  const queue = await newQueue(a.client);
+  const kindsAfter = async (seconds: number): Promise<readonly string[]> => {
+    const { expire, store } = await database.open("hour", database.url, () => Date.now() + seconds * 1_000);
+    await expire();
+    return (await allRecords(store())).map(({ pk }) => String(pk).replace(/#.*/, ""));
+  };
+  for (const minute of numbers(60)) {
+    const messages = [{ body: "x".repeat(5_000) }, { body: minute, key: "page" }];
+    expectOk(await a.client.enqueue(queue, messages, { "idempotency-key": newXid() }), 201);
+    const [xid, accept] = [newXid(), (await take(b.client, queue, 2)).map(({ deliveryId }) => deliveryId)];
+    expectXa(await b.client.prepare(xid, { accept, enqueue: [{ queue, messages: [{ body: "receipt" }] }] }), "XA_OK");
+    expectXa(await a.client.commit(xid), "XA_OK");
+    await consume(a.client, queue);
+    await Promise.all([a, b].map((one) => one.advanceTime(60)));
+  }
+
+  const remembered = ["IDEMPOTENCY", "OUTCOME"];
+  const kinds = await kindsAfter(3_600);
+  expect(kinds.filter((kind) => remembered.includes(kind))).toHaveLength(120);
+  expect(kinds.filter((kind) => !remembered.includes(kind))).toEqual(["GROUP", "KEY", "LEVEL", "QUEUE", "TAIL"]);
+  expect(await kindsAfter(31 * 86_400)).toEqual(["LEVEL", "QUEUE", "TAIL"]);
+});
+
 describe("push", () => {
   interface Event {
     readonly Records: readonly { readonly body: string }[];
