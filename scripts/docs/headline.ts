@@ -18,6 +18,6 @@ export function* wrongFigures(readme: string): Iterable<readonly [at: string, mi
     `adds about ${/\$\d+(?= a month\. So does)/.exec(cost)?.[0]}.`,
   ];
   for (const text of wanted) {
-    if (!readme.includes(text)) yield ["## Speed and price", `by the reference, this must say "${text}"`];
+    if (!readme.includes(text)) yield ["We recommend", `by the reference, this section must say "${text}"`];
   }
 }

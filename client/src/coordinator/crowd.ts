@@ -32,7 +32,7 @@ export class Crowd {
     return Math.max(this.#running, lastShared) >= FEWEST && this.#callsToSkip <= 0;
   }
 
-  /** For a prepare that meets no other. After a wait in vain, the others are probably waiting for its rows. */
+  /** For a prepare that meets no other. After a timeout, the others are probably waiting for its rows. */
   get isWorthWaitingAlone(): boolean {
     return this.#backOff === 1 && this.isWorthWaiting(0);
   }

@@ -20,7 +20,7 @@ test.each([
   ["docs/README.md", "# The manual", "# The manual of 36adadd", "call the release 36adadd by its name"],
   ["docs/guides/queues.md", "share a queue", "share Partitions", 'a job user doesn\'t need "Partitions"'],
   ["docs/guides/retries.md", "for seven days", "for a write unit", 'a job user doesn\'t need "write unit"'],
-  ["README.md", " orders a second", "0 orders a second", 'by the reference, this must say "handles'],
+  ["README.md", " orders a second", "0 orders a second", 'by the reference, this section must say "handles'],
   ["docs/reference/cost.md", "|  3.00 |", "|  4.00 |", "the units and the prices give"],
 ])("%s: the check names the line where %s becomes %s", (path, right, wrong, mistake) => {
   const line = page(path)
