@@ -175,7 +175,8 @@ export const redrive = async (
             ? "the queue they came from is deleted or full. To use another: --to QUEUE"
             : `${to} is full, or a message of their group is delayed, leased or held. Type the command again later.`
         }`,
-      isMissing && notAvailable(sequences.length - redriven.redriven - redriven.left),
+      isMissing &&
+        `${notAvailable(sequences.length - redriven.redriven - redriven.left)} A delayed or retrying one needs run-now first.`,
       redriven.more && goOn,
     ),
     isOpen: redriven.left > 0 || redriven.more || isMissing,

@@ -182,6 +182,17 @@ describe("an operator who only hears that messages are stuck finds and fixes", (
     expect(await bodiesOf(c, letters)).toEqual([]);
   });
 
+  it("a retrying message that is to be moved away", async () => {
+    const [queue, other] = [await declare(), await declare()];
+    await enqueueBodies(c, queue, ["failing"]);
+    expectOk(await c.release([(await take(c, queue))[0]?.deliveryId ?? ""], { delaySeconds: 3_600 }));
+    expect((await cairn("redrive", queue, "0", "--to", other)).out).toContain("needs run-now first");
+    await cairn("run-now", queue, "0");
+    await cairn("redrive", queue, "0", "--to", other);
+    expect((await take(c, other)).map(({ body }) => body)).toEqual(["failing"]);
+    await c.deleteQueue(other, { force: true });
+  });
+
   it("messages that no consumer asks for, which it does not offer to delete", async () => {
     const queue = await declare();
     await enqueueBodies(c, queue, ["order"]);
