@@ -9,6 +9,7 @@ import { type QueueRef, queueId } from "../../shared/domain/queue.ts";
 import { queues } from "../../shared/resources.ts";
 import { SqliteTable } from "../../shared/store/sqlite.ts";
 import { SqliteFile } from "../../shared/store/sqlite-file.ts";
+import { diskFullOf } from "../../shared/store/sqlite-room.ts";
 import { imagesOf } from "../../shared/store/stream.ts";
 import type { CommandQueue } from "../../shared/transport/port.ts";
 import { logLine } from "../log-line.ts";
@@ -96,7 +97,8 @@ function run(path: string, sql: string, ...values: readonly (string | number)[])
   try {
     return database.prepare(sql).all(...values);
   } catch (error) {
-    throw new StartFailure(`cannot read ${path}: ${oneLine(error)}`);
+    const full = diskFullOf(error);
+    throw new StartFailure(full ? `cannot open ${path}: ${full.message}` : `cannot read ${path}: ${oneLine(error)}`);
   } finally {
     database.close();
   }
