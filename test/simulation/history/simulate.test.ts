@@ -27,10 +27,8 @@ describe("npm run simulate", () => {
     const losesCommits = `
       import { Backend } from "${new URL("../client/backend.ts", import.meta.url)}";
       const { send } = Backend.prototype;
-      const withRecord = new WeakSet();
       Backend.prototype.send = function (request) {
-        if (request.includes("'committed' where")) withRecord.add(this);
-        const isLost = request.includes("commit\\0") && withRecord.delete(this);
+        const isLost = request.includes("'committed') returning") && request.includes("commit\\0");
         return send.call(this, isLost ? Buffer.from("Q\\0\\0\\0\\x1aabort; begin; commit;\\0") : request);
       };`;
     const { code, output } = await command(
