@@ -1,3 +1,4 @@
+import { AsyncLocalStorage } from "node:async_hooks";
 import { existsSync } from "node:fs";
 import { Server } from "node:net";
 import { join } from "node:path";
@@ -15,7 +16,7 @@ export async function startQueueEngine(dataDir?: string): Promise<QueueEngine> {
   const { startFauxqs } = await import("fauxqs");
   const folder = dataDir === undefined ? undefined : join(dataDir, "queues");
   if (folder !== undefined) makeVisible(join(folder, "fauxqs.db"));
-  const server = await onLoopback(() =>
+  const server = await onLoopback.run(true, () =>
     startFauxqs({ port: 0, logger: false, ...(folder !== undefined && { dataDir: folder }) }),
   );
   return {
@@ -39,16 +40,14 @@ function makeVisible(file: string): void {
   }
 }
 
-/** fauxqs always listens on all interfaces, but the local service must not be reachable from outside. */
-async function onLoopback<T>(start: () => Promise<T>): Promise<T> {
-  const listen = Server.prototype.listen;
-  const listenOnLoopback = function (this: Server, options: object, ...rest: unknown[]): Server {
-    return Reflect.apply(listen, this, [{ ...options, host: "127.0.0.1" }, ...rest]);
-  };
-  Object.assign(Server.prototype, { listen: listenOnLoopback });
-  try {
-    return await start();
-  } finally {
-    Object.assign(Server.prototype, { listen });
-  }
-}
+/**
+ * fauxqs always listens on all interfaces, but the local service must not be reachable from outside. Other servers of the process may
+ * start at the same time, and keep their arguments.
+ */
+const onLoopback = new AsyncLocalStorage<true>();
+Server.prototype.listen = new Proxy(Server.prototype.listen, {
+  apply(listen, server, [options, ...rest]) {
+    const isOfEngine = options?.host === "0.0.0.0" && onLoopback.getStore();
+    return Reflect.apply(listen, server, [isOfEngine ? { ...options, host: "127.0.0.1" } : options, ...rest]);
+  },
+});
