@@ -4,11 +4,12 @@ import { type AddressInfo, connect, createServer } from "node:net";
 import { describe, it } from "vitest";
 import { OutcomeUnknownError, type Transaction } from "../../client/src/postgres.ts";
 import { isFull } from "../support/suite/size.ts";
-import { orms } from "./orms.ts";
+import { loadOrms, orms } from "./orms.ts";
 import { down, insert, intercept, useShops } from "./shop.ts";
 import { expect, onTestFinished, useSideBySide } from "./side-by-side.ts";
 
 useSideBySide();
+await loadOrms();
 const newShop = useShops();
 
 /** A way to PostgreSQL that can break once, between a command and its answer. */

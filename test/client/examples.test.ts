@@ -15,7 +15,7 @@ import { useExamples } from "./examples.ts";
 import { generatedPrisma } from "./prisma.ts";
 
 const { documented, examples, compilerOptions, scripts } = useExamples();
-symlinkSync(generatedPrisma(), join(scripts, "generated"));
+symlinkSync(await generatedPrisma(), join(scripts, "generated"));
 
 const service = useService();
 const postgres = usePostgres();

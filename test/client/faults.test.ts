@@ -18,6 +18,7 @@ import {
   useBenches,
 } from "./benches.ts";
 import { type Work, withoutWaiting } from "./kinds.ts";
+import { loadOrms } from "./orms.ts";
 import { down, intercept, never } from "./shop.ts";
 import { expect, onTestFinished, useSideBySide } from "./side-by-side.ts";
 import { COMMIT } from "./silent-wire.ts";
@@ -25,6 +26,7 @@ import { byDialect, driver, isPostgres } from "./sql/database.ts";
 import { sleepForAnHour } from "./sql/statements.ts";
 
 useSideBySide();
+if (isPostgres) await loadOrms();
 const { newBench, forEach } = useBenches();
 const allKinds = [...handlerKinds, ...onlyOnce("queue: deliveries")];
 const patiently = { timeout: 180_000, interval: 100 };

@@ -26,6 +26,10 @@ interface Orm<Tx> {
   nested(tx: Tx, work: (inner: Tx) => Promise<void>): Promise<unknown>;
 }
 
+/** For files with concurrent tests. Loading stops the process, on a busy machine until PostgreSQL ends the open transactions. */
+export const loadOrms = () =>
+  Promise.all(["drizzle-orm/node-postgres", "knex", "kysely", "typeorm"].map((name) => import(name)));
+
 const orm = <Tx>(one: Orm<Tx>) => one as unknown as Orm<unknown>;
 
 const bySavepoint = async (run: (text: string) => Promise<unknown>, work: () => Promise<void>) => {
@@ -57,7 +61,7 @@ const newPostgresJs = async ({ name, settings: { host, port, user, database } }:
 export async function prismaOnPool({ name, newPool, settings }: Shop) {
   const { PrismaPg } = await import("@prisma/adapter-pg");
   const pool = newPool(settings);
-  const client = newPrisma(new PrismaPg(pool, { schema: name }));
+  const client = await newPrisma(new PrismaPg(pool, { schema: name }));
   onTestFinished(() => client.$disconnect());
   return orm<typeof client>({
     database: fromPrisma(client, { timeout: 60_000, maxWait: 60_000 }, { pool }),
@@ -139,7 +143,7 @@ export const orms: Record<string, (shop: Shop) => Orm<unknown> | Promise<Orm<unk
   // Its types exist only after generating: the test of the examples checks them.
   async Prisma({ name, settings }) {
     const { PrismaPg } = await import("@prisma/adapter-pg");
-    const client = newPrisma(new PrismaPg(settings, { schema: name }));
+    const client = await newPrisma(new PrismaPg(settings, { schema: name }));
     onTestFinished(() => client.$disconnect());
     return orm<typeof client>({
       database: fromPrisma(client, { timeout: 60_000, maxWait: 60_000 }),

@@ -1,14 +1,18 @@
-import { execFileSync } from "node:child_process";
+import { execFile } from "node:child_process";
 import { hash } from "node:crypto";
 import { existsSync, mkdirSync, mkdtempSync, renameSync, rmSync, writeFileSync } from "node:fs";
 import { createRequire } from "node:module";
 import { join } from "node:path";
+import { promisify } from "node:util";
 
 const require = createRequire(import.meta.url);
 const cache = join(import.meta.dirname, "../../node_modules/.cache/prisma-clients");
 
-/** The folder of Prisma's client for the table `orders`. It is kept, because generating takes seconds. */
-export function generatedPrisma(provider = "postgresql"): string {
+/**
+ * The folder of Prisma's client for the table `orders`. It is kept, because generating takes seconds. The process must go on in that
+ * time: PostgreSQL would end the open transactions of concurrent tests.
+ */
+export async function generatedPrisma(provider = "postgresql"): Promise<string> {
   const schema = `generator client {
   provider = "prisma-client-js"
   output = "generated"
@@ -27,10 +31,8 @@ model orders {
   const draft = mkdtempSync(`${folder}-`);
   try {
     writeFileSync(join(draft, "schema.prisma"), schema);
-    execFileSync(process.execPath, [require.resolve("prisma/build/index.js"), "generate", "--no-hints"], {
-      cwd: draft,
-      stdio: "pipe",
-    });
+    const command = [require.resolve("prisma/build/index.js"), "generate", "--no-hints"];
+    await promisify(execFile)(process.execPath, command, { cwd: draft });
     renameSync(join(draft, "generated"), folder);
   } catch (error) {
     // Another test file may have been faster.
@@ -41,5 +43,5 @@ model orders {
   return folder;
 }
 
-export const newPrisma = (adapter: object, provider?: string) =>
-  new (require(generatedPrisma(provider)).PrismaClient)({ adapter });
+export const newPrisma = async (adapter: object, provider?: string) =>
+  new (require(await generatedPrisma(provider)).PrismaClient)({ adapter });

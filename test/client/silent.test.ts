@@ -4,6 +4,7 @@ import type pg from "pg";
 import { describe, it, vi } from "vitest";
 import { openParticipant, type PostgresOptions } from "../../client/src/databases/postgres/participant.ts";
 import { DatabaseTimeoutError, OutcomeUnknownError, type Transaction } from "../../client/src/postgres.ts";
+import { loadOrms } from "./orms.ts";
 import { insert, useShops } from "./shop.ts";
 import { expect, onTestFinished, useSideBySide } from "./side-by-side.ts";
 import { COMMIT, startSilentWire } from "./silent-wire.ts";
@@ -12,6 +13,7 @@ import { byDialect, driver, isPostgres } from "./sql/database.ts";
 import { postgresOnly } from "./sql/server.ts";
 
 useSideBySide();
+if (isPostgres) await loadOrms();
 const newShop = useShops();
 const impatient = { databaseTimeoutMs: 400 };
 const BEGIN = /begin[ ;]*\0|start transaction/i;

@@ -23,7 +23,8 @@ interface Owned {
   nested(work: Work): Promise<unknown>;
 }
 type Work = (owned: Owned) => Promise<unknown>;
-type Orm = (shop: Awaited<ReturnType<typeof newShop>>) => { whole: unknown; transaction(work: Work): Promise<unknown> };
+type Opened = { whole: unknown; transaction(work: Work): Promise<unknown> };
+type Orm = (shop: Awaited<ReturnType<typeof newShop>>) => Opened | Promise<Opened>;
 
 const withConnection =
   (hasCallbacks: boolean): Orm =>
@@ -67,8 +68,8 @@ const orms: Record<string, Orm> = {
       );
     return { whole, transaction: inside(whole) };
   },
-  Prisma({ settings }) {
-    const whole = newPrisma(
+  async Prisma({ settings }) {
+    const whole = await newPrisma(
       new PrismaMariaDb({ ...settings, connectionLimit: 2, connectTimeout: 60_000, acquireTimeout: 120_000 }),
       "mysql",
     );
@@ -88,7 +89,7 @@ describe.each(flavours)("%s", (flavour) => {
   describe.each(Object.entries(orms))("within a transaction of %s", (title, open) => {
     it("sends what is committed, in order, and follows savepoints", async () => {
       const shop = await newShop(service, mysql);
-      const [db, orm] = [await shop.open(), open(shop)];
+      const [db, orm] = [await shop.open(), await open(shop)];
       const sell = async ({ tx, run }: Owned, item: string) => {
         await run(`insert into orders (item) values ('${item}')`);
         await db.within(tx).send(shop.queue, item);
@@ -124,7 +125,7 @@ describe.each(flavours)("%s", (flavour) => {
         await db.flush();
         return textsOn(shop);
       };
-      return { ...shop, ...open(shop), send, arrived };
+      return { ...shop, ...(await open(shop)), send, arrived };
     }
 
     it("sends nothing if the transaction fails while its send waits", async () => {
@@ -185,7 +186,7 @@ describe.each(flavours)("%s", (flavour) => {
   it.each(checked)("sends nothing after a caught deadlock in a transaction of %s", async (_, open) => {
     const shop = await newShop(service, mysql);
     const db = await shop.open();
-    const selling = open(shop).transaction(async ({ tx, run }) => {
+    const selling = (await open(shop)).transaction(async ({ tx, run }) => {
       await run("insert into orders (item) values ('tea')");
       await expect(shop.deadlock(run)).rejects.toThrow();
       await db.within(tx).send(shop.queue, "tea");
