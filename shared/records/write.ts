@@ -49,6 +49,11 @@ interface Conditional {
   readonly needsToken?: true;
   /** Returns a failure on a conflict instead of retrying, because the condition will have become false. */
   readonly reloadsOnConflict?: true;
+  /**
+   * The write has no condition, and counts only once a later commit of this call refers to it. A store may answer before it is
+   * done, if its failure then fails all later writes of the call.
+   */
+  readonly precedesCommit?: true;
 }
 
 export type UpdateWrite = Conditional & { readonly kind: "update"; readonly change: AttributeUpdates };

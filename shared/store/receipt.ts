@@ -11,6 +11,12 @@ export class Receipt {
   rru = 0;
   conflicts = 0;
 
+  add({ wru, rru, conflicts }: Receipt): void {
+    this.wru += wru;
+    this.rru += rru;
+    this.conflicts += conflicts;
+  }
+
   wrote(consumed: ConsumedCapacity | readonly ConsumedCapacity[] | undefined): void {
     this.wru += unitsOf(consumed);
   }

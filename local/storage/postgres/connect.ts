@@ -86,7 +86,8 @@ function adviceFor(outage: Outage, { schema }: Database, role: string | undefine
 CREATE SCHEMA IF NOT EXISTS ${schema};
 ${tablesSql(schema)}
 GRANT USAGE ON SCHEMA ${schema} TO ${role};
-GRANT SELECT, INSERT, UPDATE, DELETE ON ALL TABLES IN SCHEMA ${schema} TO ${role};`;
+GRANT SELECT, INSERT, UPDATE, DELETE ON ALL TABLES IN SCHEMA ${schema} TO ${role};
+GRANT EXECUTE ON ALL FUNCTIONS IN SCHEMA ${schema} TO ${role};`;
 }
 
 /** The error repeats no part of the URL: in a malformed one, any part may be the password. */

@@ -1,5 +1,5 @@
 import { randomBytes } from "node:crypto";
-import { setTimeout as sleep } from "node:timers/promises";
+import { setImmediate, setTimeout as sleep } from "node:timers/promises";
 import type { Client } from "pg";
 import { ignoreUnavailable } from "../../../shared/domain/refusal.ts";
 import type { Database } from "../../../shared/store/postgres/database.ts";
@@ -47,10 +47,14 @@ export class SharedWakeUps extends ProcessWakeUps implements Running {
   async #send(): Promise<void> {
     this.#isSending = true;
     const { schema } = this.#database;
+    // The caller's answer goes first.
+    await setImmediate();
     while (this.#unsent.size > 0) {
       const statements = [...this.#unsent].map((text) => `NOTIFY ${schema}, '${text}';`);
       this.#unsent.clear();
-      await this.#database.read(`SET LOCAL synchronous_commit = off; ${statements.join("")}`).catch(ignoreUnavailable);
+      await this.#database
+        .callToRead(`SET LOCAL synchronous_commit = off; ${statements.join("")}`)
+        .catch(ignoreUnavailable);
       await sleep(NOTIFY_EVERY_MS);
     }
     this.#isSending = false;

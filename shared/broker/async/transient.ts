@@ -225,7 +225,7 @@ const bodiesOf = async (
   const bytes = Buffer.concat(encoded);
   if (inBase64(bytes.length) <= BODIES_BYTES) return bytes.toString("base64");
   const ttlSeconds = Math.ceil(context.now() / 1000) + REMEMBERED_SECONDS;
-  const payload = await storeChunks(context, id, encoded, ttlSeconds);
+  const payload = await storeChunks(context, id, encoded, ttlSeconds, "message");
   if (payload.kind === "inline") throw new Error("chunks were asked for");
   return payload;
 };

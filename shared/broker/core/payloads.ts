@@ -18,16 +18,22 @@ import type { Consistency } from "../../store/port.ts";
 import type { Context } from "./context.ts";
 import { forEachConcurrently } from "./lists.ts";
 
-/** Stores encoded messages before a record refers to them. `ttlSeconds`: when the table may expire them, since the epoch. */
+/**
+ * Stores encoded messages before a record refers to them, or a message in the command queue. `ttlSeconds`: when the table may expire
+ * them, since the epoch.
+ */
 export const storeChunks = async (
   context: Context,
   owner: string,
   encoded: readonly Uint8Array[],
   ttlSeconds: number | undefined,
+  referrer: "record" | "message" = "record",
 ): Promise<Payload> => {
   const chunks = splitIntoChunks(encoded);
+  // A call that didn't wait for many chunks could fill the memory with them.
+  const hint = referrer === "record" && chunks.length === 1 && ({ precedesCommit: true } as const);
   await forEachConcurrently(chunks, ({ bytes }, number) =>
-    context.store.commit([putChunk(owner, number, bytes, ttlSeconds)]),
+    context.store.commit([{ ...putChunk(owner, number, bytes, ttlSeconds), ...hint }]),
   );
   return { kind: "chunks", owner, firsts: chunks.map(({ first }) => first) };
 };

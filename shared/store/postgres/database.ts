@@ -12,16 +12,20 @@ export type Send = (sql: string) => Promise<readonly Row[]>;
  * Statistics are outdated as soon as a backlog grows. With them, the planner may read and sort a whole queue for its first record, or
  * spend far longer on compiling a statement than on running it.
  */
-const BY_INDEX = "SET LOCAL enable_seqscan = off; SET LOCAL enable_bitmapscan = off; SET LOCAL jit = off;";
+export const BY_INDEX: readonly string[] = ["enable_seqscan = off", "enable_bitmapscan = off", "jit = off"];
 
-/**
- * A process that freezes or loses its network in a transaction holds up the others for 2 s, or for 4 s if the server is still sending to
- * it. A commit waits for the disk and for synchronous standbys, whatever the database's default is.
- */
-const BEGIN = `BEGIN ISOLATION LEVEL READ COMMITTED; ${BY_INDEX}
-  SET LOCAL idle_in_transaction_session_timeout = '2s'; SET LOCAL tcp_user_timeout = '4s'; SET LOCAL lock_timeout = '6s';
-  SELECT FROM set_config('synchronous_commit',
-    CASE current_setting('synchronous_commit') WHEN 'remote_apply' THEN 'remote_apply' ELSE 'on' END, true);`;
+export const LOCK_TIMEOUT = "lock_timeout = '6s'";
+
+/** A commit waits for the disk and for synchronous standbys, whatever the database's default is. */
+export const MAKE_DURABLE = `set_config('synchronous_commit',
+    CASE current_setting('synchronous_commit') WHEN 'remote_apply' THEN 'remote_apply' ELSE 'on' END, true)`;
+
+const setLocal = (settings: readonly string[]): string => settings.map((one) => `SET LOCAL ${one};`).join(" ");
+
+/** A process that freezes or loses its network in a transaction holds up the others for 2 s, or for 4 s if the server is still sending to it. */
+const BEGIN = `BEGIN ISOLATION LEVEL READ COMMITTED;
+  ${setLocal([...BY_INDEX, LOCK_TIMEOUT, "idle_in_transaction_session_timeout = '2s'", "tcp_user_timeout = '4s'"])}
+  SELECT FROM ${MAKE_DURABLE};`;
 
 /** A standby refuses READ WRITE. After a failover, its outdated records must not pass for current ones. */
 const ON_PRIMARY = "SET TRANSACTION ISOLATION LEVEL READ COMMITTED, READ WRITE;";
@@ -40,11 +44,14 @@ export class Database {
   readonly schema: string;
   readonly availability: Availability;
   readonly #pool: Pool;
+  /** For the functions. Without `pg_temp`, temporary tables would come first. */
+  readonly #inSchema: string;
 
   constructor(pool: Pool, schema: string) {
     // A broken connection also fails its next statement, or leaves the pool.
     this.#pool = pool.on("error", ignore).on("connect", (client) => client.on("error", ignore));
     this.schema = `"${schema.replaceAll('"', '""')}"`;
+    this.#inSchema = `SET LOCAL search_path = ${this.schema}, pg_temp;`;
     this.availability = new Availability((needsRoom) =>
       this.#connected((send) =>
         send(`${BEGIN} UPDATE ${this.schema}.store SET probe = ${needsRoom ? FILLER : "NULL"}; COMMIT`),
@@ -53,7 +60,18 @@ export class Database {
   }
 
   read(sql: string): Promise<readonly Row[]> {
-    return this.#connected((send) => send(`${ON_PRIMARY} ${BY_INDEX} ${sql}`));
+    return this.callToRead(`${setLocal(BY_INDEX)} ${sql}`);
+  }
+
+  /** One round trip for the functions of the schema, which have their own settings. */
+  callToRead(sql: string): Promise<readonly Row[]> {
+    return this.#connected((send) => send(`${ON_PRIMARY} ${this.#inSchema} ${sql}`));
+  }
+
+  /** The same without READ WRITE, which would override a database that was set to read-only. */
+  async callToWrite(sql: string): Promise<readonly Row[]> {
+    await this.availability.beforeWrite();
+    return this.#connected((send) => send(`SET TRANSACTION ISOLATION LEVEL READ COMMITTED; ${this.#inSchema} ${sql}`));
   }
 
   /** A transaction of one round trip. */
@@ -65,7 +83,7 @@ export class Database {
   async transaction<T>(work: (send: Send, commit: Send) => Promise<T>): Promise<T> {
     await this.availability.beforeWrite();
     return this.#connected((send) => {
-      let begin = BEGIN;
+      let begin = `${BEGIN} ${this.#inSchema}`;
       const within: Send = (sql) => {
         const text = `${begin} ${sql}`;
         begin = "";

@@ -11,8 +11,12 @@ export const hex = (value: string | Buffer): Hex =>
 
 export const bytesOf = (digits: string | null | undefined): Buffer => Buffer.from(digits ?? "", "hex");
 
-/** Dollar quotes mean the same whatever `standard_conforming_strings` says. */
-export const byteas = (values: readonly Hex[]): string => `$$\{${values.map((value) => `\\\\x${value}`)}}$$::bytea[]`;
+/**
+ * Dollar quotes mean the same whatever `standard_conforming_strings` says. The server splits a long text faster than it parses an
+ * array's literal.
+ */
+export const byteas = (values: readonly (Hex | null)[]): string =>
+  `string_to_array($$${values.map((value) => (value === null ? "-" : `\\x${value}`))}$$, ',', '-')::bytea[]`;
 
 export const bigints = (values: readonly (number | bigint | null)[]): string =>
   `'{${values.map((value) => value ?? "NULL")}}'::bigint[]`;

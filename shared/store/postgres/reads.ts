@@ -1,17 +1,12 @@
 /** Reads that arrive together share a statement. */
 import type { Key } from "../../records/write.ts";
-import { PAGE_BYTES, type Stored } from "../like-dynamodb.ts";
+import type { Stored } from "../like-dynamodb.ts";
 import type { Query } from "../port.ts";
 import { Batches } from "./batches.ts";
 import type { Database } from "./database.ts";
-import { bigints, byteas, type Hex, hex } from "./literals.ts";
-import { keyColumns, NOT_TEXT, pkOf, type RowKey, rowKeyOf, storedOf } from "./rows.ts";
-
-/** The sort keys from `sk` on, and below `below`. */
-interface Range extends RowKey {
-  readonly below: Hex;
-  readonly limit: number;
-}
+import { pageSql, type Range, readRecords } from "./functions.ts";
+import { type Hex, hex } from "./literals.ts";
+import { NOT_TEXT, pkOf, rowKeyOf, storedOf } from "./rows.ts";
 
 /** The server looks at this many records for a page, even if the first few fill it. */
 export const ROWS_PER_PAGE = 25_000;
@@ -21,12 +16,6 @@ export const ROWS_PER_SCAN = 1_000;
 const WEIGHT = { record: 1, page: 3, statement: 120 } as const;
 
 const justAfter = (text: string): Hex => hex(`${text}\0`);
-
-/** Selects from the rows of `source` those that begin within a page. */
-const pageSql = (source: string, order: string): string => `
-  SELECT * FROM (
-    SELECT *, sum(bytes) OVER (ORDER BY ${order} ROWS UNBOUNDED PRECEDING) - bytes AS start FROM (${source}) source
-  ) sized WHERE start < ${PAGE_BYTES}`;
 
 export class Reads {
   readonly #database: Database;
@@ -68,12 +57,9 @@ export class Reads {
       return { status: "fulfilled", value: read.found } as const;
     });
     const reads = [...distinct.values()];
-    const source = `SELECT * FROM ${this.#database.schema}.records
-      WHERE pk = q.pk AND sk >= q.sk AND sk < q.below ORDER BY sk LIMIT q.most`;
-    const rows = await this.#database.read(`
-      SELECT i, start, encode(item, 'hex'), bytes FROM unnest(
-        ${keyColumns(reads)}, ${byteas(reads.map(({ below }) => below))}, ${bigints(reads.map(({ limit }) => limit))}
-      ) WITH ORDINALITY q (pk, sk, below, most, i), LATERAL (${pageSql(source, "sk")}) r`);
+    const rows = await this.#database.callToRead(
+      `SELECT i, start, encode(item, 'hex'), bytes FROM ${readRecords(this.#database.schema, reads)}`,
+    );
     // Sorted here, because the server would sort the records themselves, on its disk if they are large.
     for (const [i, , item, bytes] of rows.toSorted((a, b) => Number(a[1]) - Number(b[1]))) {
       reads[Number(i) - 1]?.found.push(storedOf({ item: item as Hex, bytes: Number(bytes) }));

@@ -4,7 +4,7 @@ import { keyOf } from "../../records/keys.ts";
 import type { Item, Key } from "../../records/write.ts";
 import { type Stored, sizeOf, ttlOf } from "../like-dynamodb.ts";
 import { decodeItem, encodeItem } from "./encoding.ts";
-import { bigints, byteas, bytesOf, type Hex, hex } from "./literals.ts";
+import { bytesOf, type Hex, hex } from "./literals.ts";
 
 export interface RowKey {
   readonly pk: Hex;
@@ -40,13 +40,3 @@ export const storedOf = ({ item, bytes }: Pick<RecordRow, "item" | "bytes">): St
   bytes,
   item: () => decodeItem(bytesOf(item)),
 });
-
-/** Two arguments of `unnest`. */
-export const keyColumns = (keys: readonly RowKey[]): string =>
-  `${byteas(keys.map(({ pk }) => pk))}, ${byteas(keys.map(({ sk }) => sk))}`;
-
-export const putSql = (schema: string, rows: readonly RecordRow[]): string => `
-  INSERT INTO ${schema}.records SELECT * FROM unnest(
-    ${keyColumns(rows)}, ${byteas(rows.map(({ item }) => item as Hex))},
-    ${bigints(rows.map(({ bytes }) => bytes))}, ${bigints(rows.map(({ ttl }) => ttl))}
-  ) ON CONFLICT (pk, sk) DO UPDATE SET item = excluded.item, bytes = excluded.bytes, ttl = excluded.ttl`;

@@ -1,7 +1,8 @@
 /** The tables of a store in PostgreSQL. */
 import type { Database, Send } from "./database.ts";
+import { functionsSql } from "./functions.ts";
 
-/** Rises when code that knows only the earlier tables or encoding must not use the schema. */
+/** Rises when code that knows only the earlier tables, functions or encoding must not use the schema. */
 export const LAYOUT = 1;
 
 /** Rows live for moments, so by default the dead ones would far outnumber them. */
@@ -24,7 +25,8 @@ CREATE TABLE ${schema}.commands (
   number bigint GENERATED ALWAYS AS IDENTITY PRIMARY KEY, queue text NOT NULL, grp bytea NOT NULL, body bytea NOT NULL,
   receives int NOT NULL DEFAULT 0, visible_at timestamptz NOT NULL DEFAULT now()
 ) WITH (${VACUUM});
-CREATE INDEX in_order ON ${schema}.commands (queue, grp, number);`;
+CREATE INDEX in_order ON ${schema}.commands (queue, grp, number);
+${functionsSql(schema)}`;
 
 /** Undefined if the schema has no store yet. Takes no lock that a running service would wait for. */
 export async function readLayout({ schema }: Database, send: Send): Promise<number | undefined> {

@@ -2,7 +2,7 @@
 import { keyText } from "../../records/keys.ts";
 import type { Item, Key, UpdateWrite, Write } from "../../records/write.ts";
 import type { Troubles } from "../client.ts";
-import { applyCommit, applyIncrement, chargeRead, checked, pageOf } from "../like-dynamodb.ts";
+import { applyCommit, applyIncrement, chargeRead, checked, pageOf, type Records } from "../like-dynamodb.ts";
 import {
   type CommitResult,
   type Consistency,
@@ -28,17 +28,24 @@ export const tableIn = (database: Database): PostgresTable => ({
   writes: new Writes(database),
 });
 
+type Run<T> = (records: Records, receipt: Receipt) => T;
+
 /** Created for each call, to count its consumed capacity. */
 export class PostgresStore implements ScannableStore {
   readonly receipt = new Receipt();
   readonly #table: PostgresTable;
+  /** Ends with the last write that was answered early. */
+  #early: Promise<unknown> | undefined;
+  /** Why such a write has failed. */
+  #lost: unknown;
 
   constructor(table: PostgresTable) {
     this.#table = table;
   }
 
-  /** Nothing to wait for: each write is complete when its call returns. */
-  async drain(): Promise<void> {}
+  async drain(): Promise<void> {
+    await this.#early;
+  }
 
   /** A database throttles nothing. */
   takeTroubles(): Troubles {
@@ -47,6 +54,7 @@ export class PostgresStore implements ScannableStore {
 
   async read(key: Key, consistency: Consistency = "strong"): Promise<Item | undefined> {
     const { pk, sk } = checked(key);
+    await this.#early;
     const [row] = await this.#table.reads.range({ pk, from: sk, to: sk, limit: 1 });
     chargeRead(this.receipt, row?.bytes ?? 0, consistency);
     return row?.item();
@@ -59,6 +67,7 @@ export class PostgresStore implements ScannableStore {
   }
 
   async query(query: Query): Promise<Page> {
+    await this.#early;
     const { items, bytes, last } = pageOf(await this.#table.reads.range(query), query.limit ?? ROWS_PER_PAGE);
     chargeRead(this.receipt, bytes, query.consistency);
     return { items, ...(last !== undefined && { next: last.sk }) };
@@ -73,10 +82,41 @@ export class PostgresStore implements ScannableStore {
   commit(writes: readonly Write[]): Promise<CommitResult> {
     checkCommit(writes);
     if (writes.length === 0) return Promise.resolve({ done: true });
-    return this.#table.writes.apply(writes, (records) => applyCommit(records, this.receipt, writes));
+    const run: Run<CommitResult> = (records, receipt) => applyCommit(records, receipt, writes);
+    if (!writes.every(({ precedesCommit }) => precedesCommit)) return this.#apply(writes, run);
+    this.#startEarly(writes, run);
+    return Promise.resolve({ done: true });
   }
 
   incrementCounter(write: UpdateWrite): Promise<Item | undefined> {
-    return this.#table.writes.apply([write], (records) => applyIncrement(records, this.receipt, write));
+    return this.#apply([write], (records, receipt) => applyIncrement(records, receipt, write));
+  }
+
+  /** Doesn't wait, so that the commit which follows shares the transaction and its flush. */
+  #startEarly(writes: readonly Write[], run: Run<unknown>): void {
+    const lose = (error: unknown): void => {
+      this.#lost ??= error;
+    };
+    const committing = this.#apply(writes, (records, receipt) => {
+      try {
+        return run(records, receipt);
+      } catch (error) {
+        // The later commits of this transaction run before the promise is rejected.
+        lose(error);
+        throw error;
+      }
+    });
+    this.#early = committing.catch(lose);
+  }
+
+  async #apply<T>(writes: readonly Write[], run: Run<T>): Promise<T> {
+    const [result, receipt] = await this.#table.writes.apply(writes, (records) => {
+      if (this.#lost !== undefined) throw this.#lost;
+      // Only the last run counts.
+      const own = new Receipt();
+      return [run(records, own), own] as const;
+    });
+    this.receipt.add(receipt);
+    return result;
   }
 }

@@ -1,23 +1,40 @@
-/** Commits that arrive together share a transaction of two round trips: lock and read, then write and commit. */
-import { hash } from "node:crypto";
+/**
+ * Commits that arrive together share a transaction. It takes one round trip if their records are as guessed, and otherwise two: lock
+ * and read, then write and commit.
+ */
+import { meetsCondition } from "../../records/evaluate.ts";
 import { itemBytes, type Write } from "../../records/write.ts";
 import { needsItem, type Records } from "../like-dynamodb.ts";
 import { Batches } from "./batches.ts";
 import type { Database, Send } from "./database.ts";
+import { type KeyAndRow, lockRecords, onlyKey, readRecords, writeRecords } from "./functions.ts";
+import { type Guessable, Guesses } from "./guesses.ts";
 import { bigints, type Hex } from "./literals.ts";
-import { keyColumns, nameOf, putSql, type RecordRow, type RowKey, rowKeyOf, rowOf, storedOf } from "./rows.ts";
+import { nameOf, type RecordRow, type RowKey, rowKeyOf, rowOf, storedOf } from "./rows.ts";
 
-interface Wanted extends RowKey {
+interface Wanted extends Guessable {
   readonly needsItem: boolean;
 }
 
-/** By name. Undefined stands for a deletion. */
-type Changed = Map<string, RecordRow | undefined>;
+/** By name. */
+type Rows = Map<string, KeyAndRow>;
+
+/** The records within a transaction, after its earlier changes. */
+interface View {
+  get(key: RowKey): RecordRow | undefined;
+  /** Undefined deletes the record. */
+  set(key: RowKey, row: RecordRow | undefined): void;
+}
 
 interface Change {
   readonly keys: readonly Wanted[];
-  /** `current` has the earlier changes of the transaction. */
-  readonly run: (current: (name: string) => RecordRow | undefined, changed: Changed) => unknown;
+  readonly run: (view: View) => unknown;
+}
+
+interface Outcome {
+  readonly before: readonly KeyAndRow[];
+  readonly changed: readonly KeyAndRow[];
+  readonly results: readonly PromiseSettledResult<unknown>[];
 }
 
 /** Each key takes a lock, and the server has room for 64 for each connection that it allows. */
@@ -29,8 +46,9 @@ const EXPIRED_AT_ONCE = KEYS_PER_TRANSACTION / 2;
 
 export class Writes {
   readonly #database: Database;
+  readonly #guesses = new Guesses();
   readonly #batches = new Batches<Change, unknown>({
-    run: (changes) => this.#database.transaction((send, commit) => this.#writeAll(changes, send, commit)),
+    run: (changes) => this.#writeAll(changes),
     lanes: 1,
     maxWeight: KEYS_PER_TRANSACTION,
   });
@@ -39,11 +57,18 @@ export class Writes {
     this.#database = database;
   }
 
-  /** `run` sees the current records of these writes, and no process changes them until its own changes are committed. */
+  /**
+   * `run` may be called twice. The call that counts has seen the records of these writes as they are when its changes are committed.
+   * Changes take effect in the order of these calls.
+   */
   apply<T>(writes: readonly Write[], run: (records: Records) => T): Promise<T> {
     const change: Change = {
-      keys: writes.map((write) => ({ ...rowKeyOf(write.key), needsItem: needsItem(write) })),
-      run: (current, changed) => run(recordsOf(current, changed)),
+      keys: writes.map((write) => ({
+        ...rowKeyOf(write.key),
+        needsItem: needsItem(write),
+        isLikelyNew: isLikelyNew(write),
+      })),
+      run: (view) => run(recordsOf(view)),
     };
     const bytes = writes.reduce((sum, write) => sum + (write.kind === "put" ? itemBytes(write.item) : 0), 0);
     return this.#batches.add(change, writes.length + bytes / BYTES_PER_KEY) as Promise<T>;
@@ -55,83 +80,92 @@ export class Writes {
     const due = await this.#database.read(`
       SELECT encode(pk, 'hex'), encode(sk, 'hex') FROM ${this.#database.schema}.records
       WHERE ttl <= ${now} ORDER BY ttl LIMIT ${EXPIRED_AT_ONCE}`);
-    const keys = due.map(([pk, sk]) => ({ pk: pk as Hex, sk: sk as Hex, needsItem: false }));
-    const run: Change["run"] = (current, changed) => {
-      for (const name of keys.map(nameOf)) {
-        if ((current(name)?.ttl ?? Number.POSITIVE_INFINITY) <= now) changed.set(name, undefined);
-      }
+    const keys = due.map(([pk, sk]) => ({ pk: pk as Hex, sk: sk as Hex, needsItem: false, isLikelyNew: false }));
+    const run: Change["run"] = (view) => {
+      for (const key of keys) if ((view.get(key)?.ttl ?? Number.POSITIVE_INFINITY) <= now) view.set(key, undefined);
     };
     if (keys.length > 0) await this.#batches.add({ keys, run }, keys.length);
     return keys.length === EXPIRED_AT_ONCE;
   }
 
-  async #writeAll(changes: readonly Change[], send: Send, commit: Send): Promise<PromiseSettledResult<unknown>[]> {
-    const keys = new Map<string, Wanted>();
+  async #writeAll(changes: readonly Change[]): Promise<Outcome["results"]> {
+    const distinct = new Map<string, Wanted>();
     for (const key of changes.flatMap((change) => change.keys)) {
-      if (!keys.get(nameOf(key))?.needsItem) keys.set(nameOf(key), key);
+      if (!distinct.get(nameOf(key))?.needsItem) distinct.set(nameOf(key), key);
     }
-    const before = await this.#lockAndRead([...keys.values()], send);
-    const after: Changed = new Map();
-    const results = changes.map(({ run }): PromiseSettledResult<unknown> => {
-      // Apart from the others', so that a change which throws halfway leaves nothing.
-      const own: Changed = new Map();
-      try {
-        const value = run((name) => (own.has(name) ? own : after.has(name) ? after : before).get(name), own);
-        for (const [name, row] of own) after.set(name, row);
-        return { status: "fulfilled", value };
-      } catch (reason) {
-        return { status: "rejected", reason };
-      }
-    });
-    const { schema } = this.#database;
-    const gone = [...after].flatMap(([name, row]) => (row === undefined && before.get(name)) || []);
-    const puts = [...after.values()].filter((row) => row !== undefined);
-    await commit(`${gone.length > 0 ? deleteSql(schema, gone) : ""}; ${puts.length > 0 ? putSql(schema, puts) : ""}`);
+    const keys = [...distinct.values()];
+    const { before, changed, results } =
+      (await this.#writeIfGuessed(keys, changes)) ??
+      (await this.#database.transaction(async (send, commit) => {
+        const outcome = outcomeOf(changes, await this.#lockAndRead(keys, send));
+        await commit(`SELECT ${writeRecords(this.#database.schema, outcome.changed)}`);
+        return outcome;
+      }));
+    this.#guesses.learn([...before, ...changed]);
     return results;
   }
 
-  /**
-   * Advisory locks, because a missing record has no row to lock. They are sorted, so there is no deadlock. The read is a statement of
-   * its own, because a statement sees only what was committed when it began.
-   */
-  async #lockAndRead(keys: readonly Wanted[], send: Send): Promise<ReadonlyMap<string, RecordRow>> {
+  /** Undefined if it has changed nothing, because there was no guess or a wrong one. */
+  async #writeIfGuessed(keys: readonly Wanted[], changes: readonly Change[]): Promise<Outcome | undefined> {
+    const guessed = this.#guesses.of(keys);
+    if (guessed === undefined) return undefined;
     const { schema } = this.#database;
-    const locks = BigInt64Array.from(keys, (key) => hash("sha256", schema + nameOf(key), "buffer").readBigInt64BE());
-    const rows = await send(`
-      SELECT count(pg_advisory_xact_lock(id)) FROM unnest(${bigints([...locks.sort()])}) id;
-      SELECT i, CASE WHEN whole = 1 THEN encode(item, 'hex') END, bytes, ttl
-      FROM unnest(${keyColumns(keys)}, ${bigints(keys.map((key) => Number(key.needsItem)))})
-        WITH ORDINALITY k (pk, sk, whole, i), ${rowAtKey(schema, "item, bytes, ttl")}`);
-    return new Map(
-      rows.map(([i, item, bytes, ttl]) => {
-        const key = keys[Number(i) - 1] as Wanted;
-        return [
-          nameOf(key),
-          { ...key, item: item as Hex, bytes: Number(bytes), ttl: ttl === null ? null : Number(ttl) },
-        ];
-      }),
+    const outcome = outcomeOf(changes, guessed);
+    const done = await this.#database.callToWrite(
+      `SELECT ${writeRecords(schema, outcome.changed)} WHERE ${lockRecords(schema, keys, guessed)}`,
     );
+    return done.length > 0 ? outcome : void this.#guesses.missed();
+  }
+
+  async #lockAndRead(keys: readonly Wanted[], send: Send): Promise<readonly KeyAndRow[]> {
+    const { schema } = this.#database;
+    const rows = await send(`
+      SELECT ${lockRecords(schema, keys)};
+      SELECT i, CASE WHEN (${bigints(keys.map((key) => Number(key.needsItem)))})[i] = 1 THEN encode(item, 'hex') END, bytes, ttl
+      FROM ${readRecords(schema, keys.map(onlyKey))}`);
+    const found = new Map(
+      rows.map(([i, item, bytes, ttl]) => [
+        Number(i) - 1,
+        { item: item as Hex, bytes: Number(bytes), ttl: ttl === null ? null : Number(ttl) },
+      ]),
+    );
+    return keys.map((key, i) => {
+      const row = found.get(i);
+      return [key, row && { ...key, ...row }];
+    });
   }
 }
 
-/** With LIMIT, the planner can't join with a scan of the whole table, however old its statistics are. */
-const rowAtKey = (schema: string, columns: string): string =>
-  `LATERAL (SELECT ${columns} FROM ${schema}.records WHERE pk = k.pk AND sk = k.sk LIMIT 1) r`;
+const isLikelyNew = (write: Write): boolean =>
+  write.kind !== "delete" && write.require.every((term) => meetsCondition(term, undefined));
 
-const deleteSql = (schema: string, keys: readonly RowKey[]): string => `
-  DELETE FROM ${schema}.records WHERE ctid = ANY (ARRAY(
-    SELECT r.ctid FROM unnest(${keyColumns(keys)}) k (pk, sk), ${rowAtKey(schema, "ctid")}
-  ))`;
+function outcomeOf(changes: readonly Change[], before: readonly KeyAndRow[]): Outcome {
+  const old: Rows = new Map(before.map((one) => [nameOf(one[0]), one]));
+  const after: Rows = new Map();
+  const results = changes.map(({ run }): PromiseSettledResult<unknown> => {
+    // Apart from the others', so that a change which throws halfway leaves nothing.
+    const own: Rows = new Map();
+    const find = (name: string): KeyAndRow | undefined => own.get(name) ?? after.get(name) ?? old.get(name);
+    try {
+      const value = run({ get: (key) => find(nameOf(key))?.[1], set: (key, row) => own.set(nameOf(key), [key, row]) });
+      for (const [name, one] of own) after.set(name, one);
+      return { status: "fulfilled", value };
+    } catch (reason) {
+      return { status: "rejected", reason };
+    }
+  });
+  return { before, changed: [...after.values()], results };
+}
 
-const recordsOf = (current: (name: string) => RecordRow | undefined, changed: Changed): Records => ({
+const recordsOf = (view: View): Records => ({
   get(key) {
-    const row = current(nameOf(rowKeyOf(key)));
+    const row = view.get(rowKeyOf(key));
     return row && storedOf(row);
   },
   put(key, item) {
     const row = rowOf(item, rowKeyOf(key));
-    changed.set(nameOf(row), row);
+    view.set(row, row);
     return row.bytes;
   },
-  remove: (key) => void changed.set(nameOf(rowKeyOf(key)), undefined),
+  remove: (key) => view.set(rowKeyOf(key), undefined),
 });

@@ -95,7 +95,7 @@ test("while its synchronous standby is missing, nothing is answered, and waiting
   // Beside a probe, so that both wait out their timeouts at once.
   await expect.poll(async () => (await Promise.all([write(), findOutage?.()]))[0]).toMatch(/unavailable/);
   expect(await write()).toMatch(/unavailable/);
-  const waiting = "SELECT FROM pg_stat_activity WHERE wait_event = 'SyncRep' AND query LIKE '%INSERT%'";
+  const waiting = "SELECT FROM pg_stat_activity WHERE wait_event = 'SyncRep' AND query LIKE '%write_records%'";
   expect(await database.sql(waiting)).toHaveLength(1);
   await waitFor("");
   await expect.poll(write).toEqual({ done: true });

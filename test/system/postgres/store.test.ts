@@ -4,6 +4,7 @@ import { describe, expect, test } from "vitest";
 import { openPostgres, type PostgresStorage } from "../../../local/storage/postgres/open.ts";
 import { Unavailable } from "../../../shared/domain/refusal.ts";
 import { check, type Key, mustExist, mustNotExist, put, remove, update } from "../../../shared/records/write.ts";
+import { needsToken } from "../../../shared/store/port.ts";
 import { allRecords } from "../../support/tables/all-records.ts";
 import { startWire, useDatabase } from "./rig.ts";
 
@@ -127,7 +128,7 @@ describe("the store", () => {
   test("never repeats a commit whose answer was lost", async () => {
     const wire = await startWire(database.server);
     const { store } = await database.open("lost", wire.url);
-    wire.loseAnswerTo(/INSERT INTO "lost_service".records/);
+    wire.loseAnswerTo(/write_records/);
     await expect(store().commit([add(key("a"))])).rejects.toBeInstanceOf(Unavailable);
     await store().commit([add(key("a"), 10)]);
     expect(await store().read(key("a"))).toMatchObject({ n: 11 });
@@ -136,16 +137,91 @@ describe("the store", () => {
   test("ends the transaction of a frozen process, so that the others go on", async () => {
     const wire = await startWire(database.server);
     const [frozen, other] = [await database.open("frozen", wire.url), await database.open("frozen")];
-    const isHeld = wire.hold(/INSERT INTO "frozen_service".records/);
+    await other.store().commit([put(key("a"), {})]);
+    const isHeld = wire.hold(/write_records/);
     const failure = frozen
       .store()
-      .commit([add(key("a"))])
+      .commit([update(key("a"), { add: [[["n"], 1]] }, mustExist)])
       .catch((error: Error) => error.cause);
     await isHeld;
     await other.store().commit([add(key("a"), 10)]);
     expect(String(await failure)).toContain("idle-in-transaction timeout");
     expect(await other.store().read(key("a"))).toMatchObject({ n: 10 });
   });
+});
+
+describe("a guess of a record", () => {
+  test("saves a round trip, so that a frozen process holds no lock", async () => {
+    const wire = await startWire(database.server);
+    const { store } = await database.open("guess", wire.url);
+    void wire.hold(/read_records/);
+    await store().commit([put(key("a"), { n: 1 }, mustNotExist)]);
+    expect(await store().incrementCounter(update(key("a"), { add: [[["n"], 1]] }, mustExist))).toEqual({ n: 2 });
+  });
+
+  test.each([
+    ["a sum", add(key("a")), add(key("a")), true, 3],
+    ["a refusal", remove(key("a")), put(key("a"), { n: 7 }, mustNotExist), true, 7],
+    ["a success", remove(key("a")), update(key("a"), { set: [[["n"], 7]] }, mustExist), false, undefined],
+    ["a new record", put(key("b"), {}), put(key("b"), { n: 7 }, mustNotExist), false, undefined],
+  ])("that another process has made wrong doesn't decide %s", async (title, others, own, done, n) => {
+    const table = title.replaceAll(" ", "_");
+    const [one, other] = [await database.open(table), await database.open(table)];
+    await one.store().commit([put(key("a"), { n: 1 })]);
+    await other.store().commit([others]);
+    const store = one.store();
+    expect(await store.commit([own])).toMatchObject({ done });
+    expect(store.receipt).toMatchObject({ wru: needsToken(own) ? 2 : 1, conflicts: done ? 0 : 1 });
+    expect((await store.read(own.key))?.n).toBe(n);
+  });
+});
+
+describe("a write that precedes a commit", () => {
+  const early = (at: Key, item = {}) => [{ ...put(at, item), precedesCommit: true } as const];
+
+  test("shares its transaction, and its call reads it at once", async () => {
+    const store = (await database.open("early")).store();
+    await store.commit(early(key("a")));
+    await store.commit([put(key("b"), {})]);
+    expect(await database.sql("SELECT DISTINCT xmin::text FROM early_service.records WHERE pk = 'P'")).toHaveLength(1);
+    await store.commit(early(key("c")));
+    expect(await store.read(key("c"))).toBeDefined();
+    await store.commit(early(key("d")));
+    await store.drain();
+    expect(store.receipt.wru).toBe(4);
+  });
+
+  test("fails the commit if it has failed, in the same transaction or an earlier one", async () => {
+    const { store } = await database.open("late");
+    await database.sql("ALTER TABLE late_service.records ADD CHECK (sk <> 'refused')");
+    const [same, earlier] = [store(), store()];
+    await same.commit(early(key("large"), { text: "x".repeat(500_000) }));
+    await expect(same.commit([put(key("a"), {})])).rejects.toThrow("a record has");
+    await earlier.commit(early(key("refused")));
+    await earlier.drain();
+    await expect(earlier.commit([put(key("b"), {})])).rejects.toBeInstanceOf(Unavailable);
+    expect((await store().query({ pk: "P" })).items).toEqual([]);
+  });
+
+  test.each(["persistent", "transient"] as const)("fails the send of a large %s message", async (deliveryMode) => {
+    const { client } = await database.start(deliveryMode);
+    await client.declare("q");
+    await database.sql(`ALTER TABLE ${deliveryMode}_service.records ADD CHECK (bytes < 100000)`);
+    const answer = await client.enqueue("q", [{ body: "x".repeat(300_000), deliveryMode }]);
+    expect(answer.status).toBe(503);
+    expect(await database.sql(`SELECT FROM ${deliveryMode}_service.commands`)).toEqual([]);
+  });
+});
+
+test("a renamed schema keeps to its own records", async () => {
+  await database.open("original");
+  await database.sql("ALTER SCHEMA original_service RENAME TO copy_service");
+  const [original, copy] = [await database.open("original"), await database.open("copy")];
+  await copy.store().commit([put(key("a"), {})]);
+  expect(await Promise.all([original, copy].map(({ store }) => store().read(key("a"))))).toEqual([
+    undefined,
+    expect.anything(),
+  ]);
 });
 
 describe("the command queue", () => {

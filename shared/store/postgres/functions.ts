@@ -1,0 +1,93 @@
+/**
+ * The frequent statements are functions of the schema. Planning them takes longer than running them, and the server keeps a function's
+ * plans, also behind a pooler. They find their table by the search path, so a renamed schema never writes to its namesake.
+ */
+import { hash } from "node:crypto";
+import { PAGE_BYTES } from "../like-dynamodb.ts";
+import { BY_INDEX, LOCK_TIMEOUT, MAKE_DURABLE } from "./database.ts";
+import { bigints, byteas, type Hex, hex } from "./literals.ts";
+import { nameOf, type RecordRow, type RowKey } from "./rows.ts";
+
+/** The sort keys from `sk` on, and below `below`. */
+export interface Range extends RowKey {
+  readonly below: Hex;
+  readonly limit: number;
+}
+
+/** A key with its row, or with undefined if it has none. */
+export type KeyAndRow = readonly [RowKey, RecordRow | undefined];
+
+/** Selects from the rows of `source` those that begin within a page. */
+export const pageSql = (source: string, order: string): string => `SELECT * FROM (
+      SELECT *, sum(bytes) OVER (ORDER BY ${order} ROWS UNBOUNDED PRECEDING) - bytes AS start FROM (
+        ${source}
+      ) source
+    ) sized WHERE start < ${PAGE_BYTES}`;
+
+const withSettings = (...more: readonly string[]): string =>
+  `LANGUAGE plpgsql\nSET ${["plan_cache_mode = force_generic_plan", ...BY_INDEX, ...more].join(" SET ")}`;
+
+/**
+ * - `read_records` has the memory for its largest result, because a full disk must not fail a read.
+ * - `lock_records` takes advisory locks, because a missing record has no row to lock. Its read is a statement of its own, because a
+ *   statement sees only what was committed when it began.
+ * - In `write_records`, the subquery keeps the planner from joining with a scan of the whole table.
+ */
+export const functionsSql = (
+  schema: string,
+): string => `CREATE FUNCTION ${schema}.read_records(pks bytea[], sks bytea[], belows bytea[], limits bigint[])
+RETURNS TABLE (i bigint, start bigint, item bytea, bytes int, ttl bigint) ${withSettings("work_mem = '64MB'")} AS $$
+#variable_conflict use_column
+BEGIN
+  RETURN QUERY SELECT i, start, item, bytes, ttl
+    FROM unnest(pks, sks, belows, limits) WITH ORDINALITY q (pk, sk, below, most, i),
+    LATERAL (${pageSql("SELECT * FROM records WHERE pk = q.pk AND sk >= q.sk AND sk < q.below ORDER BY sk LIMIT q.most", "sk")}) r;
+END $$;
+CREATE FUNCTION ${schema}.lock_records(ids bigint[], pks bytea[], sks bytea[], items bytea[])
+RETURNS boolean ${withSettings(LOCK_TIMEOUT)} AS $$
+BEGIN
+  PERFORM pg_advisory_xact_lock(id) FROM unnest(ids) id;
+  RETURN NOT EXISTS (SELECT FROM unnest(pks, sks, items) k (pk, sk, item)
+    WHERE k.item IS DISTINCT FROM (SELECT item FROM records WHERE pk = k.pk AND sk = k.sk));
+END $$;
+CREATE FUNCTION ${schema}.write_records(pks bytea[], sks bytea[], items bytea[], sizes bigint[], ttls bigint[])
+RETURNS void ${withSettings(LOCK_TIMEOUT)} AS $$
+BEGIN
+  PERFORM ${MAKE_DURABLE};
+  IF array_position(sizes, NULL) > 0 THEN
+    DELETE FROM records WHERE ctid = ANY (ARRAY(
+      SELECT (SELECT ctid FROM records WHERE pk = k.pk AND sk = k.sk)
+      FROM unnest(pks, sks, sizes) k (pk, sk, bytes) WHERE bytes IS NULL));
+  END IF;
+  INSERT INTO records SELECT * FROM unnest(pks, sks, items, sizes, ttls) k (pk, sk, item) WHERE item IS NOT NULL
+    ON CONFLICT (pk, sk) DO UPDATE SET item = excluded.item, bytes = excluded.bytes, ttl = excluded.ttl;
+END $$;`;
+
+const keyColumns = (keys: readonly RowKey[]): string =>
+  `${byteas(keys.map(({ pk }) => pk))}, ${byteas(keys.map(({ sk }) => sk))}`;
+
+const rowColumns = (rows: readonly KeyAndRow[]): string =>
+  `${keyColumns(rows.map(([key]) => key))}, ${byteas(rows.map(([, row]) => row?.item ?? null))}`;
+
+/** Returns a page of each range. `i` counts the ranges from 1, and `start` is a row's place in its page, in bytes. */
+export const readRecords = (schema: string, ranges: readonly Range[]): string => `${schema}.read_records(
+  ${keyColumns(ranges)}, ${byteas(ranges.map(({ below }) => below))}, ${bigints(ranges.map(({ limit }) => limit))})`;
+
+export const onlyKey = ({ pk, sk }: RowKey): Range => ({ pk, sk, below: `${sk}${hex("\0")}` as Hex, limit: 1 });
+
+/** Locks the keys until the transaction ends, in an order that can't deadlock. Returns whether the rows are as `expected`. */
+export function lockRecords(schema: string, keys: readonly RowKey[], expected: readonly KeyAndRow[] = []): string {
+  const ids = BigInt64Array.from(keys, (key) => hash("sha256", schema + nameOf(key), "buffer").readBigInt64BE());
+  return `${schema}.lock_records(${bigints([...ids.sort()])}, ${rowColumns(expected)})`;
+}
+
+/** Deletes the keys that have no row. */
+export const writeRecords = (schema: string, rows: readonly KeyAndRow[]): string => `${schema}.write_records(
+  ${rowColumns(rows)},
+  ${bigints(rows.map(([, row]) => row?.bytes ?? null))}, ${bigints(rows.map(([, row]) => row?.ttl ?? null))})`;
+
+export const putSql = (schema: string, rows: readonly RecordRow[]): string =>
+  `SELECT ${writeRecords(
+    schema,
+    rows.map((row) => [row, row]),
+  )}`;
