@@ -54,25 +54,31 @@ export const useKills = async (serviceEnv: Record<string, string> = {}) => {
   // A restart must come back at the same address.
   const service = useService({ ...serviceEnv, PORT: String(await freePort()) });
   const newShop = useShops(service);
-  let restarted = Promise.resolve();
+  let turns: Promise<unknown> = Promise.resolve();
+  /** Restarts can follow each other for longer than a call is repeated, so the test's own calls run between two. */
+  const inTurn = (work: () => Promise<unknown>) => {
+    turns = turns.then(work);
+    return turns;
+  };
 
   /** Resolves when the process has ended. */
   const run = async (shop: Shop, store: Store, scenarios: readonly Scenario[]) => {
-    for (const { item, does } of scenarios) {
-      await shop.cairn.queue(item).create();
-      if (does === "consume") await shop.cairn.queue(item).send(item);
-      if (does !== "pack") continue;
-      await shop.cairn.queue(`${item}-out`).create();
-      await shop.cairn.queue(item).sendAll(PARTS.map((part) => ({ body: `${item}/${part}` })));
-    }
+    await inTurn(async () => {
+      for (const { item, does } of scenarios) {
+        await shop.cairn.queue(item).create();
+        if (does === "consume") await shop.cairn.queue(item).send(item);
+        if (does !== "pack") continue;
+        await shop.cairn.queue(`${item}-out`).create();
+        await shop.cairn.queue(item).sendAll(PARTS.map((part) => ({ body: `${item}/${part}` })));
+      }
+    });
     const env = { ...process.env, ...store.env, SQL_SETTINGS: JSON.stringify(shop.settings), CAIRN_URL: shop.url };
     const child = fork(new URL("./victim.ts", import.meta.url), [JSON.stringify(scenarios)], { env });
     let steps: number[] = [];
     child.on("message", async (message) => {
       if (Array.isArray(message)) steps = message;
       if (message !== "restart") return;
-      restarted = restarted.then(() => service.restart());
-      await restarted;
+      await inTurn(() => service.restart());
       if (child.connected) child.send("restarted");
     });
     expect(await new Promise((ended) => child.once("close", (_, signal) => ended(signal)))).toBe("SIGKILL");
@@ -106,7 +112,7 @@ export const useKills = async (serviceEnv: Record<string, string> = {}) => {
         while (waiting.length > 0) await run(shop, store, waiting.splice(0, isFull ? 1 : 70));
       }),
     );
-    await Promise.all([restarted, shop.waitForLocks()]);
+    await Promise.all([turns, shop.waitForLocks()]);
     const inDoubt = async () => (await shop.call("GET", "/dtx")).branches;
     const xids: string[] = (await inDoubt()).map(({ xid }: { xid: string }) => xid);
     expect(kinds.includes("pack") ? xids.filter(isPart) : xids, "in doubt after the kills").not.toEqual([]);
