@@ -168,9 +168,11 @@ it("sends with a key, shows it as text, and finds its messages", async () => {
 
   await find("Key", key);
   await see(/"second"\s+orders\s+waiting.*first\s+letters\s+dead, rejected: no such item/s);
-  expect([await rows().count(), await page.locator("main img").count()]).toEqual([2, 0]);
+  // The card of the leases may have been read before the reject.
+  const found = page.locator(".card", { has: page.getByLabel("Find messages") }).locator("tbody tr");
+  expect([await found.count(), await page.locator("main img").count()]).toEqual([2, 0]);
   await inspect("key");
-  await rows().last().getByRole("link").click();
+  await found.last().getByRole("link").click();
   await see(/first.*Dead letter.*key\s+<img src=x/s);
 
   await open(url, "queues/orders?key=none");
