@@ -1,4 +1,4 @@
-// tags: slow
+// tags: nightly
 import { expect, it } from "vitest";
 import { measureDatabase } from "../../../bench/peers/database.ts";
 

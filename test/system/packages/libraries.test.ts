@@ -8,6 +8,7 @@ import manifest from "../../../client/package.json" with { type: "json" };
 import { blocks, page } from "../../../scripts/docs/markdown.ts";
 import { routes } from "../../../shared/api/routes.ts";
 import { useService } from "../../support/service.ts";
+import { isFull } from "../../support/suite/size.ts";
 import type { Resource } from "../cdk/synthesized.ts";
 import { compile } from "./compile.ts";
 import { copyRepository, jest, linters, Project, repository, useFolder } from "./project.ts";
@@ -21,7 +22,7 @@ beforeAll(async () => {
   const copy = await copyRepository(join(folder, "cairn"));
   tarballs.client = await copy.pack("--workspace=cairn-client");
   tarballs.cdk = await copy.pack("--workspace=cairn-cdk");
-  await project.install("--legacy-peer-deps", tarballs.client, tarballs.cdk, jest, ...linters);
+  await project.install("--legacy-peer-deps", tarballs.client, tarballs.cdk, jest, ...(isFull ? linters : []));
   project.borrow("aws-cdk-lib", "constructs", "cdk-nag");
   project.env.CAIRN_URL = service.baseUrl;
 });
@@ -106,10 +107,11 @@ it.each([
   expect(compile(project, [file], { module, moduleResolution, noEmit: true, ignoreDeprecations: "6.0" })).toBe("");
 });
 
-it.each(["client", "cdk"] as const)("publint and arethetypeswrong find nothing in cairn-%s", async (name) => {
-  expect(await project.npx("publint", "--strict", tarballs[name])).toContain("All good!");
-  expect(await project.npx("attw", tarballs[name])).toContain("No problems found");
-});
+if (isFull)
+  it.each(["client", "cdk"] as const)("publint and arethetypeswrong find nothing in cairn-%s", async (name) => {
+    expect(await project.npx("publint", "--strict", tarballs[name])).toContain("All good!");
+    expect(await project.npx("attw", tarballs[name])).toContain("No problems found");
+  });
 
 // The project has neither this repository nor esbuild. It is CommonJS, like the one that `cdk init` creates.
 describe("the apps of docs/operations/deploying.md", () => {
@@ -144,14 +146,15 @@ describe("the apps of docs/operations/deploying.md", () => {
     expect(globSync("out-0/asset.*/api/commit.mjs", { cwd: project.folder })).toHaveLength(1);
   });
 
-  it("the same app with an existing table, a key, tokens and a domain, too", async () => {
-    const resources = await synthesize(1);
+  if (isFull)
+    it("the same app with an existing table, a key, tokens and a domain, too", async () => {
+      const resources = await synthesize(1);
 
-    expect(resources.get("AWS::DynamoDB::GlobalTable")).toBeUndefined();
-    expect(resources.get("AWS::KMS::Key")).toBeUndefined();
-    expect(resources.get("AWS::SQS::Queue")?.[0]?.Properties.KmsMasterKeyId).toMatch(/^arn:aws:kms:/);
-    for (const type of ["AWS::ApiGatewayV2::Authorizer", "AWS::ApiGatewayV2::DomainName"]) {
-      expect(resources.get(type), type).toHaveLength(1);
-    }
-  });
+      expect(resources.get("AWS::DynamoDB::GlobalTable")).toBeUndefined();
+      expect(resources.get("AWS::KMS::Key")).toBeUndefined();
+      expect(resources.get("AWS::SQS::Queue")?.[0]?.Properties.KmsMasterKeyId).toMatch(/^arn:aws:kms:/);
+      for (const type of ["AWS::ApiGatewayV2::Authorizer", "AWS::ApiGatewayV2::DomainName"]) {
+        expect(resources.get(type), type).toHaveLength(1);
+      }
+    });
 });

@@ -207,13 +207,14 @@ describe.each(isFull ? sources : sources.slice(0, 1))("from $name", ({ database,
   });
 });
 
-it("publint and arethetypeswrong find nothing", async () => {
-  const project = new Project(join(folder, "linters"));
-  await project.install(...linters);
+if (isFull)
+  it("publint and arethetypeswrong find nothing", async () => {
+    const project = new Project(join(folder, "linters"));
+    await project.install(...linters);
 
-  expect(await project.npx("publint", "--strict", tarball)).toContain("All good!");
-  expect(await project.npx("attw", tarball)).toContain("No problems found");
-});
+    expect(await project.npx("publint", "--strict", tarball)).toContain("All good!");
+    expect(await project.npx("attw", tarball)).toContain("No problems found");
+  });
 
 it("`npm start` in a bare clone serves the API and the console, and installs no tool but esbuild", async () => {
   const clone = new Project(join(folder, "clone"));

@@ -1,4 +1,4 @@
-// tags: slow
+// tags: nightly
 import { setTimeout as sleep } from "node:timers/promises";
 import { Stack } from "aws-cdk-lib";
 import { expect, test } from "vitest";

@@ -179,6 +179,6 @@ const omissions: readonly [string, (assembly: Assembly) => Assembly, RegExp][] =
   ["CAIRN_URL", withoutVariable("CAIRN_URL"), /127\.0\.0\.1:8080.*no such host/],
 ];
 
-test.each(sampleOf(omissions, 3))("the rehearsal fails without %s", async (_, spoil, reason) => {
+test.each(sampleOf(omissions, 6))("the rehearsal fails without %s", async (_, spoil, reason) => {
   await expect(rehearse((rehearsal) => runEverything(rehearsal, spoil(assemblies.default)))).rejects.toThrow(reason);
 });

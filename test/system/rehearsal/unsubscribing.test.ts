@@ -20,7 +20,7 @@ test.each(
       ["its own stack, with weak references,", "Targets", "weak"],
       ["Cairn's stack", "Messages", "strong"],
     ],
-    2,
+    3,
   ),
 )(
   "an application in %s is unsubscribed when it is deployed without its queues and subscriptions",
