@@ -1,5 +1,6 @@
 import type { Limit, LoadRow } from "../load/load-row.ts";
 import { type Flow, measureFlow, type Part } from "./flow.ts";
+import { crowded } from "./packs.ts";
 import {
   backlog,
   batchConsumers,
@@ -66,6 +67,10 @@ export const flowRows: readonly LoadRow<undefined>[] = [
   row("outbox 1000/s, db.batchHandler", [batchHandler({ batchSize: 100 }, 50), outbox(1_000)], { leastPerSecond: 950 }),
   row("two phases 50/s, 10 db.consume", [consumers(10), twoPhases(50)], { leastPerSecond: 47 }),
   row("the README's example", [forwardingConsumers(25), twoPhases(100)], { leastPerSecond: 95 }),
+  row("1 process, with packs", [crowded(1, { packs: true })], { warmMs: 8_000, mostWru: 3 }),
+  row("1 process, without packs", [crowded(1, { packs: false })], { warmMs: 8_000 }),
+  row("5 processes, with packs", [crowded(5, { packs: true })], { warmMs: 8_000, mostWru: 5 }),
+  row("5 processes, without packs", [crowded(5, { packs: false })], { warmMs: 8_000 }),
   row("plain, 1 partition", plain(10)),
   row("plain, 8 partitions", [declared({ partitions: 8 }), ...plain(100)], { warmMs: 1_000, measuredMs: 2_000 }),
   row("plain, one group", [plainConsumers(2), plainSenders(2, "customer")]),

@@ -76,14 +76,19 @@ export class Stage {
     return this.sent - this.#database.rows.length;
   }
 
+  /** The client of a new process. */
+  openCairn(): Cairn {
+    return new Cairn({ url });
+  }
+
   /** The queue in a new process. */
   openQueue(name = QUEUE): Queue<Order> {
-    return new Cairn({ url }).queue<Order>(name);
+    return this.openCairn().queue<Order>(name);
   }
 
   /** The database in a new process. */
   openDb({ isLambda = false } = {}): Promise<DynamoTransactions> {
-    const open = AsyncResource.bind(() => withDynamo(new Cairn({ url }), this.#database, { table: "shop" }));
+    const open = AsyncResource.bind(() => withDynamo(this.openCairn(), this.#database, { table: "shop" }));
     // The client imports the SDK, for which simulated time would not wait.
     return this.#scheduler.outside(() => {
       if (!isLambda) return open();

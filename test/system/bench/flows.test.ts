@@ -1,6 +1,7 @@
 // tags: slow
 import { expect, test } from "vitest";
 import { measureFlow } from "../../../bench/flows/flow.ts";
+import { crowded } from "../../../bench/flows/packs.ts";
 import { batchConsumers, batchHandler, consumers, outbox, twoPhases } from "../../../bench/flows/parts.ts";
 import { measureRate } from "../../../bench/flows/rate-rows.ts";
 import { dollarsPerMillion } from "../../../cli/verify/cost.ts";
@@ -25,6 +26,14 @@ test("handlers of small batches collide, and keep the cost of large records", as
 
   expect(result.failedWrites).toBeGreaterThan(0);
   expect(result.wru).toBeLessThan(4.5);
+  expect(result.limits).toMatchObject(nothingLeftOrDoubled);
+}, 300_000);
+
+test("packs stay cheap while those of other processes take messages from the same queue", async () => {
+  const result = await measureFlow({ parts: [crowded(3, { packs: true })], warmMs: 500, measuredMs: 1_000 });
+
+  expect(result.failedWrites).toBeGreaterThan(0);
+  expect(result.wru).toBeLessThan(6);
   expect(result.limits).toMatchObject(nothingLeftOrDoubled);
 }, 300_000);
 
