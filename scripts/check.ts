@@ -1,4 +1,4 @@
-import { spawnSync } from "node:child_process";
+import { type ExecFileException, execFile } from "node:child_process";
 import { globSync } from "node:fs";
 import { fileURLToPath } from "node:url";
 
@@ -53,28 +53,36 @@ const steps: readonly Step[] = [
   { name: "seeded bugs", script: ["scripts/seeded.ts", "--check"] },
 ];
 
-// Runs all steps, also after a failure, so that one run shows everything that has to be fixed.
-const failed = steps.filter((step) => !passes(step));
+// Runs all steps, also after a failure, so that one run shows everything that has to be fixed. The first takes longer than all
+// others together, so they run beside it.
+const waiting = [...steps];
+const failed: string[] = [];
+await Promise.all([work(), work()]);
 if (failed.length > 0) {
-  console.error(`check failed: ${failed.map(({ name }) => name).join(", ")}`);
+  console.error(`check failed: ${failed.join(", ")}`);
   process.exitCode = 1;
 }
 
+async function work(): Promise<void> {
+  for (let step = waiting.shift(); step !== undefined; step = waiting.shift()) {
+    if (!(await passes(step))) failed.push(step.name);
+  }
+}
+
 /** Prints one line, and the tool's output if it fails. */
-function passes({ name, program, script }: Step): boolean {
+async function passes({ name, program, script }: Step): Promise<boolean> {
   const startedAtMs = performance.now();
-  const { status, stdout, stderr, error } = spawnSync(program ?? process.execPath, script, {
-    cwd: root,
-    encoding: "utf8",
-    maxBuffer: 64 * 1024 * 1024,
+  const [error, stdout] = await new Promise<readonly [ExecFileException | null, string]>((resolve) => {
+    const options = { cwd: root, maxBuffer: 64 * 1024 * 1024 };
+    execFile(program ?? process.execPath, script, options, (error, stdout) => resolve([error, stdout]));
   });
-  if (program !== undefined && (error as NodeJS.ErrnoException | undefined)?.code === "ENOENT") {
+  if (program !== undefined && error?.code === "ENOENT") {
     console.log(`skip ${name} (${program} is not installed; CI installs it with micromamba)`);
     return true;
   }
   const seconds = ((performance.now() - startedAtMs) / 1000).toFixed(1);
-  const ok = status === 0;
-  console.log(`${ok ? "ok  " : "FAIL"} ${name} (${seconds} s)`);
-  if (!ok) console.log(`${stdout ?? ""}${stderr ?? ""}${error?.message ?? ""}`.trimEnd());
-  return ok;
+  console.log(`${error === null ? "ok  " : "FAIL"} ${name} (${seconds} s)`);
+  // The error's message has the command and its stderr.
+  if (error !== null) console.log(`${stdout}${error.message}`.trimEnd());
+  return error === null;
 }
