@@ -69,9 +69,9 @@ export default defineConfig({
     // Slow files often wait for a timeout or a lease. So many of them keep two cores busy.
     maxWorkers: suite === "quick" ? 3 : 6,
     ...(suite !== "quick" && { sequence: { sequencer: LongestFirst } }),
-    // Only a failed test takes as long as these. On a busy machine, each process that a test starts may take seconds.
-    testTimeout: 240_000,
-    hookTimeout: 240_000,
+    // Only a test that hangs takes as long as these. Beside the other files, a build or an installation may take minutes.
+    testTimeout: 900_000,
+    hookTimeout: 900_000,
     expect: { poll: { timeout: 60_000 } },
     silent: "passed-only",
     reporters: ["default", "json", ...(suite === "quick" ? [] : [slowestFiles])],

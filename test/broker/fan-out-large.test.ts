@@ -29,31 +29,27 @@ describe("A publish that is too large for one transaction", () => {
     ["60 limited queues", 60, { maxMessages: 5 }, false],
     ["60 full drop-oldest queues", 60, { maxMessages: 2, overflow: "ring" }, false],
     ["45 queues that remember its deduplication id", 45, { maxMessages: 5 }, true],
-  ] as const)(
-    "reaches each queue once: %s",
-    async (_, count, settings, isDeduplicated) => {
-      const [{ client: c }] = await twoProcesses(service);
-      const { exchange, queues } = await newFanout(c, count, settings);
-      if ("overflow" in settings) for (const queue of queues) await c.enqueue(queue, [{ body: "x" }, { body: "y" }]);
-      const messages = [{ body: "1", ...(isDeduplicated && { deduplicationId: "d" }) }, { body: "2" }];
-      const sent = expectOk(await c.publish(exchange, messages), 201);
-      expect(sent.completed).toBe(true);
-      expect(sent.messages.map((one) => one.queues.length)).toEqual([count, count]);
-      expect(await standingOn(c, queues)).toEqual(queues.map(() => ["1", "2"]));
-      await expectSequences(c, sent.messages);
-      if (isDeduplicated) {
-        const again = expectOk(await c.publish(exchange, messages.slice(0, 1)), 201);
-        expect(again.messages[0]).toEqual({ ...sent.messages[0], duplicate: true });
-      }
-      // It has used the capacity once.
-      if ("maxMessages" in settings && !("overflow" in settings)) {
-        const [queue = ""] = queues;
-        expectOk(await c.enqueue(queue, [{ body: "3" }, { body: "4" }, { body: "5" }]), 201);
-        expectRefused(await c.enqueue(queue, [{ body: "6" }]), "resource-limit-exceeded");
-      }
-    },
-    120_000,
-  );
+  ] as const)("reaches each queue once: %s", async (_, count, settings, isDeduplicated) => {
+    const [{ client: c }] = await twoProcesses(service);
+    const { exchange, queues } = await newFanout(c, count, settings);
+    if ("overflow" in settings) for (const queue of queues) await c.enqueue(queue, [{ body: "x" }, { body: "y" }]);
+    const messages = [{ body: "1", ...(isDeduplicated && { deduplicationId: "d" }) }, { body: "2" }];
+    const sent = expectOk(await c.publish(exchange, messages), 201);
+    expect(sent.completed).toBe(true);
+    expect(sent.messages.map((one) => one.queues.length)).toEqual([count, count]);
+    expect(await standingOn(c, queues)).toEqual(queues.map(() => ["1", "2"]));
+    await expectSequences(c, sent.messages);
+    if (isDeduplicated) {
+      const again = expectOk(await c.publish(exchange, messages.slice(0, 1)), 201);
+      expect(again.messages[0]).toEqual({ ...sent.messages[0], duplicate: true });
+    }
+    // It has used the capacity once.
+    if ("maxMessages" in settings && !("overflow" in settings)) {
+      const [queue = ""] = queues;
+      expectOk(await c.enqueue(queue, [{ body: "3" }, { body: "4" }, { body: "5" }]), 201);
+      expectRefused(await c.enqueue(queue, [{ body: "6" }]), "resource-limit-exceeded");
+    }
+  });
 
   it("keeps the order of 500 messages on 30 queues", async () => {
     const [{ client: c }] = await twoProcesses(service);

@@ -29,9 +29,7 @@ const allBodies = async (call: TestCall, queue: string): Promise<readonly string
 };
 
 describe("A session with many pending commands", () => {
-  it("has each executed and completed once, in order, by several runs of the worker", {
-    timeout: 900_000,
-  }, async () => {
+  it("has each executed and completed once, in order, by several runs of the worker", async () => {
     const call = table.call(LONG_MS);
     const session = await attachedSession(call, 86_400);
     const queues = await Promise.all(Array.from({ length: QUEUES }, () => declared(call)));

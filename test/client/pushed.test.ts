@@ -48,7 +48,6 @@ const databases = [
 
 it.concurrent.for(databases)(
   "db.handler and db.batchHandler write each row once, and keep the order of a group, while the dispatcher is killed: $name",
-  { timeout: 400_000 },
   async (database, { expect, onTestFinished }) => {
     await database.create();
     const dataDir = mkdtempSync(join(tmpdir(), "cairn-pushed-"));

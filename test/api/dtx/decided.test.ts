@@ -111,48 +111,40 @@ describe("a decision that was recorded and not applied everywhere", () => {
   const rows = (["commit", "rollback"] as const).flatMap((finish, f) =>
     (["none", "some", "all"] as const).map((applied, a) => ({ id: `2PC-${14 + 3 * f + a}`, finish, applied })),
   );
-  it.each(rows)(
-    "$id: $finish, applied on $applied of the records, stopped, recovered",
-    async ({ finish, applied }) => {
-      const branch = await stoppedAt(finish, applied);
-      const { c, xid } = branch;
-      await service.crash();
-      expect((await c.recover()).map((found) => found.xid)).not.toContain(xid);
-      await expectOpposite(c, xid, finish);
-      await recoverEverything(c);
-      expect(await stateOf(c, xid)).toBe(remembered[finish]);
-      await expectOutcome(branch, finish);
-      await recoverEverything(c);
-      await Promise.all([recoverEverything(c), recoverEverything(c)]);
-      expect(expectOk(await c[finish](xid))).toMatchObject({ xa: "XA_OK", remembered: true });
-      await expectOpposite(c, xid, finish);
-      expect((await c.recover()).map((found) => found.xid)).not.toContain(xid);
-      await expectDelivered(branch, finish);
-    },
-    120_000,
-  );
+  it.each(rows)("$id: $finish, applied on $applied of the records, stopped, recovered", async ({ finish, applied }) => {
+    const branch = await stoppedAt(finish, applied);
+    const { c, xid } = branch;
+    await service.crash();
+    expect((await c.recover()).map((found) => found.xid)).not.toContain(xid);
+    await expectOpposite(c, xid, finish);
+    await recoverEverything(c);
+    expect(await stateOf(c, xid)).toBe(remembered[finish]);
+    await expectOutcome(branch, finish);
+    await recoverEverything(c);
+    await Promise.all([recoverEverything(c), recoverEverything(c)]);
+    expect(expectOk(await c[finish](xid))).toMatchObject({ xa: "XA_OK", remembered: true });
+    await expectOpposite(c, xid, finish);
+    expect((await c.recover()).map((found) => found.xid)).not.toContain(xid);
+    await expectDelivered(branch, finish);
+  });
 
-  it.each(["commit", "rollback"] as const)(
-    "the branch of a %s refuses everything but its own verb",
-    async (finish) => {
-      const other = await newSession((await service.process("one")).client);
-      const branch = await stoppedAt(finish, "some");
-      const { c, xid } = branch;
-      await service.crash();
-      const answers = [
-        await c.prepare(xid),
-        await c.forget(xid),
-        await c.heuristic(xid, finish),
-        await c.setTimeout(xid, 10),
-        await other.end(xid),
-      ];
-      for (const answer of answers) expectRefused(answer, "illegal-state");
-      await expectOpposite(c, xid, finish);
-      expectRefused(await other.start(xid), "not-allowed");
-      expect(await stateOf(c, xid)).toBe("deciding");
-      await finishBranch(branch, finish);
-      await expectDelivered(branch, finish);
-    },
-    120_000,
-  );
+  it.each(["commit", "rollback"] as const)("the branch of a %s refuses everything but its own verb", async (finish) => {
+    const other = await newSession((await service.process("one")).client);
+    const branch = await stoppedAt(finish, "some");
+    const { c, xid } = branch;
+    await service.crash();
+    const answers = [
+      await c.prepare(xid),
+      await c.forget(xid),
+      await c.heuristic(xid, finish),
+      await c.setTimeout(xid, 10),
+      await other.end(xid),
+    ];
+    for (const answer of answers) expectRefused(answer, "illegal-state");
+    await expectOpposite(c, xid, finish);
+    expectRefused(await other.start(xid), "not-allowed");
+    expect(await stateOf(c, xid)).toBe("deciding");
+    await finishBranch(branch, finish);
+    await expectDelivered(branch, finish);
+  });
 });

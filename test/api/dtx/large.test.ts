@@ -34,17 +34,13 @@ async function finishByRecovery(branch: LargeBranch, finish: Finish): Promise<vo
 }
 
 describe("T-LARGE: 250 messages over three queues", () => {
-  it.each(verbs)(
-    "T-LARGE 250: %s, every answer of the table lost once",
-    async (finish) => {
-      const branch = await largeBranch(service.client, SMALL);
-      service.proxy.loseAnswers();
-      await finishBranch(branch, finish);
-      service.proxy.reset();
-      await expectDelivered(branch, finish);
-    },
-    120_000,
-  );
+  it.each(verbs)("T-LARGE 250: %s, every answer of the table lost once", async (finish) => {
+    const branch = await largeBranch(service.client, SMALL);
+    service.proxy.loseAnswers();
+    await finishBranch(branch, finish);
+    service.proxy.reset();
+    await expectDelivered(branch, finish);
+  });
 });
 
 describe("T-LARGE: 10,000 messages over three queues", () => {
@@ -58,38 +54,29 @@ describe("T-LARGE: 10,000 messages over three queues", () => {
       await finishBranch(branch, finish);
       await expectDelivered(branch, finish);
     },
-    300_000,
   );
 });
 
 // Each stop costs a new process. `decided.test.ts` and the crash matrix stop both verbs at their chunks without one.
 if (isFull)
   describe("T-LARGE: stopped often", () => {
-    it.each(verbs)(
-      "T-LARGE 250: %s, stopped at every chunk, each time in a branch of its own",
-      async (finish) => {
-        let chunks = 0;
-        for (let ended = false; !ended; chunks += 1) {
-          const branch = await largeBranch(service.client, SMALL);
-          ended = await stopAndRestart(branch, finish, chunks, "TransactWriteItems");
-          await (chunks % 2 === 0 ? finishByRecovery(branch, finish) : finishBranch(branch, finish));
-          await expectDelivered(branch, finish);
-        }
-        expect(chunks).toBeGreaterThan(2);
-      },
-      300_000,
-    );
-
-    it.each(verbs)(
-      "T-LARGE 1000: %s, stopped again and again, a little later each time",
-      async (finish) => {
-        const branch = await largeBranch(service.client, { published: 1000, taken: 200 });
-        let stops = 0;
-        for (let ended = false; !ended; stops += 1) ended = await stopAndRestart(branch, finish, stops + 1);
-        expect(stops).toBeGreaterThan(2);
-        await finishBranch(branch, finish);
+    it.each(verbs)("T-LARGE 250: %s, stopped at every chunk, each time in a branch of its own", async (finish) => {
+      let chunks = 0;
+      for (let ended = false; !ended; chunks += 1) {
+        const branch = await largeBranch(service.client, SMALL);
+        ended = await stopAndRestart(branch, finish, chunks, "TransactWriteItems");
+        await (chunks % 2 === 0 ? finishByRecovery(branch, finish) : finishBranch(branch, finish));
         await expectDelivered(branch, finish);
-      },
-      300_000,
-    );
+      }
+      expect(chunks).toBeGreaterThan(2);
+    });
+
+    it.each(verbs)("T-LARGE 1000: %s, stopped again and again, a little later each time", async (finish) => {
+      const branch = await largeBranch(service.client, { published: 1000, taken: 200 });
+      let stops = 0;
+      for (let ended = false; !ended; stops += 1) ended = await stopAndRestart(branch, finish, stops + 1);
+      expect(stops).toBeGreaterThan(2);
+      await finishBranch(branch, finish);
+      await expectDelivered(branch, finish);
+    });
   });

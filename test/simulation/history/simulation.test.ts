@@ -23,4 +23,4 @@ it("fixed seeds have no anomaly, and reach each fault and each rare situation", 
     reached = sumOf(reached, { ...faults, ...situations });
   }
   expect(missing()).toEqual([]);
-}, 600_000);
+});

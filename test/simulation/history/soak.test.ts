@@ -39,4 +39,4 @@ it("a short soak with crashes, clock jumps, takeovers and lost responses has no 
   expect(report(anomalies)).toBe("");
   // An empty history has no anomaly either.
   expect(missing(entries, [...WHILE_RUNNING, ...AT_THE_END])).toEqual([]);
-}, 600_000);
+});

@@ -147,7 +147,6 @@ const play = async (kind: keyof typeof queues, scheduler: Scheduler, chance: Cha
 
 it.for(Object.keys(queues) as (keyof typeof queues)[])(
   "with %s, no row stays stale, and no two runs of a key overlap",
-  { timeout: 600_000 },
   async (kind) => {
     const reached = new Set<string>();
     const errors: string[] = [];

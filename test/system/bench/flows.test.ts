@@ -15,7 +15,7 @@ test("ten separate consumers of single messages keep up with an outbox", async (
   expect(result.perSecond).toBeGreaterThan(90);
   expect(result.wru).toBeLessThan(22);
   expect(result.limits).toMatchObject(nothingLeftOrDoubled);
-}, 300_000);
+});
 
 test("handlers of small batches collide, and keep the cost of large records", async () => {
   const result = await measureFlow({
@@ -27,7 +27,7 @@ test("handlers of small batches collide, and keep the cost of large records", as
   expect(result.failedWrites).toBeGreaterThan(0);
   expect(result.wru).toBeLessThan(4.5);
   expect(result.limits).toMatchObject(nothingLeftOrDoubled);
-}, 300_000);
+});
 
 test("packs stay cheap while those of other processes take messages from the same queue", async () => {
   const result = await measureFlow({ parts: [crowded(3, { packs: true })], warmMs: 500, measuredMs: 1_000 });
@@ -35,7 +35,7 @@ test("packs stay cheap while those of other processes take messages from the sam
   expect(result.failedWrites).toBeGreaterThan(0);
   expect(result.wru).toBeLessThan(6);
   expect(result.limits).toMatchObject(nothingLeftOrDoubled);
-}, 300_000);
+});
 
 test("the outbox with batches of 100 costs less than a dollar a million, as the cost page says", async () => {
   const flow = { parts: [batchConsumers(2, 100), outbox(1_000)], warmMs: 1_000, measuredMs: 3_000 };
@@ -46,10 +46,10 @@ test("the outbox with batches of 100 costs less than a dollar a million, as the 
 
   expect(dollarsPerMillion({ calls, wru, rru })).toBeCloseTo(Number(row?.at(-1)), 1);
   expect(dollarsPerMillion({ calls, wru, rru })).toBeLessThan(1);
-}, 300_000);
+});
 
 test("consumers in processes of their own reach a rate limit, and exceed it in no window", async () => {
   const { limits } = await measureRate({ perSecond: 20, consumers: 30, warmMs: 1_000, measuredMs: 3_000 });
 
   expect(limits).toMatchObject([{ measured: 1 }, { measured: 20 }, { measured: 0 }]);
-}, 300_000);
+});

@@ -67,18 +67,18 @@ const awkward = Buffer.concat([
 ]);
 
 describe("the demo", () => {
-  test("delivers the built-in file despite three kills", { timeout: 240_000 }, async () => {
+  test("delivers the built-in file despite three kills", async () => {
     const ended = await run("--seed", "7", shipped);
     expectProved(ended);
     expect(ended.stdout).toContain("seed 7\n");
     expect(ended.stdout).toMatch(/233\/233 lines arrived, 233 moved, 233 sent, killed 3\/3/);
   });
 
-  test("delivers an awkward file despite three kills", { timeout: 240_000 }, async () => {
+  test("delivers an awkward file despite three kills", async () => {
     expectProved(await run("--seed", "8", await written("awkward.bin", awkward)));
   });
 
-  test("accepts an empty file", { timeout: 240_000 }, async () => {
+  test("accepts an empty file", async () => {
     const ended = await run("--seed", "9", await written("empty.txt", ""));
     expectProved(ended);
     expect(ended.stdout).toMatch(/^arrived {2}0 lines, 0 bytes/m);

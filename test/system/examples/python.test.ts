@@ -118,5 +118,5 @@ describe.each(["postgres", ...flavours.slice(0, 1)] as const)("on %s", (kind) =>
     const nested = victim("consume in atomic", "consumer");
     expect(await Promise.all([consumer.kill("SIGTERM"), running.kill("SIGTERM"), nested.ended])).toEqual([0, 0, 1]);
     expect(nested.output()).toContain("call it outside atomic()");
-  }, 600_000);
+  });
 });

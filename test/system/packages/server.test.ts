@@ -14,9 +14,6 @@ import { readme } from "../../support/readme.ts";
 import { isFull } from "../../support/suite/size.ts";
 import { copyRepository, jest, linters, Project, useFolder } from "./project.ts";
 
-/** For a git URL, npm installs all tools of the repository first. */
-const INSTALL_MS = 900_000;
-
 const folder = useFolder();
 const postgres = usePostgres("fsync=on");
 const { pg } = manifest.devDependencies;
@@ -104,7 +101,7 @@ describe.each(isFull ? sources : sources.slice(0, 1))("from $name", ({ database,
     project.borrow("vitest");
     await postgres.pool.query(`create database ${database}`);
     Object.assign(project.env, postgres.env, { PGDATABASE: database });
-  }, INSTALL_MS);
+  });
 
   it("has only built files, and a command that knows its version", async () => {
     const files = readdirSync(join(project.folder, "node_modules/cairn-server"));

@@ -18,28 +18,24 @@ const roots = { "36adadd": useRelease("36adadd"), dd45688: useRelease("dd45688")
 const expectAgreement = await useKills();
 const postgres = usePostgres();
 
-it.each(Object.entries(roots))(
-  "the client of %s recovers the packs of a killed process",
-  { timeout: 300_000 },
-  async (name, root) => {
-    // Node loads it, because vitest transforms only files that have a tsconfig.json.
-    const load = createRequire(`${root}/client/src/`);
-    const old = { ...load("./index.ts"), ...load("./postgres.ts") };
-    await expectAgreement(
-      (shop) => ({
-        ...packsOf(shop),
-        name,
-        async recover() {
-          const options = { schema: shop.name, recoverEverySeconds: 0, onError: shop.quick.onError };
-          await using db = await old.withPostgres(new old.Cairn({ url: shop.url }), shop.newPool(), options);
-          await db.recover();
-          expect(shop.errors).toEqual([]);
-        },
-      }),
-      ["killed before"],
-    );
-  },
-);
+it.each(Object.entries(roots))("the client of %s recovers the packs of a killed process", async (name, root) => {
+  // Node loads it, because vitest transforms only files that have a tsconfig.json.
+  const load = createRequire(`${root}/client/src/`);
+  const old = { ...load("./index.ts"), ...load("./postgres.ts") };
+  await expectAgreement(
+    (shop) => ({
+      ...packsOf(shop),
+      name,
+      async recover() {
+        const options = { schema: shop.name, recoverEverySeconds: 0, onError: shop.quick.onError };
+        await using db = await old.withPostgres(new old.Cairn({ url: shop.url }), shop.newPool(), options);
+        await db.recover();
+        expect(shop.errors).toEqual([]);
+      },
+    }),
+    ["killed before"],
+  );
+});
 
 it.each([
   ["the service of dd45688", roots.dd45688],

@@ -39,9 +39,7 @@ const patiently = { timeout: 120_000, interval: 250 };
 /** Of each client, in each step of the deployment. */
 const SALES = isFull ? 30 : 8;
 
-it("programs run through old, mixed, old and new services without a 500, and rows and messages agree", {
-  timeout: 600_000,
-}, async () => {
+it("programs run through old, mixed, old and new services without a 500, and rows and messages agree", async () => {
   const env = { ...(await sharedTable()), CAIRN_SECRET_SHOP: `whsec_${Buffer.alloc(32).toString("base64")}` };
   const gateway = await startGateway();
   const serve = async (root: string) => {
