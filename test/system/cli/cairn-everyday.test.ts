@@ -18,8 +18,7 @@ import {
   take,
 } from "../../support/steps/moves.ts";
 import { withPriorities } from "../../support/steps/priorities.ts";
-import { bundled } from "./bundle.ts";
-import { argumentsOf, callCairn, type Ran } from "./cairn.ts";
+import { argumentsOf, bundled, callCairn, type Ran } from "./cairn.ts";
 
 const script = await bundled();
 const service = useService();

@@ -12,8 +12,7 @@ import type { Resource } from "../../../cli/verify/resources.ts";
 import { startCairn } from "../../../local/index.ts";
 import type { Scope } from "../../../shared/api/route.ts";
 import { startEngines, startService } from "../../support/servers/service.ts";
-import { bundled } from "./bundle.ts";
-import { callCairn, runCairn } from "./cairn.ts";
+import { bundled, callCairn, runCairn } from "./cairn.ts";
 
 /** `line` is the method and the path. `pass` makes the call, or another one, on the real service. */
 interface Call {

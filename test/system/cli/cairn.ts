@@ -1,7 +1,6 @@
 import { execFile, execFileSync } from "node:child_process";
 import { EventEmitter } from "node:events";
 import { mkdtemp, rm, writeFile } from "node:fs/promises";
-import { createRequire } from "node:module";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { PassThrough } from "node:stream";
@@ -16,8 +15,9 @@ import { keyOf, storeKey } from "../../../shared/records/keys.ts";
 import type { Item } from "../../../shared/records/write.ts";
 import { tableClient } from "../../../shared/store/client.ts";
 import { DynamoStore } from "../../../shared/store/dynamodb.ts";
+import { bundleOf } from "../../support/servers/bundle.ts";
 import { isFull } from "../../support/suite/size.ts";
-import { bundled } from "./bundle.ts";
+import { runOn } from "./in-process.ts";
 
 export interface Ran {
   readonly code: number;
@@ -27,6 +27,9 @@ export interface Ran {
 
 const root = fileURLToPath(new URL("../../../", import.meta.url));
 export const script = join(root, "cli", "cairn.ts");
+
+/** The command as one file that Node can run. */
+export const bundled = (): Promise<string> => bundleOf(script);
 
 /** For a process that gets none of the test's environment. Without it, Node strips the types of each module at each start. */
 export const compileCache = {
@@ -57,9 +60,8 @@ export const runCairn: Run = async (args, env) => {
  */
 export const callCairn: Run = async (args, env) => {
   if (isFull) return runCairn(args, env);
-  const file = await bundled();
   const own = Object.assign(new EventEmitter(), {
-    argv: [process.execPath, file, ...args],
+    argv: [process.execPath, script, ...args],
     env: { ...environment(), ...env },
     stdout: new PassThrough(),
     stderr: new PassThrough(),
@@ -69,7 +71,7 @@ export const callCairn: Run = async (args, env) => {
     exit() {},
     emitWarning: (warning: string) => void own.stderr.write(`${warning}\n`),
   });
-  await createRequire(import.meta.url)(file)(own);
+  await runOn(own);
   return { code: own.exitCode, out: await text(own.stdout.end()), err: await text(own.stderr.end()) };
 };
 

@@ -8,8 +8,7 @@ import { expect, onTestFinished } from "vitest";
 import { useMysql } from "../../support/mysql.ts";
 import type { Flavour } from "../../support/needs/mysql.ts";
 import { usePostgres } from "../../support/postgres.ts";
-import { bundled } from "./bundle.ts";
-import { compileCache } from "./cairn.ts";
+import { bundled, compileCache } from "./cairn.ts";
 
 const script = await bundled();
 

@@ -9,8 +9,7 @@ import { expect, it, onTestFinished } from "vitest";
 import { type Client, client } from "../../support/http/client.ts";
 import { eventually } from "../../support/poll.ts";
 import { bodiesOf, countsOf, drain, enqueueBodies, expectOk, expectXa } from "../../support/steps/moves.ts";
-import { bundled } from "../cli/bundle.ts";
-import { compileCache, runCairn } from "../cli/cairn.ts";
+import { bundled, compileCache, runCairn } from "../cli/cairn.ts";
 import { limitFiles, newFolder, serviceOn } from "./rig.ts";
 
 const script = await bundled();

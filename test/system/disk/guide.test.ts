@@ -17,8 +17,7 @@ import { promisify } from "node:util";
 import { expect, it, onTestFinished } from "vitest";
 import { page } from "../../../scripts/docs/markdown.ts";
 import { startPostgres, urlOf } from "../../support/servers/postgres.ts";
-import { bundled } from "../cli/bundle.ts";
-import { compileCache } from "../cli/cairn.ts";
+import { bundled, compileCache } from "../cli/cairn.ts";
 import { serviceOn } from "./rig.ts";
 
 it("the guide's service starts, is backed up by its unit, is restored, and moves to PostgreSQL", async () => {

@@ -6,7 +6,7 @@ import { fileURLToPath } from "node:url";
 import { expect } from "vitest";
 import { eventually } from "../../support/poll.ts";
 import { isFull } from "../../support/suite/size.ts";
-import { bundled } from "../cli/bundle.ts";
+import { bundled } from "../cli/cairn.ts";
 
 /** Outside a full run, spares a command of a page the two processes that `npm run` puts before it. */
 export const withoutNpm = async (command: string): Promise<string> =>

@@ -5,7 +5,7 @@ import { expect, it } from "vitest";
 import { blocks, page } from "../../../scripts/docs/markdown.ts";
 import { usePostgres } from "../../support/postgres.ts";
 import { useService } from "../../support/service.ts";
-import { bundled } from "../cli/bundle.ts";
+import { bundled } from "../cli/cairn.ts";
 
 const script = await bundled();
 const service = useService();

@@ -1,7 +1,7 @@
 import { execFile } from "node:child_process";
 import { randomUUID } from "node:crypto";
 import { setTimeout as sleep } from "node:timers/promises";
-import { script } from "../cli/cairn.ts";
+import { bundled } from "../cli/cairn.ts";
 import { type Account, openAccount } from "./aws/account.ts";
 import type { Assembly } from "./aws/assembly.ts";
 import { callApi } from "./aws/gateway.ts";
@@ -83,7 +83,8 @@ export class Rehearsal {
   }
 
   /** Runs the command `cairn` against the API, with the rights of a role. Returns what it has printed. */
-  cairn(role: string, ...args: readonly string[]): Promise<string> {
+  async cairn(role: string, ...args: readonly string[]): Promise<string> {
+    const script = await bundled();
     const env = { ...environmentOf(role, this.account.port), CAIRN_URL: this.#api.attributes.ApiEndpoint };
     const network = new URL("aws/network.mjs", import.meta.url).href;
     const options = { env, signal: this.#ended };

@@ -1,6 +1,7 @@
-/** The command as one file, because loading its modules takes longer than most of what it does. */
+/** The command as a function, which a test can call many times in its own process. */
 import { hash } from "node:crypto";
 import { mkdirSync, renameSync, writeFileSync } from "node:fs";
+import { createRequire } from "node:module";
 import { join } from "node:path";
 import { pathToFileURL } from "node:url";
 import { build, type Plugin } from "esbuild";
@@ -38,9 +39,7 @@ async function bundle(): Promise<string> {
     plugins: [required],
   });
   const text = `"use strict";
-const cairn = async (process) => {${outputFiles[0]?.text.replace(/^#!.*/, "")}};
-if (require.main === module) cairn(process);
-else module.exports = cairn;`;
+module.exports = async (process) => {${outputFiles[0]?.text.replace(/^#!.*/, "")}};`;
   // Packages are found from there. Test files that write it at the same time write the same.
   const folder = join(root, "node_modules/.cache/cairn");
   const file = join(folder, `${hash("sha1", text)}.cjs`);
@@ -52,8 +51,8 @@ else module.exports = cairn;`;
 
 let built: Promise<string> | undefined;
 
-/** Its path. Node can run it, and `require` returns a function that runs it, with fresh modules, on a given `process`. */
-export function bundled(): Promise<string> {
+/** Runs the command, with fresh modules, on this stand-in for `process`. */
+export async function runOn(own: object): Promise<void> {
   built ??= bundle();
-  return built;
+  await createRequire(import.meta.url)(await built)(own);
 }
