@@ -4,6 +4,7 @@ import { filesThatNeedMysql, flavours } from "./test/support/needs/mysql.ts";
 import { hasPgbouncer, hasPostgres } from "./test/support/needs/postgres.ts";
 import { missingFor } from "./test/support/suite/missing.ts";
 import { LongestFirst, slowestFiles } from "./test/support/suite/schedule.ts";
+import { withSnapshot } from "./test/support/suite/snapshot.ts";
 import { allFiles, filesWith, type Repeat, repeats } from "./test/support/suite/tags.ts";
 
 const { CI, SUITE, SECOND_POSTGRES_BIN } = process.env;
@@ -32,8 +33,7 @@ const nightlyOn = (name: Repeat): readonly string[] =>
     : [];
 
 const projects = [
-  // These share processes. With a process for each file, loading modules took a third of the CPU time.
-  suite !== "slow" && { name: "quick", include: allFiles.filter((file) => !notQuick.includes(file)), isolate: false },
+  suite !== "slow" && { name: "quick", include: allFiles.filter((file) => !notQuick.includes(file)) },
   (suite !== "quick" || names.length > 0) && {
     name: "slow",
     include: allFiles.filter((file) => notQuick.includes(file) && !nightly.includes(file)),
@@ -65,7 +65,14 @@ export default defineConfig({
     setupFiles: ["test/support/clean-process.ts"],
     // Without credentials, the AWS SDK would ask the network for those of the machine.
     // Prisma would look for updates, and download an engine that the tests don't use.
-    env: { AWS_EC2_METADATA_DISABLED: "true", CHECKPOINT_DISABLE: "1", PRISMA_SCHEMA_ENGINE_BINARY: process.execPath },
+    env: {
+      AWS_EC2_METADATA_DISABLED: "true",
+      CHECKPOINT_DISABLE: "1",
+      PRISMA_SCHEMA_ENGINE_BINARY: process.execPath,
+      ...withSnapshot(),
+    },
+    // Files share processes. With a process for each file, loading modules took a third of the CPU time.
+    isolate: false,
     // Slow files often wait for a timeout or a lease. So many of them keep two cores busy.
     maxWorkers: suite === "quick" ? 3 : 6,
     ...(suite !== "quick" && { sequence: { sequencer: LongestFirst } }),

@@ -20,7 +20,8 @@ export class Project {
   constructor(folder: string, node: string = process.execPath) {
     this.folder = folder;
     mkdirSync(folder, { recursive: true });
-    const added = /^(npm_(package|lifecycle|command|execpath|config_local_prefix)|VITEST|CAIRN_|NODE_(PATH|ENV))/;
+    const added =
+      /^(npm_(package|lifecycle|command|execpath|config_local_prefix)|VITEST|CAIRN_|NODE_(PATH|ENV|OPTIONS))/;
     const paths = (process.env.PATH ?? "").split(delimiter).filter((path) => !path.includes("node_modules"));
     this.env = {
       ...Object.fromEntries(Object.entries(process.env).filter(([name]) => !added.test(name))),
