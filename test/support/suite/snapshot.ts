@@ -9,9 +9,9 @@ import { join } from "node:path";
 
 const folder = join(import.meta.dirname, "../../../node_modules/.cache/snapshot");
 
-/** Node 24 leaves `console.Console` out of a snapshot. */
+/** Node 24 would clear `console.Console`. The script may require nothing: with `node:v8` in the snapshot, worker threads abort. */
 const script = `const { Console } = console;
-require("node:v8").startupSnapshot.addDeserializeCallback(() => Object.assign(console, { Console }));`;
+Object.defineProperty(console, "Console", { get: () => Console, set() {} });`;
 
 /** The environment in which this Node starts from a snapshot. Any other Node refuses to start in it. */
 export function withSnapshot(): Record<string, string> {
