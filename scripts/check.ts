@@ -15,6 +15,9 @@ const root = fileURLToPath(new URL("..", import.meta.url));
 /** Without these, Biome would also check ignored files, such as reports and data of earlier runs. */
 const useGitignore = ["--vcs-enabled=true", "--vcs-client-kind=git", "--vcs-use-ignore-file=true"];
 
+/** Several times as fast as version 6, which stays for the tools that use its API. */
+const tsc = "node_modules/typescript-7/bin/tsc";
+
 const pyproject = "examples/python/pyproject.toml";
 const ofRuff = [
   "--no-cache",
@@ -24,8 +27,8 @@ const ofRuff = [
 ];
 
 const steps: readonly Step[] = [
-  { name: "types", script: ["node_modules/typescript/bin/tsc", "--noEmit"] },
-  { name: "types of the console", script: ["node_modules/typescript/bin/tsc", "--project", "console"] },
+  { name: "types", script: [tsc, "--noEmit"] },
+  { name: "types of the console", script: [tsc, "--project", "console"] },
   {
     name: "lint and format",
     script: ["node_modules/@biomejs/biome/bin/biome", "check", "--error-on-warnings", ...useGitignore],
@@ -53,8 +56,7 @@ const steps: readonly Step[] = [
   { name: "seeded bugs", script: ["scripts/seeded.ts", "--check"] },
 ];
 
-// Runs all steps, also after a failure, so that one run shows everything that has to be fixed. The first takes longer than all
-// others together, so they run beside it.
+// Runs all steps, two at a time and also after a failure, so that one run shows everything that has to be fixed.
 const waiting = [...steps];
 const failed: string[] = [];
 await Promise.all([work(), work()]);

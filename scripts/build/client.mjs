@@ -14,9 +14,8 @@ const client = fileURLToPath(new URL("../../client/", import.meta.url));
 const dist = resolve(process.argv[2]);
 
 rmSync(dist, { recursive: true, force: true });
-execFileSync(process.execPath, [require.resolve("typescript/bin/tsc"), "--project", client, "--outDir", dist], {
-  stdio: "inherit",
-});
+const tsc = join(require.resolve("typescript-7/package.json"), "../bin/tsc");
+execFileSync(process.execPath, [tsc, "--project", client, "--outDir", dist], { stdio: "inherit" });
 write("cjs/package.json", '{ "type": "commonjs" }\n');
 
 for (const file of readdirSync(dist, { recursive: true }).filter((file) => file.endsWith(".d.ts"))) {
