@@ -1,7 +1,17 @@
 import { cpSync, lstatSync, mkdirSync, readdirSync, realpathSync, symlinkSync } from "node:fs";
 import { basename, join, relative } from "node:path";
 
-const notCopied = new Set([".git", "node_modules", "dist", "cdk.out", ".cairn", "coverage", "reports", ".stryker-tmp"]);
+const notCopied = new Set([
+  ".cache",
+  ".git",
+  "node_modules",
+  "dist",
+  "cdk.out",
+  ".cairn",
+  "coverage",
+  "reports",
+  ".stryker-tmp",
+]);
 
 /** Tools write to these, so the copy gets its own. */
 const caches = /^\.(cache|vite)/;

@@ -5,7 +5,9 @@ import { dirname, join } from "node:path";
 import { pathToFileURL } from "node:url";
 import { build, type Plugin } from "esbuild";
 
-const root = join(import.meta.dirname, "../../../");
+const root = join(import.meta.dirname, "../../..");
+/** Packages are found from there. */
+const folder = join(root, "node_modules/.cache/bundles");
 
 /** Modules still find files and packages from their own place. */
 const inTheirPlaces: Plugin = {
@@ -27,8 +29,6 @@ const inTheirPlaces: Plugin = {
 
 /** Returns the file that Node can run in place of the script. Test files share it until one of its sources changes. */
 export async function bundleOf(script: string): Promise<string> {
-  // The bundle of a release is deleted with its folder.
-  const folder = script.startsWith(root) ? join(root, "node_modules/.cache/bundles") : dirname(script);
   const file = join(folder, `${hash("sha1", script)}.mjs`);
   const stamps = `${file}.json`;
   if (existsSync(stamps) && isUnchanged(JSON.parse(readFileSync(stamps, "utf8")))) return file;

@@ -1,19 +1,32 @@
 /** The code of a release, from git. It runs on today's `node_modules`. */
-import { mkdtempSync, rmSync } from "node:fs";
-import { tmpdir } from "node:os";
+import { hash } from "node:crypto";
+import { existsSync, mkdirSync, mkdtempSync, renameSync, rmSync } from "node:fs";
 import { join } from "node:path";
 import { fileURLToPath } from "node:url";
-import { afterAll } from "vitest";
 import { checkOut } from "../../../bench/support/release.ts";
 import type { Release } from "./releases.ts";
 
 /** The folder of today's code. */
 export const today = fileURLToPath(new URL("../../../", import.meta.url));
 
-/** Returns its folder, which is deleted after the tests of the file. */
+/** Not in `node_modules`, where Node runs no TypeScript. */
+const cache = join(today, ".cache/releases");
+
+/** Returns its folder. All test files share it, with what was compiled from it, so none may change it. */
 export function useRelease(commit: Release): string {
-  const folder = mkdtempSync(join(tmpdir(), "cairn-release-"));
-  afterAll(() => rmSync(folder, { recursive: true, force: true }));
-  checkOut(commit, folder);
+  // The folder has a link to ours, which must not have moved.
+  const folder = join(cache, `${commit}-${hash("sha1", today).slice(0, 8)}`);
+  if (existsSync(folder)) return folder;
+  mkdirSync(cache, { recursive: true });
+  const draft = mkdtempSync(`${folder}-`);
+  try {
+    checkOut(commit, draft);
+    renameSync(draft, folder);
+  } catch (error) {
+    // Another test file may have been faster.
+    if (!existsSync(folder)) throw error;
+  } finally {
+    rmSync(draft, { recursive: true, force: true });
+  }
   return folder;
 }
