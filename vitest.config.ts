@@ -33,7 +33,7 @@ const nightlyOn = (name: Repeat): readonly string[] =>
     : [];
 
 const projects = [
-  suite !== "slow" && { name: "quick", include: allFiles.filter((file) => !notQuick.includes(file)) },
+  suite !== "slow" && { name: "quick", include: allFiles.filter((file) => !notQuick.includes(file)), isolate: false },
   (suite !== "quick" || names.length > 0) && {
     name: "slow",
     include: allFiles.filter((file) => notQuick.includes(file) && !nightly.includes(file)),
@@ -71,10 +71,10 @@ export default defineConfig({
       PRISMA_SCHEMA_ENGINE_BINARY: process.execPath,
       ...withSnapshot(),
     },
-    // Files share processes. With a process for each file, loading modules took a third of the CPU time.
-    isolate: false,
+    // Files share processes, because loading modules takes much of their time. A full run shows that none needs another before it.
+    isolate: suite === "all",
     // Slow files often wait for a timeout or a lease. So many of them keep two cores busy.
-    maxWorkers: suite === "quick" ? 3 : 6,
+    maxWorkers: { quick: 3, slow: 4, all: 6 }[suite] ?? 6,
     ...(suite !== "quick" && { sequence: { sequencer: LongestFirst } }),
     // Only a test that hangs takes as long as these. Beside the other files, a build or an installation may take minutes.
     testTimeout: 900_000,

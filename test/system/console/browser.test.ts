@@ -91,8 +91,11 @@ async function holdAfter(count: number, url: RegExp): Promise<{ held: Promise<vo
   return { held: held.promise, release: released.resolve };
 }
 
-/** Checks the view with axe: narrow and dark, then wide and light. */
+let inspected = 0;
+
+/** Checks the view narrow and dark, then wide and light. Outside a full run, axe takes the two in turn. */
 async function inspect(name: string): Promise<void> {
+  const turn = inspected++ % 2 === 0 ? "dark" : "light";
   if (await page.evaluate("!window.axe")) await page.evaluate(axe.source);
   for (const [width, colorScheme] of [
     [375, "dark"],
@@ -100,10 +103,9 @@ async function inspect(name: string): Promise<void> {
   ] as const) {
     await page.setViewportSize({ width, height: 720 });
     await page.emulateMedia({ colorScheme });
-    const found = await page.evaluate(
-      "axe.run().then((all) => all.violations.map(({ id, nodes }) => [id, nodes[0].html]))",
-    );
-    expect.soft(found, `${name}, ${colorScheme}`).toEqual([]);
+    const violations = "axe.run().then((all) => all.violations.map(({ id, nodes }) => [id, nodes[0].html]))";
+    if (isFull || colorScheme === turn)
+      expect.soft(await page.evaluate(violations), `${name}, ${colorScheme}`).toEqual([]);
     expect.soft(await page.evaluate("document.documentElement.scrollWidth"), name).toBeLessThanOrEqual(width);
     if (process.env.SCREENSHOTS)
       await page.screenshot({ path: `${process.env.SCREENSHOTS}/${width}-${name}.png`, fullPage: true });
