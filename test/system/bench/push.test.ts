@@ -1,4 +1,4 @@
-// tags: slow
+// tags: nightly
 import { expect, test } from "vitest";
 import { ratesOf } from "../../../bench/push/rates.ts";
 import { traffics, unitsOf } from "../../../bench/push/units.ts";

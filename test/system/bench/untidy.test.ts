@@ -1,4 +1,4 @@
-// tags: slow
+// tags: nightly
 import { expect, it } from "vitest";
 import { expectOnce } from "../../../bench/peers/ledger.ts";
 import { cases } from "../../../bench/untidy/cases.ts";

@@ -1,4 +1,4 @@
-// tags: slow needs-java
+// tags: nightly needs-java
 /** Bitronix drives PostgreSQL and Cairn through `examples/java/`, unchanged. A proxy before Cairn causes the faults. */
 import { type ChildProcess, execFile, spawn } from "node:child_process";
 import { EventEmitter, once } from "node:events";

@@ -27,10 +27,8 @@ const consumerFaults = [
   "end the transaction silently",
 ];
 
-/** Their outcome depends on the database, so they always run on each. */
-const ofDatabase = /freeze|COMMIT|lease|silently/;
-
-describe.each(["postgres", ...flavours.slice(0, 1)] as const)("on %s", (kind) => {
+// Outside a full run, `python-module.test.ts` alone covers MariaDB.
+describe.each(["postgres", ...flavours.slice(0, isFull ? 1 : 0)] as const)("on %s", (kind) => {
   const newDatabase = useDatabase(kind);
   const service = useService();
 
@@ -71,7 +69,7 @@ describe.each(["postgres", ...flavours.slice(0, 1)] as const)("on %s", (kind) =>
     expect(await column("select item from shop_order where item like 'kill%'")).toEqual(["kill after COMMIT"]);
 
     const victims = new Map<string, Running>();
-    for (const fault of consumerFaults.filter((one) => isFull || kind === "postgres" || ofDatabase.test(one))) {
+    for (const fault of consumerFaults) {
       victims.set(fault, victim(fault, "consumer"));
       await untilSaid(victims.get(fault) as Running, /^fault$/m);
     }
