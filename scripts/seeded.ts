@@ -41,7 +41,7 @@ const allBugs: readonly Bug[] = [
 
 /** The cheapest first. The other folders of `system` compile the code, so they would fail for a bug's types. */
 const usualSuites =
-  "unit,broker,api,client,simulation,system/replicas,system/restore,system/disk,system/cli,system/examples/python-module";
+  "unit,broker,api,client,simulation,system/replicas,system/restore,system/postgres,system/disk,system/cli,system/examples/python-module";
 
 /** A bug counts as caught only by a test that CI runs. */
 const filesOfCi = allFiles.filter((file) => !filesWith("nightly").includes(file));
@@ -98,7 +98,11 @@ async function tryBugs(suites: readonly (readonly string[])[]): Promise<void> {
 }
 
 function checkBugs(): void {
+  const [catchers, usual] = [readCatchers(), usualSuites.split(",").flatMap(filesOf)];
   const problems = bugs.flatMap(({ name, file, find }) => {
+    const test = catchers[name]?.file;
+    if (test !== undefined && !usual.includes(test))
+      return `${name}: its test ${test} is nightly, or in none of the usual suites`;
     if (!existsSync(join(root, file))) return `${name}: ${file} does not exist`;
     const count = readFileSync(join(root, file), "utf8").split(find).length - 1;
     return count === 1 ? [] : `${name}: \`${find}\` must occur once in ${file}, not ${count} times`;
