@@ -8,10 +8,13 @@ import "../simulation/scheduler/virtual.ts";
 fc.configureGlobal({ seed: Number(process.env.SEED ?? 1) });
 
 const environment = { ...process.env };
+/** A service changes it when it opens a data folder. */
+const umask = process.umask();
 
 afterAll(() => {
   vi.restoreAllMocks();
   vi.useRealTimers();
+  if (process.umask() !== umask) process.umask(umask);
   for (const name of Object.keys(process.env)) if (!(name in environment)) delete process.env[name];
   Object.assign(process.env, environment);
 });

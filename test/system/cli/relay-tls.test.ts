@@ -25,6 +25,7 @@ async function turnOnTls(): Promise<string> {
   const request = "req -x509 -newkey rsa:2048 -nodes -subj /CN=localhost".split(" ");
   execFileSync("openssl", [...request, "-keyout", key, "-out", certificate], { stdio: "pipe" });
   chmodSync(folder, 0o755);
+  chmodSync(certificate, 0o644);
   // Under root, the server runs as nobody.
   if (process.getuid?.() === 0) chownSync(key, 65_534, 65_534);
   for (const setting of [`ssl_cert_file = '${certificate}'`, `ssl_key_file = '${key}'`, "ssl = on"]) {
