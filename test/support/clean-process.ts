@@ -1,7 +1,8 @@
 /** Test files share a process: each must leave it as it found it. */
 import fc from "fast-check";
-import { afterAll, vi } from "vitest";
-// A module that imports `setTimeout` keeps the one that it found, so the virtual one must be there before any is loaded.
+import { afterAll, aroundAll, vi } from "vitest";
+// A module that imports `setTimeout` keeps the one that it found, so these two must have replaced it before any is loaded.
+import { withoutLeftovers } from "./suite/leftovers.ts";
 import "../simulation/scheduler/virtual.ts";
 
 // A rare failure would refuse someone else's change. Another SEED tests other values.
@@ -10,6 +11,8 @@ fc.configureGlobal({ seed: Number(process.env.SEED ?? 1) });
 const environment = { ...process.env };
 /** A service changes it when it opens a data folder. */
 const umask = process.umask();
+
+aroundAll((runFile) => withoutLeftovers(runFile));
 
 afterAll(() => {
   vi.restoreAllMocks();
