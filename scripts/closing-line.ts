@@ -6,7 +6,13 @@ interface Report {
   readonly numFailedTests: number;
   readonly numPendingTests: number;
   readonly numTodoTests: number;
-  readonly testResults: readonly { readonly status: string; readonly assertionResults: readonly unknown[] }[];
+  readonly testResults: readonly {
+    readonly name: string;
+    readonly status: string;
+    /** Why the file itself failed. */
+    readonly message: string;
+    readonly assertionResults: readonly { readonly fullName: string; readonly failureMessages: readonly string[] }[];
+  }[];
 }
 
 /** A run of vitest, with its exit code. */
@@ -30,11 +36,21 @@ function failuresOf([report, exit]: Run): number {
   return report.numFailedTests + notLoaded.length || Number(report.numPassedTests === 0 || exit !== 0);
 }
 
+/** Each failure with the start of its message. The end of a long log would otherwise show only those of the last run. */
+export function failuresIn({ testResults }: Report): readonly string[] {
+  return testResults.flatMap(({ name, message, assertionResults }) =>
+    [{ fullName: "the file", failureMessages: [message] }, ...assertionResults].flatMap(
+      ({ fullName, failureMessages: [first] }) => (first ? `FAIL ${name} > ${fullName}: ${first.slice(0, 500)}` : []),
+    ),
+  );
+}
+
 // node scripts/closing-line.ts <exit code of the check> <exit code of a run>:<its report> …
 if (import.meta.main) {
   const [checkExit, ...given] = process.argv.slice(2);
   const runs = given.map((run): Run => [readReport(run.slice(run.indexOf(":") + 1)), Number.parseInt(run, 10)]);
   const { line, failed } = closingLine(runs, Number(checkExit));
+  for (const failure of runs.flatMap(([report]) => failuresIn(report)).slice(0, 10)) console.error(failure);
   console.log(line);
   process.exitCode = failed > 0 ? 1 : 0;
 }

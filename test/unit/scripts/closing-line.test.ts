@@ -1,11 +1,13 @@
 import { spawnSync } from "node:child_process";
 import { fileURLToPath } from "node:url";
 import { describe, expect, test } from "vitest";
-import { closingLine } from "../../../scripts/closing-line.ts";
+import { closingLine, failuresIn } from "../../../scripts/closing-line.ts";
 
 const file = (status: string, tests: number) => ({
+  name: "a.test.ts",
   status,
-  assertionResults: Array.from({ length: tests }, () => ({})),
+  message: "",
+  assertionResults: Array.from({ length: tests }, () => ({ fullName: "passes", failureMessages: [] })),
 });
 const report = (passed: number, failed: number, pending = 0) => ({
   numPassedTests: passed,
@@ -37,6 +39,20 @@ describe("the closing line of .ci/run", () => {
     const runs = [report(12, 0), report(5, 0), report(0, 0)].map((counts) => [counts, 0] as const);
 
     expect(closingLine(runs, 0).line).toBe("17 passed, 1 failed");
+  });
+
+  test("follows the failed tests and files, each with its cause", () => {
+    const failing = { fullName: "adds", failureMessages: ["expected 1 to be 2"] };
+    const testResults = [
+      file("passed", 2),
+      { ...file("failed", 0), assertionResults: [failing] },
+      { ...file("failed", 0), name: "b.test.ts", message: "no such module" },
+    ];
+
+    expect(failuresIn({ ...report(2, 1), testResults })).toEqual([
+      "FAIL a.test.ts > adds: expected 1 to be 2",
+      "FAIL b.test.ts > the file: no such module",
+    ]);
   });
 
   test("without a report it reports a failure", () => {
