@@ -62,7 +62,11 @@ async function eachStepOf(does: "hand-over" | "batch", fill: (shop: Shop) => Pro
   return cases;
 }
 
-it.concurrent.each(["SIGKILL", "SIGSTOP"])(
+/** In CI, MariaDB and MySQL share the two cases of a test. Each gets a kill and a freeze. */
+const shared = (onMariadb: string, onMysql: string) =>
+  isFull || isPostgres ? [onMariadb, onMysql] : [databaseName === "mysql" ? onMysql : onMariadb];
+
+it.concurrent.each(shared("SIGSTOP", "SIGKILL"))(
   "each message arrives once and in order after a signal at each step of a hand-over: %s",
   async (signal) => {
     const add = ({ admin, name }: Shop, from = 0) =>
@@ -95,11 +99,7 @@ it.concurrent.each(["SIGKILL", "SIGSTOP"])(
   },
 );
 
-// MariaDB and MySQL share the work in CI.
-const signalsOfBatches =
-  isFull || isPostgres ? ["SIGKILL", "SIGSTOP"] : [databaseName === "mysql" ? "SIGSTOP" : "SIGKILL"];
-
-it.concurrent.each(signalsOfBatches)(
+it.concurrent.each(shared("SIGKILL", "SIGSTOP"))(
   "each row is written once after a signal at each step of a batch: %s",
   async (signal) => {
     const fill = ({ queue }: Shop) => queue.sendAll(upTo(5).map((body) => ({ body })));
@@ -123,7 +123,7 @@ it.concurrent.each(signalsOfBatches)(
   },
 );
 
-it.concurrent.each(["before", "after"])(
+it.concurrent.each(shared("before", "after"))(
   "each message arrives once if the connection ends %s each statement of a hand-over",
   async (when) => {
     const { name, open, newPool, admin, bodies } = await newShop();

@@ -43,11 +43,13 @@ describe("T-LARGE: 250 messages over three queues", () => {
   });
 });
 
-describe("T-LARGE: 10,000 messages over three queues", () => {
+const published = isFull ? 10_000 : 2_000;
+
+describe(`T-LARGE: ${published} messages over three queues`, () => {
   it.each(isFull ? verbs : (["commit"] as const))(
-    "T-LARGE 10000: %s, stopped after 4, 8, 16 … writes",
+    `T-LARGE ${published}: %s, stopped after 4, 8, 16 … writes`,
     async (finish) => {
-      const branch = await largeBranch(service.client, { published: 10_000, taken: 60 });
+      const branch = await largeBranch(service.client, { published, taken: 60 });
       let stops = 0;
       for (let ended = false; !ended; stops += 1) ended = await stopAndRestart(branch, finish, 4 * 2 ** stops);
       expect(stops).toBeGreaterThan(1);

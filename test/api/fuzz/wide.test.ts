@@ -5,7 +5,7 @@ import { routes } from "../../../shared/api/routes.ts";
 import { newXid } from "../../support/names.ts";
 import { useService } from "../../support/service.ts";
 import { expectOk, expectRefused } from "../../support/steps/moves.ts";
-import { sampleOf } from "../../support/suite/size.ts";
+import { isFull, sampleOf } from "../../support/suite/size.ts";
 
 const c = useService({ NODE_OPTIONS: "--max-old-space-size=512" }).client;
 
@@ -53,27 +53,30 @@ const wideEverywhere = `{${wideLists},"arguments":${fields(150_000, "[]")}}`;
 
 const writing = routes.filter(({ method }) => method !== "GET");
 
-test.each(sampleOf(writing, 2))("$method $path refuses wide fields", async (route) => {
+test.each(sampleOf(writing, 4))("$method $path refuses wide fields", async (route) => {
   const path = route.path.replace("{xid}", newXid()).replace(/\{\w+\}/, "q");
   expectRefused(await c.call(route.method, path, { rawBody: wideEverywhere }), "invalid-argument");
 });
 
-test("work for 500 queues is refused before it is copied or written", async () => {
-  for (let i = 0; i < 500; i++) {
-    await c.declare(`q${i}`);
-    await c.bind("amq.fanout", { queue: `q${i}` });
-  }
-  for (const [targets, messages, bytes] of [
-    [90, 500, 0],
-    [500, 1, 0],
-    [1, 1, 250_000],
-  ] as const) {
-    const answer = await prepare(work(targets, messages, `{"body":"${"x".repeat(bytes)}"}`, '"exchange":"amq.fanout"'));
-    expectRefused(answer, "invalid-argument");
-    expect(answer.receipt.wru).toBe(0);
-    expect(answer.receipt.rru).toBeLessThan(1_000);
-  }
-});
+if (isFull)
+  test("work for 500 queues is refused before it is copied or written", async () => {
+    for (let i = 0; i < 500; i++) {
+      await c.declare(`q${i}`);
+      await c.bind("amq.fanout", { queue: `q${i}` });
+    }
+    for (const [targets, messages, bytes] of [
+      [90, 500, 0],
+      [500, 1, 0],
+      [1, 1, 250_000],
+    ] as const) {
+      const answer = await prepare(
+        work(targets, messages, `{"body":"${"x".repeat(bytes)}"}`, '"exchange":"amq.fanout"'),
+      );
+      expectRefused(answer, "invalid-argument");
+      expect(answer.receipt.wru).toBe(0);
+      expect(answer.receipt.rru).toBeLessThan(1_000);
+    }
+  });
 
 test("the largest work is prepared", async () => {
   expectOk(await prepare(work(18, 500, '{"body":""}')));

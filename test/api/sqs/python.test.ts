@@ -63,17 +63,23 @@ async function openDatabase() {
   return db;
 }
 
-it("the AWS CLI needs only the endpoint", async () => {
-  const aws = async (...args: string[]) =>
-    JSON.parse((await run("aws", "--endpoint-url", s.url, "sqs", ...args)) || "{}");
-  const queue = `--queue-url=${(await aws("create-queue", "--queue-name=cli")).QueueUrl}`;
-  const Body = "<é> &amp;\r\n";
-  await aws("send-message", queue, `--message-body=${Body}`, "--message-attributes=n={DataType=Number,StringValue=7}");
-  const { Messages } = await aws("receive-message", queue, "--message-attribute-names=All");
-  expect(Messages).toMatchObject([{ Body, MessageAttributes: { n: { DataType: "Number", StringValue: "7" } } }]);
-  await aws("delete-message", queue, `--receipt-handle=${Messages[0].ReceiptHandle}`);
-  await expect(aws("get-queue-url", "--queue-name=none")).rejects.toThrow("AWS.SimpleQueueService.NonExistentQueue");
-});
+if (isFull)
+  it("the AWS CLI needs only the endpoint", async () => {
+    const aws = async (...args: string[]) =>
+      JSON.parse((await run("aws", "--endpoint-url", s.url, "sqs", ...args)) || "{}");
+    const queue = `--queue-url=${(await aws("create-queue", "--queue-name=cli")).QueueUrl}`;
+    const Body = "<é> &amp;\r\n";
+    await aws(
+      "send-message",
+      queue,
+      `--message-body=${Body}`,
+      "--message-attributes=n={DataType=Number,StringValue=7}",
+    );
+    const { Messages } = await aws("receive-message", queue, "--message-attribute-names=All");
+    expect(Messages).toMatchObject([{ Body, MessageAttributes: { n: { DataType: "Number", StringValue: "7" } } }]);
+    await aws("delete-message", queue, `--receipt-handle=${Messages[0].ReceiptHandle}`);
+    await expect(aws("get-queue-url", "--queue-name=none")).rejects.toThrow("AWS.SimpleQueueService.NonExistentQueue");
+  });
 
 it("boto3 receives a message of db.transaction, and db.consume one of boto3", async () => {
   const [orders, receipts, db] = [await newQueue(s), await newQueue(s), await openDatabase()];

@@ -13,7 +13,7 @@ const USUAL_RUNS = 30;
 const server = await startVirtualPostgres();
 afterAll(server.stop);
 
-const usual = sampleOf(FIXED_SEEDS.slice(0, USUAL_RUNS), 4);
+const usual = sampleOf(FIXED_SEEDS.slice(0, USUAL_RUNS), 6);
 const seeds = [...usual, ...FIXED_SEEDS.slice(USUAL_RUNS)];
 
 it("fixed seeds of the clients have no anomaly, and a full run reaches each fault and each rare situation", async () => {

@@ -1,6 +1,6 @@
 // tags: slow
 import { expect, it } from "vitest";
-import { isFull } from "../../support/suite/size.ts";
+import { isFull, sampleOf } from "../../support/suite/size.ts";
 import { sumOf, type Tally } from "./reached.ts";
 import { simulate } from "./simulation.ts";
 import { report } from "./verdict.ts";
@@ -8,14 +8,15 @@ import { report } from "./verdict.ts";
 const FIXED_SEEDS = Array.from({ length: 100 }, (_, i) => i + 1);
 /** Their runs change with the code, but mostly keep the callers and the kinds of faults that found a bug. */
 const ONCE_FAILED = [1028, 1045, 1058, 1062, 1098, 2017, 3119, 65509239];
-/** They reach what those leave out. */
-const RARE = [5, 7, 9, 12];
-const USUAL_RUNS = isFull ? 35 : ONCE_FAILED.length;
+/** Together, these few reach each fault and each rare situation. */
+const COVERING = [12, 18, 19, 22, 24];
+const first = [...sampleOf(ONCE_FAILED, 4), ...COVERING];
+const USUAL_RUNS = isFull ? 35 : first.length;
 
 it("fixed seeds have no anomaly, and reach each fault and each rare situation", async () => {
   let reached: Tally = {};
   const missing = () => Object.keys(reached).filter((name) => reached[name] === 0);
-  for (const [i, seed] of [...new Set([...ONCE_FAILED, ...RARE, ...FIXED_SEEDS])].entries()) {
+  for (const [i, seed] of [...new Set([...first, ...FIXED_SEEDS])].entries()) {
     // Any change of the broker changes the runs. More seeds keep that from failing this test by chance.
     if (i >= USUAL_RUNS && missing().length === 0) break;
     const { anomalies, faults, situations } = await simulate(seed);

@@ -1,4 +1,4 @@
-// tags: slow
+// tags: nightly
 import { expect, test } from "vitest";
 import { measureFlow } from "../../../bench/flows/flow.ts";
 import { crowded } from "../../../bench/flows/packs.ts";

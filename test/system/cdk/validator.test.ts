@@ -1,4 +1,4 @@
-// tags: slow
+// tags: nightly
 import { readFileSync, writeFileSync } from "node:fs";
 import { type App, CloudFormationValidatePlugin, RemovalPolicy, Stack } from "aws-cdk-lib";
 import { Certificate } from "aws-cdk-lib/aws-certificatemanager";
@@ -11,7 +11,6 @@ import { expect, test } from "vitest";
 import { Cairn, type CairnProps, CairnRecovery, CairnSubscription } from "../../../cdk/index.ts";
 import { parseReplicas } from "../../../cdk/replicas.ts";
 import { ShopStack } from "../../../examples/serverless/stack.ts";
-import { isFull } from "../../support/suite/size.ts";
 import { addTargets, inlineFunction, webhooks } from "../rehearsal/targets.ts";
 import { emptyApp, testApp } from "./synthesized.ts";
 
@@ -95,7 +94,7 @@ const existingTable = {
 
 test.each<[string, () => App]>([
   ["the default stack", () => testApp().app],
-  ...(isFull ? names : apart).map((name): [string, () => App] => [`the option ${name}`, () => withOptions(name)]),
+  ...names.map((name): [string, () => App] => [`the option ${name}`, () => withOptions(name)]),
   ["all options that go with a key and an alarm", () => withOptions(...together)],
   ["the same with a table of its own", () => withOptions(...together.filter((name) => name !== "existingTable"))],
   ["the stacks of replicas", () => testApp({ replicas }).app],

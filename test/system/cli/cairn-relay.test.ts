@@ -1,16 +1,18 @@
 // tags: slow
+
 import { describe, expect, it } from "vitest";
 import { Cairn } from "../../../client/src/index.ts";
 import { blocks, page } from "../../../scripts/docs/markdown.ts";
 import { unique } from "../../support/names.ts";
 import { flavours } from "../../support/needs/mysql.ts";
 import { useService } from "../../support/service.ts";
+import { isFull } from "../../support/suite/size.ts";
 import { callCairn, runCairn } from "./cairn.ts";
 import { gateTo, LONG, PASSWORD, startRelay, untilSaid, useDatabase } from "./relay.ts";
 
 const service = useService();
 
-describe.each(["postgres", ...flavours] as const)("on %s", (kind) => {
+describe.each(["postgres", ...flavours.slice(0, isFull ? undefined : 1)] as const)("on %s", (kind) => {
   const newDatabase = useDatabase(kind);
 
   async function shop() {

@@ -12,6 +12,7 @@ import type { Resource } from "../../../cli/verify/resources.ts";
 import { startCairn } from "../../../local/index.ts";
 import type { Scope } from "../../../shared/api/route.ts";
 import { startEngines, startService } from "../../support/servers/service.ts";
+import { sampleOf } from "../../support/suite/size.ts";
 import { bundled, callCairn, runCairn } from "./cairn.ts";
 
 /** `line` is the method and the path. `pass` makes the call, or another one, on the real service. */
@@ -126,7 +127,7 @@ describe("a working service", () => {
   });
 });
 
-it.for<[string, string, Fault, string]>([
+const failures: [string, string, Fault, string][] = [
   ["create", "lacks a route", notFound, "check the URL"],
   ["send", "loses messages", on(/"first"/, answering({ messages: [sent, sent] })), "must be stored"],
   ["send", "answers nonsense", on(/"first"/, answering({})), "is not Cairn's answer"],
@@ -170,13 +171,18 @@ it.for<[string, string, Fault, string]>([
   ["sqs", "lacks one of the routes for SQS", on(/sqs\/receive/, notFound), "not deployed there"],
   ["sqs", "refuses one of them", on(/sqs\/send/, forbidden), "API_ID/*/POST/sqs/send"],
   ["sqs", "refuses the slash of the SDK", on(/sqs\/read\/ /, notFound), "through cairn proxy"],
-])("%s fails if the service %s, and nothing is left", async ([step, _, fault, problem], context) => {
-  const { contents, verify } = await serviceFor(context);
-  const { code, problems, left } = await verify(fault);
+];
 
-  expect(problems).toEqual({ [step]: expect.stringContaining(problem) });
-  expect([code, left, await contents()]).toEqual([1, [], []]);
-});
+it.for(sampleOf(failures, 3))(
+  "%s fails if the service %s, and nothing is left",
+  async ([step, _, fault, problem], context) => {
+    const { contents, verify } = await serviceFor(context);
+    const { code, problems, left } = await verify(fault);
+
+    expect(problems).toEqual({ [step]: expect.stringContaining(problem) });
+    expect([code, left, await contents()]).toEqual([1, [], []]);
+  },
+);
 
 describe("a route that the service can work without", () => {
   const wrongMethod = answering({ code: "method-not-allowed", detail: "use GET" }, { status: 405 });

@@ -19,6 +19,8 @@ import { newFolder, serviceOn } from "../disk/rig.ts";
 import { emptyService, order, stuckService, xid } from "./support.ts";
 
 const WAIT_MS = 90_000;
+/** CI has the main flows, tokens, and users' texts. */
+const itInFull = isFull ? it : () => {};
 
 let browser: Browser;
 let page: Page;
@@ -181,7 +183,7 @@ it("sends with a key, shows it as text, and finds its messages", async () => {
   await see("No message has this key");
 });
 
-it("shows a queue's rates, counts, groups, dead letters and drops", async () => {
+itInFull("shows a queue's rates, counts, groups, dead letters and drops", async () => {
   const { c, url } = await emptyService();
   await c.declare("letters", { maxMessages: 1 });
   await c.declare("orders", { deadLetterQueue: "letters", maxDeliveries: 1 });
@@ -296,7 +298,7 @@ it("finds and fixes the four stuck situations through `cairn console`, in views 
     expect(await countsOf(c, queue)).toEqual({ available: 0, leased: 0, held: 0 });
 });
 
-it("shows Sessions and Store smaller than the queues, and opens them by keyboard", async () => {
+itInFull("shows Sessions and Store smaller than the queues, and opens them by keyboard", async () => {
   await open((await emptyService()).url);
   await page.locator("h1:focus").waitFor();
   const fontSizeOf = async (name: string): Promise<number> =>
@@ -317,7 +319,7 @@ it("shows Sessions and Store smaller than the queues, and opens them by keyboard
   await inspect("minor-sections");
 });
 
-it("says from when the backup of a restored store is", async () => {
+itInFull("says from when the backup of a restored store is", async () => {
   const CAIRN_DATA = newFolder();
   await (await serviceOn(CAIRN_DATA)).stop();
   const repaired = await runCairn(["store", "repair", "--backup-time", "2025-11-30T09:30:00Z"], { CAIRN_DATA });
@@ -352,7 +354,7 @@ it("shows markup in bodies, headers and reasons as text", async () => {
   await see(markup("reason"));
 });
 
-it("sends a message with a priority, and shows it", async () => {
+itInFull("sends a message with a priority, and shows it", async () => {
   const { c, url } = await stuckService();
   await open(url, "queues/orders");
   await act("Send a message", { Body: "1", Priority: "0" });
@@ -416,7 +418,7 @@ it("asks before it deletes, works by keyboard, and offers no change if it is rea
   expect(await page.getByRole("button").allInnerTexts()).toEqual(["Refresh", "Find"]);
 });
 
-it("explains an empty service, a subscription, a wrong address and a service that is gone", async () => {
+itInFull("explains an empty service, a subscription, a wrong address and a service that is gone", async () => {
   const { c, url, stop } = await emptyService();
   for (const [view, text] of Object.entries({
     sessions: "No session",
@@ -441,7 +443,7 @@ it("explains an empty service, a subscription, a wrong address and a service tha
   await inspect("error");
 });
 
-it("a queue is paused and resumed, and gets a rate limit", async () => {
+itInFull("a queue is paused and resumed, and gets a rate limit", async () => {
   const { c, url } = await emptyService();
   expectOk(await c.call("PUT", "/queues/mails", { body: { priorities: 3 } }), 201);
   await enqueueBodies(c, "mails", ["a", "b"]);
@@ -458,7 +460,7 @@ it("a queue is paused and resumed, and gets a rate limit", async () => {
   expect(await take(c, "mails", 2)).toHaveLength(2);
 });
 
-it("a long redrive shows its progress, and can be stopped and finished", async () => {
+itInFull("a long redrive shows its progress, and can be stopped and finished", async () => {
   const { c, url } = await stuckService();
   await enqueueBodies(c, "orders", Array(248).fill("a"));
   expectOk(await c.reject((await take(c, "orders", 248)).map(({ deliveryId = "" }) => deliveryId)));
@@ -476,9 +478,9 @@ it("a long redrive shows its progress, and can be stopped and finished", async (
 });
 
 /** A search reads 500 messages with each call, and is stopped after three. */
-const many = isFull ? 100_000 : 3_000;
+const many = 100_000;
 
-it(`stays usable with 1,000 queues, and with ${many.toLocaleString("en")} messages in one`, async () => {
+itInFull(`stays usable with 1,000 queues, and with ${many.toLocaleString("en")} messages in one`, async () => {
   const { c, url, advanceTime } = await emptyService();
   for (let i = 0; i < 1_000; i++) expectOk(await c.declare(`q${i}`), 201);
   await enqueueBodies(
@@ -533,7 +535,7 @@ it.each(["queues", "queues/orders"])("%s refreshes without reading messages, and
   expect(paths.filter((path) => path.startsWith("/queues/"))).toEqual([]);
 });
 
-it("opens each message of a queue with several partitions", async () => {
+itInFull("opens each message of a queue with several partitions", async () => {
   const { c, url } = await emptyService();
   expectOk(await c.declare("wide", { partitions: 4 }), 201);
   for (const group of "abcdef") expectOk(await c.enqueue("wide", [{ body: `of group ${group}`, group }]), 201);

@@ -1,4 +1,4 @@
-// tags: slow needs-python
+// tags: nightly needs-python
 /** The Django shop of examples/python/, with `cairn relay`. */
 import { join } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
@@ -6,7 +6,6 @@ import { describe, expect, it } from "vitest";
 import { Cairn } from "../../../client/src/index.ts";
 import { flavours } from "../../support/needs/mysql.ts";
 import { useService } from "../../support/service.ts";
-import { isFull } from "../../support/suite/size.ts";
 import { gateTo, LONG, type Running, run, startRelay, untilSaid, useDatabase } from "../cli/relay.ts";
 
 const example = join(import.meta.dirname, "../../../examples/python");
@@ -28,7 +27,7 @@ const consumerFaults = [
 ];
 
 // Outside a full run, `python-module.test.ts` alone covers MariaDB.
-describe.each(["postgres", ...flavours.slice(0, isFull ? 1 : 0)] as const)("on %s", (kind) => {
+describe.each(["postgres", ...flavours.slice(0, 1)] as const)("on %s", (kind) => {
   const newDatabase = useDatabase(kind);
   const service = useService();
 
@@ -87,10 +86,10 @@ describe.each(["postgres", ...flavours.slice(0, isFull ? 1 : 0)] as const)("on %
     const producing = (async () => {
       while (isKillingConsumers) await killOften(1, () => victim("none", "forever"), "ordered");
     })();
-    const consuming = killOften(isFull ? 6 : 2, () => victim("none", "consumer"), "receipt").finally(() => {
+    const consuming = killOften(6, () => victim("none", "consumer"), "receipt").finally(() => {
       isKillingConsumers = false;
     });
-    const relaying = killOften(isFull ? 3 : 1, relay, "Cairn relays from");
+    const relaying = killOften(3, relay, "Cairn relays from");
     await sleep(Math.random() * 1_000);
     await running.kill();
     await relaying;

@@ -2,6 +2,14 @@ import { join } from "node:path";
 import ts from "typescript";
 import type { Project } from "./project.ts";
 
+/** `module`, `moduleResolution`, and a file that has this format. */
+export const moduleSystems = [
+  ["commonjs", "node10", "app.ts"],
+  ["node16", "node16", "app.cts"],
+  ["nodenext", "nodenext", "app.mts"],
+  ["esnext", "bundler", "app.ts"],
+] as const;
+
 /** Parsing the CDK's types takes most of a compilation, so all share them. */
 const parsed = new Map<string, ts.SourceFile | undefined>();
 

@@ -1,9 +1,8 @@
-// tags: slow
+// tags: nightly
 import { type App, Stack } from "aws-cdk-lib";
 import { expect, test, vi } from "vitest";
 import { Cairn } from "../../../cdk/index.ts";
 import type { Deliveries, QueueWithStats } from "../../../client/src/api.ts";
-import { sampleOf } from "../../support/suite/size.ts";
 import { rehearse } from "./rehearsal.ts";
 import { useSynthesis } from "./synthesize.ts";
 import { addTargets, kinds, sendToTargets, watchTargets, webhooks } from "./targets.ts";
@@ -13,16 +12,11 @@ vi.setConfig({ testTimeout: 900_000 });
 
 const synthesize = useSynthesis();
 
-test.each(
-  sampleOf<[string, string, string]>(
-    [
-      ["its own stack, with exports,", "Targets", "strong"],
-      ["its own stack, with weak references,", "Targets", "weak"],
-      ["Cairn's stack", "Messages", "strong"],
-    ],
-    3,
-  ),
-)(
+test.each([
+  ["its own stack, with exports,", "Targets", "strong"],
+  ["its own stack, with weak references,", "Targets", "weak"],
+  ["Cairn's stack", "Messages", "strong"],
+])(
   "an application in %s is unsubscribed when it is deployed without its queues and subscriptions",
   (_, name, strength) => {
     const addStacks = (isSubscribed: boolean) => (app: App) => {

@@ -31,7 +31,7 @@ const REPEATED: FaultName = "succeeds, and arrives again late";
 /** A sample has each of these: a crash between any two writes, and the faults that only a few reads can have. */
 const ESSENTIAL = { write: named(/^stopped after/), read: named(/read/) };
 /** Of its other faults, a call gets one in so many. In a large scenario, a case costs more and the calls are alike. */
-const ONE_IN = { write: 8, read: 29, largeWrite: 23 };
+const ONE_IN = { write: 17, read: 59, largeWrite: 47 };
 
 /** Returns the number of cases. */
 export const tryFaults = async (scene: Scene): Promise<number> => {
@@ -57,9 +57,9 @@ export const tryFaults = async (scene: Scene): Promise<number> => {
     }
   };
   await tryEach(steady, named(/^(?!.*frozen|expired)/));
-  // Each pause needs references of its own, so a sample has only one of the two in a scenario.
-  const leftOut = isSample && ["freeze", "days"][turnOf(scene) % 2];
-  if (leftOut !== "freeze") {
+  // Each pause needs references of its own, so in a sample, a scenario has at most one of the two.
+  const pauses = isSample ? [["freeze", "days", "none"][turnOf(scene) % 3]] : ["freeze", "days"];
+  if (pauses.includes("freeze")) {
     const frozen = [
       [FROZEN_MS, "request"],
       ["request", FROZEN_MS],
@@ -69,7 +69,7 @@ export const tryFaults = async (scene: Scene): Promise<number> => {
   // The command queue does not keep messages for days.
   const canExpire =
     scene.table.rows().some(({ item }) => "ttl" in item) && Object.values(scene.queued).flat().length === 0;
-  if (canExpire && leftOut !== "days") {
+  if (canExpire && pauses.includes("days")) {
     const later = [DAYS_MS, "request"] as const;
     await tryEach(await referencesOf(scene, [later], [DAYS_MS]), named(/^expired/), later);
   }

@@ -12,7 +12,7 @@ import { atRandom, type Choose, explore, following, nameOf, type Run } from "./e
 import { footprintOf, textOfCall } from "./footprint.ts";
 
 /** The search stops after this many orders. Then the same number of random orders runs. */
-const AT_MOST = isEachOrder ? { small: 2_000, large: 400 } : { small: 300, large: isSample ? 25 : 50 };
+const AT_MOST = isEachOrder ? { small: 2_000, large: 400 } : { small: 300, large: isSample ? 15 : 50 };
 
 const REPEATS = 50;
 
