@@ -164,15 +164,35 @@ describe("transactions that change the same timer", () => {
   postgresOnly.it("with an ORM, find each other's outcomes while they fill the pool", async () => {
     const shop = await newShop();
     await shop.refuseDuplicatesAtCommit();
+    for (const item of "ac") await shop.admin.query(insert, [item]);
     const db = await shop.open<unknown>({}, fromPool(shop.newPool({ max: 2 })) as never);
-    const results = await Promise.allSettled([..."aabbcdef"].map((item) => move(db, shop, item)));
+    const results = await Promise.allSettled([..."abcdefgh"].map((item) => move(db, shop, item)));
 
     const failures = results.flatMap((result) => (result.status === "rejected" ? [result.reason.code] : []));
     expect(failures).toEqual(["23505", "23505"]);
-    const items = await shop.items();
-    expect(items.toSorted()).toEqual([..."abcdef"]);
+    expect((await shop.items()).toSorted()).toEqual([..."abcdefgh"]);
     await expect.poll(() => shop.queue.timer("k")).not.toHaveProperty("xid");
-    expect(items).toContain((await shop.queue.timer("k"))?.message.body);
+    expect([..."bdefgh"]).toContain((await shop.queue.timer("k"))?.message.body);
+  });
+
+  postgresOnly.it("end a deadlock with a deferred constraint: the one that waits for the key fails", async () => {
+    const shop = await newShop();
+    await shop.refuseDuplicatesAtCommit();
+    const db = await shop.open<unknown>();
+    const refusals = watchRefusals();
+    const inserted = Promise.withResolvers<void>();
+    const waiting = db.transaction(async (tx) => {
+      await tx.query(insert, ["a"]);
+      inserted.resolve();
+      await expect.poll(async () => (await shop.call("GET", "/dtx")).branches).toHaveLength(1);
+      await tx.cancel(shop.queue, "k");
+    });
+    const both = Promise.allSettled([waiting, inserted.promise.then(() => move(db, shop))]);
+    await expect.poll(() => refusals).not.toEqual([]);
+    await service.advanceTime(11);
+
+    expect(await both).toMatchObject([{ reason: { code: "unavailable", retryable: true } }, { status: "fulfilled" }]);
+    expect([await shop.items(), await shop.queue.timer("k")]).toMatchObject([["a"], { message: { body: "a" } }]);
   });
 
   postgresOnly.it("in one outer transaction don't take each other's records for committed", async () => {
