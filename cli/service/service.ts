@@ -1,3 +1,4 @@
+import { randomUUID } from "node:crypto";
 import { Cairn } from "../../client/src/cairn.ts";
 import { CairnError } from "../../client/src/errors.ts";
 import {
@@ -14,6 +15,8 @@ import { Failure } from "../failure.ts";
 /** `call` is for what the client has no method for. */
 export interface Service extends Api {
   readonly cairn: Cairn;
+  /** Repeats a call whose answer is lost. */
+  call<T>(...call: [...Parameters<Api["call"]>, headers?: Readonly<Record<string, string>>]): Promise<T>;
 }
 
 export const queueOf = ({ cairn }: Service, name: string): Queue => cairn.queue(checkedName("a queue", name));
@@ -62,8 +65,15 @@ export const connect = async (at: Address): Promise<Service> => {
   };
   return {
     cairn,
-    async call<T>(method: string, path: string, body?: object): Promise<T> {
-      const options = { onAnswer, waitMs: WORKING_MS, mayLackRoute: true, ...(body !== undefined && { body }) };
+    async call<T>(method: string, path: string, body?: object, given = {}): Promise<T> {
+      const headers = { ...(method === "POST" && { "idempotency-key": randomUUID() }), ...given };
+      const options = {
+        headers,
+        onAnswer,
+        waitMs: WORKING_MS,
+        mayLackRoute: true,
+        ...(body !== undefined && { body }),
+      };
       try {
         return await connection.call<T>(method, path, { ...options, retryForMs: REACHED_MS });
       } catch (error) {

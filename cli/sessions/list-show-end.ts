@@ -1,4 +1,5 @@
 import type { Session } from "../../client/src/api.ts";
+import { isCode } from "../../client/src/errors.ts";
 import { sessionState } from "../../shared/diagnosis/descriptions.ts";
 import { listSessions } from "../../shared/diagnosis/diagnosis.ts";
 import { activeBranches, preparedBranches } from "../../shared/diagnosis/pages.ts";
@@ -62,9 +63,17 @@ export const showSession = async (service: Service, name: string): Promise<Repor
 
 /** Ends a session whose process is gone, before its timeout does. */
 export const endSession = async (service: Service, name: string): Promise<Report> => {
-  await service.call("DELETE", sessionPath(name));
+  const { epoch }: Session = await service.call("GET", sessionPath(name));
+  // A repeated call must not end the session of a process that has attached since.
+  const isReplaced = await service.call("DELETE", sessionPath(name), undefined, { "session-epoch": `${epoch}` }).then(
+    () => false,
+    (error) => isCode(error, "session-fenced") || Promise.reject(error),
+  );
   return {
     data: { session: name, ended: true },
-    text: `Session ${name} is ended: its leases are over, and its open transactions are rolled back.\n`,
+    text: paragraphs(
+      `Session ${name} is ended: its leases are over, and its open transactions are rolled back.`,
+      isReplaced && "A client has attached to it again since then.",
+    ),
   };
 };

@@ -1,9 +1,12 @@
 import { messageRoutes } from "../../shared/api/routes/messages.ts";
+import { idempotencyOf, unlessAnswered } from "../../shared/broker/core/idempotency.ts";
 import { endLeases } from "../../shared/broker/queues/settle/settle.ts";
+import { isRefusal } from "../../shared/domain/refusal.ts";
 import { route } from "../../shared/route.ts";
 
-export const handler = route(
-  messageRoutes["queues/end-leases"],
-  (context, call) => endLeases(context, call.name("queue"), call.body.sequences),
-  (ended) => ({ ended }),
+export const handler = route(messageRoutes["queues/end-leases"], (context, call) =>
+  unlessAnswered(context, idempotencyOf(call), async () => {
+    const ended = await endLeases(context, call.name("queue"), call.body.sequences);
+    return isRefusal(ended) ? ended : { ended };
+  }),
 );

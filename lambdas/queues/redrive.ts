@@ -1,7 +1,8 @@
 import { queueRoutes } from "../../shared/api/routes/queues.ts";
+import { idempotencyOf, unlessAnswered } from "../../shared/broker/core/idempotency.ts";
 import { redrive } from "../../shared/broker/queues/settle/redrive.ts";
 import { route } from "../../shared/route.ts";
 
 export const handler = route(queueRoutes["queues/redrive"], (context, call) =>
-  redrive(context, call.name("queue"), call.body),
+  unlessAnswered(context, idempotencyOf(call), () => redrive(context, call.name("queue"), call.body)),
 );

@@ -119,7 +119,8 @@ export const queueRoutes = {
       '`left` counts messages that stay here because their queue was deleted or is full; nothing is evicted for them, even with `overflow: "ring"`. `more` means that the time limit was reached: call again for the rest.',
       "`left` also counts the messages of a blocked group: one of its messages is leased, held or waits for a retry, or an earlier one is delayed. Only a message that `sequences` names can pass earlier ones of its group, and only those that don't wait for a retry.",
     ],
+    headers: ["Idempotency-Key"],
     responses: { 200: ["Redriven.", "redriven"] },
-    problems: ["not-found"],
+    problems: ["not-found", "idempotency-key-reused"],
   },
 } as const satisfies Descriptions;

@@ -17,6 +17,8 @@ export async function startProxy(target: string, prefix = "") {
     const own = url.startsWith(`${prefix}/`) ? proxy.rule?.(`${method} ${path}`, incoming) : { status: 404 };
     if (own) return void response.writeHead(own.status, own.headers).end(own.text);
     const outgoing = request(proxy.target + path, { method, headers: incoming.headers, agent: false }, (answer) => {
+      const losing = proxy.lose?.(`${method} ${path}`);
+      if (losing) return void losing.finally(() => response.destroy());
       answer.on("error", () => response.destroy()).pipe(response.writeHead(answer.statusCode ?? 502, answer.headers));
     });
     incoming.pipe(outgoing.on("error", () => response.destroy()));
@@ -28,6 +30,8 @@ export async function startProxy(target: string, prefix = "") {
     url: `http://127.0.0.1:${(server.address() as AddressInfo).port}${prefix}`,
     target,
     rule: undefined as ((call: string, request: IncomingMessage) => OwnAnswer | undefined | false) | undefined,
+    /** Runs when `target` has answered. If it returns a promise, the connection breaks after that instead. */
+    lose: undefined as ((call: string) => Promise<unknown> | undefined) | undefined,
   };
   return proxy;
 }
