@@ -32,7 +32,10 @@ export function addRelayCommand(program: CairnCommand): void {
     .commandsGroup("Commands:");
 
   const status = databaseCommand(relay, "status")
-    .explain("Counts the waiting rows, and lists those that are set aside.", "The exit code is 2 if any are set aside.")
+    .explain(
+      "Counts the waiting rows, and lists those that are set aside.",
+      "The exit code is 2 if any are set aside, or if the database needs `adopt` or `resume`.",
+    )
     .option("--json", "print JSON")
     .action(({ json = false }) => withSides(status.optsWithGlobals(), (sides) => showStatus(sides, json)));
 

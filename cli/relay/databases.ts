@@ -8,7 +8,7 @@ import type { Kind } from "./database-url.ts";
 
 export type Relayed = Pick<
   SqlTransactions<unknown, unknown>,
-  "poll" | "outbox" | "setAsideRows" | "resolveSetAside" | "adopt" | "resume" | "stop"
+  "poll" | "outbox" | "setAsideRows" | "checkIdentity" | "resolveSetAside" | "adopt" | "resume" | "stop"
 >;
 
 export interface OpenOptions {

@@ -1,3 +1,4 @@
+import { CopyError } from "../../client/src/coordinator/identity.ts";
 import { Failure } from "../failure.ts";
 import { jsonOf, print } from "../output.ts";
 import { textTable } from "../text-table.ts";
@@ -39,10 +40,15 @@ const open = (sides: Sides): Promise<Relayed> =>
 const printStatus = async (db: Relayed, asJson: boolean): Promise<void> => {
   const status = await db.outbox();
   const kinds = status.setAside === 0 ? [] : await db.setAsideRows();
-  if (status.setAside > 0) process.exitCode = 2;
-  if (asJson) return print(jsonOf({ ...status, setAsideRows: kinds }));
+  const stopped = await db.checkIdentity().then(
+    () => undefined,
+    (error) => (error instanceof CopyError ? explain(error) : Promise.reject(error)),
+  );
+  if (status.setAside > 0 || stopped !== undefined) process.exitCode = 2;
+  if (asJson) return print(jsonOf({ ...status, setAsideRows: kinds, stopped }));
   const age = status.waiting === 0 ? "" : `, the oldest for ${Math.round(status.oldestAgeSeconds)} s`;
   print(`Waiting: ${status.waiting}${age}. Set aside: ${status.setAside}.\n`);
+  if (stopped !== undefined) print(`No row is handed over, because ${stopped}.\n`);
   if (kinds.length === 0) return;
   const rows = kinds.map(({ destination, count, ids, reason }) => [
     destination,

@@ -28,6 +28,8 @@ export interface Outbox {
   /** Returns the number of rows. Without `ids`, takes all that are set aside. */
   resolveSetAside(action: "send" | "delete", ids: readonly string[] | undefined): Promise<number>;
   status(): Promise<OutboxStatus>;
+  /** The id of the store that the outbox belongs to. Undefined before the first hand-over. */
+  owner(): Promise<string | undefined>;
   /** "0" if there is no row. */
   newestId(): Promise<string>;
   /** Leaves out the rows for these destinations. */

@@ -3,6 +3,7 @@
 import { describe, expect, it } from "vitest";
 import { Cairn } from "../../../client/src/index.ts";
 import { blocks, page } from "../../../scripts/docs/markdown.ts";
+import { useHttpApi } from "../../support/http-api.ts";
 import { unique } from "../../support/names.ts";
 import { flavours } from "../../support/needs/mysql.ts";
 import { useService } from "../../support/service.ts";
@@ -11,6 +12,7 @@ import { callCairn, runCairn } from "./cairn.ts";
 import { gateTo, LONG, PASSWORD, startRelay, untilSaid, useDatabase } from "./relay.ts";
 
 const service = useService();
+const other = await useHttpApi();
 
 describe.each(["postgres", ...flavours.slice(0, isFull ? undefined : 1)] as const)("on %s", (kind) => {
   const newDatabase = useDatabase(kind);
@@ -114,7 +116,9 @@ describe.each(["postgres", ...flavours.slice(0, isFull ? undefined : 1)] as cons
 
     const relay = startRelay(env);
     await untilSaid(relay, /another copy .* run `cairn relay adopt`.* run `cairn relay resume`/);
-    expect(JSON.parse((await cairn("status", "--json")).out)).toMatchObject({ waiting: 3, setAside: 0 });
+    const stopped = expect.stringMatching(/another copy .* run `cairn relay resume`/);
+    expect(JSON.parse((await cairn("status", "--json")).out)).toMatchObject({ waiting: 3, setAside: 0, stopped });
+    expect(await cairn("status")).toMatchObject({ code: 2, out: stopped });
     expect(await cairn("resume")).toMatchObject({
       code: 2,
       out: expect.stringMatching(/Set aside: 3.* 2 3 4 +it may have been sent before `cairn relay resume`/s),
@@ -134,6 +138,27 @@ describe.each(["postgres", ...flavours.slice(0, isFull ? undefined : 1)] as cons
       code: 0,
     });
     expect(await database.query("select id from cairn_databases")).not.toEqual(before);
+  });
+
+  it("has a status that names another store's outbox, and needs no answer from Cairn", async () => {
+    const { database, env, cairn, insert, arrived } = await shop();
+    await database.query((await cairn("--print-sql")).out);
+    const statusAt = (CAIRN_URL: string) => callCairn(["relay", "status"], { ...env, CAIRN_URL });
+    // This must not give the new outbox to the other store.
+    expect(await statusAt(other.baseUrl)).toMatchObject({ code: 0 });
+    await insert("1");
+    const relay = startRelay(env);
+    await arrived("1");
+    await relay.kill("SIGTERM");
+
+    expect(await statusAt(other.baseUrl)).toMatchObject({
+      code: 2,
+      out: expect.stringMatching(/No row is handed over, because the outbox belongs to .* run `cairn relay adopt`/),
+    });
+    expect(await statusAt(service.baseUrl)).toMatchObject({ code: 0, out: "Waiting: 0. Set aside: 0.\n" });
+    const gate = await gateTo(service.baseUrl);
+    gate.close();
+    expect(await statusAt(gate.url)).toMatchObject({ code: 0, out: "Waiting: 0. Set aside: 0.\n" });
   });
 
   it("with --schema, sends the guide's row", async () => {

@@ -101,6 +101,10 @@ export class OutboxTable implements Outbox {
     return { waiting: Number(waiting), setAside: Number(aside), oldestAgeSeconds: Math.max(0, Number(age)) };
   }
 
+  async owner(): Promise<string | undefined> {
+    return (await this.#sql.read(`select store_id from ${this.#lock} where id = 1`)).rows[0]?.store_id ?? undefined;
+  }
+
   async newestId(): Promise<string> {
     return (await this.#sql.read(`select max(id) as id from ${this.name}`)).rows[0]?.id ?? "0";
   }

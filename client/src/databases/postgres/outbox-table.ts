@@ -199,6 +199,10 @@ export class OutboxTable<Tx> implements Outbox {
     return status;
   }
 
+  async owner(): Promise<string | undefined> {
+    return textIn((await this.#sql.outside(`select store_id as store from ${this.#lock}`))[0]?.store);
+  }
+
   async newestId(): Promise<string> {
     const [row] = await this.#sql.outside(`select coalesce(max(id), 0)::text as id from ${this.#rows}`);
     return String(row?.id);

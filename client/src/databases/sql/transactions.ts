@@ -1,5 +1,6 @@
 import type { Cairn } from "../../cairn.ts";
 import { type DeadlineOptions, deadlineOf } from "../../consuming/consumer.ts";
+import { otherStore } from "../../coordinator/identity.ts";
 import { DatabaseTransactions } from "../../db/transactions.ts";
 import type { OutboxStatus, Remainder } from "../../outbox/port.ts";
 import type { Relay } from "../../outbox/relay.ts";
@@ -150,6 +151,16 @@ export class SqlTransactions<Tx, Foreign> extends DatabaseTransactions<Tx> {
   async setAsideRows(): Promise<readonly Remainder[]> {
     const { outbox } = this.#outboxFor("setAsideRows");
     return outbox.remainders(await outbox.newestId(), []);
+  }
+
+  /** @internal For `cairn relay status`. Rejects with a `CopyError` if no row is handed over before `adopt()` or `resume()`. */
+  async checkIdentity(): Promise<void> {
+    const { identity } = this.#participant;
+    identity.refuseCopy();
+    // Cairn has not answered.
+    if (identity.storeId === "") return;
+    const owner = await this.#outboxFor("checkIdentity").outbox.owner();
+    if (owner !== undefined && owner !== identity.storeId) throw otherStore(owner, identity.storeId);
   }
 
   #outboxFor(method: string): { relay: Relay; outbox: NonNullable<SqlParticipant<Tx, Foreign>["outbox"]> } {
