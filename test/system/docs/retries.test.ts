@@ -154,6 +154,14 @@ const retries: Readonly<Record<string, (on: Stage) => Promise<string>>> = {
     await c.enqueue(queue, [{ body: "3" }]);
     return (await c.purge(queue)).body.purged === 1 ? "acts again" : "purges nothing";
   },
+  redrive: async ({ c, queue }) => {
+    const to = unique();
+    await c.declare(to);
+    await c.redrive(queue, to);
+    await c.enqueue(queue, [{ body: "3" }]);
+    await c.redrive(queue, to);
+    return (await c.stats(to)).available === "3" ? "acts again" : "moves nothing";
+  },
   attach: async ({ c }) => {
     const name = unique();
     await c.attach(name);
