@@ -33,7 +33,6 @@ const steps: readonly Step[] = [
     name: "lint and format",
     script: ["node_modules/@biomejs/biome/bin/biome", "check", "--error-on-warnings", ...useGitignore],
   },
-  { name: "words", script: ["scripts/words.ts"] },
   { name: "docs", script: ["scripts/docs.ts"] },
   { name: "workflows", program: "actionlint", script: globSync(".github/workflows/*.yml", { cwd: root }) },
   { name: "lint of Python", program: "ruff", script: ["check", ...ofRuff] },

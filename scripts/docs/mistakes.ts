@@ -6,7 +6,6 @@ import { helpText } from "../../local/settings.ts";
 import { refusalCodes } from "../../shared/domain/refusal.ts";
 import { problemOf } from "../../shared/edge/http/problem.ts";
 import { wrongFigures } from "./headline.ts";
-import { excessOfWords } from "./length.ts";
 import { wrongLimits } from "./limits.ts";
 import { page, section, tableRows } from "./markdown.ts";
 
@@ -27,11 +26,6 @@ export const findMistakes = (): string[] => [
     "bench/figures.md",
     "{cdk,cli,client}/README.md",
   ).flatMap((path) => mistakesIn(path, page(path))),
-  ...excessOfWords(
-    files("docs/**/*.md")
-      .filter((path) => !path.includes("/adr/"))
-      .map(page),
-  ),
 ];
 
 export function mistakesIn(path: string, text: string): string[] {

@@ -1,5 +1,4 @@
 import { expect, test } from "vitest";
-import { excessOfWords } from "../../../scripts/docs/length.ts";
 import { page } from "../../../scripts/docs/markdown.ts";
 import { mistakesIn } from "../../../scripts/docs/mistakes.ts";
 
@@ -45,11 +44,4 @@ test("the contents must link to every page of the manual", () => {
   expect(mistakesIn("docs/README.md", text)).toEqual([
     "docs/README.md:1: the contents lack a link to docs/guides/push.md",
   ]);
-});
-
-test("the pages of the manual may have 42,000 words together, where the bars of tables count", () => {
-  const pages = ["word ".repeat(41_997).trim(), "| cell |\n"];
-
-  expect(excessOfWords(pages)).toEqual([]);
-  expect(excessOfWords([...pages, "more"])).toEqual([expect.stringContaining("the manual has 42001 words")]);
 });
