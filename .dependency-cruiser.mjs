@@ -31,6 +31,8 @@ const diagnosis = "^shared/diagnosis/";
 const apiTypes = "^client/src/api\\.ts$";
 /** The client is a package of its own, so it has what all programs share for reading users' input. These files import nothing. */
 const spellings = "^client/src/(nearest|times)\\.ts$";
+/** The service finds packs and checks limited tokens by the format of the client's xids. This file imports nothing, either. */
+const xidFormat = "^client/src/xid-format\\.ts$";
 const warnings = "^client/src/(unknown-options|warn)\\.ts$";
 const awsErrors = "^shared/aws-errors\\.ts$";
 /** For folders that run outside Lambda. */
@@ -38,15 +40,16 @@ const anyPackage = "^node_modules/";
 const anyNodeModule = "^[^./]+(/promises)?$";
 
 const matrix = {
-  "shared/domain": [],
+  "shared/domain": [xidFormat],
   // The version of a timer is random.
   "shared/records": [domain, "^crypto$"],
   "shared/store": [domain, records, awsErrors, awsSdk, pure, timers, sqlite, pgTypes],
   "shared/transport": [domain, awsErrors, awsSdk, pure, timers, sqlite],
-  "shared/broker": [domain, records, ports, log, pure, timers, "^node_modules/croner/"],
-  "shared/api": [domain, spellings, "^node_modules/zod/", pure],
+  "shared/broker": [domain, xidFormat, records, ports, log, pure, timers, "^node_modules/croner/"],
+  "shared/api": [domain, spellings, xidFormat, "^node_modules/zod/", pure],
   "shared/edge": [
     domain,
+    xidFormat,
     ports,
     log,
     api,
@@ -57,7 +60,7 @@ const matrix = {
   ],
   "shared/sqs": [domain, api, log, "^shared/(broker|edge/sqs)/", "^node_modules/zod/", pure],
   // It also runs in a browser, so it may use no module of Node.
-  "shared/diagnosis": [apiTypes, "^shared/domain/(limits|name|timer|xid)\\.ts$"],
+  "shared/diagnosis": [apiTypes, xidFormat, "^shared/domain/(limits|name|timer|xid)\\.ts$"],
   "shared/telemetry": ["^async_hooks$"],
   "shared/runtime": [
     domain,

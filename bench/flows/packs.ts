@@ -51,7 +51,7 @@ const openSql = (cairn: Cairn, options: { readonly packs: boolean }): DatabaseTr
       effect = given;
     };
     await coordinator.run(async (branch) => {
-      await coordinator.inCrowd(plan, async () => {
+      await coordinator.countAsRunning(plan, async () => {
         const work = await collector.collect(async () => {
           result = await userFunction({ ...collector.outgoing, afterCommit });
           await sleep(STATEMENTS_MS);

@@ -1,5 +1,6 @@
 /** Branches, messages, sessions and queues in words, for the command and the console. It also runs in a browser. */
 import type { Branch, KeyedMessages, Message, QueueWithStats, Session } from "../../client/src/api.ts";
+import { FORMAT_ID } from "../../client/src/xid-format.ts";
 import { type QueueState, rateText } from "./problems.ts";
 import { age, counted, duration, type Fact, left, oneLine, someQueues } from "./words.ts";
 
@@ -23,9 +24,6 @@ export const branchState = (
   if (state === "heuristically-rolled-back") return "rolled back by an operator";
   return deadline === null ? state : `${state}, ${left(deadline, nowMs)} left`;
 };
-
-/** As in `client/src/queues/collector.ts`, which a browser can't load. */
-const FORMAT_ID = 0x43524e01;
 
 /** Who decides a prepared branch, and how an operator can. An xid doesn't say which kind of database a client has. */
 export const adviceFor = (formatId: number): readonly string[] =>

@@ -2,6 +2,7 @@
  * A pack stores several small prepared branches, its parts, as one. It can only be committed whole, and any call for a part first
  * unpacks it into ordinary branches. Reasons: `docs/internals/adr/0034-packs.md`.
  */
+import { PACK_PREFIX, withByte } from "../../client/src/xid-format.ts";
 import type { Branch } from "./branch.ts";
 import { BRANCHES_PER_CALL } from "./limits.ts";
 import { type Refusal, refuse } from "./refusal.ts";
@@ -16,11 +17,8 @@ export type Pack = Branch & { readonly parts: Parts };
 
 export const isPack = (branch: Branch | undefined): branch is Pack => branch?.parts !== undefined;
 
-/** The format id of Cairn's clients, and 21 bytes of a gtrid. Their other gtrids have 12 or 20. */
-const beginning = /^1129467393\.[0-9a-f]{42}/;
-
 /** The text with which a pack's xid and those of its parts begin, if this text begins like them. */
-export const stemOf = (text: string): string | undefined => beginning.exec(text)?.[0];
+export const stemOf = (text: string): string | undefined => PACK_PREFIX.exec(text)?.[0];
 
 /** The last byte of a pack's gtrid is the number of its parts. 0 for an xid that no pack can have. */
 export const countParts = (xid: Xid): number => {
@@ -29,7 +27,7 @@ export const countParts = (xid: Xid): number => {
 };
 
 /** A part's gtrid is that of its pack, and one byte with its number. */
-export const partXid = (pack: Xid, part: number): Xid => `${pack.slice(0, -1)}${byteText(part)}.` as Xid;
+export const partXid = (pack: Xid, part: number): Xid => `${withByte(pack.slice(0, -1), part)}.` as Xid;
 
 export const partXids = (pack: Xid): readonly Xid[] =>
   Array.from({ length: countParts(pack) }, (_, part) => partXid(pack, part));
@@ -41,11 +39,9 @@ export const packOf = (xid: Xid): Xid | undefined => {
 };
 
 /** A part's incarnation, and the ids of its batches, follow from the pack's. So a repair knows them without the part's record. */
-export const idOfPart = (idOfPack: string, part: number): string => `${idOfPack}${byteText(part)}`;
+export const idOfPart = (idOfPack: string, part: number): string => withByte(idOfPack, part);
 
 const lastByteOf = (xid: Xid): number => Number.parseInt(xid.slice(-3, -1), 16);
-
-const byteText = (byte: number): string => byte.toString(16).padStart(2, "0");
 
 /** The indexes of an operation's messages that belong to a part. */
 export const indexesOfPart = ({ operations, parts }: Pack, at: number, part: number): readonly number[] => {

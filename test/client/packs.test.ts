@@ -1,8 +1,8 @@
 import { Kysely, PostgresDialect } from "kysely";
 import { describe, expect, it, onTestFinished, vi } from "vitest";
 import { newGtrid } from "../../client/src/coordinator/branch.ts";
-import { Crowd } from "../../client/src/coordinator/crowd.ts";
 import { Packer } from "../../client/src/coordinator/packer.ts";
+import { RunningTransactions } from "../../client/src/coordinator/running.ts";
 import { fromKysely } from "../../client/src/databases/postgres/adapters/kysely.ts";
 import { Cairn, type Message } from "../../client/src/index.ts";
 import { type PostgresOptions, type Transaction, TransactionAbortedError } from "../../client/src/postgres.ts";
@@ -218,7 +218,7 @@ describe("concurrent transactions", () => {
 
   it("don't share a pack if their database has changed its id between them", () => {
     const work = { accepted: [], sent: [] };
-    const candidates = ["aa", "bb", "aa"].map((id) => ({ gtrid: newGtrid(id), work, rename() {} }));
+    const candidates = ["aa", "bb", "aa"].map((id) => ({ gtrid: newGtrid(id), work }));
     const packer = new Packer(new Cairn().connection, new AbortController().signal);
     expect(packer.choose(candidates)).toEqual([candidates[0], candidates[2]]);
     expect(packer.choose(candidates.slice(0, 2))).toEqual([]);
@@ -447,43 +447,43 @@ describe("nothing is lost or sent twice", () => {
   });
 });
 
-describe("a crowd", () => {
-  const crowdOf = (size: number) => {
-    const crowd = new Crowd();
+describe("a set of running transactions", () => {
+  const setOf = (size: number) => {
+    const transactions = new RunningTransactions();
     const ends = Array.from({ length: size }, () => {
       const { promise, resolve } = Promise.withResolvers<void>();
-      const running = crowd.during(() => promise);
+      const running = transactions.during(() => promise);
       return () => Promise.resolve(resolve()).then(() => running);
     });
     const skipped = (): number => {
-      crowd.noteArrival(1);
-      crowd.noteTimeout(1);
+      transactions.noteArrival(1);
+      transactions.noteTimeout(1);
       let calls = 0;
-      for (; !crowd.isWorthWaiting(1); calls++) crowd.noteCall();
+      for (; !transactions.isWorthWaiting(1); calls++) transactions.noteCall();
       return calls;
     };
-    return { crowd, ends, skipped };
+    return { transactions, ends, skipped };
   };
 
   it("has at least four transactions", () => {
-    expect([3, 4].map((size) => crowdOf(size).crowd.isWorthWaiting(1))).toEqual([false, true]);
-    expect([3, 4].map((last) => crowdOf(1).crowd.isWorthWaiting(last))).toEqual([false, true]);
+    expect([3, 4].map((size) => setOf(size).transactions.isWorthWaiting(1))).toEqual([false, true]);
+    expect([3, 4].map((last) => setOf(1).transactions.isWorthWaiting(last))).toEqual([false, true]);
   });
 
   it("is complete with as many as have run at once since a timeout", async () => {
-    const { crowd, ends } = crowdOf(6);
+    const { transactions, ends } = setOf(6);
     await ends[0]?.();
-    expect([5, 6].map((count) => crowd.noteArrival(count))).toEqual([false, true]);
-    crowd.noteTimeout(5);
-    expect([4, 5].map((count) => crowd.noteArrival(count))).toEqual([false, true]);
+    expect([5, 6].map((count) => transactions.noteArrival(count))).toEqual([false, true]);
+    transactions.noteTimeout(5);
+    expect([4, 5].map((count) => transactions.noteArrival(count))).toEqual([false, true]);
   });
 
   it("is waited for ever less often after timeouts, and more often after successes", () => {
-    const { crowd, skipped } = crowdOf(4);
-    expect(crowd.isWorthWaitingAlone).toBe(true);
+    const { transactions, skipped } = setOf(4);
+    expect(transactions.isWorthWaitingAlone).toBe(true);
     expect([skipped(), skipped(), skipped(), skipped()]).toEqual([8, 64, 256, 256]);
-    expect(crowd.isWorthWaitingAlone).toBe(false);
-    for (let i = 0; i < 7; i++) crowd.noteSuccess();
+    expect(transactions.isWorthWaitingAlone).toBe(false);
+    for (let i = 0; i < 7; i++) transactions.noteSuccess();
     expect(skipped()).toBe(16);
   });
 
@@ -499,14 +499,14 @@ describe("a crowd", () => {
   });
 
   it("keeps waiting after a timeout if it has only become smaller, or the missing transaction has just begun", async () => {
-    const { crowd, ends } = crowdOf(6);
+    const { transactions, ends } = setOf(6);
     await ends[0]?.();
-    crowd.noteArrival(5);
-    void crowd.during(() => new Promise(() => {}));
-    crowd.noteTimeout(5);
-    expect(crowd.isWorthWaiting(1)).toBe(true);
-    crowd.noteArrival(5);
-    crowd.noteTimeout(5);
-    expect(crowd.isWorthWaiting(1)).toBe(false);
+    transactions.noteArrival(5);
+    void transactions.during(() => new Promise(() => {}));
+    transactions.noteTimeout(5);
+    expect(transactions.isWorthWaiting(1)).toBe(true);
+    transactions.noteArrival(5);
+    transactions.noteTimeout(5);
+    expect(transactions.isWorthWaiting(1)).toBe(false);
   });
 });

@@ -2,9 +2,10 @@
 /** Transactions that wait for the key of a timer, each with a connection of the pool. */
 import { setTimeout as sleep } from "node:timers/promises";
 import { afterAll, beforeAll, describe, expect, it, onTestFinished, vi } from "vitest";
-import { newGtrid, xidOf } from "../../client/src/coordinator/branch.ts";
+import { newGtrid } from "../../client/src/coordinator/branch.ts";
 import { fromPool } from "../../client/src/databases/postgres/adapters/pg.ts";
 import type { Transactions } from "../../client/src/postgres.ts";
+import { xidOf } from "../../client/src/xid-format.ts";
 import { startCairn } from "../../local/index.ts";
 import { problemOf } from "../../shared/edge/http/problem.ts";
 import { insert, intercept, type Shop, unhurried, useShops } from "./shop.ts";

@@ -1,7 +1,7 @@
 // tags: on-mariadb on-mysql on-newest-postgres
 import { setTimeout as sleep } from "node:timers/promises";
 import { describe, expect, it } from "vitest";
-import { xidOf } from "../../client/src/coordinator/branch.ts";
+import { xidOf } from "../../client/src/xid-format.ts";
 import { useInlineService } from "./inline-service.ts";
 import { handOver, insert, intercept, unhurried, useShops } from "./shop.ts";
 import { byDialect, driver, isPostgres } from "./sql/database.ts";

@@ -1,3 +1,7 @@
+/**
+ * A branch is Cairn's side of one transaction: the messages that it accepts and sends, and the timers that it changes. The client
+ * collects this work in memory, and sends all of it with the prepare. This file has that work, and the calls that carry it.
+ */
 import { randomBytes } from "node:crypto";
 import { isDeepStrictEqual } from "node:util";
 import type { MessageInput, TimerInput } from "../api.ts";
@@ -5,6 +9,7 @@ import type { CallOptions, Connection } from "../http/connection.ts";
 import { ofNewService } from "../http/older-service.ts";
 import { endedLeases, type Message } from "../message.ts";
 import { MESSAGES_PER_CALL } from "../sending/limits.ts";
+import { RANDOM_DIGITS, xidOf } from "../xid-format.ts";
 
 export type Target = { readonly queue: string } | { readonly exchange: string; readonly routingKey: string };
 
@@ -49,21 +54,10 @@ export const bodyOf = ({ accepted, sent, timers = [] }: Work): object => {
   };
 };
 
-/** Marks the branches of this package: "CRN" and a version. */
-export const FORMAT_ID = 0x43524e01;
-
 /** A branch that is younger may still be decided by the process that prepared it. */
 export const RECOVERED_AFTER_MS = 10_000;
 
-/** The branch of a transaction; `gtrid` is hex. */
-export const xidOf = (gtrid: string): string => `${FORMAT_ID}.${gtrid}.`;
-
-const RANDOM_BYTES = 12;
-
-export const newGtrid = (prefix = ""): string => prefix + randomBytes(RANDOM_BYTES).toString("hex");
-
-/** What `newGtrid` was given. */
-export const prefixOf = (gtrid: string): string => gtrid.slice(0, -2 * RANDOM_BYTES);
+export const newGtrid = (databaseId = ""): string => databaseId + randomBytes(RANDOM_DIGITS / 2).toString("hex");
 
 /** Calls a verb of a transaction. Each can be repeated. */
 export const callBranch = (

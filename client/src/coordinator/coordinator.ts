@@ -1,18 +1,27 @@
-import { isCode, isRefusal, isUnavailable } from "../errors.ts";
+/**
+ * Two-phase commit between Cairn and any database, without a transaction manager. A transaction goes through three steps:
+ *
+ * 1. Cairn stores its messages as a prepared branch, which only a commit or a rollback can end (`Prepares`).
+ * 2. The database commits the rows together with a commit record that names the branch. This is the decision.
+ * 3. Cairn commits the branch (`Endings`).
+ *
+ * If the process dies between these steps, a recovery finds the branch and looks for its record (`recovery.ts`). If a step fails, this
+ * class does the same at once: before the COMMIT is sent it rolls the branch back, and after that it asks the database.
+ */
+import { isUnavailable } from "../errors.ts";
 import type { Connection } from "../http/connection.ts";
 import { backOffSeconds, type Redelivery } from "../message.ts";
 import { reasonOf } from "../reason.ts";
 import { endsWithin, pause } from "../waiting.ts";
-import { TransactionAbortedError } from "./aborted.ts";
 import type { Background } from "./background.ts";
 import { callBranch, markEnded, newGtrid, type Work } from "./branch.ts";
 import { type Decision, type Ending, Endings } from "./endings.ts";
 import { OutcomeUnknownError } from "./outcome-unknown.ts";
-import { type Name, Packer } from "./packer.ts";
-import { SharedCalls } from "./shared-calls.ts";
-import { KeyTurns, onHeldKey, type Turn, type Waiter, waitForTurn } from "./timer-keys.ts";
+import { Packer } from "./packer.ts";
+import { type Name, type PrepareResult, Prepares } from "./prepares.ts";
+import { KeyTurns, type Turn, type Waiter } from "./timer-keys.ts";
 
-/** What the coordinator asks a database. A transaction is committed exactly if its commit record is. */
+/** What the coordinator asks a database. A transaction is committed if and only if its commit record is. */
 export interface CommitRecords {
   /** Returns how a transaction ended. If it has no record yet, aborts it by taking the record's key. */
   decide(gtrid: string): Promise<Decision>;
@@ -29,7 +38,7 @@ export type LookUp = () => Promise<Decision | undefined>;
 
 /** Cairn's side of a database transaction. One without messages calls neither method. */
 export interface Branch {
-  /** Returns the gtrid for the commit record. It is another than the given one only in a pack. */
+  /** Returns the gtrid for the commit record. It differs from the given one only in a pack. */
   prepare(gtrid: string, work: Work, helpHolders?: Waiter["helpHolders"]): Promise<string>;
   /** From now on the database may commit the record. Give `lookUp` if its report of success would not prove that. */
   mayCommit(lookUp?: LookUp): void;
@@ -67,24 +76,23 @@ const RETURN_MS = 500;
 /** Attempts to find out whether a commit without a response has succeeded. */
 const DECIDE_ATTEMPTS = 5;
 
+/** A branch that Cairn may have, and that must therefore be ended. */
 interface Prepared extends Name {
   readonly work: Work;
-  hadNoAnswer?: true;
-  mayCommit?: true;
-  lookUp?: LookUp | undefined;
+  /** `unanswered`: the prepare has failed. `committing`: the database may have the COMMIT. */
+  readonly state: "unanswered" | "prepared" | "committing";
+  readonly lookUp?: LookUp | undefined;
 }
 
-/** Calls Cairn. It may rename the branch. */
-type Prepare = (prepared: Prepared, helpHolders: Waiter["helpHolders"]) => Promise<void>;
+type Prepare = (...given: Parameters<Branch["prepare"]>) => Promise<PrepareResult>;
 
-/** Two-phase commit between Cairn and any database: Cairn prepares, the database's commit decides, and Cairn follows. */
 export class Coordinator {
   readonly connection: Connection;
   readonly records: CommitRecords;
   readonly background: Background;
   readonly endings: Endings;
   readonly #packer: Packer | undefined;
-  readonly #prepares: SharedCalls;
+  readonly #prepares: Prepares;
   readonly #turns = new KeyTurns();
 
   /** With `packs`, commit records must have the gtrid that `Branch.prepare` returns. */
@@ -93,64 +101,58 @@ export class Coordinator {
     this.records = records;
     this.background = background;
     this.#packer = packs ? new Packer(connection, background.signal) : undefined;
-    this.#prepares = new SharedCalls(connection, "prepare", background.signal, this.#packer);
+    this.#prepares = new Prepares(connection, background.signal, this.#packer);
     this.endings = new Endings(connection, background, async (gtrid) => records.expire?.(gtrid));
   }
 
   /** `transact` runs the database's transaction: it prepares the branch, writes the commit record, and commits. */
   async run(transact: (branch: Branch) => Promise<void>, options: RunOptions = {}): Promise<void> {
     let turn = undefined as Turn | undefined;
-    const packer = this.#packerFor(options);
-    const prepare: Prepare = (prepared, helpHolders) => {
-      const { gtrid, work } = prepared;
-      const rename = packer && ((name: Name): void => void Object.assign(prepared, { pack: undefined }, name));
-      if (!work.timers?.length) {
-        const preparing = this.#prepares.call(gtrid, work, { ...options, rename });
-        return preparing.catch((error) => this.#prepareIfUnpacked(error, prepared, options));
-      }
-      turn = this.#turns.take(work);
-      return this.#prepareInTurn(gtrid, work, turn, { ...options, helpHolders });
+    const prepare: Prepare = (gtrid, work, helpHolders) => {
+      if (work.timers?.length) turn = this.#turns.take(work);
+      return this.#prepares.prepare(gtrid, work, { ...options, mayPack: mayPack(options), turn, helpHolders });
     };
     await this.#run(transact, prepare, options).finally(() => turn?.end());
   }
 
-  /** Run a transaction's function and its prepare in this, once it has a connection. No pack waits for one that has none. */
-  inCrowd(options: RunOptions, work: () => Promise<void>): Promise<void> {
-    return this.#packerFor(options)?.crowd.during(work) ?? work();
-  }
-
-  #packerFor({ mayPack, isBatch }: RunOptions): Packer | undefined {
-    return mayPack && !isBatch ? this.#packer : undefined;
+  /** Run a transaction's function and its prepare in this, once it has a connection. A pack waits only for such transactions. */
+  countAsRunning(options: RunOptions, work: () => Promise<void>): Promise<void> {
+    return this.#packer !== undefined && mayPack(options) ? this.#packer.transactions.during(work) : work();
   }
 
   async #run(transact: (branch: Branch) => Promise<void>, prepare: Prepare, options: RunOptions): Promise<void> {
+    let preparing = undefined as Promise<PrepareResult> | undefined;
     let prepared = undefined as Prepared | undefined;
     try {
       await transact({
         prepare: async (gtrid, work, helpHolders) => {
           if (prepared !== undefined) throw new Error("the adapter has repeated a transaction: use `retries` instead");
-          const branch: Prepared = { gtrid, work };
-          prepared = branch;
-          await prepare(branch, helpHolders).catch((cause) => {
-            // The prepare was repeated, and a recovery had rolled back the branch of its first attempt.
-            const error = isCode(cause, "other-outcome") ? new TransactionAbortedError(branch.gtrid) : cause;
-            prepared = isRefusal(error) && !isUnavailable(error) ? undefined : { ...branch, hadNoAnswer: true };
-            throw error;
-          });
-          return branch.gtrid;
+          preparing = prepare(gtrid, work, helpHolders);
+          const result = await preparing;
+          if (result.state !== "refused") prepared = { ...result.name, work, state: result.state };
+          if (result.state !== "prepared") throw result.error;
+          return result.name.gtrid;
         },
-        mayCommit: (lookUp) => Object.assign(prepared ?? {}, { mayCommit: true, lookUp }),
+        mayCommit: (lookUp) => {
+          prepared &&= { ...prepared, state: "committing", lookUp };
+        },
       });
     } catch (error) {
+      // An adapter may give up while the prepare is still running.
+      await preparing;
       if (prepared === undefined) throw error;
-      markEnded(prepared.work, "returned");
-      const decision = await this.#decideAfter(error, prepared, options);
-      await this.#end(prepared, decision, options, error);
-      if (decision === "rollback") throw error;
-      return;
+      return this.#endAfter(error, prepared, options);
     }
     if (prepared?.lookUp !== undefined) await this.#confirm(prepared, prepared.lookUp, options);
     else if (prepared !== undefined) await this.#end(prepared, "commit", options);
+  }
+
+  /** Rejects with the error, unless the database has committed in spite of it. */
+  async #endAfter(error: unknown, prepared: Prepared, options: RunOptions): Promise<void> {
+    markEnded(prepared.work, "returned");
+    const decision = await this.#decideAfter(error, prepared, options);
+    await this.#end(prepared, decision, options, error);
+    if (decision === "rollback") throw error;
   }
 
   /** Resolves if Cairn works. The prepare of an unknown branch reaches the same function and table as any other, and stores nothing. */
@@ -172,24 +174,8 @@ export class Coordinator {
     return this.background.freezes ? Number.POSITIVE_INFINITY : PATIENCE_MS;
   }
 
-  async #prepareInTurn(gtrid: string, work: Work, turn: Turn, options: RunOptions & Waiter): Promise<void> {
-    const { retryForMs = this.connection.retryForMs, repeatForMs = retryForMs } = options;
-    const startMs = Date.now();
-    await waitForTurn(turn, Math.min(retryForMs, repeatForMs), options);
-    const leftMs = retryForMs - (Date.now() - startMs);
-    await this.#prepares.call(gtrid, work, { ...options, retryForMs: leftMs, onHeld: onHeldKey(turn, options) });
-  }
-
-  /** A pack that was unpacked before its prepare was repeated no longer answers for its parts. This one may still be prepared. */
-  async #prepareIfUnpacked(error: unknown, { gtrid, pack }: Prepared, { signal }: RunOptions): Promise<void> {
-    if (pack === undefined || !isCode(error, "other-outcome")) throw error;
-    await callBranch(this.connection, gtrid, "prepare", undefined, { signal }).catch((failure) => {
-      throw isRefusal(failure) && !isUnavailable(failure) ? error : failure;
-    });
-  }
-
-  async #decideAfter(error: unknown, { gtrid, mayCommit, lookUp }: Prepared, options: RunOptions): Promise<Decision> {
-    if (!mayCommit) return "rollback";
+  async #decideAfter(error: unknown, { gtrid, state, lookUp }: Prepared, options: RunOptions): Promise<Decision> {
+    if (state !== "committing") return "rollback";
     if (this.records.wasRefused(error)) {
       // An ORM's error may come from a hook that ran after the commit.
       const decision = lookUp === undefined ? "rollback" : await lookUp().catch(() => undefined);
@@ -214,7 +200,7 @@ export class Coordinator {
 
   /** The database has decided: from here on nothing can fail for the caller. */
   async #end(prepared: Prepared, decision: Decision, options: RunOptions, error?: unknown): Promise<void> {
-    const { gtrid, pack, work, hadNoAnswer } = prepared;
+    const { gtrid, pack, work, state } = prepared;
     markEnded(work, decision === "commit" ? "accepted" : "returned");
     const ending: Ending =
       decision === "commit"
@@ -223,7 +209,7 @@ export class Coordinator {
           {
             decide: () => decision,
             redelivery: (await options.redeliveryAfter?.(error)) ?? redeliveryOf(work, options, error),
-            ...(hadNoAnswer && { retryForMs: 0 }),
+            ...(state === "unanswered" && { retryForMs: 0 }),
           };
     await endsWithin(
       Math.min(this.patienceMs(options.context), options.patienceMs ?? Number.POSITIVE_INFINITY),
@@ -263,6 +249,8 @@ export class Coordinator {
     }
   }
 }
+
+const mayPack = (options: RunOptions): boolean => options.mayPack === true && !options.isBatch;
 
 const groupsOf = ({ sent }: Work): readonly string[] => [
   ...new Set(sent.flatMap(({ message }) => message.group ?? message.key ?? [])),

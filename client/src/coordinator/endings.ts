@@ -1,8 +1,16 @@
+/**
+ * The second phase: tells Cairn what the database has decided. Nothing can undo that decision, so a branch stays here until Cairn has
+ * ended it. If a call fails, the next recovery of this process repeats it.
+ *
+ * A message gets its position in its queue at the commit. So branches that share a group end in the order in which they were added,
+ * however long an earlier one takes. All others end side by side.
+ */
 import { CairnError, ifExists, orOnOlderService } from "../errors.ts";
 import type { Connection } from "../http/connection.ts";
 import type { Redelivery } from "../message.ts";
+import { xidOf } from "../xid-format.ts";
 import type { Background } from "./background.ts";
-import { callBranch, xidOf } from "./branch.ts";
+import { callBranch } from "./branch.ts";
 import type { Pack } from "./pack.ts";
 import { SharedCalls } from "./shared-calls.ts";
 
@@ -27,10 +35,6 @@ interface Unfinished extends Ending {
   attempt?: Promise<void> | undefined;
 }
 
-/**
- * The second phase: tells Cairn what the database has decided. A message gets its position at the commit, so branches that
- * share a group end in the order in which they were added, however long an earlier one takes.
- */
 export class Endings {
   readonly #connection: Connection;
   readonly #background: Background;

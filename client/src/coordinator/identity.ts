@@ -2,6 +2,7 @@ import { randomBytes } from "node:crypto";
 import type { Session, StoreStatus } from "../api.ts";
 import { ifExists } from "../errors.ts";
 import type { CallOptions, Connection } from "../http/connection.ts";
+import { DATABASE_ID_DIGITS } from "../xid-format.ts";
 import { newGtrid } from "./branch.ts";
 
 /** The database may not be the one that Cairn knows. Only `adopt()` or `resume()` ends that. */
@@ -136,7 +137,7 @@ export class Identity {
   }
 }
 
-const newId = (): string => randomBytes(8).toString("hex");
+const newId = (): string => randomBytes(DATABASE_ID_DIGITS / 2).toString("hex");
 
 interface Found {
   readonly storeId: string;

@@ -1,25 +1,41 @@
+/**
+ * A branch costs Cairn about as much with one message as with thirty. So the small branches of concurrent transactions are stored
+ * as one, a pack, and each of them is a part. A part still has its own gtrid, commit record and outcome.
+ *
+ * A pack is prepared in one call. If the database then commits all its parts within moments, a second call commits it whole.
+ * Otherwise each part ends by a call of its own, and the first of those makes Cairn turn the pack into ordinary branches. Recovery
+ * does the same, so it needs to know nothing of packs.
+ *
+ * A pack is open until its parts know which of the two ways they take. It closes when the last part has committed, when one is
+ * rolled back, or when no further part has committed for `LINGER_MS`. So a COMMIT that hangs holds up no other part.
+ */
 // Not the global ones, which the tests of an application may have stopped.
 import { clearTimeout, setTimeout } from "node:timers";
 import type { Connection } from "../http/connection.ts";
 import { nextTurn } from "../waiting.ts";
+import { withByte } from "../xid-format.ts";
 import { bodyOf, callBranch, type Work } from "./branch.ts";
 
 /** How long the committed parts of a pack wait for the next decision. */
 const LINGER_MS = 10;
 
-/**
- * Small branches, its parts, that Cairn stores as one. Each part has its own gtrid, commit record and outcome. Cairn turns a pack
- * into ordinary branches at the first call for a part, so only this class knows of packs, and recovery does not.
- */
+/** A branch under the gtrid that it has in its pack. */
+export interface Part {
+  readonly gtrid: string;
+  readonly pack: Pack;
+}
+
 export class Pack {
+  /** How the prepare has ended. It never rejects. */
+  readonly answer: Promise<{ readonly error: unknown } | undefined>;
   readonly #connection: Connection;
   readonly #stopping: AbortSignal;
   readonly #gtrid: string;
-  readonly #works: readonly Work[];
+  readonly #size: number;
   readonly #committed = new Set<string>();
   readonly #rolledBack = new Set<string>();
+  /** Ends the prepare when all parts have given up. */
   readonly #unwanted = new AbortController();
-  /** Until it is clear whether the parts end together. */
   #isOpen = true;
   #timer: NodeJS.Timeout | undefined;
   #resolve: (isCommitted: boolean | Promise<boolean>) => void = () => {};
@@ -27,26 +43,22 @@ export class Pack {
     this.#resolve = resolve;
   });
 
-  /** `firstGtrid` is the one that the first part would have alone. */
+  /** Begins the prepare. `firstGtrid` is the one that the first part would have alone. */
   constructor(connection: Connection, stopping: AbortSignal, firstGtrid: string, works: readonly Work[]) {
     this.#connection = connection;
     this.#stopping = stopping;
-    this.#gtrid = firstGtrid + hexByte(works.length);
-    this.#works = works;
+    this.#gtrid = withByte(firstGtrid, works.length);
+    this.#size = works.length;
+    this.answer = callBranch(connection, this.#gtrid, "prepare", bodyOfPack(works), {
+      signal: this.#unwanted.signal,
+    }).then(
+      () => undefined,
+      (error) => ({ error }),
+    );
   }
 
-  gtridOfPart(number: number): string {
-    return this.#gtrid + hexByte(number);
-  }
-
-  /** Repeats the call as a single prepare would, while any part waits for it. */
-  prepare(): Promise<void> {
-    const works = this.#works;
-    const body = {
-      ...bodyOf({ accepted: works.flatMap(({ accepted }) => accepted), sent: works.flatMap(({ sent }) => sent) }),
-      parts: works.map(({ accepted, sent }) => [accepted.length, sent.map(({ target }) => Object(target).queue)]),
-    };
-    return callBranch(this.#connection, this.#gtrid, "prepare", body, { signal: this.#unwanted.signal });
+  part(number: number): Part {
+    return { gtrid: withByte(this.#gtrid, number), pack: this };
   }
 
   /** Call when the database has committed a part. Returns whether Cairn has committed the pack. If not, the part needs its own call. */
@@ -54,7 +66,7 @@ export class Pack {
     if (!this.#isOpen) return this.#isCommitted;
     const { size } = this.#committed.add(gtrid);
     clearTimeout(this.#timer);
-    if (size === this.#works.length) this.#close(this.#commitWhole());
+    if (size === this.#size) this.#close(this.#commitWhole());
     else this.#timer = setTimeout(() => this.#closeIfStill(size), LINGER_MS);
     return this.#isCommitted;
   }
@@ -62,10 +74,10 @@ export class Pack {
   /** Call when a part is rolled back. Each part then needs its own call. */
   rollBack(gtrid: string): void {
     this.#close(false);
-    if (this.#rolledBack.add(gtrid).size === this.#works.length) this.#unwanted.abort();
+    if (this.#rolledBack.add(gtrid).size === this.#size) this.#unwanted.abort();
   }
 
-  /** Only a first attempt: the call of a part succeeds whether or not this one has arrived. */
+  /** This is only a first attempt: the call of a part succeeds whether or not this one has arrived. */
   #commitWhole(): Promise<boolean> {
     const options = { signal: this.#stopping, retryForMs: 0 };
     return callBranch(this.#connection, this.#gtrid, "commit", undefined, options).then(
@@ -87,4 +99,8 @@ export class Pack {
   }
 }
 
-const hexByte = (n: number): string => n.toString(16).padStart(2, "0");
+/** The work of all parts, and for each part how many deliveries it accepts, and the queue of each message that it sends. */
+const bodyOfPack = (works: readonly Work[]): object => ({
+  ...bodyOf({ accepted: works.flatMap(({ accepted }) => accepted), sent: works.flatMap(({ sent }) => sent) }),
+  parts: works.map(({ accepted, sent }) => [accepted.length, sent.map(({ target }) => Object(target).queue)]),
+});

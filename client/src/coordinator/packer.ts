@@ -1,9 +1,19 @@
+/**
+ * Not every branch can be a part of a pack. Cairn must be able to give each message back to its part, so a pack takes only plain
+ * messages, which are stored for certain and in the given order. And not every service takes packs: an older one doesn't know them,
+ * and a store below level 3 refuses them.
+ *
+ * This class chooses the parts of each pack. After a pack has failed for a reason that the next one would meet, too, it takes no
+ * branches for a while.
+ */
 import type { MessageInput } from "../api.ts";
-import { isCode, isRefusal, isUnavailable } from "../errors.ts";
+import { isCode, isUnavailable } from "../errors.ts";
 import type { Connection } from "../http/connection.ts";
-import { type Addressed, prefixOf, type Work } from "./branch.ts";
-import { Crowd } from "./crowd.ts";
+import { lacksPacks } from "../http/older-service.ts";
+import { databaseIdOf } from "../xid-format.ts";
+import type { Addressed, Work } from "./branch.ts";
 import { Pack } from "./pack.ts";
+import { RunningTransactions } from "./running.ts";
 
 /** How long nothing is packed after the service has said that it has no packs. It may be upgraded in that time. */
 const UNSUPPORTED_MS = 600_000;
@@ -26,23 +36,14 @@ const PLAIN_FIELDS: ReadonlySet<string> = new Set<keyof MessageInput>([
   "delaySeconds",
 ]);
 
-/** What a branch is called in Cairn and in its commit record. */
-export interface Name {
-  readonly gtrid: string;
-  readonly pack?: Pack | undefined;
-}
-
 /** A branch that may become a part of a pack. */
-export interface Candidate {
+interface Candidate {
   readonly gtrid: string;
   readonly work: Work;
-  /** Called before Cairn can know the branch by this name. */
-  readonly rename: (name: Name) => void;
 }
 
-/** Chooses the branches that share a pack, and prepares them. */
 export class Packer {
-  readonly crowd = new Crowd();
+  readonly transactions = new RunningTransactions();
   readonly #connection: Connection;
   readonly #stopping: AbortSignal;
   #pausedUntilMs = 0;
@@ -56,32 +57,22 @@ export class Packer {
     return Date.now() >= this.#pausedUntilMs && timers.length === 0 && accepted.length <= 1 && sent.every(isPlain);
   }
 
-  /** Those that fit one pack: none, or at least two. */
-  choose(candidates: readonly Candidate[]): readonly Candidate[] {
-    // The prefix says which database recovers a branch, and `adopt()` changes it.
-    const prefix = prefixOf(candidates[0]?.gtrid ?? "");
-    const chosen = candidates.filter(({ gtrid }) => prefixOf(gtrid) === prefix);
+  /** Returns those that fit one pack: none, or at least two. */
+  choose<T extends Candidate>(candidates: readonly T[]): readonly T[] {
+    // The id in a gtrid says which database recovers the branch, and `adopt()` changes that id.
+    const ids = candidates.map(({ gtrid }) => databaseIdOf(gtrid));
+    const chosen = candidates.filter((_, i) => ids[i] === ids[0]);
     return chosen.length > 1 ? chosen : [];
   }
 
-  /**
-   * False after a refusal: the branches then have their own gtrids again, and each gets its own answer. If an earlier attempt has
-   * stored the pack all the same, no commit record ever names its parts, and recovery rolls them back.
-   */
-  async prepare(parts: readonly Candidate[]): Promise<boolean> {
-    const works = parts.map(({ work }) => work);
-    const pack = new Pack(this.#connection, this.#stopping, (parts[0] as Candidate).gtrid, works);
-    for (const [number, { rename }] of parts.entries()) rename({ gtrid: pack.gtridOfPart(number), pack });
-    try {
-      await pack.prepare();
-      return true;
-    } catch (error) {
-      this.#pausedUntilMs = Math.max(this.#pausedUntilMs, Date.now() + pauseAfter(error));
-      // With another outcome, an earlier attempt has stored the parts, so they keep their names.
-      if (!isRefusal(error) || isUnavailable(error) || isCode(error, "other-outcome")) throw error;
-      for (const { gtrid, rename } of parts) rename({ gtrid });
-      return false;
-    }
+  /** Begins to prepare the chosen branches. */
+  prepare(chosen: readonly Candidate[]): Pack {
+    const works = chosen.map(({ work }) => work);
+    const pack = new Pack(this.#connection, this.#stopping, (chosen[0] as Candidate).gtrid, works);
+    void pack.answer.then((failure) => {
+      if (failure) this.#pausedUntilMs = Math.max(this.#pausedUntilMs, Date.now() + pauseAfter(failure.error));
+    });
+    return pack;
   }
 }
 
@@ -91,12 +82,6 @@ const isPlain = ({ target, message }: Addressed): boolean =>
 /** Other refusals, such as a missing right or a full queue, concern one part. */
 const pauseAfter = (error: unknown): number => {
   if (isUnavailable(error)) return FAILED_MS;
-  if (isUnsupported(error)) return UNSUPPORTED_MS;
+  if (lacksPacks(error)) return UNSUPPORTED_MS;
   return isCode(error, "invalid-argument") || isCode(error, "payload-too-large") ? UNFIT_MS : 0;
 };
-
-/** The store's level is too low, or an older service doesn't know the field. */
-const isUnsupported = (error: unknown): boolean =>
-  isCode(error, "illegal-state") ||
-  (isCode(error, "invalid-argument") &&
-    error.errors.some(({ path, message }) => path === "parts" && message.includes("not a known field")));

@@ -1,8 +1,9 @@
 import type { PreparedPage } from "../api.ts";
 import { CairnError, ifExists } from "../errors.ts";
 import { endsWithin } from "../waiting.ts";
+import { xidOf, xidPrefixOf } from "../xid-format.ts";
 import type { Background } from "./background.ts";
-import { callBranch, RECOVERED_AFTER_MS, xidOf } from "./branch.ts";
+import { callBranch, RECOVERED_AFTER_MS } from "./branch.ts";
 import type { Coordinator } from "./coordinator.ts";
 import type { Decision } from "./endings.ts";
 
@@ -69,7 +70,7 @@ export const isAnyOverdue = async (coordinator: Coordinator): Promise<boolean> =
   (await listInDoubt(coordinator, "")).branches.some(({ ageMs }) => ageMs > RECOVERED_AFTER_MS);
 
 export const listInDoubt = async ({ connection, background }: Coordinator, prefix: string): Promise<InDoubt> => {
-  const query = new URLSearchParams({ xidPrefix: xidOf(prefix).slice(0, -1) });
+  const query = new URLSearchParams({ xidPrefix: xidPrefixOf(prefix) });
   const pages: PreparedPage[] = [];
   let nowMs = Date.now();
   const onAnswer = (headers: Pick<Headers, "get">): void => {

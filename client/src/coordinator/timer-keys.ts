@@ -1,4 +1,9 @@
-/** How a transaction waits for the keys of its timers. It keeps a connection, which others may need to free a key. */
+/**
+ * A prepared branch holds the keys of the timers that it changes, and Cairn refuses other prepares with those keys until it has ended.
+ * So the transactions of one process take turns for a key, which saves most refusals. A transaction keeps its database connection
+ * while it waits, although the key's holder, or a recovery, may need one to end its branch. So a waiter helps the holder on its own
+ * connection, and starts a recovery if the holder seems to be dead.
+ */
 import type { CallOptions } from "../http/connection.ts";
 import { endsWithin, unlessAborted } from "../waiting.ts";
 import { RECOVERED_AFTER_MS, type Work } from "./branch.ts";

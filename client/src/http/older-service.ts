@@ -1,4 +1,9 @@
-import { CairnError, LacksKeys } from "../errors.ts";
+/**
+ * A service refuses the fields and routes that it doesn't know. These functions recognize such a refusal, so that the caller is told to
+ * upgrade, or takes an older way. They read its English text, which is safe only because released services no longer change. Add no
+ * more of them: for a new feature, let the service say what it supports.
+ */
+import { CairnError, isCode, LacksKeys } from "../errors.ts";
 
 /**
  * For a call with `inSteps`, which lets the service store more than fits one transaction of its table. A service that doesn't know
@@ -34,6 +39,12 @@ export const refuseIfOlderForKey = (error: unknown): never => {
 export const refuseIfOlderForKeyRoute = (error: unknown): never => {
   throw lacksRoute(error) ? new LacksKeys(error) : error;
 };
+
+/** For the prepare of a pack: the store's level is too low, or the service doesn't know the field. */
+export const lacksPacks = (error: unknown): boolean =>
+  isCode(error, "illegal-state") ||
+  (isCode(error, "invalid-argument") &&
+    error.errors.some(({ path, message }) => path === "parts" && message.includes("not a known field")));
 
 const lacksRoute = (error: unknown): error is CairnError =>
   error instanceof CairnError &&

@@ -1,3 +1,4 @@
+import { FORMAT_ID } from "../../../client/src/xid-format.ts";
 import type { Descriptions } from "../description.ts";
 import {
   commitBody,
@@ -74,7 +75,8 @@ export const branchRoutes = {
       "Preparing a prepared branch again returns XA_OK with `remembered`.",
       ...aboutWork("prepares the branch"),
       "With `inSteps`, `enqueue` may have 20,000 entries, and the work may change 20,000 records. The prepare is still all or nothing. If the work doesn't fit one transaction, its commit is applied in steps, so a reader may see a part of it first. The accepted batches and the queues with limits must still fit one transaction. Without `inSteps`, `enqueue` may have 500 entries.",
-      "With `parts`, the call prepares 2 to 25 small branches as one pack, which costs far less. Each entry is a pair: how many deliveries the part accepts, 0 or 1, and the queue of each message that it sends. The parts take the deliveries, and the messages of each queue, in order. The xid has the format id 1129467393, no bqual, and a gtrid of 20 bytes and one more with the number of parts. A part's gtrid adds a byte with its number, from 0.",
+      "With `parts`, the call prepares 2 to 25 small branches as one pack, which costs far less. Each entry is a pair: how many deliveries the part accepts, 0 or 1, and the queue of each message that it sends. The parts take the deliveries, and the messages of each queue, in order." +
+        ` The xid has the format id ${FORMAT_ID}, no bqual, and a gtrid of 20 bytes and one more with the number of parts. A part's gtrid adds a byte with its number, from 0.`,
       "A pack can only be committed whole. Any call for a part first turns all parts into ordinary prepared branches; the pack's prepare and commit are then refused with `other-outcome`. A pack may have 500 messages and 1 MiB, and no exchanges, timers, groups, keys, priorities or deduplication ids. Below level 3 of the store, it is refused with `illegal-state`.",
       "A branch that can't be prepared is refused with `other-outcome`. XA_RBROLLBACK (it failed, or a queue is full): its work is undone, and it stays `rollback-only` until `rollback` or `commit` is called. XA_RBTIMEOUT: the branch has ended, and a repeated call is 404.",
     ],

@@ -1,4 +1,5 @@
 /** What a prepare with `parts` adds to one with ordinary work. */
+import { FORMAT_ID } from "../../../client/src/xid-format.ts";
 import type { Branch } from "../../domain/branch.ts";
 import type { Delivery } from "../../domain/delivery.ts";
 import { levelTooLow } from "../../domain/level.ts";
@@ -32,8 +33,7 @@ export class Packing {
 
   async check(context: Context, xid: Xid): Promise<Refusal | undefined> {
     if (countParts(xid) !== this.#given.length) {
-      const message =
-        "need the xid of a pack: format id 1129467393, a gtrid of 20 bytes and the number of parts, no bqual";
+      const message = `need the xid of a pack: format id ${FORMAT_ID}, a gtrid of 20 bytes and the number of parts, no bqual`;
       return refuseFields({ path: "parts", message });
     }
     const level = await context.level.recent(context);

@@ -4,6 +4,7 @@
  * Rights are checked when work arrives, and never when a branch ends: the programs of one database end each other's branches. So a
  * branch belongs to those who know its xid, and the branches and the session of a database to those who know its id.
  */
+import { CLIENT_XID, DATABASE_ID, DATABASE_PREFIX, FORMAT_ID, RANDOM_DIGITS } from "../../../client/src/xid-format.ts";
 import type { Description } from "../../api/description.ts";
 import type { Delivery } from "../../domain/delivery.ts";
 import type { Refusal } from "../../domain/refusal.ts";
@@ -23,16 +24,18 @@ const onlyBody: Needs = () => [];
 
 /** Cairn's clients make these at random. The xids of other transaction managers can be guessed. */
 const ofClient = (xid: string): readonly Need[] =>
-  /^1129467393\.[0-9a-f]{24,}\.$/.test(xid) ? [] : ["other xids than 1129467393.<24 or more random hex digits>."];
+  CLIENT_XID.test(xid) ? [] : [`other xids than ${FORMAT_ID}.<${RANDOM_DIGITS} or more random hex digits>.`];
 
 const knowsBranch: Needs = ({ branch }) => ofClient(branch());
 
 const knowsSession: Needs = ({ name }) =>
-  /^db-[0-9a-f]{16}$/.test(name("session")) ? [] : ["other sessions than that of its database"];
+  name("session").startsWith("db-") && DATABASE_ID.test(name("session").slice("db-".length))
+    ? []
+    : ["other sessions than that of its database"];
 
 /** The list is never filtered instead: a client deletes the commit records of the branches that it lacks. */
 const knowsPrefix: Needs = ({ query }) =>
-  /^1129467393\.[0-9a-f]{16}/.test((query as { readonly xidPrefix: string }).xidPrefix)
+  DATABASE_PREFIX.test((query as { readonly xidPrefix: string }).xidPrefix)
     ? []
     : ["GET /dtx without the whole id of its database in xidPrefix"];
 

@@ -2,8 +2,9 @@
 import { once } from "node:events";
 import { type AddressInfo, createServer } from "node:net";
 import { describe, expect, it } from "vitest";
-import { callBranch, newGtrid, xidOf } from "../../../client/src/coordinator/branch.ts";
+import { callBranch, newGtrid } from "../../../client/src/coordinator/branch.ts";
 import { Cairn } from "../../../client/src/index.ts";
+import { xidOf } from "../../../client/src/xid-format.ts";
 import { freePort } from "../../../local/storage/free-port.ts";
 import manifest from "../../../package.json" with { type: "json" };
 import { newXid, unique } from "../../support/names.ts";

@@ -1,6 +1,7 @@
 import { createHash } from "node:crypto";
 import type { DescribeTableOutput } from "@aws-sdk/client-dynamodb";
 import { messageOf } from "../../errors.ts";
+import { DATABASE_ID } from "../../xid-format.ts";
 import type { Attributes } from "./inputs.ts";
 import type { Sdk } from "./sdk.ts";
 
@@ -32,7 +33,7 @@ export const openTable = async (sdk: Sdk, options: TableOptions): Promise<Table>
   if (typeof name !== "string" || name === "") {
     throw new TypeError(`withDynamo needs the name of a table, as in { table: "shop" }, not ${JSON.stringify(name)}`);
   }
-  if (prefix !== undefined && !/^[0-9a-f]{16}$/.test(prefix)) {
+  if (prefix !== undefined && !DATABASE_ID.test(prefix)) {
     throw new TypeError(`prefix must be the first 16 hexadecimal digits of a gtrid, not ${JSON.stringify(prefix)}`);
   }
   const { Table = {} } = await sdk.call<DescribeTableOutput>("DescribeTable", { TableName: name }).catch((cause) => {

@@ -52,7 +52,7 @@ export const runTransaction = <Tx, R>(
 ): Promise<R> =>
   runAttempts({ identity, coordinator, isConflict, hasOutbox: plan.outbox !== undefined }, plan, (finish) =>
     sql.transaction((open) =>
-      coordinator.inCrowd(plan, async () =>
+      coordinator.countAsRunning(plan, async () =>
         finish(await callUser(sql, open, userFunction, plan), (...given) => records.prepareAndRecord(open, ...given)),
       ),
     ),

@@ -1,16 +1,21 @@
+/**
+ * A pack is cheaper the more parts it has, so a transaction that is ready to prepare may wait a moment for the others that are running
+ * in its process. That pays if they move in step. It only wastes time if one of them is slow, or waits for a row that the first one
+ * has locked.
+ *
+ * This class counts the running transactions, and learns from each wait. It expects as many transactions as have recently run at
+ * once. If one of them stays away until the wait times out, the next 8 calls don't wait, then 64, and then 256. Each wait that
+ * succeeds halves that number.
+ */
+
 /** Fewer transactions don't wait for each other. */
 const FEWEST = 4;
-/** After waits for a late transaction, 8, 64 and then so many calls don't wait. */
 const MOST_SKIPPED = 256;
 const BACK_OFF_FACTOR = 8;
 
-/**
- * Says whether a prepare should wait for those of the other running transactions. That pays if they move in step. It doesn't if
- * some take long, or wait for a row that the first one has.
- */
-export class Crowd {
+export class RunningTransactions {
   #running = 0;
-  /** The running transactions that have begun since the last one arrived at its prepare. They have had no time to be late. */
+  /** How many of them began after the latest one reached its prepare. They don't count as late, because they have only just begun. */
   #recent = { count: 0 };
   /** The most transactions that ran at once since a wait timed out. */
   #peak = 0;
@@ -27,17 +32,17 @@ export class Crowd {
     });
   }
 
-  /** `lastShared`: the size of the last call. Those transactions are about to return, even if none runs now. */
+  /** `lastShared` is the size of the last call. Its callers are about to begin their next transactions, even if none runs now. */
   isWorthWaiting(lastShared: number): boolean {
     return Math.max(this.#running, lastShared) >= FEWEST && this.#callsToSkip <= 0;
   }
 
-  /** For a prepare that meets no other. After a timeout, the others are probably waiting for its rows. */
+  /** For a prepare that meets no other. If a wait has timed out lately, the others are probably waiting for this one's rows. */
   get isWorthWaitingAlone(): boolean {
     return this.#backOff === 1 && this.isWorthWaiting(0);
   }
 
-  /** Returns whether the crowd is complete. */
+  /** Call when a transaction has reached its prepare. Returns whether all that are expected have gathered. */
   noteArrival(gathered: number): boolean {
     this.#recent = { count: 0 };
     return gathered >= this.#peak;
@@ -53,7 +58,7 @@ export class Crowd {
 
   noteTimeout(gathered: number): void {
     this.#peak = this.#running;
-    // None is late: the crowd has only become smaller.
+    // No transaction is late: fewer are running than before.
     if (gathered + this.#recent.count >= this.#running) return;
     this.#backOff = Math.min(this.#backOff * BACK_OFF_FACTOR, MOST_SKIPPED);
     this.#callsToSkip = this.#backOff;
