@@ -158,6 +158,14 @@ describe("concurrent transactions", () => {
     await shop.expectOnly(PARTS);
   });
 
+  it.each([0, 1_500, 5_000])("share a pack with a retryForMs of %i", async (retryForMs) => {
+    const shop = await stage();
+    Object.assign(shop.cairn.connection, { retryForMs });
+
+    expect([await shop.run(), shop.calls[0]]).toEqual([{}, "prepare pack"]);
+    expect((await shop.items()).sort()).toEqual(PARTS);
+  });
+
   it("are not packed with `packs: false`", async () => {
     const shop = await stage({ packs: false });
     expect(await shop.run()).toEqual({});

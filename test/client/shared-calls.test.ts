@@ -42,7 +42,7 @@ it("branches that come during a call share the next one", async () => {
 });
 
 it.each([
-  ["with little time", "a", { retryForMs: 1_000 }],
+  ["that must not be repeated", "a", { isAlone: true }],
   ["with large messages", "é".repeat(30_000), {}],
 ])("branches %s call alone", async (_, item, options) => {
   const { prepare, paths, name } = await stage();

@@ -59,6 +59,14 @@ export const RECOVERED_AFTER_MS = 10_000;
 
 export const newGtrid = (databaseId = ""): string => databaseId + randomBytes(RANDOM_DIGITS / 2).toString("hex");
 
+/** For a call that several branches share. It leaves each of them time for a call of its own. */
+export const limitsOfShared = ({ retryForMs }: Connection, attempts = 1): CallOptions => ({
+  giveUp: { attempts, afterMs: Math.min(Math.max(retryForMs / 2, SHARED_MS.least), SHARED_MS.most) },
+});
+
+/** A silent call must fail well before a recovery would take its branches for abandoned. */
+const SHARED_MS = { least: 1_000, most: RECOVERED_AFTER_MS / 2 };
+
 /** Calls a verb of a transaction. Each can be repeated. */
 export const callBranch = (
   connection: Connection,

@@ -98,7 +98,8 @@ export class Endings {
       if (verb === "rollback") {
         pack?.rollBack(gtrid);
         await callBranch(this.#connection, gtrid, verb, body, options);
-      } else if (!(await pack?.commit(gtrid))) await this.#commits.call(gtrid, undefined, options);
+      } else if (!(await pack?.commit(gtrid)))
+        await this.#commits.call(gtrid, undefined, { ...options, isAlone: retryForMs === 0 });
     };
     // Each older service knows fewer fields.
     const rollBack = ({ reason, ...rest }: Redelivery): Promise<void> =>

@@ -14,10 +14,12 @@ import { clearTimeout, setTimeout } from "node:timers";
 import type { Connection } from "../http/connection.ts";
 import { nextTurn } from "../waiting.ts";
 import { withByte } from "../xid-format.ts";
-import { bodyOf, callBranch, type Work } from "./branch.ts";
+import { bodyOf, callBranch, limitsOfShared, type Work } from "./branch.ts";
 
 /** How long the committed parts of a pack wait for the next decision. */
 const LINGER_MS = 10;
+/** A fault that lasts longer may concern only one part, so each then calls alone. */
+const PREPARE_ATTEMPTS = 2;
 
 /** A branch under the gtrid that it has in its pack. */
 export interface Part {
@@ -50,6 +52,7 @@ export class Pack {
     this.#gtrid = withByte(firstGtrid, works.length);
     this.#size = works.length;
     this.answer = callBranch(connection, this.#gtrid, "prepare", bodyOfPack(works), {
+      ...limitsOfShared(connection, PREPARE_ATTEMPTS),
       signal: this.#unwanted.signal,
     }).then(
       () => undefined,
@@ -79,7 +82,7 @@ export class Pack {
 
   /** This is only a first attempt: the call of a part succeeds whether or not this one has arrived. */
   #commitWhole(): Promise<boolean> {
-    const options = { signal: this.#stopping, retryForMs: 0 };
+    const options = { ...limitsOfShared(this.#connection), signal: this.#stopping };
     return callBranch(this.#connection, this.#gtrid, "commit", undefined, options).then(
       () => true,
       () => false,

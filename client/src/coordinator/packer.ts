@@ -17,8 +17,8 @@ import { RunningTransactions } from "./running.ts";
 
 /** How long nothing is packed after the service has said that it has no packs. It may be upgraded in that time. */
 const UNSUPPORTED_MS = 600_000;
-/** The same after a pack has failed. If one part was the cause, it then fails alone. */
-const FAILED_MS = 60_000;
+/** The same after a pack has failed. If the cause is one queue, each further pack with a message for it would delay its other parts. */
+const FAILED_MS = 10_000;
 /** The same after a pack was too large or invalid. While the work stays like that, each pack is a wasted call. */
 const UNFIT_MS = 1_000;
 

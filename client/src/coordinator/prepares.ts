@@ -10,8 +10,11 @@
  * | `prepared`   | Cairn has the branch                          | lets the database commit                 |
  * | `refused`    | Cairn has answered, and has no such branch    | rolls back only the database             |
  * | `unanswered` | Cairn may have the branch, or get it later    | rolls back the database, and the branch  |
+ *
+ * No transaction fails because its pack has. It then prepares the same work under its own gtrid. If the pack is stored after all, no
+ * commit record names that part, so a recovery rolls it back, and nothing is sent twice.
  */
-import { isCode, isRefusal, isUnavailable } from "../errors.ts";
+import { type CairnError, isCode, isRefusal, isUnavailable } from "../errors.ts";
 import type { Connection } from "../http/connection.ts";
 import { unlessAborted } from "../waiting.ts";
 import { TransactionAbortedError } from "./aborted.ts";
@@ -51,7 +54,8 @@ export class Prepares {
   async prepare(gtrid: string, work: Work, options: Options): Promise<PrepareResult> {
     const { turn, retryForMs = this.#connection.retryForMs, repeatForMs = retryForMs } = options;
     const untilMs = Date.now() + retryForMs;
-    const limits = (): SharingOptions => ({ ...options, retryForMs: untilMs - Date.now() });
+    const isAlone = options.retryForMs === 0;
+    const limits = (): SharingOptions => ({ ...options, isAlone, retryForMs: untilMs - Date.now() });
     let part: Part | undefined;
     try {
       if (turn !== undefined) await waitForTurn(turn, Math.min(retryForMs, repeatForMs), options);
@@ -67,16 +71,29 @@ export class Prepares {
     const { signal } = limits();
     const failure = await unlessAborted(signal, part.pack.answer).catch((error) => ({ error }));
     if (failure === undefined) return { state: "prepared", name: part };
-    // The pack was unpacked before its prepare was repeated, and no longer answers for its parts. This one may still be prepared.
-    if (isCode(failure.error, "other-outcome")) {
-      const result = await resultOf(part, callBranch(this.#connection, part.gtrid, "prepare", undefined, { signal }));
-      return result.state === "refused" ? failed(part, failure.error) : result;
-    }
-    if (!isFinalRefusal(failure.error)) return failed(part, failure.error);
-    // If an earlier attempt has stored the pack all the same, no commit record ever names its parts, and recovery rolls them back.
-    return resultOf({ gtrid }, this.#calls.call(gtrid, work, { ...limits(), mayPack: false }));
+    if (signal?.aborted) return { state: "unanswered", name: part, error: signal.reason };
+    const prepareOwn = (more: SharingOptions): Promise<PrepareResult> =>
+      resultOf({ gtrid }, this.#calls.call(gtrid, work, { ...limits(), ...more, mayPack: false }));
+    if (isNeverStored(failure.error)) return prepareOwn({});
+    const found = await this.#findPart(part, limits());
+    if (found !== undefined) return found;
+    // The pack was stored and unpacked, and a recovery or an operator has rolled this part back.
+    if (isCode(failure.error, "other-outcome")) return failed(part, failure.error);
+    const own = await prepareOwn({ isAlone: true });
+    // A pack that arrives late may have taken this branch's message, or the last room in its queue.
+    return own.state === "refused" ? ((await this.#findPart(part, limits())) ?? own) : own;
+  }
+
+  /** Undefined if Cairn doesn't have the part. A prepare without work stores nothing new, but it unpacks the pack. */
+  async #findPart({ gtrid }: Part, options: SharingOptions): Promise<PrepareResult | undefined> {
+    const result = await resultOf({ gtrid }, callBranch(this.#connection, gtrid, "prepare", undefined, options));
+    return result.state === "refused" ? undefined : result;
   }
 }
+
+/** Only a refusal of the first attempt proves that. */
+const isNeverStored = (error: unknown): boolean =>
+  isFinalRefusal(error) && !error.wasRepeated && !isCode(error, "other-outcome");
 
 const resultOf = (name: Name, preparing: Promise<unknown>): Promise<PrepareResult> =>
   preparing.then(
@@ -91,4 +108,4 @@ const failed = (name: Name, error: unknown): PrepareResult => {
   return isFinalRefusal(error) ? { state: "refused", error } : { state: "unanswered", name, error };
 };
 
-const isFinalRefusal = (error: unknown): boolean => isRefusal(error) && !isUnavailable(error);
+const isFinalRefusal = (error: unknown): error is CairnError => isRefusal(error) && !isUnavailable(error);

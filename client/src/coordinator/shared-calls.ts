@@ -13,7 +13,7 @@ import { refuseIfOlder } from "../http/older-service.ts";
 import { BRANCHES_PER_CALL, BYTES_OF_BRANCHES, MESSAGES_PER_CALL } from "../sending/limits.ts";
 import { unlessAborted } from "../waiting.ts";
 import { xidOf } from "../xid-format.ts";
-import { bodyOf, callBranch, sizeOf, type Work } from "./branch.ts";
+import { bodyOf, callBranch, limitsOfShared, sizeOf, type Work } from "./branch.ts";
 import { Gathering, type Member } from "./gathering.ts";
 import type { Part } from "./pack.ts";
 import type { Packer } from "./packer.ts";
@@ -22,13 +22,13 @@ import type { Packer } from "./packer.ts";
 const REFUSED_MS = 600_000;
 /** The same if the service is overloaded: the route of a single commit may have reserved capacity. */
 const OVERLOADED_MS = 2_000;
-/** A branch with less time calls alone. */
-const TWO_ATTEMPTS_MS = 10_000;
 
 export interface SharingOptions extends Pick<CallOptions, "signal" | "retryForMs" | "repeatForMs" | "onHeld"> {
   /** The caller makes its work smaller if Cairn refuses it as too large. */
   readonly isBatch?: boolean;
   readonly mayPack?: boolean;
+  /** The branch shares no call. */
+  readonly isAlone?: boolean;
 }
 
 interface Waiting extends Member {
@@ -62,7 +62,7 @@ export class SharedCalls {
     const startMs = Date.now();
     const [work, body] = [given ?? NO_WORK, given && bodyOf(given)];
     const mayPack = options.mayPack === true && this.#packer?.takes(work) === true;
-    const mayShare = (mayPack || startMs >= this.#aloneUntilMs) && retryForMs >= TWO_ATTEMPTS_MS;
+    const mayShare = !options.isAlone && (mayPack || startMs >= this.#aloneUntilMs);
     if (mayShare && this.#gathering.isWorthJoining(mayPack) && isSmall(work, body)) {
       const sharing = new Promise<Part | "done" | "alone">((resolve) =>
         this.#gathering.join({ gtrid, work, body, signal, mayPack, resolve }),
@@ -106,7 +106,12 @@ export class SharedCalls {
   /** Returns the xids that have succeeded. */
   async #attempt(branches: readonly Waiting[]): Promise<readonly string[]> {
     const entries = branches.map(({ gtrid, body }) => ({ xid: xidOf(gtrid), ...body }));
-    const options = { body: { [this.#verb]: entries }, retryForMs: 0, signal: this.#stopping, mayLackRoute: true };
+    const options = {
+      ...limitsOfShared(this.#connection),
+      body: { [this.#verb]: entries },
+      signal: this.#stopping,
+      mayLackRoute: true,
+    };
     try {
       const results = await this.#gathering.track(this.#connection.call<ManyResults>("POST", "/dtx", options));
       return results[this.#verb].filter((result) => "xa" in result).map(({ xid }) => xid);

@@ -15,7 +15,8 @@ export interface ConnectionOptions extends SigningOptions {
   readonly url?: string;
   /**
    * How long a call may take while the service is busy, silent or can't be reached, in ms. An attempt that has begun gets
-   * at least 5 s. Default: 30,000.
+   * at least 5 s. A call that several transactions share gets half of this time, but 1 to 5 s, before each of them calls alone.
+   * Default: 30,000.
    */
   readonly retryForMs?: number;
 }
@@ -28,6 +29,8 @@ export interface CallOptions {
   readonly retryForMs?: number;
   /** No attempt begins after this time. Unlike a short `retryForMs`, it leaves a slow attempt its time. */
   readonly repeatForMs?: number | undefined;
+  /** For a call that has a fallback. It gives up after so many attempts, or at this time, even in the middle of an attempt. */
+  readonly giveUp?: { readonly attempts: number; readonly afterMs: number };
   /** How long the service may take on purpose, as in a long poll. It is added to the limit of each attempt. */
   readonly waitMs?: number;
   /** An older deployment lacks this route. Its gateway's 404 is then a refusal, and no outage. */
@@ -76,17 +79,19 @@ export class Connection {
 
   async call<T>(method: string, path: string, options: CallOptions = {}): Promise<T> {
     const startMs = Date.now();
-    const untilMs = startMs + (options.retryForMs ?? this.retryForMs);
+    const { giveUp } = options;
+    const untilMs = startMs + (giveUp?.afterMs ?? options.retryForMs ?? this.retryForMs);
     const lastStartMs = Math.min(untilMs, startMs + (options.repeatForMs ?? Number.POSITIVE_INFINITY));
-    for (let pauseMs = FIRST_PAUSE_MS; ; pauseMs = Math.min(pauseMs * 2, LONGEST_PAUSE_MS)) {
-      const leftMs = Math.max(untilMs - Date.now(), SHORTEST_ATTEMPT_MS);
+    for (let attempt = 1; ; attempt++) {
+      const pauseMs = Math.min(FIRST_PAUSE_MS * 2 ** (attempt - 1), LONGEST_PAUSE_MS);
+      const leftMs = Math.max(untilMs - Date.now(), giveUp ? 0 : SHORTEST_ATTEMPT_MS);
       const limitMs = Math.min(leftMs, LONGEST_ATTEMPT_MS) + (options.waitMs ?? 0);
       const { answer, error, retryAfterMs = 0 } = await this.#attempt<T>(method, path, options, limitMs);
       if (error === undefined) return answer as T;
       const { heldForMs } = error;
       const sleepMs = heldForMs === undefined ? Math.max(retryAfterMs, jittered(pauseMs)) : pauseForHold(heldForMs);
-      if (pauseMs > FIRST_PAUSE_MS) error.wasRepeated = true;
-      if (!error.retryable || Date.now() + sleepMs > lastStartMs) throw error;
+      if (attempt > 1) error.wasRepeated = true;
+      if (!error.retryable || attempt === giveUp?.attempts || Date.now() + sleepMs > lastStartMs) throw error;
       if (error.status < 400 && Date.now() + sleepMs > startMs + QUIET_MS) this.#warn(error);
       const hasWaited = heldForMs !== undefined && (await options.onHeld?.(error));
       if (!hasWaited) await sleep(sleepMs, undefined, { signal: options.signal });

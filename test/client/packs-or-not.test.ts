@@ -1,0 +1,204 @@
+// tags: slow
+/** Each fault strikes the same mixed work with packs and without. No transaction may fail, or end otherwise, because it shared a pack. */
+import { it } from "vitest";
+import { Cairn } from "../../client/src/index.ts";
+import type { Transaction } from "../../client/src/postgres.ts";
+import { isPack, meetingOf } from "./crowd.ts";
+import { useInlineService } from "./inline-service.ts";
+import { aMinuteLater, down, intercept, never, unhurried, useShops } from "./shop.ts";
+import { expect, useSideBySide } from "./side-by-side.ts";
+import { driver } from "./sql/database.ts";
+
+useSideBySide();
+const newShop = useShops(useInlineService());
+
+const SENDERS = ["s1", "s2", "s3", "victim"];
+const JOBS = ["j1", "j2", "j3", "j4"];
+const ALL = [...JOBS, ...SENDERS];
+
+type Pass = () => Promise<Response>;
+type Answer = (pass: Pass) => Promise<Response>;
+interface Call {
+  readonly verb: string;
+  /** Whether it is for several transactions. */
+  readonly isShared: boolean;
+  readonly body: string;
+  readonly pass: Pass;
+}
+interface Fault {
+  readonly call?: (call: Call) => Promise<Response> | false;
+  /** Gets the COMMIT of the victim, and the statement that ends its connection. */
+  readonly commit?: (run: () => Promise<unknown>, kill: () => Promise<unknown>) => Promise<unknown>;
+  /** The victim is aborted, and its COMMIT goes on, once all others have ended. */
+  readonly holdsVictim?: true;
+  /** The client learns of all commits at once, so that they share a call. */
+  readonly commitsTogether?: boolean;
+  readonly retryForMs?: number;
+}
+
+/** Four senders and four handlers reach their prepares together. A job that uses up one delivery becomes a dead letter. */
+async function outcomeOf(fault: Fault, packs: boolean) {
+  const shop = await newShop();
+  const queue = (name: string) => shop.cairn.queue<string>(`${shop.name}-${name}`);
+  const [jobs, dead, hot] = [queue("jobs"), queue("dead"), queue("hot")];
+  await Promise.all([dead.create(), hot.create()]);
+  await jobs.create({ maxDeliveries: 1, deadLetterQueue: dead.name });
+  await jobs.sendAll(JOBS.map((body) => ({ body })));
+
+  const seen = { packs: 0, faults: 0, isOver: false };
+  const end = intercept((request) => {
+    const [, route, xid = "", action] = request.path.split("/");
+    if (route !== "dtx") return false;
+    if (xid === "" && request.body === "") return seen.isOver && aMinuteLater(request);
+    if (isPack(xid)) seen.packs++;
+    const verb = action ?? Object.keys(JSON.parse(request.body)).join();
+    const answer = !seen.isOver && fault.call?.({ ...request, verb, isShared: xid === "" || isPack(xid) });
+    if (answer) seen.faults++;
+    return answer;
+  });
+  const pool = shop.newPool().on("connect", (client) => client.on("error", () => {}));
+  const othersEnded = Promise.withResolvers<void>();
+  const commitTogether = meetingOf(ALL.length);
+  /** By connection. */
+  const items = new Map<unknown, string | undefined>();
+  driver.around(pool, async (text, run, { id }) => {
+    const item = items.get(id);
+    if (text.startsWith("insert into orders")) items.set(id, text.split("'")[1]);
+    if (!/\bcommit$/.test(text) || item === undefined) return run();
+    items.delete(id);
+    if (fault.commit === undefined) return fault.commitsTogether ? run().finally(commitTogether) : run();
+    if (item !== "victim") return run();
+    seen.faults++;
+    if (fault.holdsVictim) await othersEnded.promise;
+    return fault.commit(run, () => shop.admin.query(driver.kill(id)));
+  });
+  const db = await shop.open({ packs }, pool, new Cairn({ url: shop.url, retryForMs: fault.retryForMs ?? 30_000 }));
+
+  const meet = meetingOf(ALL.length);
+  const work = async (tx: Transaction<unknown>, item: string) => {
+    await tx.query(`insert into orders (item) values ('${item}')`);
+    if (item !== "j1") await tx.send(item === "victim" ? hot : shop.queue, item);
+    if (item === "s2" || item === "j2")
+      await tx.send(shop.queue, `${item} again`, { headers: { long: "x".repeat(900) } });
+    await meet();
+  };
+  const runs: string[] = [];
+  const consumer = db.consume(jobs, ({ body }, tx) => runs.push(body) && work(tx, body), {
+    ...shop.quick,
+    concurrency: JOBS.length,
+    leaseSeconds: 600,
+  });
+  const aborting = new AbortController();
+  const sending = SENDERS.map((item) =>
+    db
+      .transaction((tx) => work(tx, item), { ...unhurried, ...(item === "victim" && { signal: aborting.signal }) })
+      .then(
+        () => [],
+        () => [item],
+      ),
+  );
+  await Promise.all(sending.slice(0, -1));
+  await expect.poll(() => jobs.stats(), { interval: 200 }).toMatchObject({ available: 0, leased: 0, held: 0 });
+  othersEnded.resolve();
+  if (fault.holdsVictim && fault.call) aborting.abort();
+  const failed = (await Promise.all(sending)).flat();
+  await consumer.stop();
+  seen.isOver = true;
+  await db.stop();
+  await (await shop.open()).recover();
+  end();
+
+  const [id] = await shop.column("select id from cairn_databases");
+  expect([seen.faults > 0, seen.packs > 0], "the fault has struck, and there was a pack").toEqual([true, packs]);
+  return {
+    failed,
+    runs: runs.sort(),
+    rows: (await shop.items()).sort(),
+    sent: [...(await shop.bodies()), ...(await shop.bodiesOn(hot.name))].sort(),
+    dead: await shop.bodiesOn(dead.name),
+    inDoubt: (await shop.call("GET", `/dtx?xidPrefix=1129467393.${id}`)).branches,
+  };
+}
+
+const compare = async (newFault: () => Fault, failed: readonly string[] = []) => {
+  const rows = ALL.filter((item) => !failed.includes(item));
+  const sent = [...rows.filter((item) => item !== "j1"), "j2 again", "s2 again"].sort();
+  const expected = { failed, runs: JOBS, rows, sent, dead: [], inDoubt: [] };
+  const [without, packed] = [await outcomeOf(newFault(), false), await outcomeOf(newFault(), true)];
+  expect({ without, packed }).toEqual({ without: expected, packed: expected });
+};
+
+const problem = (status: number, code: string, retryable: boolean) => async () =>
+  Response.json({ code, detail: "a fault", retryable }, { status });
+const page = (status: number) => async () => new Response("<h1>A proxy</h1>", { status });
+
+const passing: [string, Answer][] = [
+  ["is lost", down],
+  ["is throttled", problem(429, "too-many-requests", true)],
+  ["gets Cairn's 503", problem(503, "unavailable", true)],
+  ["gets a proxy's 502", page(502)],
+  ["gets a proxy's 200", page(200)],
+  ["loses its answer", (pass) => pass().then(down)],
+  ["is done, and gets a proxy's 504", (pass) => pass().then(page(504))],
+];
+const others: [string, Answer][] = [
+  ["is silent", never],
+  ["is done, and its answer is silent", (pass) => pass().then(never)],
+  ["gets Cairn's 500", problem(500, "internal-error", false)],
+  ["is done, and gets Cairn's 500", (pass) => pass().then(problem(500, "internal-error", false))],
+  ["gets a proxy's 403", page(403)],
+  ["gets a proxy's 413", page(413)],
+];
+const eachVerb = (answers: [string, Answer][]) =>
+  ["prepare", "commit"].flatMap((verb) => answers.map(([name, answer]) => [verb, name, answer] as const));
+
+it.concurrent.each(eachVerb([...passing, ...others]))("each shared %s %s", (struck, _, answer) =>
+  compare(() => ({
+    commitsTogether: struck === "commit",
+    call: ({ verb, isShared, pass }) => verb === struck && isShared && answer(pass),
+  })),
+);
+
+it.concurrent.each(eachVerb(passing))("during an outage, each %s %s", (struck, _, answer) =>
+  compare(() => {
+    let calls = 0;
+    return { call: ({ verb, pass }) => verb === struck && calls++ < 12 && answer(pass) };
+  }),
+);
+
+it.concurrent.each([...passing.slice(0, 5), ...others.slice(0, 1), ...others.slice(2, 3)])(
+  "each call with a message for one queue %s",
+  (_, answer) =>
+    compare(() => ({ holdsVictim: true, call: ({ body, pass }) => body.includes("-hot") && answer(pass) }), ["victim"]),
+);
+
+it.concurrent.each([
+  ["before", (late: () => Promise<unknown>, pass: Pass) => late().then(pass)],
+  ["after", (late: () => Promise<unknown>, pass: Pass) => pass().finally(late)],
+])("a shared prepare fails, and arrives just %s the prepares that replace it", (_, order) =>
+  compare(() => {
+    let arrive: Pass | undefined;
+    let arrived: Promise<unknown> | undefined;
+    const late = () => {
+      arrived ??= arrive?.();
+      return Promise.resolve(arrived);
+    };
+    return {
+      call({ verb, isShared, body, pass }) {
+        if (verb !== "prepare" || body === "") return false;
+        if (!isShared) return arrive !== undefined && order(late, pass);
+        arrive ??= pass;
+        return down();
+      },
+    };
+  }),
+);
+
+it.concurrent("a shared prepare is silent, and the caller allows little time", () =>
+  compare(() => ({ retryForMs: 1_500, call: ({ verb, isShared }) => verb === "prepare" && isShared && never() })));
+
+it.concurrent.each<[string, Fault, string[]]>([
+  ["hangs", { holdsVictim: true, commit: (run) => run() }, []],
+  ["loses its answer", { commit: (run) => run().then(() => Promise.reject(new Error("Connection terminated"))) }, []],
+  ["loses its connection", { commit: (run, kill) => kill().then(run) }, ["victim"]],
+])("one COMMIT %s", (_, fault, failed) => compare(() => fault, failed));
