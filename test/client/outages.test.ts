@@ -146,6 +146,66 @@ postgresOnly.describe("the order of a group", () => {
     await expect.poll(bodies).toEqual(["b1", "a1", "a2"]);
   });
 
+  /** The first COMMIT of a transaction with a row meets the fault. `second` begins once the database has that COMMIT's outcome. */
+  const behindFirstCommit = async (
+    fault: (run: () => Promise<unknown>, second: () => Promise<void>) => Promise<unknown>,
+  ) => {
+    const shop = await newShop();
+    const pool = shop.newPool();
+    const state = { isArmed: false, isDown: false };
+    const send = (body: string, group = "g") => db.transaction((tx) => tx.send(shop.name, body, { group }));
+    driver.around(pool, async (text, run) => {
+      if (state.isDown) throw new Error("Connection terminated");
+      if (!state.isArmed || !/\bcommit$/.test(text)) return run();
+      state.isArmed = false;
+      return fault(run, () => send("second").then(() => send("other", "h")));
+    });
+    const db = await shop.open({ databaseTimeoutMs: 600_000 }, pool);
+    state.isArmed = true;
+    return { ...shop, db, state, send };
+  };
+
+  it.each([
+    ["is late", async () => {}],
+    ["is lost", () => Promise.reject(new Error("Connection terminated"))],
+  ])("holds when the answer to a COMMIT %s, and other groups don't wait", async (_, then) => {
+    const shop = await behindFirstCommit(async (run, second) => {
+      const result = await run();
+      await second();
+      await expect.poll(shop.bodies).toContain("other");
+      return then().then(() => result);
+    });
+    await shop.send("first");
+    await shop.db.stop();
+
+    expect((await shop.bodies()).filter((body: string) => body !== "other")).toEqual(["first", "second"]);
+  });
+
+  it("holds behind a transaction whose outcome was unknown", async () => {
+    const shop = await behindFirstCommit(async (run) => {
+      await run();
+      shop.state.isDown = true;
+      throw new Error("Connection terminated");
+    });
+    await expect(shop.send("first")).rejects.toMatchObject({ name: "OutcomeUnknownError" });
+    shop.state.isDown = false;
+    await shop.send("second");
+
+    await expect.poll(shop.bodies).toEqual(["first", "second"]);
+  });
+
+  it("goes on behind a transaction that never gets the answer to its COMMIT", async () => {
+    const shop = await behindFirstCommit(async (run, second) => {
+      const result = await run();
+      await second();
+      await expect.poll(shop.bodies).toContain("second");
+      return result;
+    });
+    await shop.send("first");
+
+    expect((await shop.bodies()).filter((body: string) => body !== "other")).toEqual(["first", "second"]);
+  });
+
   it("holds when commit calls have failed", async () => {
     const shop = await newShop();
     const db = await leaveInDoubt(shop, 1, 2);

@@ -65,6 +65,8 @@ export interface RunOptions extends Pick<Waiter, "recoverNow"> {
   readonly isBatch?: boolean;
   /** The caller neither needs the gtrid that it gives, nor limits the prepare other than by `signal`. */
   readonly mayPack?: boolean;
+  /** The caller itself commits each of its branches before it prepares the next. */
+  readonly keepsOrder?: boolean;
 }
 
 /** How long a transaction waits for the end of its branch, which then continues in the background. */
@@ -123,6 +125,7 @@ export class Coordinator {
   async #run(transact: (branch: Branch) => Promise<void>, prepare: Prepare, options: RunOptions): Promise<void> {
     let preparing = undefined as Promise<PrepareResult> | undefined;
     let prepared = undefined as Prepared | undefined;
+    let hasFailed = false;
     try {
       await transact({
         prepare: async (gtrid, work, helpHolders) => {
@@ -134,11 +137,15 @@ export class Coordinator {
           return result.name.gtrid;
         },
         mayCommit: (lookUp) => {
-          prepared &&= { ...prepared, state: "committing", lookUp };
+          if (prepared === undefined || hasFailed) return;
+          const { gtrid, work } = prepared;
+          prepared = { ...prepared, state: "committing", lookUp };
+          this.endings.takePlace(gtrid, groupsOf(work, options), () => this.records.decide(gtrid));
         },
       });
     } catch (error) {
       // An adapter may give up while the prepare is still running.
+      hasFailed = true;
       await preparing;
       if (prepared === undefined) throw error;
       return this.#endAfter(error, prepared, options);
@@ -174,7 +181,8 @@ export class Coordinator {
     return this.background.freezes ? Number.POSITIVE_INFINITY : PATIENCE_MS;
   }
 
-  async #decideAfter(error: unknown, { gtrid, state, lookUp }: Prepared, options: RunOptions): Promise<Decision> {
+  async #decideAfter(error: unknown, prepared: Prepared, options: RunOptions): Promise<Decision> {
+    const { gtrid, state, lookUp } = prepared;
     if (state !== "committing") return "rollback";
     if (this.records.wasRefused(error)) {
       // An ORM's error may come from a hook that ran after the commit.
@@ -185,16 +193,22 @@ export class Coordinator {
       try {
         return await this.records.decide(gtrid);
       } catch (cause) {
-        if (attempt === DECIDE_ATTEMPTS) return this.#leaveInDoubt(new OutcomeUnknownError(gtrid, { cause }), options);
+        if (attempt === DECIDE_ATTEMPTS) return this.#leaveInDoubt(prepared, cause, options);
         await pause(100 * 2 ** attempt, this.background.signal);
       }
     }
   }
 
-  /** Only this process knows that the messages are not at fault. The recovery of another one counts the delivery. */
-  async #leaveInDoubt(error: OutcomeUnknownError, { redeliveryAfter }: RunOptions): Promise<never> {
-    const decide = (): Promise<Decision> => this.records.decide(error.gtrid);
-    if (redeliveryAfter) this.endings.add(error.gtrid, { decide, redelivery: await redeliveryAfter(error) });
+  /**
+   * Any recovery can end the branch. But only this process knows its place in its groups, and that its accepted messages are not at
+   * fault: the recovery of another one counts their deliveries.
+   */
+  async #leaveInDoubt({ gtrid, work }: Prepared, cause: unknown, options: RunOptions): Promise<never> {
+    const error = new OutcomeUnknownError(gtrid, { cause });
+    if (options.redeliveryAfter || groupsOf(work, options).length > 0) {
+      const redelivery = await options.redeliveryAfter?.(error);
+      this.endings.add(gtrid, { decide: () => this.records.decide(gtrid), redelivery });
+    }
     throw error;
   }
 
@@ -204,7 +218,7 @@ export class Coordinator {
     markEnded(work, decision === "commit" ? "accepted" : "returned");
     const ending: Ending =
       decision === "commit"
-        ? { decide: () => decision, groups: groupsOf(work) }
+        ? { decide: () => decision }
         : // If the prepare had no answer, the caller has waited long enough. Recovery repeats the rollback.
           {
             decide: () => decision,
@@ -234,7 +248,7 @@ export class Coordinator {
     }
     markEnded(work, "accepted");
     const decide = (): Promise<Decision> => first.then(() => decision ?? this.#follow(gtrid, lookUp));
-    const ending = { decide, groups: groupsOf(work), redelivery: redeliveryOf(work, options, rolledBackUnnoticed()) };
+    const ending = { decide, redelivery: redeliveryOf(work, options, rolledBackUnnoticed()) };
     void this.background.run(() => this.endings.end(gtrid, { ...ending, pack }));
   }
 
@@ -252,9 +266,8 @@ export class Coordinator {
 
 const mayPack = (options: RunOptions): boolean => options.mayPack === true && !options.isBatch;
 
-const groupsOf = ({ sent }: Work): readonly string[] => [
-  ...new Set(sent.flatMap(({ message }) => message.group ?? message.key ?? [])),
-];
+const groupsOf = ({ sent }: Work, { keepsOrder }: RunOptions): readonly string[] =>
+  keepsOrder ? [] : [...new Set(sent.flatMap(({ message }) => message.group ?? message.key ?? []))];
 
 const rolledBackUnnoticed = (): Error =>
   new Error("nothing was committed: the database has rolled the transaction back, and the ORM did not say so");

@@ -2,15 +2,17 @@
  * The second phase: tells Cairn what the database has decided. Nothing can undo that decision, so a branch stays here until Cairn has
  * ended it. If a call fails, the next recovery of this process repeats it.
  *
- * A message gets its position in its queue at the commit. So branches that share a group end in the order in which they were added,
- * however long an earlier one takes. All others end side by side.
+ * A message gets its position in its queue at the commit. So branches that share a group are committed one after the other, however
+ * long an earlier one takes. All others end side by side. A branch takes its place in that order before its database gets the COMMIT,
+ * while it still has its locks. The answers to two COMMITs can arrive in either order, so they would be too late for that.
  */
 import { CairnError, ifExists, orOnOlderService } from "../errors.ts";
 import type { Connection } from "../http/connection.ts";
 import type { Redelivery } from "../message.ts";
+import { endsWithin } from "../waiting.ts";
 import { xidOf } from "../xid-format.ts";
 import type { Background } from "./background.ts";
-import { callBranch } from "./branch.ts";
+import { callBranch, RECOVERED_AFTER_MS } from "./branch.ts";
 import type { Pack } from "./pack.ts";
 import { SharedCalls } from "./shared-calls.ts";
 
@@ -19,8 +21,6 @@ export type Decision = "commit" | "rollback";
 export interface Ending {
   /** Called again after it has failed. */
   decide(): Promise<Decision> | Decision;
-  /** The groups of the branch's messages. */
-  readonly groups?: readonly string[];
   readonly redelivery?: Redelivery | undefined;
   /** The pack in which the branch was prepared. */
   readonly pack?: Pack | undefined;
@@ -30,8 +30,10 @@ export interface Ending {
 }
 
 interface Unfinished extends Ending {
-  /** The branches that must end first. */
-  readonly after: readonly string[];
+  /** The groups in whose order the branch has a place. */
+  readonly groups: readonly string[];
+  /** Set while the transaction is waiting for the answer to its COMMIT. */
+  committing?: { readonly ended: Promise<void>; readonly end: () => void } | undefined;
   attempt?: Promise<void> | undefined;
 }
 
@@ -41,13 +43,26 @@ export class Endings {
   readonly #commits: SharedCalls;
   readonly #onEnded: (gtrid: string) => Promise<void>;
   readonly #unfinished = new Map<string, Unfinished>();
-  readonly #lastOfGroup = new Map<string, string>();
+  /** The unfinished branches of each group, in order. */
+  readonly #ofGroup = new Map<string, Set<string>>();
 
   constructor(connection: Connection, background: Background, onEnded: (gtrid: string) => Promise<void>) {
     this.#onEnded = onEnded;
     this.#connection = connection;
     this.#background = background;
     this.#commits = new SharedCalls(connection, "commit", background.signal);
+  }
+
+  /** Call before the COMMIT is sent, and `add` or `end` after it. `decide` asks the database, for the case that neither is called in time. */
+  takePlace(gtrid: string, groups: readonly string[], decide: Ending["decide"]): void {
+    // A recovery may already be rolling the branch back.
+    if (groups.length === 0 || this.#unfinished.has(gtrid)) return;
+    let end = (): void => {};
+    const ended = new Promise<void>((resolve) => {
+      end = resolve;
+    });
+    this.#unfinished.set(gtrid, { decide, groups, committing: { ended, end } });
+    for (const group of groups) this.#ofGroup.set(group, (this.#ofGroup.get(group) ?? new Set<string>()).add(gtrid));
   }
 
   /** Rejects if the branch has not ended. It is then tried again before a later one of its groups, and by `retry`. */
@@ -59,18 +74,15 @@ export class Endings {
   /** Like `end`, without a first attempt. */
   add(gtrid: string, ending: Ending): void {
     const known = this.#unfinished.get(gtrid);
+    known?.committing?.end();
     // This caller may know the decision that the first one still had to ask for.
-    if (known !== undefined) Object.assign(known, ending);
-    else {
-      const { groups = [] } = ending;
-      this.#unfinished.set(gtrid, { ...ending, after: groups.flatMap((group) => this.#lastOfGroup.get(group) ?? []) });
-      for (const group of groups) this.#lastOfGroup.set(group, gtrid);
-    }
+    this.#unfinished.set(gtrid, Object.assign(known ?? { groups: [] }, ending, { committing: undefined }));
   }
 
   /** Tries again to end the branches whose attempts have failed. */
   async retry(): Promise<void> {
-    for (const [gtrid, { attempt }] of [...this.#unfinished]) if (attempt === undefined) await this.finish(gtrid);
+    for (const [gtrid, { attempt, committing }] of [...this.#unfinished])
+      if (!attempt && !committing) await this.finish(gtrid);
   }
 
   isEnding(gtrid: string): boolean {
@@ -87,12 +99,12 @@ export class Endings {
     await ending.attempt;
   }
 
-  async #attempt(
-    gtrid: string,
-    { decide, after, groups = [], redelivery, pack, retryForMs, mayBeOld }: Unfinished,
-  ): Promise<void> {
+  async #attempt(gtrid: string, unfinished: Unfinished): Promise<void> {
+    // A later branch of its group is waiting. In the end, it does what a recovery would do.
+    if (unfinished.committing) await endsWithin(RECOVERED_AFTER_MS, unfinished.committing.ended);
+    const { decide, groups, redelivery, pack, retryForMs, mayBeOld } = unfinished;
     const verb = await decide();
-    for (const earlier of after) await this.finish(earlier);
+    if (verb === "commit") for (const group of groups) await this.#finishEarlier(gtrid, group);
     const options = { signal: this.#background.signal, ...(retryForMs !== undefined && { retryForMs }) };
     const call = async (body?: object): Promise<void> => {
       if (verb === "rollback") {
@@ -116,7 +128,17 @@ export class Endings {
       this.#background.report(error);
     }
     this.#unfinished.delete(gtrid);
-    for (const group of groups) if (this.#lastOfGroup.get(group) === gtrid) this.#lastOfGroup.delete(group);
+    for (const group of groups) {
+      const branches = this.#ofGroup.get(group);
+      if (branches?.delete(gtrid) && branches.size === 0) this.#ofGroup.delete(group);
+    }
+  }
+
+  async #finishEarlier(gtrid: string, group: string): Promise<void> {
+    for (const earlier of this.#ofGroup.get(group) ?? []) {
+      if (earlier === gtrid) return;
+      await this.finish(earlier);
+    }
   }
 
   /** A commit doesn't find a branch that an operator has committed, once that is forgotten. */

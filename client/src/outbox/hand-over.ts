@@ -57,7 +57,7 @@ export class HandOvers {
 
   async #run(signal: AbortSignal): Promise<Result> {
     const { identity, coordinator, outbox } = this.#participant;
-    const options = { signal, retryForMs: 0, isBatch: true };
+    const options = { signal, retryForMs: 0, isBatch: true, keepsOrder: true };
     signal.throwIfAborted();
     if (!this.#isChecked) await identity.checkForCopies(options);
     this.#isChecked = true;

@@ -108,6 +108,13 @@ export const client: readonly Bug[] = [
     replace: "void earlier",
   },
   {
+    name: "client-group-ordered-by-answer",
+    rule: "A branch has its place in its group while the answer to its COMMIT is late.",
+    file: "client/src/coordinator/endings.ts",
+    find: "if (earlier === gtrid) return;",
+    replace: "if (earlier === gtrid || this.#unfinished.get(earlier)?.committing) return;",
+  },
+  {
     name: "coordinator-recovers-newest-first",
     rule: "Recovery keeps groups in order.",
     file: "client/src/coordinator/recovery.ts",
