@@ -1,9 +1,10 @@
 import pg from "pg";
 import { afterAll, beforeAll } from "vitest";
-import { type PostgresServer, startPostgres } from "./servers/postgres.ts";
+import { type PostgresServer, startPostgres, urlOf } from "./servers/postgres.ts";
 
 export interface PostgresUnderTest {
   readonly pool: pg.Pool;
+  readonly url: string;
   /** For child processes that connect as `pg` does by default. */
   readonly env: Readonly<Record<string, string>>;
 }
@@ -26,6 +27,10 @@ export function usePostgres(...settings: readonly string[]): PostgresUnderTest {
     get pool() {
       if (pool === undefined) throw new Error("PostgreSQL was not started");
       return pool;
+    },
+    get url() {
+      if (server === undefined) throw new Error("PostgreSQL was not started");
+      return urlOf(server);
     },
     get env() {
       if (server === undefined) throw new Error("PostgreSQL was not started");

@@ -4,20 +4,14 @@ import { describe, expect, it, onTestFinished } from "vitest";
 import { Cairn } from "../../../client/src/index.ts";
 import { withPostgres } from "../../../client/src/postgres.ts";
 import { sqsClient } from "../../api/sqs/support.ts";
-import { useInProcessService } from "../../support/in-process.ts";
-import { usePostgres } from "../../support/postgres.ts";
 import { bodiesOf, browseAll, drain, expectOk } from "../../support/steps/moves.ts";
-import { fixture, releases } from "./releases.ts";
-import { serveCopy } from "./serve-copy.ts";
+import { fixture, since } from "./releases.ts";
+import { copiesSince, serveCopy, useCopies } from "./serve-copy.ts";
 
-const tables = useInProcessService("dynamodb");
-const postgres = usePostgres();
+const { serve, postgres } = useCopies();
 
-const writers = releases.slice(releases.indexOf("36adadd"));
-const copies = writers.flatMap((release) => ["SQLite file", "table"].map((kind) => [kind, release] as const));
-
-describe.each(copies)("a %s that commit %s wrote", (kind, release) => {
-  const open = () => serveCopy(release, kind === "table" ? tables : undefined);
+describe.each(copiesSince("36adadd"))("a %s that commit %s wrote", (kind, release) => {
+  const open = () => serve(kind, release);
 
   it("keeps a paused subscription, and pushes its messages when it is resumed", async () => {
     const { c, old, pushed } = await open();
@@ -71,7 +65,7 @@ describe.each(copies)("a %s that commit %s wrote", (kind, release) => {
   });
 });
 
-it.each(writers)("the outbox that commit %s wrote is handed over once and in order", async (release) => {
+it.each(since("36adadd"))("the outbox that commit %s wrote is handed over once and in order", async (release) => {
   const { c, url } = await serveCopy(release);
   await postgres.pool.query(`drop schema public cascade; create schema public; ${fixture(release, "postgres.sql")}`);
   const errors: unknown[] = [];
@@ -80,7 +74,8 @@ it.each(writers)("the outbox that commit %s wrote is handed over once and in ord
     recoverEverySeconds: 0,
     onError: (error) => errors.push(error),
   });
-  expect(await db.outbox()).toMatchObject({ waiting: 3, setAside: 1 });
+  // Since 7dbf3cb1, three more rows have keys.
+  expect(await db.outbox()).toMatchObject({ waiting: since("7dbf3cb1").includes(release) ? 6 : 3, setAside: 1 });
 
   await db.transaction((tx) => tx.send("mail", "new", { group: "g" }));
   await postgres.pool.query("update cairn_outbox set options = null where set_aside is not null");

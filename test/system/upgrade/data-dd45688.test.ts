@@ -1,21 +1,21 @@
 // tags: slow
-/** What commit dd45688 was the first to store. `data.test.ts` and `data-36adadd.test.ts` test the rest of its data. */
+/** What commit dd45688 was the first to store, also as later releases wrote it. `data.test.ts` and `data-36adadd.test.ts` test the rest. */
 import { describe, expect, it } from "vitest";
 import type { Client } from "../../support/http/client.ts";
-import { useInProcessService } from "../../support/in-process.ts";
 import { bodiesOf, drain, enqueueBodies, expectOk, expectXa } from "../../support/steps/moves.ts";
 import { timersOn } from "../../support/steps/timers.ts";
-import { serveCopy } from "./serve-copy.ts";
+import { since } from "./releases.ts";
+import { copiesSince, serveCopy, useCopies } from "./serve-copy.ts";
 
-const tables = useInProcessService("dynamodb");
+const { serve } = useCopies();
 
 const HOUR = 3_600;
 
 const drained = async (c: Client, queue: string) => (await drain(c, queue)).map(({ body }) => body);
 
-describe.each(["SQLite file", "table"])("a %s that commit dd45688 wrote", (kind) => {
+describe.each(copiesSince("dd45688"))("a %s that commit %s wrote", (kind, release) => {
   async function open() {
-    const copy = await serveCopy("dd45688", kind === "table" ? tables : undefined);
+    const copy = await serve(kind, release);
     const firedAfter = async (seconds: number, queue: string) => {
       copy.wait(seconds);
       await copy.runSchedule();
@@ -26,7 +26,7 @@ describe.each(["SQLite file", "table"])("a %s that commit dd45688 wrote", (kind)
 
   it("keeps its level, and fires each timer once when it is due", async () => {
     const { c, firedAfter } = await open();
-    expect(expectOk(await c.storeStatus()).level).toBe(2);
+    expect(expectOk(await c.storeStatus()).level).toBe(release === "dd45688" ? 2 : 3);
     expect(await firedAfter(0, "timers")).toEqual([]);
     expect(await drained(c, "full")).toEqual(["in the way"]);
     expect(await firedAfter(HOUR, "timers")).toMatchObject([{ body: "once", group: "g", headers: { a: 1 } }]);
@@ -101,10 +101,13 @@ describe.each(["SQLite file", "table"])("a %s that commit dd45688 wrote", (kind)
   });
 });
 
-it("a quiet pick list that commit dd45688 wrote holds its groups back, and misses no message", async () => {
-  const { c, old } = await serveCopy("dd45688");
-  expectOk(await c.enqueue("quiet", [{ body: "behind", group: "b".repeat(125) }, { body: "free" }]), 201);
-  await expect.poll(() => drained(c, "quiet")).toEqual(["free"]);
-  expectOk(await c.accept([old.deliveries.a0]));
-  await expect.poll(async () => (await drained(c, "quiet"))[0]).toBe("a1");
-});
+it.each(since("dd45688"))(
+  "a quiet pick list of commit %s holds its groups back, and misses no message",
+  async (release) => {
+    const { c, old } = await serveCopy(release);
+    expectOk(await c.enqueue("quiet", [{ body: "behind", group: "b".repeat(125) }, { body: "free" }]), 201);
+    await expect.poll(() => drained(c, "quiet")).toEqual(["free"]);
+    expectOk(await c.accept([old.deliveries.a0]));
+    await expect.poll(async () => (await drained(c, "quiet"))[0]).toBe("a1");
+  },
+);

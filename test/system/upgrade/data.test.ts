@@ -25,8 +25,8 @@ import {
 } from "../../support/steps/moves.ts";
 import { isFull } from "../../support/suite/size.ts";
 import { type OldTable, serveOldTable } from "../../support/tables/old-table.ts";
-import { fixture, type Release, releases } from "./releases.ts";
-import { serveCopy } from "./serve-copy.ts";
+import { fixture, type Release, releases, since } from "./releases.ts";
+import { serveCopy, servePostgresCopy } from "./serve-copy.ts";
 
 /** What the old version answered just before it stopped. */
 interface Facts extends Pick<OldTable, "writtenAt" | "storeId" | "changeCounter" | "deliveries"> {
@@ -61,6 +61,11 @@ describe.each(releases)("a table that commit %s wrote", (release) => {
   });
 });
 
+describe.each(since("7dbf3cb1"))("a store in PostgreSQL that commit %s wrote", (release) => {
+  const postgres = usePostgres("fsync=on");
+  opensWhole(async () => aMinuteLater(await servePostgresCopy(release, postgres)));
+});
+
 describe.each(releases)("the client's tables that commit %s wrote", (release) => {
   const postgres = usePostgres();
 
@@ -83,8 +88,8 @@ describe.each(releases)("the client's tables that commit %s wrote", (release) =>
     const prepared = async (): Promise<string[]> => (await c.recover()).map(({ xid }) => xid).toSorted();
     const [{ id }] = (await pool.query("select id from cairn_databases")).rows;
     const { own, others } = Object.groupBy(await prepared(), (xid) => (xid.includes(id) ? "own" : "others"));
-    // The third is a hand-over of the outbox.
-    expect(own).toHaveLength(release === "64775ed" ? 2 : 3);
+    // The third is a hand-over of the outbox, and ten more are the parts of two packs.
+    expect(own).toHaveLength({ "64775ed": 2, "36adadd": 3, dd45688: 3, "7dbf3cb1": 13 }[release]);
 
     const errors: unknown[] = [];
     const db = await withPostgres(new Cairn({ url }), pool, {
@@ -198,7 +203,10 @@ function opensWhole(open: () => Promise<Opened>, start = open): void {
 }
 
 async function openFileInProcess(release: Release): Promise<Opened & { readonly url: string }> {
-  const { wait, ...served } = await serveCopy(release);
+  return aMinuteLater(await serveCopy(release));
+}
+
+function aMinuteLater({ wait, ...served }: Awaited<ReturnType<typeof serveCopy>>): Opened & { readonly url: string } {
   wait(60);
   return { ...served, waitHours: async (hours) => wait(hours * 3_600) };
 }

@@ -2,12 +2,15 @@
 import { readFileSync } from "node:fs";
 import { fileURLToPath } from "node:url";
 
-export const releases = ["64775ed", "36adadd", "dd45688"] as const;
+export const releases = ["64775ed", "36adadd", "dd45688", "7dbf3cb1"] as const;
 
 export type Release = (typeof releases)[number];
 
+/** This release and all later ones. */
+export const since = (first: Release): readonly Release[] => releases.slice(releases.indexOf(first));
+
 /** It must be able to run beside today's code. */
-export const lastRelease: Release = "dd45688";
+export const lastRelease: Release = "7dbf3cb1";
 
 export const fixturePath = (release: Release, name: string): string =>
   fileURLToPath(new URL(`../../support/fixtures/${release}/${name}`, import.meta.url));

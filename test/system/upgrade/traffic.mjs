@@ -1,11 +1,12 @@
 // An application that uses only what the last release has. `two-versions.test.ts` runs it with both clients. Each sale gets a row in
 // `shipments` from a batch, and one in `invoices` from a handler whose first attempt often fails. Each third one has a timer.
+// Another third is followed by four transactions that share a pack. Each sale also triggers a job with a key, which counts sales.
 import { setTimeout as sleep } from "node:timers/promises";
 import { Cairn } from "cairn-server/client";
 import { withPostgres } from "cairn-server/client/postgres";
 import pg from "pg";
 
-const pool = new pg.Pool();
+const pool = new pg.Pool({ max: 30 });
 const cairn = new Cairn();
 class Expected extends Error {}
 const onError = (error) => error instanceof Expected || console.error(error);
@@ -29,7 +30,32 @@ const consumers = [
     },
     { concurrency: 4, leaseSeconds: 10, onError },
   ),
+  direct.consume("picks", ({ body }, tx) => tx.query("insert into picked values ($1)", [body]), {
+    concurrency: 4,
+    leaseSeconds: 10,
+    onError,
+  }),
+  direct.consume(
+    "totals",
+    ({ body }, tx) => tx.query("insert into totals select $1::int, count(*) from sales where id % 4 = $1", [body]),
+    { concurrency: 2, leaseSeconds: 10, onError },
+  ),
 ];
+
+/** In every second pack, the COMMIT of one part fails on a deferred constraint, so the service has to unpack it. */
+async function pick(sale) {
+  const ids = [1, 2, 3, 4].map((part) => (part === 2 && sale % 2 === 0 ? 0 : 10 * sale + part));
+  const all = Promise.withResolvers();
+  let arrived = 0;
+  const pickOne = async (id, tx) => {
+    await tx.query("insert into picks values ($1)", [id]);
+    await tx.send("picks", id);
+    if (++arrived === ids.length) all.resolve();
+    await all.promise;
+  };
+  const ignoreDuplicate = (error) => (error.code === "23505" ? undefined : Promise.reject(error));
+  await Promise.all(ids.map((id) => direct.transaction((tx) => pickOne(id, tx)).catch(ignoreDuplicate)));
+}
 
 // Without these limits, a slow machine would get more work, because the test runs longer there.
 const maySell = `select from quotas where client = $1
@@ -41,15 +67,18 @@ let isSelling = true;
 const sell = async (db) => {
   for (; isSelling; await sleep(150)) {
     if ((await pool.query(maySell, [process.env.CLIENT])).rowCount === 0) continue;
-    await db.transaction(async (tx) => {
+    const sale = await db.transaction(async (tx) => {
       const [{ id }] = (await tx.query("insert into sales (client) values ($1) returning id", [process.env.CLIENT]))
         .rows;
       const { order } = (await tx.query("insert into orders (item) values ('tea') returning id as order")).rows[0];
       await tx.send("payments", { order });
       await tx.publish("sales", "sold", id, { group: `customer-${id % 7}` });
       await tx.send("hooks", id, id % 3 === 0 ? { delaySeconds: 1 } : {});
-      if (id % 3 === 1) await tx.schedule("reminders", `sale-${id}`, id, { inSeconds: 1, priority: id % 10 });
+      if (id % 3 === 1) await tx.schedule("reminders", `sale #${id}`, id, { inSeconds: 1, priority: id % 10 });
+      await tx.send("totals", id % 4, { key: `total #${id % 4}` });
+      return id;
     });
+    if (sale % 3 === 2) await pick(sale);
   }
 };
 const selling = Promise.all([sell(direct), sell(direct), sell(outbox)]);

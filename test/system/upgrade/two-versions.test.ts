@@ -9,10 +9,10 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { text } from "node:stream/consumers";
 import { describe, expect, it, onTestFinished } from "vitest";
-import { blocks } from "../../../scripts/docs/markdown.ts";
+import { isPack } from "../../client/crowd.ts";
 import { type Client, client } from "../../support/http/client.ts";
 import { usePostgres } from "../../support/postgres.ts";
-import { readme } from "../../support/readme.ts";
+import { programsOf, readme } from "../../support/readme.ts";
 import { startEngines, startService } from "../../support/servers/service.ts";
 import {
   acceptAll,
@@ -28,6 +28,7 @@ import {
   expectXa,
   take,
 } from "../../support/steps/moves.ts";
+import { packBody, packXids } from "../../support/steps/packs.ts";
 import { cancelling, scheduling, timersOn } from "../../support/steps/timers.ts";
 import { isFull } from "../../support/suite/size.ts";
 import { today, useRelease } from "./release-code.ts";
@@ -35,110 +36,147 @@ import { lastRelease } from "./releases.ts";
 
 const old = useRelease(lastRelease);
 const postgres = usePostgres();
+/** The service refuses to keep its store on a server with `fsync=off`. */
+const storeServer = usePostgres("fsync=on");
 const patiently = { timeout: 120_000, interval: 250 };
 /** Of each client, in each step of the deployment. */
 const SALES = isFull ? 30 : 8;
 
-it("programs run through old, mixed, old and new services without a 500, and rows and messages agree", async () => {
-  const env = { ...(await sharedTable()), CAIRN_SECRET_SHOP: `whsec_${Buffer.alloc(32).toString("base64")}` };
-  const gateway = await startGateway();
-  const serve = async (root: string) => {
-    const service = await startService({ root, env: { ...env, CAIRN_SCHEDULE_SECONDS: "3" } });
-    onTestFinished(async () => void (await service.stop()));
-    return service;
-  };
-  const hooks = new Set<number>();
-  const webhook = await listen(async (incoming, response) => {
-    hooks.add(Number(await text(incoming)));
-    response.end();
-  });
-  const c = client(gateway.url);
-  const count = async (from: string) => (await postgres.pool.query(`select count(*)::int from ${from}`)).rows[0].count;
-  const run = (root: string, code: string) => startProgram(root, code, gateway.url);
-  const traffic = readFileSync(join(import.meta.dirname, "traffic.mjs"), "utf8");
-  /** Until each of these clients has sold more, and each kind of consumer has worked. */
-  const goOn = async (...clients: string[]) => {
-    const sold = clients.map((root) => `sales where client = '${nameOf(root)}'`);
-    const counts = () => Promise.all([...sold, "shipments", "invoices", "orders where state = 'paid'"].map(count));
-    const [before, pushed] = [await counts(), hooks.size];
-    // More than this step needs, so that the next one begins during their work.
-    const raise = "update quotas set sales = $2 where client = $1";
-    for (const [i, root] of clients.entries()) await postgres.pool.query(raise, [nameOf(root), before[i] + 2 * SALES]);
-    const least = async () => Math.min(hooks.size - pushed, ...(await counts()).map((now, i) => now - before[i]));
-    await expect.poll(least, patiently).toBeGreaterThanOrEqual(SALES);
-  };
+const noEndpoints = { DYNAMODB_ENDPOINT: undefined, SQS_ENDPOINT: undefined, CAIRN_TABLE: undefined };
 
-  const oldService = await serve(old);
-  await gateway.use(oldService.baseUrl);
-  await run(old, readmeOf(old).setup).ended;
-  await postgres.pool.query(`
+/** Each returns the environment of the services that use a new store of its kind. */
+const stores = {
+  table: sharedTable,
+  "store in PostgreSQL": () => ({
+    ...noEndpoints,
+    CAIRN_DATABASE: storeServer.url,
+    CAIRN_TABLE: `cairn-${Date.now()}`,
+  }),
+  "SQLite file": () => noEndpoints,
+};
+const sharedKinds = ["table", "store in PostgreSQL"] as const;
+
+it.each(sharedKinds)(
+  "on one %s, programs run through old, mixed, old and new services without a 500, and rows and messages agree",
+  async (kind) => {
+    await postgres.pool.query("drop schema if exists public, cairn cascade; create schema public");
+    const env = { ...(await stores[kind]()), CAIRN_SECRET_SHOP: `whsec_${Buffer.alloc(32).toString("base64")}` };
+    const gateway = await startGateway();
+    const serve = async (root: string) => {
+      const service = await startService({ root, env: { ...env, CAIRN_SCHEDULE_SECONDS: "3" } });
+      onTestFinished(async () => void (await service.stop()));
+      return service;
+    };
+    const hooks = new Set<number>();
+    const webhook = await listen(async (incoming, response) => {
+      hooks.add(Number(await text(incoming)));
+      response.end();
+    });
+    const c = client(gateway.url);
+    const count = async (from: string) =>
+      (await postgres.pool.query(`select count(*)::int from ${from}`)).rows[0].count;
+    const run = (root: string, code: string) => startProgram(root, code, gateway.url);
+    const traffic = readFileSync(join(import.meta.dirname, "traffic.mjs"), "utf8");
+    /** Until each of these clients has sold more, and each kind of consumer has worked. */
+    const goOn = async (...clients: string[]) => {
+      const sold = clients.map((root) => `sales where client = '${nameOf(root)}'`);
+      const counts = () => Promise.all([...sold, "shipments", "invoices", "orders where state = 'paid'"].map(count));
+      const [before, pushed] = [await counts(), hooks.size];
+      // More than this step needs, so that the next one begins during their work.
+      const raise = "update quotas set sales = $2 where client = $1";
+      for (const [i, root] of clients.entries())
+        await postgres.pool.query(raise, [nameOf(root), before[i] + 2 * SALES]);
+      const least = async () => Math.min(hooks.size - pushed, ...(await counts()).map((now, i) => now - before[i]));
+      await expect.poll(least, patiently).toBeGreaterThanOrEqual(SALES);
+    };
+
+    const oldService = await serve(old);
+    await gateway.use(oldService.baseUrl);
+    await run(old, readmeOf(old).setup).ended;
+    await postgres.pool.query(`
     create table sales (id serial, client text);
     create table quotas (client text, sales int);
     insert into quotas values ('old', 0), ('new', 0);
     create table shipments (id int);
-    create table invoices (id int)`);
-  expectOk(await c.declareExchange("sales", { type: "fanout" }), 201);
-  for (const queue of ["shipments", "invoices"]) {
-    expectOk(await c.call("PUT", `/queues/${queue}`, { body: { maxPerGroup: 10 } }), 201);
-    expectOk(await c.bind("sales", { queue }), 201);
-  }
-  expectOk(await c.call("PUT", "/queues/reminders", { body: { priorities: 2 } }), 201);
-  expectOk(await c.call("PUT", "/queues/hooks", { body: { push: { target: { url: webhook, secret: "shop" } } } }), 201);
-  const [oldShop, oldSeller] = [run(old, readmeOf(old).shop), run(old, traffic)];
-  await goOn(old);
+    create table invoices (id int);
+    create table picks (id int unique deferrable initially deferred);
+    insert into picks values (0);
+    create table picked (id int);
+    create table totals (remainder int, sales int)`);
+    for (const queue of ["picks", "totals"]) expectOk(await c.declare(queue), 201);
+    expectOk(await c.declareExchange("sales", { type: "fanout" }), 201);
+    for (const queue of ["shipments", "invoices"]) {
+      expectOk(await c.call("PUT", `/queues/${queue}`, { body: { maxPerGroup: 10 } }), 201);
+      expectOk(await c.bind("sales", { queue }), 201);
+    }
+    expectOk(await c.call("PUT", "/queues/reminders", { body: { priorities: 2 } }), 201);
+    expectOk(
+      await c.call("PUT", "/queues/hooks", { body: { push: { target: { url: webhook, secret: "shop" } } } }),
+      201,
+    );
+    const [oldShop, oldSeller] = [run(old, readmeOf(old).shop), run(old, traffic)];
+    await goOn(old);
 
-  const newService = await serve(today);
-  await gateway.use(oldService.baseUrl, newService.baseUrl);
-  const newSeller = run(today, traffic);
-  const newShops = [run(today, readmeOf(old).shop), run(today, readme.shop)];
-  await goOn(old, today);
-  expect(gateway.served.get(newService.baseUrl)).toBeGreaterThan(30);
+    const newService = await serve(today);
+    await gateway.use(oldService.baseUrl, newService.baseUrl);
+    const newSeller = run(today, traffic);
+    const newShops = [run(today, readmeOf(old).shop), run(today, readme.shop)];
+    await goOn(old, today);
+    expect(gateway.served.get(newService.baseUrl)).toBeGreaterThan(30);
 
-  await gateway.use(oldService.baseUrl);
-  await newService.stop();
-  await goOn(old, today);
-  // The old client has to finish what this one was doing.
-  expect(newSeller.child.exitCode).toBeNull();
-  newSeller.child.kill("SIGKILL");
-  await goOn(old);
+    await gateway.use(oldService.baseUrl);
+    await newService.stop();
+    await goOn(old, today);
+    // The old client has to finish what this one was doing.
+    expect(newSeller.child.exitCode).toBeNull();
+    newSeller.child.kill("SIGKILL");
+    await goOn(old);
 
-  const lastService = await serve(today);
-  await gateway.use(lastService.baseUrl);
-  await oldService.stop();
-  const lastSeller = run(today, traffic);
-  await goOn(old, today);
+    const lastService = await serve(today);
+    await gateway.use(lastService.baseUrl);
+    await oldService.stop();
+    const lastSeller = run(today, traffic);
+    await goOn(old, today);
 
-  for (const { child, output } of [oldSeller, lastSeller]) {
-    child.kill("SIGUSR2");
-    await expect.poll(output, patiently).toContain("sold out");
-  }
-  const ids = async (from: string) => (await postgres.pool.query(`select id from ${from} order by id`)).rows.map(idOf);
-  const [orders, sales] = [await ids("orders"), await ids("sales")];
-  const receipts = async () => (await bodiesOf(c, "receipts")).map((body) => JSON.parse(body).order).toSorted(rising);
-  await expect.poll(receipts, patiently).toEqual(orders);
-  expect(await ids("orders where state = 'paid'")).toEqual(orders);
-  await expect.poll(() => ids("shipments"), patiently).toEqual(sales);
-  await expect.poll(() => ids("invoices"), patiently).toEqual(sales);
-  await expect.poll(() => [...hooks].toSorted(rising), patiently).toEqual(sales);
-  const reminded = async () => (await bodiesOf(c, "reminders")).map(Number).toSorted(rising);
-  await expect.poll(reminded, patiently).toEqual(sales.filter((id) => id % 3 === 1));
-  const urgent = (await browseAll(c, "reminders")).map(({ body }) => Number(body) % 10 >= 5);
-  expect(urgent).toEqual(urgent.toSorted().toReversed());
-  await expect.poll(() => c.recover(), patiently).toEqual([]);
-  for (const queue of ["payments", "shipments", "invoices"]) {
-    await expect.poll(() => countsOf(c, queue), patiently).toEqual({ available: 0, leased: 0, held: 0 });
-  }
-  expect(gateway.failures).toEqual([]);
-  for (const { child, errors } of [oldShop, oldSeller, newSeller, ...newShops, lastSeller]) {
-    expect(child.exitCode).toBeNull();
-    // On a busy machine a lease may be lost. But no program may hear that a service doesn't understand it.
-    expect(errors()).not.toMatch(/invalid-argument|code: 'not-found'|TypeError/);
-  }
-  for (const service of [oldService, newService, lastService]) expect(service.output()).not.toMatch(/Unreadable| 500/);
-  expect(expectOk(await c.storeStatus()).level).toBe(2);
-});
+    for (const { child, output } of [oldSeller, lastSeller]) {
+      child.kill("SIGUSR2");
+      await expect.poll(output, patiently).toContain("sold out");
+    }
+    const ids = async (from: string) =>
+      (await postgres.pool.query(`select id from ${from} order by id`)).rows.map(idOf);
+    const [orders, sales] = [await ids("orders"), await ids("sales")];
+    const receipts = async () => (await bodiesOf(c, "receipts")).map((body) => JSON.parse(body).order).toSorted(rising);
+    await expect.poll(receipts, patiently).toEqual(orders);
+    expect(await ids("orders where state = 'paid'")).toEqual(orders);
+    await expect.poll(() => ids("shipments"), patiently).toEqual(sales);
+    await expect.poll(() => ids("invoices"), patiently).toEqual(sales);
+    await expect.poll(() => [...hooks].toSorted(rising), patiently).toEqual(sales);
+    const reminded = async () => (await bodiesOf(c, "reminders")).map(Number).toSorted(rising);
+    await expect.poll(reminded, patiently).toEqual(sales.filter((id) => id % 3 === 1));
+    const urgent = (await browseAll(c, "reminders")).map(({ body }) => Number(body) % 10 >= 5);
+    expect(urgent).toEqual(urgent.toSorted().toReversed());
+    await expect.poll(() => ids("picked"), patiently).toEqual(await ids("picks where id > 0"));
+    // A job begins after the last send of its key, so one of them has counted all sales.
+    const uncounted = "(select id % 4, count(*) from sales group by 1 except select * from totals) missing";
+    await expect.poll(() => count(uncounted), patiently).toBe(0);
+    for (const { baseUrl } of [oldService, lastService]) expect(gateway.packers).toContain(baseUrl);
+    await expect.poll(() => c.recover(), patiently).toEqual([]);
+    for (const queue of ["payments", "shipments", "invoices", "picks", "totals"]) {
+      await expect.poll(() => countsOf(c, queue), patiently).toEqual({ available: 0, leased: 0, held: 0 });
+    }
+    expect(gateway.failures).toEqual([]);
+    for (const { child, errors } of [oldShop, oldSeller, newSeller, ...newShops, lastSeller]) {
+      expect(child.exitCode).toBeNull();
+      // On a busy machine a lease may be lost. But no program may hear that a service doesn't understand it.
+      expect(errors()).not.toMatch(/invalid-argument|code: 'not-found'|TypeError/);
+    }
+    for (const service of [oldService, newService, lastService])
+      expect(service.output()).not.toMatch(/Unreadable| 500/);
+    expect(expectOk(await c.storeStatus()).level).toBe(3);
+  },
+);
 
-describe.each(["table", "SQLite file"])("on one %s", (kind) => {
+describe.each([...sharedKinds, "SQLite file"] as const)("on one %s", (kind) => {
   const ways = [
     ["the last release finishes what today's code has begun", today, old],
     ["today's code finishes what the last release has begun", old, today],
@@ -148,14 +186,13 @@ describe.each(["table", "SQLite file"])("on one %s", (kind) => {
   it.each(isFull ? ways : ways.slice(0, 1))("%s", async (_, first, second) => {
     const dataDir = mkdtempSync(join(tmpdir(), "cairn-versions-"));
     onTestFinished(() => rmSync(dataDir, { recursive: true }));
-    const noEndpoints = { DYNAMODB_ENDPOINT: undefined, SQS_ENDPOINT: undefined, CAIRN_TABLE: undefined };
-    const env = kind === "table" ? await sharedTable() : noEndpoints;
+    const env = await stores[kind]();
     // An upgraded store is one that the release has created.
     await (await startService({ root: old, dataDir, env })).stop();
     let service = await startService({ root: first, dataDir, env });
     onTestFinished(async () => void (await service.stop()));
     const c = client(() => service.baseUrl);
-    const finishers = [await beginWork(c), await beginLevel2Work(c)];
+    const finishers = [await beginWork(c), await beginLevel2Work(c), await beginLevel3Work(c)];
     const { queues } = expectOk(await c.listQueues());
 
     await service.stop();
@@ -253,6 +290,61 @@ async function beginLevel2Work(c: Client): Promise<() => Promise<void>> {
   };
 }
 
+/** The same for keys, packs, and timers whose keys are not names. */
+async function beginLevel3Work(c: Client): Promise<() => Promise<void>> {
+  for (const queue of ["dead-jobs", "parts-in", "parts-a", "parts-b", "wide"]) expectOk(await c.declare(queue), 201);
+  expectOk(await c.declare("jobs", { deadLetterQueue: "dead-jobs" }), 201);
+  const isAbsorbed = async (body: string, key: string) =>
+    expectOk(await c.enqueue("jobs", [{ body, key }]), 201).messages[0]?.duplicate;
+  await isAbsorbed("dead", "page #1");
+  expectOk(await c.reject((await take(c, "jobs")).map(({ deliveryId }) => deliveryId)));
+  await isAbsorbed("running", "page #2");
+  const running = await take(c, "jobs", 1, 3_600);
+  await isAbsorbed("waiting", "page #2");
+  const keyed = { queue: "jobs", messages: [{ body: "prepared", key: "page #3" }] };
+  expectXa(await c.prepare("1.08.", { enqueue: [keyed], timers: [scheduling("wide", "order #7/ü", 0)] }), "XA_OK");
+
+  const preparePack = async (name: string) => {
+    await enqueueBodies(c, "parts-in", [`${name} 0`, `${name} 2`]);
+    const [first, second] = await take(c, "parts-in", 2, 3_600);
+    const send = (part: number, ...queues: string[]) =>
+      queues.map((queue) => [queue, { body: `${name} ${part}` }] as const);
+    const parts = [
+      { accept: first?.deliveryId, send: send(0, "parts-a") },
+      { send: send(1, "parts-a", "parts-b") },
+      { accept: second?.deliveryId },
+    ];
+    const xids = packXids(parts.length);
+    expectXa(await c.prepare(xids.xid, packBody(parts)), "XA_OK");
+    return xids;
+  };
+  const [whole, split, unpacked] = [
+    await preparePack("whole"),
+    await preparePack("split"),
+    await preparePack("unpacked"),
+  ];
+  expectXa(await c.rollback(String(unpacked.parts[1])), "XA_OK");
+
+  return async () => {
+    expectXa(await c.commit("1.08."), "XA_OK");
+    expect(expectOk(await c.findKey("jobs", "page #1")).messages).toMatchObject([{ state: "dead" }]);
+    for (const key of ["page #2", "page #3"]) expect(await isAbsorbed("absorbed", key)).toBe(true);
+    expect(await drain(c, "jobs")).toMatchObject([{ body: "prepared" }]);
+    await acceptAll(c, running);
+    expect(await drain(c, "jobs")).toMatchObject([{ body: "waiting", key: "page #2" }]);
+
+    expectXa(await c.rollback(String(split.parts[0])), "XA_OK");
+    for (const xid of [whole.xid, ...split.parts.slice(1), ...unpacked.parts.toSpliced(1, 1)]) {
+      expectXa(await c.commit(xid), "XA_OK");
+    }
+    expect(await bodiesOf(c, "parts-a")).toEqual(["whole 0", "whole 1", "split 1", "unpacked 0"]);
+    expect(await bodiesOf(c, "parts-b")).toEqual(["whole 1", "split 1"]);
+    expect(await bodiesOf(c, "parts-in")).toEqual(["split 0"]);
+    expect(await countsOf(c, "parts-in")).toEqual({ available: 1, leased: 0, held: 0 });
+    await expect.poll(() => bodiesOf(c, "wide"), patiently).toEqual(["order #7/ü"]);
+  };
+}
+
 const nameOf = (root: string) => (root === old ? "old" : "new");
 const idOf = ({ id }: { id: number }) => id;
 const rising = (a: number, b: number) => a - b;
@@ -265,9 +357,7 @@ async function sharedTable() {
 }
 
 function readmeOf(root: string) {
-  const programs = blocks(readFileSync(join(root, "README.md"), "utf8")).filter(({ language }) => language === "js");
-  const [shop = "", setup = ""] = programs.map(({ lines }) => lines.join("\n"));
-  return { shop, setup };
+  return programsOf(readFileSync(join(root, "README.md"), "utf8"));
 }
 
 /** In a version's folder, `cairn-server/client` is that version's client. */
@@ -294,12 +384,16 @@ async function startGateway() {
   const running = new Map<object, string>();
   const served = new Map<string, number>();
   const failures: string[] = [];
+  /** The services that have prepared a pack. */
+  const packers = new Set<string>();
   const url = await listen((incoming, response) => {
     const target = targets[Math.floor(Math.random() * targets.length)] ?? "";
     const { method, headers, url: path } = incoming;
     const call = request(`${target}${path}`, { method, headers, agent: false }, (answer) => {
       served.set(target, (served.get(target) ?? 0) + 1);
       if (answer.statusCode === 500) failures.push(`${method} ${path}`);
+      if (answer.statusCode === 200 && isPack(/^\/dtx\/(.*)\/prepare$/.exec(path ?? "")?.[1] ?? ""))
+        packers.add(target);
       answer.pipe(response.writeHead(answer.statusCode ?? 502, answer.headers));
     });
     running.set(call, target);
@@ -312,7 +406,7 @@ async function startGateway() {
     targets = urls;
     await expect.poll(() => [...running.values()].filter((target) => !urls.includes(target)), patiently).toEqual([]);
   };
-  return { url, use, served, failures };
+  return { url, use, served, failures, packers };
 }
 
 async function listen(listener: RequestListener): Promise<string> {

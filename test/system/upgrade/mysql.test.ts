@@ -1,0 +1,66 @@
+// tags: slow
+/** The tables of `withMysql` that the releases wrote. They belong to the SQLite file of their release. */
+import { describe, expect, it } from "vitest";
+import { Cairn } from "../../../client/src/index.ts";
+import { withMysql } from "../../../client/src/mysql.ts";
+import { useMysql } from "../../support/mysql.ts";
+import { flavours } from "../../support/needs/mysql.ts";
+import { bodiesOf, browseAll } from "../../support/steps/moves.ts";
+import { fixture, since } from "./releases.ts";
+import { serveCopy } from "./serve-copy.ts";
+
+// Both servers have the same tables, so one is enough.
+describe.each(flavours.slice(0, 1))("on %s", (flavour) => {
+  const mysql = useMysql(flavour);
+
+  it.each(since("dd45688"))(
+    "the records of %s decide its branches, and its outbox is handed over once and in order",
+    async (release) => {
+      const hasKeys = release !== "dd45688";
+      const { c, url, wait, runSchedule } = await serveCopy(release);
+      const statements = String(fixture(release, "mysql.sql")).split(";\n").filter(Boolean);
+      await mysql.pool.query(
+        "drop table if exists cairn_transactions, cairn_databases, cairn_outbox, cairn_outbox_lock, orders",
+      );
+      for (const statement of statements) await mysql.pool.query(statement);
+      const before = await c.recover();
+      wait(60);
+      const errors: unknown[] = [];
+      await using db = await withMysql(new Cairn({ url }), mysql.pool, {
+        createTables: false,
+        recoverEverySeconds: 0,
+        onError: (error) => errors.push(error),
+      });
+      expect(await db.outbox()).toMatchObject({ waiting: hasKeys ? 6 : 3, setAside: 1 });
+
+      await db.transaction((tx) => tx.send("mysql-mail", "new", { group: "g" }));
+      await mysql.pool.query("update cairn_outbox set options = null where set_aside is not null");
+      await expect.poll(() => db.outbox()).toMatchObject({ waiting: 0, setAside: 1 });
+      await db.resolveSetAside("send");
+      await db.flush();
+      await db.recover();
+      // Two transactions with timers, and a hand-over.
+      expect(await c.recover()).toHaveLength(before.length - 3);
+
+      expect(await browseAll(c, "mysql-mail")).toMatchObject([
+        { body: '"handed over"' },
+        { body: '"in doubt"' },
+        { body: '"waiting"', group: "g", headers: { a: 1 } },
+        { body: "AP8=", bodyEncoding: "base64" },
+        { body: '"new"' },
+        { body: '"set aside"' },
+      ]);
+      expect(await bodiesOf(c, "routed")).toEqual(['"published"']);
+      if (hasKeys) {
+        expect(await browseAll(c, "mysql-keyed-mail")).toMatchObject([
+          { body: '"first"', key: "page:7" },
+          { body: '"other"', key: "page:8" },
+        ]);
+      }
+      wait(600);
+      await runSchedule();
+      expect((await bodiesOf(c, "mysql-timers")).toSorted()).toEqual(['"committed"', '"finished"']);
+      expect(errors).toEqual([]);
+    },
+  );
+});
