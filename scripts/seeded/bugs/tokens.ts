@@ -54,16 +54,16 @@ export const tokens: readonly Bug[] = [
   {
     name: "limited-token-any-xid",
     rule: "A limited token ends no branch whose xid can be guessed.",
-    file: "shared/edge/http/rights.ts",
-    find: "[0-9a-f]{24,}",
-    replace: "[0-9a-f]+",
+    file: "client/src/xid-format.ts",
+    find: "hexDigits(RANDOM_DIGITS)",
+    replace: "hexDigits(1)",
   },
   {
     name: "limited-token-lists-all",
     rule: "A limited token lists only the branches of a database whose whole id it knows.",
-    file: "shared/edge/http/rights.ts",
-    find: "\\.[0-9a-f]{16}/",
-    replace: "\\./",
+    file: "client/src/xid-format.ts",
+    find: "beginningWith(hexDigits(DATABASE_ID_DIGITS));",
+    replace: 'beginningWith("");',
   },
   {
     name: "limited-token-in-session",
