@@ -1,6 +1,11 @@
 /**
- * A pack stores several small prepared branches, its parts, as one. It can only be committed whole, and any call for a part first
- * unpacks it into ordinary branches. Reasons: `docs/internals/adr/0034-packs.md`.
+ * Each branch costs several writes, however small its work is. A pack shares that cost: it stores several small prepared branches,
+ * its parts, in one record. Each part still belongs to a transaction of its own, so the pack notes which part each message belongs to.
+ *
+ * A pack is prepared, and then ends in one of two ways. If all its transactions commit, the client commits it whole, and each part
+ * has that outcome. Otherwise, the first call for a part unpacks it into ordinary prepared branches, which end one by one. A pack is
+ * never rolled back. The xid of a part contains that of its pack, so the service finds the pack without an index. This file has the
+ * format of these xids. `docs/internals/adr/0034-packs.md` has the reasons for the design.
  */
 import { PACK_PREFIX, withByte } from "../../client/src/xid-format.ts";
 import type { Branch } from "./branch.ts";

@@ -1,3 +1,9 @@
+/**
+ * The prepare of a pack lists the work of all its parts in `accept` and `enqueue`, as if it were one branch. Its field `parts` says how
+ * many deliveries each part accepts, and to which queues it sends. The broker assigns the work to the parts only by counting, so a
+ * wrong count, or a message that a queue reorders or drops, would give one transaction the message of another. This file refuses such
+ * requests before the broker sees them. `domain/pack.ts` explains packs.
+ */
 import type * as z from "zod";
 import { deliveryId } from "../../domain/delivery.ts";
 import { MESSAGES_PER_CALL } from "../../domain/limits.ts";

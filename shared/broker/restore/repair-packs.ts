@@ -1,6 +1,11 @@
 /**
- * A settled message doesn't show whether its pack was committed whole, or only its part. So unless a record shows a whole commit,
- * the repair unpacks the pack, or finishes its unpack. Each part is then repaired like any branch, by its own records.
+ * A backup copies each record at a slightly different time. So a restored table may have a pack from before its unpack, beside parts
+ * and messages from after it, or it may lack both the pack and a part. A settled message doesn't show whether its pack was committed
+ * whole, or only its part.
+ *
+ * If a record shows a whole commit, the pack is left to the repair of branches. Otherwise this file unpacks the pack, or finishes its
+ * unpack: it rebuilds the missing parts from the pack's record or outcome, and gives the held messages to their parts. Each part is then
+ * repaired like any branch, by its own records. Last, a part that is still prepared but lacks its bodies is rolled back and reported.
  */
 
 import type { Branch } from "../../domain/branch.ts";
@@ -19,7 +24,7 @@ import { expirePayloads } from "../core/payloads.ts";
 import { completeBranch } from "../transactions/complete.ts";
 import { addsOf } from "../transactions/plan-apply.ts";
 import { readStoredBranch } from "../transactions/stored.ts";
-import { type Bodies, copyPart, loadBodies, loadHeld, withHoldsOfParts } from "../transactions/unpack.ts";
+import { assertOwners, type Bodies, copyPart, loadBodies, loadHeld, withHoldsOfParts } from "../transactions/unpack.ts";
 import { hasPayload, outcomeItemOf } from "./finish.ts";
 import type { TableSurvey } from "./survey.ts";
 
@@ -124,6 +129,7 @@ export class PackRepair {
 
   /** Writes the records and bodies of the parts that the backup may lack. */
   async #restoreParts(pack: Pack): Promise<void> {
+    assertOwners(pack);
     const bodies = await loadBodies(this.#context, pack);
     const held = await loadHeld(this.#context, pack);
     for (const [number, xid] of partXids(pack.xid).entries()) {

@@ -195,8 +195,8 @@ const planWork = async (
   const opened = open(xid, randomBytes(6).toString("base64url"), noSession, 0, context.now());
   const branch = { ...opened, associations: [], workers: [], work: hash };
   const packing = parts && new Packing(parts, deliveries);
-  const unpackable = await packing?.check(context, xid);
-  if (unpackable !== undefined) return unpackable;
+  const packRefusal = await packing?.check(context, xid);
+  if (packRefusal !== undefined) return packRefusal;
   const change = verb === "commit" ? settleMessages : packing?.hold.bind(packing, branch);
   const [routing, timers = [], removals, known] = await Promise.all([
     route(),

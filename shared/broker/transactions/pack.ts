@@ -1,11 +1,19 @@
-/** What a prepare with `parts` adds to one with ordinary work. */
+/**
+ * A pack is prepared like any branch that brings its work in one call, and that merges the messages of all parts into a few
+ * operations. A later unpack must separate them again. So the prepare notes the part of each message in two places: in the pack's
+ * record for each operation, and in the hold on each batch from which the pack accepts.
+ *
+ * The parts take the deliveries, and the messages for each queue, in the order of the call. `checkPack` has already refused a call
+ * whose counts don't match. A mismatch here is therefore a bug, and throws before the pack or any of its holds is stored: a guess would
+ * let one transaction commit the message of another. `domain/pack.ts` explains packs.
+ */
 import { FORMAT_ID } from "../../../client/src/xid-format.ts";
 import type { Branch } from "../../domain/branch.ts";
 import type { Delivery } from "../../domain/delivery.ts";
 import { levelTooLow } from "../../domain/level.ts";
 import { JOURNAL_BYTES } from "../../domain/limits.ts";
 import { holdForBranch, type MessageBatch } from "../../domain/message-batch.ts";
-import type { Operation } from "../../domain/operation.ts";
+import { messagesIn, type Operation } from "../../domain/operation.ts";
 import { countParts, PACKS_LEVEL, type Parts } from "../../domain/pack.ts";
 import { type Refusal, refuseFields } from "../../domain/refusal.ts";
 import { noSession } from "../../domain/session.ts";
@@ -27,7 +35,9 @@ export class Packing {
     this.#given = given;
     const accepting = given.flatMap(([accepts], part) => (accepts === 0 ? [] : part));
     for (const [i, { batch, index }] of deliveries.entries()) {
-      this.#accepted.set(batchId(batch), { ...this.#accepted.get(batchId(batch)), [index]: accepting[i] ?? 0 });
+      const part = accepting[i];
+      if (part === undefined) throw new Error("a pack has more deliveries than parts that accept one");
+      this.#accepted.set(batchId(batch), { ...this.#accepted.get(batchId(batch)), [index]: part });
     }
   }
 
@@ -42,26 +52,45 @@ export class Packing {
 
   hold({ xid, incarnation, deadlineMs }: Branch, batch: MessageBatch, indexes: readonly number[]): MessageBatch {
     this.#messagesInBatches += batch.states.length;
-    const parts = this.#accepted.get(batchId(batch.key)) ?? {};
+    const parts = this.#acceptedFrom(batch.key);
     return holdForBranch(batch, indexes, incarnation, { xid, deadlineMs, session: noSession, parts });
   }
 
   /** Undefined if the unpack might not fit a journal. Also without replicas: one may join while the pack is prepared. */
   partsOf(operations: readonly Operation[]): Parts | undefined {
-    const sent = Map.groupBy(
-      this.#given.flatMap(([, queues], part) => queues.map((queue) => ({ queue, part }))),
-      ({ queue }) => queue,
-    );
-    const parts = operations.map((operation) => {
-      if (operation.kind === "timer") return [];
-      if (operation.kind === "remove") return Object.values(this.#accepted.get(batchId(operation.batch)) ?? {});
-      return (sent.get(operation.queue)?.splice(0, operation.sizes.length) ?? []).map(({ part }) => part);
-    });
+    const parts = this.#assign(operations);
     // Each operation is in the pack's outcome, and in the record of each of its parts.
     const entries =
       this.#given.length + this.#accepted.size + parts.reduce((sum, own) => sum + 1 + new Set(own).size, 0);
     const bytes = entries * ENTRY_BYTES + parts.flat().length * SENT_BYTES + this.#messagesInBatches * STATE_BYTES;
     return bytes <= JOURNAL_BYTES ? parts : undefined;
+  }
+
+  #assign(operations: readonly Operation[]): Parts {
+    const sent = this.#given.flatMap(([, queues], part) => queues.map((queue) => ({ queue, part })));
+    const unassigned = Map.groupBy(sent, ({ queue }) => queue);
+    const parts = operations.map((operation) => {
+      if (operation.kind === "timer") throw new Error("a pack has a timer");
+      // A queue may get several batches. Each takes the next of its messages.
+      const own =
+        operation.kind === "remove"
+          ? Object.values(this.#acceptedFrom(operation.batch))
+          : unassigned
+              .get(operation.queue)
+              ?.splice(0, operation.sizes.length)
+              .map(({ part }) => part);
+      if (own?.length !== messagesIn(operation)) throw new Error("the messages of a pack don't match its parts");
+      return own;
+    });
+    const given = this.#given.reduce((sum, [accepts]) => sum + accepts, sent.length);
+    if (parts.flat().length !== given) throw new Error("a part has work that its pack lacks");
+    return parts;
+  }
+
+  #acceptedFrom(batch: MessageBatch["key"]): Record<number, number> {
+    const parts = this.#accepted.get(batchId(batch));
+    if (parts === undefined) throw new Error("a pack holds a batch from which no part accepts");
+    return parts;
   }
 }
 

@@ -1,16 +1,34 @@
-/** Turns a pack into ordinary prepared branches, in one transaction. */
+/**
+ * A pack can only be committed whole, but its parts may have different outcomes. So any call for a part first turns the pack into
+ * ordinary prepared branches, and no other code has to end a part.
+ *
+ * An unpack has two steps. First it copies the bodies of each part, which changes nothing that a caller can see. Then one table
+ * transaction deletes the pack's record, stores the record of each part, and gives each held message to its part. A whole commit and a
+ * second unpack delete the same record, so only one of them succeeds. The loser deletes its copies and reads the pack again. If the
+ * stored records don't name the part of each message, the unpack throws `Unreadable` before it writes anything.
+ */
 import { randomBytes } from "node:crypto";
 import type { Branch } from "../../domain/branch.ts";
 import { type Message, withMessageId } from "../../domain/message.ts";
 import { holdForBranch, indexesHeldBy, type MessageBatch, messageIdOf, sizeOf } from "../../domain/message-batch.ts";
 import { type Add, messagesIn, type Operation } from "../../domain/operation.ts";
-import { idOfPart, indexesOfPart, isPack, type Pack, packOf, partXid, partXids } from "../../domain/pack.ts";
+import {
+  countParts,
+  idOfPart,
+  indexesOfPart,
+  isPack,
+  type Pack,
+  packOf,
+  partXid,
+  partXids,
+} from "../../domain/pack.ts";
 import type { Xid } from "../../domain/xid.ts";
 import { readBatch, writeBatch } from "../../records/batch.ts";
 import { deleteBranch, putNewBranch } from "../../records/branch.ts";
 import { putUnpacked } from "../../records/expiring.ts";
 import { Unreadable } from "../../records/item-reader.ts";
 import { batchId, batchKey, branchKey, operationOwner } from "../../records/keys.ts";
+import type { Write } from "../../records/write.ts";
 import { retryOnConflict } from "../../store/port.ts";
 import { overheadOf } from "../core/batches.ts";
 import type { Context } from "../core/context.ts";
@@ -44,21 +62,26 @@ const unpackIfStored = (context: Context, xid: Xid): Promise<void> =>
 
 /** `conflict`: another call has committed or unpacked it. */
 const unpack = async (context: Context, pack: Pack): Promise<"conflict" | undefined> => {
+  assertOwners(pack);
   const bodies = await loadBodies(context, pack);
   if (addsOf(pack.operations).some((add) => bodies.get(add)?.size !== add.sizes.length)) {
     if (await hasChanged(context, pack)) return "conflict";
     throw new Unreadable({ ...branchKey(pack.xid) }, "a payload is missing");
   }
   const loaded = await loadHeld(context, pack);
+  const moveHolds = (batches: readonly MessageBatch[]): readonly Write[] =>
+    batches.map((batch) => writeBatch(batch, withHoldsOfParts(batch, pack.incarnation)));
+  // This may throw, so it comes before the copies.
+  const firstMoves = moveHolds(loaded);
   const parts = await Promise.all(partXids(pack.xid).map((_, part) => copyPart(context, pack, part, bodies, loaded)));
   const deletion = deleteBranch(pack);
   const isDone = await retryOnConflict(context, async (retries) => {
-    const batches = retries === 0 ? loaded : await loadHeld(context, pack);
+    const moves = retries === 0 ? firstMoves : moveHolds(await loadHeld(context, pack));
     const commit = await context.store.commit([
       deletion,
       putUnpacked(pack, context.now()),
       ...parts.map(putNewBranch),
-      ...batches.map((batch) => writeBatch(batch, withHoldsOfParts(batch, pack.incarnation))),
+      ...moves,
     ]);
     if (commit.done) return true;
     return commit.failures.some(({ write }) => write === deletion) ? false : "conflict";
@@ -67,6 +90,13 @@ const unpack = async (context: Context, pack: Pack): Promise<"conflict" | undefi
   if (isDone) await expirePayloads(context, addsOf(pack.operations));
   else await deletePayloads(context, addsOf(parts.flatMap(({ operations }) => operations)));
   return isDone ? undefined : "conflict";
+};
+
+/** Throws unless each message of a prepared pack belongs to one of its parts. An unpack would drop any other message. */
+export const assertOwners = ({ xid, operations, parts }: Pack): void => {
+  const isOwned = (operation: Operation, at: number): boolean =>
+    operation.kind !== "timer" && parts[at]?.filter((part) => part < countParts(xid)).length === messagesIn(operation);
+  if (!operations.every(isOwned)) throw new Unreadable({ ...branchKey(xid) }, "a message belongs to no part");
 };
 
 /** The messages of each add, by index. Those of a missing chunk are left out. */
@@ -101,6 +131,7 @@ export const copyPart = async (
     const indexes = indexesOfPart(pack, at, part);
     if (indexes.length === 0 || operation.kind === "timer") continue;
     if (operation.kind === "remove") {
+      // A restored table may lack the batch.
       const batch = batches.find(({ key }) => batchId(key) === batchId(operation.batch));
       const holdsAllUnsettled = operation.holdsAllUnsettled && operation.indexes.length === indexes.length;
       operations.push({ ...operation, indexes, bytes: batch ? sizeOf(batch, indexes) : 0, holdsAllUnsettled });
@@ -147,7 +178,8 @@ export const withHoldsOfParts = (batch: MessageBatch, incarnation: string): Mess
   if (held !== undefined) {
     const { parts, ...hold } = held;
     for (const index of indexesHeldBy(batch, incarnation)) {
-      const part = parts?.[index] ?? 0;
+      const part = parts?.[index];
+      if (part === undefined) throw new Unreadable({ ...batchKey(batch.key) }, "a held message belongs to no part");
       after = holdForBranch(after, [index], idOfPart(incarnation, part), { ...hold, xid: partXid(hold.xid, part) });
     }
   }

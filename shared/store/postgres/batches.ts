@@ -2,7 +2,7 @@ export interface BatchRules<Request, Answer> {
   /** Returns the result of each request. If it throws, all fail. */
   readonly run: (requests: readonly Request[]) => Promise<readonly PromiseSettledResult<Answer>[]>;
   /** How many batches may run at once. */
-  readonly lanes: number;
+  readonly concurrency: number;
   /** Of a batch with several requests. */
   readonly maxWeight: number;
 }
@@ -12,7 +12,7 @@ interface Waiting<Request, Answer> extends PromiseWithResolvers<Answer> {
   readonly weight: number;
 }
 
-/** Requests wait for the end of this turn of the event loop, or for a free lane, and then run together. */
+/** Requests wait for the end of this turn of the event loop, or until another batch may run, and then run together. */
 export class Batches<Request, Answer> {
   readonly #rules: BatchRules<Request, Answer>;
   readonly #waiting: Waiting<Request, Answer>[] = [];
@@ -31,7 +31,7 @@ export class Batches<Request, Answer> {
   }
 
   #schedule(): void {
-    if (this.#isScheduled || this.#running === this.#rules.lanes || this.#waiting.length === 0) return;
+    if (this.#isScheduled || this.#running === this.#rules.concurrency || this.#waiting.length === 0) return;
     this.#isScheduled = true;
     setImmediate(() => {
       this.#isScheduled = false;

@@ -21,7 +21,7 @@ export class Reads {
   readonly #database: Database;
   readonly #batches = new Batches<Range, readonly Stored[]>({
     run: (ranges) => this.#readAll(ranges),
-    lanes: 2,
+    concurrency: 2,
     maxWeight: WEIGHT.statement,
   });
 

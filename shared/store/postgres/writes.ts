@@ -49,7 +49,7 @@ export class Writes {
   readonly #guesses = new Guesses();
   readonly #batches = new Batches<Change, unknown>({
     run: (changes) => this.#writeAll(changes),
-    lanes: 1,
+    concurrency: 1,
     maxWeight: KEYS_PER_TRANSACTION,
   });
 
