@@ -51,4 +51,11 @@ export const keys: readonly Bug[] = [
     find: "{ set: attributes(pointer) }",
     replace: "{ set: attributes({ ...pointer, ttl }) }",
   },
+  {
+    name: "key-ignores-lanes",
+    rule: "Each key of a send points to its own message, although their lanes reorder the messages.",
+    file: "shared/broker/core/message-keys.ts",
+    find: "sortedByLane(settings, messages).flatMap(",
+    replace: "messages.flatMap(",
+  },
 ];

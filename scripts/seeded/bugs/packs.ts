@@ -102,4 +102,25 @@ export const packs: readonly Bug[] = [
     find: "isLost[i] ? indexesHeldBy(moved, part.incarnation) : []",
     replace: "[]",
   },
+  {
+    name: "pack-mixed-accept-moves",
+    rule: "An accept stays with its part, even if an earlier part only sends.",
+    file: "shared/broker/transactions/pack.ts",
+    find: "const part = accepting[i];",
+    replace: "const part = i;",
+  },
+  {
+    name: "pack-mixed-batch-starts-over",
+    rule: "The second batch for a queue has the parts of its own messages.",
+    file: "shared/broker/transactions/pack.ts",
+    find: "?.splice(0,",
+    replace: "?.slice(0,",
+  },
+  {
+    name: "pack-mixed-frees-all-bytes",
+    rule: "A part frees only the bytes of the message that it accepts.",
+    file: unpack,
+    find: "batch ? sizeOf(batch, indexes) : 0",
+    replace: "operation.bytes",
+  },
 ];

@@ -65,4 +65,18 @@ export const postgres: readonly Bug[] = [
     find: "READ COMMITTED, READ WRITE;",
     replace: "READ COMMITTED;",
   },
+  {
+    name: "pgstore-queries-share-limit",
+    rule: "Two queries share a read only if they have the same limit.",
+    file: "shared/store/postgres/reads.ts",
+    find: "range.limit}`",
+    replace: "0}`",
+  },
+  {
+    name: "pgstore-later-write-skips-read",
+    rule: "A record is read if any write of a group needs it.",
+    file: "shared/store/postgres/writes.ts",
+    find: "if (!distinct.get(nameOf(key))?.needsItem) distinct.set(",
+    replace: "distinct.set(",
+  },
 ];

@@ -175,6 +175,44 @@ describe("A pack", () => {
     expect(await bodiesOn(queue)).toEqual(["later", "now"]);
   });
 
+  it("keeps an accept with its part, behind a part that only sends", async () => {
+    const [from, to] = [await newQueue(c, ["in"]), await newQueue(c)];
+    const [delivery] = await take(c, from, 1, 600);
+    const { xid, parts } = packXids(2);
+    const [sender = "", consumer = ""] = parts;
+    const body = packBody([{ send: [[to, { body: "out" }]] }, { accept: delivery?.deliveryId }]);
+    expectXa(await c.prepare(xid, body), "XA_OK");
+
+    expectXa(await c.commit(sender), "XA_OK");
+    expectXa(await c.rollback(consumer), "XA_OK");
+    expect([await bodiesOn(from), await bodiesOn(to)]).toEqual([["in"], ["out"]]);
+  });
+
+  it("keeps each message with its part if a queue gets more than one batch", async () => {
+    const to = await newQueue(c);
+    const { xid, parts } = packXids(6);
+    const bodiesOf = (part: number) => named(`of part ${part}:`, numbers(20));
+    const body = packBody(parts.map((_, part) => ({ send: bodiesOf(part).map((body) => [to, { body }] as const) })));
+    expectXa(await c.prepare(xid, body), "XA_OK");
+
+    for (const [i, part] of parts.entries()) expectXa(await (i < 5 ? c.rollback(part) : c.commit(part)), "XA_OK");
+    expect(await bodiesOn(to)).toEqual(bodiesOf(5));
+  });
+
+  it("lets a part free only the bytes of its own message", async () => {
+    const body = "x".repeat(100);
+    const from = await newQueue(c, [body, body], { maxBytes: 200 });
+    const taken = await take(c, from, 2, 600);
+    const { xid, parts } = packXids(2);
+    const [first = "", second = ""] = parts;
+    expectXa(await c.prepare(xid, packBody(taken.map(({ deliveryId }) => ({ accept: deliveryId })))), "XA_OK");
+
+    expectXa(await c.rollback(first), "XA_OK");
+    expectXa(await c.commit(second), "XA_OK");
+    expectOk(await c.enqueue(from, [{ body }]), 201);
+    expectRefused(await c.enqueue(from, [{ body }]), "resource-limit-exceeded");
+  });
+
   it("shows each held message with its part, before and after an unpack", async () => {
     const { from, part, xids } = await newPack();
     const holders = async () =>

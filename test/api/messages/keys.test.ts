@@ -163,6 +163,14 @@ describe("with priorities, a message with a key", () => {
     expect(await offered(queue)).toMatchObject([{ body: "urgent" }]);
   });
 
+  it("is found by its key, if one send has keys in several lanes", async () => {
+    const settings: object = { priorities: 2 };
+    const queue = await newQueue(c, [], settings);
+    const messages = [0, 9, 0, 9].map((priority, i) => job(`k${i}`, { key: `k${i}`, priority }));
+    await sendAll(queue, messages);
+    for (const { key } of messages) expect(await states(queue, key)).toEqual([`${key} waiting`]);
+  });
+
   it("takes the lease from one in another lane that has run out", async () => {
     const { queue, running } = await withRunning({ priorities: 2, leaseSeconds: 5 });
     await send(queue, "urgent", { priority: 9 });

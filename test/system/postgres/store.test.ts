@@ -36,6 +36,23 @@ describe("the store", () => {
     expect(await all[0]?.store().read(key("sum0"))).toMatchObject({ n: 90 });
   });
 
+  test("gives each query its own limit, if two of one range share a statement", async () => {
+    const store = (await database.open("limits")).store();
+    await store.commit(["a", "b", "c"].map((sk) => put(key(sk), {})));
+    const pages = await Promise.all([store.query({ pk: "P", limit: 1 }), store.query({ pk: "P", limit: 10 })]);
+    expect(pages.map(({ items }) => items.length)).toEqual([1, 3]);
+  });
+
+  test("reads the record of an update, although a later write of its group doesn't need it", async () => {
+    const [one, other] = [await database.open("needs"), await database.open("needs")];
+    await one.store().commit([put(key("a"), { n: 1 })]);
+    const results = await Promise.all([
+      other.store().incrementCounter(add(key("a"))),
+      other.store().commit([remove(key("a"))]),
+    ]);
+    expect(results).toMatchObject([{ n: 2 }, { done: true }]);
+  });
+
   test("judges each commit of a group alone, after the earlier ones", async () => {
     const store = (await database.open("group")).store();
     const results = await Promise.allSettled([
