@@ -282,7 +282,7 @@ export const partitionAfterGrowth = (partitions: number, slot: number, lane = DE
 export const SEQUENCES_OF_A_GROWTH = 10n ** 17n;
 
 /** Each lane begins this much above the next higher one, so that lists show urgent messages first. It lasts for centuries, too. */
-const SEQUENCES_OF_A_LANE = 10n ** 15n;
+export const SEQUENCES_OF_A_LANE = 10n ** 15n;
 
 /** The first sequence of a partition, and the step to the next one: partitions of the same lane and time take turns. */
 const sequencesOf = (queue: Queue, partition: number) => {

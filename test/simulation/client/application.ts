@@ -15,19 +15,21 @@ import {
 } from "../../../client/src/postgres.ts";
 import { meetingOf } from "../../client/crowd.ts";
 import type { Chance } from "../history/random.ts";
+import { anyKey, MAX_BYTES, ofAnySize } from "../mixed-work.ts";
 import type { Happening, Send, Situation } from "./history.ts";
 
-/** No key of `effects` is unique: a second effect must show, and not fail. */
+/** No key of `effects` is unique: a second effect must show, and not fail. Two equal `claims` make a COMMIT fail. */
 export const TABLES = `
   drop schema if exists app, cairn cascade;
   create schema app;
   create schema cairn;
   create table app.rows (message text primary key);
-  create table app.effects (id serial, message text not null);`;
+  create table app.effects (id serial, message text not null);
+  create table app.claims (name text unique deferrable initially deferred);`;
 
 /** The consumers of `plain` have no transactions. The messages of `archive` stay until the end. */
 export const queues = {
-  orders: { maxPerGroup: 4 },
+  orders: { maxPerGroup: 4, priorities: 3, maxBytes: MAX_BYTES },
   small: { maxMessages: 3 },
   pushed: { push: { target: { function: "handler" }, batchSize: 10, timeoutSeconds: 10 } },
   plain: {},
@@ -38,6 +40,8 @@ export interface Surroundings {
   readonly name: string;
   readonly chance: Chance;
   readonly hasOutbox: boolean;
+  /** Then nearly all transactions meet others, handlers too, and some send in bulk. */
+  readonly isMixed: boolean;
   /** After one such row, no flush succeeds. */
   readonly writesInvalidRows: boolean;
   readonly newSocket: () => Duplex;
@@ -55,12 +59,30 @@ type Tx = Pick<Transaction<unknown>, "query" | "send">;
 
 class Abort extends Error {}
 
+/** Transactions that end at about the same time, so that they can share a pack. */
+interface Meeting {
+  /** Resolves when all its senders have called it. */
+  readonly arrive: () => Promise<void>;
+  /** Handlers join by waiting for this. */
+  readonly isComplete: Promise<void>;
+  /** `bulk`: the senders send more than one batch to `archive`. `ordered`: they all have groups or keys. */
+  readonly kind: "usual" | "bulk" | "ordered";
+}
+
+/** The fewest transactions that the client waits for. */
+const BURST = 4;
+/** The client packs only transactions with up to 20 messages, so a second batch takes many of them. */
+const BULK = { senders: 9, messages: [16, 20] } as const;
+
 export class Application {
   readonly #at: Surroundings;
   readonly #chance: Chance;
   readonly #pool: pg.Pool;
   readonly #consumers: Consumer[] = [];
   #db: Transactions<unknown> | undefined;
+  #meeting: Meeting | undefined;
+  /** Few, because each send is a statement. */
+  #bulksLeft = 1;
   #hasOrm = false;
   #isStopping = false;
   #numbers = 0;
@@ -69,15 +91,17 @@ export class Application {
     const { chance, newSocket } = surroundings;
     this.#at = surroundings;
     this.#chance = chance;
-    const max = chance.of([4, 10]);
+    const max = surroundings.isMixed ? 20 : chance.of([4, 10]);
     this.#pool = new pg.Pool({ user: "postgres", database: "postgres", ssl: false, max, stream: newSocket });
   }
 
   /** Rejects if a server is down. */
   async start(): Promise<void> {
     const [chance, pool] = [this.#chance, this.#pool];
+    // With little time, transactions share no calls.
+    const retryForMs = this.#at.isMixed ? 30_000 : chance.of([30_000, 30_000, 3_000]);
     // The simulation replaces `fetch`, and this name leads nowhere.
-    const cairn = new Cairn({ url: "http://cairn.invalid", retryForMs: chance.of([30_000, 30_000, 3_000]) });
+    const cairn = new Cairn({ url: "http://cairn.invalid", retryForMs });
     const recoverEverySeconds = chance.of([2, 10, 30]);
     const options = { schema: "cairn", outbox: this.#at.hasOutbox, recoverEverySeconds, onError: this.report };
     // With an ORM, the client has to look up whether a transaction has committed.
@@ -89,7 +113,7 @@ export class Application {
     for (const queue of ["orders", "small"]) this.#consume(db, queue);
     this.#consumePlainly(cairn);
     this.#at.serve(this.#pushHandler(db), () => !this.#isStopping).catch(this.#noteBug);
-    for (let left = chance.whole(1, 3); left > 0; left--) this.#produce(db).catch(this.#noteBug);
+    for (let left = this.#at.isMixed ? 1 : chance.whole(1, 3); left > 0; left--) this.#produce(db).catch(this.#noteBug);
     if (this.#at.hasOutbox && chance.isOneIn(2)) this.#keepFlushing(db).catch(this.#noteBug);
   }
 
@@ -119,22 +143,43 @@ export class Application {
     const { chance, isOver } = this.#at;
     while (!isOver() && !this.#isStopping) {
       // A burst lets transactions share their calls, and a quick sequence lets one overtake another.
-      const length = chance.of(this.#at.hasOutbox ? [1, 1, 1, 4] : [1, 4]);
-      const crowd = length > 1 && !chance.isOneIn(4) ? meetingOf(length) : undefined;
-      await Promise.all(Array.from({ length }, () => this.#transact(db, crowd)));
+      const length = chance.of(this.#at.hasOutbox ? [1, 1, 1, BURST] : [1, BURST]);
+      if (this.#at.isMixed || (length > 1 && !chance.isOneIn(4))) await this.#meet(db, BURST);
+      else await Promise.all(Array.from({ length }, () => this.#transact(db)));
       await sleep(chance.whole(0, chance.of([10, 10, 200, 8_000])));
     }
   }
 
-  /** The transactions of a crowd end at about the same time, and have no groups, so that they can share a pack. */
-  async #transact(db: Transactions<unknown>, crowd: (() => Promise<void>) | undefined): Promise<void> {
+  async #meet(db: Transactions<unknown>, usualSenders: number): Promise<void> {
+    const isBulk = this.#at.isMixed && this.#chance.isOneIn(2) && this.#bulksLeft-- > 0;
+    const senders = isBulk ? BULK.senders : usualSenders;
+    const [arrived, { promise: isComplete, resolve }] = [meetingOf(senders), Promise.withResolvers<void>()];
+    const kind = isBulk ? "bulk" : this.#chance.isOneIn(3) ? "ordered" : "usual";
+    const meeting: Meeting = { arrive: () => arrived().then(resolve), isComplete, kind };
+    this.#meeting = meeting;
+    await Promise.all(Array.from({ length: senders }, () => this.#transact(db, meeting)));
+    if (this.#meeting === meeting) this.#meeting = undefined;
+  }
+
+  /** Some parts of a pack fail after its prepare, so that a message with the wrong part gets the wrong outcome. */
+  async #endWith(others: Promise<void>, tx: Tx, transaction: string): Promise<void> {
+    if (this.#chance.isOneIn(this.#at.isMixed ? 3 : 12))
+      await tx.query("insert into app.claims values ($1), ($1)", [transaction]);
+    // The others may have failed, or be waiting for this connection.
+    await Promise.race([others, sleep(1_000)]);
+    // So the parts of the pack have any order.
+    await sleep(this.#chance.whole(0, 3));
+  }
+
+  async #transact(db: Transactions<unknown>, meeting?: Meeting): Promise<void> {
     const { chance, hasOutbox, note } = this.#at;
     const transaction = this.#newName();
+    // A transaction with a group or a key is never packed, and must keep its order beside those that are.
+    const isPlain = meeting?.kind === "usual" && !chance.isOneIn(6);
     const work = async (tx: Tx): Promise<void> => {
-      for (let left = chance.of([1, 1, 2, 3]); left > 0; left--)
-        await this.#sendAny(tx, transaction, crowd === undefined);
-      // The others may have failed, or be waiting for this connection.
-      if (crowd !== undefined) await Promise.race([crowd(), sleep(500)]);
+      if (meeting?.kind === "bulk") await this.#sendBulk(tx, transaction);
+      else for (let left = chance.of([1, 1, 2, 3]); left > 0; left--) await this.#sendAny(tx, transaction, isPlain);
+      if (meeting !== undefined) await this.#endWith(meeting.arrive(), tx, transaction);
       if (chance.isOneIn(12)) throw new Abort();
     };
     const isOwn = hasOutbox && !this.#hasOrm && chance.isOneIn(5);
@@ -147,7 +192,8 @@ export class Application {
       if (isBug(error)) this.#noteBug(error);
       if (isFull) this.#reach("a transaction refused by a full queue");
       if (isUnknown) this.#reach("a transaction with an unknown outcome");
-      const result = error instanceof Abort || isFull ? "aborted" : isUnknown || isOwn ? "unknown" : "failed";
+      const result =
+        error instanceof Abort || isFull || isClaimed(error) ? "aborted" : isUnknown || isOwn ? "unknown" : "failed";
       note({ what: "result", transaction, result, error: textOf(error) });
     }
   }
@@ -167,10 +213,12 @@ export class Application {
     }
   }
 
-  async #sendAny(tx: Tx, transaction: string, hasGroups: boolean): Promise<void> {
-    const { chance, hasOutbox, writesInvalidRows } = this.#at;
-    const queue = chance.of(["orders", "orders", "pushed", "pushed", "plain", "plain", "archive", "archive", "small"]);
-    const group = hasGroups ? chance.of<{ group?: string }>([{}, { group: "g" }, { group: "g" }, { group: "h" }]) : {};
+  async #sendAny(tx: Tx, transaction: string, isPlain: boolean): Promise<void> {
+    const { chance, hasOutbox, isMixed, writesInvalidRows } = this.#at;
+    const any = chance.of(["orders", "orders", "pushed", "pushed", "plain", "plain", "archive", "archive", "small"]);
+    const queue = isMixed && !chance.isOneIn(4) ? "orders" : any;
+    const group = chance.of<{ group?: string }>([{}, { group: "g" }, { group: "g" }, { group: "h" }]);
+    const options = isPlain ? {} : queue === "orders" && !chance.isOneIn(3) ? anyKey(chance, 2) : group;
     if (hasOutbox && writesInvalidRows && chance.isOneIn(10)) {
       const message = await this.#write(tx, { transaction, queue, fate: "invalid" });
       await tx.query("insert into cairn.cairn_outbox (queue, body, options) values ($1, $2, '[]')", [queue, message]);
@@ -179,13 +227,22 @@ export class Application {
       await tx.send(queue, await this.#write(tx, { transaction, queue, fate: "undone" }));
       await tx.query("rollback to savepoint attempt");
       this.#reach("a send undone by a savepoint");
-    } else await tx.send(queue, await this.#write(tx, { transaction, queue, ...group }), group);
+    } else await tx.send(queue, await this.#write(tx, { transaction, queue, ...options }), options);
     if (this.#hasOrm) this.#reach("a send through an ORM");
+  }
+
+  async #sendBulk(tx: Tx, transaction: string): Promise<void> {
+    const messages = Array.from({ length: this.#chance.whole(...BULK.messages) }, () => this.#newName());
+    await tx.query("insert into app.rows select unnest($1::text[])", [messages]);
+    for (const message of messages) {
+      this.#at.note({ what: "send", message, hasOutbox: false, transaction, queue: "archive" });
+      await tx.send("archive", message);
+    }
   }
 
   /** Writes the row of a new message, and returns its name. */
   async #write(tx: Tx, send: Omit<Send, "what" | "message" | "hasOutbox">): Promise<string> {
-    const message = this.#newName();
+    const message = ofAnySize(this.#chance, this.#newName());
     await tx.query("insert into app.rows values ($1)", [message]);
     this.#at.note({ what: "send", message, hasOutbox: this.#at.hasOutbox, ...send });
     return message;
@@ -214,10 +271,14 @@ export class Application {
 
   #consume(db: Transactions<unknown>, queue: string): void {
     const chance = this.#chance;
-    const options = { concurrency: chance.whole(1, 3), leaseSeconds: chance.of([3, 3, 30]), onError: this.report };
-    const consumer = chance.isOneIn(2)
-      ? db.consume<string>(queue, (message, tx) => this.#handle([message], tx), options)
-      : db.consumeBatch<string>(queue, (messages, tx) => this.#handle(messages, tx), { ...options, batchSize: 5 });
+    const { isMixed } = this.#at;
+    const concurrency = isMixed ? 4 : chance.whole(1, 3);
+    const options = { concurrency, leaseSeconds: chance.of([3, 3, 30]), onError: this.report };
+    // A transaction that accepts several messages is never packed.
+    const consumer =
+      isMixed || chance.isOneIn(2)
+        ? db.consume<string>(queue, (message, tx) => this.#handle([message], tx), options)
+        : db.consumeBatch<string>(queue, (messages, tx) => this.#handle(messages, tx), { ...options, batchSize: 5 });
     consumer.done.catch(this.#noteBug);
     this.#consumers.push(consumer);
   }
@@ -260,15 +321,26 @@ export class Application {
       );
       note({ what: "handle", message, isRowVisible: rows[0]?.seen === true });
       if (chance.isOneIn(3)) await tx.send("archive", await this.#write(tx, { transaction, queue: "archive" }));
-      if (!isOver() && chance.isOneIn(6)) await sleep(chance.whole(0, 5_000));
+      if (!isOver() && chance.isOneIn(this.#at.isMixed ? 30 : 6)) await sleep(chance.whole(0, 5_000));
       if (signal.aborted && !this.#isStopping) this.#reach("a lease lost during its handler");
     }
+    if (!isOver() && this.#at.isMixed && messages.length === 1) await this.#joinSenders(tx, transaction);
     if (isOver() || !chance.isOneIn(8)) return;
     if (messages.length > 1) this.#reach(`${batch} failed`);
     if (hasRun) this.#reach("a run failed");
     throw new Abort();
   }
+
+  /** Lets a handler share a pack with senders, and with the other handlers that run now. */
+  async #joinSenders(tx: Tx, transaction: string): Promise<void> {
+    if (this.#meeting === undefined && this.#db !== undefined && !this.#isStopping) {
+      this.#meet(this.#db, BURST - 1).catch(this.#noteBug);
+    }
+    if (this.#meeting !== undefined) await this.#endWith(this.#meeting.isComplete, tx, transaction);
+  }
 }
+
+const isClaimed = (error: unknown): boolean => error instanceof pg.DatabaseError && error.code === "23505";
 
 const textOf = (error: unknown): string => (error instanceof Error ? error.message : String(error));
 

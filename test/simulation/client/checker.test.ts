@@ -29,6 +29,8 @@ const each =
 const [rows, effects, drained] = [each("row"), each("effect"), each("drained")];
 const fault: Line = { what: "fault", name: "a COMMIT is lost" };
 const outbox = { hasOutbox: true };
+const key = { key: "k" };
+const handled = (message: string): Line => ({ what: "handle", message, isRowVisible: true });
 const swapped = [...rows("a", "b"), ...effects("b", "a")];
 const flush = (since: number, ...found: readonly string[]): Line => ({ what: "flush", since, queue: "q", found });
 
@@ -44,6 +46,7 @@ describe("a correct history of clients", () => {
     ],
     ["failed and aborted calls", [send("a"), told("a", "aborted"), fault, send("b"), told("b", "failed")]],
     ["a send that a savepoint has undone", [send("a", { fate: "undone" }), told("a")]],
+    ["a send that is absorbed", [send("a", key), send("b", key), handled("a"), ...rows("a", "b"), ...effects("a")]],
     ["concurrent transactions in any order", [send("a"), send("b"), told("a"), told("b"), ...swapped]],
     ["two groups in any order", [send("a"), told("a"), send("b", { group: "h" }), ...swapped]],
     [
@@ -71,6 +74,17 @@ describe("an incorrect history of clients", () => {
       "a handler has run, but not committed",
       [send("a"), { what: "handle", message: "a", isRowVisible: true }, ...rows("a")],
     ],
+    [
+      "lost",
+      "the other message of its key has run before",
+      [send("a", key), handled("a"), send("b", key), ...rows("a", "b"), ...effects("a")],
+    ],
+    [
+      "lost",
+      "only a message of another key has run",
+      [send("a", key), send("b", { key: "l" }), handled("a"), ...rows("a", "b"), ...effects("a")],
+    ],
+    ["miscounted bytes", "an empty queue takes too much", [{ what: "room", queue: "q", room: "too much" }]],
     ["invented", "a message without its row", [send("a"), ...drained("a")]],
     ["invented", "a message that no transaction has sent", effects("a")],
     ["invented", "a send that a savepoint has undone", [send("a", { fate: "undone" }), told("a"), ...effects("a")]],

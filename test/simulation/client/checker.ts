@@ -11,6 +11,7 @@ export const promises = {
   "failed without a cause": "docs/guides/transactions.md: recovery finishes only what dead processes have left",
   "flushed too early": "docs/guides/outbox.md: a flush resolves when Cairn has all earlier rows",
   "row dropped": "docs/guides/outbox.md: a row that can't be sent is set aside, and no other",
+  "miscounted bytes": "docs/guides/queues.md: a queue stays within its limits, and only a full one refuses a message",
   unfinished: "docs/guides/transactions.md: when the faults end, the clients finish all work on their own",
   "internal error": "a fault may make a call fail, and nothing else",
 } as const;
@@ -50,7 +51,7 @@ export const check = (events: readonly Event[]): readonly Anomaly[] => {
   byMessage.delete(undefined);
   return [
     ...[...byMessage].map(([message, own]) => anomaly("invented", `${message} was never sent`, own)),
-    ...traces.flatMap(rowAndMessage),
+    ...traces.flatMap((trace) => rowAndMessage(trace, traces)),
     ...order(traces),
     ...all(events, "flush").flatMap((flush) => flushed(flush, traces)),
     ...setAside(events, traces),
@@ -60,6 +61,9 @@ export const check = (events: readonly Event[]): readonly Anomaly[] => {
       .map((event) =>
         anomaly("failed without a cause", `recovery has rolled back the young branch ${event.xid}`, [event]),
       ),
+    ...all(events, "room")
+      .filter(({ room }) => room !== "exact")
+      .map((event) => anomaly("miscounted bytes", `${event.queue} is empty, and has ${event.room} room`, [event])),
     ...all(events, "unfinished").map((event) => anomaly("unfinished", event.line, [event])),
     ...all(events, "bug").map((event) => anomaly("internal error", "an unexpected error was thrown", [event])),
   ];
@@ -72,7 +76,8 @@ export const report = (anomalies: readonly Anomaly[]): string =>
       ({ name, says, slice }) =>
         `${name}: ${says}\n  broken: ${promises[name]}\n${slice.map((event) => `  ${described(event)}\n`).join("")}`,
     )
-    .join("");
+    .join("")
+    .replace(/x{100,}/g, "x…");
 
 const all = <What extends Event["what"]>(events: readonly Event[], what: What): readonly Of<What>[] =>
   events.filter((event): event is Of<What> => event.what === what);
@@ -83,11 +88,18 @@ const anomaly = (name: Anomaly["name"], says: string, slice: readonly Event[]): 
   slice: [...new Set(slice)].toSorted((a, b) => a.n - b.n),
 });
 
-const rowAndMessage = ({ send, result, isCommitted, arrivals, events }: Trace): readonly Anomaly[] => {
+const rowAndMessage = (
+  { send, result, isCommitted, arrivals, events }: Trace,
+  traces: readonly Trace[],
+): readonly Anomaly[] => {
   const isDue = isCommitted && send.fate === undefined;
   const told = send.fate === "undone" ? undefined : result?.result;
   const breaches: readonly (readonly [boolean, Anomaly["name"], string])[] = [
-    [isDue && arrivals.length === 0, "lost", "has its row, but no effect, and is on no queue"],
+    [
+      isDue && arrivals.length === 0 && !mayBeAbsorbed(send, traces),
+      "lost",
+      "has its row, but no effect, and is on no queue",
+    ],
     [!isDue && arrivals.length > 0, "invented", "has arrived, although no committed transaction has sent it"],
     [all(events, "handle").some((one) => !one.isRowVisible), "invented", "was delivered while its row was not visible"],
     [arrivals.length > 1, "duplicated", `has arrived ${arrivals.length} times`],
@@ -100,6 +112,17 @@ const rowAndMessage = ({ send, result, isCommitted, arrivals, events }: Trace): 
   ];
   return breaches.flatMap(([holds, name, says]) => (holds ? anomaly(name, `${send.message} ${says}`, events) : []));
 };
+
+/** Only a message of the same key absorbs a send, and its handler runs after that. */
+const mayBeAbsorbed = ({ key, queue, n }: Of<"send">, traces: readonly Trace[]): boolean =>
+  key !== undefined &&
+  traces.some(
+    ({ send, arrivals, events }) =>
+      send.key === key &&
+      send.queue === queue &&
+      arrivals.length > 0 &&
+      [...all(events, "handle"), ...all(events, "drained")].some((one) => one.n > n),
+  );
 
 /** Whether the call that sent the message had succeeded before this event. */
 const isKnownBefore = ({ result }: Trace, n: number): boolean => result?.result === "committed" && result.n < n;

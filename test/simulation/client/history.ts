@@ -1,4 +1,5 @@
 /** What a run of the clients records, in the order in which it happens. Each message has a unique name, which is its body. */
+import type { Room } from "../mixed-work.ts";
 import type { Fault } from "./network.ts";
 
 /** Also the few runs of CI must reach these. */
@@ -7,6 +8,11 @@ export const situationsOfPacks = [
   "a part committed alone",
   "a whole commit overtook an unpack",
   "an unpack overtook a whole commit",
+  "a sender and a later consumer of one pack ended differently",
+  "parts of a pack with several batches for a queue ended differently",
+  "a part that shares its batch of a queue with a byte limit committed alone",
+  "concurrent transactions of one process shared a group",
+  "concurrent transactions of one process shared a key",
 ] as const;
 
 /** Rare situations. A search that never reaches one of them proves nothing about it. */
@@ -49,6 +55,8 @@ export interface Send {
   readonly message: string;
   readonly queue: string;
   readonly group?: string;
+  readonly key?: string;
+  readonly priority?: number;
   readonly hasOutbox: boolean;
   /** `undone`: a savepoint is rolled back over it and its row. `invalid`: the outbox must set it aside. */
   readonly fate?: "undone" | "invalid";
@@ -57,7 +65,7 @@ export interface Send {
 export type Happening =
   /** The transaction has written the message's row, and is about to send it. */
   | Send
-  /** What the caller was told. `aborted`: it has thrown itself, or a queue was full. */
+  /** What the caller was told. `aborted`: it has thrown itself, a queue was full, or it has broken a constraint. */
   | {
       readonly what: "result";
       readonly transaction: string;
@@ -82,6 +90,8 @@ export type Happening =
   | { readonly what: "row" | "effect" | "drained"; readonly message: string }
   /** At the end: something that the clients should have finished. */
   | { readonly what: "unfinished"; readonly line: string }
+  /** At the end: how many bytes a drained queue takes, compared with its limit. */
+  | { readonly what: "room"; readonly queue: string; readonly room: Room }
   | { readonly what: "set aside"; readonly count: number };
 
 /** `who` is one life of a process, and so one `db`. `atMs` counts from the beginning of the run. */

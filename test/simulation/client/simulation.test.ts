@@ -2,6 +2,7 @@
 import { afterAll, expect, it } from "vitest";
 import { isFull, sampleOf } from "../../support/suite/size.ts";
 import { sumOf, type Tally } from "../history/reached.ts";
+import { isMixed } from "../mixed-work.ts";
 import { report } from "./checker.ts";
 import { situationsOfPacks } from "./history.ts";
 import { simulateClients } from "./simulation.ts";
@@ -14,7 +15,7 @@ const server = await startVirtualPostgres();
 afterAll(server.stop);
 
 const usual = sampleOf(FIXED_SEEDS.slice(0, USUAL_RUNS), 6);
-const seeds = [...usual, ...FIXED_SEEDS.slice(USUAL_RUNS)];
+const seeds = [...usual, ...FIXED_SEEDS.slice(USUAL_RUNS).filter((seed) => isFull || isMixed(seed))];
 
 it("fixed seeds of the clients have no anomaly, and a full run reaches each fault and each rare situation", async () => {
   let reached: Tally = {};

@@ -13,6 +13,7 @@ import { countsOf, drain, expectOk } from "../../support/steps/moves.ts";
 import { chaos } from "../history/chaos.ts";
 import { Chance } from "../history/random.ts";
 import type { Tally } from "../history/reached.ts";
+import { isMixed, roomOf } from "../mixed-work.ts";
 import { newWorld, Process } from "../scheduler/process.ts";
 import { type Actor, oldestFirst, Scheduler, START_MS } from "../scheduler/scheduler.ts";
 import { actors } from "../scheduler/virtual.ts";
@@ -22,6 +23,7 @@ import { Database } from "./database.ts";
 import { SimulatedFunction } from "./function.ts";
 import { Gateway } from "./gateway.ts";
 import { type Event, type Happening, situations } from "./history.ts";
+import { mixedSituationsIn } from "./mixed-situations.ts";
 import { faults, type Host, Network, QUIET_AFTER_MS } from "./network.ts";
 import { SimulatedSocket } from "./socket.ts";
 
@@ -47,6 +49,7 @@ export const simulateClients = async (seed: number, server: PostgresServer): Pro
 
 /** The faults end after so many results of transactions, or after this time. */
 const TRANSACTIONS = 60;
+const MIXED_TRANSACTIONS = 100;
 const LONGEST_FAULTS_MS = 180_000;
 /** Time for the longest pause before a redelivery, and for some rounds of recovery. */
 const LONGEST_END_MS = 600_000;
@@ -67,6 +70,7 @@ class Simulation {
   /** Whether each process uses the outbox. */
   readonly #outboxes: readonly boolean[];
   readonly #writesInvalidRows: boolean;
+  readonly #isMixed: boolean;
   #results = 0;
   #endMs = Number.POSITIVE_INFINITY;
   #downUntilMs = 0;
@@ -79,7 +83,8 @@ class Simulation {
     this.#database = new Database(server, scheduler, (name) => this.#note("PostgreSQL", { what: "situation", name }));
     this.#network = new Network(scheduler, chance, this.#note);
     this.#function = new SimulatedFunction(chance);
-    const all = chance.of([false, false, true, true, undefined]);
+    this.#isMixed = isMixed(seed);
+    const all = this.#isMixed ? false : chance.of([false, false, true, true, undefined]);
     this.#outboxes = Array.from({ length: chance.whole(2, 3) }, () => all ?? chance.isOneIn(2));
     this.#writesInvalidRows = chance.isOneIn(4);
   }
@@ -210,6 +215,7 @@ class Simulation {
       name,
       chance,
       hasOutbox,
+      isMixed: this.#isMixed,
       writesInvalidRows: this.#writesInvalidRows,
       newSocket: () => new SimulatedSocket(host, this.#network, this.#database.connect()),
       serve: (handler, isAlive) =>
@@ -268,12 +274,16 @@ class Simulation {
       note({ what: "effect", message });
     for (const queue of Object.keys(queues))
       for (const { body } of await drain(operator, queue)) note({ what: "drained", message: JSON.parse(body) });
+    const room = await roomOf(async (body) => (await operator.enqueue("orders", [{ body }])).status === 201);
+    note({ what: "room", queue: "orders", room });
+    for (const name of mixedSituationsIn(this.events)) note({ what: "situation", name });
     const count = await this.#outbox("set_aside is not null");
     note({ what: "set aside", count });
     if (count > 0) note({ what: "situation", name: "a row of the outbox set aside" });
   }
 
-  readonly #isOver = (): boolean => this.#results >= TRANSACTIONS || this.#scheduler.nowMs >= this.#endMs;
+  readonly #isOver = (): boolean =>
+    this.#results >= (this.#isMixed ? MIXED_TRANSACTIONS : TRANSACTIONS) || this.#scheduler.nowMs >= this.#endMs;
 
   readonly #note = (who: string, happening: Happening): number => {
     if (happening.what === "result") this.#results++;
@@ -281,7 +291,7 @@ class Simulation {
   };
 }
 
-/** A run sends fewer messages than a page holds. */
+/** Undefined also for the rare run that sends more messages than a page holds. */
 const browse = async (operator: Client, queue: string): Promise<readonly string[] | undefined> => {
   const answer = await operator.browse(queue, { limit: 500 });
   if (answer.status !== 200 || answer.body.cursor !== undefined) return undefined;

@@ -1,4 +1,5 @@
-/** Histories with an anomaly of delays, leases, groups, one-call work or push. */
+/** Histories with an anomaly of delays, leases, groups, keys, byte limits, one-call work or push. */
+import type { Room } from "../mixed-work.ts";
 import type { Bad } from "./bad-histories.ts";
 import { accept, acquire, declare, drain, enqueue, history, out, outcome, sent, verb, xid } from "./building-blocks.ts";
 import type { CallResponse, Delivered, Sending, Work } from "./history.ts";
@@ -18,7 +19,36 @@ const withWork = (call: "prepare" | "commit", work = swap, response: CallRespons
   [{ call, xid, work }, response] as const;
 const delivered = [enqueue("a", 1), acquire(a)] as const;
 
+const withKey = (key: string): Sending => ({ keys: [{ key, priority: 4 }] });
+const filled = (room: Room) => history([{ call: "fill", queue: "q" }, { room }]);
+
 export const badDeliveries: Bad = [
+  ["limit exceeded", "an empty queue takes too many bytes", filled("too much"), [1]],
+  ["refused without a cause", "an empty queue takes too few bytes", filled("too little"), [1]],
+  [
+    "found by another key",
+    "a key leads to the message of another",
+    history(sent("a", 1, withKey("k")), [{ call: "find", queue: "q", key: "l" }, { found: ["a"] }], drain("q", a)),
+    [1, 2],
+  ],
+  [
+    "lost",
+    "only a message of another key could have absorbed it",
+    history(sent("a", 1, withKey("k")), sent("b", 2, withKey("l")), drain("q", a)),
+    [2, 3],
+  ],
+  [
+    "lost",
+    "the other message of its key was already running",
+    history(sent("a", 1, withKey("k")), acquire(a), sent("b", 2, withKey("k")), accept("a", 1), drain("q")),
+    [3, 5],
+  ],
+  [
+    "group delivered concurrently",
+    "two messages of one key",
+    history(sent("a", 1, withKey("k")), lease(a), sent("b", 2, withKey("k")), lease(b)),
+    [2, 4],
+  ],
   [
     "delivered too early",
     "a clock jump is shorter than the delay",

@@ -201,11 +201,11 @@ const workWith = (caller: Caller, got: readonly DeliveryRef[]): Work => [
   })),
 ];
 
-/** Accepts these deliveries, and sends new messages. */
-export const inOneCall = async (caller: Caller, got: readonly DeliveryRef[]): Promise<void> => {
+/** Accepts these deliveries, and sends new messages, unless the work is `given`. */
+export const inOneCall = async (caller: Caller, got: readonly DeliveryRef[], given?: Work): Promise<void> => {
   const { who, to, chance } = caller;
   const xid = newXid(caller);
-  const work = workWith(caller, got);
+  const work = given ?? workWith(caller, got);
   const call = chance.isOneIn(3) ? "commit" : "prepare";
   const send = () => withWork(to, who, call, xid, work);
   // A client that gives up waiting repeats a call that still runs, or gives its messages back.

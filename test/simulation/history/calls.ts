@@ -37,7 +37,8 @@ const orCommand =
 const isCommand = (body: unknown): body is api.Command =>
   typeof body === "object" && body !== null && "commandId" in body;
 
-const fieldsOf = ({ isTransient = false, delaySeconds, group }: Sending) => ({
+const fieldsOf = ({ isTransient = false, delaySeconds, group, keys }: Sending, index: number) => ({
+  ...keys?.[index],
   ...(group !== undefined && { group }),
   ...(isTransient && { deliveryMode: "transient" }),
   ...(delaySeconds !== undefined && { delaySeconds }),
@@ -75,11 +76,16 @@ export const enqueue = (
       path: `/queues/${queue}/messages`,
       headers: contextOf(session, xid, how.isLater),
       body: {
-        messages: messages.map((body) => ({ body, ...fieldsOf(how), ...(ttlSeconds !== undefined && { ttlSeconds }) })),
+        messages: messages.map((body, i) => ({
+          body,
+          ...fieldsOf(how, i),
+          ...(ttlSeconds !== undefined && { ttlSeconds }),
+        })),
       },
     },
     orCommand((body: api.Enqueued) => ({
-      sequences: body.messages.map(({ queues: [first] }) => first?.sequence ?? ""),
+      // A message that was absorbed has the sequence of another.
+      sequences: body.messages.map(({ queues: [first], duplicate }) => (duplicate ? "" : (first?.sequence ?? ""))),
     })),
   );
 
@@ -110,7 +116,7 @@ export const publish = (
       method: "POST",
       path: `/exchanges/${exchange}/messages`,
       headers: contextOf(session, xid, how.isLater),
-      body: { routingKey, messages: messages.map((body) => ({ body, ...fieldsOf(how) })) },
+      body: { routingKey, messages: messages.map((body, i) => ({ body, ...fieldsOf(how, i) })) },
     },
     orCommand((body: api.Enqueued) => ({
       sequences: body.messages.flatMap((message) =>
@@ -299,7 +305,10 @@ const bodyOf = (work: Work) => ({
   accept: work.flatMap((part) => (part.call === "accept" ? idsOf(part.deliveries).deliveryIds : [])),
   enqueue: work
     .filter((part) => part.call === "enqueue")
-    .map(({ queue, messages, ...how }) => ({ queue, messages: messages.map((body) => ({ body, ...fieldsOf(how) })) })),
+    .map(({ queue, messages, ...how }) => ({
+      queue,
+      messages: messages.map((body, i) => ({ body, ...fieldsOf(how, i) })),
+    })),
 });
 
 export interface BranchCall {

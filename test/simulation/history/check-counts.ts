@@ -47,6 +47,7 @@ const decreasing = (queue: string, reads: readonly Entry[]): readonly Anomaly[] 
 const tooLow = (facts: Facts, queue: string, reads: readonly Entry[]): readonly Anomaly[] => {
   const ends = [...facts.sent.values()]
     .filter((sent) => sent.queue === queue && sent.xid === undefined && sent.isPersisted && isCertain(sent.entry))
+    .filter(({ key, message }) => key === undefined || facts.outs.has(message))
     .map(({ entry }) => entry);
   for (const read of reads) {
     const counts = countsOf(read);

@@ -11,7 +11,8 @@ export const deliveries = (facts: Facts): readonly Anomaly[] => {
   const isWithin = timing(facts);
   const rivals = Map.groupBy(all, ({ queue, delivered: { message, sequence, dead } }) => {
     // Dead letters don't wait for their group.
-    const group = dead === undefined ? facts.sent.get(message)?.group : undefined;
+    const sent = dead === undefined ? facts.sent.get(message) : undefined;
+    const group = sent?.group ?? sent?.key;
     return `${queue} ${group ?? sequence}`;
   });
   return [

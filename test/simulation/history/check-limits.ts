@@ -8,6 +8,7 @@ import type { Entry } from "./history.ts";
 export const limits = (facts: Facts): readonly Anomaly[] => [
   ...facts.entries.flatMap((entry) => exceeded(facts, entry)),
   ...facts.entries.flatMap((entry) => refusedWithoutCause(facts, entry)),
+  ...facts.entries.flatMap(miscountedBytes),
   ...[...facts.rules].flatMap(([queue, { overflow }]) => (overflow === "ring" ? droppedOutOfOrder(facts, queue) : [])),
 ];
 
@@ -23,6 +24,15 @@ const exceeded = (facts: Facts, entry: Entry): readonly Anomaly[] => {
   return [{ name: "limit exceeded", says, slice: [entry] }];
 };
 
+/** A drained queue takes exactly as many bytes as its limit allows. */
+const miscountedBytes = (entry: Entry): readonly Anomaly[] => {
+  const { request, response } = entry;
+  if (request.call !== "fill" || response === undefined || !("room" in response) || response.room === "exact")
+    return [];
+  const name = response.room === "too much" ? "limit exceeded" : "refused without a cause";
+  return [{ name, says: `${request.queue} is empty, and has ${response.room} room for bytes`, slice: [entry] }];
+};
+
 /** If a call was refused because a queue is full, one of its queues has a limit and got enough messages to reach it. */
 const refusedWithoutCause = (facts: Facts, entry: Entry): readonly Anomaly[] => {
   const { request, response } = entry;
@@ -30,7 +40,9 @@ const refusedWithoutCause = (facts: Facts, entry: Entry): readonly Anomaly[] => 
   if (response === undefined || !("refused" in response) || response.refused !== "resource-limit-exceeded") return [];
   const queues = request.call === "enqueue" ? [request.queue] : request.queues;
   const mayBeFull = queues.some((queue) => {
-    const { maxMessages } = rulesOf(facts, queue);
+    const { maxMessages, maxBytes } = rulesOf(facts, queue);
+    // The bytes are checked at the end, when their sum is known.
+    if (maxBytes !== undefined) return true;
     return maxMessages !== undefined && sentTo(facts, queue, entry) + request.messages.length > maxMessages;
   });
   if (mayBeFull) return [];

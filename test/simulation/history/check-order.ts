@@ -1,4 +1,4 @@
-import { SEQUENCES_OF_A_GROWTH } from "../../../shared/domain/queue.ts";
+import { SEQUENCES_OF_A_GROWTH, SEQUENCES_OF_A_LANE } from "../../../shared/domain/queue.ts";
 import { type Anomaly, inOrder } from "./anomaly.ts";
 import { rulesOf } from "./ends.ts";
 import { effectOf, type Facts, isBefore, isCertain, redrivesBetween, removalsOf, type Sent } from "./facts.ts";
@@ -51,7 +51,7 @@ const withinCalls = (facts: Facts): readonly Anomaly[] => {
     if (response === undefined || !("deliveries" in response)) return [];
     // A drain consists of several responses, each with the next message of a group.
     const isOfOneResponse = ({ message }: Delivered) =>
-      request.call !== "drain" || facts.sent.get(message)?.group === undefined;
+      request.call !== "drain" || (facts.sent.get(message)?.group ?? facts.sent.get(message)?.key) === undefined;
     return rising(
       "messages of one response",
       response.deliveries
@@ -62,10 +62,11 @@ const withinCalls = (facts: Facts): readonly Anomaly[] => {
   return [...sendings, ...answers];
 };
 
-/** The partition of a sequence, for queues that were declared with one. There is no order between partitions. */
+/** The partition of a sequence, for queues that were declared with one. There is no order between partitions, or between lanes. */
 export const partitionOf = ({ sequence }: Pick<Placed, "sequence">): string => {
   const partitions = sequence / SEQUENCES_OF_A_GROWTH || 1n;
-  return `${sequence % partitions} of ${partitions}`;
+  const lane = (sequence % SEQUENCES_OF_A_GROWTH) / SEQUENCES_OF_A_LANE;
+  return `${sequence % partitions} of ${partitions} in lane ${lane}`;
 };
 
 const rising = (what: string, all: readonly Placed[]): readonly Anomaly[] =>

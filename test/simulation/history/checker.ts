@@ -4,6 +4,7 @@ import { commands } from "./check-commands.ts";
 import { counters, depths, fences } from "./check-counts.ts";
 import { deadLetters } from "./check-dead-letters.ts";
 import { deliveries } from "./check-deliveries.ts";
+import { keys } from "./check-keys.ts";
 import { limits } from "./check-limits.ts";
 import { messages } from "./check-messages.ts";
 import { order } from "./check-order.ts";
@@ -19,6 +20,7 @@ export const check = (entries: readonly Entry[]): readonly Anomaly[] => {
     ...messages(facts),
     ...deadLetters(facts),
     ...deliveries(facts),
+    ...keys(facts),
     ...limits(facts),
     ...order(facts),
     ...depths(facts),

@@ -1,5 +1,5 @@
 /** The ways in which a message may leave a queue without being accepted. */
-import { type Facts, isOutdated, mayRemain, type Sent } from "./facts.ts";
+import { effectOf, type Facts, isBefore, isOutdated, mayRemain, type Sent } from "./facts.ts";
 import type { QueueRules } from "./history.ts";
 
 const noRules: QueueRules = {};
@@ -13,7 +13,7 @@ export const deadLetterQueueOf = (facts: Facts, { queue }: Sent): string | undef
 /** Whether the message may be gone at the end although it was never accepted. That is not a loss. */
 export const mayVanish = (facts: Facts, sent: Sent): boolean => {
   const deadLetterQueue = deadLetterQueueOf(facts, sent);
-  if (mayBeDropped(facts, sent) || mayBeLostOnItsWay(facts, sent)) return true;
+  if (mayBeDropped(facts, sent) || mayBeLostOnItsWay(facts, sent) || mayBeAbsorbed(facts, sent)) return true;
   const wasDead = facts.outs.get(sent.message)?.some(({ queue }) => queue === deadLetterQueue) === true;
   if (!wasDead && sent.ttlSeconds === undefined && !endsOn(facts, sent, sent.queue)) return false;
   return (
@@ -40,6 +40,17 @@ const mayBeDropped = (facts: Facts, { message, queue, entry }: Sent): boolean =>
   );
   return others.length >= maxMessages;
 };
+
+/** Only a message of the same key absorbs a send, and is delivered after that. */
+const mayBeAbsorbed = (facts: Facts, { message, queue, key, entry }: Sent): boolean =>
+  key !== undefined &&
+  !facts.outs.has(message) &&
+  [...facts.sent.values()].some(
+    (other) =>
+      other.key === key &&
+      other.queue === queue &&
+      facts.outs.get(other.message)?.some((out) => !isBefore(out.entry, effectOf(facts, entry))),
+  );
 
 /** Transient messages may be dropped by a full queue, or lost in a crash. Once delivered, they were stored. */
 const mayBeLostOnItsWay = (facts: Facts, { message, queue, entry, isPersisted }: Sent): boolean =>

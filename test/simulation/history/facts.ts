@@ -14,6 +14,7 @@ export interface Sent {
   readonly xid: string | undefined;
   readonly session: string | undefined;
   readonly group: string | undefined;
+  readonly key?: string | undefined;
   /** True if it must be stored before its call is complete. A transient message may arrive later. */
   readonly isPersisted: boolean;
 }
@@ -224,8 +225,8 @@ const sentBy = (
     };
   };
   if (request.call === "enqueue") {
-    const { queue, ttlSeconds } = request;
-    return messages.map((message, index) => ({ ...on(queue), message, index, ttlSeconds }));
+    const { queue, ttlSeconds, keys } = request;
+    return messages.map((message, index) => ({ ...on(queue), message, index, ttlSeconds, key: keys?.[index]?.key }));
   }
   return messages.flatMap((message, i) =>
     request.queues.map((queue, j) => {

@@ -3,6 +3,7 @@
  * bodies, copies of a publish also by their queue (`copyOf`). Times are the recorder's, in ms, and never jump. The file has one JSON text a line.
  */
 import type { Redelivery } from "../../../shared/domain/message-batch.ts";
+import type { Keyed, Room } from "../mixed-work.ts";
 
 export interface Entry {
   readonly n: number;
@@ -21,6 +22,8 @@ export interface QueueRules {
   readonly messageTtlSeconds?: number;
   readonly maxDeliveries?: number;
   readonly maxMessages?: number;
+  readonly maxBytes?: number;
+  readonly priorities?: number;
   readonly overflow?: "reject" | "ring";
   readonly messageDurability?: "default" | "always" | "never";
   readonly strictOrder?: boolean;
@@ -34,6 +37,8 @@ export interface Sending {
   readonly isTransient?: boolean;
   readonly delaySeconds?: number;
   readonly group?: string;
+  /** The key and the priority of each message. */
+  readonly keys?: readonly Keyed[];
   /** As a command of the session. */
   readonly isLater?: boolean;
 }
@@ -88,6 +93,9 @@ export type CallRequest =
   | { readonly call: "stats"; readonly queue: string; readonly isFinal?: boolean }
   /** Everything that is left on a queue, acquired at the end. */
   | { readonly call: "drain"; readonly queue: string }
+  | { readonly call: "find"; readonly queue: string; readonly key: string }
+  /** Sends to a drained queue until it has reached its byte limit. */
+  | { readonly call: "fill"; readonly queue: string }
   /** Events and not calls, such as a kill. `offMs`: a clock of the service is about to be so far ahead. */
   | { readonly call: "event"; readonly what: string; readonly offMs?: number }
   /** The service has logged an error that no fault explains. */
@@ -122,6 +130,8 @@ export type CallResponse =
   | { readonly xa: string }
   | { readonly outcome: "committed" | "rolled-back" | "unknown" }
   | { readonly stats: Counts }
+  | { readonly found: readonly string[] }
+  | { readonly room: Room }
   | { readonly done: true };
 
 /** The result of a command: its messages with their sequences on each queue, or the outcomes of its deliveries. */

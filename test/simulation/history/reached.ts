@@ -7,7 +7,7 @@ import { type FaultName, faults } from "../scheduler/faults.ts";
 import type { Row } from "../scheduler/table.ts";
 import { branchIn, gather, isCertain, isPrepared } from "./facts.ts";
 import type { Entry } from "./history.ts";
-import { racedCommits } from "./packing.ts";
+import { dividedPacks, racedCommits } from "./packing.ts";
 
 const events = [
   "a call held for seconds",
@@ -47,6 +47,9 @@ export const situationsIn = (entries: readonly Entry[], rows: readonly Row[]): T
     "committed together with other branches": committed.filter(({ who }) => who.startsWith("busy client")),
     "a whole commit has won against an unpack": racedCommits(entries, "xa"),
     "an unpack has won against a whole commit": racedCommits(entries, "refused"),
+    ...dividedPacks(facts),
+    "delivered with a key": sent.filter((one) => one?.key),
+    "found by its key": entries.filter(({ response }) => response && "found" in response && response.found.length > 0),
     "a branch in doubt recovered": entries.filter((entry) => entry.who === "resolver" && isCertain(entry)),
     "a large branch committed": [...facts.branches.values()].filter(
       ({ adds, outcome }) => adds.length > 150 && outcome === "committed",
@@ -70,6 +73,7 @@ export const situationsIn = (entries: readonly Entry[], rows: readonly Row[]): T
         sent[i]?.index === 1 &&
         sent[i].entry.request.call === "enqueue" &&
         !sent[i].group &&
+        !sent[i].key &&
         !delivered.dead &&
         facts.redrives.length === 0 &&
         parseDelivery(delivered.deliveryId)?.index === 0,

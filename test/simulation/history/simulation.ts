@@ -11,6 +11,7 @@ import { openDispatcher } from "../../../shared/runtime/invocation.ts";
 import { withLog } from "../../../shared/telemetry/log.ts";
 import type { Fetch } from "../../support/http/fetch.ts";
 import { markCollided } from "../../support/steps/crowd.ts";
+import { isMixed } from "../mixed-work.ts";
 import { newWorld, Process, type World } from "../scheduler/process.ts";
 import { oldestFirst, Scheduler, START_MS } from "../scheduler/scheduler.ts";
 import type { Row } from "../scheduler/table.ts";
@@ -20,6 +21,7 @@ import { attach, declare, drain, enqueue, stats } from "./calls.ts";
 import { chaos } from "./chaos.ts";
 import { check } from "./checker.ts";
 import { toLines } from "./history.ts";
+import { declareMixed, finishMixed, mixedRoles } from "./mixing.ts";
 import { transactPacked } from "./packing.ts";
 import { Chance } from "./random.ts";
 import { noFaults, type Reach, situationsIn, type Tally } from "./reached.ts";
@@ -85,6 +87,7 @@ class Simulation implements ServiceUnderSoak {
   readonly #chance: Chance;
   readonly #machines: readonly [Machine, ...Machine[]];
   readonly #queues: readonly [string, ...string[]];
+  readonly #isMixed: boolean;
   readonly #dispatchers = new Set<Promise<unknown>>();
   #phase: "start" | "faults" | "end" | "calm" = "start";
   #mostOffMs = 0;
@@ -92,6 +95,7 @@ class Simulation implements ServiceUnderSoak {
   constructor(world: World, seed: number) {
     this.#world = world;
     this.#chance = new Chance(seed);
+    this.#isMixed = isMixed(seed);
     this.#machines = [this.#newMachine(), this.#newMachine(), this.#newMachine()];
     const any = () => (this.#chance.isOneIn(4) ? pushedQueue : this.#chance.of(queues));
     this.#queues = [any(), ...Array.from({ length: this.#chance.whole(0, 3) }, any)];
@@ -111,7 +115,7 @@ class Simulation implements ServiceUnderSoak {
     await this.#declare();
     this.#phase = "faults";
     scheduler.strategy = chaos(scheduler, chance, this.#reach);
-    const cast = [...always, ...sometimes.filter(() => chance.isOneIn(3))];
+    const cast = [...always, ...sometimes.filter(() => chance.isOneIn(3)), ...(this.#isMixed ? mixedRoles : [])];
     // So two clocks differ by at most 10 s, as guarantee 6 requires.
     const jumpMs = chance.of([0, 0, 500, 5_000]);
     await Promise.all([
@@ -131,6 +135,7 @@ class Simulation implements ServiceUnderSoak {
     await this.untilQuiet();
     await finishSoak(this, to, this.#caller("the end"));
     await drain(to, heavy);
+    if (this.#isMixed) await finishMixed(to);
     this.isFinished = true;
   }
 
@@ -146,6 +151,7 @@ class Simulation implements ServiceUnderSoak {
     await declareAll(to);
     await declare(to, who, heavy, {}, 2);
     await declare(to, who, pushedQueue, { deadLetterQueue, maxDeliveries: 4, push }, 2);
+    if (this.#isMixed) await declareMixed(to);
     for (const name of senders) await attach(to, who, name, 60);
   }
 

@@ -3,7 +3,7 @@ import type { Client } from "../../support/http/client.ts";
 import type { Answer } from "../../support/http/http.ts";
 import type { Deliveries } from "../../support/workers.ts";
 import type { Process, World } from "../scheduler/process.ts";
-import type { Tolerance } from "./judge.ts";
+import type { Outcome, Tolerance } from "./judge.ts";
 import type { Scene } from "./stage.ts";
 
 export interface Scenario extends Options {
@@ -18,6 +18,7 @@ export interface Scenario extends Options {
 export interface Options {
   /** Outcomes that are right although no undisturbed run has them. */
   readonly tolerates?: readonly Tolerance[];
+  readonly audit?: Audit;
   /** It makes so many calls that it gets fewer orders, and its reads share the faults. */
   readonly isLarge?: true;
   /** Orders: the processes have not cached the settings of the queues. */
@@ -28,6 +29,13 @@ export interface Options {
   readonly expected?: string;
   /** Delays: other results that it may have if it was already running. */
   readonly ifHeld?: readonly string[];
+}
+
+/** Checks that need no reference. They run at the end of each case and of each reference, and throw if it is wrong. */
+export interface Audit {
+  beforeDrain?(stage: Stage): Promise<void>;
+  /** The outcome has the branches as the actors have left them. Those that were still prepared have been rolled back since. */
+  afterDrain?(stage: Stage, outcome: Outcome): Promise<void>;
 }
 
 /** A request, a run of a job, or something that the test does to the world. */

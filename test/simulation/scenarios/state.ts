@@ -1,5 +1,7 @@
 /** Reads through the API what a case has left. The table only says which queues, branches, sessions and exchanges there are. */
 
+import { countParts, packOf, partXids } from "../../../shared/domain/pack.ts";
+import type { Xid } from "../../../shared/domain/xid.ts";
 import type { Client } from "../../support/http/client.ts";
 import type { BranchView } from "../../support/http/shapes.ts";
 import { drain, expectOk } from "../../support/steps/moves.ts";
@@ -41,6 +43,7 @@ export const readFinal = async (stage: Stage): Promise<Outcome> => {
   await process.runWorker();
   await sweep();
   const state = await readState(stage);
+  await scene.scenario.audit?.beforeDrain?.(stage);
   const messages = [await drainAll()];
   scheduler.nowMs += PAST_LEASES_MS;
   messages.push(await drainAll());
@@ -50,6 +53,7 @@ export const readFinal = async (stage: Stage): Promise<Outcome> => {
   if (hasTimers(stage)) await process.invoke("schedule/wake", {});
   messages.push(await drainAll());
   const left = namesIn(stage, /^(PAYLOAD|TIMER|DUE)#|(?<=^TPL#.*)(XID|OPS)#|(?<= )(M|COMMAND)#/, isKeptForRepair);
+  await scene.scenario.audit?.afterDrain?.(stage, { ...state, messages });
   const limited = namesIn(stage, /(?<=^QUEUE#)\w+(?= CAPACITY#)/).filter((queue) => queuesOf(stage).includes(queue));
   return { ...state, messages, left, freeCapacity: await each(limited, (queue) => freeCapacityOf(client, queue)) };
 };
@@ -62,7 +66,8 @@ export const namesIn = ({ table }: Stage, pattern: RegExp, isIgnored?: (row: Row
   table.rows().flatMap((row) => (isIgnored?.(row) ? [] : (pattern.exec(`${row.pk} ${row.sk}`)?.[0] ?? [])));
 
 /** The bodies of a pack that was unpacked, until they expire. */
-const isKeptForRepair = ({ pk, item }: Row): boolean => pk.startsWith(`PAYLOAD#${P}@`) && "ttl" in item;
+const isKeptForRepair = ({ pk, item }: Row): boolean =>
+  countParts(/(?<=^PAYLOAD#)[^@]+|$/.exec(pk)?.[0] as Xid) > 0 && "ttl" in item;
 
 /** The dead-letter queue d comes last, because reading another queue may add messages to it. */
 export const queuesOf = (stage: Stage): readonly string[] =>
@@ -79,7 +84,7 @@ const readTimers = async (stage: Stage, queue: string): Promise<string> => {
 
 const branchesOf = (stage: Stage): readonly string[] => {
   const known = namesIn(stage, /(?<=(XID|OUTCOME)#)\S+/);
-  return [...[X, Y].filter((xid) => known.includes(xid)), ...(known.includes(P) ? [P0, P1] : [])];
+  return [...[X, Y].filter((xid) => known.includes(xid)), ...new Set(known.flatMap((xid) => partXids(xid as Xid)))];
 };
 
 const readState = async (stage: Stage): Promise<Outcome> => {
@@ -121,7 +126,7 @@ const findBranch = async (client: Client, xid: string): Promise<Shown | undefine
 
 const readBranch = async (client: Client, xid: string): Promise<string | undefined> => {
   // A call for a part would unpack it, and a listing does not.
-  const listed = xid === P0 || xid === P1 ? (await client.recover()).find((one) => one.xid === xid) : undefined;
+  const listed = packOf(xid as Xid) ? (await client.recover()).find((one) => one.xid === xid) : undefined;
   if (listed !== undefined) return listed.state;
   const branch = await findBranch(client, xid);
   if (branch === undefined) return undefined;

@@ -4,6 +4,7 @@ import { ofCommands } from "./commands.ts";
 import { ofDeliveries } from "./deliveries.ts";
 import { ofFences } from "./fences.ts";
 import { ofKeys } from "./keys.ts";
+import { ofMixedWork } from "./mixed.ts";
 import { ofOneCall } from "./one-call.ts";
 import { ofPacks } from "./packs.ts";
 import { ofPriorities } from "./priorities.ts";
@@ -33,6 +34,7 @@ export const catalogue: readonly Scenario[] = [
   ...ofRetries,
   ...ofRuns,
   ...ofKeys,
+  ...ofMixedWork,
   ...ofWaiting,
   ...ofTimers,
 ];

@@ -7,7 +7,9 @@ import { type Act, type Acts, delays, faults, orders, type Scenario } from "../s
 import { large, leased, messages, queuesOfBranch } from "../scenes.ts";
 import { P, P0, P1 } from "../state.ts";
 
-const atLevel: Act = doing(({ process }) => process.run((service) => raiseLevel(service.openCall(() => 30_000))));
+export const atLevel: Act = doing(({ process }) =>
+  process.run((service) => raiseLevel(service.openCall(() => 30_000))),
+);
 
 const packing = (fields?: Partial<MessageInput>): Act =>
   prepare(P, (ids) => packBody(messages(2, fields).map((message, i) => ({ accept: ids[i], send: [["b", message]] }))));
