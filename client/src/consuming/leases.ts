@@ -44,6 +44,8 @@ export class Leases<T = unknown> {
   readonly #report: (error: unknown) => void;
   #timer: NodeJS.Timeout | undefined;
   #renewing: Promise<void> | undefined;
+  /** Ends the renewals when no lease is left. One that gets no answer would keep the process alive. */
+  #renewals: AbortController | undefined;
   /** When a renewal last began or ended. */
   #activeAtMs = 0;
   #nextAccepts: Promise<void> | undefined;
@@ -230,6 +232,8 @@ export class Leases<T = unknown> {
     if (this.#held.size > 0) return;
     clearInterval(this.#timer);
     this.#timer = undefined;
+    this.#renewals?.abort();
+    this.#renewals = undefined;
   }
 
   async #acceptAll(leased: readonly Leased[]): Promise<readonly Status[]> {
@@ -319,13 +323,15 @@ export class Leases<T = unknown> {
 
   async #extendAll(): Promise<void> {
     const ids = [...this.#held.keys()];
+    this.#renewals ??= new AbortController();
+    const { signal } = this.#renewals;
     for (let at = 0; at < ids.length; at += MESSAGES_PER_CALL) {
       const deliveryIds = ids.slice(at, at + MESSAGES_PER_CALL);
       const body = { deliveryIds, leaseSeconds: this.#leaseSeconds };
       const startMs = Date.now();
       try {
-        const options = { body, retryForMs: this.#renewEveryMs };
-        const { outcomes } = await this.#call<Extended>("/deliveries/extend", options);
+        const options = { body, retryForMs: this.#renewEveryMs, signal };
+        const { outcomes } = await this.#connection.call<Extended>("POST", "/deliveries/extend", options);
         for (const { deliveryId, status } of outcomes) {
           const leased = this.#held.get(deliveryId);
           // `locked`: a transaction of this process is about to remove it.

@@ -1,6 +1,7 @@
 /**
  * Ends the clients that a test file leaves running, as the end of its process would. Tests abandon deliveries and
- * coordinators on purpose, and their renewals and retries would reach the next file's mock of `fetch`.
+ * coordinators on purpose, and their renewals and retries would reach the next file's mock of `fetch`. This would also
+ * hide a timer that the client leaks, so `test/client/stopping.test.ts` looks for those in programs of their own.
  */
 import { AsyncLocalStorage } from "node:async_hooks";
 import timers from "node:timers/promises";
