@@ -3,15 +3,20 @@ import { defineConfig, type TestProjectConfiguration } from "vitest/config";
 import { filesThatNeedMysql, flavours } from "./test/support/needs/mysql.ts";
 import { hasPgbouncer, hasPostgres } from "./test/support/needs/postgres.ts";
 import { missingFor } from "./test/support/suite/missing.ts";
+import { filesOn } from "./test/support/suite/repeats.ts";
 import { LongestFirst, slowestFiles } from "./test/support/suite/schedule.ts";
 import { withSnapshot } from "./test/support/suite/snapshot.ts";
 import { allFiles, filesWith, type Repeat, repeats } from "./test/support/suite/tags.ts";
+import { LONG_LIMIT_MS, USUAL_LIMIT_MS } from "./test/support/suite/time-limit.ts";
 
 const { CI, SUITE, SECOND_POSTGRES_BIN } = process.env;
 const suite = SUITE || "quick";
 if (!["quick", "slow", "all"].includes(suite)) throw new Error(`SUITE must be quick, slow or all, not ${suite}`);
 /** `npm test -- test/simulation/scenarios` runs all files with this name, whatever their tags. */
 const names = process.argv.flatMap((argument) => /^(?:\.\/)?(test\/.*)/.exec(argument)?.[1] ?? []);
+
+/** `.ci/run` lists the tests of a full run, to count those that it has left out. That needs no store, and no process for each file. */
+const isListing = process.argv[2] === "list";
 
 const notQuick = [...filesWith("slow", "long", "nightly"), ...filesThatNeedMysql()];
 const nightly = suite === "all" || names.length > 0 ? [] : filesWith("nightly");
@@ -26,12 +31,6 @@ const environments: Record<Repeat, Record<string, string> | undefined> = {
   pgbouncer: CI || (hasPostgres() && hasPgbouncer()) ? { STORE: "pgbouncer" } : undefined,
 };
 
-/** Each test of the API runs on the store in PostgreSQL, unless its tag says otherwise. */
-const nightlyOn = (name: Repeat): readonly string[] =>
-  name === "postgres-store"
-    ? allFiles.filter((file) => file.startsWith("test/api/") && !filesWith("not-on-postgres-store").includes(file))
-    : [];
-
 const projects = [
   suite !== "slow" && { name: "quick", include: allFiles.filter((file) => !notQuick.includes(file)), isolate: false },
   (suite !== "quick" || names.length > 0) && {
@@ -40,12 +39,8 @@ const projects = [
   },
   ...(suite === "quick" ? [] : repeats).map((name) => {
     const env = environments[name];
-    const include =
-      suite === "all"
-        ? [...filesWith(`on-${name}`, `nightly-on-${name}`), ...nightlyOn(name)]
-        : filesWith(`on-${name}`);
-    const setupFiles = env?.STORE ? ["test/support/postgres-store.setup.ts"] : [];
-    return env !== undefined && { name, env, setupFiles, include: [...new Set(include)] };
+    const setupFiles = env?.STORE && !isListing ? ["test/support/postgres-store.setup.ts"] : [];
+    return env !== undefined && { name, env, setupFiles, include: [...filesOn(name, suite === "all")] };
   }),
 ].filter((project) => project !== false);
 
@@ -57,12 +52,17 @@ if (missing.notes.length > 0 && !process.listeners("exit").some(({ name }) => na
   process.on("exit", sayWhatIsMissing);
 }
 
+/** A full run has larger cases, and more files at a time. */
+const limitMs = suite === "all" ? LONG_LIMIT_MS : USUAL_LIMIT_MS;
+/** A limit on the command line is for all files. */
+const isLimitGiven = process.argv.some((argument) => argument.startsWith("--testTimeout"));
+
 export default defineConfig({
   test: {
     environment: "node",
     exclude: [...missing.files],
     globals: false,
-    setupFiles: ["test/support/clean-process.ts"],
+    setupFiles: ["test/support/clean-process.ts", ...(isLimitGiven ? [] : ["test/support/suite/time-limit.setup.ts"])],
     // Without credentials, the AWS SDK would ask the network for those of the machine.
     // Prisma would look for updates, and download an engine that the tests don't use.
     env: {
@@ -72,13 +72,12 @@ export default defineConfig({
       ...withSnapshot(),
     },
     // Files share processes, because loading modules takes much of their time. A full run shows that none needs another before it.
-    isolate: suite === "all",
+    isolate: suite === "all" && !isListing,
     // Slow files often wait for a timeout or a lease. So many of them keep two cores busy.
     maxWorkers: { quick: 3, slow: 4, all: 6 }[suite] ?? 6,
     ...(suite !== "quick" && { sequence: { sequencer: LongestFirst } }),
-    // Only a test that hangs takes as long as these. Beside the other files, a build or an installation may take minutes.
-    testTimeout: 900_000,
-    hookTimeout: 900_000,
+    testTimeout: limitMs,
+    hookTimeout: limitMs,
     expect: { poll: { timeout: 60_000 } },
     silent: "passed-only",
     reporters: ["default", "json", ...(suite === "quick" ? [] : [slowestFiles])],

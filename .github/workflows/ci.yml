@@ -22,7 +22,7 @@ jobs:
           persist-credentials: false
           # A test runs the last release beside today's code.
           fetch-depth: 0
-      # With it, the commands install the newest PostgreSQL, Redis, Node 22, actionlint, ruff and mypy from conda-forge.
+      # With it, the commands install the newest PostgreSQL, version 15 if Debian has another, Redis, Node 22, actionlint, ruff and mypy from conda-forge.
       - uses: mamba-org/setup-micromamba@v2
         with:
           init-shell: none

@@ -24,4 +24,4 @@ jobs:
       - name: Wait for any answer
         run: curl --silent --show-error --max-time 5 --retry 30 --retry-delay 1 --retry-all-errors "$DYNAMODB_ENDPOINT"
       # Many files share one table, so they run one at a time. Without CI, the one that needs Debian's packages is left out.
-      - run: env --unset=CI npm test -- test/api --maxWorkers=1
+      - run: env --unset=CI npm test -- test/api --maxWorkers=1 --testTimeout=900000 --hookTimeout=900000

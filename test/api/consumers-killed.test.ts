@@ -1,4 +1,4 @@
-// tags: slow
+// tags: slow needs-time
 import { expect, it } from "vitest";
 import { useInProcessService } from "../support/in-process.ts";
 import type { RequestScope } from "../support/request-scope.ts";

@@ -1,4 +1,4 @@
-// tags: slow not-on-postgres-store
+// tags: slow not-on-postgres-store needs-time
 import { describe, expect, it } from "vitest";
 import { deferred } from "../support/http/client.ts";
 import type { Answer } from "../support/http/http.ts";

@@ -1,4 +1,3 @@
-// tags: on-dynamodb
 /** Timers whose keys are not names. */
 import { beforeAll, expect, it } from "vitest";
 import { raiseLevel } from "../../shared/broker/core/level.ts";

@@ -1,4 +1,4 @@
-// tags: slow
+// tags: slow needs-time
 import { createServer, type Server } from "node:http";
 import type { AddressInfo } from "node:net";
 import { GetItemCommand } from "@aws-sdk/client-dynamodb";

@@ -1,3 +1,4 @@
+// tags: needs-time
 import { describe, expect, it } from "vitest";
 import { type CommandCompletion, listCompletions } from "../../shared/broker/async/completions.ts";
 import { submitCommand } from "../../shared/broker/async/store-command.ts";

@@ -1,4 +1,4 @@
-// tags: slow nightly-on-newest-postgres
+// tags: slow nightly-on-newest-postgres needs-time
 import { symlinkSync } from "node:fs";
 import { join } from "node:path";
 import pg from "pg";

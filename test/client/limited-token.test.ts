@@ -1,4 +1,4 @@
-// tags: slow on-mariadb
+// tags: slow on-mariadb needs-time
 import { mkdtempSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";

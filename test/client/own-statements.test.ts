@@ -1,4 +1,4 @@
-// tags: slow nightly-on-mariadb on-mysql on-newest-postgres
+// tags: slow nightly-on-mariadb on-mysql on-newest-postgres needs-time
 /** The client's own statements check what they did, and their work doesn't grow with its tables. */
 import { describe, expect, it, vi } from "vitest";
 import { fromPool } from "../../client/src/databases/postgres/adapters/pg.ts";

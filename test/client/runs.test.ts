@@ -1,4 +1,4 @@
-// tags: slow nightly-on-mariadb
+// tags: slow nightly-on-mariadb needs-time
 import { describe, expect, it } from "vitest";
 import { type Message, Reject, RetryLater } from "../../client/src/index.ts";
 import { type Bench, onlyOnce, useBenches } from "./benches.ts";

@@ -1,4 +1,4 @@
-// tags: slow nightly-on-dynamodb
+// tags: slow
 import { beforeAll, describe, expect, it } from "vitest";
 import type { Client } from "../../support/http/client.ts";
 import { type SdkCall, useInProcessService } from "../../support/in-process.ts";

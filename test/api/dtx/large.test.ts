@@ -1,4 +1,4 @@
-// tags: slow not-on-postgres-store
+// tags: slow not-on-postgres-store needs-time
 import { afterEach, describe, expect, it } from "vitest";
 import { useServiceBehindProxy } from "../../support/service.ts";
 import {

@@ -1,4 +1,3 @@
-// tags: nightly-on-dynamodb
 import { expect, it } from "vitest";
 import type { ManyResults } from "../../../client/src/api.ts";
 import { useApi } from "../../support/api.ts";

@@ -1,4 +1,3 @@
-// tags: nightly-on-dynamodb
 import { beforeAll, describe, expect, it } from "vitest";
 import type { ManyResults } from "../../../client/src/api.ts";
 import { raiseLevel } from "../../../shared/broker/core/level.ts";

@@ -1,4 +1,3 @@
-// tags: nightly-on-dynamodb
 import { describe, expect, it } from "vitest";
 import type { Client } from "../../support/http/client.ts";
 import type { BrowsedMessage } from "../../support/http/shapes.ts";

@@ -1,4 +1,3 @@
-// tags: nightly-on-dynamodb
 import { randomBytes } from "node:crypto";
 import fc from "fast-check";
 import { describe, expect, it } from "vitest";

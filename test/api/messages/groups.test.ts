@@ -1,4 +1,3 @@
-// tags: nightly-on-dynamodb
 import { describe, expect, it } from "vitest";
 import { useApi } from "../../support/api.ts";
 import type { Client } from "../../support/http/client.ts";

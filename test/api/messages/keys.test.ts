@@ -1,4 +1,3 @@
-// tags: on-dynamodb
 import { describe, expect, it } from "vitest";
 import { useApi } from "../../support/api.ts";
 import type { MessageInput } from "../../support/http/shapes.ts";

@@ -1,4 +1,3 @@
-// tags: nightly-on-dynamodb
 import { beforeAll, describe, expect, it } from "vitest";
 import { raiseLevel } from "../../../shared/broker/core/level.ts";
 import { settingsKey } from "../../../shared/records/keys.ts";

@@ -1,4 +1,4 @@
-// tags: slow nightly-on-dynamodb
+// tags: slow needs-time
 import { describe, expect, it } from "vitest";
 import { useApi } from "../../support/api.ts";
 import type { Client } from "../../support/http/client.ts";

@@ -1,4 +1,3 @@
-// tags: nightly-on-dynamodb
 import { beforeAll, describe, expect, it } from "vitest";
 import { useApi } from "../../support/api.ts";
 import type { QueueSettings } from "../../support/http/shapes.ts";

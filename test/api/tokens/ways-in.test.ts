@@ -1,4 +1,4 @@
-// tags: slow
+// tags: slow needs-time
 import { writeFileSync } from "node:fs";
 import { expect, onTestFinished, test, vi } from "vitest";
 import { startProxy } from "../../../cli/proxy/proxy.ts";

@@ -1,6 +1,6 @@
 // tags: slow
 import { expect, it } from "vitest";
-import { isFull, sampleOf } from "../../support/suite/size.ts";
+import { isFull } from "../../support/suite/size.ts";
 import { sumOf, type Tally } from "./reached.ts";
 import { simulate } from "./simulation.ts";
 import { report } from "./verdict.ts";
@@ -10,7 +10,7 @@ const FIXED_SEEDS = Array.from({ length: 100 }, (_, i) => i + 1);
 const ONCE_FAILED = [1028, 1045, 1058, 1062, 1098, 2017, 3119, 65509239];
 /** Together, these few reach each fault and each rare situation. */
 const COVERING = [12, 18, 19, 22, 24];
-const first = [...sampleOf(ONCE_FAILED, 4), ...COVERING];
+const first = [...ONCE_FAILED, ...COVERING];
 const USUAL_RUNS = isFull ? 35 : first.length;
 
 it("fixed seeds have no anomaly, and reach each fault and each rare situation", async () => {

@@ -1,6 +1,7 @@
 // tags: slow
 import { spawnSync } from "node:child_process";
 import { expect, it } from "vitest";
+import { filesOn } from "./repeats.ts";
 import { allFiles, filesWith, tagsIn } from "./tags.ts";
 
 /** The files that vitest would run on a machine without PostgreSQL. */
@@ -33,6 +34,20 @@ it("runs each file in `npm test` or in `npm run test:slow`, unless it is nightly
   const listed = (SUITE: string) => list({ CI: "true", SUITE }).stdout.match(/(?<=(quick|slow)\S* +)test\/\S+/g) ?? [];
 
   expect([...listed("quick"), ...listed("slow"), ...filesWith("nightly")].sort()).toEqual(allFiles);
+});
+
+it.each(["dynamodb", "postgres-store"] as const)("CI repeats the core of the API on %s, without a tag", (repeat) => {
+  const core = ["messages/order", "messages/keys", "dtx/recover", "dtx/packs", "queues/redrive", "timer-keys"];
+
+  expect(filesOn(repeat, false)).toEqual(expect.arrayContaining(core.map((name) => `test/api/${name}.test.ts`)));
+  expect(filesOn(repeat, true)).toEqual(expect.arrayContaining([...filesOn(repeat, false)]));
+});
+
+it("CI runs the packed construct and AWS's validator", () => {
+  const { stdout } = list({ CI: "true", SUITE: "slow" });
+
+  expect(stdout).toContain("test/system/packages/cdk.test.ts");
+  expect(stdout).toContain("test/system/cdk/validator.test.ts");
 });
 
 it("refuses a misspelled tag", () => {

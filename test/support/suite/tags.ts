@@ -18,6 +18,8 @@ const known = [
     "needs-pgbouncer",
     "needs-promtool",
     "needs-python",
+    "needs-time",
+    "not-on-dynamodb",
     "not-on-postgres-store",
   ] as const),
   ...repeats.flatMap((repeat) => [`on-${repeat}`, `nightly-on-${repeat}`] as const),
@@ -31,11 +33,13 @@ export function tagsIn(file: string, text: string): readonly Tag[] {
   return tags as Tag[];
 }
 
-const root = join(import.meta.dirname, "../../..");
+export const root: string = join(import.meta.dirname, "../../..");
+
+export const tagsOf = (file: string): readonly Tag[] => tagsIn(file, readFileSync(join(root, file), "utf8"));
 
 const tagsOfFiles = globSync("test/**/*.test.ts", { cwd: root })
   .sort()
-  .map((file) => ({ file, tags: tagsIn(file, readFileSync(join(root, file), "utf8")) }));
+  .map((file) => ({ file, tags: tagsOf(file) }));
 
 export const allFiles: readonly string[] = tagsOfFiles.map(({ file }) => file);
 

@@ -1,4 +1,4 @@
-// tags: slow
+// tags: slow needs-time
 import { execFileSync, spawn } from "node:child_process";
 import { once } from "node:events";
 import { existsSync, mkdtempSync, rmSync } from "node:fs";

@@ -1,4 +1,4 @@
-// tags: slow
+// tags: slow needs-time
 
 import { describe, expect, it } from "vitest";
 import { Cairn } from "../../../client/src/index.ts";

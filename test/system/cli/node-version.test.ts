@@ -1,4 +1,4 @@
-// tags: slow
+// tags: slow needs-time
 import { readdirSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { expect, it, onTestFinished } from "vitest";

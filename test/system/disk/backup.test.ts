@@ -1,4 +1,4 @@
-// tags: slow
+// tags: slow needs-time
 import { randomBytes } from "node:crypto";
 import { existsSync, readdirSync, readFileSync, rmSync, statSync, symlinkSync, writeFileSync } from "node:fs";
 import { join } from "node:path";

@@ -1,4 +1,4 @@
-// tags: slow
+// tags: slow needs-time
 import * as nest from "@nestjs/common";
 import { NestFactory } from "@nestjs/core";
 import { transformSync } from "esbuild";

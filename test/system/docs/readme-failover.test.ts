@@ -1,4 +1,4 @@
-// tags: slow
+// tags: slow needs-time
 import { spawn } from "node:child_process";
 import { once } from "node:events";
 import { type AddressInfo, connect, createServer } from "node:net";

@@ -1,4 +1,4 @@
-// tags: slow
+// tags: slow needs-time
 import { spawn } from "node:child_process";
 import { once } from "node:events";
 import { expect, it, onTestFinished } from "vitest";

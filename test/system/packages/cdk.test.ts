@@ -1,4 +1,4 @@
-// tags: nightly
+// tags: long
 /** `cairn-cdk` in an empty project, from its tarball. */
 import { globSync, readFileSync } from "node:fs";
 import { join } from "node:path";

@@ -1,4 +1,4 @@
-// tags: slow nightly-on-newest-postgres
+// tags: slow nightly-on-newest-postgres needs-time
 /** A database that takes no writes costs retries, and no messages. */
 import { expect, onTestFinished, test } from "vitest";
 import { put } from "../../../shared/records/write.ts";

@@ -1,4 +1,4 @@
-// tags: slow
+// tags: slow needs-time
 /** Services that share a database. `test/api/two-services.test.ts` has their messages, sessions and branches. */
 import { readFileSync, writeFileSync } from "node:fs";
 import { dirname, join } from "node:path";

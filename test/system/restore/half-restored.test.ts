@@ -1,4 +1,4 @@
-// tags: slow
+// tags: slow needs-time
 import { readFile } from "node:fs/promises";
 import { describe, expect, it } from "vitest";
 import { submitMessages } from "../../../shared/broker/async/submit.ts";

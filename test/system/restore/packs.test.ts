@@ -1,4 +1,4 @@
-// tags: slow
+// tags: slow needs-time
 import { describe, expect, it } from "vitest";
 import { raiseLevel } from "../../../shared/broker/core/level.ts";
 import { executeWork } from "../../../shared/broker/exchanges/route-work.ts";
