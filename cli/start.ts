@@ -20,6 +20,7 @@ export function addStartCommand(program: CairnCommand): void {
     .option("--port <PORT>", "0 = any free port; default: 8080 [PORT]")
     .option("--data <FOLDER>", "for one service at a time; default: .cairn [CAIRN_DATA]")
     .option("--database <URL>", "keep all data in this PostgreSQL, which services can share [CAIRN_DATABASE]")
+    .option("--allow-fsync-off", "accept a database with fsync=off, which a crash can damage [CAIRN_ALLOW_FSYNC_OFF]")
     .option("--host <ADDRESS>", "where to listen; default: 127.0.0.1 [CAIRN_HOST]")
     .option("--token-file <FILE>", "callers need a token from this file; default: all are let in [CAIRN_TOKEN_FILE]")
     .option("--log-format <FORMAT>", "text or json; default: text [CAIRN_LOG_FORMAT]")

@@ -38,6 +38,8 @@ export interface StartCairnOptions {
   readonly database?: string | undefined;
   /** With `database`, the data is in the schema `<table>_service`, which is created if it is missing. Default: `cairn`. */
   readonly table?: string | undefined;
+  /** With `database`, accepts a server with `fsync=off`, whose crash can lose messages. Neon needs no option. Default: false. */
+  readonly allowFsyncOff?: boolean | undefined;
 }
 
 export interface CairnService {
@@ -68,12 +70,13 @@ export async function startCairn(options: StartCairnOptions = {}): Promise<Cairn
     "tokenFile",
     "database",
     "table",
+    "allowFsyncOff",
   ]);
-  const { port, push, sqsFifoRuns = false, tokenFile, database, table = "cairn" } = options;
+  const { port, push, sqsFifoRuns = false, tokenFile, database, table = "cairn", allowFsyncOff = false } = options;
   // Without the level, which `log: console.error` would print.
   const log = (line: string): void => options.log?.(line);
-  if (typeof sqsFifoRuns !== "boolean") {
-    throw new TypeError(`sqsFifoRuns must be true or false, not ${JSON.stringify(sqsFifoRuns)}`);
+  for (const [name, value] of Object.entries({ sqsFifoRuns, allowFsyncOff })) {
+    if (typeof value !== "boolean") throw new TypeError(`${name} must be true or false, not ${JSON.stringify(value)}`);
   }
   const secrets = Object.fromEntries(
     Object.entries(options.secrets ?? {}).map(([name, value]) => [secretVariable(name), value]),
@@ -87,7 +90,7 @@ export async function startCairn(options: StartCairnOptions = {}): Promise<Cairn
   const storage =
     database === undefined
       ? await inMemory(clock)
-      : await openPostgres({ url: database, setting: "database", table }, log, clock);
+      : await openPostgres({ url: database, setting: "database", table, allowFsyncOff }, log, clock);
   const settings = { port, log, push, secrets, sqsFifoRuns, tokens, shutdownMs: 0 };
   const service = await runService(storage, settings).catch(async (error: unknown) => {
     await storage.close();

@@ -13,6 +13,7 @@ export interface StartOptions {
   readonly allowHosts?: readonly string[] | undefined;
   readonly dataDir?: string | undefined;
   readonly database?: string | undefined;
+  readonly allowFsyncOff?: boolean | undefined;
   readonly tableName?: string | undefined;
   readonly dynamodbEndpoint?: string | undefined;
   readonly sqsEndpoint?: string | undefined;
@@ -35,6 +36,7 @@ export interface Settings {
   readonly dataDir: string;
   /** The URL of a PostgreSQL database, which takes the place of the data folder. It may have a password. */
   readonly database: string | undefined;
+  readonly allowFsyncOff: boolean;
   readonly tableName: string;
   /** If undefined, the table is in the data folder. */
   readonly dynamodbEndpoint: string | undefined;
@@ -76,6 +78,7 @@ export function readSettings(variables: NodeJS.ProcessEnv, options: StartOptions
     ),
     dataDir: dataDirOf(options.dataDir || variables.CAIRN_DATA),
     database: database(env, options),
+    allowFsyncOff: options.allowFsyncOff ?? flag("CAIRN_ALLOW_FSYNC_OFF", env.CAIRN_ALLOW_FSYNC_OFF || "0"),
     tableName: tableName("CAIRN_TABLE", table),
     dynamodbEndpoint: endpoint("DYNAMODB_ENDPOINT", options.dynamodbEndpoint ?? env.DYNAMODB_ENDPOINT),
     sqsEndpoint: endpoint("SQS_ENDPOINT", options.sqsEndpoint ?? env.SQS_ENDPOINT),
@@ -101,6 +104,7 @@ export function readArguments(args: readonly string[]): StartOptions {
   const options = {
     host: one,
     database: one,
+    "allow-fsync-off": { type: "boolean" },
     "allow-host": list,
     push: list,
     "allow-target": list,
@@ -111,12 +115,14 @@ export function readArguments(args: readonly string[]): StartOptions {
     if (token.kind !== "option" || !Object.hasOwn(options, token.name)) {
       throw new StartFailure(`unknown argument ${args[token.index]}: see --help`);
     }
+    if (token.name === "allow-fsync-off") continue;
     if (token.value === undefined) throw new StartFailure(`${token.rawName} needs a value: see --help`);
   }
   const { values } = parseArgs({ args, options });
   return {
     host: values.host,
     database: values.database,
+    allowFsyncOff: values["allow-fsync-off"],
     allowHosts: values["allow-host"],
     push: values.push,
     allowTargets: values["allow-target"],
@@ -129,7 +135,7 @@ export const helpText = `Usage: npm start
        npm start -- [--host ADDRESS] [--allow-host NAME]...
        npm start -- [--push QUEUE=MODULE]... [--allow-target TARGET]...
        npm start -- [--token-file FILE] [--log-format text|json]
-       npm start -- [--database URL]
+       npm start -- [--database URL] [--allow-fsync-off]
        npm start -- --help
 
 Starts Cairn on this machine, in one process. Ctrl-C stops it.
@@ -145,6 +151,8 @@ Settings are environment variables:
   CAIRN_DATA              data folder, for one service at a time     [.cairn/]
   CAIRN_DATABASE          or --database: keep all data in this
                           PostgreSQL, which services can share       [none]
+  CAIRN_ALLOW_FSYNC_OFF   or --allow-fsync-off: 1 = accept a database
+                          with fsync=off, which a crash can damage   [0]
   CAIRN_TABLE             name of the table; created if missing      [cairn]
   DYNAMODB_ENDPOINT       keep the table in this DynamoDB            [none]
   SQS_ENDPOINT            keep the command queue in this SQS         [none]

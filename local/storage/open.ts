@@ -15,12 +15,12 @@ import { findBinary } from "./table-engine.ts";
 
 /** Opens the table and the command queue where the settings say. Adds to `running` what must be stopped, also if it throws. */
 export async function openStorage(settings: Settings, running: Running[]): Promise<Storage> {
-  const { dataDir, tableName, dynamodbEndpoint, sqsEndpoint, replicas } = settings;
+  const { dataDir, tableName, dynamodbEndpoint, sqsEndpoint, replicas, allowFsyncOff } = settings;
   const sqsTargets = settings.allowTargets.filter((target) => !target.includes("="));
   const given = [dynamodbEndpoint, sqsEndpoint, ...sqsTargets, ...replicas.map(({ endpoint }) => endpoint)];
   setEnvironment(awsEnvironment(process.env, given));
   if (settings.database !== undefined) {
-    const place = { url: settings.database, setting: "--database (CAIRN_DATABASE)", table: tableName };
+    const place = { url: settings.database, setting: "--database (CAIRN_DATABASE)", table: tableName, allowFsyncOff };
     const storage = await openPostgres(place, logLine);
     running.push({ stop: storage.close });
     return storage;

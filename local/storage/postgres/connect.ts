@@ -12,6 +12,8 @@ export interface DatabasePlace {
   /** Where the URL is from, for errors. */
   readonly setting: string;
   readonly table: string;
+  /** A service starts even if the server has `fsync=off`. */
+  readonly allowFsyncOff?: boolean;
 }
 
 export interface Connected {
@@ -65,12 +67,9 @@ export const reasonOf = ({ cause }: Outage): string =>
 
 /** Returns the role, quoted. */
 async function checkServer(database: Database, shown: string): Promise<string> {
-  const [[role, fsync, readOnly] = []] = await database.read(
-    "SELECT quote_ident(current_user), current_setting('fsync'), current_setting('default_transaction_read_only')",
+  const [[role, readOnly] = []] = await database.read(
+    "SELECT quote_ident(current_user), current_setting('default_transaction_read_only')",
   );
-  if (fsync === "off") {
-    throw new StartFailure(`cannot use ${shown}: the server has fsync=off, so a crash would lose messages. Turn it on`);
-  }
   if (readOnly === "on") {
     throw new StartFailure(`cannot use ${shown}: it is read-only. Turn default_transaction_read_only off`);
   }

@@ -12,6 +12,7 @@ import type { Storage } from "../../service.ts";
 import { repeat } from "../../triggers/schedule.ts";
 import { PostgresQueue } from "./commands.ts";
 import { type Connected, connect, type DatabasePlace, reasonOf } from "./connect.ts";
+import { refuseFsyncOff } from "./durability.ts";
 import { SharedWakeUps } from "./wake-ups.ts";
 
 export interface PostgresStorage extends Storage {
@@ -29,7 +30,8 @@ export const openPostgres = (
   clock: () => number = Date.now,
 ): Promise<PostgresStorage> =>
   connect(place, async (connected) => {
-    const { database, hasStore } = connected;
+    const { database, shown, hasStore } = connected;
+    if (!place.allowFsyncOff) await refuseFsyncOff(database, shown);
     if (!hasStore) await createAtNewestLevel(database, clock());
     // A role that may only read would otherwise start, and fail each call.
     const outage = await database.availability.findOutage();

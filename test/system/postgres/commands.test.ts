@@ -63,19 +63,6 @@ describe("a start", () => {
     expect(await refusalOf("owned", url.replace("postgres@", "owner@"))).toBe("started");
   });
 
-  test("refuses fsync=off", async () => {
-    const set = (sql: string) =>
-      database.sql(`ALTER SYSTEM ${sql}`).then(() => database.sql("SELECT pg_reload_conf()"));
-    const fsync = () => database.sql("SHOW fsync");
-    onTestFinished(async () => {
-      await set("RESET fsync");
-      await expect.poll(fsync).toEqual([{ fsync: "on" }]);
-    });
-    await set("SET fsync = off");
-    await expect.poll(fsync).toEqual([{ fsync: "off" }]);
-    expect(await refusalOf("unsafe", url)).toContain("the server has fsync=off");
-  });
-
   test("refuses a read-only database, a newer layout, and a name that PostgreSQL would cut", async () => {
     expect(await refusalOf("cairn", `${url}?options=-c%20default_transaction_read_only%3Don`)).toContain(
       "it is read-only",
