@@ -1,7 +1,8 @@
 import { Argument, InvalidArgumentError } from "commander";
+import { type Kind, kindOf } from "../../local/database-url.ts";
 import { type CairnCommand, countUpTo, inUnit, repeated, secondsUpTo } from "../command.ts";
 import { misuse } from "../failure.ts";
-import { databaseUrlOf, type Kind, kindOf } from "./database-url.ts";
+import { databaseUrlOf } from "./database-url.ts";
 import { dialects } from "./databases.ts";
 import { warnOfIgnoredSchema } from "./errors.ts";
 import { declare, resolve, showStatus } from "./repair.ts";

@@ -2,9 +2,10 @@ import type { Cairn } from "../../client/src/cairn.ts";
 import type { SqlTransactions } from "../../client/src/databases/sql/transactions.ts";
 import * as mysql from "../../client/src/mysql.ts";
 import * as postgres from "../../client/src/postgres.ts";
+import { pgOptionsOf } from "../../local/database-tls.ts";
+import type { Kind } from "../../local/database-url.ts";
 import { loadDriver } from "../../local/driver.ts";
 import { Failure } from "../failure.ts";
-import type { Kind } from "./database-url.ts";
 
 export type Relayed = Pick<
   SqlTransactions<unknown, unknown>,
@@ -38,7 +39,7 @@ export const dialects: Readonly<Record<Kind, Dialect>> = {
     poolFor(connectionString) {
       const { Pool } = driver<typeof import("pg")>("pg", "PostgreSQL");
       const pool = new Pool({
-        connectionString,
+        ...pgOptionsOf(connectionString),
         max: CONNECTIONS,
         connectionTimeoutMillis: CONNECT_MS,
         fallback_application_name: "cairn relay",

@@ -1,9 +1,11 @@
 import { isServerFault as isMysqlFault } from "../../client/src/databases/mysql/errors.ts";
 import { isServerFault as isPostgresFault } from "../../client/src/databases/postgres/errors.ts";
 import { CairnError, messageOf } from "../../client/src/errors.ts";
+import { tlsAdviceFor } from "../../local/database-tls.ts";
+import type { DatabaseUrl, Kind } from "../../local/database-url.ts";
 import { Failure } from "../failure.ts";
 import { printable } from "../output.ts";
-import { type DatabaseUrl, type Kind, withoutPasswords } from "./database-url.ts";
+import { withoutPasswords } from "./database-url.ts";
 
 /** The client's errors name its methods. An operator of the relay has commands instead. */
 const COMMANDS: readonly (readonly [method: RegExp, command: string])[] = [
@@ -56,35 +58,10 @@ export const failureOf = (error: unknown, kind: Kind): Failure =>
     (error instanceof Failure ? error.lines : [explain(error), ...tlsAdvice(error, kind)]).map(withoutPasswords),
   );
 
-const CHECKS_ALWAYS = "unlike psql, the driver pg checks the certificate with sslmode=prefer and require, too";
-
-const TLS_ADVICE: readonly (readonly [kind: Kind, failure: RegExp, advice: string])[] = [
-  [
-    "postgres",
-    /does not support SSL/,
-    "unlike psql, the driver pg never falls back from sslmode=prefer to plain text: turn on TLS in the server, or on a network that you trust, write sslmode=disable",
-  ],
-  [
-    "postgres",
-    /self.signed certificate|unable to (verify the first|get (local )?issuer) certificate/,
-    `${CHECKS_ALWAYS}: add sslrootcert=FILE to the URL, with the server's certificate or that of its authority. sslmode=no-verify encrypts without the check`,
-  ],
-  [
-    "postgres",
-    /does not match certificate/,
-    `${CHECKS_ALWAYS}: use the host name that the certificate has. sslmode=no-verify encrypts without the check`,
-  ],
-  [
-    "mysql",
-    /self.signed certificate|unable to (verify the first|get (local )?issuer) certificate/,
-    'the certificate is from an unknown authority: name its file in NODE_EXTRA_CA_CERTS, or write ?ssl={"ca":"…"} with its URL-encoded text',
-  ],
-];
-
-const tlsAdvice = (error: unknown, kind: Kind): readonly string[] =>
-  error instanceof CairnError
-    ? []
-    : TLS_ADVICE.flatMap(([of, failure, advice]) => (of === kind && failure.test(explain(error)) ? [advice] : []));
+const tlsAdvice = (error: unknown, kind: Kind): readonly string[] => {
+  const advice = error instanceof CairnError ? undefined : tlsAdviceFor(kind, explain(error));
+  return advice === undefined ? [] : [advice];
+};
 
 /** Broken connections, whose errors name no system call. `pg` has no codes for them. */
 const BROKEN =

@@ -4,6 +4,8 @@ import { Outage } from "../../../shared/domain/refusal.ts";
 import { sqlStateOf } from "../../../shared/store/postgres/availability.ts";
 import { Database } from "../../../shared/store/postgres/database.ts";
 import { LAYOUT, readLayout, tablesSql } from "../../../shared/store/postgres/schema.ts";
+import { pgOptionsOf, tlsAdviceFor } from "../../database-tls.ts";
+import { parseDatabaseUrl } from "../../database-url.ts";
 import { loadDriver } from "../../driver.ts";
 import { oneLine, StartFailure } from "../../start-failure.ts";
 
@@ -40,12 +42,17 @@ const INSUFFICIENT_PRIVILEGE = "42501";
 
 /** Runs `prepare` on a database that can keep the promises. Throws `StartFailure`, and has then closed the database. */
 export async function connect<T>(place: DatabasePlace, prepare: (connected: Connected) => Promise<T>): Promise<T> {
-  const [url, schema] = [urlOf(place), schemaOf(place.table)];
+  const url = parseDatabaseUrl(
+    String(place.url),
+    ["postgres"],
+    (rule) => new StartFailure(`${place.setting} must ${rule}`),
+  );
+  const schema = schemaOf(place.table);
   const missing = (needed: string): Error => new StartFailure(`${place.setting} needs ${needed}`);
   const pg = loadDriver<typeof import("pg")>("pg", missing, "PostgreSQL");
-  const options = { ...config, connectionString: url.href };
+  const options = { ...config, ...pgOptionsOf(url.secret) };
   const database = new Database(new pg.Pool({ ...options, max: CONNECTIONS }), schema);
-  const shown = `the schema ${schema} of postgres://${url.host}${url.pathname}`;
+  const shown = `the schema ${schema} of ${url.shown}`;
   let role: string | undefined;
   try {
     role = await checkServer(database, shown);
@@ -65,6 +72,11 @@ export async function connect<T>(place: DatabasePlace, prepare: (connected: Conn
 export const reasonOf = ({ cause }: Outage): string =>
   oneLine((cause as Error | undefined)?.message || sqlStateOf({ cause }) || cause);
 
+/** A sentence that says what to do, if waiting won't end the outage. */
+export function cureFor(outage: Outage): string | undefined {
+  return tlsAdviceFor("postgres", reasonOf(outage))?.replace(/^./, (first) => first.toUpperCase());
+}
+
 /** Returns the role, quoted. */
 async function checkServer(database: Database, shown: string): Promise<string> {
   const [[role, readOnly] = []] = await database.read(
@@ -79,7 +91,7 @@ async function checkServer(database: Database, shown: string): Promise<string> {
 function adviceFor(outage: Outage, { schema }: Database, role: string | undefined): string {
   if (sqlStateOf(outage) === "0A000") return "The server is a standby: name the primary";
   if (sqlStateOf(outage) !== INSUFFICIENT_PRIVILEGE || role === undefined) {
-    return "Check the URL, and that the server runs and takes writes";
+    return cureFor(outage) ?? "Check the URL, and that the server runs and takes writes";
   }
   return `Let an administrator run this, without what exists already:
 CREATE SCHEMA IF NOT EXISTS ${schema};
@@ -87,17 +99,6 @@ ${tablesSql(schema)}
 GRANT USAGE ON SCHEMA ${schema} TO ${role};
 GRANT SELECT, INSERT, UPDATE, DELETE ON ALL TABLES IN SCHEMA ${schema} TO ${role};
 GRANT EXECUTE ON ALL FUNCTIONS IN SCHEMA ${schema} TO ${role};`;
-}
-
-/** The error repeats no part of the URL: in a malformed one, any part may be the password. */
-function urlOf({ url: text, setting }: DatabasePlace): URL {
-  const [, authority, rest = ""] = /^postgres(?:ql)?:\/\/([^/?#]*)(.*)$/is.exec(String(text).trim()) ?? [];
-  // The URL of a Unix socket may have a user and no host.
-  const url = authority === undefined ? null : URL.parse(`postgres://${authority.replace(/@$/, "@localhost")}${rest}`);
-  if (url !== null && !/[@#]/.test(rest) && !/%(?![\da-f]{2})/i.test(url.href)) return url;
-  throw new StartFailure(
-    `${setting} must have the form postgres://USER:PASSWORD@HOST:PORT/DATABASE. In its parts, write / ? # @ % as %2F %3F %23 %40 %25`,
-  );
 }
 
 /** PostgreSQL would cut a name after 63 bytes, so that two tables could share a schema. */

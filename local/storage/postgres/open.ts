@@ -11,7 +11,7 @@ import type { Log } from "../../../shared/telemetry/log.ts";
 import type { Storage } from "../../service.ts";
 import { repeat } from "../../triggers/schedule.ts";
 import { PostgresQueue } from "./commands.ts";
-import { type Connected, connect, type DatabasePlace, reasonOf } from "./connect.ts";
+import { type Connected, connect, cureFor, type DatabasePlace, reasonOf } from "./connect.ts";
 import { refuseFsyncOff } from "./durability.ts";
 import { SharedWakeUps } from "./wake-ups.ts";
 
@@ -48,7 +48,9 @@ function createAtNewestLevel(database: Database, nowMs: number): Promise<unknown
 function storageOf({ database, shown, newClient }: Connected, log: Log, clock: () => number): PostgresStorage {
   const { availability } = database;
   availability.onChange = (outage) =>
-    outage ? log(`cannot use ${shown}: ${reasonOf(outage)}`) : log(`${shown} takes writes again`, "info");
+    outage
+      ? log([`cannot use ${shown}: ${reasonOf(outage)}`, cureFor(outage) ?? []].flat().join(". "))
+      : log(`${shown} takes writes again`, "info");
   const table = tableIn(database);
   const commands = new PostgresQueue(database, "commands");
   const wakeUps = new SharedWakeUps(database, newClient);

@@ -293,7 +293,7 @@ export const client: readonly Bug[] = [
   {
     name: "relay-shows-password",
     rule: "A URL whose password would be taken for its path is refused.",
-    file: "cli/relay/database-url.ts",
+    file: "local/database-url.ts",
     find: "/[@#]/.test(rest)",
     replace: "false",
   },

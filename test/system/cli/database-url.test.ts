@@ -20,6 +20,11 @@ it.each([
     "postgres://db/shop?user=shop&password=hunter2&ssl=true&options=-c+search_path%3Dapp",
     "postgres://db/shop",
   ],
+  [
+    "postgres://shop:a,hunter2@db/shop?host=/run/a,b",
+    "postgres://shop:a,hunter2@db/shop?host=/run/a,b",
+    "postgres://db/shop",
+  ],
   ["JDBC:postgresql://db/shop?ssl=false", "postgres://db/shop?ssl=0", "postgres://db/shop"],
   [
     "jdbc:mysql://db/shop?user=shop&password=1%252&useSSL=false&serverTimezone=UTC&allowPublicKeyRetrieval=true",
@@ -42,6 +47,13 @@ it.each([
   ["mysql://shop:hunter2@db/shop?ssl-mode=REQUIRED", '?ssl={"verifyIdentity":true}'],
   ["jdbc:mysql://db/shop?password=hunter2&requireSSL=true", '?ssl={"verifyIdentity":true}'],
   ["jdbc:mariadb://db/shop?password=hunter2&sslMode=verify-full", '?ssl={"verifyIdentity":true}'],
+  ["postgres://shop:hunter2@a:5432,b:5433/shop?target_session_attrs=read-write", "name one host"],
+  ["jdbc:postgresql://a,b/shop?password=hunter2", "name one host"],
+  ["postgres://shop:hunter2@[::1],[::2]/shop", "name one host"],
+  ["postgres:///shop?host=a,b&password=hunter2", "name one host"],
+  ["mysql://shop:hunter2@a,b/shop", "name one host"],
+  ["postgres://shop:1,2/hunter2@db/shop", "%2F"],
+  ["postgres://shop:hunter2@db/shop?sslrootcert=system&sslmode=no-verify", "leave out either"],
   ["jdbc:oracle:thin:shop/hunter2@db", "begin with postgres://"],
 ])("refuses %j without repeating it", (given, advice) => {
   expect(() => databaseUrlOf(given)).toThrow(advice);

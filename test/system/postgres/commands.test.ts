@@ -74,14 +74,16 @@ describe("a start", () => {
   });
 
   test.each([
-    ["mysql://postgres:hunter2@HOST/postgres", "must have the form postgres://"],
+    ["mysql://postgres:hunter2@HOST/postgres", "must begin with postgres://, with"],
     ["postgres://postgres:hunter2/x@HOST/postgres", "must have the form postgres://"],
     ["postgres://postgres:hunter2%@HOST/postgres", "must have the form postgres://"],
-    ["", "must have the form postgres://"],
+    ["", "must begin with postgres://"],
+    ["postgres://postgres:hunter2@HOST,HOST/postgres", "must name one host"],
+    ["jdbc:postgresql://HOST/missing?user=postgres&password=hunter2", 'database "missing" does not exist'],
     ["postgres://postgres:hunter2@HOST/missing?password=hunter2", 'database "missing" does not exist'],
     ["postgres://postgres:hunter2@HOST/postgres?sslrootcert=/missing/ca.pem", "/missing/ca.pem"],
   ])("refuses %s without showing the password", async (text, why) => {
-    const refusal = await refusalOf("cairn", text.replace("HOST", new URL(url).host));
+    const refusal = await refusalOf("cairn", text.replaceAll("HOST", new URL(url).host));
     expect(refusal).toContain(why);
     expect(refusal).not.toContain("hunter2");
   });

@@ -1,0 +1,107 @@
+/** Reads the URL of a database, for the store and the relay. */
+
+export type Kind = "postgres" | "mysql";
+
+export interface DatabaseUrl {
+  readonly kind: Kind;
+  /** For the driver. It has the password. */
+  readonly secret: string;
+  /** For people. */
+  readonly shown: string;
+  /** Prisma's `?schema=`, which the drivers ignore. */
+  readonly ignoredSchema: string | undefined;
+}
+
+const KINDS: ReadonlyMap<string, Kind> = new Map([
+  ["postgres", "postgres"],
+  ["postgresql", "postgres"],
+  ["postgis", "postgres"],
+  ["mysql", "mysql"],
+  ["mysql2", "mysql"],
+  ["mariadb", "mysql"],
+]);
+
+/** SQLAlchemy appends its driver, as in `postgresql+psycopg2`. */
+export const kindOf = (scheme: string): Kind | undefined => KINDS.get(scheme.toLowerCase().replace(/\+\w+$/, ""));
+
+/**
+ * `wrong` gets the words that follow "must". No error repeats any part of the URL: in a malformed one, any part may be the password.
+ */
+export const parseDatabaseUrl = (
+  given: string,
+  kinds: readonly Kind[],
+  wrong: (rule: string) => Error,
+): DatabaseUrl => {
+  const text = given.trim();
+  const [, jdbc, scheme = "", authority = "", rest = ""] = /^(jdbc:)?([\w+]+):\/\/([^/?#]*)(.*)$/is.exec(text) ?? [];
+  const kind = kindOf(scheme);
+  if (kind === undefined || !kinds.includes(kind)) {
+    throw wrong(`begin with ${kinds.map((one) => `${one}://`).join(" or ")}, with or without jdbc: in front`);
+  }
+  // The URL of a Unix socket may have a user and no host.
+  const url = URL.parse(`${kind}://${authority.replace(/@$/, "@localhost")}${rest}`);
+  // With an @ in the rest, the comma may be a password's.
+  const hosts = [rest.includes("@") ? "" : authority.replace(/^.*@/s, ""), url?.searchParams.get("host") ?? ""];
+  if (hosts.some((host) => /^(?!\/|%2f).*,/i.test(host))) {
+    throw wrong(
+      "name one host, because the driver can't choose among several: use an address that always leads to the primary",
+    );
+  }
+  if (url === null || /[@#]/.test(rest) || !isDecodable(text)) {
+    throw wrong(
+      `have the form ${kind}://USER:PASSWORD@HOST:PORT/DATABASE. In its parts, write / ? # @ % as %2F %3F %23 %40 %25`,
+    );
+  }
+  if (jdbc !== undefined) translateJdbc[kind](url);
+  // mysql2 would ignore the option, and connect without encryption.
+  if (
+    kind === "mysql" &&
+    [...url.searchParams.keys()].some(
+      (name) => ASKS_FOR_TLS.test(name) || (jdbc && name !== "ssl" && OF_TLS.test(name)),
+    )
+  ) {
+    throw wrong('ask for TLS with ?ssl={"verifyIdentity":true}, because mysql2 has no options such as ssl-mode');
+  }
+  if (
+    url.searchParams.get("sslrootcert") === "system" &&
+    /^(disable|no-verify)$/.test(url.searchParams.get("sslmode") ?? "")
+  ) {
+    throw wrong("leave out either its sslmode or sslrootcert=system, which always encrypts and checks the certificate");
+  }
+  const ignoredSchema = url.searchParams.get("schema") || undefined;
+  return { kind, secret: url.href, shown: `${kind}://${url.host}${url.pathname}`, ignoredSchema };
+};
+
+const ASKS_FOR_TLS = /^(ssl.|tls|useSSL)/i;
+const OF_TLS = /ssl|tls|certificate|(key|trust)store/i;
+
+/** Gives the options of JDBC's drivers the form that has their meaning for `pg` and `mysql2`. */
+const translateJdbc: Readonly<Record<Kind, (url: URL) => void>> = {
+  postgres({ searchParams: options }) {
+    // `pg` reads an empty value as false, and "false" as true.
+    if (options.has("ssl")) options.set("ssl", /^false$/i.test(options.get("ssl") ?? "") ? "0" : "true");
+    const searchPath = options.get("currentSchema")?.replaceAll(/[\\\s]/g, "\\$&");
+    options.delete("currentSchema");
+    if (searchPath) options.set("options", `${options.get("options") ?? ""} -c search_path=${searchPath}`.trim());
+  },
+  mysql(url) {
+    for (const [name, value] of [...url.searchParams]) {
+      // In the query, mysql2 would read the password 123 as a number.
+      if (name === "user") url.username = encodeURIComponent(value);
+      if (name === "password") url.password = encodeURIComponent(value);
+      const isKept = OF_TLS.test(name)
+        ? !/^(false|disabled?)$/i.test(value)
+        : ["allowPublicKeyRetrieval", "socketPath"].includes(name);
+      if (!isKept) url.searchParams.delete(name);
+    }
+  },
+};
+
+const isDecodable = (text: string): boolean => {
+  try {
+    decodeURIComponent(text);
+    return true;
+  } catch {
+    return false;
+  }
+};
