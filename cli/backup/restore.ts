@@ -5,8 +5,9 @@ import { sqliteNodeProblem } from "../../local/node-version.ts";
 import { oneLine } from "../../local/start-failure.ts";
 import { makePrivateFolder, tryLock } from "../../local/storage/data-folder.ts";
 import type { DatabasePlace } from "../../local/storage/postgres/connect.ts";
-import { loadLevel } from "../../shared/broker/core/level.ts";
+import { loadLevel, raiseLevel } from "../../shared/broker/core/level.ts";
 import { type Reopened, reopenSnapshot } from "../../shared/broker/restore/after-snapshot.ts";
+import { NEWEST_LEVEL } from "../../shared/domain/level.ts";
 import { databaseOf } from "../database.ts";
 import { Failure } from "../failure.ts";
 import { print } from "../output.ts";
@@ -41,8 +42,13 @@ async function restoreToDatabase(backup: string, database: DatabasePlace): Promi
   const problem = sqliteNodeProblem();
   if (problem !== undefined) throw new Failure([problem]);
   checkBackup(backup);
-  const [schema, reopened] = await copyToDatabase(backup, database, reopen);
-  print(`restored ${backup} to ${schema}\n${reopenedText(reopened)}`);
+  const [schema, { reopened, level }] = await copyToDatabase(backup, database, async (copy) => ({
+    reopened: await reopen(copy),
+    // As for any new schema: no older code can be using it.
+    level: await changing(copy, (store) => raiseLevel({ store, now: Date.now })),
+  }));
+  const raised = level < NEWEST_LEVEL ? `raised its level from ${level} to ${NEWEST_LEVEL}, as for a new store\n` : "";
+  print(`restored ${backup} to ${schema}\n${raised}${reopenedText(reopened)}`);
 }
 
 function checkBackup(path: string): void {

@@ -129,14 +129,20 @@ describe("cairn restore --database", () => {
     expect((await take(after, queue, 10)).map(({ body }) => body)).toEqual(["small", large, "prepared"]);
   });
 
-  test("keeps the commands and the level, which then rises only by `cairn store upgrade`", async () => {
+  test("keeps the commands, and raises the level, which later rises only by `cairn store upgrade`", async () => {
     const file = join(folder, "level.sqlite");
     const old = onSqlite(file);
     await old.store().commit([remove(levelKey)]);
     await old.queues.commands.send(["1", "2"].map((body) => ({ group: "g", id: body, body })));
     old.close();
-    expect(await restore(file, "level")).toMatchObject({ code: 0 });
-    const { sources } = await database.open("level");
+    expect(await restore(file, "level")).toMatchObject({
+      code: 0,
+      out: expect.stringContaining(`raised its level from 1 to ${NEWEST_LEVEL}`),
+    });
+    const { sources, store } = await database.open("level");
+    expect(await loadLevel(store())).toBe(NEWEST_LEVEL);
+    // As an earlier version has left a store that it moved.
+    await store().commit([remove(levelKey)]);
     for (const Body of ["1", "2"]) {
       const received = await sources.commands.receive(1);
       expect(received).toMatchObject([{ Body }]);
