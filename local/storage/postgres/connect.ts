@@ -1,9 +1,9 @@
 /** From a URL to a database that can keep a store. No error shows a password. */
 import type { Client, ClientConfig } from "pg";
 import { Outage } from "../../../shared/domain/refusal.ts";
-import { sqlStateOf } from "../../../shared/store/postgres/availability.ts";
+import { isStoreMissing, sqlStateOf } from "../../../shared/store/postgres/availability.ts";
 import { Database } from "../../../shared/store/postgres/database.ts";
-import { LAYOUT, readLayout, tablesSql } from "../../../shared/store/postgres/schema.ts";
+import { findDropped, LAYOUT, readLayout, tablesSql } from "../../../shared/store/postgres/schema.ts";
 import { pgOptionsOf, tlsAdviceFor } from "../../database-tls.ts";
 import { parseDatabaseUrl } from "../../database-url.ts";
 import { loadDriver } from "../../driver.ts";
@@ -56,6 +56,10 @@ export async function connect<T>(place: DatabasePlace, prepare: (connected: Conn
   let role: string | undefined;
   try {
     role = await checkServer(database, shown);
+    const dropped = await findDropped(database, (sql) => database.read(sql));
+    if (dropped.length > 0) {
+      throw new StartFailure(`cannot use ${shown}: it lacks ${dropped.join(", ")}. ${adviceOnDrop(database.schema)}`);
+    }
     const layout = await readLayout(database, (sql) => database.read(sql));
     if (layout !== undefined && layout !== LAYOUT) {
       throw new StartFailure(`a newer version of Cairn has changed ${shown}: use that version`);
@@ -73,9 +77,13 @@ export const reasonOf = ({ cause }: Outage): string =>
   oneLine((cause as Error | undefined)?.message || sqlStateOf({ cause }) || cause);
 
 /** A sentence that says what to do, if waiting won't end the outage. */
-export function cureFor(outage: Outage): string | undefined {
+export function cureFor(outage: Outage, schema: string): string | undefined {
+  if (isStoreMissing(outage)) return adviceOnDrop(schema);
   return tlsAdviceFor("postgres", reasonOf(outage))?.replace(/^./, (first) => first.toUpperCase());
 }
+
+const adviceOnDrop = (schema: string): string =>
+  `Cairn's tables are missing, with their messages. Restore the database from a backup. To begin with an empty store instead, stop all services, run DROP SCHEMA IF EXISTS ${schema} CASCADE, and start them. If drizzle-kit has dropped the tables, set its schemaFilter to the application's own schemas`;
 
 /** Returns the role, quoted. */
 async function checkServer(database: Database, shown: string): Promise<string> {
@@ -91,7 +99,7 @@ async function checkServer(database: Database, shown: string): Promise<string> {
 function adviceFor(outage: Outage, { schema }: Database, role: string | undefined): string {
   if (sqlStateOf(outage) === "0A000") return "The server is a standby: name the primary";
   if (sqlStateOf(outage) !== INSUFFICIENT_PRIVILEGE || role === undefined) {
-    return cureFor(outage) ?? "Check the URL, and that the server runs and takes writes";
+    return cureFor(outage, schema) ?? "Check the URL, and that the server runs and takes writes";
   }
   return `Let an administrator run this, without what exists already:
 CREATE SCHEMA IF NOT EXISTS ${schema};

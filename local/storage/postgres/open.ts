@@ -49,7 +49,7 @@ function storageOf({ database, shown, newClient }: Connected, log: Log, clock: (
   const { availability } = database;
   availability.onChange = (outage) =>
     outage
-      ? log([`cannot use ${shown}: ${reasonOf(outage)}`, cureFor(outage) ?? []].flat().join(". "))
+      ? log([`cannot use ${shown}: ${reasonOf(outage)}`, cureFor(outage, database.schema) ?? []].flat().join(". "))
       : log(`${shown} takes writes again`, "info");
   const table = tableIn(database);
   const commands = new PostgresQueue(database, "commands");

@@ -78,8 +78,15 @@ export class Availability {
 /** The SQLSTATE of the driver's error behind an outage. */
 export const sqlStateOf = (error: unknown): unknown => ((error as Error).cause as { code?: unknown } | undefined)?.code;
 
+/** The schema, one of its tables or one of its functions doesn't exist. */
+export const isStoreMissing = (error: unknown): boolean =>
+  ["3F000", "42P01", "42883"].includes(String(sqlStateOf(error)));
+
 /** Callers without a token read these texts at `/health`, so they name no host and no role. */
 function outageOf(cause: unknown): Outage {
+  if (isStoreMissing({ cause })) {
+    return new Outage("Cairn's tables are missing in its database: see the service's log", { cause });
+  }
   switch (sqlStateOf({ cause })) {
     case "53100":
       return new DiskFull("the disk of Cairn's database is full: free some space there, and try again", { cause });

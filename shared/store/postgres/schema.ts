@@ -30,9 +30,18 @@ ${functionsSql(schema)}`;
 
 /** Undefined if the schema has no store yet. Takes no lock that a running service would wait for. */
 export async function readLayout({ schema }: Database, send: Send): Promise<number | undefined> {
-  if (!(await findParts(schema, send)).hasTables) return undefined;
+  if (!(await findParts(schema, send))?.includes("store")) return undefined;
   const [[layout] = []] = await send(`SELECT layout FROM ${schema}.store`);
   return layout === undefined ? undefined : Number(layout);
+}
+
+const TABLES: readonly string[] = ["store", "records", "commands"];
+
+/** The tables that something has dropped. Empty if it has left no part of the store: that looks like a first start. */
+export async function findDropped({ schema }: Database, send: Send): Promise<readonly string[]> {
+  const parts = (await findParts(schema, send)) ?? [];
+  const hasHadStore = [...TABLES, "read_records"].some((name) => parts.includes(name));
+  return hasHadStore ? TABLES.filter((name) => !parts.includes(name)) : [];
 }
 
 /**
@@ -47,10 +56,10 @@ export function createStore(database: Database, fill: (send: Send) => Promise<un
       SELECT pg_advisory_xact_lock(hashtextextended($$cairn creates ${schema}$$, 0))`);
     const isNew = (await readLayout(database, send)) === undefined;
     if (isNew) {
-      const { hasSchema, hasTables } = await findParts(schema, send);
+      const parts = await findParts(schema, send);
       // IF NOT EXISTS needs the right to create schemas, even if this one exists.
-      if (!hasSchema) await send(`CREATE SCHEMA ${schema}`);
-      if (!hasTables) await send(tablesSql(schema));
+      if (parts === undefined) await send(`CREATE SCHEMA ${schema}`);
+      if (!parts?.includes("store")) await send(tablesSql(schema));
       await send(`INSERT INTO ${schema}.store VALUES (${LAYOUT})`);
       await fill(send);
     }
@@ -59,10 +68,14 @@ export function createStore(database: Database, fill: (send: Send) => Promise<un
   });
 }
 
-/** Reads the catalogue itself: the cache behind `to_regclass` may not know yet what another process has just created. */
-async function findParts(schema: string, send: Send): Promise<{ hasSchema: boolean; hasTables: boolean }> {
-  const [found] = await send(`
-    SELECT (SELECT relname FROM pg_class WHERE relnamespace = n.oid AND relname = 'store')
-    FROM pg_namespace n WHERE nspname = (parse_ident($$${schema}$$))[1]`);
-  return { hasSchema: found !== undefined, hasTables: found?.[0] === "store" };
+/**
+ * The names of the schema's tables and functions, or undefined without the schema. Reads the catalogue itself: the cache behind
+ * `to_regclass` may not know yet what another process has just created.
+ */
+async function findParts(schema: string, send: Send): Promise<readonly unknown[] | undefined> {
+  const rows = await send(`
+    SELECT name FROM pg_namespace n LEFT JOIN LATERAL (
+      SELECT relname FROM pg_class WHERE relnamespace = n.oid UNION ALL SELECT proname FROM pg_proc WHERE pronamespace = n.oid
+    ) part (name) ON true WHERE nspname = (parse_ident($$${schema}$$))[1]`);
+  return rows.length === 0 ? undefined : rows.flat();
 }
