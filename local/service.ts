@@ -11,7 +11,7 @@ import { handlersOf, type LoadHandler } from "./handlers.ts";
 import { type ServeOptions, serve } from "./http/serve.ts";
 import type { Listening } from "./http/server.ts";
 import { Activity } from "./metrics/activity.ts";
-import { metricsHandler, metricsRoute } from "./metrics/route.ts";
+import { type DatabaseGauges, metricsHandler, metricsRoute } from "./metrics/route.ts";
 import { LocalDispatcher, type PushOptions } from "./push/dispatcher.ts";
 import type { Running } from "./shutdown.ts";
 import { StartFailure } from "./start-failure.ts";
@@ -29,6 +29,7 @@ export interface Storage extends ServiceParts {
   readonly room?: { readonly shortage: Error | undefined };
   /** Asks a database whether it takes writes. */
   readonly findOutage?: ServeOptions["findOutage"];
+  readonly readGauges?: () => Promise<DatabaseGauges>;
 }
 
 export interface RunOptions extends Listening, PushOptions {
@@ -73,7 +74,9 @@ export async function runService(storage: Storage, options: RunOptions): Promise
   const calls = new Set<Promise<unknown>>();
   const loadHandler: LoadHandler = async (lambda) => {
     const handler =
-      lambda === metricsRoute.lambda ? metricsHandler(service, metrics, tokens, isDiskFull) : await loadOwn(lambda);
+      lambda === metricsRoute.lambda
+        ? metricsHandler(service, metrics, tokens, isDiskFull, storage.readGauges)
+        : await loadOwn(lambda);
     return (event, context) => {
       if (lambda === failedCommandsConsumer) metrics.failedCommands.add(1);
       const call = withLog(log, async () => handler(event, context)).finally(() => calls.delete(call));

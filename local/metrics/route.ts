@@ -17,20 +17,36 @@ export const metricsRoute: Route = {
   tableAccess: "read",
 };
 
+/** What a service finds out about its PostgreSQL. */
+export interface DatabaseGauges {
+  readonly clockAheadSeconds: number;
+  readonly cleanUpHeldSeconds: number;
+}
+
 export const metricsHandler = (
   service: Service,
   activity: Activity,
   tokens: Tokens | undefined,
   isDiskFull: () => boolean,
+  readGauges = async (): Promise<DatabaseGauges> => ({ clockAheadSeconds: 0, cleanUpHeldSeconds: 0 }),
 ): Handler => {
   const queueTotals = new QueueTotals();
   return async () => {
+    const [contents, gauges] = await Promise.all([readContents(service, queueTotals), readGauges()]);
     const families = [
       new Family("build_info", "gauge", "The version of the service.").set(1, { version }),
       new Family("disk_full", "gauge", "1 while the disk of the data folder or the database refuses writes.").set(
         Number(isDiskFull()),
       ),
-      ...(await readContents(service, queueTotals)),
+      new Family("clock_ahead_seconds", "gauge", "How far this machine's clock is ahead of PostgreSQL's.").set(
+        gauges.clockAheadSeconds,
+      ),
+      new Family(
+        "cleanup_held_back_seconds",
+        "gauge",
+        "How long a snapshot has kept PostgreSQL from removing old rows.",
+      ).set(gauges.cleanUpHeldSeconds),
+      ...contents,
       ...activity.families,
     ];
     if (tokens !== undefined) {

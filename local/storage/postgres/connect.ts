@@ -38,7 +38,7 @@ const config: ClientConfig = {
   keepAliveInitialDelayMillis: 10_000,
 };
 
-const INSUFFICIENT_PRIVILEGE = "42501";
+export const INSUFFICIENT_PRIVILEGE = "42501";
 
 /** Runs `prepare` on a database that can keep the promises. Throws `StartFailure`, and has then closed the database. */
 export async function connect<T>(place: DatabasePlace, prepare: (connected: Connected) => Promise<T>): Promise<T> {

@@ -10,10 +10,12 @@ import { PostgresStore, tableIn } from "../../../shared/store/postgres/store.ts"
 import type { Log } from "../../../shared/telemetry/log.ts";
 import type { Storage } from "../../service.ts";
 import { repeat } from "../../triggers/schedule.ts";
+import { withinMs } from "../../within.ts";
 import { PostgresQueue } from "./commands.ts";
 import { type Connected, connect, cureFor, type DatabasePlace, reasonOf } from "./connect.ts";
 import { refuseFsyncOff } from "./durability.ts";
 import { SharedWakeUps } from "./wake-ups.ts";
+import { DatabaseWatch } from "./watch.ts";
 
 export interface PostgresStorage extends Storage {
   /** Deletes the expired records, as it does each minute. */
@@ -22,6 +24,9 @@ export interface PostgresStorage extends Storage {
 }
 
 const EXPIRE_EVERY_MS = 60_000;
+const WATCH_EVERY_MS = 10_000;
+/** After this time, a scrape gets the results of the check before. */
+const SCRAPE_WAITS_MS = 1_000;
 
 /** Creates the schema if it is missing. Throws `StartFailure`. */
 export const openPostgres = (
@@ -33,10 +38,12 @@ export const openPostgres = (
     const { database, shown, hasStore } = connected;
     if (!place.allowFsyncOff) await refuseFsyncOff(database, shown);
     if (!hasStore) await createAtNewestLevel(database, clock());
+    const watch = new DatabaseWatch(database, log, clock);
+    await watch.check();
     // A role that may only read would otherwise start, and fail each call.
     const outage = await database.availability.findOutage();
     if (outage !== undefined && !(outage instanceof DiskFull)) throw outage;
-    return storageOf(connected, log, clock);
+    return storageOf(connected, watch, log, clock);
   });
 
 /** No older code can be using a new schema. */
@@ -45,7 +52,12 @@ function createAtNewestLevel(database: Database, nowMs: number): Promise<unknown
   return createStore(database, (send) => send(putSql(database.schema, [rowOf({ ...item, ...key })])));
 }
 
-function storageOf({ database, shown, newClient }: Connected, log: Log, clock: () => number): PostgresStorage {
+function storageOf(
+  { database, shown, newClient }: Connected,
+  watch: DatabaseWatch,
+  log: Log,
+  clock: () => number,
+): PostgresStorage {
   const { availability } = database;
   availability.onChange = (outage) =>
     outage
@@ -59,6 +71,7 @@ function storageOf({ database, shown, newClient }: Connected, log: Log, clock: (
     while (!isClosed && (await table.writes.expire(clock()).catch(ignoreUnavailable)));
   };
   const expiring = repeat(EXPIRE_EVERY_MS, expire);
+  const watching = repeat(WATCH_EVERY_MS, () => watch.check());
   return {
     store: () => new PostgresStore(table),
     commandQueue: () => commands,
@@ -72,10 +85,11 @@ function storageOf({ database, shown, newClient }: Connected, log: Log, clock: (
       },
     },
     findOutage: () => availability.findOutage(),
+    readGauges: () => withinMs(SCRAPE_WAITS_MS, watch.check(), () => {}).then(() => watch.gauges),
     expire,
     async close() {
       isClosed = true;
-      await Promise.all([expiring.stop(), wakeUps.stop()]);
+      await Promise.all([expiring.stop(), watching.stop(), wakeUps.stop()]);
       await database.close();
     },
   };
