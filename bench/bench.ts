@@ -6,7 +6,9 @@ import { measureContention } from "./load/contention.ts";
 import { measureGrowth } from "./load/growth.ts";
 import { measureMysql } from "./mysql.ts";
 import { measureDatabase } from "./peers/database.ts";
+import { measureDatabaseLoad } from "./peers/database-load.ts";
 import { measurePeers } from "./peers/peers.ts";
+import { measureSnapshot } from "./peers/snapshot.ts";
 import { measurePush } from "./push/push.ts";
 import { measureRelay } from "./relay.ts";
 import { measureSpeed } from "./speed.ts";
@@ -20,6 +22,8 @@ const helpText = `Usage: npm run bench [-- --only <pattern>] [--chart <file.svg>
        npm run bench -- --aws [--only <text>] [--real-time]
        npm run bench -- --postgres
        npm run bench -- --database [--only <pattern>]
+       npm run bench -- --database-load
+       npm run bench -- --snapshot
        npm run bench -- --mysql
        npm run bench -- --sqs
        npm run bench -- --push
@@ -42,6 +46,10 @@ This takes about ten minutes; close other programs.
   --postgres   only the comparisons that write rows in PostgreSQL.
   --database   a service with its store in PostgreSQL, compared with one on SQLite, and its memory for two
                backlogs, in four minutes. The exit code is 1 if a row misses the target that it shows.
+  --database-load
+               the statements and the WAL that an idle service and a message cost PostgreSQL.
+  --snapshot   the buffers that a message costs PostgreSQL while an old snapshot is open, compared with
+               pg-boss. The exit code is 1 if they grow more than twice as fast.
   --mysql      a row and a message, compared with two rows, on MariaDB and MySQL. The exit code is 1
                if it has less than 0.6 of their rate.
   --sqs        send, receive and delete in both protocols of SQS, compared with the native calls.
@@ -73,6 +81,8 @@ async function main(): Promise<number> {
       chart: { type: "string" },
       postgres: { type: "boolean" },
       database: { type: "boolean" },
+      "database-load": { type: "boolean" },
+      snapshot: { type: "boolean" },
       mysql: { type: "boolean" },
       sqs: { type: "boolean" },
       push: { type: "boolean" },
@@ -88,6 +98,7 @@ async function main(): Promise<number> {
   if (values.untidy === true) return (await measureUntidy(print, { only: values.only })) ? 0 : 1;
   if (values.capacity === true) return (await measureCapacity(print)) ? 0 : 1;
   if (values.database === true) return (await measureDatabase(print, { only: values.only })) ? 0 : 1;
+  if (values.snapshot === true) return (await measureSnapshot(print)) ? 0 : 1;
   if (values.mysql === true) return (await measureMysql(print)) ? 0 : 1;
   if (values.sqs === true) return (await measureSqs(print)) ? 0 : 1;
   if (values.push === true) return (await measurePush(print)) ? 0 : 1;
@@ -101,6 +112,7 @@ async function main(): Promise<number> {
     return (await measureGrowth(print, values.only)) && isMet ? 0 : 1;
   }
   if (values.api === true) await measureSpeed(print);
+  else if (values["database-load"] === true) await measureDatabaseLoad(print);
   else
     await measurePeers(print, { only: values.postgres === true ? " row|example" : values.only, chart: values.chart });
   return 0;

@@ -53,8 +53,8 @@ export const withStops = <T>(work: (defer: Defer) => Promise<T>): Promise<T> => 
 };
 
 /** Starts PostgreSQL. */
-export const startPool = async (max: number, defer: Defer): Promise<pg.Pool> => {
-  const postgres = await startPostgres();
+export const startPool = async (max: number, defer: Defer, ...settings: readonly string[]): Promise<pg.Pool> => {
+  const postgres = await startPostgres(...settings);
   defer(postgres.stop);
   // Connections that are still closing break when the server stops.
   const pool = new pg.Pool({ ...postgres.connection, max, idleTimeoutMillis: 0 }).on("error", () => {});

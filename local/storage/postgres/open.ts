@@ -1,18 +1,19 @@
 /** The table, the command queue and the wake-ups in a PostgreSQL database, which several services may share. */
 import { NEWEST_LEVEL } from "../../../shared/domain/level.ts";
-import { DiskFull, ignoreUnavailable } from "../../../shared/domain/refusal.ts";
+import { DiskFull, ignoreUnavailable, Outage } from "../../../shared/domain/refusal.ts";
 import { putLevel } from "../../../shared/records/level.ts";
+import { sqlStateOf } from "../../../shared/store/postgres/availability.ts";
 import type { Database } from "../../../shared/store/postgres/database.ts";
-import { putSql } from "../../../shared/store/postgres/functions.ts";
+import { functionsSql, putSql } from "../../../shared/store/postgres/functions.ts";
 import { rowOf } from "../../../shared/store/postgres/rows.ts";
-import { createStore } from "../../../shared/store/postgres/schema.ts";
+import { createStore, renewFunctions } from "../../../shared/store/postgres/schema.ts";
 import { PostgresStore, tableIn } from "../../../shared/store/postgres/store.ts";
 import type { Log } from "../../../shared/telemetry/log.ts";
 import type { Storage } from "../../service.ts";
 import { repeat } from "../../triggers/schedule.ts";
 import { withinMs } from "../../within.ts";
 import { PostgresQueue } from "./commands.ts";
-import { type Connected, connect, cureFor, type DatabasePlace, reasonOf } from "./connect.ts";
+import { type Connected, connect, cureFor, type DatabasePlace, INSUFFICIENT_PRIVILEGE, reasonOf } from "./connect.ts";
 import { refuseFsyncOff } from "./durability.ts";
 import { SharedWakeUps } from "./wake-ups.ts";
 import { DatabaseWatch } from "./watch.ts";
@@ -38,6 +39,7 @@ export const openPostgres = (
     const { database, shown, hasStore } = connected;
     if (!place.allowFsyncOff) await refuseFsyncOff(database, shown);
     if (!hasStore) await createAtNewestLevel(database, clock());
+    await renewFunctions(database).catch((error: unknown) => warnOfOldFunctions(connected, error, log));
     const watch = new DatabaseWatch(database, log, clock);
     await watch.check();
     // A role that may only read would otherwise start, and fail each call.
@@ -50,6 +52,19 @@ export const openPostgres = (
 function createAtNewestLevel(database: Database, nowMs: number): Promise<unknown> {
   const { key, item } = putLevel(NEWEST_LEVEL, undefined, nowMs);
   return createStore(database, (send) => send(putSql(database.schema, [rowOf({ ...item, ...key })])));
+}
+
+/** The old functions are only slower, so the service starts with them. */
+function warnOfOldFunctions({ database, shown }: Connected, error: unknown, log: Log): void {
+  if (!(error instanceof Outage)) throw error;
+  const advice =
+    sqlStateOf(error) === INSUFFICIENT_PRIVILEGE
+      ? `Let their owner run this:\nBEGIN;\n${functionsSql(database.schema)}\nCOMMIT;`
+      : "The next start tries again";
+  log(
+    `cannot update the functions in ${shown}, so an old snapshot slows each message: ${reasonOf(error)}. ${advice}`,
+    "warn",
+  );
 }
 
 function storageOf(

@@ -10,6 +10,20 @@ export const postgres: readonly Bug[] = [
     replace: "pg_advisory_xact_lock_shared(id)",
   },
   {
+    name: "pgstore-shortcut-hides-late-batch",
+    rule: "A batch that is committed after those with higher positions is read.",
+    file: "shared/store/postgres/shortcuts.ts",
+    find: "IF NEW.sk < ANY",
+    replace: "IF NEW.sk > ALL",
+  },
+  {
+    name: "pgstore-shortcut-passes-open-commit",
+    rule: "No shortcut is taken past a batch whose commit is still open.",
+    file: "shared/store/postgres/shortcuts.ts",
+    find: "pg_try_advisory_xact_lock(",
+    replace: "pg_try_advisory_xact_lock_shared(",
+  },
+  {
     name: "pgstore-group-sees-old-records",
     rule: "A commit sees the earlier commits of its group.",
     file: "shared/store/postgres/writes.ts",

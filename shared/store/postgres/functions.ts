@@ -7,6 +7,7 @@ import { PAGE_BYTES } from "../like-dynamodb.ts";
 import { BY_INDEX, LOCK_TIMEOUT, MAKE_DURABLE } from "./database.ts";
 import { bigints, byteas, type Hex, hex } from "./literals.ts";
 import { nameOf, type RecordRow, type RowKey } from "./rows.ts";
+import { currentSql, rangeSql, shortcutsSql } from "./shortcuts.ts";
 
 /** The sort keys from `sk` on, and below `below`. */
 export interface Range extends RowKey {
@@ -17,12 +18,14 @@ export interface Range extends RowKey {
 /** A key with its row, or with undefined if it has none. */
 export type KeyAndRow = readonly [RowKey, RecordRow | undefined];
 
-/** Selects from the rows of `source` those that begin within a page. */
-export const pageSql = (source: string, order: string): string => `SELECT * FROM (
-      SELECT *, sum(bytes) OVER (ORDER BY ${order} ROWS UNBOUNDED PRECEDING) - bytes AS start FROM (
+/** Selects from the ordered rows of `source` those that begin within a page. */
+export const pageSql = (source: string): string => `SELECT * FROM (
+      SELECT *, sum(bytes) OVER (ROWS UNBOUNDED PRECEDING) - bytes AS start FROM (
         ${source}
       ) source
     ) sized WHERE start < ${PAGE_BYTES}`;
+
+const IS_ONE_KEY = "q.below = q.sk || decode('00', 'hex')";
 
 const withSettings = (...more: readonly string[]): string =>
   `LANGUAGE plpgsql\nSET ${["plan_cache_mode = force_generic_plan", ...BY_INDEX, ...more].join(" SET ")}`;
@@ -31,37 +34,47 @@ const withSettings = (...more: readonly string[]): string =>
  * - `read_records` has the memory for its largest result, because a full disk must not fail a read.
  * - `lock_records` takes advisory locks, because a missing record has no row to lock. Its read is a statement of its own, because a
  *   statement sees only what was committed when it began.
- * - In `write_records`, the subquery keeps the planner from joining with a scan of the whole table.
+ * - `write_records` finds each row once, and changes it by its place: `ON CONFLICT` would visit all its old versions. The main
+ *   statement runs first, so the triggers of insertions have all their locks before that of a deletion takes one.
  */
 export const functionsSql = (
   schema: string,
-): string => `CREATE FUNCTION ${schema}.read_records(pks bytea[], sks bytea[], belows bytea[], limits bigint[])
+): string => `CREATE OR REPLACE FUNCTION ${schema}.read_records(pks bytea[], sks bytea[], belows bytea[], limits bigint[])
 RETURNS TABLE (i bigint, start bigint, item bytea, bytes int, ttl bigint) ${withSettings("work_mem = '64MB'")} AS $$
 #variable_conflict use_column
 BEGIN
   RETURN QUERY SELECT i, start, item, bytes, ttl
     FROM unnest(pks, sks, belows, limits) WITH ORDINALITY q (pk, sk, below, most, i),
-    LATERAL (${pageSql("SELECT * FROM records WHERE pk = q.pk AND sk >= q.sk AND sk < q.below ORDER BY sk LIMIT q.most", "sk")}) r;
+    LATERAL (
+      SELECT 0::bigint AS start, * FROM (${currentSql("item, bytes, ttl", "q.pk", "q.sk")}) one WHERE ${IS_ONE_KEY}
+      UNION ALL
+      SELECT start, item, bytes, ttl FROM (${pageSql(rangeSql("q.pk", "q.sk", "q.below", "q.most"))}) page
+        WHERE NOT ${IS_ONE_KEY}
+    ) r;
 END $$;
-CREATE FUNCTION ${schema}.lock_records(ids bigint[], pks bytea[], sks bytea[], items bytea[])
+CREATE OR REPLACE FUNCTION ${schema}.lock_records(ids bigint[], pks bytea[], sks bytea[], items bytea[])
 RETURNS boolean ${withSettings(LOCK_TIMEOUT)} AS $$
 BEGIN
   PERFORM pg_advisory_xact_lock(id) FROM unnest(ids) id;
   RETURN NOT EXISTS (SELECT FROM unnest(pks, sks, items) k (pk, sk, item)
-    WHERE k.item IS DISTINCT FROM (SELECT item FROM records WHERE pk = k.pk AND sk = k.sk));
+    WHERE k.item IS DISTINCT FROM (${currentSql("item", "k.pk", "k.sk")}));
 END $$;
-CREATE FUNCTION ${schema}.write_records(pks bytea[], sks bytea[], items bytea[], sizes bigint[], ttls bigint[])
+CREATE OR REPLACE FUNCTION ${schema}.write_records(pks bytea[], sks bytea[], items bytea[], sizes bigint[], ttls bigint[])
 RETURNS void ${withSettings(LOCK_TIMEOUT)} AS $$
 BEGIN
   PERFORM ${MAKE_DURABLE};
-  IF array_position(sizes, NULL) > 0 THEN
-    DELETE FROM records WHERE ctid = ANY (ARRAY(
-      SELECT (SELECT ctid FROM records WHERE pk = k.pk AND sk = k.sk)
-      FROM unnest(pks, sks, sizes) k (pk, sk, bytes) WHERE bytes IS NULL));
-  END IF;
-  INSERT INTO records SELECT * FROM unnest(pks, sks, items, sizes, ttls) k (pk, sk, item) WHERE item IS NOT NULL
-    ON CONFLICT (pk, sk) DO UPDATE SET item = excluded.item, bytes = excluded.bytes, ttl = excluded.ttl;
-END $$;`;
+  WITH changes AS (
+    SELECT k.*, (${currentSql("ctid", "k.pk", "k.sk")}) AS place
+    FROM unnest(pks, sks, items, sizes, ttls) k (pk, sk, item, bytes, ttl)
+  ), deleted AS (
+    DELETE FROM records WHERE ctid = ANY (ARRAY(SELECT place FROM changes WHERE bytes IS NULL AND place IS NOT NULL))
+  ), updated AS (
+    UPDATE records r SET item = c.item, bytes = c.bytes, ttl = c.ttl
+    FROM changes c WHERE r.ctid = c.place AND c.item IS NOT NULL
+  )
+  INSERT INTO records SELECT pk, sk, item, bytes, ttl FROM changes WHERE place IS NULL AND item IS NOT NULL;
+END $$;
+${shortcutsSql(schema)}`;
 
 const keyColumns = (keys: readonly RowKey[]): string =>
   `${byteas(keys.map(({ pk }) => pk))}, ${byteas(keys.map(({ sk }) => sk))}`;

@@ -7,6 +7,7 @@ import type { Database } from "./database.ts";
 import { pageSql, type Range, readRecords } from "./functions.ts";
 import { type Hex, hex } from "./literals.ts";
 import { NOT_TEXT, pkOf, rowKeyOf, storedOf } from "./rows.ts";
+import { SHORTCUT_KEY } from "./shortcuts.ts";
 
 /** The server looks at this many records for a page, even if the first few fill it. */
 export const ROWS_PER_PAGE = 25_000;
@@ -40,9 +41,10 @@ export class Reads {
   async scan(after: Key = { pk: "", sk: "" }): Promise<readonly Stored[]> {
     const { pk, sk } = rowKeyOf(after);
     const source = `SELECT * FROM ${this.#database.schema}.records
-      WHERE (pk, sk) > (decode('${pk}', 'hex'), decode('${sk}', 'hex')) ORDER BY pk, sk LIMIT ${ROWS_PER_SCAN}`;
+      WHERE (pk, sk) > (decode('${pk}', 'hex'), decode('${sk}', 'hex')) AND sk < ${SHORTCUT_KEY}
+      ORDER BY pk, sk LIMIT ${ROWS_PER_SCAN}`;
     const rows = await this.#database.read(
-      `SELECT encode(item, 'hex'), bytes FROM (${pageSql(source, "pk, sk")}) r ORDER BY start`,
+      `SELECT encode(item, 'hex'), bytes FROM (${pageSql(source)}) r ORDER BY start`,
     );
     return rows.map(([item, bytes]) => storedOf({ item: item as Hex, bytes: Number(bytes) }));
   }

@@ -52,8 +52,7 @@ export function createStore(database: Database, fill: (send: Send) => Promise<un
   const { schema } = database;
   return database.transaction(async (send, commit) => {
     // No service waits for this transaction, except one that starts.
-    await send(`SET LOCAL idle_in_transaction_session_timeout = '60s';
-      SELECT pg_advisory_xact_lock(hashtextextended($$cairn creates ${schema}$$, 0))`);
+    await send(`SET LOCAL idle_in_transaction_session_timeout = '60s'; ${lockSchemaSql(schema)}`);
     const isNew = (await readLayout(database, send)) === undefined;
     if (isNew) {
       const parts = await findParts(schema, send);
@@ -67,6 +66,24 @@ export function createStore(database: Database, fill: (send: Send) => Promise<un
     return isNew;
   });
 }
+
+/**
+ * Gives a schema of an earlier version today's functions and their triggers. They have the same results, so that version keeps working.
+ * Writes wait while this waits for its lock, so it gives up soon: later than autovacuum yields, which takes a second.
+ */
+export async function renewFunctions(database: Database): Promise<void> {
+  const { schema } = database;
+  const isCurrent = async (send: Send): Promise<boolean> =>
+    (await findParts(schema, send))?.includes("take_shortcut") === true;
+  if (await isCurrent((sql) => database.read(sql))) return;
+  await database.transaction(async (send, commit) => {
+    await send(lockSchemaSql(schema));
+    await commit((await isCurrent(send)) ? "" : `SET LOCAL lock_timeout = '2s'; ${functionsSql(schema)}`);
+  });
+}
+
+const lockSchemaSql = (schema: string): string =>
+  `SELECT pg_advisory_xact_lock(hashtextextended($$cairn creates ${schema}$$, 0))`;
 
 /**
  * The names of the schema's tables and functions, or undefined without the schema. Reads the catalogue itself: the cache behind
