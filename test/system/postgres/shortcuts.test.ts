@@ -1,12 +1,9 @@
 // tags: slow on-newest-postgres
 /** While an old snapshot is open, reads skip the deleted batches of a partition, and never one that exists. */
-import { mkdtempSync, rmSync } from "node:fs";
-import { tmpdir } from "node:os";
 import { join } from "node:path";
 import fc from "fast-check";
 import pg from "pg";
 import { afterAll, describe, expect, onTestFinished, test } from "vitest";
-import { checkOut } from "../../../bench/support/release.ts";
 import type { openPostgres, PostgresStorage } from "../../../local/storage/postgres/open.ts";
 import { batchSk, delayIndexSk } from "../../../shared/records/keys.ts";
 import { type Key, put, remove, update } from "../../../shared/records/write.ts";
@@ -14,6 +11,7 @@ import type { Query } from "../../../shared/store/port.ts";
 import { putSql } from "../../../shared/store/postgres/functions.ts";
 import { rowOf } from "../../../shared/store/postgres/rows.ts";
 import { allRecords } from "../../support/tables/all-records.ts";
+import { useRelease } from "../upgrade/release-code.ts";
 import { useDatabase } from "./rig.ts";
 
 const database = await useDatabase(
@@ -151,12 +149,9 @@ test("each range has exactly its records, whichever batches arrive late, stay or
 });
 
 describe("a schema of version 0.3.0", async () => {
-  const folder = mkdtempSync(join(tmpdir(), "cairn-release-"));
-  afterAll(() => rmSync(folder, { recursive: true }));
-  const older = await checkOut(
-    "7dbf3cb1",
-    folder,
-  )<{ openPostgres: typeof openPostgres }>("local/storage/postgres/open.ts");
+  const older: { openPostgres: typeof openPostgres } = await import(
+    join(useRelease("7dbf3cb1"), "local/storage/postgres/open.ts")
+  );
 
   async function openOlder(table: string): Promise<PostgresStorage> {
     const storage = await older.openPostgres({ url: database.url, setting: "database", table }, () => {});
