@@ -100,7 +100,7 @@ test("a counter costs no more after many changes", async () => {
 test("a batch whose commit is still open is not skipped", async () => {
   const storage = await database.open("open");
   const late = await session(
-    `BEGIN; SET LOCAL search_path = open_service; ${putSql("open_service", [rowOf(batch(7))])}`,
+    `BEGIN; SET LOCAL search_path = open_service; ${putSql("open_service", [rowOf({ ...batch(7) })])}`,
   );
   onTestFinished(() => late.end());
   await churn(storage, 100);
