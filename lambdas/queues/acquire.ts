@@ -11,6 +11,7 @@ export const handler = route(messageRoutes["queues/acquire"], async (context, { 
     return refuse("command-invalid", "an acquire can't accept in a branch: call POST /deliveries/accept with the Xid");
   }
   const settled = deliveries && (await accept(context, { deliveries, session, xid }));
+  await context.confirmReads();
   if (isRefusal(settled)) return settled;
   const outcomes = deliveries && settled && acceptedOutcomes(deliveries, settled);
   const reservedBytes = outcomes && JSON.stringify(outcomes).length;

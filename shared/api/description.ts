@@ -17,6 +17,8 @@ export interface Description {
   readonly completes?: true;
   /** See `isAudited`. */
   readonly audited?: true;
+  /** See `confirmsResults`. */
+  readonly confirms?: boolean;
   readonly body?: z.ZodType<object>;
   readonly query?: z.ZodType<object>;
   readonly summary: string;
@@ -35,6 +37,9 @@ export type Descriptions = Readonly<Record<string, Description>>;
 /** Calls that repair the service or change the work of others are logged: all changes that only operators may make, and the marked ones. */
 export const isAudited = ({ call, scopes, audited }: Description): boolean =>
   audited ?? (!call.startsWith("GET") && scopes !== "public" && scopes.every((scope) => scope === "operate"));
+
+/** Callers take the answer for the result of earlier work: that of each change, which may be a repetition, and of the marked reads. */
+export const confirmsResults = ({ call, confirms }: Description): boolean => confirms ?? !call.startsWith("GET");
 
 /** The type of a schema in `responses.ts`. Descriptions only name these schemas, so that no function has to load them. */
 export type Body<Name extends keyof typeof responses> = DeepReadonly<z.output<(typeof responses)[Name]>>;

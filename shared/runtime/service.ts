@@ -26,6 +26,8 @@ interface Drainable {
 interface CallStore extends ScannableStore, Drainable {
   readonly receipt: Receipt;
   takeTroubles(): Readonly<Troubles>;
+  /** For a store whose reads can see what a failover loses. */
+  confirmReads?(): Promise<void>;
 }
 
 export interface ServiceParts {
@@ -62,6 +64,8 @@ export interface CallScope extends RoutingContext, Drainable {
   /** The queues whose dispatchers `drain` wakes. */
   readonly toRing: Set<string>;
   waitForReplicas(): Promise<void>;
+  /** Resolves when no failover of the database can undo what the call has read. */
+  confirmReads(): Promise<void>;
 }
 
 export interface Service {
@@ -114,6 +118,7 @@ export const createService = (parts: ServiceParts): Service => {
       isReplicated,
       sqsFifoRuns: parts.sqsFifoRuns,
       waitForReplicas: async () => replicated?.waitForReplicas(),
+      confirmReads: async () => table.confirmReads?.(),
     };
   };
 

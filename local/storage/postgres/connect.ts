@@ -23,9 +23,6 @@ export interface Connected {
   readonly newClient: () => Client;
 }
 
-/** Two for reads, and one each for writes, commands, wake-ups and the probe. */
-const CONNECTIONS = 6;
-
 const config: ClientConfig = {
   fallback_application_name: "cairn",
   connectionTimeoutMillis: 5_000,
@@ -42,7 +39,8 @@ export async function connect<T>(place: DatabasePlace, prepare: (connected: Conn
   const missing = (needed: string): Error => new StartFailure(`${place.setting} needs ${needed}`);
   const pg = loadDriver<typeof import("pg")>("pg", missing, "PostgreSQL");
   const options = { ...config, connectionString: url.href };
-  const database = new Database(new pg.Pool({ ...options, max: CONNECTIONS }), schema);
+  // The pool has a time limit of its own.
+  const database = new Database(() => new pg.Client({ ...options, query_timeout: 0 }), schema);
   const shown = `the schema ${schema} of postgres://${url.host}${url.pathname}`;
   let role: string | undefined;
   try {
@@ -60,7 +58,7 @@ export async function connect<T>(place: DatabasePlace, prepare: (connected: Conn
 }
 
 /** What the driver has said. If a host has several addresses, Node's error has only a code. */
-export const reasonOf = ({ cause }: Outage): string =>
+export const reasonOf = ({ cause }: Pick<Outage, "cause">): string =>
   oneLine((cause as Error | undefined)?.message || sqlStateOf({ cause }) || cause);
 
 /** Returns the role, quoted. */

@@ -47,6 +47,11 @@ function storageOf({ database, shown, newClient }: Connected, log: Log, clock: (
   const { availability } = database;
   availability.onChange = (outage) =>
     outage ? log(`cannot use ${shown}: ${reasonOf(outage)}`) : log(`${shown} takes writes again`, "info");
+  database.pool.onRefusal = (cause) =>
+    log(
+      `cannot open another connection to ${shown}: ${reasonOf({ cause })}. The service uses those that it has`,
+      "warn",
+    );
   const table = tableIn(database);
   const commands = new PostgresQueue(database, "commands");
   const wakeUps = new SharedWakeUps(database, newClient);

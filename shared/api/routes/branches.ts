@@ -27,6 +27,7 @@ const workProblems = ["not-allowed", "delivery-lost", "resource-limit-exceeded",
 export const branchRoutes = {
   "dtx/get": {
     call: "GET /dtx/{xid}",
+    confirms: true,
     scopes: ["transact", "operate"],
     completes: true,
     summary: "Get a branch, or the outcome of a completed one",

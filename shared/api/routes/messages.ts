@@ -50,6 +50,8 @@ export const messageRoutes = {
     scopes: ["receive"],
     // Waiting is billed by memory, which a deployment can lower for this route without slowing down the others.
     alone: true,
+    // A delivery has been written, and an empty answer promises nothing. The handler confirms the outcomes of `accept`.
+    confirms: false,
     body: acquireBody,
     summary: "Acquire messages",
     description: [

@@ -4,6 +4,7 @@ import { recoverQuery, recoveryBody } from "../requests/recovery.ts";
 export const branchListRoutes = {
   "dtx/recover": {
     call: "GET /dtx",
+    confirms: true,
     scopes: ["transact", "operate"],
     completes: true,
     tableAccess: "read",

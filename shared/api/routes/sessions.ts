@@ -58,6 +58,7 @@ export const sessionRoutes = {
   },
   "sessions/completions": {
     call: "GET /sessions/{session}/completions",
+    confirms: true,
     scopes: [...clients, "operate"],
     tableAccess: "read",
     query: completionsQuery,

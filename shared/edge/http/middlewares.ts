@@ -13,6 +13,8 @@ export interface HttpScope extends Drainable {
   readonly receipt: { readonly wru: number; readonly rru: number };
   /** Resolves when the replicas have everything that the call has read and written. */
   waitForReplicas?(): Promise<void>;
+  /** Resolves when no failover of the database can undo what the call has read. */
+  confirmReads?(): Promise<void>;
 }
 
 export type Outcome = RouteResponse | Refusal;
@@ -64,6 +66,12 @@ export const replication: Middleware<Scoped<HttpScope>> = {
   after: ({ response, context }) =>
     !isRefusal(response) || response.refusal === "other-outcome" ? context.scope.waitForReplicas?.() : undefined,
 };
+
+/**
+ * A repeated call finds its work done, and writes nothing. Its caller relies on the answer all the same, even on a refusal such as
+ * `not-found`. A call that has ended with a write doesn't wait here.
+ */
+export const confirmation: Middleware<Scoped<HttpScope>> = { after: ({ context }) => context.scope.confirmReads?.() };
 
 /** Results become JSON. Refusals and errors become `application/problem+json`. */
 export const encoding: Middleware = {

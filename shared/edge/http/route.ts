@@ -1,11 +1,12 @@
 /** The middy stack of HTTP routes. */
 import middy from "@middy/core";
-import { type Description, isAudited } from "../../api/description.ts";
+import { confirmsResults, type Description, isAudited } from "../../api/description.ts";
 import { isRefusal } from "../../domain/refusal.ts";
 import { type Handler, logging, type Open, scope } from "../middlewares.ts";
 import type { LambdaResponse, RouteResponse } from "./encoding.ts";
 import {
   audit,
+  confirmation,
   encoding,
   type HttpContext,
   type HttpScope,
@@ -33,6 +34,7 @@ export const httpHandler = <C extends HttpScope, D extends Description>(
       scope(open),
       encoding,
       replication,
+      ...(confirmsResults(description) ? [confirmation] : []),
       ...(isAudited(description) ? [audit] : []),
       validation(description),
     ])

@@ -1,7 +1,7 @@
 /** The middy stack of the SQS routes. */
 import middy from "@middy/core";
 import { isObject } from "../../api/requests/fields.ts";
-import type { Action } from "../../api/sqs.ts";
+import { type Action, scopeOfAction } from "../../api/sqs.ts";
 import { isRefusal, type Refusal } from "../../domain/refusal.ts";
 import { errorText, logAction } from "../../telemetry/log.ts";
 import type { LambdaResponse } from "../http/encoding.ts";
@@ -33,6 +33,8 @@ export const sqsHandler = <C extends HttpScope>(
     .handler(async ({ requestContext: { requestId = "" } }, { scope, call }) => {
       if (isRefusal(call)) return call;
       const result = await run(scope, call);
+      // As the middleware `confirmation` does for other routes.
+      if (scopeOfAction[call.action] !== "read" && call.action !== "ReceiveMessage") await scope.confirmReads?.();
       return isRefusal(result) ? result : resultResponse(call, result, requestId);
     });
   return logging(logFieldsOf, stack) as HttpHandler;

@@ -15,15 +15,18 @@ import {
 import { Receipt } from "../receipt.ts";
 import type { Database } from "./database.ts";
 import { Reads, ROWS_PER_PAGE, ROWS_PER_SCAN } from "./reads.ts";
+import type { Seen } from "./standbys.ts";
 import { Writes } from "./writes.ts";
 
 /** Shared by all calls of the process. */
 export interface PostgresTable {
+  readonly database: Database;
   readonly reads: Reads;
   readonly writes: Writes;
 }
 
 export const tableIn = (database: Database): PostgresTable => ({
+  database,
   reads: new Reads(database),
   writes: new Writes(database),
 });
@@ -38,6 +41,8 @@ export class PostgresStore implements ScannableStore {
   #early: Promise<unknown> | undefined;
   /** Why such a write has failed. */
   #lost: unknown;
+  #seen: Seen | undefined;
+  #hasWritten = false;
 
   constructor(table: PostgresTable) {
     this.#table = table;
@@ -45,6 +50,11 @@ export class PostgresStore implements ScannableStore {
 
   async drain(): Promise<void> {
     await this.#early;
+  }
+
+  /** Resolves when the synchronous standbys have all that this call has read. */
+  async confirmReads(): Promise<void> {
+    if (this.#seen !== undefined) await this.#table.database.confirm(this.#seen);
   }
 
   /** A database throttles nothing. */
@@ -56,6 +66,7 @@ export class PostgresStore implements ScannableStore {
     const { pk, sk } = checked(key);
     await this.#early;
     const [row] = await this.#table.reads.range({ pk, from: sk, to: sk, limit: 1 });
+    this.#noteRead(consistency);
     chargeRead(this.receipt, row?.bytes ?? 0, consistency);
     return row?.item();
   }
@@ -69,6 +80,7 @@ export class PostgresStore implements ScannableStore {
   async query(query: Query): Promise<Page> {
     await this.#early;
     const { items, bytes, last } = pageOf(await this.#table.reads.range(query), query.limit ?? ROWS_PER_PAGE);
+    this.#noteRead(query.consistency);
     chargeRead(this.receipt, bytes, query.consistency);
     return { items, ...(last !== undefined && { next: last.sk }) };
   }
@@ -110,13 +122,22 @@ export class PostgresStore implements ScannableStore {
   }
 
   async #apply<T>(writes: readonly Write[], run: Run<T>): Promise<T> {
-    const [result, receipt] = await this.#table.writes.apply(writes, (records) => {
+    const [result, receipt, hasChanged] = await this.#table.writes.apply(writes, (records) => {
       if (this.#lost !== undefined) throw this.#lost;
       // Only the last run counts.
       const own = new Receipt();
-      return [run(records, own), own] as const;
+      return [run(records, own), own, records.hasChanged()] as const;
     });
+    // A commit that is refused, or deletes what is gone, has only read.
+    if (hasChanged) this.#hasWritten = true;
+    else this.#noteRead();
     this.receipt.add(receipt);
     return result;
+  }
+
+  /** After its writes, a call reads hints for consumers, which may be outdated. Its answer doesn't depend on those. */
+  #noteRead(consistency: Consistency = "strong"): void {
+    if (consistency === "eventual" && this.#hasWritten) return;
+    this.#seen = this.#table.database.standbys.afterRead(this.#seen);
   }
 }

@@ -26,6 +26,10 @@ interface View {
   set(key: RowKey, row: RecordRow | undefined): void;
 }
 
+interface WatchedRecords extends Records {
+  hasChanged(): boolean;
+}
+
 interface Change {
   readonly keys: readonly Wanted[];
   readonly run: (view: View) => unknown;
@@ -61,7 +65,7 @@ export class Writes {
    * `run` may be called twice. The call that counts has seen the records of these writes as they are when its changes are committed.
    * Changes take effect in the order of these calls.
    */
-  apply<T>(writes: readonly Write[], run: (records: Records) => T): Promise<T> {
+  apply<T>(writes: readonly Write[], run: (records: WatchedRecords) => T): Promise<T> {
     const change: Change = {
       keys: writes.map((write) => ({
         ...rowKeyOf(write.key),
@@ -157,15 +161,24 @@ function outcomeOf(changes: readonly Change[], before: readonly KeyAndRow[]): Ou
   return { before, changed: [...after.values()], results };
 }
 
-const recordsOf = (view: View): Records => ({
-  get(key) {
-    const row = view.get(rowKeyOf(key));
-    return row && storedOf(row);
-  },
-  put(key, item) {
-    const row = rowOf(item, rowKeyOf(key));
-    view.set(row, row);
-    return row.bytes;
-  },
-  remove: (key) => view.set(rowKeyOf(key), undefined),
-});
+function recordsOf(view: View): WatchedRecords {
+  let hasChanged = false;
+  return {
+    get(key) {
+      const row = view.get(rowKeyOf(key));
+      return row && storedOf(row);
+    },
+    put(key, item) {
+      const row = rowOf(item, rowKeyOf(key));
+      view.set(row, row);
+      hasChanged = true;
+      return row.bytes;
+    },
+    remove(key) {
+      const rowKey = rowKeyOf(key);
+      hasChanged ||= view.get(rowKey) !== undefined;
+      view.set(rowKey, undefined);
+    },
+    hasChanged: () => hasChanged,
+  };
+}
