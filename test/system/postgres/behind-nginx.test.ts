@@ -7,7 +7,7 @@ import { type TestContext, test } from "vitest";
 import { eventually } from "../../support/poll.ts";
 import { type PostgresServer, startPostgres, startStandby, urlOf } from "../../support/servers/postgres.ts";
 import { bodiesOf, countsOf } from "../../support/steps/moves.ts";
-import { startWire } from "./rig.ts";
+import { makeSynchronous, startWire } from "./rig.ts";
 import { type Shop, setUpShop, startShop } from "./shop.ts";
 import { guide, type OnEnd, replaced, type Server, type Site, startSite } from "./site.ts";
 
@@ -72,13 +72,7 @@ test.concurrent("orders and receipts agree after a failover to a synchronous sta
   const wire = await startWire(primary, onTestFinished);
   const first = await openScene(context, primary, wire.url);
   const { site, shop } = first;
-  await first.pool.query("alter system set synchronous_standby_names = '*'");
-  await first.pool.query("select pg_reload_conf()");
-  await eventually(async () => {
-    expect((await first.pool.query("select sync_state from pg_stat_replication")).rows).toEqual([
-      { sync_state: "sync" },
-    ]);
-  }, patiently);
+  await makeSynchronous(primary);
 
   await flowsThrough(first, site.servers);
   await whileWriting(first, site.servers[0], () => {

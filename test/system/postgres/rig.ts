@@ -1,3 +1,4 @@
+import assert from "node:assert/strict";
 import { once } from "node:events";
 import { type AddressInfo, connect, createServer, type Socket } from "node:net";
 import pg from "pg";
@@ -5,6 +6,7 @@ import { afterAll, onTestFinished } from "vitest";
 import { type CairnService, type StartCairnOptions, startCairn } from "../../../local/index.ts";
 import { openPostgres, type PostgresStorage } from "../../../local/storage/postgres/open.ts";
 import { type Client, client } from "../../support/http/client.ts";
+import { eventually } from "../../support/poll.ts";
 import { type PostgresServer, startPostgres, urlOf } from "../../support/servers/postgres.ts";
 
 export interface Started extends CairnService {
@@ -49,6 +51,18 @@ export async function useDatabase(...settings: readonly string[]): Promise<Datab
 
 export interface Wire {
   readonly url: string;
+  /** The first server, as it is reached through this wire. */
+  readonly server: PostgresServer;
+  /** Holds back all bytes until `resume`, and closes nothing. */
+  pause(): void;
+  resume(): void;
+  /** The open connections never pass anything again, and stay open. New ones work. */
+  silence(): void;
+  /**
+   * Answers each statement for which `isMeant` holds with an error of this SQLSTATE, or closes its connection if there is none. If
+   * `isExecuted`, the server has run the statement before.
+   */
+  answerWithError(isMeant: (statement: string) => boolean, code: string | undefined, isExecuted: boolean): void;
   /** Closes all connections, and each new one until `mend`. */
   cut(): void;
   mend(): void;
@@ -65,6 +79,9 @@ export async function startWire(first: PostgresServer, onEnd = onTestFinished): 
   const sockets = new Set<Socket>();
   let [server, isCut] = [first, false];
   let fault: { readonly statement: RegExp; readonly onHold?: (value: unknown) => void } | undefined;
+  let error: { isMeant: (statement: string) => boolean; code: string | undefined; isExecuted: boolean } | undefined;
+  let heldBack: (() => void)[] | undefined;
+  const whenOpen = (pass: () => void): void => void (heldBack?.push(pass) ?? pass());
   const proxy = createServer((near) => {
     if (isCut) return void near.destroy();
     const far = connect(server.connection.port, server.connection.host);
@@ -79,13 +96,22 @@ export async function startWire(first: PostgresServer, onEnd = onTestFinished): 
         .on("close", () => other.end());
     }
     let losesAnswer = false;
-    far.on("data", (chunk) => (losesAnswer ? near.destroy() : near.write(chunk)));
+    let inPlaceOfAnswer: (() => void) | undefined;
+    far.on("data", (chunk: Buffer) => {
+      if (inPlaceOfAnswer === undefined) whenOpen(() => (losesAnswer ? near.destroy() : near.write(chunk)));
+      else if (chunk.subarray(-READY.length).equals(READY)) inPlaceOfAnswer();
+    });
     near.on("data", (chunk) => {
+      if (error?.isMeant(chunk.toString())) {
+        const { code, isExecuted } = error;
+        inPlaceOfAnswer = () => void (code === undefined ? near.destroy() : near.write(errorResponse(code)));
+        if (!isExecuted) return inPlaceOfAnswer();
+      }
       const met = fault?.statement.test(chunk.toString()) ? fault : undefined;
       if (met !== undefined) fault = undefined;
       if (met?.onHold) return met.onHold(undefined);
       losesAnswer ||= met !== undefined;
-      far.write(chunk);
+      whenOpen(() => far.write(chunk));
     });
   }).listen(0, "127.0.0.1");
   await once(proxy, "listening");
@@ -97,8 +123,23 @@ export async function startWire(first: PostgresServer, onEnd = onTestFinished): 
     cut();
     proxy.close();
   });
+  const reached = { ...first, connection: { ...first.connection, port: (proxy.address() as AddressInfo).port } };
   return {
-    url: urlOf({ ...first, connection: { ...first.connection, port: (proxy.address() as AddressInfo).port } }),
+    url: urlOf(reached),
+    server: reached,
+    pause() {
+      heldBack ??= [];
+    },
+    resume() {
+      for (const pass of heldBack ?? []) pass();
+      heldBack = undefined;
+    },
+    silence() {
+      for (const socket of sockets) socket.removeAllListeners("data");
+    },
+    answerWithError(isMeant, code, isExecuted) {
+      error = { isMeant, code, isExecuted };
+    },
     cut,
     mend() {
       isCut = false;
@@ -114,4 +155,30 @@ export async function startWire(first: PostgresServer, onEnd = onTestFinished): 
       server = other;
     },
   };
+}
+
+/** The server's last message for a statement that leaves no transaction open. */
+const READY = Buffer.from("Z\0\0\0\x05I");
+
+function errorResponse(code: string): Buffer {
+  const message = Buffer.from(`E....SERROR\0C${code}\0Mthe test's error ${code}\0\0`);
+  message.writeInt32BE(message.length - 1, 1);
+  return Buffer.concat([message, READY]);
+}
+
+/** Runs statements on a connection of their own, as the URL's role. */
+export async function sqlAt(url: string, text: string): Promise<readonly Record<string, unknown>[]> {
+  const connection = new pg.Client(url).on("error", () => {});
+  await connection.connect();
+  return (await connection.query(text).finally(() => connection.end())).rows;
+}
+
+/** Makes the commits of a server wait for its standby. */
+export async function makeSynchronous(primary: PostgresServer): Promise<void> {
+  const sql = (text: string) => sqlAt(urlOf(primary), text);
+  await sql("ALTER SYSTEM SET synchronous_standby_names = '*'");
+  await sql("SELECT pg_reload_conf()");
+  await eventually(async () =>
+    assert.equal((await sql("SELECT FROM pg_stat_replication WHERE sync_state = 'sync'")).length, 1),
+  );
 }

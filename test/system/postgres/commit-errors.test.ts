@@ -1,0 +1,117 @@
+// tags: slow
+/** An error of a commit proves no rollback. So the caller is told to repeat its call, and the service undoes nothing. */
+import { DatabaseSync } from "node:sqlite";
+import { describe, expect, onTestFinished, test, vi } from "vitest";
+import { startCairn } from "../../../local/index.ts";
+import { type Client, client as clientAt } from "../../support/http/client.ts";
+import { unique } from "../../support/names.ts";
+import { eventually } from "../../support/poll.ts";
+import { bodiesOf, newQueue, newSession } from "../../support/steps/moves.ts";
+import { sampleOf } from "../../support/suite/size.ts";
+import { makeRepeatableCalls, type Repeat } from "./repeatable-calls.ts";
+import { startWire, useDatabase } from "./rig.ts";
+
+const database = await useDatabase();
+
+/** The store treats them all alike, so CI tries every third. */
+const SQL_STATES: readonly (readonly [string, string | undefined])[] = [
+  ["a cancellation", "57014"],
+  ["a shutdown", "57P01"],
+  ["a violated constraint", "23505"],
+  ["a serialization failure", "40001"],
+  ["an unknown outcome", "40003"],
+  ["a pooler's error", "08P01"],
+  ["a full disk", "53100"],
+  ["a read-only transaction", "25006"],
+  ["a closed connection", undefined],
+  ["a code that no server has", "ZZ999"],
+];
+
+/** Chooses the commit that fails. */
+class Countdown {
+  hits = 0;
+  #left = -1;
+
+  readonly isDue = (): boolean => this.#left-- === 0 && ++this.hits > 0;
+
+  /** Lets a commit of each call fail, after so many others. */
+  repeating(passed: number): Repeat {
+    return async (name, call) => {
+      this.#left = passed;
+      const answer = await call();
+      this.#left = -1;
+      if (answer.problem === undefined) return answer;
+      expect(answer.problem, name).toMatchObject({ code: "unavailable", retryable: true });
+      expect(answer.problem.detail, name).not.toMatch(/nothing|not (been )?(stored|written|completed)|rolled back/);
+      return eventually(async () => {
+        const repeated = await call();
+        expect(repeated.problem?.code).not.toBe("unavailable");
+        return repeated;
+      });
+    };
+  }
+}
+
+/** Most calls count their messages in one commit, and store them in a second. */
+async function failEachCommit(client: Client, countdown: Countdown): Promise<void> {
+  for (const passed of [0, 1]) await makeRepeatableCalls(client, countdown.repeating(passed));
+  expect(countdown.hits).toBeGreaterThan(20);
+}
+
+/** Sends through the command queue, and lets one of its commits fail. `redeliver` ends the wait of a message for its next delivery. */
+async function sendLater(client: Client, countdown: Countdown, redeliver: () => Promise<void>): Promise<void> {
+  const [queue, session] = [await newQueue(client), await newSession(client)];
+  const repeat = countdown.repeating(0);
+  const arrived = () => redeliver().then(() => bodiesOf(client, queue));
+  for (const [sender, message] of [
+    [session.later, { body: "command" }],
+    [client, { body: "transient", deliveryMode: "transient" }],
+  ] as const) {
+    const key = { "idempotency-key": unique() };
+    await repeat(message.body, async () => {
+      const answer = await sender.enqueue(queue, [message], key);
+      if (answer.problem === undefined) await expect.poll(arrived).toContain(message.body);
+      return answer;
+    });
+  }
+  expect(await bodiesOf(client, queue)).toEqual(["command", "transient"]);
+}
+
+describe.each([
+  ["after a real commit", true],
+  ["after a rollback", false],
+])("%s", (_, isCommitted) => {
+  test.each(sampleOf(SQL_STATES, 3))("PostgreSQL answers with %s", async (_, code) => {
+    const [wire, table, countdown] = [await startWire(database.server), unique("errors"), new Countdown()];
+    const { client, advanceTime } = await database.start(table, { database: wire.url });
+    wire.answerWithError((sql) => sql.includes("write_records") && countdown.isDue(), code, isCommitted);
+    await failEachCommit(client, countdown);
+
+    const redeliver = async (): Promise<void> => {
+      await database.sql(`UPDATE "${table}_service".commands SET visible_at = now()`);
+      await advanceTime(61);
+    };
+    for (const statement of [/INSERT INTO \S+commands/, /DELETE FROM \S+commands/]) {
+      wire.answerWithError((sql) => statement.test(sql) && countdown.isDue(), code, isCommitted);
+      await sendLater(client, countdown, redeliver);
+    }
+  });
+
+  test.each([
+    ["a full disk", 13],
+    ["a failed flush", 1_034],
+    ["a code that SQLite doesn't have", 9_999],
+  ])("SQLite answers with %s", async (_, errcode) => {
+    const countdown = new Countdown();
+    const { url, stop } = await startCairn();
+    onTestFinished(stop);
+    const { exec } = DatabaseSync.prototype;
+    const spy = vi.spyOn(DatabaseSync.prototype, "exec").mockImplementation(function (this: DatabaseSync, sql) {
+      if (sql !== "COMMIT" || !countdown.isDue()) return exec.call(this, sql);
+      if (isCommitted) exec.call(this, sql);
+      throw Object.assign(new Error("the test's error"), { errcode });
+    });
+    onTestFinished(() => spy.mockRestore());
+    await failEachCommit(clientAt(url), countdown);
+  });
+});

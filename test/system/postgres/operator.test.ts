@@ -1,0 +1,286 @@
+// tags: long needs-pgbouncer
+/** What an operator does to the database while traffic runs. The tests mostly wait for timeouts, so they run side by side. */
+import { spawn } from "node:child_process";
+import { once } from "node:events";
+import { readFile, writeFile } from "node:fs/promises";
+import pg from "pg";
+import { type TestContext, test } from "vitest";
+import { type CairnService, startCairn } from "../../../local/index.ts";
+import { openPostgres } from "../../../local/storage/postgres/open.ts";
+import { put } from "../../../shared/records/write.ts";
+import { client as clientAt } from "../../support/http/client.ts";
+import { wait } from "../../support/poll.ts";
+import {
+  type PostgresServer,
+  startPgbouncer,
+  startPostgres,
+  startStandby,
+  urlOf,
+} from "../../support/servers/postgres.ts";
+import { makeSynchronous, startWire } from "./rig.ts";
+import { guide } from "./site.ts";
+import { startTraffic } from "./traffic.ts";
+
+const CONNECTIONS = 7;
+const SESSIONS = "FROM pg_stat_activity WHERE usename = 'cairn'";
+const RECORDS = "cairn_service.records";
+/** A command that was in progress during an outage would wait for 35 s. */
+const END_LEASES = "UPDATE cairn_service.commands SET visible_at = now()";
+
+test("the guide names the number of connections", ({ expect }) => {
+  expect(guide).toContain("up to seven connections");
+});
+
+test.concurrent.for([
+  ["VACUUM FULL behind a backup", false],
+  ["VACUUM FULL behind a backup, through PgBouncer", true],
+  ["REINDEX", false],
+] as const)("%s: calls fail, and the server ends their statements", async ([title, isPooled], context) => {
+  const { expect, onTestFinished } = context;
+  const database = await startDatabase(context);
+  const pooler = isPooled ? await startPgbouncer(database.asService) : undefined;
+  if (pooler !== undefined) onTestFinished(pooler.stop);
+  const { traffic, health } = await startServing(context, urlOf(pooler ?? database.asService));
+  await traffic.flows();
+
+  const holder = await database.connect();
+  const isReindex = title === "REINDEX";
+  await holder.query(`BEGIN; ${isReindex ? `REINDEX TABLE ${RECORDS}` : `LOCK ${RECORDS} IN ACCESS SHARE MODE`}`);
+  const vacuum = isReindex ? undefined : database.sql(`VACUUM FULL ${RECORDS}`);
+  const waitingReads = `SELECT pid, query_start::text ${SESSIONS} AND wait_event = 'relation' AND query LIKE '%READ WRITE%'`;
+  for (const _ of ["first", "repeated"]) {
+    await expect.poll(() => database.sql(waitingReads)).not.toEqual([]);
+    const [read] = await database.sql(waitingReads);
+    await expect.poll(() => database.sql(waitingReads)).not.toContainEqual(read);
+  }
+  expect(await health()).toBe(503);
+  expect(traffic.refusals).toBeGreaterThan(0);
+  await holder.query("COMMIT");
+  await vacuum;
+  await database.sql(END_LEASES);
+
+  await traffic.flows();
+  await traffic.expectAgreement();
+  expect(await health()).toBe(200);
+  // The pooler decides when it closes the idle ones.
+  expect(isPooled ? database.most.busy : database.most.all).toBeLessThanOrEqual(CONNECTIONS);
+});
+
+test.concurrent("a failover loses nothing, although the old primary returns and stays up", async (context) => {
+  const { expect, onTestFinished } = context;
+  const primary = await startDatabase(context);
+  const link = await startWire(primary.server, onTestFinished);
+  const standby = await watch(context, await startStandby(link.server));
+  await makeSynchronous(primary.server);
+  const address = await startWire(primary.asService, onTestFinished);
+  const { traffic, health } = await startServing(context, address.url);
+  await traffic.flows();
+
+  link.cut();
+  const waiting = () => primary.sql(`SELECT pid ${SESSIONS} AND wait_event = 'SyncRep'`).catch(() => []);
+  await expect.poll(waiting).not.toEqual([]);
+  const [victim] = await waiting();
+  // The server takes that for a crash, and restarts. It then shows the commit.
+  process.kill(Number(victim?.pid), "SIGKILL");
+  await standby.sql("SELECT pg_promote()");
+  await expect.poll(async () => (await waiting()).some(({ pid }) => pid !== victim?.pid)).toBe(true);
+  expect(await health()).toBe(503);
+  address.leadTo(standby.server);
+
+  await traffic.flows();
+  await standby.sql(END_LEASES);
+  await traffic.expectAgreement();
+  expect(Math.max(primary.most.all, standby.most.all)).toBeLessThanOrEqual(CONNECTIONS);
+});
+
+test.concurrent("commits that wait for a missing standby count as connections, and leave one for reads", async (context) => {
+  const { expect } = context;
+  const database = await startDatabase(context);
+  const { store, commandQueue, findOutage } = await openStorage(context, urlOf(database.asService));
+  const waitFor = (standby: string) =>
+    database
+      .sql(`ALTER SYSTEM SET synchronous_standby_names = '${standby}'`)
+      .then(() => database.sql("SELECT pg_reload_conf()"));
+  const send = () =>
+    commandQueue()
+      .send([{ group: "g", id: "1", body: "1" }])
+      .then(() => "sent", String);
+  const read = () => store().read({ pk: "P", sk: "a" }).catch(String);
+  await waitFor("missing");
+  await expect.poll(async () => (await Promise.all(Array.from({ length: 10 }, send))).includes("sent")).toBe(false);
+  for (const _ of ["waits for the standby", "waits for the first"]) expect(await findOutage?.()).toBeDefined();
+  await expect.poll(() => Promise.all([read(), read(), read()])).toEqual([undefined, undefined, undefined]);
+  expect(await database.sql(`SELECT ${SESSIONS} AND wait_event = 'SyncRep'`)).toHaveLength(5);
+  await waitFor("");
+  await expect.poll(send).toBe("sent");
+  expect(database.most.all).toBeLessThanOrEqual(CONNECTIONS);
+});
+
+test.concurrent("connections that the network has lost don't keep their places", async (context) => {
+  const { expect, onTestFinished } = context;
+  const database = await startDatabase(context);
+  const wire = await startWire(database.asService, onTestFinished);
+  const { store, commandQueue, findOutage } = await openStorage(context, wire.url);
+  const key = { pk: "P", sk: "a" };
+  const useAll = () =>
+    Promise.allSettled([
+      ...["1", "2", "3", "4"].map((id) => commandQueue().send([{ group: id, id, body: id }])),
+      store().read(key),
+      findOutage?.(),
+    ]);
+  await expect.poll(() => useAll().then(() => database.sql(`SELECT ${SESSIONS}`))).toHaveLength(CONNECTIONS);
+  wire.silence();
+  expect((await useAll()).filter(({ status }) => status === "rejected")).toHaveLength(5);
+  await expect
+    .poll(() =>
+      store()
+        .commit([put(key, {})])
+        .catch(String),
+    )
+    .toEqual({ done: true });
+});
+
+test.concurrent("a long pg_dump and REINDEX CONCURRENTLY stop no call", async (context) => {
+  const { expect, onTestFinished } = context;
+  const database = await startDatabase(context);
+  const { traffic } = await startServing(context, urlOf(database.asService));
+  await database.sql("CREATE TABLE large AS SELECT repeat('x', 1000) FROM generate_series(1, 10000)");
+  // Only `initdb` and `postgres` may be on the PATH, as links.
+  const program = '"$(dirname "$(realpath "$(PATH=$POSTGRES_BIN:$PATH command -v initdb)")")"/pg_dump';
+  const dump = spawn("sh", ["-c", `exec ${program} "$0"`, urlOf(database.server)]);
+  const ended = once(dump, "close");
+  onTestFinished(() => void dump.kill());
+  // It keeps its snapshot and its locks until its output is read.
+  await expect
+    .poll(() => database.sql("SELECT FROM pg_stat_activity WHERE query LIKE 'COPY public.large%'"))
+    .toHaveLength(1);
+  for (const _ of [1, 2, 3]) await traffic.flows();
+  dump.stdout.resume();
+  expect(await ended).toEqual([0, null]);
+  await database.sql(`REINDEX TABLE CONCURRENTLY ${RECORDS}`);
+  await traffic.flows();
+  await traffic.expectAgreement();
+  expect(traffic.refusals).toBe(0);
+  expect(database.most.all).toBeLessThanOrEqual(CONNECTIONS);
+});
+
+test.concurrent("without free connections, the service uses those that it has", async (context) => {
+  const { expect } = context;
+  const database = await startDatabase(context, "max_connections=20", "superuser_reserved_connections=5");
+  await database.sql("CREATE ROLE shop LOGIN");
+  const served = await startServing(context, urlOf(database.asService), async () => {
+    const takeAll = async (): Promise<never> => database.connect("shop").then(takeAll);
+    await expect(takeAll()).rejects.toMatchObject({ code: "53300" });
+  });
+  await expectNoRefusalWithout(context, served, /remaining connection slots|too many clients/);
+  await served.traffic.expectAgreement();
+  expect(database.most.all).toBeLessThanOrEqual(CONNECTIONS);
+});
+
+test.concurrent("after a change of the password, the service works until it has lost its connections", async (context) => {
+  const { expect } = context;
+  const database = await startDatabase(context);
+  const rules = String((await database.sql("SHOW hba_file"))[0]?.hba_file);
+  await writeFile(rules, `host all cairn 127.0.0.1/32 scram-sha-256\n${await readFile(rules)}`);
+  await database.sql("SELECT pg_reload_conf()");
+  const withPassword = (password: string): string => urlOf(database.asService).replace("@", `:${password}@`);
+  await database.sql("ALTER ROLE cairn PASSWORD 'first'");
+  const served = await startServing(context, withPassword("first"), () =>
+    database.sql("ALTER ROLE cairn PASSWORD 'second'"),
+  );
+  await expectNoRefusalWithout(context, served, /password authentication failed/);
+
+  await database.sql(`SELECT pg_terminate_backend(pid, 60000) ${SESSIONS}`);
+  expect(await served.health()).toBe(503);
+  await served.restart(withPassword("second"));
+  await database.sql(END_LEASES);
+  await served.traffic.flows();
+  await served.traffic.expectAgreement();
+  expect(database.most.all).toBeLessThanOrEqual(CONNECTIONS);
+});
+
+type Served = Awaited<ReturnType<typeof startServing>>;
+
+/** Calls until the service has wanted another connection, and was refused for this reason. */
+async function expectNoRefusalWithout(
+  { expect }: TestContext,
+  { traffic, health, log }: Served,
+  reason: RegExp,
+): Promise<void> {
+  const statuses = new Set<number>();
+  await expect
+    .poll(async () => {
+      statuses.add(await health());
+      return log.join("\n");
+    })
+    .toMatch(new RegExp(`cannot open another connection.*(${reason.source})`));
+  for (const _ of [1, 2, 3]) await traffic.flows();
+  expect([traffic.refusals, ...statuses.add(await health())]).toEqual([0, 200]);
+  expect(log).toHaveLength(1);
+}
+
+/** A server with an ordinary role for the service. */
+async function startDatabase(context: TestContext, ...settings: readonly string[]) {
+  const database = await watch(context, await startPostgres(...settings));
+  await database.sql("CREATE ROLE cairn LOGIN; GRANT CREATE ON DATABASE postgres TO cairn");
+  return database;
+}
+
+/** Counts the service's sessions on a server until the test ends, and then stops it. */
+async function watch({ onTestFinished }: TestContext, server: PostgresServer) {
+  const pool = new pg.Pool({ ...server.connection, max: 3 }).on("error", () => {});
+  pool.on("connect", (client) => client.on("error", () => {}));
+  const sql = async (text: string): Promise<readonly Record<string, unknown>[]> => (await pool.query(text)).rows;
+  const most = { all: 0, busy: 0 };
+  let isWatching = true;
+  const watching = (async () => {
+    for (; isWatching; await wait(100)) {
+      const sessions = await sql(`SELECT state ${SESSIONS}`).catch(() => []);
+      most.all = Math.max(most.all, sessions.length);
+      most.busy = Math.max(most.busy, sessions.filter(({ state }) => state !== "idle").length);
+    }
+  })();
+  onTestFinished(async () => {
+    isWatching = false;
+    await server.stop();
+    await watching.then(() => pool.end());
+  });
+  return {
+    server,
+    asService: { ...server, connection: { ...server.connection, user: "cairn" } },
+    sql,
+    most,
+    async connect(user = "postgres"): Promise<pg.Client> {
+      const client = new pg.Client({ ...server.connection, user }).on("error", () => {});
+      await client.connect();
+      return client;
+    },
+  };
+}
+
+/** `beforeTraffic` runs while the service has needed only a few connections. */
+async function startServing({ onTestFinished }: TestContext, url: string, beforeTraffic?: () => Promise<unknown>) {
+  const log: string[] = [];
+  const start = (database: string): Promise<CairnService> => startCairn({ database, log: (line) => log.push(line) });
+  let service = await start(url);
+  onTestFinished(() => service.stop());
+  const client = clientAt(() => service.url);
+  await beforeTraffic?.();
+  return {
+    log,
+    traffic: await startTraffic(client, onTestFinished),
+    health: async (): Promise<number> => (await client.health()).status,
+    /** The old service has no connections, so the new one can start first. */
+    async restart(database: string): Promise<void> {
+      const old = service;
+      service = await start(database);
+      onTestFinished(old.stop);
+    },
+  };
+}
+
+async function openStorage({ onTestFinished }: TestContext, url: string) {
+  const storage = await openPostgres({ url, setting: "database", table: "cairn" }, () => {});
+  onTestFinished(storage.close);
+  return storage;
+}
