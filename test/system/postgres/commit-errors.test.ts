@@ -5,7 +5,6 @@ import { describe, expect, onTestFinished, test, vi } from "vitest";
 import { startCairn } from "../../../local/index.ts";
 import { type Client, client as clientAt } from "../../support/http/client.ts";
 import { unique } from "../../support/names.ts";
-import { eventually } from "../../support/poll.ts";
 import { bodiesOf, newQueue, newSession } from "../../support/steps/moves.ts";
 import { sampleOf } from "../../support/suite/size.ts";
 import { makeRepeatableCalls, type Repeat } from "./repeatable-calls.ts";
@@ -34,41 +33,35 @@ class Countdown {
 
   readonly isDue = (): boolean => this.#left-- === 0 && ++this.hits > 0;
 
-  /** Lets a commit of each call fail, after so many others. */
-  repeating(passed: number): Repeat {
-    return async (name, call) => {
+  /** Lets the first commit of a call fail, then the second commit of its repetition, and so on until the call succeeds. */
+  readonly repeat: Repeat = async (name, call) => {
+    for (let passed = 0; passed < 10; passed++) {
       this.#left = passed;
       const answer = await call();
       this.#left = -1;
       if (answer.problem === undefined) return answer;
       expect(answer.problem, name).toMatchObject({ code: "unavailable", retryable: true });
       expect(answer.problem.detail, name).not.toMatch(/nothing|not (been )?(stored|written|completed)|rolled back/);
-      return eventually(async () => {
-        const repeated = await call();
-        expect(repeated.problem?.code).not.toBe("unavailable");
-        return repeated;
-      });
-    };
-  }
+    }
+    throw new Error(`${name} has never succeeded`);
+  };
 }
 
-/** Most calls count their messages in one commit, and store them in a second. */
 async function failEachCommit(client: Client, countdown: Countdown): Promise<void> {
-  for (const passed of [0, 1]) await makeRepeatableCalls(client, countdown.repeating(passed));
+  await makeRepeatableCalls(client, countdown.repeat);
   expect(countdown.hits).toBeGreaterThan(20);
 }
 
 /** Sends through the command queue, and lets one of its commits fail. `redeliver` ends the wait of a message for its next delivery. */
 async function sendLater(client: Client, countdown: Countdown, redeliver: () => Promise<void>): Promise<void> {
   const [queue, session] = [await newQueue(client), await newSession(client)];
-  const repeat = countdown.repeating(0);
   const arrived = () => redeliver().then(() => bodiesOf(client, queue));
   for (const [sender, message] of [
     [session.later, { body: "command" }],
     [client, { body: "transient", deliveryMode: "transient" }],
   ] as const) {
     const key = { "idempotency-key": unique() };
-    await repeat(message.body, async () => {
+    await countdown.repeat(message.body, async () => {
       const answer = await sender.enqueue(queue, [message], key);
       if (answer.problem === undefined) await expect.poll(arrived).toContain(message.body);
       return answer;

@@ -8,6 +8,7 @@ import { type TestContext, test } from "vitest";
 import { type CairnService, startCairn } from "../../../local/index.ts";
 import { openPostgres } from "../../../local/storage/postgres/open.ts";
 import { put } from "../../../shared/records/write.ts";
+import { Pool } from "../../../shared/store/postgres/pool.ts";
 import { client as clientAt } from "../../support/http/client.ts";
 import { wait } from "../../support/poll.ts";
 import {
@@ -105,12 +106,17 @@ test.concurrent("commits that wait for a missing standby count as connections, a
     commandQueue()
       .send([{ group: "g", id: "1", body: "1" }])
       .then(() => "sent", String);
-  const read = () => store().read({ pk: "P", sk: "a" }).catch(String);
+  // Unlike other reads, each scan is a statement of its own.
+  const read = () =>
+    store()
+      .scan()
+      .then(() => "read", String);
   await waitFor("missing");
   await expect.poll(async () => (await Promise.all(Array.from({ length: 10 }, send))).includes("sent")).toBe(false);
   for (const _ of ["waits for the standby", "waits for the first"]) expect(await findOutage?.()).toBeDefined();
-  await expect.poll(() => Promise.all([read(), read(), read()])).toEqual([undefined, undefined, undefined]);
+  await expect.poll(() => Promise.all(Array.from({ length: 6 }, read))).toEqual(Array(6).fill("read"));
   expect(await database.sql(`SELECT ${SESSIONS} AND wait_event = 'SyncRep'`)).toHaveLength(5);
+  expect((await database.sql(`SELECT ${SESSIONS}`)).length).toBeLessThanOrEqual(CONNECTIONS);
   await waitFor("");
   await expect.poll(send).toBe("sent");
   expect(database.most.all).toBeLessThanOrEqual(CONNECTIONS);
@@ -197,6 +203,18 @@ test.concurrent("after a change of the password, the service works until it has 
   await served.traffic.flows();
   await served.traffic.expectAgreement();
   expect(database.most.all).toBeLessThanOrEqual(CONNECTIONS);
+});
+
+test.concurrent("a caller whose new connection is refused waits for one that is in use", async (context) => {
+  const database = await startDatabase(context);
+  await database.sql("ALTER ROLE cairn CONNECTION LIMIT 1");
+  const refused = Promise.withResolvers<void>();
+  const pool = new Pool(() => new pg.Client(database.asService.connection).on("end", refused.resolve));
+  context.onTestFinished(() => pool.close());
+  const use = (work: () => Promise<unknown>) => pool.use("read", work, context.expect.unreachable as () => never);
+  await use(async () => {});
+  const callers = [use(() => refused.promise.then(() => "first")), use(async () => "second")];
+  context.expect(await Promise.all(callers)).toEqual(["first", "second"]);
 });
 
 type Served = Awaited<ReturnType<typeof startServing>>;

@@ -24,11 +24,13 @@ export async function makeRepeatableCalls(client: Client, repeat: Repeat): Promi
   for (const body of ["1", "2", "x".repeat(5_000), "4", "5"])
     await client.enqueue(inbox, [{ body, group: body.charAt(0) }]);
   const ids = (await take(client, inbox, 5)).map(({ deliveryId }) => deliveryId);
-  const large = "x".repeat(5_000);
+  const [large, huge] = ["x".repeat(5_000), "y".repeat(500_000)];
 
   await step("declare", () => client.declare(queue));
   await send("send", { body: "small" });
-  await send("send of a chunk", { body: large }, { body: "keyed", key: "k" });
+  await send("send of a chunk", { body: large });
+  await send("send of two chunks", { body: huge });
+  await send("send with a key", { body: "keyed", key: "k" });
   await step("send with a deduplication id", () => client.enqueue(queue, [{ body: "once", deduplicationId: "d" }]));
   await step("declare an exchange", () => client.declareExchange(exchange, { type: "fanout" }));
   await step("bind", () => client.bind(exchange, { queue }));
@@ -66,7 +68,7 @@ export async function makeRepeatableCalls(client: Client, repeat: Repeat): Promi
   await step("set a timer", () => timers.set("t", { inSeconds: 3_600 }, key("set")));
   await step("cancel a timer", () => timers.cancel("t", key("cancel")));
 
-  const bodies = ["small", large, "keyed", "once", "published", "prepared", "one phase", "shared", "stepwise"];
+  const bodies = ["small", large, huge, "keyed", "once", "published", "prepared", "one phase", "shared", "stepwise"];
   expect(await bodiesOf(client, queue)).toEqual(bodies);
   expect(await countsOf(client, inbox)).toEqual({ available: 0, leased: 0, held: 0 });
   expect(await client.recover()).toEqual([]);

@@ -105,7 +105,11 @@ export async function startWire(first: PostgresServer, onEnd = onTestFinished): 
       if (error?.isMeant(chunk.toString())) {
         const { code, isExecuted } = error;
         inPlaceOfAnswer = () => void (code === undefined ? near.destroy() : near.write(errorResponse(code)));
-        if (!isExecuted) return inPlaceOfAnswer();
+        if (!isExecuted) {
+          // A long statement has further chunks.
+          near.removeAllListeners("data");
+          return inPlaceOfAnswer();
+        }
       }
       const met = fault?.statement.test(chunk.toString()) ? fault : undefined;
       if (met !== undefined) fault = undefined;

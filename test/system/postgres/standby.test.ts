@@ -1,7 +1,7 @@
 // tags: slow nightly-on-newest-postgres
 /** No answer depends on a record that the synchronous standby may lack. */
 import { afterAll, expect, onTestFinished, test, vi } from "vitest";
-import { put } from "../../../shared/records/write.ts";
+import { put, remove, type Write } from "../../../shared/records/write.ts";
 import { sqsClient } from "../../api/sqs/support.ts";
 import { newXid } from "../../support/names.ts";
 import { startStandby, urlOf } from "../../support/servers/postgres.ts";
@@ -120,6 +120,18 @@ test("a commit whose wait is cancelled is no success, although the server report
   expect((await withoutStandby(() => client.commit(xid), cancel)).answer.status).toBe(503);
   expectOk(await client.commit(xid));
   expect(await bodiesOf(client, queue)).toEqual(["tea"]);
+});
+
+test("a later write of the process confirms a read, and a transaction that writes nothing doesn't", async () => {
+  const { store } = await database.open("others");
+  const key = { pk: "P", sk: "a" };
+  const waitsAfter = async (other: Write): Promise<boolean> => {
+    const call = store();
+    await call.read(key);
+    await store().commit([other]);
+    return (await withoutStandby(async () => call.confirmReads?.())).hasWaited;
+  };
+  expect([await waitsAfter(remove(key)), await waitsAfter(put(key, {}))]).toEqual([true, false]);
 });
 
 test("a write on a new primary confirms nothing that was read on the old one", async () => {
