@@ -78,6 +78,11 @@ function storageOf(
     outage
       ? log([`cannot use ${shown}: ${reasonOf(outage)}`, cureFor(outage, database.schema) ?? []].flat().join(". "))
       : log(`${shown} takes writes again`, "info");
+  database.pool.onRefusal = (cause) =>
+    log(
+      `cannot open another connection to ${shown}: ${reasonOf({ cause })}. The service uses those that it has`,
+      "warn",
+    );
   const table = tableIn(database);
   const commands = new PostgresQueue(database, "commands");
   const wakeUps = new SharedWakeUps(database, newClient);
