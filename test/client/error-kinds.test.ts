@@ -150,7 +150,7 @@ describe.each([plainAdapter, ...dynamoOnce])("with %s", (title) => {
 });
 
 postgresOnly.describe.each(Object.entries(adapters))("with the outbox and %s", (_, connect) => {
-  it("a deferred trigger's refusal is the database's error, unless a failing server has the same code", async () => {
+  it("a deferred trigger's refusal is the database's error, whatever its code is", async () => {
     const shop = await newShop();
     const orm = await connect(shop);
     const db = await shop.open<unknown>({ outbox: true }, orm.pool ?? orm.database);
@@ -167,6 +167,6 @@ postgresOnly.describe.each(Object.entries(adapters))("with the outbox and %s", (
     const results = [];
     for (const code of ["CR001", "EX123", "22012", "42501", "P0002", "08007"]) results.push(await isUnknown(code));
 
-    expect(results).toEqual([false, false, false, false, false, true]);
+    expect(results).toEqual([false, false, false, false, false, false]);
   });
 });

@@ -21,6 +21,8 @@ export async function startSilentWire(to: number) {
     next: undefined as Silence | undefined,
     /** Each request from now on is lost. */
     isDown: false,
+    /** Changes what the server sends. */
+    rewrite: undefined as ((answer: Buffer) => Buffer) | undefined,
     /** The silent connections that the client has not closed. */
     silent: new Set<Socket>(),
     /** Pools wait for their connections when they end. */
@@ -32,7 +34,9 @@ export async function startSilentWire(to: number) {
     const far = connect({ port: to, host: "127.0.0.1", noDelay: true });
     let isSilent = false;
     for (const socket of [near, far]) sockets.add(socket.on("error", () => {}));
-    far.on("data", (chunk) => isSilent || near.write(chunk)).on("close", () => isSilent || near.end());
+    far
+      .on("data", (chunk: Buffer) => isSilent || near.write(wire.rewrite?.(chunk) ?? chunk))
+      .on("close", () => isSilent || near.end());
     near.on("close", () => (isSilent ? wire.silent.delete(near) : far.destroy()));
     near.on("data", (chunk) => {
       if (isSilent) return;

@@ -20,7 +20,12 @@ export const driver: Driver = {
       for (const method of ["query", "execute"] as const) {
         const run = taken[method].bind(taken) as (...given: unknown[]) => Promise<unknown>;
         Object.assign(taken, {
-          [method]: (...given: unknown[]) => around(Object(given[0]).sql ?? given[0], () => run(...given), connection),
+          [method]: (...given: unknown[]) =>
+            around(
+              Object(given[0]).sql ?? given[0],
+              (other) => (typeof other === "string" ? run(other) : run(...given)),
+              connection,
+            ),
         });
       }
       return taken;

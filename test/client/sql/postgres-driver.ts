@@ -16,7 +16,11 @@ export const driver: Driver = {
         query: (...given: unknown[]) =>
           typeof given.at(-1) === "function"
             ? query(...given)
-            : around(String(given[0]), () => query(...given), connection),
+            : around(
+                String(given[0]),
+                (other) => (typeof other === "string" ? query(other) : query(...given)),
+                connection,
+              ),
       });
     }),
   rows: async (pool, text) => (await pool.query({ text, rowMode: "array" })).rows,

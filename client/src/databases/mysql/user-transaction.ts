@@ -5,7 +5,7 @@ import { Collector, type Outgoing, type Sink } from "../../queues/collector.ts";
 import { unlessAborted } from "../../waiting.ts";
 import { type Done, runAttempts } from "../sql/attempts.ts";
 import type { MysqlRecords } from "./commit-records.ts";
-import { isConflict } from "./errors.ts";
+import { isConflict, wasRefused } from "./errors.ts";
 import { Guard } from "./guard.ts";
 import { type MysqlConnection, type Query, withLateStack } from "./pool.ts";
 import type { Sql } from "./sql.ts";
@@ -48,7 +48,7 @@ export const runTransaction = <Connection extends MysqlConnection, R>(
   userFunction: (tx: Transaction<Connection>) => Promise<R> | R,
   plan: Plan,
 ): Promise<R> =>
-  runAttempts({ identity, coordinator, isConflict, hasOutbox: true }, plan, (finish) =>
+  runAttempts({ identity, coordinator, isConflict, wasRolledBack: wasRefused, hasOutbox: true }, plan, (finish) =>
     sql.transaction("application", async (session) => {
       const begunAtMs = Date.now();
       const guard = new Guard(session, records.table);

@@ -6,18 +6,19 @@ export const isAnswer = (error: unknown): boolean => isSqlError(error, /^(?!08)/
 
 export const isReadOnly = (error: unknown): boolean => hasCode(error, /^25006$/);
 
-/** The database has said no: a constraint, a trigger, a serialization failure or a deadlock. */
+/**
+ * Whether this error of a COMMIT proves a rollback. Only a few do, because PostgreSQL can also fail after it has committed: it acts on
+ * a late cancel request while it logs a slow COMMIT, and a pooler can answer with any code. The few are a violated constraint, a
+ * read-only or failed transaction, a missing privilege, an exception of a trigger, and a conflict.
+ */
 export const wasRefused = (error: unknown): boolean =>
-  hasCode(error, /^(23...|25P02|P0001)$/) ||
-  isConflict(error) ||
-  // A trigger may raise any SQLSTATE. These can also come after the commit, from a failing server or from a pooler.
-  (isSqlError(error, /^(?!08|53|57P|58|XX|40003)/) && !isOfHook(error));
+  hasCode(error, /^(23...|25006|25P02|42501|P0001)$/) || isConflict(error) || isFromBeforeCommit(error);
 
-/** ORMs name the statement that has failed. After the commit, they may have run others. */
-const isOfHook = (error: unknown): boolean => {
-  const { query } = Object(error);
-  return typeof query === "string" && !/^\s*commit/i.test(query);
-};
+/** The error names its place in a statement's text or in a trigger's function. Neither is at work after the commit. */
+const isFromBeforeCommit = (error: unknown): boolean =>
+  unwrapped(error).some(
+    ({ severity, position, where }) => Boolean(severity) && (Boolean(position) || /\bPL\/\w/.test(String(where))),
+  );
 
 /** A serialization failure or a deadlock. The last two are Prisma's names for both. */
 export const isConflict = (error: unknown): boolean => hasCode(error, /^(40001|40P01|P2034|TransactionWriteConflict)$/);

@@ -33,6 +33,8 @@ export class TransactionMarks implements Marks {
   #shared: Promise<number> | undefined;
   /** `remaining` sets a last mark, because any later rollback to a savepoint would make its answer wrong. */
   #hasLast = false;
+  /** The server's id of the transaction, if `remaining` has found that it has written. */
+  transactionId: string | undefined;
 
   constructor(query: Query) {
     this.#query = query;
@@ -76,7 +78,8 @@ export class TransactionMarks implements Marks {
       (_, mark) => `current_setting('cairn.mark_${mark}', true)`,
     );
     const last = this.#hasLast ? LAST : `set_config('cairn.mark_last', ${this.#value}, true)`;
-    const text = `select array_positions(array[${marks.join()}], ${this.#value})::text as kept, ${SHARED} as shared, ${last} as last`;
+    const text = `select array_positions(array[${marks.join()}], ${this.#value})::text as kept, ${SHARED} as shared, ${last} as last,
+                         txid_current_if_assigned()::text as id`;
     const [row] = await this.#first
       .then(() => this.#query(text))
       .catch((cause) => {
@@ -90,6 +93,7 @@ export class TransactionMarks implements Marks {
     );
     if (!kept.has(0) || row?.last !== String(this.#number)) throw endedByOthers();
     this.#hasLast = true;
+    if (typeof row.id === "string") this.transactionId = row.id;
     for (const [, mark] of String(row?.shared).matchAll(new RegExp(` ${this.#number}:(\\d+)`, "g")))
       kept.add(Number(mark));
     return kept;

@@ -5,8 +5,8 @@ import { Collector, type Outgoing, type Sink } from "../../queues/collector.ts";
 import { unlessAborted } from "../../waiting.ts";
 import { type Done, runAttempts } from "../sql/attempts.ts";
 import type { PostgresRecords } from "./commit-records.ts";
-import { isConflict, unlessFailedBefore } from "./errors.ts";
-import { isOrdinary } from "./marks.ts";
+import { isAnswer, isConflict, unlessFailedBefore, wasRefused } from "./errors.ts";
+import { isOrdinary, type TransactionMarks } from "./marks.ts";
 import type { Open, Sql } from "./sql.ts";
 
 /**
@@ -49,14 +49,29 @@ export const runTransaction = <Tx, R>(
   { sql, records, identity, coordinator }: Participant<Tx>,
   userFunction: (tx: Transaction<Tx>) => Promise<R> | R,
   plan: Plan<Tx>,
-): Promise<R> =>
-  runAttempts({ identity, coordinator, isConflict, hasOutbox: plan.outbox !== undefined }, plan, (finish) =>
-    sql.transaction((open) =>
-      coordinator.countAsRunning(plan, async () =>
+): Promise<R> => {
+  let marks: TransactionMarks | undefined;
+  const wasRolledBack = (error: unknown): Promise<boolean> => provesRollback(sql, error, marks?.transactionId);
+  const hasOutbox = plan.outbox !== undefined;
+  return runAttempts({ identity, coordinator, isConflict, wasRolledBack, hasOutbox }, plan, (finish) =>
+    sql.transaction((open) => {
+      marks = open.marks;
+      return coordinator.countAsRunning(plan, async () =>
         finish(await callUser(sql, open, userFunction, plan), (...given) => records.prepareAndRecord(open, ...given)),
-      ),
-    ),
+      );
+    }),
   );
+};
+
+/**
+ * For a transaction without a commit record. An ORM's error says little: it may come from a hook that ran after the commit, and Prisma
+ * drops most of its fields. So the server is asked about the transaction, unless the error suggests that it is out of reach.
+ */
+const provesRollback = async <Tx>(sql: Sql<Tx>, error: unknown, id: string | undefined): Promise<boolean> => {
+  if (sql.isPool || id === undefined || !(isAnswer(error) || wasRefused(error))) return wasRefused(error);
+  const [row] = await sql.outside("select txid_status($1::text::bigint) as status", [id]).catch(() => []);
+  return row?.status === "aborted" || (row?.status !== "committed" && wasRefused(error));
+};
 
 const callUser = async <Tx, R>(
   sql: Sql<Tx>,

@@ -24,13 +24,15 @@ interface Participant {
   readonly coordinator: Coordinator;
   readonly hasOutbox: boolean;
   isConflict(error: unknown): boolean;
+  /** After the COMMIT of a transaction without a commit record has failed: whether it is certain that nothing was committed. */
+  wasRolledBack(error: unknown): Promise<boolean> | boolean;
 }
 
 const LOAD_MS = 5_000;
 
 /** Runs a user's transaction with `transact`, and again after a conflict. */
 export const runAttempts = async <R>(
-  { identity, coordinator, hasOutbox, isConflict }: Participant,
+  { identity, coordinator, hasOutbox, isConflict, wasRolledBack }: Participant,
   plan: Plan,
   transact: (finish: Finish<R>) => Promise<void>,
 ): Promise<R> => {
@@ -52,9 +54,9 @@ export const runAttempts = async <R>(
       );
       return done?.result as R;
     } catch (error) {
-      // With the outbox, no commit record says what happened to a COMMIT without an answer.
-      if (hasOutbox && done && isEmpty(done.work) && !coordinator.records.wasRefused(error)) {
-        throw new OutcomeUnknownError(newGtrid(identity.id), { cause: error });
+      // Without work in Cairn, no commit record says what has happened. A transaction that may be committed must not run again.
+      if (done && isEmpty(done.work) && !(await wasRolledBack(error))) {
+        throw hasOutbox ? new OutcomeUnknownError(newGtrid(identity.id), { cause: error }) : error;
       }
       // A rollback in Cairn returns accepted messages to their queues: only a new delivery can accept them.
       const hasReturned = done?.work.accepted.some((message) => endedLeases.has(message));
