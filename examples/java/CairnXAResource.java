@@ -129,6 +129,8 @@ public final class CairnXAResource implements XAResource, AutoCloseable {
     var answer = verb(xid, "commit", Map.of("onePhase", onePhase), Map.of());
     // Cairn remembers a commit, so the first attempt has found a branch that could only be rolled back.
     if (onePhase && answer.isRepeat && answer.code() == XAER_NOTA) throw failure(XA_RBROLLBACK, answer.detail());
+    // From a commit, XAER_RMERR tells the manager that the branch was rolled back. An error without a known code doesn't prove that.
+    if (answer.code() == XAER_RMERR) throw failure(XAER_RMFAIL, answer.detail());
     answer.orThrow();
   }
 

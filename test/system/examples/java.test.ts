@@ -255,6 +255,11 @@ it("the resource counts no answer that isn't Cairn's, and repeats the call", asy
     }
   }
 
+  // XAER_RMERR would tell the manager that the branch was rolled back.
+  const refusal = JSON.stringify({ code: "never-seen", detail: "a new refusal", retryable: false });
+  proxy.rule = (request) => request.endsWith("/commit") && { status: 500, text: refusal };
+  expect(await make("commit")).toBe("-7 a new refusal");
+
   proxy.rule = undefined;
   expect([await make("end"), await make("rollback")]).toEqual(["0", "0"]);
   java.stdin.end();
