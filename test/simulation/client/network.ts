@@ -29,13 +29,21 @@ type Mishap = (typeof mishaps)[number];
 
 const others = ["a call to the table fails", "a process is stopped", "all processes are down for days"] as const;
 
-export type Fault = `${Request} ${Mishap}` | `a proxy answers ${ForeignAnswer}` | (typeof others)[number];
+/** PostgreSQL, or a pooler, answers with an error that proves nothing: a late cancel, a full disk, or a code that no version has. */
+const commitErrors = ["a COMMIT commits, and gets an error", "a COMMIT rolls back, and gets an error"] as const;
+const DOUBTFUL_CODES = ["57014", "53100", "ZZ999"];
+
+export type Fault =
+  | `${Request} ${Mishap}`
+  | `a proxy answers ${ForeignAnswer}`
+  | (typeof commitErrors | typeof others)[number];
 
 export const faults: readonly Fault[] = [
   ...(Object.keys(requests) as Request[]).flatMap((request) =>
     mishaps.map((mishap) => `${request} ${mishap}` as const),
   ),
   ...(Object.keys(foreignAnswers) as ForeignAnswer[]).map((name) => `a proxy answers ${name}` as const),
+  ...commitErrors,
   ...others,
 ];
 
@@ -101,6 +109,14 @@ export class Network {
     const answer = await arrive(slowMs ?? thereMs, send);
     // A timer of the process, so that a frozen one gets the answer later, and a dead one never.
     return sleep(slowMs === undefined ? backMs : longMs - slowMs, answer);
+  }
+
+  /** Decides whether a COMMIT that has arrived gets an error as its answer. */
+  errorOfCommit({ actor }: Host): { readonly code: string; readonly commits: boolean } | undefined {
+    if (this.isCalm || !this.#chance.isOneIn(2 * this.#oneIn)) return undefined;
+    const name = this.#chance.of(commitErrors);
+    this.#note(actor.name, { what: "fault", name });
+    return { code: this.#chance.of(DOUBTFUL_CODES), commits: name === commitErrors[0] };
   }
 
   #mishapOf({ actor }: Host, request: Request): Mishap | undefined {

@@ -1,7 +1,10 @@
 import { Duplex } from "node:stream";
 import { setTimeout as sleep } from "node:timers/promises";
+import { withErrorForCommit } from "../../support/commit-answer.ts";
 import type { Session } from "./database.ts";
 import type { Host, Network } from "./network.ts";
+
+const ROLLBACK = Buffer.from("Q\0\0\0\x0drollback\0");
 
 /** The socket of the real driver `pg`. All that it writes in one turn is one request, to which PostgreSQL gives one answer. */
 export class SimulatedSocket extends Duplex {
@@ -51,10 +54,11 @@ export class SimulatedSocket extends Duplex {
     if (this.destroyed) return;
     const kind = /^Q.{4}(.*; )?commit\b/is.test(request.toString("latin1")) ? "a COMMIT" : "a statement";
     const send = async (): Promise<Buffer | undefined> => {
-      const answer = await this.#session.send(request);
+      const error = kind === "a COMMIT" ? this.#network.errorOfCommit(this.#host) : undefined;
+      const answer = await this.#session.send(error?.commits === false ? ROLLBACK : request);
       this.#isTravelling = false;
       if (this.#hasHungUp) this.#hangUp();
-      return answer;
+      return (error && answer && withErrorForCommit(answer, error.code)) ?? answer;
     };
     this.#isTravelling = true;
     const answer = await this.#network.trip(this.#host, kind, send, this.#session.close);
