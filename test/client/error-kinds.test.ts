@@ -165,7 +165,7 @@ postgresOnly.describe.each(Object.entries(adapters))("with the outbox and %s", (
         })
         .catch((error) => error instanceof OutcomeUnknownError);
     const results = [];
-    for (const code of ["CR001", "EX123", "22012", "42501", "P0002", "08007"]) results.push(await isUnknown(code));
+    for (const code of ["CR001", "EX123", "22012", "42501", "P0002", "57014"]) results.push(await isUnknown(code));
 
     expect(results).toEqual([false, false, false, false, false, false]);
   });

@@ -120,7 +120,7 @@ export class Endings {
       const ending = verb === "rollback" && redelivery ? rollBack(redelivery) : call();
       // The prepare of a branch that is rolled back may never have arrived.
       const isMissing = (await ifExists(ending.then(() => true))) === undefined && verb === "commit" && !mayBeOld;
-      if (isMissing && !(await this.#wasCommitted(gtrid))) this.#background.report(notFound(gtrid));
+      if (isMissing && !(await this.wasCommitted(gtrid))) this.#background.report(notFound(gtrid));
       else await this.#onEnded(gtrid).catch((error) => this.#background.report(error));
     } catch (error) {
       if (!(error instanceof CairnError) || error.code !== "other-outcome") throw error;
@@ -142,7 +142,7 @@ export class Endings {
   }
 
   /** A commit doesn't find a branch that an operator has committed, once that is forgotten. */
-  async #wasCommitted(gtrid: string): Promise<boolean> {
+  async wasCommitted(gtrid: string): Promise<boolean> {
     const options = { signal: this.#background.signal, retryForMs: 0 };
     const getting = this.#connection.call<{ readonly state: string }>("GET", `/dtx/${xidOf(gtrid)}`, options);
     return (await getting.catch(() => undefined))?.state === "committed";

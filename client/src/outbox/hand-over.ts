@@ -2,7 +2,7 @@ import type { Addressed } from "../coordinator/branch.ts";
 import type { Branch } from "../coordinator/coordinator.ts";
 import { type CairnError, isMissingRight, isRefusal, isTooMuchWork, LacksKeys, messageOf } from "../errors.ts";
 import { MESSAGES_PER_CALL, SizeThatFits } from "../sending/limits.ts";
-import type { HeldOutbox, Outbox, Source } from "./port.ts";
+import type { HeldOutbox, LastHandOver, Outbox, Source } from "./port.ts";
 import { messageIn, type Row, sorted } from "./rows.ts";
 
 /** `locked`: another process is handing over. */
@@ -49,9 +49,24 @@ export class HandOvers {
   }
 
   /** Makes sure that the branch of a hand-over is committed, once the database has committed it. */
-  async commit(gtrid: string | undefined): Promise<void> {
+  async commit(last: LastHandOver): Promise<void> {
+    await this.#commit(last.lastGtrid, await this.#needsProof(last));
+  }
+
+  /**
+   * A failover would bring back the rows of a hand-over that the standby lacks, and they would be sent twice. A branch that Cairn has
+   * committed needs no proof, because its own process has seen the database's commit succeed.
+   */
+  async #needsProof({ lastGtrid: gtrid, hasStandby }: LastHandOver): Promise<boolean> {
+    if (!hasStandby || gtrid === undefined || gtrid === this.#committedGtrid) return false;
+    return !(await this.#participant.coordinator.endings.wasCommitted(gtrid));
+  }
+
+  async #commit(gtrid: string | undefined, needsProof: boolean): Promise<void> {
     if (gtrid === undefined || gtrid === this.#committedGtrid) return;
-    await this.#participant.coordinator.endings.end(gtrid, { decide: () => "commit", retryForMs: 0, mayBeOld: true });
+    const { endings, records } = this.#participant.coordinator;
+    const decide = needsProof ? () => records.decide(gtrid) : () => "commit" as const;
+    await endings.end(gtrid, { decide, retryForMs: 0, mayBeOld: true });
     this.#committedGtrid = gtrid;
   }
 
@@ -73,6 +88,7 @@ export class HandOvers {
       if (attempt.rows.length > 0) this.#fits.wasRefused(this.#fits.size);
       outbox.rethrow(error);
     }
+    await this.#commit(attempt.unproven, true);
     if (attempt.rows.length > 0) {
       await coordinator.endings.finish(attempt.gtrid);
       this.#committedGtrid = attempt.gtrid;
@@ -84,7 +100,13 @@ export class HandOvers {
   }
 
   async #move(lock: HeldOutbox, branch: Branch, attempt: Attempt): Promise<void> {
-    await this.commit(lock.lastGtrid);
+    if (await this.#needsProof(lock)) {
+      // The proof is a transaction of its own, and this one may have the pool's only connection.
+      attempt.unproven = lock.lastGtrid;
+      attempt.result = "more";
+      return;
+    }
+    await this.#commit(lock.lastGtrid, false);
     const most = this.#probes > 0 ? 1 : this.#fits.size;
     this.#probes = Math.max(0, this.#probes - 1);
     const { rows, hasMore } = await lock.oldest(most, [...this.refused.keys()]);
@@ -154,6 +176,8 @@ interface Attempt {
   /** The rows whose messages went to Cairn. */
   rows: readonly Row[];
   result: Result;
+  /** The hand-over before this one, if this one has ended early to look up its commit record. */
+  unproven?: string | undefined;
 }
 
 /** Other refusals concern the caller, or come from a gateway. */

@@ -38,10 +38,16 @@ export interface Outbox {
   remainders(upToId: string, refused: readonly string[]): Promise<readonly Remainder[]>;
 }
 
-/** The transaction of one hand-over. */
-export interface HeldOutbox {
+/** What the outbox's lock row says. */
+export interface LastHandOver {
   /** The last hand-over, if its branch may still be prepared. */
   readonly lastGtrid: string | undefined;
+  /** The database has a synchronous standby, which may lack that hand-over although it is visible. */
+  readonly hasStandby?: boolean;
+}
+
+/** The transaction of one hand-over. */
+export interface HeldOutbox extends LastHandOver {
   /** The oldest waiting rows, as many bytes as fit one call. `hasMore`: there may be further ones. */
   oldest(most: number, except: readonly string[]): Promise<{ rows: readonly Row[]; hasMore: boolean }>;
   setAside(id: string, reason: string): Promise<void>;
@@ -61,10 +67,8 @@ export interface OutboxStatus {
 }
 
 /** What is left to do for the rows up to an id. */
-export interface Progress {
+export interface Progress extends LastHandOver {
   readonly hasWaiting: boolean;
-  /** The last hand-over, if its branch may still be prepared. */
-  readonly lastGtrid: string | undefined;
 }
 
 /** Rows that are still there, for one reason. */

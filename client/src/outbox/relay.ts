@@ -101,9 +101,9 @@ export class Relay {
       for (const sinceMs = performance.now(); !deadline.signal.aborted; ) {
         const refused = new Map(this.#handOvers.refused);
         try {
-          const { hasWaiting, lastGtrid } = await this.#participant.outbox.progress(upToId, [...refused.keys()]);
+          const { hasWaiting, ...last } = await this.#participant.outbox.progress(upToId, [...refused.keys()]);
           if (!hasWaiting) {
-            await this.#handOvers.commit(lastGtrid);
+            await this.#handOvers.commit(last);
             return after?.(upToId, refused);
           }
           if ((await this.#handOvers.next(deadline.signal)) === "locked") await pause(COLLECT_MS, deadline.signal);

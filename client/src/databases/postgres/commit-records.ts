@@ -1,11 +1,11 @@
 import { TransactionAbortedError } from "../../coordinator/aborted.ts";
-import type { Work } from "../../coordinator/branch.ts";
+import { newGtrid, type Work } from "../../coordinator/branch.ts";
 import type { Branch, CommitRecords } from "../../coordinator/coordinator.ts";
 import type { Decision } from "../../coordinator/endings.ts";
 import { CLEAN_MS, KEPT_HOURS, LONGEST_HOURS } from "../sql/retention.ts";
 import { hasCode, wasRefused, withGrants } from "./errors.ts";
 import { IS_INSIDE, type Query } from "./marks.ts";
-import { MAKE_DURABLE, type Open, type Sql } from "./sql.ts";
+import { HAS_STANDBY, MAKE_DURABLE, type Open, type Sql } from "./sql.ts";
 import type { Tables } from "./tables.ts";
 
 /** Without the index, each cleaning reads the whole table. */
@@ -45,13 +45,10 @@ export class PostgresRecords<Tx> implements CommitRecords {
   }
 
   /** The last step of a transaction: when the record commits, so does everything else. */
-  async prepareAndRecord(
-    { client, query, marks, watch }: Open<Tx>,
-    branch: Branch,
-    given: string,
-    work: Work,
-  ): Promise<void> {
+  async prepareAndRecord(open: Open<Tx>, branch: Branch, given: string, work: Work): Promise<void> {
     const { transactions, schema } = this.#tables;
+    const { client, query, marks, watch } = open;
+    open.needsStandby = true;
     const gtrid = await branch.prepare(given, work, () => this.#helpHolders(query));
     // Marks need a look at the result. A hand-over would gain little, because it has many messages.
     if (watch.owner === "application" && !marks.isWatched && this.#recordWithCommit(client, gtrid))
@@ -59,7 +56,8 @@ export class PostgresRecords<Tx> implements CommitRecords {
     const [row] = await query(
       `insert into ${transactions} (gtrid, outcome)
        select $1::text, 'committed' where ${marks.isIntact} and ${IS_IN_TIME}
-       returning txid_current()::text as id, xmin::text as writer, pg_backend_pid()::text as pid, ${MAKE_DURABLE} as durable`,
+       returning txid_current()::text as id, xmin::text as writer, pg_backend_pid()::text as pid, ${MAKE_DURABLE} as durable,
+                 ${HAS_STANDBY} as standby`,
       [gtrid],
     ).catch((error) => {
       if (hasCode(error, /^23505$/)) throw new TransactionAbortedError(gtrid);
@@ -72,9 +70,14 @@ export class PostgresRecords<Tx> implements CommitRecords {
     watch.pid = Number(row.pid);
     const id = String(row.id);
     // Some test helpers replace a pool's BEGIN with a savepoint, which writes under an id of its own.
-    const isOutermost = this.#sql.isPool && String(BigInt.asUintN(32, BigInt(id))) === row.writer;
+    const isNested = String(BigInt.asUintN(32, BigInt(id))) !== row.writer;
+    const isOutermost = this.#sql.isPool && !isNested;
     if (!isOutermost) await marks.watch();
-    const lookUp = () => (work.timers?.length ? this.#lookUpHolder(gtrid, id) : this.#lookUp(gtrid, id));
+    const lookUp = async (): Promise<Decision | undefined> => {
+      const decision = await (work.timers?.length ? this.#lookUpHolder(gtrid, id) : this.#lookUp(gtrid, id));
+      // The client has not seen the outer transaction's COMMIT succeed.
+      return isNested && row.standby && decision === "commit" ? this.decide(gtrid) : decision;
+    };
     branch.mayCommit(isOutermost ? undefined : lookUp);
   }
 
@@ -96,10 +99,14 @@ export class PostgresRecords<Tx> implements CommitRecords {
     return this.#sql.database.sendWithCommit?.(client, text, explain) ?? false;
   }
 
-  /** Waits for a transaction that is about to commit, and rejects after 2 s. */
+  /**
+   * Waits for a transaction that is about to commit, and rejects after 2 s. A commit without a write would not wait for the standby,
+   * which may lack the record. So with a standby it also inserts a marker row, which the cleaning deletes.
+   */
   async decide(gtrid: string): Promise<Decision> {
-    const text = `insert into ${this.#tables.transactions} (gtrid, outcome) values ($1, 'aborted') on conflict do nothing`;
-    await this.#sql.own((query) => query(text, [gtrid]), { lock_timeout: "2s" });
+    const text = `insert into ${this.#tables.transactions} (gtrid, outcome)
+                  select $1::text, 'aborted' union all select $2::text, 'aborted' where ${HAS_STANDBY} on conflict do nothing`;
+    await this.#sql.own((query) => query(text, [gtrid, newGtrid("mark-")]), { lock_timeout: "2s" });
     const decision = await this.read(gtrid);
     if (decision === undefined) {
       throw new Error(

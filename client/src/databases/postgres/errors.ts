@@ -40,6 +40,11 @@ export const statementFailed = (options?: ErrorOptions): Error =>
     code: "25P02",
   });
 
+export const standbySkipped = (): Error =>
+  new Error(
+    "PostgreSQL has committed, but its wait for the synchronous standby was cancelled, so a failover could still lose the commit: check the standby",
+  );
+
 /** Rethrows an error. If a privilege was missing, says which ones to grant. */
 export const withGrants =
   (schema: string, grant: string) =>

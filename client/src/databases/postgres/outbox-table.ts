@@ -1,5 +1,5 @@
 import { otherStore } from "../../coordinator/identity.ts";
-import type { HeldOutbox, Outbox, OutboxStatus, Progress, Remainder } from "../../outbox/port.ts";
+import type { HeldOutbox, LastHandOver, Outbox, OutboxStatus, Progress, Remainder } from "../../outbox/port.ts";
 import { type Columns, EXPIRED, type Row } from "../../outbox/rows.ts";
 import type { Sink } from "../../queues/collector.ts";
 import { BYTES_PER_CALL } from "../../sending/limits.ts";
@@ -9,7 +9,7 @@ import { withGrants } from "./errors.ts";
 import type { Query, TransactionMarks } from "./marks.ts";
 import { pagesOf } from "./outbox-pages.ts";
 import { requireRows } from "./row-security.ts";
-import type { Sql } from "./sql.ts";
+import { HAS_STANDBY, type Sql } from "./sql.ts";
 import type { Tables } from "./tables.ts";
 
 const DESTINATION = "left(coalesce('queue ' || queue, 'exchange ' || exchange, 'no queue'), 200)";
@@ -104,14 +104,14 @@ export class OutboxTable<Tx> implements Outbox {
   }
 
   /** Takes the lock until the transaction ends. Undefined if another hand-over has it. */
-  async #takeLock(query: Query, storeId: string): Promise<Pick<Progress, "lastGtrid"> | undefined> {
-    const columns = "store_id as store, last_gtrid as last";
+  async #takeLock(query: Query, storeId: string): Promise<LastHandOver | undefined> {
+    const columns = `store_id as store, last_gtrid as last, ${HAS_STANDBY} as standby`;
     const create = `insert into ${this.#lock} (store_id) select $1::text where not exists (select from ${this.#lock})
                     on conflict do nothing returning ${columns}`;
     const row =
       (await query(`select ${columns} from ${this.#lock} for update skip locked`))[0] ??
       (await query(create, [storeId]))[0];
-    if (row === undefined || row.store === storeId) return row && { lastGtrid: textIn(row.last) };
+    if (row === undefined || row.store === storeId) return row && lastIn(row);
     throw otherStore(String(row.store), storeId);
   }
 
@@ -209,14 +209,15 @@ export class OutboxTable<Tx> implements Outbox {
   }
 
   async progress(upToId: string, except: readonly string[]): Promise<Progress> {
-    const summary = `select exists (select from page where ${IS_DUE}) as waiting, (select last_gtrid from ${this.#lock}) as last`;
+    const summary = `select exists (select from page where ${IS_DUE}) as waiting, (select last_gtrid from ${this.#lock}) as last,
+                            ${HAS_STANDBY} as standby`;
     let progress: Progress = { hasWaiting: false, lastGtrid: undefined };
     for await (const page of pagesOf(this.#sql.outside, this.#rows, {
       summary,
       upToId,
       values: [except.join()],
     })) {
-      progress = { hasWaiting: page.waiting === true, lastGtrid: textIn(page.last) };
+      progress = { hasWaiting: page.waiting === true, ...lastIn(page) };
       if (progress.hasWaiting) break;
     }
     return progress;
@@ -273,5 +274,10 @@ const fieldOf = (column: string, parameter: string): string => {
   if (column === "bytes") return `decode(${parameter}, 'base64')`;
   return column === "options" ? `${parameter}::json` : parameter;
 };
+
+const lastIn = ({ last, standby }: Readonly<Record<string, unknown>>): LastHandOver => ({
+  lastGtrid: textIn(last),
+  hasStandby: standby === true,
+});
 
 const textIn = (value: unknown): string | undefined => (typeof value === "string" ? value : undefined);

@@ -3,7 +3,7 @@ import { type Watch, Watchdog } from "../sql/watchdog.ts";
 import { serverOf } from "./activity.ts";
 import { fromKnex } from "./adapters/knex.ts";
 import type { Database } from "./database.ts";
-import { isReadOnly } from "./errors.ts";
+import { isReadOnly, standbySkipped } from "./errors.ts";
 import { endedByOthers, IS_INSIDE, type Query, TransactionMarks } from "./marks.ts";
 import { inOrder } from "./placeholders.ts";
 
@@ -11,12 +11,21 @@ import { inOrder } from "./placeholders.ts";
 export const MAKE_DURABLE =
   "case when current_setting('synchronous_commit') = 'off' then set_config('synchronous_commit', 'on', true) end";
 
+/**
+ * An SQL condition: commits wait for a synchronous standby. Such a commit becomes visible without the standby if its wait is cancelled,
+ * or if the server restarts. A failover then loses what others have read. A standby gets commits in their order, so a reader can
+ * rely on what it has seen once a write of its own has committed.
+ */
+export const HAS_STANDBY = "current_setting('synchronous_standby_names') <> ''";
+
 /** A transaction that has begun. */
 export interface Open<Tx> {
   readonly client: Tx;
   readonly query: Query;
   readonly marks: TransactionMarks;
   readonly watch: Watch;
+  /** The client will act on its commit, so it fails if the server has stopped waiting for the standby. */
+  needsStandby: boolean;
 }
 
 interface SqlOptions {
@@ -98,6 +107,7 @@ export class Sql<Tx> {
   async transaction<R>(work: (open: Open<Tx>) => Promise<R>, owner: Watch["owner"] = "application"): Promise<R> {
     let working = undefined as Promise<R> | undefined;
     let watched = undefined as Watch | undefined;
+    let open = undefined as Open<Tx> | undefined;
     let hasEnded = false;
     let isLeftReadOnly = false;
     const run = async (client: Tx, watch: Watch): Promise<R> => {
@@ -108,7 +118,8 @@ export class Sql<Tx> {
       const marks = new TransactionMarks(query);
       try {
         if (!this.isPool) await marks.watch();
-        return await work({ client, query, marks, watch });
+        open = { client, query, marks, watch, needsStandby: owner === "client" };
+        return await work(open);
       } catch (error) {
         if (isReadOnly(error)) watch.connection?.close();
         isLeftReadOnly = isReadOnly(error) && watch.connection === undefined;
@@ -116,14 +127,15 @@ export class Sql<Tx> {
       }
     };
     try {
-      await this.#watchdog.watch(owner, (watch) => {
+      await this.#watchdog.watch(owner, async (watch) => {
         watched = watch;
         const begun = (client: Tx): Promise<void> =>
           watch.work(() => {
             working = run(client, watch);
             return working;
           });
-        return this.database.transaction(begun, watch.onConnect);
+        await this.database.transaction(begun, watch.onConnect);
+        if (open?.needsStandby && watch.connection?.hasSkippedStandby?.()) throw standbySkipped();
       });
     } finally {
       hasEnded = true;

@@ -6,6 +6,8 @@ export interface TakenConnection {
   readonly pid?: number | undefined;
   /** Called if it is silent or read-only. Its statements must then fail, and the pool must not use it again. */
   close(): void;
+  /** @internal Whether a COMMIT has succeeded since it was taken, although the wait for a synchronous standby was cancelled. */
+  hasSkippedStandby?(): boolean;
 }
 
 /** An adapter that can close a connection calls this as soon as it has one. */

@@ -50,7 +50,9 @@ export const commitUnderFormerIds = async <Tx, Foreign>({
 }: SqlParticipant<Tx, Foreign>): Promise<void> => {
   for (const id of identity.formerIds) {
     for (const { gtrid } of (await listInDoubt(coordinator, id)).branches) {
-      if ((await records.read(gtrid)) === "commit") await coordinator.endings.end(gtrid, { decide: () => "commit" });
+      if ((await records.read(gtrid)) !== "commit") continue;
+      // Unlike a read, `decide` makes sure that a synchronous standby has the record.
+      await coordinator.endings.end(gtrid, { decide: () => coordinator.records.decide(gtrid) });
     }
     identity.formerIds.delete(id);
   }

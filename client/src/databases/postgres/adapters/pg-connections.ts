@@ -34,14 +34,29 @@ export const surviveDisconnects = (pool: unknown): void => {
 /** To its pool and its ORM, a client that is closed in this way looks like any whose connection has broken. */
 export const takenFrom = (given: unknown): TakenConnection => {
   const client = given as Partial<RawClient>;
+  const skipped = skippedStandbysOf(client);
   return {
     pid: client.processID,
+    hasSkippedStandby: () => skippedStandbysOf(client) > skipped,
     close(): void {
       listen(client);
       if (client.connection?.stream === undefined) client.end?.().catch(ignore);
       else client.connection.stream.destroy(new Error("Cairn has closed a connection that is silent or read-only"));
     },
   };
+};
+
+const skippedStandbys = new WeakMap<object, number>();
+
+/** Counts a client's commits whose wait for a standby was cancelled. The server only warns of that, and without a code of its own. */
+const skippedStandbysOf = (client: object): number => {
+  if (!skippedStandbys.has(client)) {
+    skippedStandbys.set(client, 0);
+    (client as Partial<NodeJS.EventEmitter>).on?.("notice", ({ routine }) => {
+      if (routine === "SyncRepWaitForLSN") skippedStandbys.set(client, skippedStandbysOf(client) + 1);
+    });
+  }
+  return skippedStandbys.get(client) as number;
 };
 
 /** Runs one statement, and ends the client. */

@@ -49,7 +49,7 @@ export const fromPool = <Client extends PgClient>(pool: PgPool<Client>): Databas
     };
     client.on("error", onBroken);
     try {
-      onConnect?.({ pid: takenFrom(client).pid, close: () => discard(client) });
+      onConnect?.({ ...takenFrom(client), close: () => discard(client) });
       return await use(client, onBroken);
     } finally {
       client.off("error", onBroken);
