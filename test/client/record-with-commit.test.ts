@@ -1,5 +1,5 @@
 // tags: slow on-newest-postgres
-/** On a pool of `pg`, the commit record and the COMMIT are one request, unless other code has had the connection. */
+/** On a pool of `pg`, the commit record and the COMMIT are one request, unless other code has had the connection, or a proxy is in between. */
 import type pg from "pg";
 import { describe, expect, it } from "vitest";
 import { fromPool } from "../../client/src/databases/postgres/adapters/pg.ts";
@@ -55,6 +55,15 @@ it.each(["on", "off"])("takes three round trips, with standard_conforming_string
 
   expect(statements).toEqual(["begin", insert, expect.stringMatching(BOTH)]);
   expect([await both(), await column("select outcome from cairn_transactions")]).toEqual([sold, ["committed"]]);
+});
+
+it("sends its COMMIT alone through a proxy, because Pgpool-II would not pass it on to a standby", async () => {
+  const wire = await startSilentWire((await newShop()).settings.port);
+  const { sell, statements, both } = await start(undefined, { port: wire.port });
+  await sell();
+
+  expect(statements).toEqual(["begin", insert, expect.stringMatching(/^insert into [^;]+$/), "commit"]);
+  expect(await both()).toEqual(sold);
 });
 
 it("waits for the disk, whatever the connection's setting is", async () => {
@@ -161,7 +170,10 @@ describe("commits nothing", () => {
 it("follows the record when the request or its answer is lost", async () => {
   const shop = await newShop();
   const wire = await startSilentWire(shop.settings.port);
-  const db = await shop.open({ databaseTimeoutMs: 400 }, shop.newPool({ port: wire.port }));
+  // Only connections that are opened after the start use the wire, so the client takes them for direct ones.
+  const pool = shop.newPool({ maxUses: 1 });
+  const db = await shop.open({ databaseTimeoutMs: 400 }, pool);
+  Object.assign(pool.options, { port: wire.port });
   const sell = (item: string, server: "executed" | "nothing") => {
     wire.next = { at: /cairn_transactions .*; commit/s, server };
     return db.transaction((tx) => tx.query(insert, [item]).then(() => tx.send(shop.name, item)), unhurried);

@@ -249,6 +249,13 @@ export const client: readonly Bug[] = [
     replace: "",
   },
   {
+    name: "one-trip-through-pooler",
+    rule: "Through a pooler, COMMIT is a request of its own.",
+    file: "client/src/databases/postgres/commit-records.ts",
+    find: "if (!this.#sql.isDirect) return false;",
+    replace: "",
+  },
+  {
     name: "one-trip-in-savepoint",
     rule: "A COMMIT that a test helper would replace is not sent behind the commit record.",
     file: "client/src/databases/postgres/adapters/pg.ts",

@@ -8,6 +8,9 @@ const ROLLBACK = Buffer.from("Q\0\0\0\x0drollback\0");
 
 /** The socket of the real driver `pg`. All that it writes in one turn is one request, to which PostgreSQL gives one answer. */
 export class SimulatedSocket extends Duplex {
+  /** The virtual server reports the same, so the client finds no pooler between them. */
+  readonly localAddress = "127.0.0.1";
+  readonly localPort = 1;
   readonly #host: Host;
   readonly #network: Network;
   readonly #session: Session;

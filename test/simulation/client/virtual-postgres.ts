@@ -28,6 +28,7 @@ export const VIRTUAL_SCHEMA = `
   create function virtual.at(moment timestamptz) returns timestamptz
     return (select shown from virtual.ticks where at <= moment order by at desc limit 1);
   ${clocks.join("\n")}
+  create function virtual.inet_client_port() returns int return 1;
   create view virtual.pg_stat_activity as
     select pid, datname, usename, application_name, state, wait_event_type, query,
            virtual.at(xact_start) as xact_start, virtual.at(query_start) as query_start, virtual.at(state_change) as state_change

@@ -81,8 +81,14 @@ export class PostgresRecords<Tx> implements CommitRecords {
     branch.mayCommit(isOutermost ? undefined : lookUp);
   }
 
-  /** Saves a round trip, if the adapter can. Such a request has no parameters, so only a key of hex digits may be in its text. */
+  /**
+   * Saves a round trip, if the adapter can. Such a request has no parameters, so only a key of hex digits may be in its text.
+   *
+   * A pooler may overlook a COMMIT behind another statement. Pgpool-II sends BEGIN to a standby too, but a request with several
+   * statements only to the primary, so the standby's transaction would never end.
+   */
   #recordWithCommit(client: Tx, gtrid: string): boolean {
+    if (!this.#sql.isDirect) return false;
     if (!/^[0-9a-f]+$/.test(gtrid)) return false;
     const { transactions, schema } = this.#tables;
     const text = `insert into ${transactions} (gtrid, outcome) values ('${gtrid}', 'committed') returning ${MAKE_DURABLE},

@@ -45,6 +45,8 @@ export class Sql<Tx> {
   readonly #watchdog: Watchdog;
   readonly #report: SqlOptions["report"];
   #bindsByNumber = false;
+  /** No pooler or proxy is between the pool and the server. */
+  isDirect = false;
 
   constructor(database: Database<Tx>, { isPool, timeoutMs, report }: SqlOptions) {
     this.#watchdog = new Watchdog(serverOf(database), timeoutMs);
@@ -53,13 +55,19 @@ export class Sql<Tx> {
     this.database = database;
   }
 
-  /** Finds out how the adapter binds values, and refuses one that is bound to a transaction. */
+  /** Finds out how the adapter binds values and how it reaches the server. Refuses one that is bound to a transaction. */
   async start(): Promise<void> {
     await this.transaction(({ marks }) => marks.watch(), "client");
-    const text = `select $2::text || $1::text as bound, ${IS_INSIDE} as inside`;
-    const { rows } = await this.#watchdog.watch("client", ({ onConnect }) =>
-      this.database.query(undefined, text, ["1", "2"], onConnect).catch(() => this.query(undefined, text, ["", ""])),
-    );
+    const text = `select $2::text || $1::text as bound, ${IS_INSIDE} as inside,
+                         host(inet_client_addr()) || ' ' || inet_client_port() as peer`;
+    let address: string | undefined;
+    const { rows } = await this.#watchdog.watch("client", async (watch) => {
+      const result = await this.database
+        .query(undefined, text, ["1", "2"], watch.onConnect)
+        .catch(() => this.query(undefined, text, ["", ""]));
+      address = watch.connection?.localAddress;
+      return result;
+    });
     if (rows?.[0] === undefined) throw new TypeError("the adapter's query() must resolve to { rows }");
     if (rows[0].inside) {
       throw new TypeError(
@@ -67,6 +75,7 @@ export class Sql<Tx> {
       );
     }
     this.#bindsByNumber = rows[0].bound === "21";
+    this.isDirect = address !== undefined && rows[0].peer === address;
   }
 
   async query(

@@ -4,6 +4,8 @@ export type Rows = readonly Record<string, unknown>[];
 export interface TakenConnection {
   /** The id of the server's process. */
   readonly pid?: number | undefined;
+  /** @internal The IP address and the port of the client's socket, with a space between them. */
+  readonly localAddress?: string | undefined;
   /** Called if it is silent or read-only. Its statements must then fail, and the pool must not use it again. */
   close(): void;
   /** @internal Whether a COMMIT has succeeded since it was taken, although the wait for a synchronous standby was cancelled. */

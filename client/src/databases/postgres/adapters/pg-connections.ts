@@ -1,12 +1,13 @@
 /** What the adapters on top of `pg` do with its connections. */
 import { AsyncLocalStorage } from "node:async_hooks";
+import type { Socket } from "node:net";
 import type { OnConnect, Rows, TakenConnection } from "../../sql/connection.ts";
 import type { Database } from "../database.ts";
 
 /** A client of `pg`. Its native binding lacks the optional fields. */
 export interface RawClient {
   readonly processID?: number;
-  readonly connection?: { readonly stream?: { destroy(error?: Error): unknown } };
+  readonly connection?: { readonly stream?: Socket };
   readonly _connecting?: boolean;
   connect(): Promise<unknown>;
   query(text: string): Promise<{ readonly rows: Rows }>;
@@ -34,9 +35,11 @@ export const surviveDisconnects = (pool: unknown): void => {
 /** To its pool and its ORM, a client that is closed in this way looks like any whose connection has broken. */
 export const takenFrom = (given: unknown): TakenConnection => {
   const client = given as Partial<RawClient>;
+  const { localAddress, localPort } = client.connection?.stream ?? {};
   const skipped = skippedStandbysOf(client);
   return {
     pid: client.processID,
+    localAddress: localAddress && `${localAddress} ${localPort}`,
     hasSkippedStandby: () => skippedStandbysOf(client) > skipped,
     close(): void {
       listen(client);
