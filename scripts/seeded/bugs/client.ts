@@ -249,6 +249,13 @@ export const client: readonly Bug[] = [
     replace: "",
   },
   {
+    name: "given-up-statement-keeps-waiting",
+    rule: "A statement that the client gives up ends on the server, too.",
+    file: "client/src/databases/postgres/adapters/pg-cancel.ts",
+    find: "if (!isRunning || !address)",
+    replace: "if (true)",
+  },
+  {
     name: "one-trip-through-pooler",
     rule: "Through a pooler, COMMIT is a request of its own.",
     file: "client/src/databases/postgres/commit-records.ts",

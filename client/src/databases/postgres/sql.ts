@@ -18,6 +18,13 @@ export const MAKE_DURABLE =
  */
 export const HAS_STANDBY = "current_setting('synchronous_standby_names') <> ''";
 
+/**
+ * An SQL expression that ends a wait for a lock, unless the connection has a limit of its own. The process may have died, or given the
+ * statement up, and the server would not notice. The time outlasts the locks of a frozen process.
+ */
+const LIMIT_LOCK_WAITS =
+  "case when current_setting('lock_timeout') = '0' then set_config('lock_timeout', '15s', true) end";
+
 /** A transaction that has begun. */
 export interface Open<Tx> {
   readonly client: Tx;
@@ -167,7 +174,7 @@ export class Sql<Tx> {
       // Other processes need the same rows, so one that freezes must not keep its locks.
       const all = { idle_in_transaction_session_timeout: "10s", ...settings };
       const others = Object.entries(all).map(([name, value]) => `set_config('${name}', '${value}', true)`);
-      await open.query(`select concat(${[MAKE_DURABLE, ...others].join()})`);
+      await open.query(`select concat(${[MAKE_DURABLE, LIMIT_LOCK_WAITS, ...others].join()})`);
       return work(open.query, open);
     }, "client");
   }

@@ -3,6 +3,7 @@ import { AsyncLocalStorage } from "node:async_hooks";
 import type { Socket } from "node:net";
 import type { OnConnect, Rows, TakenConnection } from "../../sql/connection.ts";
 import type { Database } from "../database.ts";
+import { cancelAndThen } from "./pg-cancel.ts";
 
 /** A client of `pg`. Its native binding lacks the optional fields. */
 export interface RawClient {
@@ -43,8 +44,12 @@ export const takenFrom = (given: unknown): TakenConnection => {
     hasSkippedStandby: () => skippedStandbysOf(client) > skipped,
     close(): void {
       listen(client);
-      if (client.connection?.stream === undefined) client.end?.().catch(ignore);
-      else client.connection.stream.destroy(new Error("Cairn has closed a connection that is silent or read-only"));
+      const stream = client.connection?.stream;
+      if (stream === undefined) client.end?.().catch(ignore);
+      else
+        cancelAndThen(client, () =>
+          stream.destroy(new Error("Cairn has closed a connection that is silent or read-only")),
+        );
     },
   };
 };

@@ -1,7 +1,8 @@
 import type { OnConnect } from "../../sql/connection.ts";
 import type { Database } from "../database.ts";
-import { isReadOnly, statementFailed } from "../errors.ts";
+import { isAnswer, isReadOnly, statementFailed } from "../errors.ts";
 import { endedByOthers } from "../marks.ts";
+import { cancelAndThen } from "./pg-cancel.ts";
 import { besidePool, surviveDisconnects, takenFrom } from "./pg-connections.ts";
 
 /** The part of a `pg` client that is used here. */
@@ -34,7 +35,7 @@ export const fromPool = <Client extends PgClient>(pool: PgPool<Client>): Databas
   /** The working connections whose BEGIN has begun a transaction. */
   const outermost = new WeakMap<Client, { last?: LastStatement }>();
   const discard = (client: Client): void => {
-    if (!abandoned.has(client)) client.release(true);
+    if (!abandoned.has(client)) cancelAndThen(client, () => client.release(true));
     abandoned.add(client);
   };
   const withClient = async <R>(
@@ -53,6 +54,8 @@ export const fromPool = <Client extends PgClient>(pool: PgPool<Client>): Databas
       return await use(client, onBroken);
     } finally {
       client.off("error", onBroken);
+      // After the driver's `query_timeout`, the statement is still running.
+      if (broken !== undefined && !isAnswer(broken)) discard(client);
       if (!abandoned.has(client)) client.release(broken);
     }
   };

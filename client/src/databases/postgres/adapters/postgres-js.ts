@@ -32,8 +32,13 @@ export const fromPostgresJs = <Tx extends Runner>(sql: Sql<Tx>, options = ""): D
   async query(tx, text, values, onConnect) {
     const query = (tx ?? sql).unsafe(text, [...values] as never[]).execute();
     // Since version 4, a query knows its connection.
-    const sent = query as { readonly connection?: { destroy?(): void } };
-    if ("connection" in sent) onConnect?.({ close: () => sent.connection?.destroy?.() });
+    const sent = query as { readonly connection?: { destroy?(): void }; cancel?(): Promise<unknown> };
+    const close = (): void => {
+      // The server would not notice the closed connection while the statement waits for a lock.
+      if (tx === undefined) sent.cancel?.().catch(() => {});
+      sent.connection?.destroy?.();
+    };
+    if ("connection" in sent) onConnect?.({ close });
     return { rows: [...((await query) as Rows)] };
   },
 });
