@@ -2,7 +2,7 @@
 /** What MySQL does differently in a user's transaction. The client's other tests run on it, too. */
 import { describe, expect, it } from "vitest";
 import type { Deliveries } from "../../../client/src/api.ts";
-import type { Transaction } from "../../../client/src/mysql.ts";
+import { OutcomeUnknownError, type Transaction } from "../../../client/src/mysql.ts";
 import { useMysql } from "../../support/mysql.ts";
 import { flavours } from "../../support/needs/mysql.ts";
 import { useService } from "../../support/service.ts";
@@ -32,6 +32,22 @@ describe.each(flavours)("%s", (flavour) => {
     });
 
     expect(statements.slice(0, 4).map((text) => text.split(" ")[0])).toEqual(["start", "insert", "insert", "commit"]);
+    expect(await shop.both(db)).toEqual([["tea"], ["tea"]]);
+  });
+
+  it("a COMMIT that KILL QUERY has interrupted is not taken for a rollback", async () => {
+    const shop = await shopOf();
+    const errors: object[] = [];
+    const pool = driver.around(shop.newPool() as never, async (text, run) => {
+      const result = await run();
+      if (text === "commit" && errors.length > 0) throw errors.pop();
+      return result;
+    });
+    const db = await shop.open({}, asMysql(pool));
+    errors.push(Object.assign(new Error("interrupted"), { errno: 1317, sqlMessage: "interrupted" }));
+    const selling = db.transaction((tx) => tx.query(insert, ["tea"]).then(() => tx.send(shop.queue, "tea")));
+
+    await expect(selling).rejects.toThrow(OutcomeUnknownError);
     expect(await shop.both(db)).toEqual([["tea"], ["tea"]]);
   });
 
