@@ -75,7 +75,7 @@ const start = async (options: { outbox?: boolean; packs?: boolean } = {}) => {
   let next: { readonly one: Case; readonly after: RegExp } | undefined;
   const chosen = new Map<number, Case>();
   const pool = shop.newPool();
-  driver.around(pool, async (text, run, { id }) => {
+  driver.around(pool, async (text, run, { id, query }) => {
     if (next?.after.test(text)) {
       chosen.set(id, next.one);
       next = undefined;
@@ -83,7 +83,7 @@ const start = async (options: { outbox?: boolean; packs?: boolean } = {}) => {
     const one = chosen.get(id);
     if (one === undefined || !/\bcommit$/.test(text)) return run();
     chosen.delete(id);
-    await (one.isCommitted ? run() : run("rollback"));
+    await (one.isCommitted ? run() : query("rollback"));
     throw one.error;
   });
   const db = await shop.open(options, pool);

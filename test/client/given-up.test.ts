@@ -44,10 +44,8 @@ const start = async (title: string, settings: (shop: Shop) => Promise<pg.PoolCon
   return { ...shop, db, expectWaiting };
 };
 
-const ways = [
-  [plainAdapter, "directly"],
-  ...(isPostgres ? [plainAdapter, "knex"].map((title) => [title, "through PgBouncer"]) : []),
-] as const;
+const ways: [title: string, way: string][] = [[plainAdapter, "directly"]];
+if (isPostgres) ways.push(["pg", "through PgBouncer"], ["knex", "through PgBouncer"]);
 
 describe.concurrent.each(ways)("with %s, %s, the server ends", (title, way) => {
   it.each(["a read of the client", "a send in the application's transaction"])(

@@ -14,12 +14,13 @@ export const databaseTitle = { postgres: "PostgreSQL", mariadb: "MariaDB", mysql
 
 export const byDialect = <T>({ postgres, mysql }: { postgres: T; mysql: T }): T => (isPostgres ? postgres : mysql);
 
-/** Runs in place of each statement. `run` sends it, or another. `connection` is the same object for all statements of one connection. */
-export type Around = (
-  text: string,
-  run: (other?: string) => Promise<unknown>,
-  connection: { id: number },
-) => Promise<unknown>;
+export interface Intercepted {
+  readonly id: number;
+  query(text: string): Promise<unknown>;
+}
+
+/** Runs in place of each statement. `connection` is the same object for all statements of one connection. Its `query` is not intercepted. */
+export type Around = (text: string, run: () => Promise<unknown>, connection: Intercepted) => Promise<unknown>;
 
 /** The suite has PostgreSQL's types. A test that runs on every database uses only what both have, such as a pool's `query`. */
 export interface Driver {

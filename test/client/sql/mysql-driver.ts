@@ -1,7 +1,7 @@
 import { createPool, type Pool, type PoolOptions } from "mysql2/promise";
 import type pg from "pg";
 import { tables, withMysql } from "../../../client/src/mysql.ts";
-import type { Driver } from "./database.ts";
+import type { Driver, Intercepted } from "./database.ts";
 
 export const asMysql = (pool: pg.Pool) => pool as unknown as Pool;
 
@@ -12,20 +12,15 @@ export const driver: Driver = {
   connect: "getConnection" as never,
   around(pool, around) {
     const take = asMysql(pool).getConnection.bind(pool);
-    const known = new Map<number, { id: number }>();
+    const known = new Map<number, Intercepted>();
     asMysql(pool).getConnection = async () => {
       const taken = await take();
-      const connection = known.get(taken.threadId) ?? { id: taken.threadId };
+      const connection = known.get(taken.threadId) ?? { id: taken.threadId, query: taken.query.bind(taken) };
       known.set(connection.id, connection);
       for (const method of ["query", "execute"] as const) {
         const run = taken[method].bind(taken) as (...given: unknown[]) => Promise<unknown>;
         Object.assign(taken, {
-          [method]: (...given: unknown[]) =>
-            around(
-              Object(given[0]).sql ?? given[0],
-              (other) => (typeof other === "string" ? run(other) : run(...given)),
-              connection,
-            ),
+          [method]: (...given: unknown[]) => around(Object(given[0]).sql ?? given[0], () => run(...given), connection),
         });
       }
       return taken;

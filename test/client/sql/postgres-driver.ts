@@ -10,17 +10,13 @@ export const driver: Driver = {
   around: (pool, around) =>
     pool.on("connect", (client) => {
       const query = client.query.bind(client) as (...given: unknown[]) => Promise<unknown>;
-      const connection = { id: Object(client).processID };
+      const connection = { id: Object(client).processID, query };
       Object.assign(client, {
         // The pool's own `query` passes a callback.
         query: (...given: unknown[]) =>
           typeof given.at(-1) === "function"
             ? query(...given)
-            : around(
-                String(given[0]),
-                (other) => (typeof other === "string" ? query(other) : query(...given)),
-                connection,
-              ),
+            : around(String(given[0]), () => query(...given), connection),
       });
     }),
   rows: async (pool, text) => (await pool.query({ text, rowMode: "array" })).rows,

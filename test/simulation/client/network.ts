@@ -31,7 +31,7 @@ const others = ["a call to the table fails", "a process is stopped", "all proces
 
 /** PostgreSQL, or a pooler, answers with an error that proves nothing: a late cancel, a full disk, or a code that no version has. */
 const commitErrors = ["a COMMIT commits, and gets an error", "a COMMIT rolls back, and gets an error"] as const;
-const DOUBTFUL_CODES = ["57014", "53100", "ZZ999"];
+const DOUBTFUL_CODES = ["57014", "53100", "ZZ999"] as const;
 
 export type Fault =
   | `${Request} ${Mishap}`
