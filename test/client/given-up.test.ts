@@ -71,7 +71,7 @@ describe.concurrent.each(ways)("with %s, %s, the server ends", (title, way) => {
   );
 });
 
-postgresOnly.describe.concurrent("the server ends", () => {
+postgresOnly.describe("the server ends", { concurrent: true }, () => {
   it("a read that has exceeded the driver's query_timeout", async () => {
     const shop = await newShop();
     // The start must not time out on a busy machine, so only later connections get the limit.
