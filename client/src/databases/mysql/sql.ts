@@ -52,7 +52,11 @@ export class Sql<Connection extends MysqlConnection = MysqlConnection> {
   }
 
   /** `work` begins the transaction. It is committed when `work` resolves, and rolled back when it rejects. */
-  async transaction<R>(owner: Watch["owner"], work: (session: Session<Connection>) => Promise<R>): Promise<R> {
+  async transaction<R>(
+    owner: Watch["owner"],
+    work: (session: Session<Connection>) => Promise<R>,
+    isCleanUp = false,
+  ): Promise<R> {
     let watched = undefined as Watch | undefined;
     let outcome = undefined as { readonly result: R } | { readonly error: unknown } | undefined;
     const run = async (watch: Watch): Promise<void> => {
@@ -78,6 +82,8 @@ export class Sql<Connection extends MysqlConnection = MysqlConnection> {
     });
     // After a silent COMMIT or ROLLBACK, the caller may get another result.
     if (watched?.hasFailedAtEnd) this.#report(watched.failure);
+    else if (watched?.failure && watched.pid !== undefined && !isCleanUp)
+      this.#endLockWait(watched.pid).catch(() => {});
     if (outcome !== undefined && "result" in outcome) return outcome.result;
     throw outcome?.error;
   }
@@ -109,6 +115,20 @@ export class Sql<Connection extends MysqlConnection = MysqlConnection> {
       const { rows } = await query("select connection_id() as id");
       if (Number(rows[0]?.id) === connection.threadId) await query(`kill ${threadId}`);
     });
+  }
+
+  /**
+   * Unlike MariaDB, MySQL doesn't notice a closed connection while its statement waits for a table's lock. After a failover, or behind
+   * a proxy, the id may be another thread's, so only a statement that waits in this way is ended.
+   */
+  async #endLockWait(threadId: number): Promise<void> {
+    if (this.isMariadb) return;
+    const text = `select connection_id() as asker from information_schema.processlist
+                  where id = ${threadId} and state like 'Waiting for %'`;
+    const end = async ({ connection, query }: Session<Connection>): Promise<void> => {
+      if (Number((await query(text)).rows[0]?.asker) === connection.threadId) await query(`kill query ${threadId}`);
+    };
+    await this.transaction("client", end, true);
   }
 
   async #beginReadCommitted({ query, restoreWith }: Session<Connection>): Promise<void> {
