@@ -29,6 +29,7 @@ export const apiUntil = (...signals: readonly AbortSignal[]): Api => ({
     };
     const response = await fetch(urlOf(path), {
       method,
+      cache: "no-store",
       signal: AbortSignal.any([...signals, AbortSignal.timeout(ANSWERED_MS)]),
       headers: {
         ...(body && { "content-type": "application/json" }),

@@ -43,5 +43,4 @@ export const consoleHeaders: Reply["headers"] = {
     "require-trusted-types-for 'script'",
   ].join("; "),
   "x-content-type-options": "nosniff",
-  "cache-control": "no-store",
 };

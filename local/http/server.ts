@@ -67,6 +67,8 @@ async function answer(site: Site, request: IncomingMessage, response: ServerResp
   if (!request.complete || !server.listening) response.setHeader("connection", "close");
   response.setHeader("apigw-requestid", requestId);
   response.setHeader("date", new Date(site.clock()).toUTCString());
+  // Also for the answers that no handler gives, and for those that `cairn proxy` and `cairn console` pass on.
+  response.setHeader("cache-control", "no-store");
   send(response, reply);
   await drain(request, shutdownTimeoutMs);
   response.end();

@@ -39,9 +39,16 @@ const keepsMethod = (status: number, method: string): boolean =>
  */
 const once = async (url: string, given: Request): Promise<Answer> => {
   if (LOOPBACK.test(url) && isFetchUnchanged()) return overHttp(url, given);
-  const response = await fetch(url, { ...given, redirect: "manual" });
+  const response = await fetch(url, { ...given, ...UNCACHED, redirect: "manual" });
   return { status: response.status, headers: response.headers, text: await response.text() };
 };
+
+/**
+ * Next.js replaces `fetch` with one that can answer from a cache, also a POST. `no-store` is the standard way to refuse that, but a
+ * route's `fetchCache = "force-cache"` overrides it, and during a build it makes `fetch` throw. So `internal` tells Next.js to pass the
+ * call on untouched, as it does with its own. Every other `fetch` ignores that field.
+ */
+const UNCACHED = { cache: "no-store", next: { internal: true } } as const;
 
 const LOOPBACK = /^http:\/\/(127\.0\.0\.1|localhost|\[::1\])[:/]/;
 

@@ -15,15 +15,18 @@ export interface LambdaResponse {
   isBase64Encoded?: true;
 }
 
+/** Each answer describes one moment, so no proxy, CDN or browser may keep it. */
+export const NO_STORE = { "cache-control": "no-store" } as const;
+
 export const toLambdaResponse = (result: RouteResponse | Refusal): LambdaResponse => {
   if (isRefusal(result)) {
     const { statusCode, headers, body } = problemOf(result);
-    return { statusCode, headers: { ...headers }, ...encodeBody(body) };
+    return { statusCode, headers: { ...NO_STORE, ...headers }, ...encodeBody(body) };
   }
-  if (result.body === undefined) return { statusCode: result.httpStatus, headers: { ...result.headers } };
+  if (result.body === undefined) return { statusCode: result.httpStatus, headers: { ...NO_STORE, ...result.headers } };
   return {
     statusCode: result.httpStatus,
-    headers: { "content-type": "application/json", ...result.headers },
+    headers: { "content-type": "application/json", ...NO_STORE, ...result.headers },
     ...encodeBody(JSON.stringify(result.body)),
   };
 };

@@ -1,8 +1,10 @@
 /** Responses in each protocol of SQS. */
+
 import xml from "fast-xml-builder";
 import { ANSWER_BYTES } from "../../domain/limits.ts";
 import type { Refusal } from "../../domain/refusal.ts";
 import type { LambdaResponse } from "../http/encoding.ts";
+import { NO_STORE } from "../http/encoding.ts";
 import { errorOf } from "./errors.ts";
 import type { Protocol, SqsRequest } from "./request.ts";
 
@@ -108,6 +110,7 @@ export function errorResponse(protocol: Protocol, refusal: Refusal, requestId: s
 const headersOf = (protocol: Protocol, requestId: string): Record<string, string> => ({
   "content-type": mediaTypes[protocol],
   "x-amzn-requestid": requestId,
+  ...NO_STORE,
 });
 
 /** In the CommonJS build of our package, the import is the whole module. */
