@@ -10,6 +10,7 @@ import { SharedTokens } from "./access/shared-tokens.ts";
 import { handlersOf, type LoadHandler } from "./handlers.ts";
 import { type ServeOptions, serve } from "./http/serve.ts";
 import type { Listening } from "./http/server.ts";
+import { endWaitRoute, Waits } from "./http/waits.ts";
 import { Activity } from "./metrics/activity.ts";
 import { type DatabaseGauges, metricsHandler, metricsRoute } from "./metrics/route.ts";
 import { LocalDispatcher, type PushOptions } from "./push/dispatcher.ts";
@@ -43,7 +44,7 @@ export interface LocalService extends Running {
   runSchedule(): Promise<void>;
 }
 
-export const localRoutes: readonly Route[] = [...routes, ...sqsRoutes, ...localSqsRoutes, metricsRoute];
+export const localRoutes: readonly Route[] = [...routes, ...sqsRoutes, ...localSqsRoutes, metricsRoute, endWaitRoute];
 
 /** Without the job that reports to CloudWatch: each scrape of `/metrics` reads the same. */
 const localSchedules = schedules.filter(({ lambda }) => lambda !== "schedule/metrics");
@@ -72,11 +73,14 @@ export async function runService(storage: Storage, options: RunOptions): Promise
   const isDiskFull = (): boolean => storage.room?.shortage !== undefined;
   const loadOwn = handlersOf({ service });
   const calls = new Set<Promise<unknown>>();
+  const waits = new Waits();
+  const handlerOf: LoadHandler = async (lambda) => {
+    if (lambda === metricsRoute.lambda) return metricsHandler(service, metrics, tokens, isDiskFull, storage.readGauges);
+    if (lambda === endWaitRoute.lambda) return waits.end;
+    return lambda === "queues/acquire" ? waits.endable(await loadOwn(lambda)) : loadOwn(lambda);
+  };
   const loadHandler: LoadHandler = async (lambda) => {
-    const handler =
-      lambda === metricsRoute.lambda
-        ? metricsHandler(service, metrics, tokens, isDiskFull, storage.readGauges)
-        : await loadOwn(lambda);
+    const handler = await handlerOf(lambda);
     return (event, context) => {
       if (lambda === failedCommandsConsumer) metrics.failedCommands.add(1);
       const call = withLog(log, async () => handler(event, context)).finally(() => calls.delete(call));

@@ -13,10 +13,12 @@ export interface Invocation {
   readonly service?: Service;
   readonly feed?: Feed;
   readonly targets?: Targets;
+  /** Only a local service passes it. It aborts when the caller of an acquire wants its answer now. */
+  readonly endOfWait?: AbortSignal;
 }
 
 export const openCall = async (invocation: Invocation): Promise<CallScope> =>
-  (await checkedService(invocation)).openCall(() => invocation.getRemainingTimeInMillis());
+  (await checkedService(invocation)).openCall(() => invocation.getRemainingTimeInMillis(), invocation.endOfWait);
 
 /** For a function that has no right to read the table, and so can't check its level. */
 export const openCallWithoutTable = async (invocation: Invocation): Promise<CallScope> =>

@@ -70,7 +70,7 @@ export interface CallScope extends RoutingContext, Drainable {
 
 export interface Service {
   /** `remainingMs`: the time until the function's timeout; 0 once the caller of a local service has hung up. */
-  openCall(remainingMs: () => number): CallScope;
+  openCall(remainingMs: () => number, endOfWait?: AbortSignal): CallScope;
   /** Throws `UnknownLevel`. Reads the table at most every 30 s, and no call's receipt counts that. */
   checkLevel(): Promise<void>;
 }
@@ -122,11 +122,12 @@ export const createService = (parts: ServiceParts): Service => {
     };
   };
 
-  const openCall = (remainingMs: () => number): CallScope => {
+  const openCall = (remainingMs: () => number, endOfWait?: AbortSignal): CallScope => {
     const call = openScope(remainingMs());
     return {
       ...call,
-      isOver: () => remainingMs() <= 0,
+      endOfWait,
+      isOver: () => remainingMs() <= 0 || endOfWait?.aborted === true,
       drain: async () => {
         const troubles = call.takeTroubles();
         // With a time limit of its own, so that the caller does not wait long for its response.

@@ -33,8 +33,8 @@ export interface CommandQueue {
 export interface WakeUps {
   /** Makes one acquire of the queue search again. Call after the write. */
   wake(queue: string, cause: WakeCause): void;
-  /** Call before the first search, so that no write falls between a search and a wait. */
-  watch(queue: string): Waiter;
+  /** Call before the first search, so that no write falls between a search and a wait. After `endOfWait`, no wait lasts. */
+  watch(queue: string, endOfWait?: AbortSignal): Waiter;
 }
 
 /** `message`: one may be available now. `commit`: a branch has settled messages, which only matters if they had a group. */

@@ -24,14 +24,15 @@ export class ProcessWakeUps implements WakeUps {
     chosen.resume?.();
   }
 
-  watch(queue: string): Waiter {
+  watch(queue: string, endOfWait?: AbortSignal): Waiter {
     const own: Waiting = { resume: undefined, isBehindGroup: false, cause: undefined };
     const all = (this.#waiting.get(queue) ?? new Set()).add(own);
     this.#waiting.set(queue, all);
+    endOfWait?.addEventListener("abort", () => own.resume?.());
     return {
       wait: async (ms, isBehindGroup) => {
         own.isBehindGroup = isBehindGroup;
-        if (!concerns(own, own.cause)) await pause(own, ms);
+        if (!concerns(own, own.cause) && !endOfWait?.aborted) await pause(own, ms);
         const isWoken = concerns(own, own.cause);
         own.cause = undefined;
         return isWoken;

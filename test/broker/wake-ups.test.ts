@@ -21,8 +21,8 @@ const nobody = { session: undefined, xid: undefined };
 class WithoutPolls extends ProcessWakeUps {
   waits = 0;
 
-  override watch(queue: string): Waiter {
-    const { wait, close } = super.watch(queue);
+  override watch(queue: string, endOfWait?: AbortSignal): Waiter {
+    const { wait, close } = super.watch(queue, endOfWait);
     return {
       close,
       wait: (_, isBehindGroup) => {
@@ -120,6 +120,18 @@ describe("a waiting acquire is woken", () => {
     await waited(2);
     await send(call, queue, "a");
     expect(await Promise.all(received)).toEqual(["", "a"]);
+  });
+
+  it("in the place of one whose caller has ended its wait, which needs no poll", async () => {
+    const { call, queue, waited } = await stage();
+    const ending = new AbortController();
+    const ended = receive({ ...call, endOfWait: ending.signal, isOver: () => ending.signal.aborted }, queue);
+    const other = receive(call, queue);
+    await waited(2);
+    ending.abort();
+    expect(await ended).toBe("");
+    await send(call, queue, "a");
+    expect(await other).toBe("a");
   });
 
   it("one for each message, and one more that finds none", async () => {

@@ -7,6 +7,7 @@ import { Batcher } from "../sending/batcher.ts";
 import { decodeBody, validate } from "../sending/encoding.ts";
 import { MESSAGES_PER_CALL, PER_GROUP_MAX, REASON_LENGTH } from "../sending/limits.ts";
 import { nextTurn, pause } from "../waiting.ts";
+import { longPoll } from "./long-poll.ts";
 import { Refills } from "./refills.ts";
 
 /** A message that is leased to this process. */
@@ -73,8 +74,8 @@ export class Leases<T = unknown> {
   }
 
   /**
-   * Waits up to `waitSeconds` for messages. After `stopping`, it makes no further attempt. One that is running may lease
-   * messages, so only `close` interrupts it.
+   * Waits up to `waitSeconds` for messages. After `stopping`, it makes no further attempt, and asks the service to end the wait.
+   * An attempt that is running may lease messages, so only `close` interrupts it.
    */
   async acquire(
     most: number,
@@ -86,7 +87,9 @@ export class Leases<T = unknown> {
     const options = { waitMs: waitSeconds * 1_000, onRepeat: () => stopping?.throwIfAborted() };
     const call = (more?: object): Promise<Deliveries> => {
       this.#request = { ...body, ...more };
-      return this.#call(`/queues/${this.#queue}/deliveries`, { ...options, body: this.#request });
+      const post = (headers = {}): Promise<Deliveries> =>
+        this.#call(`/queues/${this.#queue}/deliveries`, { ...options, headers, body: this.#request });
+      return stopping === undefined || waitSeconds === 0 ? post() : longPoll(this.#connection, stopping, post);
     };
     const acquiring =
       mostOfGroup === 1 || Date.now() < this.#withoutRunsUntilMs

@@ -36,7 +36,7 @@ const ended = has({ ended: "number" });
 const synced = has({ completedThrough: "string" });
 
 /** A proof may ask only for what every release since 0.1.0 answers. */
-const proofs: Readonly<Record<Call | "POST /sqs", Proof>> = {
+const proofs: Readonly<Record<Call | "POST /sqs" | "POST /waits/end", Proof>> = {
   "GET /health": has({ status: "string", version: "string" }),
   "GET /queues": has({ queues: "array" }),
   "PUT /queues/{queue}": queue,
@@ -92,6 +92,7 @@ const proofs: Readonly<Record<Call | "POST /sqs", Proof>> = {
   "PUT /dtx/{xid}/timeout": timeout,
   "POST /recovery": has({ inDoubt: "array" }),
   "GET /store/status": has({ storeId: "string", changeCounter: "string" }),
+  "POST /waits/end": ended,
   // Some actions answer `{}`. Only `cairn verify` calls them, and it checks their effects.
   "POST /sqs": (body) => kindOf(body) === "object",
 };

@@ -25,8 +25,10 @@ export interface Context {
   readonly now: () => number;
   /** When a call that may take long must stop. */
   readonly stopAtMs: number;
-  /** The caller has stopped waiting for the response. */
+  /** The caller has stopped waiting for the response, or wants it now. */
   readonly isOver?: () => boolean;
+  /** Aborts when the caller wants its response now, which ends the pause of a waiting acquire. */
+  readonly endOfWait?: AbortSignal | undefined;
   /** The store has replicas: single records and completions are only returned once the replicas have them. */
   readonly isReplicated?: boolean;
   /** FIFO queues that SQS clients create deliver runs of a group, as on AWS. */

@@ -48,6 +48,8 @@ const needsByRoute: Readonly<Partial<Record<string, Needs>>> = {
   "GET /queues/{queue}/keys": inPath("receive", "queue"),
   "POST /exchanges/{exchange}/messages": inPath("publish", "exchange"),
   "POST /queues/{queue}/deliveries": inPath("receive", "queue"),
+  // Only the consumer knows the random id of its wait.
+  "POST /waits/end": onlyBody,
   "POST /deliveries/accept": onlyBody,
   "POST /deliveries/release": onlyBody,
   "POST /deliveries/reject": onlyBody,

@@ -72,6 +72,7 @@ const allowed: Readonly<Record<string, readonly (readonly [right: string, Attemp
   "GET /sessions/{session}": [],
   "PUT /sessions/{session}": [],
   "GET /store/status": [],
+  "POST /waits/end": [],
 };
 
 /** Both queues have a timer, and a message with a key. */

@@ -31,7 +31,7 @@ import { firstLimit, leaseFromPartition } from "./search.ts";
  * paused, or has reached its rate limit, looks empty.
  */
 export const acquire = async (context: Context, call: Acquire): Promise<readonly Delivered[] | Refusal> => {
-  const waiter = call.waitSeconds === 0 ? undefined : context.wakeUps?.watch(call.queue);
+  const waiter = call.waitSeconds === 0 ? undefined : context.wakeUps?.watch(call.queue, context.endOfWait);
   const polling = new Polling(context, waiter);
   try {
     // Both only read, so they can run in parallel: nothing is leased before the call is allowed.

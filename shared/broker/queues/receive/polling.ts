@@ -74,14 +74,14 @@ export class Polling {
     const { groups, busyGroup } = this.#last ?? {};
     if (this.#waiter !== undefined) return this.#waiter.wait(ms, groups?.size !== 0);
     if (busyGroup !== undefined && this.#watchedMs < WATCH_MS) return this.#watch(busyGroup, ms);
-    await sleep(ms);
+    await sleep(ms, undefined, { signal: this.#context.endOfWait }).catch(() => {});
     return false;
   }
 
   /** A consumer with free handlers asks for more while it still works on the message that holds the next one back. */
   async #watch({ key, version }: MessageBatch, ms: number): Promise<boolean> {
-    const { store, now } = this.#context;
-    for (const endMs = this.#watchedMs + ms; this.#watchedMs < endMs; ) {
+    const { store, now, endOfWait } = this.#context;
+    for (const endMs = this.#watchedMs + ms; this.#watchedMs < endMs && !endOfWait?.aborted; ) {
       const startMs = now();
       const pauseMs = Math.min(
         Math.max(MIN_WATCH_PAUSE_MS, this.#watchedMs * WATCH_PAUSE_SHARE),
