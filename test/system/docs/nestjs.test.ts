@@ -66,6 +66,23 @@ it("the module of docs/guides/nestjs.md syncs, reports a failure, cancels a mail
   await expect(jobs.edit(1, "too late")).rejects.toThrow();
 });
 
+it("the module starts again after a shutdown, with another service, as in a second test", async () => {
+  onTestFinished(() => void vi.unstubAllEnvs());
+  for (const [name, value] of Object.entries(postgres.env)) vi.stubEnv(name, value);
+  const publish = vi.fn();
+  const { Jobs, JobsModule } = loadPage({ publish });
+  for (const text of ["first start", "second start"]) {
+    const service = await startCairn();
+    onTestFinished(() => service.stop());
+    vi.stubEnv("CAIRN_URL", service.url);
+    const app = await NestFactory.createApplicationContext(JobsModule, { logger: false, abortOnError: false });
+    await app.get(Jobs).edit(1, text);
+    await eventually(() => expect(publish).toHaveBeenLastCalledWith(1, text));
+    await app.close();
+    await service.stop();
+  }
+});
+
 /** Node can't run decorators, so the page's code is compiled as in a Nest project. `work` stands for the reader's own file. */
 function loadPage(work: object): { readonly Jobs: nest.Type<Jobs>; readonly JobsModule: nest.Type } {
   const { code } = transformSync(blocks(page("docs/guides/nestjs.md"))[0]?.lines.join("\n") ?? "", {
