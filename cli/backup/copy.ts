@@ -36,6 +36,7 @@ export async function copyDatabase<T>(from: string, to: string, finish: (copy: s
 export function reading<T>(path: string, read: (database: DatabaseSync) => T): T {
   const database = new DatabaseSync(path, { readOnly: true, timeout: BUSY_MS });
   try {
+    database.exec("PRAGMA temp_store = MEMORY");
     return read(database);
   } finally {
     database.close();

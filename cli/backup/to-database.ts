@@ -1,6 +1,7 @@
 import { mkdtempSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
-import { join } from "node:path";
+import { dirname, join } from "node:path";
+import { dataDirOf } from "../../local/as-typed.ts";
 import { insertCommandsSql } from "../../local/storage/postgres/commands.ts";
 import type { DatabasePlace } from "../../local/storage/postgres/connect.ts";
 import { pagesOf } from "../../shared/broker/core/paging.ts";
@@ -29,7 +30,7 @@ export const copyToDatabase = <T>(
       `${shown} has a store already: name a new one with --table, or stop its services and drop that schema`,
     ]);
     if (hasStore) throw inUse;
-    const folder = mkdtempSync(join(tmpdir(), "cairn-restore-"));
+    const folder = folderForCopy(backup);
     try {
       const copy = join(folder, "copy.sqlite");
       const result = await copyDatabase(backup, copy, prepare);
@@ -39,6 +40,21 @@ export const copyToDatabase = <T>(
       rmSync(folder, { recursive: true, force: true });
     }
   });
+
+/** In many containers, the temporary folder is read-only. */
+function folderForCopy(backup: string): string {
+  const parents = [tmpdir(), dataDirOf(process.env.CAIRN_DATA), dirname(backup)];
+  for (const parent of parents) {
+    try {
+      return mkdtempSync(join(parent, "cairn-restore-"));
+    } catch {
+      // The next one may be writable.
+    }
+  }
+  throw new Failure([
+    `the restore works on a copy of the backup, and can write to none of ${parents.join(", ")}: set TMPDIR to a writable folder`,
+  ]);
+}
 
 async function sendAll(path: string, schema: string, send: Send): Promise<void> {
   const file = new SqliteFile(path);

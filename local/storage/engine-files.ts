@@ -95,6 +95,7 @@ const isNote = (path: string): boolean =>
 function run(path: string, sql: string, ...values: readonly (string | number)[]): readonly Record<string, unknown>[] {
   const database = new DatabaseSync(path, { timeout: 5_000 });
   try {
+    database.exec("PRAGMA temp_store = MEMORY");
     return database.prepare(sql).all(...values);
   } catch (error) {
     const full = diskFullOf(error);

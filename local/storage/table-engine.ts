@@ -37,6 +37,7 @@ export async function startTableEngine(dataDir: string, isKept = true): Promise<
 function indexStreams(path: string): void {
   const database = new DatabaseSync(path, { timeout: 2_000 });
   try {
+    database.exec("PRAGMA temp_store = MEMORY");
     database.exec(
       "CREATE INDEX IF NOT EXISTS cairn_streams ON _stream_records(table_name, CAST(sequence_number AS INTEGER))",
     );
@@ -59,6 +60,8 @@ async function launch(binary: string, database: string | undefined, port: number
   if (database !== undefined) args.push("--db-path", database);
   const child = spawn("/bin/sh", ["-c", guard, "cairn-engine-guard", ...args], {
     detached: true,
+    // The data folder may be the only one that its SQLite can write to.
+    env: { ...process.env, ...(database !== undefined && { SQLITE_TMPDIR: dirname(database) }) },
     // The engine keeps this process's stderr open, so the reader of that knows when both have ended.
     stdio: ["pipe", "pipe", "pipe", 2],
   }) as ChildProcessWithoutNullStreams;

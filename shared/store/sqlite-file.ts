@@ -49,6 +49,8 @@ export class SqliteFile {
     this.connection.exec("PRAGMA wal_autocheckpoint = 4000");
     // The log grows further during a backup, and while a checkpoint finds no room. Afterwards it shrinks to this size.
     this.connection.exec(`PRAGMA journal_size_limit = ${LOG_BYTES}`);
+    // A large write would keep the old pages of its savepoint in a temporary file, and many containers have no folder for that.
+    this.connection.exec("PRAGMA temp_store = MEMORY");
   }
 
   /**
