@@ -61,6 +61,11 @@ const jsonOf = (file: string): unknown => {
   } catch (error) {
     throw new Failure([`${file}: cannot be read: ${error instanceof Error ? error.message : error}`]);
   }
+  if (text.includes("\0")) {
+    throw new Failure([
+      `${file}: is in UTF-16, which Windows PowerShell writes with >, or is no text: save it as UTF-8`,
+    ]);
+  }
   try {
     return JSON.parse(text);
   } catch (error) {

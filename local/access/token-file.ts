@@ -20,12 +20,16 @@ const LONGEST_TOKEN = 512;
 /** The characters of a bearer token (RFC 6750). */
 const tokenShape = /^[\w.~+/-]+=*$/;
 
+/** Read as UTF-8, such text has a NUL beside each character. */
+const IN_UTF_16 = "it has text in UTF-16, which Windows PowerShell writes with > and >>: save it as UTF-8";
+
 /** Returns the callers by token, or what is wrong with the text. */
 export function parseTokens(text: string): ReadonlyMap<string, Caller> | string {
   const callers = new Map<string, Caller>();
   for (const [at, [token, ...fields]] of wordsByLine(text).entries()) {
     if (token === undefined) continue;
     const caller = callerOf(token, fields);
+    if (typeof caller === "string" && text.includes("\0")) return IN_UTF_16;
     if (typeof caller === "string") return `line ${at + 1} ${caller}`;
     if (callers.has(token)) return `line ${at + 1} repeats the token of an earlier line: delete one of them`;
     callers.set(token, caller);

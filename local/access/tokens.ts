@@ -97,7 +97,8 @@ export class Tokens {
       return;
     }
     // A mistake in one line must neither lock out all callers, nor leave a token the rights that the change was meant to take away.
-    const words = wordsByLine(text).flatMap((line) =>
+    // A line that was only saved in UTF-16 has not changed: without that encoding's NULs and byte order mark, it is the same.
+    const words = wordsByLine(text.replaceAll("\0", "").replace(/^\uFFFD{2}/, "")).flatMap((line) =>
       line.map((word, at) => ({ digest: digestOf(word), caller: at === 0 && callerOf(word, line.slice(1)) })),
     );
     this.#listed = this.#listed.filter(({ digest, caller }) => {

@@ -67,6 +67,18 @@ test.each([
   expect(error).not.toContain(SECRET);
 });
 
+const inUtf16 = (text: string): Buffer => Buffer.from(text, "utf16le");
+
+test.each([
+  ["with a byte order mark", inUtf16(`\ufeff\r\n# ours\r\n${a}\r\n`)],
+  ["without one, and big-endian", inUtf16(a).swap16()],
+  ["after a line in UTF-8", Buffer.concat([Buffer.from(`${a}\n`), inUtf16(`${b}\r\n`)])],
+])("UTF-16 %s stops the start, which names the encoding", async (_, bytes) => {
+  const tokenFile = tokenFileWith();
+  writeFileSync(tokenFile, bytes);
+  await expect(startCairn({ tokenFile })).rejects.toThrow(/it has text in UTF-16.*save it as UTF-8$/);
+});
+
 test("a file that can't be read stops the start", async () => {
   const path = tokenFileWith(a);
   for (const tokenFile of [`${path}.missing`, dirname(path), ""]) {
@@ -80,7 +92,7 @@ async function followed() {
   const lines: string[] = [];
   const tokens = await Tokens.open(path, (line, level = "error") => lines.push(`${level} ${line}`));
   /** Returns the tokens that are valid after the change. */
-  const change = async (text: string | undefined, reads = 3) => {
+  const change = async (text: string | Buffer | undefined, reads = 3) => {
     if (text === undefined) rmSync(path);
     else writeFileSync(path, text);
     for (let i = 0; i < reads; i++) await tokens.reread();
@@ -127,4 +139,10 @@ test("a file that disappears leaves the tokens as they are", async () => {
   expect([tokens.isValid, lines]).toEqual([false, [expect.stringMatching(/^error cannot read the token file/)]]);
   expect(await change(`${a}\n${b}\n`)).toEqual([a, b]);
   expect(tokens.isValid).toBe(true);
+});
+
+test("a file that is saved again in UTF-16 keeps the tokens whose lines have not changed", async () => {
+  const { change, lines } = await followed();
+  expect(await change(inUtf16(`\ufeff${a}\r\n${b} scopes=send\r\n${c}\r\n`))).toEqual([a]);
+  expect(lines).toEqual([expect.stringMatching(/^error .*UTF-16/)]);
 });

@@ -169,6 +169,7 @@ describe("unreadable sources are all reported, with exit code 1", () => {
 
   it("files, tables and records", async () => {
     const broken = await line.file("broken.json", "{");
+    const wide = await line.file("wide.json", Buffer.from("{}", "utf16le").toString());
     const record = await line.table("broken-record", {
       cl: "c",
       cc: "five",
@@ -184,6 +185,7 @@ describe("unreadable sources are all reported, with exit code 1", () => {
       "store",
       "identify",
       broken,
+      wide,
       `${line.folder}/none.json`,
       record,
       tail,
@@ -192,6 +194,7 @@ describe("unreadable sources are all reported, with exit code 1", () => {
     expect(code).toBe(1);
     expect(err.split("\n")).toEqual([
       expect.stringContaining(`${broken}: is not JSON`),
+      expect.stringContaining(`${wide}: is in UTF-16`),
       expect.stringContaining(`${line.folder}/none.json: cannot be read: ENOENT`),
       `cairn: ${record}: record STORE STATUS: cc is not an unsigned 64-bit integer in decimal`,
       `cairn: ${tail}: record TAIL#00 q#g#0: next is not an integer`,
