@@ -135,6 +135,8 @@ const spellOut: Override = ({ zodSchema, jsonSchema }) => {
   if (zodSchema._zod.def.type === "custom") {
     Object.assign(jsonSchema, { type: "object", additionalProperties: { type: valueTypesOf(zodSchema) } });
   }
+  // Zod describes the empty list so, but JSON Schema wants at least one entry there.
+  if (jsonSchema.prefixItems?.length === 0) delete jsonSchema.prefixItems;
   // Zod adds this bound to every integer.
   if (jsonSchema.maximum === Number.MAX_SAFE_INTEGER) delete jsonSchema.maximum;
 };

@@ -27,7 +27,9 @@ export const recoverQuery = z
     xidPrefix: z
       .string()
       .regex(/^[0-9a-f.]{1,268}$/, { error: "must be the beginning of an xid" })
-      .default(""),
+      // Not a default, which generated clients would send: an empty prefix is refused, because it matches the branches of others.
+      .optional()
+      .transform((prefix = "") => prefix),
   })
   .refine(({ state, cursor }) => cursor === undefined || cursor.state === state, {
     path: ["cursor"],

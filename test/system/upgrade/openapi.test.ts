@@ -12,7 +12,9 @@ it.each(releases)("the API keeps what commit %s described", (release) => {
   const today = JSON.parse(readFileSync(new URL("../../../docs/openapi.json", import.meta.url), "utf8"));
   // A reject has the status `kept` only with `drop: false`, which 64775ed does not take.
   const kept = "post /deliveries/reject 200.application/json.outcomes[].status: more values";
-  expect(openApiBreaks(documentOf(release), today)).toEqual(release === "64775ed" ? [kept] : []);
+  // No release took the empty prefix that it named as the default.
+  const prefix = "get /dtx.query:xidPrefix: another default";
+  expect(openApiBreaks(documentOf(release), today)).toEqual(release === "64775ed" ? [kept, prefix] : [prefix]);
 });
 
 const enqueue = "paths /queues/{queue}/messages post";

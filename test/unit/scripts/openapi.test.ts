@@ -1,3 +1,4 @@
+import { Ajv2020 } from "ajv/dist/2020.js";
 import { describe, expect, it } from "vitest";
 import { openApiDocument } from "../../../scripts/openapi/document.ts";
 import { bindBody } from "../../../shared/api/requests/exchanges.ts";
@@ -65,5 +66,71 @@ describe("docs/openapi.json", () => {
       "DELETE /queues/{queue}/keys key",
       "DELETE /exchanges/{exchange}/bindings queue",
     ]);
+  });
+});
+
+type Schema = Readonly<Record<string, unknown>>;
+type Found = readonly [pointer: string, schema: Schema];
+
+const escaped = (key: string): string => encodeURIComponent(key.replaceAll("~", "~0").replaceAll("/", "~1"));
+
+const childrenOf = (pointer: string, value: unknown): readonly Found[] =>
+  Object.entries(value ?? {}).flatMap(([key, child]) =>
+    typeof child === "object" && child !== null ? [[`${pointer}/${escaped(key)}`, child as Schema] as const] : [],
+  );
+
+/** The schemas of parameters, headers, bodies and components. */
+const outermost = ([pointer, value]: Found): readonly Found[] =>
+  /\/schema$|^#\/components\/schemas\/\w+$/.test(pointer)
+    ? [[pointer, value]]
+    : childrenOf(pointer, value).flatMap(outermost);
+
+const withNested = ([pointer, schema]: Found): readonly Found[] => [
+  [pointer, schema],
+  ...childrenOf(pointer, schema)
+    .flatMap(([at, child]): readonly Found[] => {
+      if (/\/(properties|anyOf|oneOf|allOf|prefixItems)$/.test(at)) return childrenOf(at, child);
+      return /\/(items|additionalProperties|propertyNames|not)$/.test(at) ? [[at, child]] : [];
+    })
+    .flatMap(withNested),
+];
+
+/** What a strict validator finds, and how many defaults and examples it has checked. */
+function validated(openApi: object): { readonly faults: readonly string[]; readonly values: number } {
+  const formats = { "date-time": (text: string) => !Number.isNaN(Date.parse(text)) };
+  const ajv = new Ajv2020({ strict: true, allowUnionTypes: true, formats, code: { optimize: false } });
+  // These are no keywords of JSON Schema. As part of one, the document resolves its own references.
+  ajv.addVocabulary(Object.keys(openApi)).addSchema(openApi, "api");
+  const faults: string[] = [];
+  let values = 0;
+  const schemas = outermost(["#", openApi as Schema]);
+  for (const [pointer, schema] of schemas) {
+    if (!ajv.validateSchema(schema)) faults.push(`${pointer}: ${ajv.errorsText()}`);
+    // Throws at an unknown keyword or format, a broken pattern, and keywords that contradict each other.
+    else ajv.getSchema(`api${pointer}`);
+  }
+  for (const [pointer, schema] of schemas.flatMap(withNested)) {
+    for (const value of [...("default" in schema ? [schema.default] : []), ...((schema.examples ?? []) as unknown[])]) {
+      values++;
+      if (!ajv.validate(`api${pointer}`, value))
+        faults.push(`${pointer}: ${JSON.stringify(value)} ${ajv.errorsText()}`);
+    }
+  }
+  return { faults, values };
+}
+
+describe("a strict validator of JSON Schema 2020-12", () => {
+  it("accepts each schema of the document, with each default and example", () => {
+    const { faults, values } = validated(JSON.parse(JSON.stringify(document)));
+    expect(faults).toEqual([]);
+    expect(values).toBeGreaterThan(100);
+  });
+
+  it.each([
+    { type: "array", prefixItems: [] },
+    { type: "object", properties: { a: { type: "string", pattern: "^a+$", default: "" } } },
+    { type: "array", items: { anyOf: [{ type: "integer", examples: [1, 1.5] }] } },
+  ])("refuses %j", (schema) => {
+    expect(validated({ paths: { "/{a}": { schema } } }).faults).toHaveLength(1);
   });
 });
