@@ -24,6 +24,15 @@ export const detailsOf = async (
   ...(await deadLettersOf(service, listed, sources)),
 });
 
+/**
+ * In a queue that is not suspect, messages that wait, or are leased or held, are ordinary work. This leaves only the failures of
+ * what was read about its messages.
+ */
+export const onlyFailures = ({ stats, failing }: Partial<QueueState>): Pick<QueueState, "stats" | "failing"> => ({
+  failing,
+  ...(stats && { stats: { ...stats, available: "0", behindGroup: "0", held: "0" } }),
+});
+
 export const deadLettersOf = async (
   service: Api,
   { queue, depth }: ListedQueue,

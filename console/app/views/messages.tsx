@@ -29,7 +29,7 @@ const countsOf = (stats: QueueState["stats"]): Readonly<Record<string, string>> 
     : {
         available: `${stats.exact === false ? "about " : ""}${number(stats.available)}`,
         retrying: number(stats.retrying),
-        delayed: number(Number(stats.delayed)),
+        delayed: number(Number(stats.delayed) - Number(stats.retrying)),
         leased: number(Number(stats.leased) - Number(stats.delayed)),
         held: number(stats.held),
       };
@@ -267,14 +267,16 @@ async function find(
   show: (part: Found) => void,
 ): Promise<Found> {
   const search = new URLSearchParams({
-    limit: String(text ? PAGE : SHOWN),
+    limit: String(text || state === "delayed" ? PAGE : SHOWN),
     ...(id && { messageId: id }),
     ...(state && { state }),
     ...(after && { after }),
   });
   let found = nothing;
   for await (const page of pagesOf<MessagePage>(api, `${queuePath(queue)}/messages?${search}`)) {
-    const messages = [...found.messages, ...page.messages.filter((message) => contains(message, text.toLowerCase()))];
+    // The API's `delayed` includes the messages that wait for a retry, which have a tab of their own.
+    const ofTab = page.messages.filter(({ deliveryCount = 0 }) => state !== "delayed" || deliveryCount === 0);
+    const messages = [...found.messages, ...ofTab.filter((message) => contains(message, text.toLowerCase()))];
     const cursor = messages.length > SHOWN ? messages[SHOWN - 1]?.sequence : page.cursor;
     found = { messages: messages.slice(0, SHOWN), read: found.read + page.messages.length, cursor, isComplete: false };
     if (messages.length >= SHOWN) break;

@@ -1,7 +1,16 @@
 import type { ComponentChildren, VNode } from "preact";
 import type { QueuePage } from "../../../client/src/api.ts";
 import { queueFacts } from "../../../shared/diagnosis/descriptions.ts";
-import { bySession, deadLettersOf, listQueues, messagesOf, sourcesOf } from "../../../shared/diagnosis/diagnosis.ts";
+import {
+  bySession,
+  deadLettersOf,
+  isSuspect,
+  listQueues,
+  messagesOf,
+  OLD_SECONDS,
+  onlyFailures,
+  sourcesOf,
+} from "../../../shared/diagnosis/diagnosis.ts";
 import { type ListedQueue, linesOf, notesOf, problemsOf, type QueueState } from "../../../shared/diagnosis/problems.ts";
 import { age, duration, left } from "../../../shared/diagnosis/words.ts";
 import { changeDelivery, changeLimits, endLeases, send, setPaused, setQueuePaused } from "../actions.tsx";
@@ -47,13 +56,17 @@ function Queue({ listed, query }: { readonly listed: ListedQueue; readonly query
   });
   const state: QueueState = { listed, sources: [], ...data };
   const problems = listed.depth === "0" ? problemsOf({ listed, sources: [] }, nowMs()) : problemsOf(state, nowMs());
+  // The page describes young messages, too, but it has a color only for what the list of queues counts as a problem.
+  const inList = isSuspect(listed, OLD_SECONDS)
+    ? problems
+    : problemsOf({ listed, sources: state.sources, ...onlyFailures(state) }, nowMs());
   const rates = ratesOf(listed.queue);
   const isLimited = listed.maxMessages !== null || listed.maxBytes !== null;
   return (
     <>
       <Failed error={error} />
       {problems.length > 0 && (
-        <div class={`notice ${toneOf(problems)}`}>
+        <div class={`notice ${inList.length > 0 ? toneOf(inList) : ""}`}>
           {linesOf(problems).map((line) => (
             <p key={line}>{line}</p>
           ))}

@@ -2,16 +2,18 @@ import type { ComponentChildren, VNode } from "preact";
 import {
   byUrgency,
   type CheckedQueue,
-  detailsOf,
+  deadLettersOf,
   inDoubtLine,
   isSuspect,
   listQueues,
+  messagesOf,
   OLD_SECONDS,
   oldInDoubt,
+  onlyFailures,
   sourcesOf,
 } from "../../../shared/diagnosis/diagnosis.ts";
 import type { Api } from "../../../shared/diagnosis/pages.ts";
-import { type ListedQueue, linesOf, notesOf, problemsOf } from "../../../shared/diagnosis/problems.ts";
+import { type ListedQueue, linesOf, notesOf, problemsOf, type QueueState } from "../../../shared/diagnosis/problems.ts";
 import { duration } from "../../../shared/diagnosis/words.ts";
 import { NotFound, nowMs } from "../api.ts";
 import { ALL_QUEUES, Chart, Line, ratesOf, record } from "../chart.tsx";
@@ -83,18 +85,20 @@ interface OverviewProps {
 }
 
 function Overview({ queues, oldSeconds, filter }: OverviewProps): VNode {
-  const counts = useLoad<Counts>((api, show) => countOld(api, oldSeconds, show), oldSeconds);
+  const counts = useLoad<Counts>((api, show) => countMessages(api, oldSeconds, show), oldSeconds);
   const checked = queues
     .map((listed) => {
       const details = counts.data?.byQueue.get(listed.queue);
-      const messages = isSuspect(listed, oldSeconds) ? details : { origins: details?.origins };
+      const found = listed.depth === "0" ? undefined : details;
+      const isOld = isSuspect(listed, oldSeconds);
+      const messages =
+        found && (isOld && found.wasSuspect ? found : { ...onlyFailures(found), origins: found.origins });
       const problems = problemsOf({ listed, sources: sourcesOf(listed, queues), ...messages }, nowMs());
       // If its leases are no problem any more, they have ended, and the count is out of date.
-      return {
-        listed,
-        problems,
-        isCounted: !isSuspect(listed, oldSeconds) || (details?.stats !== undefined && !details.leases?.length),
-      };
+      const isCounted = isOld
+        ? found?.wasSuspect === true && !found.leases?.length
+        : found !== undefined || listed.depth === "0" || !counts.isLoading;
+      return { listed, problems, isCounted };
     })
     .toSorted(byUrgency);
   const matching = checked.filter(({ listed }) => listed.queue.toLowerCase().includes(filter.toLowerCase()));
@@ -159,10 +163,10 @@ function Overview({ queues, oldSeconds, filter }: OverviewProps): VNode {
           />
         )}
         <p class="strip">
-          {counts.isLoading && "Counting old messages…"}
+          {counts.isLoading && "Counting messages…"}
           {!counts.isLoading &&
             counts.data &&
-            `Depths and ages are live. Old messages were counted by state ${duration((nowMs() - counts.data.atMs) / 1_000)} ago: Refresh counts them again.`}
+            `Depths and ages are live. Messages were counted by state ${duration((nowMs() - counts.data.atMs) / 1_000)} ago: Refresh counts them again.`}
         </p>
       </Card>
     </>
@@ -197,21 +201,28 @@ const Notes = (listed: ListedQueue): ComponentChildren =>
 
 interface Counts {
   readonly atMs: number;
-  readonly byQueue: ReadonlyMap<string, Awaited<ReturnType<typeof detailsOf>>>;
+  readonly byQueue: ReadonlyMap<string, Partial<QueueState> & { readonly wasSuspect: boolean }>;
 }
 
 /** Leaves two of a browser's six connections for other calls. */
 const AT_ONCE = 4;
 
-/** This reads the messages, so it is not repeated automatically. */
-async function countOld(api: Api, oldSeconds: number, show: (part: Counts) => void): Promise<Counts> {
+/**
+ * This reads the messages, so it is not repeated automatically. It reads those of young queues, too: only that finds each failure
+ * that a queue's own page shows.
+ */
+async function countMessages(api: Api, oldSeconds: number, show: (part: Counts) => void): Promise<Counts> {
   const { entries } = await listQueues(api);
   const left = entries.filter(({ depth }) => depth !== "0").values();
   const counts = { atMs: nowMs(), byQueue: new Map() };
   const work = async (): Promise<void> => {
     for (const listed of left) {
       try {
-        counts.byQueue.set(listed.queue, await detailsOf(api, listed, sourcesOf(listed, entries), oldSeconds));
+        counts.byQueue.set(listed.queue, {
+          ...(await messagesOf(api, listed.queue)),
+          ...(await deadLettersOf(api, listed, sourcesOf(listed, entries))),
+          wasSuspect: isSuspect(listed, oldSeconds),
+        });
       } catch (error) {
         if (!(error instanceof NotFound)) throw error;
       }

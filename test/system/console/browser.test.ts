@@ -158,6 +158,30 @@ it("finds a failing message, reads its error, and runs it now", async () => {
   await see(/junk.*Dead letter/s);
 });
 
+it("gives a young queue the same color in the list and on its page, and each message one tab", async () => {
+  const { c, url } = await emptyService();
+  for (const queue of ["charges", "mails"]) await c.declare(queue);
+  await c.enqueue("charges", [{ body: "later", delaySeconds: 3_600 }]);
+  await enqueueBodies(c, "charges", ["failed", "fresh"]);
+  await enqueueBodies(c, "mails", ["fresh"]);
+  await c.release(idsOf(await take(c, "charges")), { reason: "the bank is down", delaySeconds: 3_600 });
+  const texts = (selector: string): Promise<string[]> => page.locator(selector).allInnerTexts();
+  const failure = "1 message waiting for a retry, failed 1 time: the bank is down";
+  await open(url);
+  await see("were counted");
+  expect([await texts(".badge.bad"), await texts(".badge.good")]).toEqual([[failure], ["no problem"]]);
+  await inspect("young-queues");
+
+  await follow("charges", "Delayed (1)");
+  await see(/Available \(1\)\s+Retrying \(1\)\s+Delayed \(1\)\s+Leased \(0\).*later/s);
+  expect([await texts(".notice.bad"), await rows().count()]).toEqual([[expect.stringContaining(failure)], 1]);
+  await inspect("young-delayed");
+  await open(url, "queues/mails");
+  await see(/^(?!.*the bank).*1 message waiting for a consumer/s);
+  expect(await texts(".notice.bad, .notice.warn")).toEqual([]);
+  await inspect("young-waiting");
+});
+
 it("sends with a key, shows it as text, and finds its messages", async () => {
   const { c, url } = await emptyService();
   const key = '<img src=x onerror="alert(1)"> &a=+#';
