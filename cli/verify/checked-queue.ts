@@ -14,6 +14,9 @@ export function check(rule: string, found: unknown, expected: unknown): void {
 /** Not only ASCII, which survives a wrong encoding. */
 export const bodyOf = (id: string): string => `${id}: "ü" ✓`;
 
+/** Has what a path, a query or a signature may spoil. */
+export const KEY = "a/b +%é";
+
 export const message = (id: string, fields: object = {}): object => ({ messageId: id, body: bodyOf(id), ...fields });
 
 /** Calls on a queue that fail if their answer is wrong. Messages are named by their ids. */
@@ -31,12 +34,16 @@ export class CheckedQueue {
     check("a send must confirm each message", sent.messages.length, messages.length);
   }
 
+  async acquire(fields: object = {}): Promise<readonly Delivery[]> {
+    const body = { maxMessages: 10, ...fields };
+    return (await this.#calls.call<Deliveries>("POST", `/queues/${this.name}/deliveries`, body)).deliveries;
+  }
+
   /** Acquires all that is available, which must be `ids`. Returns the ids of the deliveries. */
   async receive(rule: string, ids: readonly string[], waitSeconds = 3): Promise<readonly string[]> {
     const all: Delivery[] = [];
     do {
-      const body = { maxMessages: 10, waitSeconds: ids.length === 0 ? 0 : waitSeconds };
-      const { deliveries } = await this.#calls.call<Deliveries>("POST", `/queues/${this.name}/deliveries`, body);
+      const deliveries = await this.acquire({ waitSeconds: ids.length === 0 ? 0 : waitSeconds });
       if (deliveries.length === 0) break;
       all.push(...deliveries);
     } while (all.length < ids.length);
@@ -49,6 +56,11 @@ export class CheckedQueue {
   async accept(deliveryIds: readonly string[], headers?: HeaderValues): Promise<void> {
     const { outcomes } = await this.#calls.call<Accepted>("POST", "/deliveries/accept", { deliveryIds }, headers);
     for (const i of deliveryIds.keys()) check("an accept must succeed", outcomes[i]?.status, "accepted");
+  }
+
+  async settle(verb: string, status: string, deliveryIds: readonly string[], fields: object = {}): Promise<void> {
+    const { outcomes } = await this.#calls.call<Accepted>("POST", `/deliveries/${verb}`, { deliveryIds, ...fields });
+    for (const i of deliveryIds.keys()) check(`${verb} must succeed`, outcomes[i]?.status, status);
   }
 
   /** An acquire can't tell a message that is gone from one that is leased or held. */

@@ -12,11 +12,11 @@ export function addVerifyCommand(program: CairnCommand): void {
   serviceCommand(program, "verify")
     .explain(
       "Checks that a deployment works, and shows its latency and cost.",
-      `Sends, receives, prepares, commits and rolls back on queues of its own, and removes them. Needs the scopes manage,
-      send, receive and transact, and names a permission that is missing.`,
+      `Tries messages, transactions, keys, timers and the settings of queues on queues of its own, and removes them. Prints
+      the store's level, and never raises it. Needs the scopes manage, send, receive and transact, and names a missing permission.`,
     )
-    .option("--timeout <TIME>", "for the whole run; the clean-up gets a quarter of it; default: 1m", secondsOf)
-    .action(async function (this: CairnCommand, { timeout = 60, json }: Options): Promise<void> {
+    .option("--timeout <TIME>", "for the whole run; the clean-up gets a quarter of it; default: 3m", secondsOf)
+    .action(async function (this: CairnCommand, { timeout = 180, json }: Options): Promise<void> {
       if (timeout < 1 || timeout > 600) throw misuse("--timeout must be from 1s to 10m");
       // It loads the description of the API, which would slow down the start of other commands.
       const { verify, unreached } = await import("./verify.ts");

@@ -1,6 +1,8 @@
 /** Steps for routes that a working service may lack, or that the caller's IAM policy may not include. */
-import type { ManyResults } from "../../client/src/api.ts";
+import type { ManyResults, StoreStatus } from "../../client/src/api.ts";
+import type { Route, Scope } from "../../shared/api/route.ts";
 import { type Action, scopeOfAction } from "../../shared/api/sqs.ts";
+import { LOWEST_LEVEL } from "../../shared/domain/level.ts";
 import { Failure } from "../failure.ts";
 import { resourceOf } from "./advice.ts";
 import { type Calls, FailedCall } from "./calls.ts";
@@ -9,6 +11,18 @@ import { LONG_SECONDS, type Resources } from "./resources.ts";
 
 /** The step can't run here, and that is no fault of the service. */
 export class NotOffered extends Failure {}
+
+/** What the steps have learnt about the store. */
+export interface Store {
+  level?: number;
+}
+
+export async function level(calls: Calls, _: Resources, store: Store): Promise<void> {
+  const route = { method: "GET", path: "/store/status" } as const;
+  const reading = calls.call<Partial<StoreStatus>>(route.method, route.path);
+  // Version 0.1 knows nothing of levels.
+  store.level = (await ifOffered(reading, notesOnNewRoute("levels", "0.2", route, "transact"))).level ?? LOWEST_LEVEL;
+}
 
 const WITHOUT_SHARED_CALLS = "clients work without it, but make a call for each transaction, which costs more";
 
@@ -89,8 +103,23 @@ export async function sqs(calls: Calls, own: Resources): Promise<void> {
   });
 }
 
+type Notes = Record<"missing" | "forbidden", readonly string[]>;
+
+export const notesOnNewRoute = (
+  feature: string,
+  version: string,
+  route: Pick<Route, "method" | "path">,
+  scope: Scope,
+): Notes => ({
+  missing: [`the service has no ${feature}, which came with version ${version}: upgrade it`],
+  forbidden: [
+    `you need execute-api:Invoke on ${resourceOf(route)}`,
+    `in CDK: cairn.grant(role, "${scope}"), and deploy the role's stack again`,
+  ],
+});
+
 /** For the first call of such a route. Earlier steps have shown that the URL and the credentials are right. */
-async function ifOffered<T>(call: Promise<T>, notes: Record<"missing" | "forbidden", readonly string[]>): Promise<T> {
+export async function ifOffered<T>(call: Promise<T>, notes: Notes): Promise<T> {
   try {
     return await call;
   } catch (error) {

@@ -1,3 +1,4 @@
+import { NEWEST_LEVEL } from "../../shared/domain/level.ts";
 import { paragraphs, type Report } from "../service/report.ts";
 import { textTable } from "../text-table.ts";
 import type { Measured } from "./calls.ts";
@@ -22,20 +23,27 @@ interface Figures extends Usage {
 
 const HEAD = ["STEP", "RESULT", "CALLS", "MEDIAN MS", "MAX MS", "WRU", "RRU", "DOLLARS"];
 
-const NOTES = `Times are those of a call, with cold starts. "delay" and "worker" wait for a message.
-WRU and RRU are from the service's receipts. Dollars are calculated from list prices in us-east-1.`;
+const NOTES = `Times are those of a call, with cold starts. "delay", "worker" and "firing" wait for a message.
+WRU and RRU are from the service's receipts. Dollars are calculated from list prices in us-east-1.
+No step tries push, replicas, or the calls that need the scope operate.`;
 
-export function reportOf(verified: boolean, results: readonly Result[], left: readonly Resource[]): Report {
+export function reportOf(
+  verified: boolean,
+  results: readonly Result[],
+  left: readonly Resource[],
+  level?: number,
+): Report {
   const steps = results.map(({ requests, ...result }) => ({ ...result, ...figuresOf(requests), requests }));
   const total = figuresOf(results.flatMap(({ requests }) => requests));
   const rows = steps.map((one) => [one.step, one.result, ...cellsOf(one)]);
   const passed = `The service has passed all ${results.some(({ note }) => note) ? "other " : ""}checks.`;
   const verdict = verified ? passed : "The service is not verified.";
   return {
-    data: { verified, steps, total, left },
+    data: { verified, level: level ?? null, steps, total, left },
     text: paragraphs(
       textTable([HEAD, ...rows, ["total", "", ...cellsOf(total)]]),
       NOTES,
+      level !== undefined && `The store has level ${level}. The newest that this command knows is ${NEWEST_LEVEL}.`,
       ...results.map(({ step, note }) => note !== undefined && [`${step} was skipped:`, ...note].join("\n  ")),
       ...results.map(({ step, problem }) => problem.length > 0 && [`${step} failed:`, ...problem].join("\n  ")),
       `${verdict} ${left.length === 0 ? "Nothing is left of this run." : "The commands below remove what may be left."}`,

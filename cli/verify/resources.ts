@@ -1,12 +1,14 @@
 import { randomBytes } from "node:crypto";
 import type { Attached, PreparedPage } from "../../client/src/api.ts";
 import { allOf } from "../../shared/diagnosis/pages.ts";
+import { partXids } from "../../shared/domain/pack.ts";
+import type { Xid } from "../../shared/domain/xid.ts";
 import { Failure } from "../failure.ts";
 import { typed } from "../service/typed.ts";
 import { type Calls, FailedCall, refusalOf } from "./calls.ts";
 
 export interface Resource {
-  readonly kind: "queue" | "session" | "transaction";
+  readonly kind: "queue" | "exchange" | "session" | "transaction";
   readonly name: string;
   /** What the operator can type to remove it. */
   readonly commands: readonly string[];
@@ -21,7 +23,15 @@ export const LONG_SECONDS = 3_600;
 /** Not the client's, whose recovery decides the branches that have its format. */
 const FORMAT_ID = 0x43524e56;
 
-/** Names and creates the queues, the session and the branches of one run, and removes them. */
+/** A pack must have the client's format. Its xid begins with the run's random id, which is that of no client's database. */
+const PACK_FORMAT_ID = 1129467393;
+
+export interface Pack {
+  readonly xid: string;
+  readonly parts: readonly string[];
+}
+
+/** Names and creates the queues, the exchange, the session and the branches of one run, and removes them. */
 export class Resources {
   readonly #id = randomBytes(8).toString("hex");
   readonly #owned = new Map<string, { resource: Resource; remove: Remove; mayAppear: boolean }>();
@@ -36,14 +46,31 @@ export class Resources {
     return `${this.prefix}-${purpose}`;
   }
 
-  async createQueue(calls: Calls, purpose: string): Promise<void> {
+  async createQueue(calls: Calls, purpose: string, settings: object = {}): Promise<void> {
     const name = this.queue(purpose);
-    await this.ownQueue(name, calls.call("PUT", `/queues/${name}`, { leaseSeconds: LONG_SECONDS }));
+    await this.ownQueue(name, calls.call("PUT", `/queues/${name}`, { leaseSeconds: LONG_SECONDS, ...settings }));
   }
 
-  ownQueue<T>(name: string, creating: Promise<T>): Promise<T> {
-    const commands = [typed("delete", [name], { "with-messages": true })];
-    return this.#own({ kind: "queue", name, commands }, creating, deleting(`/queues/${name}`));
+  /** Returns its name. Its deletion is forced, because the queue that sends to it may still exist. */
+  async createDeadLetterQueue(calls: Calls): Promise<string> {
+    const name = this.queue("dead");
+    await this.ownQueue(name, calls.call("PUT", `/queues/${name}`, {}), true);
+    return name;
+  }
+
+  ownQueue<T>(name: string, creating: Promise<T>, force?: true): Promise<T> {
+    const commands = [typed("delete", [name], { "with-messages": true, force })];
+    const path = `/queues/${name}${force ? "?force=true" : ""}`;
+    return this.#own({ kind: "queue", name, commands }, creating, deleting(path));
+  }
+
+  /** Returns its path. */
+  async createExchange(calls: Calls): Promise<string> {
+    const name = `${this.prefix}-exchange`;
+    const path = `/exchanges/${name}`;
+    const commands = [typed("exchange delete", [name])];
+    await this.#own({ kind: "exchange", name, commands }, calls.call("PUT", path, { type: "topic" }), deleting(path));
+    return path;
   }
 
   /** Returns the headers of the session's calls. */
@@ -64,16 +91,30 @@ export class Resources {
 
   /** `creating`: the start or the prepare that creates the branch. */
   ownBranch<T>(xid: string, creating: Promise<T>): Promise<T> {
-    const commands = [typed("decide", [xid, "rollback"], { reason: "verify" }), typed("decide", [xid, "forget"])];
-    return this.#own({ kind: "transaction", name: xid, commands }, creating, (calls, mayAppear) =>
+    return this.#own({ kind: "transaction", name: xid, commands: rollingBack(xid) }, creating, (calls, mayAppear) =>
       this.#removeBranch(calls, xid, mayAppear),
     );
   }
 
-  /** The xids of this run that the service lists as prepared. */
-  async prepared(calls: Calls): Promise<readonly string[]> {
+  /** Names a pack of two parts. */
+  newPack(): Pack {
+    const xid = `${PACK_FORMAT_ID}.${this.#id}${randomBytes(12).toString("hex")}02.`;
+    return { xid, parts: partXids(xid as Xid) };
+  }
+
+  ownPack<T>({ xid, parts }: Pack, preparing: Promise<T>): Promise<T> {
+    const remove: Remove = async (calls, mayAppear) => {
+      if (mayAppear) await refusalOf(usingUp(calls, xid), "not-allowed");
+      for (const part of parts)
+        await refusalOf(calls.call("POST", `/dtx/${part}/rollback`), "not-found", "other-outcome");
+    };
+    return this.#own({ kind: "transaction", name: xid, commands: parts.flatMap(rollingBack) }, preparing, remove);
+  }
+
+  /** The xids of this run that the service lists as prepared. With a pack, those of its parts. */
+  async prepared(calls: Calls, pack?: Pack): Promise<readonly string[]> {
     const api = { call: calls.call.bind(calls), nowMs: Date.now };
-    const path = `/dtx?state=prepared&xidPrefix=${this.#xidPrefix}`;
+    const path = `/dtx?state=prepared&xidPrefix=${pack?.xid.slice(0, -1) ?? this.#xidPrefix}`;
     const { entries } = await allOf(api, path, (page: PreparedPage) => page.branches);
     return entries.map(({ xid }) => xid).toSorted();
   }
@@ -117,15 +158,22 @@ export class Resources {
       await this.detach(calls);
       await refusalOf(rollBack(), "not-found");
     } else if (refusal === "not-found" && mayAppear) {
-      // An empty commit uses up the xid, so a late prepare is refused. If the prepare wins, the commit is.
-      const empty = calls.call("POST", `/dtx/${xid}/commit`, { onePhase: true, enqueue: [] });
-      if (await refusalOf(empty, "not-allowed")) await rollBack();
+      if (await refusalOf(usingUp(calls, xid), "not-allowed")) await rollBack();
     }
     // If the list is what is broken, the answer to the rollback must do.
     const listed = await this.prepared(calls).catch((): readonly string[] => []);
     if (listed.includes(xid)) throw new Failure([`${xid} is still prepared after its rollback`]);
   }
 }
+
+const rollingBack = (xid: string): readonly string[] => [
+  typed("decide", [xid, "rollback"], { reason: "verify" }),
+  typed("decide", [xid, "forget"]),
+];
+
+/** An empty commit uses up the xid, so a late prepare is refused. If the prepare wins, the commit is. */
+const usingUp = (calls: Calls, xid: string): Promise<unknown> =>
+  calls.call("POST", `/dtx/${xid}/commit`, { onePhase: true, enqueue: [] });
 
 const deleting =
   (path: string): Remove =>

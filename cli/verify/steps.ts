@@ -1,30 +1,50 @@
 import type { Verb } from "../../client/src/api.ts";
+import { OPTIONAL_SETTINGS_LEVEL } from "../../shared/domain/optional-settings.ts";
+import { PACKS_LEVEL } from "../../shared/domain/pack.ts";
+import { ANY_KEY_LEVEL, TIMERS_LEVEL } from "../../shared/domain/timer.ts";
 import { Failure } from "../failure.ts";
-import { type Calls, refusalOf } from "./calls.ts";
+import { type Calls, FailedCall, refusalOf } from "./calls.ts";
 import { CheckedQueue, check, message } from "./checked-queue.ts";
-import { sharedCalls, sqs } from "./optional-steps.ts";
-import { LONG_SECONDS, type Resources } from "./resources.ts";
+import { duplicates, exchange, keys, newQueue, pause, priorities, rateLimit, retries, runs } from "./feature-steps.ts";
+import { level, NotOffered, type Store, sharedCalls, sqs } from "./optional-steps.ts";
+import { LONG_SECONDS, type Pack, type Resources } from "./resources.ts";
+import { firing, timerKeys, timers } from "./timer-steps.ts";
 
 export interface Step {
   readonly name: string;
   /** The step is skipped unless this one has passed. */
   readonly needs?: string;
-  run(calls: Calls, own: Resources): Promise<void>;
+  /** It is left out below this level of the store, which a local service would raise for it. */
+  readonly level?: number;
+  run(calls: Calls, own: Resources, store: Store): Promise<void>;
 }
 
 export const steps: readonly Step[] = [
   { name: "create", run: create },
   { name: "send", needs: "create", run: send },
   { name: "receive", needs: "send", run: receive },
+  { name: "level", needs: "receive", run: level },
+  { name: "timers", needs: "receive", level: TIMERS_LEVEL, run: timers },
+  { name: "timer-keys", needs: "timers", level: ANY_KEY_LEVEL, run: timerKeys },
   { name: "groups", needs: "receive", run: groups },
   { name: "delay", needs: "receive", run: delay },
+  { name: "retries", needs: "receive", run: retries },
+  { name: "duplicates", needs: "receive", run: duplicates },
+  { name: "exchange", needs: "receive", run: exchange },
+  { name: "keys", needs: "receive", run: keys },
+  { name: "priorities", needs: "receive", level: OPTIONAL_SETTINGS_LEVEL, run: priorities },
+  { name: "runs", needs: "groups", level: OPTIONAL_SETTINGS_LEVEL, run: runs },
+  { name: "pause", needs: "receive", level: OPTIONAL_SETTINGS_LEVEL, run: pause },
+  { name: "rate-limit", needs: "receive", level: OPTIONAL_SETTINGS_LEVEL, run: rateLimit },
   { name: "prepare", needs: "receive", run: prepare },
   { name: "recover", needs: "prepare", run: recover },
   { name: "commit", needs: "recover", run: commit },
   { name: "rollback", needs: "recover", run: rollback },
   { name: "worker", needs: "receive", run: worker },
   { name: "shared", needs: "commit", run: sharedCalls },
+  { name: "packs", needs: "commit", level: PACKS_LEVEL, run: packs },
   { name: "sqs", needs: "receive", run: sqs },
+  { name: "firing", needs: "timers", level: TIMERS_LEVEL, run: firing },
 ];
 
 const DELAY_SECONDS = 2;
@@ -125,6 +145,36 @@ async function worker(calls: Calls, own: Resources): Promise<void> {
   await queue.send([message("transient", { deliveryMode: "transient" })]);
   const rule = "the function that consumes the command queue must store a transient message (read its log)";
   await queue.receive(rule, ["transient"], ARRIVAL_SECONDS);
+}
+
+/** One pack is committed whole, as a busy client does it. The parts of another end differently, which unpacks it. */
+async function packs(calls: Calls, own: Resources): Promise<void> {
+  const queue = await newQueue(calls, own, "packs");
+  const prepared = async (accept: readonly string[], ids: readonly string[]): Promise<Pack> => {
+    const pack = own.newPack();
+    const enqueue = [{ queue: queue.name, messages: ids.map((id) => message(id)) }];
+    const parts = ids.map((_, i) => [i < accept.length ? 1 : 0, [queue.name]]);
+    await own.ownPack(pack, verb(calls, pack.xid, "prepare", { accept, enqueue, parts }));
+    check("a prepared pack must be listed as its parts", await own.prepared(calls, pack), pack.parts);
+    await queue.receive("the messages of a prepared pack must be invisible", []);
+    return pack;
+  };
+  const ended = async (pack: Pack, rule: string, ids: readonly string[]): Promise<void> => {
+    check("a pack must have no prepared part after its end", await own.prepared(calls, pack), []);
+    own.disown(pack.xid);
+    await queue.receive(rule, ids);
+  };
+  const whole = await prepared(await leaseOld(queue), ["first", "second"]).catch((error: unknown) => {
+    if (!(error instanceof FailedCall && /a pack needs a store of level/.test(error.lines.join()))) throw error;
+    throw new NotOffered(["the service notices a new level only after 30 s: verify again"]);
+  });
+  await verb(calls, whole.xid, "commit");
+  await ended(whole, "a committed pack must deliver the messages of each part", ["first", "second"]);
+  await queue.find("a committed pack must remove what it has accepted", "old", "gone");
+
+  const split = await prepared([], ["dropped", "kept"]);
+  for (const [i, part] of split.parts.entries()) await verb(calls, part, i === 0 ? "rollback" : "commit");
+  await ended(split, "each part of a pack must have its own outcome", ["kept"]);
 }
 
 async function leaseOld(queue: CheckedQueue): Promise<readonly string[]> {

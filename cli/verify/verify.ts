@@ -1,9 +1,10 @@
 import { messageOf } from "../../client/src/errors.ts";
 import type { Connection } from "../../client/src/http/connection.ts";
+import { levelTooLow } from "../../shared/domain/level.ts";
 import { Failure } from "../failure.ts";
 import type { Report } from "../service/report.ts";
 import { Calls, FailedCall } from "./calls.ts";
-import { NotOffered } from "./optional-steps.ts";
+import { NotOffered, type Store } from "./optional-steps.ts";
 import { type Result, reportOf } from "./report.ts";
 import { Resources } from "./resources.ts";
 import { type Step, steps } from "./steps.ts";
@@ -30,16 +31,18 @@ export async function verify(connection: Connection, timeoutMs: number): Promise
   process.stderr.write(`Verifying on the queues ${own.queue("*")}…\n`);
 
   const results: Result[] = [];
-  const hasPassed = (name: string): boolean => results.some(({ step, result }) => step === name && result === "ok");
+  const store: Store = {};
   for (const step of steps) {
-    const canRun = !stop.aborted && (step.needs === undefined || hasPassed(step.needs));
-    results.push(canRun ? await resultOf(step, new Calls(connection, deadline.signal, stop), own) : skipped(step));
+    const leftOut = stop.aborted ? skipped(step) : ifLeftOut(step, results, store);
+    results.push(leftOut ?? (await resultOf(step, new Calls(connection, deadline.signal, stop), own, store)));
   }
   const isVerified = results.every(({ result, note }) => result === "ok" || note !== undefined);
   const cleanUp: Step = { name: "clean-up", run: (calls) => own.removeAll(calls) };
-  results.push(await resultOf(cleanUp, new Calls(connection, abortAfter(timeoutMs * 0.25, TIME_IS_OVER).signal), own));
+  results.push(
+    await resultOf(cleanUp, new Calls(connection, abortAfter(timeoutMs * 0.25, TIME_IS_OVER).signal), own, store),
+  );
   if (!isVerified) process.exitCode = 1;
-  return reportOf(isVerified, results, own.left);
+  return reportOf(isVerified, results, own.left, store.level);
 }
 
 /** For a service that has not answered a first call. */
@@ -48,9 +51,21 @@ export const unreached = ({ lines }: Failure): Report =>
 
 const skipped = ({ name }: Step): Result => ({ step: name, result: "skipped", problem: [], requests: [] });
 
-async function resultOf({ name, run }: Step, calls: Calls, own: Resources): Promise<Result> {
+/** Undefined if the step can run. It has a note unless the reason is a step that has failed. */
+function ifLeftOut(step: Step, earlier: readonly Result[], { level }: Store): Result | undefined {
+  const needed = earlier.find((one) => one.step === step.needs);
+  const noting = (note: string): Result => ({ ...skipped(step), note: [note] });
+  if (needed !== undefined && needed.result !== "ok" && needed.note === undefined) return skipped(step);
+  if (step.level !== undefined) {
+    if (level === undefined) return noting(`it needs a store of level ${step.level}, and the level could not be read`);
+    if (level < step.level) return noting(levelTooLow("it", step.level, level).detail);
+  }
+  return needed?.note && noting(`it needs the step ${needed.step}`);
+}
+
+async function resultOf({ name, run }: Step, calls: Calls, own: Resources, store: Store): Promise<Result> {
   try {
-    await run(calls, own);
+    await run(calls, own, store);
     return { step: name, result: "ok", problem: [], requests: calls.made };
   } catch (error) {
     if (error instanceof NotOffered) {

@@ -55,6 +55,11 @@ const claiming: Fault = ({ body }) => {
 const notFound = answering({ message: "Not Found" }, { status: 404 });
 const forbidden = answering({ message: "Forbidden" }, { status: 403 });
 
+/** A proxy that decodes the query, and encodes it again wrongly. */
+const spoiling: Fault = ({ line, body, pass }) => pass(body, line.replace("%2B", "+"));
+/** The service ignores this setting of a queue. */
+const ignoring = (setting: string): Fault => changing(new RegExp(`,"${setting}":(\\{.*?\\}|"?[\\w-]+"?)`), "");
+
 /** API Gateway, for a caller with the policy that the construct grants. */
 const granting =
   (scopes: readonly Scope[]): Fault =>
@@ -83,11 +88,15 @@ describe("a working service", () => {
     await direct("POST /dtx/1.aa.01/prepare", '{"enqueue":[{"queue":"orders","messages":[{"body":"coffee"}]}]}');
     const url = await proxy(granting(needed));
 
-    for (const { code, out } of await Promise.all([1, 2].map(() => runCairn(["verify", "--url", url])))) {
+    for (const { code, out } of await Promise.all(
+      [1, 2].map(() => runCairn(["verify", "--url", url, "--timeout", "10m"])),
+    )) {
       expect(out.match(/^\S+(?= +ok( +[\d.]+){6}$)/gm)?.join(" "), out).toBe(
-        "create send receive groups delay prepare recover commit rollback worker shared sqs clean-up",
+        "create send receive level timers timer-keys groups delay retries duplicates exchange keys priorities runs pause " +
+          "rate-limit prepare recover commit rollback worker shared packs sqs firing clean-up",
       );
       expect(out).toContain("Dollars are calculated");
+      expect(out).toContain("The store has level 3.");
       expect(code).toBe(0);
     }
     expect(await contents()).toMatchObject([
@@ -142,6 +151,25 @@ const failures: [string, string, Fault, string][] = [
   ["groups", "ignores groups", changing(/,"group":"."/g, ""), "only the first"],
   ["groups", "reorders a group", changing(/(\{"messageId":"a2".*?\}),(.*?\})/, "$2,$1"), "continue in order"],
   ["delay", "ignores delays", changing(/,"delaySeconds":\d+/g, ""), 'got ["later","soon"]'],
+  ["timers", "only says that it cancels", on(/DELETE.*yearly/, answering({ cancelled: true })), "must be gone"],
+  ["keys", "spoils a key", on(/\/keys\?/, spoiling), "must be found by its key"],
+  ["timer-keys", "spoils a timer's key", on(/\/timers\//, spoiling), "unchanged key"],
+  ["keys", "only says that it removes", on(/DELETE.*\/keys\?/, answering({ removed: 1 })), "only the running"],
+  ["firing", "fires no timer", on(/timers\/deliveries/, answering({ deliveries: [] })), "has not fired"],
+  ["retries", "drops dead letters", ignoring("deadLetterQueue"), "must become a dead letter"],
+  ["duplicates", "keeps duplicates", changing(/,"deduplicationId":".*?"/, ""), "must prevent a copy"],
+  ["exchange", "routes everything", changing(/"topic"/, '"fanout"'), "by its key"],
+  ["priorities", "ignores priorities", ignoring("priorities"), "must be delivered first"],
+  ["runs", "delivers no runs", ignoring("maxPerGroup"), "up to maxPerGroup"],
+  ["pause", "does not pause", ignoring("paused"), "must deliver nothing"],
+  ["rate-limit", "has no rate limit", ignoring("rateLimit"), "must let one pass"],
+  ["packs", "only says that it commits a pack", on(/02\.\/commit/, ok), "no prepared part"],
+  [
+    "packs",
+    "gives a pack's parts one outcome",
+    ({ line, body, pass }) => pass(body, line.replace("00./rollback", "00./commit")),
+    "its own outcome",
+  ],
   ["prepare", "shows prepared messages", on(/02\/prepare/, leaking("rollback")), "invisible"],
   ["prepare", "prepares nothing", on(/\/prepare/, ok), "must hold"],
   ["prepare", "refuses a call in an open branch", on(/\/end/, forbidden), "POST/dtx/*/end"],
@@ -152,7 +180,7 @@ const failures: [string, string, Fault, string][] = [
   [
     "rollback",
     "commits instead",
-    ({ line, body, pass }) => pass(body, line.replace("/rollback", "/commit")),
+    ({ line, body, pass }) => pass(body, line.replace("02/rollback", "02/commit")),
     'got ["new"]',
   ],
   ["rollback", "would deliver later", on(/\/rollback/, leaking("rollback", { delaySeconds: 900 })), "must discard"],
@@ -186,11 +214,17 @@ it.for(sampleOf(failures, 3))(
 
 describe("a route that the service can work without", () => {
   const wrongMethod = answering({ code: "method-not-allowed", detail: "use GET" }, { status: 405 });
+  const levelTooLow = answering(
+    { code: "illegal-state", detail: "a pack needs a store of level 3", retryable: false },
+    { status: 409 },
+  );
 
   it.for<[string, string, Fault, string]>([
     ["shared", "an older deployment lacks it", on(/POST \/dtx /, notFound), "upgrade it"],
     ["shared", "an older local service lacks it", on(/POST \/dtx /, wrongMethod), "upgrade it"],
     ["shared", "an older policy lacks it", on(/POST \/dtx /, forbidden), "API_ID/*/POST/dtx, which"],
+    ["keys", "an older deployment lacks it", on(/\/keys\?/, notFound), "version 0.3: upgrade it"],
+    ["packs", "a function knows only the earlier level", on(/"parts"/, levelTooLow), "verify again"],
     ["sqs", "it is off", on(/POST \/sqs/, notFound), "the routes for SQS are off"],
     ["sqs", "the policy lacks it", on(/POST \/sqs/, forbidden), "API_ID/*/POST/sqs/SCOPE"],
   ])("skips %s if %s, and says so", async ([step, _, fault, note], context) => {
@@ -297,6 +331,7 @@ describe("the clean-up", () => {
   it.for([
     ["SIGINT", "two branches are prepared", /GET \/dtx/],
     ["SIGTERM", "a prepare is on its way, which arrives after the end", /01\/prepare/],
+    ["SIGINT", "a pack is prepared", /GET \/dtx.*=1129467393/],
   ] as const)("leaves nothing after %s while %s", async ([signal, _, pattern], context) => {
     const { contents, proxy } = await serviceFor(context);
     let late: Call | undefined;
@@ -317,6 +352,31 @@ describe("the clean-up", () => {
 
     expect(out).toMatch(/interrupted.*Nothing is left/s);
     expect([code, await contents()]).toEqual([1, []]);
+  });
+
+  it("uses up the xid of a pack whose prepare may still arrive", async (context) => {
+    const { contents, verify } = await serviceFor(context);
+    let late: Call | undefined;
+    const { problems, left } = await verify(
+      on(/"parts"/, (call) => {
+        late = call;
+        return Response.json({ message: "Gateway Timeout" }, { status: 504 });
+      }),
+    );
+
+    expect(await (await late?.pass())?.json()).toMatchObject({ code: "not-allowed" });
+    expect([Object.keys(problems), left, await contents()]).toEqual([["packs"], [], []]);
+  });
+
+  it("removes its exchange, or names the command for that", async (context) => {
+    const { direct, verify } = await serviceFor(context);
+    let fault: Fault = on(/DELETE \/exchanges\/[^/]+$/, forbidden);
+    const { left } = await verify((call) => fault(call));
+    expect(left).toMatchObject([{ kind: "exchange" }]);
+    fault = () => undefined;
+
+    expect(await callCairn(String(left[0]?.commands[0]).split(" ").slice(1))).toMatchObject({ code: 0 });
+    expect((await direct(`GET /exchanges/${left[0]?.name}`)).status).toBe(404);
   });
 
   it("ends if the service hangs, and names the queue that may appear", async (context) => {

@@ -1,8 +1,10 @@
 // tags: long
+
 import { type App, CfnOutput, Stack } from "aws-cdk-lib";
 import { Role, ServicePrincipal } from "aws-cdk-lib/aws-iam";
 import { beforeAll, expect, test, vi } from "vitest";
 import { Cairn } from "../../../cdk/index.ts";
+import { endsWithin } from "../../../client/src/waiting.ts";
 import { ShopStack } from "../../../examples/serverless/stack.ts";
 import { isFull, sampleOf } from "../../support/suite/size.ts";
 import type { Assembly, Resource } from "./aws/assembly.ts";
@@ -102,7 +104,10 @@ test.each(variants)(
       await runEverything(rehearsal, assemblies[variant]);
       if (variant === "sqs") await callSqsRoutes(rehearsal);
       const role = rehearsal.output("Targets", "VerifierRole");
-      const { steps } = JSON.parse(await rehearsal.cairn(role, "verify", "--json", "--timeout", "4m"));
+      const verifying = rehearsal.cairn(role, "verify", "--json", "--timeout", "4m");
+      // Otherwise its timer would wait up to a minute.
+      while (!(await endsWithin(5_000, verifying))) await rehearsal.runSchedules();
+      const { steps } = JSON.parse(await verifying);
 
       expect(steps.filter(({ result }: { result: string }) => result !== "ok")).toMatchObject(
         variant === "sqs" ? [] : [{ step: "sqs", result: "skipped", note: [expect.stringContaining("are off")] }],

@@ -1,0 +1,107 @@
+/** Steps for the features that a queue or a message asks for. Each has queues of its own. */
+import type { Enqueued, KeyedMessages, Removed } from "../../client/src/api.ts";
+import { RATE_SECONDS_MAX } from "../../shared/domain/limits.ts";
+import { Failure } from "../failure.ts";
+import type { Calls } from "./calls.ts";
+import { CheckedQueue, check, KEY, message } from "./checked-queue.ts";
+import { ifOffered, notesOnNewRoute } from "./optional-steps.ts";
+import { LONG_SECONDS, type Resources } from "./resources.ts";
+
+export async function newQueue(
+  calls: Calls,
+  own: Resources,
+  purpose: string,
+  settings?: object,
+): Promise<CheckedQueue> {
+  await own.createQueue(calls, purpose, settings);
+  return new CheckedQueue(calls, own.queue(purpose));
+}
+
+export async function retries(calls: Calls, own: Resources): Promise<void> {
+  const dead = new CheckedQueue(calls, await own.createDeadLetterQueue(calls));
+  const queue = await newQueue(calls, own, "retries", { deadLetterQueue: dead.name });
+  await queue.send([message("failing")]);
+  const first = await queue.receive("a sent message must arrive", ["failing"]);
+  await queue.settle("extend", "extended", first, { leaseSeconds: LONG_SECONDS });
+  await queue.settle("release", "released", first);
+  await queue.settle("reject", "rejected", await queue.receive("a released message must return", ["failing"]));
+  await dead.receive("a rejected message must become a dead letter", ["failing"]);
+  await queue.find("a dead letter must leave its queue", "failing", "gone");
+}
+
+export async function duplicates(calls: Calls, own: Resources): Promise<void> {
+  const queue = await newQueue(calls, own, "duplicates");
+  for (const id of ["original", "copy"]) await queue.send([message(id, { deduplicationId: KEY })]);
+  for (const _ of [1, 2]) await queue.send([message("repeated")], { "idempotency-key": own.prefix });
+  await queue.receive("a deduplication id and an idempotency key must prevent a copy", ["original", "repeated"]);
+}
+
+export async function exchange(calls: Calls, own: Resources): Promise<void> {
+  const queue = await newQueue(calls, own, "bound");
+  const path = await own.createExchange(calls);
+  const binding = { queue: queue.name, bindingKey: KEY };
+  const publish = (id: string, routingKey: string): Promise<Enqueued> =>
+    calls.call("POST", `${path}/messages`, { routingKey, messages: [message(id)] });
+  await calls.call("PUT", `${path}/bindings`, binding);
+  await publish("other", "other");
+  await publish("routed", KEY);
+  await queue.receive("an exchange must route a message by its key", ["routed"]);
+  await calls.call("DELETE", `${path}/bindings?${new URLSearchParams(binding)}`);
+  const { bindings } = await calls.call<{ bindings: unknown }>("GET", `${path}/bindings`);
+  check("a deleted binding must be gone", bindings, []);
+}
+
+export async function keys(calls: Calls, own: Resources): Promise<void> {
+  const query = `keys?${new URLSearchParams({ key: KEY })}`;
+  const first = calls.call("GET", `/queues/${own.queue("plain")}/${query}`);
+  await ifOffered(first, notesOnNewRoute("keys", "0.3", { method: "GET", path: "/queues/{queue}/keys" }, "receive"));
+  const queue = await newQueue(calls, own, "keys");
+  const path = `/queues/${queue.name}/${query}`;
+  const find = async (rule: string, expected: readonly string[]): Promise<void> => {
+    const { messages } = await calls.call<KeyedMessages>("GET", path);
+    const found = messages.map(({ messageId, state }) => `${messageId} ${state}`);
+    check(rule, found, expected);
+  };
+  for (const id of ["first", "absorbed"]) await queue.send([message(id, { key: KEY })]);
+  await find("a waiting message must be found by its key, and absorb the next", ["first waiting"]);
+  const running = await queue.receive("a message with a key must arrive", ["first"]);
+  await queue.send([message("next", { key: KEY })]);
+  await queue.receive("a key must wait for its running message", []);
+  const { removed } = await calls.call<Removed>("DELETE", path);
+  check("a remove must count the waiting message of its key", removed, 1);
+  await find("a remove must leave only the running message", ["first running"]);
+  await queue.accept(running);
+  await find("a key must have no message after the accept", []);
+}
+
+export async function priorities(calls: Calls, own: Resources): Promise<void> {
+  const queue = await newQueue(calls, own, "priorities", { priorities: 3 });
+  await queue.send([message("low", { priority: 0 }), message("usual"), message("high", { priority: 9 })]);
+  await queue.receive("a higher priority must be delivered first", ["high", "usual", "low"]);
+}
+
+export async function runs(calls: Calls, own: Resources): Promise<void> {
+  const queue = await newQueue(calls, own, "runs", { maxPerGroup: 2 });
+  await queue.send(["a1", "a2", "a3"].map((id) => message(id, { group: KEY })));
+  const found = (await queue.acquire({ maxPerGroup: 2, waitSeconds: 3 })).map(({ messageId }) => messageId);
+  check("a consumer must get up to maxPerGroup messages of a group, in order", found, ["a1", "a2"]);
+}
+
+/** The queue begins paused, because other functions may notice a later pause only after 30 s. */
+export async function pause(calls: Calls, own: Resources): Promise<void> {
+  const queue = await newQueue(calls, own, "pause", { paused: true });
+  await queue.send([message("waiting")]);
+  await queue.receive("a paused queue must deliver nothing", []);
+  await calls.call("PATCH", `/queues/${queue.name}`, { paused: false });
+  await queue.receive("a resumed queue must deliver", ["waiting"]);
+}
+
+export async function rateLimit(calls: Calls, own: Resources): Promise<void> {
+  const queue = await newQueue(calls, own, "rate", { rateLimit: { messages: 1, seconds: RATE_SECONDS_MAX } });
+  await queue.send(["first", "second", "third"].map((id) => message(id)));
+  await queue.receive("a rate limit of one message must let one pass", ["first"]);
+  // One window may end between these calls, but not two.
+  if ((await queue.acquire()).length > 0 && (await queue.acquire()).length > 0) {
+    throw new Failure(["a rate limit must hold across calls: each of three has got a message"]);
+  }
+}
