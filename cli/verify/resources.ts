@@ -1,5 +1,6 @@
 import { randomBytes } from "node:crypto";
 import type { Attached, PreparedPage } from "../../client/src/api.ts";
+import { RANDOM_DIGITS, withByte, xidOf } from "../../client/src/xid-format.ts";
 import { allOf } from "../../shared/diagnosis/pages.ts";
 import { partXids } from "../../shared/domain/pack.ts";
 import type { Xid } from "../../shared/domain/xid.ts";
@@ -22,9 +23,6 @@ export const LONG_SECONDS = 3_600;
 
 /** Not the client's, whose recovery decides the branches that have its format. */
 const FORMAT_ID = 0x43524e56;
-
-/** A pack must have the client's format. Its xid begins with the run's random id, which is that of no client's database. */
-const PACK_FORMAT_ID = 1129467393;
 
 export interface Pack {
   readonly xid: string;
@@ -96,9 +94,9 @@ export class Resources {
     );
   }
 
-  /** Names a pack of two parts. */
+  /** Names a pack of two parts. It must have the clients' format, but no client's database has the run's id, so no recovery takes it. */
   newPack(): Pack {
-    const xid = `${PACK_FORMAT_ID}.${this.#id}${randomBytes(12).toString("hex")}02.`;
+    const xid = xidOf(withByte(this.#id + randomBytes(RANDOM_DIGITS / 2).toString("hex"), 2));
     return { xid, parts: partXids(xid as Xid) };
   }
 

@@ -1,9 +1,11 @@
 /** No cache between the client and the service may answer a call. */
 import { expect, it, onTestFinished, vi } from "vitest";
 import { Cairn } from "../../client/src/index.ts";
+import { useApi } from "../support/api.ts";
 import { useInlineService } from "./inline-service.ts";
 
 const service = useInlineService();
+const { client: handlers } = useApi();
 
 type Init = { readonly cache?: string; readonly next?: { readonly internal?: boolean } };
 
@@ -36,3 +38,12 @@ it.each(["/health", "/queues", "/queues/missing", "/nowhere", "/metrics", "/?Act
     expect((await fetch(service.baseUrl + path)).headers.get("cache-control")).toBe("no-store");
   },
 );
+
+it("the handlers say no-store themselves, as they must in AWS", async () => {
+  const answers = [await handlers.declare("q"), await handlers.call("DELETE", "/queues/q")];
+  answers.push(await handlers.call("GET", "/queues/q"));
+
+  expect(answers.map(({ status, headers }) => [status, headers.get("cache-control")])).toEqual(
+    [201, 204, 404].map((status) => [status, "no-store"]),
+  );
+});
