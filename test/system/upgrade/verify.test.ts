@@ -2,6 +2,7 @@
 /** `cairn verify` on the stores of earlier releases, with their own services and with today's. */
 import { expect, it } from "vitest";
 import type { Result } from "../../../cli/verify/report.ts";
+import { expectOk } from "../../support/steps/moves.ts";
 import { callCairn } from "../cli/cairn.ts";
 import { newFolder, serviceOn } from "../disk/rig.ts";
 import { useRelease } from "./release-code.ts";
@@ -25,6 +26,8 @@ it.each<[Release, number, object]>([
 ])("says what it leaves out on the store of %s, and keeps its level %i", async (release, level, notes) => {
   const dataDir = newFolder();
   const older = await serviceOn(dataDir, { root: useRelease(release) });
+  // The files of version 0.2 reach level 2 with their first use of it.
+  if (level === 2) expectOk(await older.c.declare("orders", { paused: true }), 201);
   expect(await verify(older.baseUrl)).toMatchObject({
     level,
     notes: { ...notes, keys: expect.stringContaining("upgrade it") },
