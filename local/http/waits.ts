@@ -8,9 +8,8 @@
  * and the consumer repeats it.
  */
 import type { Route } from "../../shared/api/route.ts";
-import { refuse } from "../../shared/domain/refusal.ts";
-import { toLambdaResponse } from "../../shared/edge/http/encoding.ts";
 import type { HttpEvent } from "../../shared/edge/http/parsing.ts";
+import { problemOf } from "../../shared/edge/http/problem.ts";
 import type { Handler } from "../handlers.ts";
 
 /** Only a local service has it. In AWS, no call can reach a function that runs. */
@@ -22,6 +21,8 @@ export const endWaitRoute: Route = {
   tableAccess: "none",
 };
 
+const RECEIPT = { "consumed-capacity": "wru=0, rru=0" };
+
 /** The running acquires of one process that have a `Wait-Id`. */
 export class Waits {
   /** With their ids. The attempts of a repeated call have the same one. */
@@ -30,14 +31,15 @@ export class Waits {
   /** The handler of `endWaitRoute`. */
   readonly end: Handler = (event) => {
     const id = idOf(event);
+    if (id === undefined) {
+      const detail = "the header Wait-Id is missing: send the one of the acquire that should end";
+      const problem = problemOf({ refusal: "invalid-argument", detail });
+      return { ...problem, headers: { ...problem.headers, ...RECEIPT } };
+    }
     const found = [...this.#running].filter(([, its]) => its === id);
     for (const [ending] of found) ending.abort();
-    const response = toLambdaResponse(
-      id === undefined
-        ? refuse("invalid-argument", "the header Wait-Id is missing: send the one of the acquire that should end")
-        : { httpStatus: 200, body: { ended: found.length } },
-    );
-    return { ...response, headers: { ...response.headers, "consumed-capacity": "wru=0, rru=0" } };
+    const headers = { "content-type": "application/json", ...RECEIPT };
+    return { statusCode: 200, headers, body: JSON.stringify({ ended: found.length }) };
   };
 
   /** Wraps the handler of acquires, so that `end` finds them. */

@@ -27,7 +27,7 @@ it.each<[Release, number, object]>([
   const dataDir = newFolder();
   const older = await serviceOn(dataDir, { root: useRelease(release) });
   // The files of version 0.2 reach level 2 with their first use of it.
-  if (level === 2) expectOk(await older.c.declare("orders", { paused: true }), 201);
+  if (level === 2) expectOk(await older.c.call("PUT", "/queues/orders", { body: { paused: true } }), 201);
   expect(await verify(older.baseUrl)).toMatchObject({
     level,
     notes: { ...notes, keys: expect.stringContaining("upgrade it") },
