@@ -24,6 +24,9 @@ export const LONG_SECONDS = 3_600;
 /** Not the client's, whose recovery decides the branches that have its format. */
 const FORMAT_ID = 0x43524e56;
 
+/** Of each kind. Each further call at a time costs a cold start, and a new AWS account may run only ten functions at once. */
+const REMOVED_AT_ONCE = 3;
+
 export interface Pack {
   readonly xid: string;
   readonly parts: readonly string[];
@@ -126,12 +129,21 @@ export class Resources {
     return [...this.#owned.values()].map(({ resource }) => resource);
   }
 
-  /** All at once, so that a route that hangs leaves only its own resources behind. */
+  /** All kinds at once, so that a route that hangs leaves only its own resources behind. */
   async removeAll(calls: Calls): Promise<void> {
-    const results = await Promise.allSettled(
-      [...this.#owned].map(([name, { remove, mayAppear }]) => remove(calls, mayAppear).then(() => this.disown(name))),
-    );
-    const errors = results.flatMap((result) => (result.status === "rejected" ? [result.reason] : []));
+    const errors: unknown[] = [];
+    const removing = [...Map.groupBy(this.#owned.values(), ({ resource }) => resource.kind).values()].flatMap((all) => {
+      const left = all.values();
+      return Array.from({ length: REMOVED_AT_ONCE }, async () => {
+        for (const { resource, remove, mayAppear } of left) {
+          await remove(calls, mayAppear).then(
+            () => this.disown(resource.name),
+            (error: unknown) => errors.push(error),
+          );
+        }
+      });
+    });
+    await Promise.all(removing);
     const lines = errors.flatMap((error) => (error instanceof Failure ? error.lines : String(error)));
     if (lines.length > 0) throw new Failure([...new Set(lines)]);
   }

@@ -106,7 +106,7 @@ test.each(variants)(
       const role = rehearsal.output("Targets", "VerifierRole");
       const verifying = rehearsal.cairn(role, "verify", "--json", "--timeout", "4m");
       // Otherwise its timer would wait up to a minute.
-      while (!(await endsWithin(5_000, verifying))) await rehearsal.runSchedules();
+      while (!(await endsWithin(10_000, verifying))) await rehearsal.runSchedules();
       const { steps } = JSON.parse(await verifying);
 
       expect(steps.filter(({ result }: { result: string }) => result !== "ok")).toMatchObject(
