@@ -114,7 +114,10 @@ export class Relay {
         }
       }
     };
-    if (await endsWithin(withinMs, work()).finally(() => this.#planRetry())) return;
+    const working = work();
+    if (await endsWithin(withinMs, working).finally(() => this.#planRetry())) return;
+    // It may still call Cairn, to end its branch. `stop` must know that, or it would return without aborting such a call.
+    void this.#background.run(() => working.catch(() => {}));
     const why = cause === undefined ? "" : ` (${messageOf(cause)})`;
     deadline.abort(
       new Error(`the outbox was not handed over within ${withinMs} ms${why}: its rows are kept`, { cause }),
