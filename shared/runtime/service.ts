@@ -78,6 +78,7 @@ const ANSWER_MS = 3_000;
 export const createService = (parts: ServiceParts): Service => {
   const { clock: now = () => Date.now(), openMember = noMember, isReplicated = false, metrics } = parts;
   const caches = { queues: new QueueCache(), router: new Router(), checkedBranches: new RecentlyCheckedBranches() };
+  if (parts.wakeUps !== undefined) parts.wakeUps.onSettings = (queue) => caches.queues.outdate(queue);
   const cluster = new ClusterCache(openMember);
   const versions = new Versions();
   const grower = new QueueGrower();

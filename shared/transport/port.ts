@@ -35,10 +35,15 @@ export interface WakeUps {
   wake(queue: string, cause: WakeCause): void;
   /** Call before the first search, so that no write falls between a search and a wait. */
   watch(queue: string): Waiter;
+  /** Called with each queue that is woken for its `settings`, before an acquire searches it again. */
+  onSettings?: (queue: string) => void;
 }
 
-/** `message`: one may be available now. `commit`: a branch has settled messages, which only matters if they had a group. */
-export type WakeCause = "message" | "commit";
+/**
+ * `message`: one may be available now. `commit`: a branch has settled messages, which only matters if they had a group. `settings`:
+ * the queue was changed or deleted. Older services take that for `message`.
+ */
+export type WakeCause = "message" | "commit" | "settings";
 
 export interface Waiter {
   /** Resolves with true when it is woken, or else with false after `ms`. */

@@ -12,8 +12,12 @@ interface Waiting {
 export class ProcessWakeUps implements WakeUps {
   /** By queue, the oldest call first. */
   readonly #waiting = new Map<string, Set<Waiting>>();
+  onSettings?: (queue: string) => void;
 
-  wake(queue: string, cause: WakeCause): void {
+  wake(queue: string, given: WakeCause): void {
+    if (given === "settings") this.onSettings?.(queue);
+    // A queue that was resumed may have messages.
+    const cause = given === "settings" ? "message" : given;
     const all = [...(this.#waiting.get(queue) ?? [])];
     const chosen =
       all.find((one) => one.resume !== undefined && concerns(one, cause)) ??

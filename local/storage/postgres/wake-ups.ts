@@ -14,7 +14,7 @@ import { withinMs } from "../../within.ts";
 const NOTIFY_EVERY_MS = 20;
 const RECONNECT_MS = 1_000;
 
-/** Also wakes the acquires of the other services. Behind a pooler, those only poll. */
+/** Also wakes the acquires of the other services, and clears their cached settings. Behind a pooler, it does neither. */
 export class SharedWakeUps extends ProcessWakeUps implements Running {
   readonly #id = randomBytes(8).toString("hex");
   readonly #database: Database;
@@ -67,7 +67,8 @@ export class SharedWakeUps extends ProcessWakeUps implements Running {
     client.on("error", () => this.#drop(client));
     client.on("notification", ({ payload = "" }) => {
       const [id, cause, queue] = payload.split(" ");
-      if (id !== this.#id) super.wake(bytesOf(queue).toString(), cause === "commit" ? cause : "message");
+      if (id !== this.#id)
+        super.wake(bytesOf(queue).toString(), cause === "commit" || cause === "settings" ? cause : "message");
     });
     try {
       await client.connect();

@@ -60,6 +60,8 @@ export const extraWritesFor = (
  */
 export class QueueCache {
   readonly #known = new Map<string, { readonly queue: Queue; readonly readAtMs: number }>();
+  /** Counts the calls of `outdate`. */
+  #changes = 0;
   /** The groups in spans of delayed messages and of pick lists, by the id of their record, which never changes. */
   readonly spanGroups = new Map<string, Buffer>();
   /** Partitions of which the last search needed only the first few batches. */
@@ -73,14 +75,15 @@ export class QueueCache {
 
   /** Reads the settings, whatever the cache has. */
   async findCurrent({ store, now }: StoreContext, name: string): Promise<Queue | undefined> {
-    const readAtMs = now();
+    const [beganAtMs, changes] = [now(), this.#changes];
     const item = await store.read(settingsKey(name));
     if (item === undefined) {
       this.#known.delete(name);
       return undefined;
     }
     const queue = readQueue(name, item);
-    this.#known.set(name, { queue, readAtMs });
+    // A change that was announced during the read may be newer than its result.
+    this.#known.set(name, { queue, readAtMs: changes === this.#changes ? beganAtMs : OUTDATED });
     return queue;
   }
 
@@ -107,7 +110,26 @@ export class QueueCache {
   forget(name: string): void {
     this.#known.delete(name);
   }
+
+  /** Makes the next call read the settings again. Running calls still need `lastRead`, to wake the queue's dispatcher. */
+  outdate(name: string): void {
+    this.#changes++;
+    const queue = this.lastRead(name);
+    if (queue !== undefined) this.#known.set(name, { queue, readAtMs: OUTDATED });
+  }
 }
+
+const OUTDATED = Number.NEGATIVE_INFINITY;
+
+/**
+ * The queue with its current settings, or with its last ones if it was deleted. Call this before dropping a message: the cached
+ * settings may lack a dead-letter queue that was added seconds ago, and a drop can't be undone.
+ */
+export const withCurrentSettings = async (context: Context, queue: Queue | DeletedQueue): Promise<Queue> => {
+  if ("deletedAtMs" in queue) return queue;
+  const current = await context.queues.findCurrent(context, queue.name);
+  return current?.generation === queue.generation ? current : ((await findDeletedQueue(context.store, queue)) ?? queue);
+};
 
 /** These generations of queues by `queueId`, without deleted ones. */
 export const findQueues = async (

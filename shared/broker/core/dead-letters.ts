@@ -19,7 +19,7 @@ import { updateCapacity } from "../../records/queue.ts";
 import { retryOnConflict } from "../../store/port.ts";
 import { buildBatches, MAX_BATCH_WAIT_MS } from "./batches.ts";
 import { addedCapacity, dropOldest, findFitting, takeWhileFits } from "./capacity.ts";
-import { type Context, queuesAreCurrent } from "./context.ts";
+import { type Context, queuesAreCurrent, withCurrentSettings } from "./context.ts";
 import { reportDrops } from "./drops.ts";
 import { loadFailures } from "./failures.ts";
 import { followMove } from "./message-keys.ts";
@@ -54,37 +54,40 @@ const RECORDS_OF_A_MOVE = 7;
 
 /**
  * Stores a changed batch. Newly settled messages are counted first. The `dead` ones among them move to the dead-letter queue in
- * the same transaction, in order. If that queue was deleted or is full, they are dropped.
+ * the same transaction, in order. If the current settings name none, or if it was deleted or is full, they are dropped.
  */
 export const updateBatch = async (
   context: Context,
-  queue: Queue,
+  cached: Queue,
   before: MessageBatch,
   after: MessageBatch,
   dead: readonly DeadLetterRef[],
   changing: UpdateOptions = {},
 ): Promise<UpdateResult> => {
-  const { deadLetterQueue } = queue.settings;
   const withoutDeadLetters = { ...changing, dropped: (changing.dropped ?? 0) + dead.length };
-  if (changing.mayDrop === false && deadLetterQueue === null) return refuseToDrop(dead);
-  if (dead.length === 0) return writeSettled(context, queue, before, after, withoutDeadLetters);
-  if (deadLetterQueue === null) {
-    const lost = await loadExhausted(context, queue, before, dead);
-    const result = await writeSettled(context, queue, before, after, { ...withoutDeadLetters, exhausted: lost.length });
-    if (mayHaveSettled(result, before, dead)) reportDrops(context, queue, lost);
-    return result;
-  }
-  const inOrder = (await withLastFailures(context, before, dead))
-    .toSorted((a, b) => a.index - b.index)
-    .map((one) => ({ ...one, deliveryCount: deliveriesOf(messageStateAt(before, one.index)) }));
-  const deadLetters = await loadDeadLetters(context, { ...before, queue: queue.name }, inOrder, context.now());
+  if (dead.length === 0) return writeSettled(context, cached, before, after, withoutDeadLetters);
   const counter = changing.counter ?? new SettleCounter(context, before.key);
+  let loaded: Awaited<ReturnType<typeof loadInOrder>> | undefined;
   // Other calls may delete, declare or fill the dead-letter queue at the same time.
-  const changed = await retryOnConflict(context, async (retries) => {
-    const target = await findDeadLetterQueue(context, queue, deadLetterQueue, retries > 0);
+  const changed = await retryOnConflict<UpdateResult>(context, async (retries) => {
+    const { queue, target } = await findDestination(context, cached, retries > 0);
+    const isLimitChanged = queue.settings.maxDeliveries !== cached.settings.maxDeliveries;
+    if (isLimitChanged && dead.some(({ reason }) => reason === "max-deliveries")) {
+      return { done: false, found: undefined, repeated: false, changedQueue: queue };
+    }
+    if (target === undefined) {
+      if (changing.mayDrop === false) return refuseToDrop(dead);
+      const lost = await loadExhausted(context, queue, before, dead);
+      const dropping = { ...withoutDeadLetters, counter, exhausted: lost.length };
+      const result = await writeSettled(context, queue, before, after, dropping);
+      if (mayHaveSettled(result, before, dead)) reportDrops(context, queue, lost);
+      return result;
+    }
+    loaded ??= await loadInOrder(context, queue, before, dead);
+    const { inOrder, deadLetters } = loaded;
     const { fitting, evicted } = await fitIntoTarget(context, target, deadLetters);
     // The limit may be that of a deleted queue with the same name.
-    const isFull = target !== undefined && fitting.length < deadLetters.length;
+    const isFull = fitting.length < deadLetters.length;
     if (isFull && !(await queuesAreCurrent(context, [{ queue: target }]))) return "conflict";
     if (changing.mayDrop === false && fitting.length < deadLetters.length) {
       const isLeftOut = deadLetters.map((message) => !fitting.includes(message));
@@ -99,7 +102,7 @@ export const updateBatch = async (
       dropped: withoutDeadLetters.dropped - fitting.length,
       exhausted: lost.length,
     };
-    const result = await (target === undefined || fitting.length === 0
+    const result = await (fitting.length === 0
       ? writeSettled(context, queue, before, after, { ...withoutDeadLetters, counter, exhausted: lost.length })
       : moveMessages(context, { ...changing, queue, before, after, counter, counted, evicted }, target, fitting));
     if (result !== "conflict" && mayHaveSettled(result, before, dead)) reportDrops(context, queue, lost);
@@ -107,6 +110,19 @@ export const updateBatch = async (
   });
   if (changing.counter === undefined) await counter.close();
   return changed;
+};
+
+const loadInOrder = async (
+  context: Context,
+  queue: Queue,
+  batch: MessageBatch,
+  dead: readonly DeadLetterRef[],
+): Promise<{ readonly inOrder: readonly DeadLetterRef[]; readonly deadLetters: readonly Message[] }> => {
+  const inOrder = (await withLastFailures(context, batch, dead))
+    .toSorted((a, b) => a.index - b.index)
+    .map((one) => ({ ...one, deliveryCount: deliveriesOf(messageStateAt(batch, one.index)) }));
+  const deadLetters = await loadDeadLetters(context, { ...batch, queue: queue.name }, inOrder, context.now());
+  return { inOrder, deadLetters };
 };
 
 /** The messages without deliveries left, for their ids. One that can't be read must still leave its queue. */
@@ -157,19 +173,19 @@ const refuseToDrop = (dead: readonly DeadLetterRef[]): UpdateResult => ({
   wouldDrop: dead.map(({ index }) => index),
 });
 
-/** The cached settings may name an old dead-letter queue that was replaced and then deleted. */
-const findDeadLetterQueue = async (
+/** The queue and its dead-letter queue. The cache decides only if that has no limits, because then no message can be lost. */
+const findDestination = async (
   context: Context,
-  { name, generation }: Queue,
-  deadLetterQueue: string,
+  cached: Queue,
   isFresh: boolean,
-): Promise<Queue | undefined> => {
+): Promise<{ readonly queue: Queue; readonly target: Queue | undefined }> => {
   const { queues } = context;
-  const target = await (isFresh ? queues.findCurrent(context, deadLetterQueue) : queues.find(context, deadLetterQueue));
-  if (target !== undefined) return target;
-  const queue = await queues.findCurrent(context, name);
-  const replaced = queue?.generation === generation ? queue.settings.deadLetterQueue : null;
-  return replaced === null || replaced === deadLetterQueue ? undefined : queues.findCurrent(context, replaced);
+  const name = cached.settings.deadLetterQueue;
+  const known = name === null || isFresh ? undefined : await queues.find(context, name);
+  if (known !== undefined && !isLimited(known.settings)) return { queue: cached, target: known };
+  const queue = await withCurrentSettings(context, cached);
+  const { deadLetterQueue } = queue.settings;
+  return { queue, target: deadLetterQueue === null ? undefined : await queues.findCurrent(context, deadLetterQueue) };
 };
 
 /**
@@ -244,10 +260,9 @@ export const moveMessages = async (
 /** The dead letters that the queue has capacity for: the first ones, or the newest if it drops its oldest messages. */
 const fitIntoTarget = async (
   context: Context,
-  target: Queue | undefined,
+  target: Queue,
   deadLetters: readonly Message[],
 ): Promise<{ readonly fitting: readonly Message[]; readonly evicted: readonly Eviction[] }> => {
-  if (target === undefined) return { fitting: [], evicted: [] };
   const { maxMessages, maxBytes, overflow } = target.settings;
   if (isLimited(target.settings) && overflow === "ring") {
     const newest = takeWhileFits(deadLetters.toReversed(), {
@@ -298,11 +313,11 @@ export const selectAllExpired = (states: readonly EffectiveState[]): MessagesToS
  */
 export const settleMatching = async <Choice extends MessagesToSettle & Pick<UpdateOptions, "extraWrites">>(
   context: Context,
-  queue: Queue,
+  cached: Queue,
   first: MessageBatch,
   choose: (states: readonly EffectiveState[], batch: MessageBatch) => Choice,
 ): Promise<Choice | undefined> => {
-  let batch = first;
+  let [queue, batch] = [cached, first];
   const counter = new SettleCounter(context, first.key);
   const settled = await retryOnConflict({ ...context, maxWaitMs: MAX_BATCH_WAIT_MS }, async () => {
     const choice = choose(await statesNow(context, queue, batch), batch);
@@ -313,6 +328,10 @@ export const settleMatching = async <Choice extends MessagesToSettle & Pick<Upda
       extraWrites: choice.extraWrites ?? [],
     });
     if (changed.done) return choice;
+    if (changed.changedQueue !== undefined) {
+      queue = changed.changedQueue;
+      return "conflict";
+    }
     if (changed.found === undefined) return changed.repeated ? choice : undefined;
     batch = readBatch(changed.found, first.key);
     return "conflict";

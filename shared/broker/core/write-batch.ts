@@ -32,6 +32,8 @@ export type UpdateResult =
       readonly repeated: boolean;
       /** Nothing was written, because no dead-letter queue takes the messages with these indexes. */
       readonly wouldDrop?: readonly number[];
+      /** Nothing was written, because `maxDeliveries` has changed. Decide again with these settings. */
+      readonly changedQueue?: Queue;
     };
 
 export const newlySettled = (before: MessageBatch, after: MessageBatch): readonly number[] =>

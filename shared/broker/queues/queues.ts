@@ -7,7 +7,6 @@ import {
   givenSettings,
   OPTIONAL_SETTINGS_LEVEL,
   type OptionalSettings,
-  samePace,
   settingText,
   usedNames,
   withoutUnused,
@@ -121,7 +120,7 @@ const redeclare = (queue: Queue, wanted: QueueSettings): Declared | Refusal => {
   return refuse("precondition-failed", `queue ${name} exists with other settings: ${differences.join("; ")}`);
 };
 
-/** Changes some settings of a queue. Other processes cache settings for up to 30 s. */
+/** Changes some settings of a queue. Processes that get no wake-up keep the old ones for up to 30 s. */
 export const changeQueue = async (
   context: Context,
   name: string,
@@ -150,7 +149,7 @@ export const changeQueue = async (
       ...reference,
     ]);
     context.queues.forget(name);
-    if (!samePace(queue.settings, settings)) context.wakeUps?.wake(name, "message");
+    context.wakeUps?.wake(name, "settings");
     return commit.done ? { ...changed, settings } : "conflict";
   });
 };
@@ -224,6 +223,7 @@ export const deleteQueue = async (
     ]);
     context.queues.forget(name);
     if (!commit.done) return "conflict";
+    context.wakeUps?.wake(name, "settings");
     await forgetBindingsTo(context, queue);
     await sweepDeleted(context, { ...deleted, deletedAtMs });
     return undefined;

@@ -50,7 +50,7 @@ export interface Acquire {
 }
 
 export interface AcquireProgress {
-  readonly queue: Queue;
+  queue: Queue;
   readonly call: Acquire;
   readonly token: string;
   readonly allowance: Allowance;
@@ -327,6 +327,12 @@ const tryLease = async (
     return "done";
   };
   if (result.done) return done();
+  if (result.changedQueue !== undefined) {
+    const { maxDeliveries } = result.changedQueue.settings;
+    // The search goes on in the partitions and lanes with which it began.
+    progress.queue = { ...queue, settings: { ...queue.settings, maxDeliveries } };
+    return batch;
+  }
   progress.runs.forget();
   // The write of another batch may be the only one that has failed.
   const hasOtherBatches = claim !== undefined && claim.writes.length > 1;

@@ -260,5 +260,5 @@ const removeExpired = async (
   if (context.now() >= context.stopAtMs) return false;
   const { settled, dead, dropped } = selectAllExpired(states);
   const result = await updateBatch(context, queue, batch, settleMessages(batch, settled), dead, { dropped });
-  return result.done || result.found === undefined;
+  return result.done || (result.found === undefined && result.changedQueue === undefined);
 };

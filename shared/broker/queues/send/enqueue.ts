@@ -20,7 +20,7 @@ import type { Write } from "../../../records/write.ts";
 import { retryOnConflict } from "../../../store/port.ts";
 import { buildBatches, splitIntoBatches, withGivenIds } from "../../core/batches.ts";
 import { addedCapacity, dropOldest, findFull, hasCapacity } from "../../core/capacity.ts";
-import { type Context, extraWritesFor, queuesAreCurrent } from "../../core/context.ts";
+import { type Context, extraWritesFor, queuesAreCurrent, withCurrentSettings } from "../../core/context.ts";
 import { AlreadyProcessed } from "../../core/guarded-store.ts";
 import { withoutDuplicates } from "../../core/idempotency.ts";
 import { mapConcurrently } from "../../core/lists.ts";
@@ -141,10 +141,11 @@ const recordsOf = (queue: Queue, added: readonly Message[]): number => {
 
 const evictOrSweep = async (
   context: Context,
-  queue: Queue,
+  cached: Queue,
   inflow: CapacityDelta,
   records: number,
 ): Promise<readonly Eviction[] | Refusal> => {
+  const queue = await withCurrentSettings(context, cached);
   const full = refuse("resource-limit-exceeded", `queue ${queue.name} is full`);
   if (queue.settings.overflow === "ring") {
     await deadLetterExpiredHead(context, queue, inflow);

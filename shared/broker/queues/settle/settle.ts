@@ -254,11 +254,12 @@ interface BatchSettlement {
 
 const settleBatch = async (
   context: Context,
-  { batch: first, queue, deliveries }: DeliveredBatch,
+  { batch: first, queue: cached, deliveries }: DeliveredBatch,
   counter: SettleCounter,
   { isAlive, update, extraWrites, mayBeLate }: BatchSettlement,
 ): Promise<readonly SettleOutcome[]> => {
   const { key } = first;
+  let queue = cached;
   let batch: MessageBatch | undefined = first;
   // Attempts that may have succeeded although their response was lost, by the delivery's place in the call.
   let uncertain = new Map<number, UncertainAttempt>();
@@ -296,6 +297,10 @@ const settleBatch = async (
       );
     }
     if (result.done) return outcomes;
+    if (result.changedQueue !== undefined) {
+      queue = result.changedQueue;
+      return "conflict";
+    }
     if (result.wouldDrop !== undefined) {
       kept.push(...result.wouldDrop);
       return "conflict";
