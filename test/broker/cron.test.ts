@@ -62,6 +62,20 @@ describe("across a change of daylight saving time", () => {
   });
 });
 
+// 1 March 2027 is a Monday.
+it.for([
+  ["0 0 */1 * MON", ["01", "08", "15"]],
+  ["0 0 */2 * MON", ["01", "15"]],
+  ["0 0 1-7 * */7", ["07"]],
+  ["0 0 3,10 * MON", ["01", "03", "08", "10", "15"]],
+  ["0 0 2-31/7 * MON", ["01", "02", "08", "09", "15"]],
+] as const)("as in Vixie cron, %s", async ([expression, days]) => {
+  const { end } = await cronFrom("2027-02-28T12:00Z", expression);
+  await runJobs(15, 24 * 60 * MINUTE_MS);
+
+  expect(await end()).toEqual(days.map((day) => `${day}T00:00`));
+});
+
 it("after a day of downtime, the missed occurrences become one, and the schedule continues", async () => {
   const { declare, end } = await cronFrom("2027-01-10T00:01Z", "*/5 * * * *");
   goTo("2027-01-11T00:02Z");

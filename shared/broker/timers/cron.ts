@@ -4,9 +4,14 @@ import { type Refusal, refuseFields } from "../../domain/refusal.ts";
 import type { Cron, Timer } from "../../domain/timer.ts";
 
 /** The first occurrence after this time. Undefined if there is none. */
-export const nextOccurrence = ({ expression, timeZone }: Cron, afterMs: number): number | undefined =>
+export const nextOccurrence = ({ expression, timeZone }: Cron, afterMs: number): number | undefined => {
+  const [, , day = "", , weekday = ""] = expression.split(/\s+/);
+  // As in Vixie cron, a day must match both of its fields if one of them begins with `*`. Otherwise, either is enough.
+  const domAndDow = day.startsWith("*") || weekday.startsWith("*");
   // As in Vixie cron, `30 2,14 * * *` has fixed times: a change of daylight saving time neither skips nor repeats one.
-  new Pattern(expression, { timezone: timeZone, fixedTimeRule: "no-wildcard" }).nextRun(new Date(afterMs))?.getTime();
+  const pattern = new Pattern(expression, { timezone: timeZone, domAndDow, fixedTimeRule: "no-wildcard" });
+  return pattern.nextRun(new Date(afterMs))?.getTime();
+};
 
 /** Checks a result of `plainCron`. `path` precedes the names of the fields in a refusal. */
 export const firstOccurrence = (cron: Cron, nowMs: number, path: string): number | Refusal => {
