@@ -35,6 +35,11 @@ export interface CairnScheduleProps {
    */
   readonly group?: string;
   /**
+   * The key of each message, of up to 255 characters. With one, the messages neither overlap nor pile up: one runs, and at most one waits.
+   * @default - none
+   */
+  readonly messageKey?: string;
+  /**
    * The priority of each message, from 0 to 9.
    * @default 4
    */

@@ -6,7 +6,7 @@ import { nameText, shortText } from "./fields.ts";
 import { messageBody } from "./messages.ts";
 import { timerChangeOf } from "./timers.ts";
 
-const { headers, group, priority, ttlSeconds } = messageBody.shape;
+const { headers, group, key: messageKey, priority, ttlSeconds } = messageBody.shape;
 
 const schedule = z.strictObject({
   queue: nameText,
@@ -16,6 +16,7 @@ const schedule = z.strictObject({
   body: z.unknown().refine((body) => JSON.stringify(body) !== undefined, { error: "must be a JSON value" }),
   headers,
   group,
+  messageKey,
   priority,
   ttlSeconds,
 });
@@ -27,9 +28,10 @@ export const parseSchedule = (
 ): TimerChange | Refusal => {
   const parsed = parseWith(schedule, properties);
   if (isRefusal(parsed)) return parsed;
-  const { queue, key, cron, timeZone, body, ...fields } = parsed;
+  const { queue, key, cron, timeZone, body, messageKey, ...fields } = parsed;
   const message = messageBody.parse({
     ...fields,
+    key: messageKey,
     body: JSON.stringify(body),
     contentType: "application/json",
   });

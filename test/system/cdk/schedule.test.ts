@@ -38,6 +38,7 @@ test("the synthesis refuses what is wrong, and leaves to the deployment what onl
     [{ key: "x".repeat(256) }, "key must"],
     [{ body: undefined }, "body must be a JSON value"],
     [{ body: "x".repeat(17_000) }, "more than 16384 bytes"],
+    [{ messageKey: "" }, "messageKey must"],
     [{ priority: 10 }, "priority must"],
   ];
   for (const [changes, cause] of cases) expect.soft(() => add(changes)).toThrow(cause);
@@ -113,6 +114,16 @@ test("its resource follows its queue, and sets the timer", async () => {
       message: { body: '{"kind":"sales"}', contentType: "application/json", ...fields },
     },
   ]);
+});
+
+test("its messages can have a key of their own", async () => {
+  const { stack, add } = newStack();
+  add({ messageKey: "sales" });
+  const [[id = "", resource] = []] = resourcesOf(Template.fromStack(stack), "Custom::CairnSchedule");
+  const { deploy, timers } = await deployed();
+  await deploy(id, resource?.Properties);
+
+  expect(await timers()).toMatchObject([{ key: "nightly", message: { key: "sales", group: "sales" } }]);
 });
 
 test("an update keeps the due time, also one that has passed, unless the schedule changes", async () => {
