@@ -32,7 +32,7 @@ const writeState = (before: Session | undefined, after: Session): Write =>
     ? put(sessionKey(after.name), { ...sessionItem(after), ...commandsItem(after) }, mustNotExist)
     : update(
         sessionKey(after.name),
-        { set: attributes(sessionItem(after)), ...(after.state === "attached" && { remove: [["ttl"]] }) },
+        { set: attributes(sessionItem(after)), ...(isKept(after) && { remove: [["ttl"]] }) },
         atVersion(before.version),
       );
 
@@ -72,6 +72,12 @@ const commandsItem = ({ commands, completedThrough, isIndexed }: Session): Item 
   ...(isIndexed && { cl: true }),
 });
 
+/**
+ * A session that times out may never be closed, so its record has a time to live from the start. The exception is the one session
+ * of each database: the client counts its epochs to notice a copy, however long ago the original has run.
+ */
+const isKept = ({ name, state }: Session): boolean => state === "attached" && name.startsWith("db-");
+
 const sessionItem = (session: Session): Readonly<Record<string, Value>> => ({
   v: session.version,
   ep: session.epoch,
@@ -80,7 +86,7 @@ const sessionItem = (session: Session): Readonly<Record<string, Value>> => ({
   x: session.expiresAtMs,
   li: session.listedUntilMs,
   ...(session.detachedEpochs.length > 0 && { det: JSON.stringify(session.detachedEpochs) }),
-  ...(session.state !== "attached" && { ttl: Math.ceil(session.expiresAtMs / 1000) + SESSION_REMEMBERED_SECONDS }),
+  ...(!isKept(session) && { ttl: Math.ceil(session.expiresAtMs / 1000) + SESSION_REMEMBERED_SECONDS }),
 });
 
 export const readSession = (name: string, item: Item): Session => ({

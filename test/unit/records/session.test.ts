@@ -47,10 +47,9 @@ describe("a session's record", () => {
   it("expires only after the time for which epochs are remembered", () => {
     fc.assert(
       fc.property(sessions, (session) => {
-        const { ttl } = asStored(session);
+        const { ttl } = asStored({ ...session, name: "worker" });
         const overSeconds = session.expiresAtMs / 1000 + SESSION_REMEMBERED_SECONDS;
-        if (session.state === "attached") expect(ttl).toBeUndefined();
-        else expect(ttl).toBe(Math.ceil(overSeconds));
+        expect(ttl).toBe(Math.ceil(overSeconds));
       }),
     );
   });
@@ -101,7 +100,7 @@ describe("a session's record", () => {
     expect(dead.kind === "update" && dead.change).toStrictEqual({
       set: [...set("detached"), [["ttl"], 6 + SESSION_REMEMBERED_SECONDS]],
     });
-    const alive = writeState(before, { ...before, state: "attached" });
+    const alive = writeState(before, { ...before, name: "db-0123456789abcdef", state: "attached" });
     expect(alive.kind === "update" && alive.change).toStrictEqual({ set: set("attached"), remove: [["ttl"]] });
   });
 
@@ -129,7 +128,7 @@ describe("a session's record", () => {
     if (some === undefined) throw new Error("the arbitrary gives a session");
     const none = { commands: 0, completedThrough: 0, isIndexed: false, detachedEpochs: [], state: "attached" } as const;
     const item = asStored({ ...some, ...none });
-    expect(Object.keys(item).sort()).toEqual(["ep", "li", "pk", "sk", "st", "to", "v", "x"]);
+    expect(Object.keys(item).sort()).toEqual(["ep", "li", "pk", "sk", "st", "to", "ttl", "v", "x"]);
     expect(readSession(some.name, item)).toEqual({ ...some, ...none });
   });
 
