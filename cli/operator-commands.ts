@@ -1,4 +1,5 @@
 import { InvalidArgumentError, Option } from "commander";
+import { isShortText } from "../client/src/sending/limits.ts";
 import { OLD_SECONDS } from "../shared/diagnosis/diagnosis.ts";
 import { type CairnCommand, repeated, secondsOf } from "./command.ts";
 import { misuse } from "./failure.ts";
@@ -116,7 +117,7 @@ function onQueue(service: Service, queue: string, sequences: string[], options: 
 
 const keyOption = (does: string, conflicts: string[]): Option =>
   new Option("--message-key <KEY>", does).conflicts(conflicts).argParser((key: string) => {
-    if (key.length >= 1 && key.length <= 255) return key;
+    if (isShortText(key)) return key;
     throw new InvalidArgumentError("It must have 1 to 255 characters.");
   });
 

@@ -243,8 +243,7 @@ def _queue_name(queue: Any) -> str:
 
 def _text(name: str, value: Any) -> str:
     text = str(value) if type(value) is int else value
-    # Cairn counts characters in UTF-16.
-    if not isinstance(text, str) or not _is_unicode(text) or not 1 <= len(text.encode("utf-16-le")) // 2 <= 255:
+    if not isinstance(text, str) or not _is_unicode(text) or not 1 <= len(text) <= 255:
         raise ValueError(f"{name} must be a string of 1 to 255 characters in valid Unicode, an integer or a UUID")
     return text
 

@@ -48,10 +48,10 @@ export const RECORDS_IN_STEPS = 20_000;
 /** Deduplication ids × queues of one call: all their records are written in one transaction. */
 export const DEDUPLICATIONS_PER_CALL = 90;
 
-/** The record of a key lasts so long after its message is due. Without it, a second message may wait, but none is lost. */
+/** The record of a key lasts at most so long after its message is due. Without it, a second message may wait, but none is lost. */
 export const KEY_KEPT_SECONDS = 30 * 86_400;
 
-/** One message of a key runs and one waits. Retries in other lanes and redrives can add more. */
+/** One message of a key runs and one waits. Retries in other lanes can add more. Redriven messages also have records of their own. */
 export const POINTERS_PER_KEY = 4;
 
 /** Bodies of one publish, counted once for each queue: what a function with 1 GB of memory can hold. */
@@ -67,8 +67,10 @@ export const PARTITIONS = 64;
 /** All partitions of a queue, with those that it had before it grew: a deletion closes their counters in one transaction. */
 export const ALL_PARTITIONS = 85;
 export const NAME_LENGTH = 127;
-/** Message, correlation and deduplication ids, reply-to, content type: short enough for a key or a header. */
+/** Keys, groups, ids, reply-to and content type, in code points of Unicode: short enough for a record's key or a header. */
 export const TEXT_LENGTH = 255;
+/** DynamoDB's limit for a sort key, which the other stores keep, too. */
+export const SORT_KEY_BYTES = 1024;
 /** Headers of a message, encoded as JSON. */
 export const HEADERS_BYTES = 16 * 1024;
 
@@ -121,7 +123,7 @@ export const SQS_DEDUPLICATION_SECONDS = 300;
 export const SESSION_TIMEOUT_SECONDS_DEFAULT = 300;
 export const SESSION_TIMEOUT_SECONDS_MAX = 86_400;
 /**
- * A session's record and its completions are kept this long after it ended. No epoch may be reused, and a client that
+ * A session's record and its completions are kept this long after it ended or timed out. No epoch may be reused, and a client that
  * resumes the session reads the completions.
  */
 export const SESSION_REMEMBERED_SECONDS = 7 * 86_400;

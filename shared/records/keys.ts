@@ -1,7 +1,7 @@
 /** The keys of all records. `README.md` in this folder lists the records. */
 
 import { createHash } from "node:crypto";
-import { SHARDS, TIMER_SHARDS } from "../domain/limits.ts";
+import { SHARDS, SORT_KEY_BYTES, TIMER_SHARDS } from "../domain/limits.ts";
 import type { BatchKey } from "../domain/message-batch.ts";
 import { fnv1a, isName } from "../domain/name.ts";
 import { packOf } from "../domain/pack.ts";
@@ -163,6 +163,14 @@ export const deduplicationKey = (queue: QueueRef, id: string): Key => keyAlone("
 
 export const messageKeyKey = (queue: QueueRef, key: string): Key => keyAlone("KEY", queueId(queue), key);
 
+export const redrivenPrefix = "REDRIVEN#";
+
+/** In the partition of the message's key. `id`: of its batch. */
+export const redrivenKey = (queue: QueueRef, key: string, id: string): Key => ({
+  pk: messageKeyKey(queue, key).pk,
+  sk: `${redrivenPrefix}${id}`,
+});
+
 export const idempotencyKey = (principal: string, key: string): Key => keyAlone("IDEMPOTENCY", principal, key);
 
 /** `name`: of a list of queues, or the id of a queue. */
@@ -196,6 +204,10 @@ export const queueBindingKey = (queue: string, exchange: string, key: string): K
   pk: queueBindingsPk(queue),
   sk: `${bindingPrefix}${exchange}#${key}`,
 });
+
+/** The bytes that a binding's key may have: in both of its records, it shares the sort key with a name. */
+export const bindingKeyBytes = (exchange: string, queue: string): number =>
+  SORT_KEY_BYTES - `${bindingPrefix}#`.length - Math.max(exchange.length, queue.length);
 
 export const pushedPk = "PUSHED";
 

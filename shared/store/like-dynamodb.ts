@@ -1,4 +1,5 @@
 /** DynamoDB's conditions, limits, pages and prices, for the stores that keep whole records in SQL: SQLite and PostgreSQL. */
+import { SORT_KEY_BYTES } from "../domain/limits.ts";
 import { applyUpdates, meetsCondition } from "../records/evaluate.ts";
 import { keyOf } from "../records/keys.ts";
 import { type Item, itemBytes, type Key, type UpdateWrite, type Write } from "../records/write.ts";
@@ -9,7 +10,6 @@ import type { Receipt } from "./receipt.ts";
 export const PAGE_BYTES = 1024 * 1024;
 const ITEM_BYTES = 400 * 1024;
 const PARTITION_KEY_BYTES = 2048;
-const SORT_KEY_BYTES = 1024;
 
 /** `DynamoStore` adds a random `w` to each single write. The same attribute here keeps record sizes and costs equal. */
 const WRITE_ID = "embedded";

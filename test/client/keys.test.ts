@@ -65,13 +65,14 @@ it("a key is any text, and names only itself", async () => {
     "*",
     "\0\n",
     "é".repeat(255),
+    "😀".repeat(255),
   ];
   await queue.sendAll(keys.map((key) => ({ body: key, key })));
 
   for (const key of keys) expect([(await queue.find(key))?.body, await queue.remove(key)]).toEqual([key, true]);
 });
 
-it.each([undefined, null, "", 17, ["a"], "x".repeat(256), "\ud800"])(
+it.each([undefined, null, "", 17, ["a"], "x".repeat(256), "😀".repeat(256), "\ud800"])(
   "find and remove refuse the key %j",
   async (key) => {
     const { queue } = await start();

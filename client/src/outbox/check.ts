@@ -1,6 +1,7 @@
 import type { MessageInput } from "../api.ts";
 import type { Addressed } from "../coordinator/branch.ts";
 import { didYouMean } from "../nearest.ts";
+import { isShortText } from "../sending/limits.ts";
 
 /** Throws a `TypeError` for a message that Cairn would refuse on any queue: after the commit, its sender could not be told. */
 export const checkMessage = ({ target, message }: Addressed): void => {
@@ -40,9 +41,9 @@ const name: Rule = [
   (value) => typeof value === "string" && /^(?!\.\.?$)[\w.-]{1,127}$/.test(value),
 ];
 
-const text = (least: number): Rule => [
+const text = (least: 0 | 1): Rule => [
   `a string of ${least} to 255 characters, in valid Unicode`,
-  (value) => isUnicode(value) && value.length >= least && value.length <= 255,
+  (value) => isShortText(value) || (least === 0 && value === ""),
 ];
 
 const integer = (least: number, most: number): Rule => [

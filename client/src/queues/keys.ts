@@ -7,6 +7,7 @@ import type { CallOptions, Connection } from "../http/connection.ts";
 import { refuseIfOlderForKeyRoute } from "../http/older-service.ts";
 import { fieldsOf, type Message } from "../message.ts";
 import { decodeBody, validate } from "../sending/encoding.ts";
+import { isShortText } from "../sending/limits.ts";
 
 type Form = KeyedMessages["messages"][number];
 
@@ -82,7 +83,7 @@ const failureOfDead = ({ state, deadLetter }: Form): Form["lastFailure"] =>
 
 /** In a query, `undefined` would be a key. */
 const checkKey = (key: unknown): string => {
-  if (typeof key === "string" && key.length >= 1 && key.length <= 255 && !/\p{Surrogate}/u.test(key)) return key;
+  if (isShortText(key)) return key;
   throw new TypeError(`a message's key must be a string of 1 to 255 characters, in valid Unicode, not ${inspect(key)}`);
 };
 

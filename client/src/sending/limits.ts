@@ -9,6 +9,10 @@ export const DEDUPLICATION_IDS_PER_CALL = 90;
 export const BYTES_PER_CALL = 2_000_000;
 export const REASON_LENGTH = 1024;
 
+/** Whether this can be a key, a group or an id. Like the service, this counts code points, so an emoji is one character. */
+export const isShortText = (value: unknown): value is string =>
+  typeof value === "string" && /^\P{Surrogate}{1,255}$/u.test(value);
+
 /**
  * The service counts in whole seconds. Rounding up makes no delay, lease or lifetime shorter than was asked for.
  * A negative delay has passed, and becomes 0 here because older services refuse it.

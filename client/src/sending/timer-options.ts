@@ -6,7 +6,7 @@ import { nearest } from "../nearest.ts";
 import { epochMsOf, timeZoneWarning } from "../times.ts";
 import { whenReady } from "../waiting.ts";
 import { warnOnce } from "../warn.ts";
-import { withWholeSeconds } from "./limits.ts";
+import { isShortText, withWholeSeconds } from "./limits.ts";
 
 interface Times {
   /** A date, or a text in ISO 8601 with `Z` or an offset. `schedule` also takes milliseconds since 1970. A time in the past is due at once. Default: none. */
@@ -90,7 +90,7 @@ export const encodeTimer = (
 };
 
 export const checkKey = (key: unknown): string => {
-  if (typeof key === "string" && /^\P{Surrogate}{1,255}$/u.test(key)) return key;
+  if (isShortText(key)) return key;
   throw new TypeError(`a timer needs a key with 1 to 255 characters of valid Unicode, not ${inspect(key)}`);
 };
 

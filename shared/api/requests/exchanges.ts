@@ -1,6 +1,6 @@
 import * as z from "zod";
 import { type ExchangeSettings, exchangeTypes } from "../../domain/exchange.ts";
-import { TEXT_LENGTH } from "../../domain/limits.ts";
+import { SORT_KEY_BYTES, TEXT_LENGTH } from "../../domain/limits.ts";
 import { isName } from "../../domain/name.ts";
 import { cursorText, flag, isScalar, nameText, pageLimit, scalars, textUpTo } from "./fields.ts";
 import { enqueueBody } from "./messages.ts";
@@ -39,7 +39,8 @@ export const unbindQuery = z.strictObject({ queue: nameText, bindingKey: keyText
 const isBindingKey = (text: string): boolean => {
   const end = text.lastIndexOf("#");
   const key = text.slice("BINDING#".length, end);
-  return text.startsWith("BINDING#") && key.length <= TEXT_LENGTH && isName(text.slice(end + 1));
+  const fits = Buffer.byteLength(text) <= SORT_KEY_BYTES && [...key].length <= TEXT_LENGTH;
+  return text.startsWith("BINDING#") && fits && isName(text.slice(end + 1));
 };
 
 export const bindingsQuery = z.strictObject({

@@ -24,7 +24,7 @@ import {
   unroutableOf,
 } from "../../records/exchange.ts";
 import { text } from "../../records/item-reader.ts";
-import { bindingKey, bindingPrefix, exchangeKey, exchangePk } from "../../records/keys.ts";
+import { bindingKey, bindingKeyBytes, bindingPrefix, exchangeKey, exchangePk } from "../../records/keys.ts";
 import { retryOnConflict, Unavailable } from "../../store/port.ts";
 import { bindingItems, bindingsOf, findExchange, forgetBindings } from "../core/bindings.ts";
 import { type Context, extraWritesFor } from "../core/context.ts";
@@ -100,6 +100,11 @@ const deleteOldBindings = async (context: Context, name: string): Promise<void> 
 
 /** Binds a queue to an exchange. An existing binding with other arguments is refused. */
 export const bind = async (context: Context, binding: BindingRef, given: BindingArguments): Promise<CommandResult> => {
+  const most = bindingKeyBytes(binding.exchange, binding.queue);
+  if (Buffer.byteLength(binding.key) > most) {
+    const message = `may have ${most} bytes in UTF-8 beside the names of this exchange and queue: use a shorter key`;
+    return refuseFields({ path: "bindingKey", message });
+  }
   const result = { kind: "bound", binding, arguments: given } as const;
   return retryOnConflict<CommandResult>(context, async () => {
     const [exchange, queue, item] = await Promise.all([
@@ -130,7 +135,9 @@ export const unbind = async (context: Context, { exchange: name, queue, key }: B
   retryOnConflict(context, async () => {
     const [exchange, item] = await Promise.all([
       findExchange(context.store, name),
-      context.store.read(bindingKey(name, key, queue)),
+      Buffer.byteLength(key) > bindingKeyBytes(name, queue)
+        ? undefined
+        : context.store.read(bindingKey(name, key, queue)),
     ]);
     if (exchange === undefined) return missingExchange(name);
     const binding = item && readBinding(name, item);

@@ -44,6 +44,14 @@ it("sends, shows, finds and deletes by a key", async () => {
   expect(await queue.stats()).toMatchObject({ available: 1 });
 });
 
+it("counts an emoji as one character of a key", async () => {
+  await newQueue("wide");
+  const flag = `--message-key=${"😀".repeat(255)}`;
+  await cairn("send", "wide", "1", flag);
+  expect(await cairn("purge", "wide", `${flag}😀`)).toMatchObject({ code: 64 });
+  expect(await cairn("purge", "wide", flag)).toMatchObject({ code: 0, out: "Deleted 1 message of wide.\n" });
+});
+
 it("publish tells the routing key from the message's key, and a timer its own", async () => {
   const queue = await newQueue("mails");
   await cairn("exchange", "bind", "amq.direct", "mails", "--key=route");

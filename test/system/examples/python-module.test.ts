@@ -128,7 +128,7 @@ describe.each(["postgres", ...flavours.slice(0, 1)] as const)("on %s", (kind) =>
 
 it("refuses before the commit what the relay would set aside after it, and takes each field of the API", async () => {
   const { c, python, outbox } = await setUp(await newPostgres(), "sqlalchemy");
-  const text = "x".repeat(255);
+  const text = "😀".repeat(255);
   const most = {
     ...{ group: text, deduplicationId: text, messageId: text, correlationId: text, replyTo: text, contentType: text },
     ...{ delaySeconds: 0, ttlSeconds: 315_360_000, priority: 9, deliveryMode: "persistent", bodyEncoding: "utf8" },
@@ -140,7 +140,7 @@ it("refuses before the commit what the relay would set aside after it, and takes
     { delay_seconds: 1, delaySeconds: 1 },
     ...[{ key: "" }, { key: "a", deduplication_id: "b" }, { key: "a", delivery_mode: "transient" }],
     ...[-1, "5", true, 315_360_001].map((delay_seconds) => ({ delay_seconds })),
-    ...["", `${text}x`, "😀".repeat(128), "\ud800", 1.5, ["a"]].map((group) => ({ group })),
+    ...["", `${text}x`, "x".repeat(256), "\ud800", 1.5, ["a"]].map((group) => ({ group })),
     ...[{ a: {} }, ["a"], { a: "\ud800" }, { a: "é".repeat(8_189) }].map((headers) => ({ headers })),
     ...[{ ttl_seconds: 0 }, { priority: 10 }, { priority: 1.5 }, { delivery_mode: "x" }, { body_encoding: "base64" }],
   ];
