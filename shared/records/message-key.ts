@@ -1,13 +1,18 @@
-/** The record of a key: where its messages were put. No lease or settle writes it, so a reader checks each batch. */
+/**
+ * The record of a key: where its messages were put. No lease or settle writes it, so a reader checks each batch.
+ *
+ * It has room for a few pointers, which is enough for sends, but a redrive may bring back any number of messages. So each redriven
+ * message also gets a record of its own, in the key's partition. Only the calls that need all messages of a key read those.
+ */
 import { KEY_KEPT_SECONDS, POINTERS_PER_KEY } from "../domain/limits.ts";
 import type { BatchKey, MessageBatch } from "../domain/message-batch.ts";
 import type { QueueRef } from "../domain/queue.ts";
 import { integer, json, text } from "./item-reader.ts";
-import { messageKeyKey } from "./keys.ts";
-import { attributes, hasValue, type Item, update, type Write } from "./write.ts";
+import { keyOf, messageKeyKey, redrivenKey } from "./keys.ts";
+import { attributes, hasValue, type Item, put, remove, update, type Value, type Write } from "./write.ts";
 
 /** With the batch's random id: a restored table may give its position to another message. */
-interface Pointer extends BatchKey {
+export interface Pointer extends BatchKey {
   readonly id: string;
 }
 
@@ -16,6 +21,8 @@ export interface KeyRecord {
   readonly newest: string | undefined;
   readonly pointers: readonly Pointer[];
   readonly hasRedriven: boolean;
+  /** Records of redriven messages may exist. */
+  readonly hasMore: boolean;
 }
 
 export interface KeyState extends Omit<KeyRecord, "pointers"> {
@@ -23,7 +30,7 @@ export interface KeyState extends Omit<KeyRecord, "pointers"> {
   readonly batches: readonly MessageBatch[];
 }
 
-export const unusedKey: KeyState = { newest: undefined, batches: [], hasRedriven: false };
+export const unusedKey: KeyState = { newest: undefined, batches: [], hasRedriven: false, hasMore: false };
 
 type Tuple = [name: string, generation: string, partition: number, position: number, id: string];
 
@@ -49,22 +56,48 @@ export const addToKey = (key: string, before: KeyState, batch: MessageBatch): Wr
  * Points to a dead letter, or to a message that was redriven to `home`. It must leave `id` alone, because a commit takes a change of
  * that for a newer message. It never shortens the life of the record, which may point to a message with a long delay.
  */
-export const moveOfKey = (home: QueueRef, key: string, read: Item | undefined, batch: MessageBatch): Write => {
-  const pointer = { [batch.key.name === home.name ? "r" : "d"]: pointersTo([batch]) };
-  const ttl = ttlOf(batch);
-  return read !== undefined && integer(read, "ttl") >= ttl
+export const moveOfKey = (
+  home: QueueRef,
+  key: string,
+  read: Item | undefined,
+  batch: MessageBatch,
+): readonly Write[] => {
+  const [m, ttl] = [pointersTo([batch]), ttlOf(batch)];
+  if (batch.key.name !== home.name) return [setPointer(home, key, read, { d: m }, ttl)];
+  return [
+    setPointer(home, key, read, { r: m, x: true }, ttl),
+    put(redrivenKey(home, key, batch.messageIdBase), { m, ttl }),
+  ];
+};
+
+const setPointer = (
+  home: QueueRef,
+  key: string,
+  read: Item | undefined,
+  pointer: Readonly<Record<string, Value>>,
+  ttl: number,
+): Write =>
+  read !== undefined && integer(read, "ttl") >= ttl
     ? update(messageKeyKey(home, key), { set: attributes(pointer) }, { is: "has", path: ["ttl"] })
     : update(
         messageKeyKey(home, key),
         { set: attributes({ ...pointer, ttl }) },
         { is: "lacks-or-at-most", path: ["ttl"], value: ttl },
       );
-};
 
+/** When the message of this record was redriven. It has no delay, so its time to live tells. */
+export const redrivenAtMs = (item: Item): number => (integer(item, "ttl") - KEY_KEPT_SECONDS) * 1000;
+
+/** Fails if the record has got another pointer since it was read. */
+export const deleteKeyRecord = (read: Item): Write =>
+  remove(keyOf(read), ...["id", "r", "d"].map((name) => hasValue(name, read[name])));
+
+/** Also reads the record of a redriven message. */
 export const readKeyRecord = (item: Item = {}): KeyRecord => ({
   newest: "id" in item ? text(item, "id") : undefined,
   pointers: ["m", "r", "d"]
     .flatMap((name) => (name in item ? (json(item, name) as Tuple[]) : []))
     .map(([name, generation, partition, position, id]) => ({ name, generation, partition, position, id })),
   hasRedriven: "r" in item,
+  hasMore: "x" in item,
 });

@@ -396,6 +396,12 @@ export const updateCapacity = (
   ];
 };
 
+/** Takes capacity for `all` messages, but requires only that of the `needed` ones. The rest may overdraw it. */
+export const reserveCapacity = (queue: Queue, all: CapacityDelta, needed: CapacityDelta): readonly Write[] => {
+  const [{ require } = { require: [mustExist] }] = updateCapacity(queue, needed);
+  return updateCapacity(queue, all).map((write) => ({ ...write, require }));
+};
+
 /** A deleted queue whose messages are not all removed yet. */
 export interface DeletedQueue extends Queue {
   readonly deletedAtMs: number;

@@ -6,14 +6,19 @@ import { type Priorities, sortedByLane } from "../../domain/lanes.ts";
 import { type Message, nameOfKey } from "../../domain/message.ts";
 import { effectiveStateOf, hasExpired, type MessageBatch, messageIdOf } from "../../domain/message-batch.ts";
 import { type Queue, type QueueRef, wireSequence } from "../../domain/queue.ts";
+import { ignoreUnavailable, Unavailable } from "../../domain/refusal.ts";
 import { readBatch } from "../../records/batch.ts";
 import type { OriginalMessage } from "../../records/expiring.ts";
-import { batchKey, messageKeyKey } from "../../records/keys.ts";
-import { type KeyState, moveOfKey, readKeyRecord } from "../../records/message-key.ts";
-import type { Write } from "../../records/write.ts";
+import { batchKey, keyOf, messageKeyKey, redrivenPrefix } from "../../records/keys.ts";
+import { type KeyState, moveOfKey, readKeyRecord, redrivenAtMs } from "../../records/message-key.ts";
+import { type Item, remove, type Write } from "../../records/write.ts";
+import type { Store } from "../../store/port.ts";
 import type { Context } from "./context.ts";
 import { forEachConcurrently } from "./lists.ts";
+import { queryPages } from "./paging.ts";
 import { loadMessages } from "./payloads.ts";
+
+export type KeyContext = Pick<Context, "store" | "now" | "stopAtMs">;
 
 /** The state of each wanted key, in their order. */
 export const loadKeys = async (
@@ -21,7 +26,15 @@ export const loadKeys = async (
   wanted: readonly (readonly [QueueRef, string])[],
 ): Promise<readonly KeyState[]> => {
   if (wanted.length === 0) return [];
-  const records = (await store.readAll(wanted.map((one) => messageKeyKey(...one)))).map((item) => readKeyRecord(item));
+  return loadPointed(store, await store.readAll(wanted.map((one) => messageKeyKey(...one))));
+};
+
+/** The state of a key by each of these records. */
+export const loadPointed = async (
+  store: Store,
+  stored: readonly (Item | undefined)[],
+): Promise<readonly KeyState[]> => {
+  const records = stored.map((item) => readKeyRecord(item));
   const all = records.flatMap(({ pointers }) => pointers);
   const items = all.length === 0 ? [] : await store.readAll(all.map(batchKey));
   const found = new Map(all.map((pointer, i) => [pointer, items[i]]));
@@ -34,6 +47,34 @@ export const loadKeys = async (
     }),
   }));
 };
+
+/**
+ * All batches of a key, each once. `pk`: of its record. Deletes the records of redriven messages that have left, so that the next
+ * call need not check them again. Throws `Unavailable` at the call's time limit; a repeated call has less to do.
+ */
+export const withRedriven = async (
+  context: KeyContext,
+  pk: string,
+  state: KeyState,
+): Promise<readonly MessageBatch[]> => {
+  if (!state.hasMore) return state.batches;
+  const { store, now, stopAtMs } = context;
+  const all = [...state.batches];
+  for await (const items of queryPages(store, { pk, beginsWith: redrivenPrefix, limit: REDRIVEN_PER_QUERY })) {
+    if (now() >= stopAtMs) throw new Unavailable("there was no time to check all messages of the key: try again");
+    const states = await loadPointed(store, items);
+    all.push(...states.flatMap(({ batches }) => batches));
+    const left = items.filter((item, i) => states[i]?.batches.length === 0 && redrivenAtMs(item) < now() - VISIBLE_MS);
+    await forEachConcurrently(left, (item) => store.commit([remove(keyOf(item))]).catch(ignoreUnavailable));
+  }
+  return [...new Map(all.map((batch) => [batch.messageIdBase, batch])).values()].toSorted(
+    (a, b) => a.createdAtMs - b.createdAtMs || a.key.position - b.key.position,
+  );
+};
+
+const REDRIVEN_PER_QUERY = 500;
+/** A reader may see one record of a transaction a moment before another, so the batch of a new record may be yet to come. */
+const VISIBLE_MS = 60_000;
 
 /** The message that absorbs a send. Never one that waits for a retry: it may be the cause of its failures, and have one delivery left. */
 export const waitingOf = ({ batches }: KeyState, queue: Queue, nowMs: number): MessageBatch | undefined =>
@@ -85,16 +126,17 @@ export const keyedBatches = (
 };
 
 /** Lets the keys of these messages follow them from `source` to their `batches` on `target`. A dead letter keeps its key on `source`. */
-export const followMove = (
+export const followMove = async (
   { store }: Context,
   [source, target]: readonly [Queue, Queue],
   messages: readonly Message[],
   batches: readonly MessageBatch[],
 ): Promise<readonly Write[]> => {
   const home = messages[0]?.properties.deadLetter === undefined ? target : source;
-  return Promise.all(
+  const writes = await Promise.all(
     keyedBatches(target.settings, messages, batches).map(async ([key, batch]) =>
       moveOfKey(home, key, await store.read(messageKeyKey(home, key)), batch),
     ),
   );
+  return writes.flat();
 };

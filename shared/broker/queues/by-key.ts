@@ -8,10 +8,13 @@ import {
   messageStateAt,
 } from "../../domain/message-batch.ts";
 import { missingQueue, type Queue } from "../../domain/queue.ts";
-import { isRefusal, type Refusal } from "../../domain/refusal.ts";
+import { isRefusal, type Refusal, Unavailable } from "../../domain/refusal.ts";
+import { messageKeyKey } from "../../records/keys.ts";
+import { unusedKey } from "../../records/message-key.ts";
 import type { Context } from "../core/context.ts";
 import { loadFailures } from "../core/failures.ts";
-import { loadKeys } from "../core/message-keys.ts";
+import { mapConcurrently } from "../core/lists.ts";
+import { loadKeys, withRedriven } from "../core/message-keys.ts";
 import { refreshBatches } from "../transactions/resolve.ts";
 import { type Browsed, bytesInAnswer, loadFound } from "./inspect/browse.ts";
 import { purgeSelected } from "./settle/purge.ts";
@@ -44,12 +47,10 @@ export const findByKey = async (
   // A message that runs for the first time has had no failure.
   const failed = fitting.filter(({ batch, job }) => job !== "running" || deliveriesOf(messageStateAt(batch, 0)) > 1);
   const failures = await loadFailures(context, failed);
-  const loaded = await Promise.all(
-    fitting.map(async (one) => {
-      const messages = await loadFound(context, one.queue, [one], [failures[failed.indexOf(one)]]);
-      return messages.map((message) => ({ ...message, queue: one.queue.name, job: one.job }));
-    }),
-  );
+  const loaded = await mapConcurrently(fitting, async (one) => {
+    const messages = await loadFound(context, one.queue, [one], [failures[failed.indexOf(one)]]);
+    return messages.map((message) => ({ ...message, queue: one.queue.name, job: one.job }));
+  });
   return { messages: loaded.flat() };
 };
 
@@ -64,6 +65,11 @@ export const removeByKey = async (
   let removed = 0;
   // The newest first: it would start as soon as a retry before it is gone.
   for (const { queue, batch, job } of found.toReversed()) {
+    if (removed > 0 && context.now() >= context.stopAtMs) {
+      throw new Unavailable(
+        `${removed} messages of the key are removed, and there was no time for more: repeat the call`,
+      );
+    }
     if (job !== "dead")
       removed += await purgeSelected(context, queue, { batch, indexes: [0] }, ["available", "delayed"]);
   }
@@ -81,7 +87,8 @@ interface Located {
 const locate = async (context: Context, name: string, key: string): Promise<readonly Located[] | Refusal> => {
   const home = await context.queues.findCurrent(context, name);
   if (home === undefined) return missingQueue(name);
-  const stored = (await loadKeys(context, [[home, key]])).flatMap(({ batches }) => batches);
+  const [state = unusedKey] = await loadKeys(context, [[home, key]]);
+  const stored = await withRedriven(context, messageKeyKey(home, key).pk, state);
   const located = await Promise.all(
     stored.map(async (one): Promise<readonly Located[]> => {
       const isDead = one.key.name !== name;

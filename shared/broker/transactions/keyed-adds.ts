@@ -1,12 +1,12 @@
 /** Decides, while a branch commits, which of its messages with a key are absorbed. The reason: `core/message-keys.ts`. */
-import type { Add } from "../../domain/operation.ts";
-import { type Queue, queueId } from "../../domain/queue.ts";
+import type { Add, Operation } from "../../domain/operation.ts";
+import { isLimited, type Queue, queueId } from "../../domain/queue.ts";
 import { messageKeyKey, sameKey } from "../../records/keys.ts";
 import { type KeyState, readKeyRecord, unusedKey } from "../../records/message-key.ts";
 import type { Failure } from "../../store/port.ts";
 import type { Context } from "../core/context.ts";
 import { loadKeys, waitingOf } from "../core/message-keys.ts";
-import { type ApplyInput, addsOf, messageKey, partitionOfAdd } from "./plan-apply.ts";
+import { type ApplyInput, addsOf, messageKey, partitionOfAdd, repeatsIn } from "./plan-apply.ts";
 
 type KeyedAdd = Add & { readonly key: string };
 
@@ -28,6 +28,22 @@ export const readKeysOf = async (
     return queue !== undefined && waitingOf(keys.get(add.id) ?? unusedKey, queue, context.now()) !== undefined;
   });
   return { keys, duplicates: new Set(absorbed.map((add) => messageKey(add, 0))) };
+};
+
+/**
+ * The messages for limited queues that a commit would absorb now. A full queue neither refuses them nor drops others for them. If
+ * the waiting message starts before the commit, the queue takes them all the same, and so exceeds its limit by one for each key.
+ */
+export const findAbsorbed = async (
+  context: Context,
+  operations: readonly Operation[],
+  queues: ReadonlyMap<string, Queue>,
+): Promise<ReadonlySet<string>> => {
+  const adds = addsOf(operations).filter((add) => {
+    const queue = queues.get(queueId(partitionOfAdd(add)));
+    return hasKey(add) && queue !== undefined && isLimited(queue.settings);
+  });
+  return new Set([...(await readKeysOf(context, adds, queues)).duplicates, ...repeatsIn(adds)]);
 };
 
 /**

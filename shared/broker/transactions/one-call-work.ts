@@ -91,7 +91,7 @@ export const doWork = (
 
 const prepareOnce = async (context: Context, { branch, operations, batchWrites }: Plan): Promise<ApplyResult> => {
   const nowMs = context.now();
-  const reserving = reservations(operations, await loadQueues(context, operations));
+  const reserving = await reservations(context, operations, await loadQueues(context, operations));
   const commit = await context.store.commit([
     putNewBranch({ ...branch, state: { name: "prepared", preparedAtMs: nowMs } }),
     checkNoOutcome(branch.xid, nowMs),

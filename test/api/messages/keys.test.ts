@@ -44,6 +44,17 @@ async function withRunning(settings: object = {}) {
   return { queue, running: await take(c, queue) };
 }
 
+/** The bodies are 0, 1 and so on. */
+async function withDeadLetters(count: number) {
+  const dead = await newQueue(c);
+  const queue = await newQueue(c, [], { deadLetterQueue: dead });
+  for (let i = 0; i < count; i++) {
+    await send(queue, String(i));
+    await c.reject(idsOf(await take(c, queue)));
+  }
+  return { queue, dead };
+}
+
 describe("a send with a key", () => {
   it("is absorbed by the message that waits, and names it", async () => {
     const queue = await newQueue(c);
@@ -150,6 +161,110 @@ describe("a send with a key", () => {
     expectRefused(answer, "invalid-argument");
     expect(answer.problem?.errors).toEqual([{ path: "messages[1].key", message: expect.stringContaining(why) }]);
     expect(await bodiesOf(c, queue)).toEqual([]);
+  });
+});
+
+describe("an acquire never delivers two messages of a key", () => {
+  const run = async (queue: string) => expectOk(await c.acquire(queue, { maxMessages: 9, maxPerGroup: 9 })).deliveries;
+
+  it.each([0, 5_000])("if the first has returned uncounted, with %i more bytes", async (bytes) => {
+    const { queue, running } = await withRunning({ maxPerGroup: 9 });
+    await sendAll(queue, [job("second", { headers: { pad: "x".repeat(bytes) } }), { body: "plain" }]);
+    await c.release(idsOf(running), { countDelivery: false });
+    const first = await run(queue);
+    expect(first.map(({ body }) => body)).toEqual(["first", "plain"]);
+    expect(await run(queue)).toEqual([]);
+    await acceptAll(c, first);
+    expect(await run(queue)).toMatchObject([{ body: "second", deliveryCount: 1 }]);
+  });
+
+  it("and ends the run of their group before the second", async () => {
+    const queue = await newQueue(c, [], { maxPerGroup: 9 } as object);
+    const inGroup = (body: string, key?: string): MessageInput => ({ body, group: "g", ...(key && { key }) });
+    await sendAll(queue, [inGroup("a", "k")]);
+    const running = await take(c, queue);
+    await sendAll(queue, [inGroup("b", "l"), inGroup("c", "k"), inGroup("d")]);
+    await c.release(idsOf(running), { countDelivery: false });
+    const first = await run(queue);
+    await acceptAll(c, first);
+    expect([first, await run(queue)].map((own) => own.map(({ body }) => body).join(""))).toEqual(["ab", "cd"]);
+  });
+
+  it("unless they are dead letters", async () => {
+    const { dead } = await withDeadLetters(3);
+    expect(await run(dead)).toHaveLength(3);
+  });
+});
+
+describe("after a redrive", () => {
+  it("find and remove see all messages of the key, also after further sends", async () => {
+    const { queue, dead } = await withDeadLetters(7);
+    expect(expectOk(await c.redrive(dead)).redriven).toBe(7);
+    expect(await states(queue)).toEqual([..."0123456"].map((body) => `${body} waiting`));
+    await acceptAll(c, await take(c, queue));
+    await c.purge(queue, [String((await found(queue)).at(-1)?.sequence)]);
+    await take(c, queue);
+    await sendAll(queue, [job("new"), job("other", { key: "l" })]);
+    expect(await states(queue)).toEqual(["1 running", ...["2", "3", "4", "5", "new"].map((body) => `${body} waiting`)]);
+    expect(await removed(queue)).toBe(5);
+    expect(await states(queue)).toEqual(["1 running"]);
+    expect(await c.stats(queue)).toMatchObject({ available: "1", leased: "1" });
+  });
+
+  it("to another queue, that queue's key has them", async () => {
+    const [{ queue, dead }, other] = [await withDeadLetters(3), await newQueue(c)];
+    await c.redrive(dead, other);
+    expect([await removed(queue), await removed(other)]).toEqual([0, 3]);
+  });
+});
+
+describe.each(["ring", "reject"])("a full queue with overflow %s", (overflow) => {
+  const full = async () => {
+    const queue = await newQueue(c, [], { maxMessages: 3, overflow } as object);
+    await sendAll(queue, [job("k"), { body: "plain" }, job("l", { key: "l" })]);
+    return queue;
+  };
+  const again = [job("l again", { key: "l" }), job("k again"), job("l once more", { key: "l" })];
+  const inSession = async (queue: string) => {
+    const [session, xid] = [await newSession(c), newXid()];
+    await (await begin(session, xid)).enqueue(queue, again);
+    await endAndPrepare(session, xid);
+    return c.commit(xid);
+  };
+
+  it.each([
+    ["two phases", async (queue: string) => c.commit(await prepare(queue, again))],
+    ["one phase", (queue: string) => c.commit(newXid(), { onePhase: true, enqueue: [{ queue, messages: again }] })],
+    ["a session", inSession],
+    ["a rollback", async (queue: string) => c.rollback(await prepare(queue, again))],
+  ])("is not changed by absorbed sends in %s", async (_, work) => {
+    const queue = await full();
+    expect(expectOk(await work(queue))).toMatchObject({ xa: "XA_OK" });
+    expect(await bodiesOf(c, queue)).toEqual(["k", "plain", "l"]);
+    await acceptAll(c, await take(c, queue));
+    await sendAll(queue, [{ body: "fits" }]);
+    await c.enqueue(queue, [{ body: "too many" }]);
+    expect(await bodiesOf(c, queue)).toEqual(overflow === "ring" ? ["l", "fits", "too many"] : ["plain", "l", "fits"]);
+  });
+
+  it("needs room only for the other messages of the branch", async () => {
+    const queue = await full();
+    const xid = newXid();
+    const answer = await c.prepare(xid, {
+      enqueue: [{ queue, messages: [job("l again", { key: "l" }), { body: "new" }] }],
+    });
+    if (overflow === "reject") return expectRefused(answer, "resource-limit-exceeded");
+    expectOk(await c.commit(xid));
+    expect(await bodiesOf(c, queue)).toEqual(["plain", "l", "new"]);
+  });
+
+  it("takes the prepared message all the same, if the waiting one starts before the commit", async () => {
+    const queue = await full();
+    const xid = await prepare(queue, [job("k again")]);
+    await take(c, queue);
+    expectOk(await c.commit(xid));
+    expect(await states(queue)).toEqual(["k running", "k again waiting"]);
+    expect(await c.stats(queue)).toMatchObject({ available: "3", dropped: "0" });
   });
 });
 

@@ -1,6 +1,6 @@
-import type { Delivered } from "../../../domain/delivery.ts";
+import type { Delivered, Delivery } from "../../../domain/delivery.ts";
 import { mustBeAlone } from "../../../domain/failure.ts";
-import type { Message } from "../../../domain/message.ts";
+import { groupOf, type Message } from "../../../domain/message.ts";
 import {
   type Lease,
   leaseMessages,
@@ -128,8 +128,8 @@ export const leaseFromBatch = async (
       progress.isFull = found.isFull;
       return round === 0;
     }
-    // Only the rest of the run has changed, so no other consumer was faster.
-    if (found.later.length > 0 && next?.version === found.batch.version) rounds = Math.min(rounds + 1, MAX_ATTEMPTS);
+    // Only the rest of the run or the group's record has changed, so no other consumer has taken this message.
+    if (found.group !== undefined && next?.version === found.batch.version) rounds = Math.min(rounds + 1, MAX_ATTEMPTS);
     batch = next;
   }
   // Its messages may have expired only by this clock.
@@ -334,9 +334,9 @@ const tryLease = async (
     return batch;
   }
   progress.runs.forget();
-  // The write of another batch may be the only one that has failed.
-  const hasOtherBatches = claim !== undefined && claim.writes.length > 1;
-  const item = result.found ?? (hasOtherBatches ? await context.store.read(batchKey(batch.key)) : undefined);
+  // The write of another batch, or of a group's record that was swept, may be the only one that has failed.
+  const hasOtherWrites = claim !== undefined && claim.writes.length > 0;
+  const item = result.found ?? (hasOtherWrites ? await context.store.read(batchKey(batch.key)) : undefined);
   const current = item && readBatch(item, batch.key);
   if (current === undefined) return undefined;
   // The call may have leased other messages of this batch before.
@@ -378,21 +378,46 @@ export const loadLeased = async (
 ): Promise<readonly Delivered[]> => {
   const loaded = await Promise.allSettled(leased.map((each) => toDelivered(context, queue, each)));
   const failed = loaded.findIndex(({ status }) => status === "rejected");
-  if (failed !== -1) await undoLeases(context, leased.slice(failed));
+  if (failed !== -1) await undoLeases(context, deliveryIdsOf(leased.slice(failed)));
   const [first] = loaded;
   if (first?.status === "rejected") throw first.reason;
   const readable = failed === -1 ? loaded : loaded.slice(0, failed);
-  return readable
+  const delivered = readable
     .flatMap((each) => (each.status === "fulfilled" ? each.value : []))
     .toSorted((a, b) =>
       a.batch.partition === b.batch.partition ? a.batch.position + a.index - b.batch.position - b.index : 0,
     );
+  const repeated = fromRepeatedKeys(delivered);
+  if (repeated.length === 0) return delivered;
+  await undoLeases(
+    context,
+    repeated.flatMap(({ batch, index, lease }) => (lease === undefined ? [] : { batch, index, token: lease.token })),
+  );
+  return delivered.filter((one) => !repeated.includes(one));
 };
 
-export const undoLeases = async (context: Context, leased: readonly LeasedMessages[]): Promise<void> => {
-  const deliveries = leased.flatMap(({ batch, indexes, lease }) =>
+/**
+ * The leased messages that repeat the key of an earlier one, and those that follow them in their group. A consumer may handle the
+ * messages of a response at once, so these must wait. A batch's record lacks the key, so this shows only after the lease.
+ */
+const fromRepeatedKeys = (delivered: readonly Delivered[]): readonly Delivered[] => {
+  const [keys, endedGroups] = [new Set<string>(), new Set<string>()];
+  return delivered.filter(({ message, lease }) => {
+    const [group, { key }] = [groupOf(message), message.properties];
+    if (group === undefined || lease === undefined) return false;
+    if (key !== undefined && keys.has(key)) endedGroups.add(group);
+    if (endedGroups.has(group)) return true;
+    if (key !== undefined) keys.add(key);
+    return false;
+  });
+};
+
+export const deliveryIdsOf = (leased: readonly LeasedMessages[]): readonly Delivery[] =>
+  leased.flatMap(({ batch, indexes, lease }) =>
     lease === undefined ? [] : indexes.map((index) => ({ batch: batch.key, index, token: lease.token })),
   );
+
+export const undoLeases = async (context: Context, deliveries: readonly Delivery[]): Promise<void> => {
   const call = { deliveries, session: undefined, xid: undefined };
   const undo = settleDeliveries(context, call, (batch, indexes) => ({ after: undoLease(batch, indexes), dead: [] }));
   // Otherwise, the messages become available when their leases expire.

@@ -2,7 +2,7 @@
 import { effectiveStateOf, type MessageBatch } from "../../../domain/message-batch.ts";
 import type { Context } from "../../core/context.ts";
 import type { SettleCounter } from "../../core/write-batch.ts";
-import { type AcquireProgress, leaseFromBatch, undoLeases } from "./lease.ts";
+import { type AcquireProgress, deliveryIdsOf, leaseFromBatch, undoLeases } from "./lease.ts";
 
 /**
  * The first of these batches, as far as they can be leased side by side, or none. Each has one new message, whose lease can't
@@ -44,9 +44,6 @@ export const leaseSingles = async (
   const failure = results[failed];
   if (failure?.status !== "rejected") return results.every((one) => one.status === "fulfilled" && one.value);
   // They would pass the message whose lease has failed.
-  await undoLeases(
-    context,
-    leased.filter(({ batch }) => batch.key.position > endPosition),
-  );
+  await undoLeases(context, deliveryIdsOf(leased.filter(({ batch }) => batch.key.position > endPosition)));
   throw failure.reason;
 };

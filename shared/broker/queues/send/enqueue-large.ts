@@ -100,7 +100,7 @@ const storeDecision = async (
   const attempt = async (): Promise<Decided | Undecided | "full" | "conflict"> => {
     const queues = await loadQueues(context, adds);
     if (listed.some(({ queue, adds: own }) => own.length > 0 && !queues.has(queueId(queue)))) return "gone";
-    const reserving = reservations(adds, queues);
+    const reserving = await reservations(context, adds, queues);
     if (reserving.length > LIMITED_QUEUES) {
       return refuse("resource-limit-exceeded", `a call may enqueue to at most ${LIMITED_QUEUES} queues with limits`);
     }
