@@ -107,7 +107,7 @@ const matrix = {
     openApi,
     warnings,
     "^console/(build|settings)\\.ts$",
-    "^shared/((broker|edge)/push/|(broker/(core/level|timers/(clock|job))|domain/(name|push))\\.ts$)",
+    "^shared/((broker|edge)/push/|(broker/(core/(level|sweep-keys)|timers/(clock|job))|domain/(name|push))\\.ts$)",
     // The store in PostgreSQL.
     "^shared/(store/postgres/|(domain/level|records/level|transport/wake-ups)\\.ts$)",
     // What the start, the checks of tokens and `/metrics` need.

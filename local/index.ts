@@ -116,5 +116,5 @@ export async function startCairn(options: StartCairnOptions = {}): Promise<Cairn
 async function inMemory(clock: () => number): Promise<Storage & { close(): void }> {
   const memory = onSqlite(":memory:", clock);
   await raiseLevel({ store: memory.store(), now: Date.now });
-  return { ...memory, sources: fileSources(memory.queues) };
+  return { ...memory, isSorted: true, sources: fileSources(memory.queues) };
 }

@@ -16,6 +16,7 @@ import { LocalDispatcher, type PushOptions } from "./push/dispatcher.ts";
 import type { Running } from "./shutdown.ts";
 import { StartFailure } from "./start-failure.ts";
 import { type EventSourcesWanted, startEventSources } from "./triggers/event-source.ts";
+import { startKeySweep } from "./triggers/idle-keys.ts";
 import { startSchedule } from "./triggers/schedule.ts";
 import { startTimers } from "./triggers/timers.ts";
 import { withinMs } from "./within.ts";
@@ -25,6 +26,8 @@ export interface Storage extends ServiceParts {
   readonly sources: EventSourcesWanted["queues"];
   /** Other processes may serve it at the same time, with other functions to push to. */
   readonly isShared?: boolean;
+  /** A scan returns the records in the order of their keys. */
+  readonly isSorted?: boolean;
   /** `shortage` is set while the disk is full. */
   readonly room?: { readonly shortage: Error | undefined };
   /** Asks a database whether it takes writes. */
@@ -99,6 +102,8 @@ export async function runService(storage: Storage, options: RunOptions): Promise
     log,
   });
   const timers = options.scheduleSeconds === 0 ? undefined : startTimers(service, log);
+  const sweepsKeys = storage.isSorted && options.scheduleSeconds !== 0;
+  const keySweep = sweepsKeys ? startKeySweep(service, log, options.scheduleSeconds) : undefined;
   const eventSources = await startEventSources({ consumers, queues: storage.sources, loadHandler, log });
   const tokenFile = tokens?.watch();
   const running: LocalService = {
@@ -111,6 +116,7 @@ export async function runService(storage: Storage, options: RunOptions): Promise
         api.close(),
         schedule.stop(),
         timers?.stop(),
+        keySweep?.stop(),
         eventSources.stop(),
         tokenFile?.stop(),
         sharedTokens?.stop(),

@@ -43,6 +43,7 @@ export async function openStorage(settings: Settings, running: Running[]): Promi
   const storage: Storage = {
     ...file,
     sources: fileSources(file.queues),
+    isSorted: !tableEndpoint,
     ...(tableEndpoint && (await tableAt(tableEndpoint))),
     ...(sqsEndpoint && (await queuesAt(sqsEndpoint))),
   };

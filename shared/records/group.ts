@@ -1,9 +1,9 @@
 /** The record of a group of messages: which of them were delivered last. */
 import type { BatchKey } from "../domain/message-batch.ts";
-import type { Queue } from "../domain/queue.ts";
+import type { Queue, QueueRef } from "../domain/queue.ts";
 import { integer, json } from "./item-reader.ts";
-import { groupKey } from "./keys.ts";
-import { atVersion, type Item, mustNotExist, put, type Write } from "./write.ts";
+import { groupKey, keyOf } from "./keys.ts";
+import { atVersion, type Item, mustNotExist, put, remove, type Write } from "./write.ts";
 
 export interface RunMember {
   readonly batch: BatchKey;
@@ -24,7 +24,8 @@ export const putDelivered = (
   [first, ...rest]: Run,
   leasedUntilMs: number,
 ): Write => {
-  const version = before === undefined ? 0 : integer(before, "v");
+  // A record may be deleted and made again. If both counted from 1, a consumer that has read the first could replace the second.
+  const version = before === undefined ? leasedUntilMs : integer(before, "v");
   const item = {
     v: version + 1,
     p: first.batch.partition,
@@ -36,7 +37,10 @@ export const putDelivered = (
   return put(groupKey(queue, group), item, before === undefined ? mustNotExist : atVersion(version));
 };
 
-export const readDelivered = ({ name, generation }: Queue, item: Item): Run => {
+/** Fails if another message of the group was delivered since the record was read. */
+export const deleteDelivered = (read: Item): Write => remove(keyOf(read), atVersion(integer(read, "v")));
+
+export const readDelivered = ({ name, generation }: QueueRef, item: Item): Run => {
   const partition = integer(item, "p");
   const memberAt = ([position, index]: readonly [number, number]): RunMember => ({
     batch: { name, generation, partition, position },

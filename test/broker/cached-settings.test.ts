@@ -99,7 +99,7 @@ describe("a reject", () => {
     expect(await bodiesOf(operator, dead)).toEqual(["a"]);
   });
 
-  it.each(["reject", "ring"])("uses the successor of a full dead-letter queue with overflow %s", async (overflow) => {
+  it.each(["reject", "ring"] as const)("uses the successor of a full dead-letter queue with overflow %s", async (overflow) => {
     const [full, dead] = [await newQueue(c, ["old"], { maxMessages: 1, overflow }), await newQueue(operator)];
     const { queue, ids } = await inLastDelivery({ deadLetterQueue: full });
     await change(queue, { deadLetterQueue: dead });

@@ -61,6 +61,7 @@ function storageOf({ database, shown, newClient }: Connected, log: Log, clock: (
     sources: { commands, "failed-commands": new PostgresQueue(database, "failed-commands") },
     wakeUps,
     isShared: true,
+    isSorted: true,
     clock,
     room: {
       get shortage() {

@@ -72,4 +72,32 @@ export const retries: readonly Bug[] = [
     find: " && deliveriesOf(stored) > 0",
     replace: "",
   },
+  {
+    name: "cached-settings-drop",
+    rule: "No message is dropped by cached settings.",
+    file: "shared/broker/core/dead-letters.ts",
+    find: "await withCurrentSettings(context, cached);",
+    replace: "cached;",
+  },
+  {
+    name: "cached-limit-drops",
+    rule: "A message whose queue has got more deliveries is not dropped.",
+    file: "shared/broker/core/dead-letters.ts",
+    find: "if (isLimitChanged && dead",
+    replace: "if (false && dead",
+  },
+  {
+    name: "cached-ring-drops",
+    rule: "A queue that is no longer a ring drops nothing for a send.",
+    file: "shared/broker/queues/send/enqueue.ts",
+    find: "await withCurrentSettings(context, cached);",
+    replace: "cached;",
+  },
+  {
+    name: "cached-ring-drops-for-branch",
+    rule: "A queue that is no longer a ring drops nothing for a branch.",
+    file: "shared/broker/transactions/allocate.ts",
+    find: "[await withCurrentSettings(context, queue), delta]",
+    replace: "[queue, delta]",
+  },
 ];

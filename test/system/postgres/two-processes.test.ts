@@ -43,6 +43,21 @@ test("both fire timers, and each timer fires once", async () => {
   expect((await bodiesOf(b.client, queue)).toSorted()).toEqual(numbers(30));
 });
 
+test("a pause through one holds at the other, long before its cached settings expire", async () => {
+  const [a, b] = await startTwo("pause");
+  const listeners = `SELECT FROM pg_stat_activity WHERE query LIKE 'LISTEN %pause%' AND state = 'idle'`;
+  await expect.poll(() => database.sql(listeners)).toHaveLength(2);
+  const queue = await newQueue(a.client, ["1", "2"]);
+  const isDelivering = async (): Promise<boolean> => {
+    const { deliveries } = expectOk(await b.client.acquire(queue));
+    for (const { deliveryId } of deliveries) await b.client.release([deliveryId], { countDelivery: false });
+    return deliveries.length > 0;
+  };
+  expect(await isDelivering()).toBe(true);
+  expectOk(await a.client.changeQueue(queue, { paused: true } as object));
+  await expect.poll(isDelivering, { timeout: 20_000 }).toBe(false);
+});
+
 test("the commands of a session run once and in order, whichever process stores them", async () => {
   const [a, b] = await startTwo("commands");
   const [queue, session] = [await newQueue(a.client), await newSession(a.client)];

@@ -1,6 +1,21 @@
 /** Messages with a key: what absorbs a send, and when that is decided. */
 
-import { accept, acquire, call, commit, enqueue, fail, keyed, onePhase, prepare, redrive, reject } from "../acts.ts";
+import { FIRST_GROUP, sweepKeys } from "../../../../shared/broker/core/sweep-keys.ts";
+import { allRecords } from "../../../support/tables/all-records.ts";
+import {
+  accept,
+  acquire,
+  call,
+  commit,
+  doing,
+  enqueue,
+  fail,
+  keyed,
+  onePhase,
+  prepare,
+  redrive,
+  reject,
+} from "../acts.ts";
 import { type Act, delays, faults, orders, type Scenario } from "../scenario.ts";
 import { dead, having, large, leased, messages, queue } from "../scenes.ts";
 import { X, Y } from "../state.ts";
@@ -15,8 +30,20 @@ const work = (letter: string, fields?: typeof large) => () => ({
 const find = call("GET /queues/{queue}/keys", (c) => c.findKey("q", "k"));
 const remove = call("DELETE /queues/{queue}/keys", (c, { headers }) => c.removeKey("q", "k", headers));
 
+/** The table of the scenarios scans in no order, so this sorts its records. */
+const sweep = doing(({ process }) =>
+  process.run(async (service) => {
+    const context = service.openCall(() => Number.POSITIVE_INFINITY);
+    const all = (await allRecords(context.openTable())).toSorted((a, b) => (String(a.pk) < String(b.pk) ? -1 : 1));
+    const scan = async (after = FIRST_GROUP) => ({ items: all.filter(({ pk }) => String(pk) > after.pk) });
+    await sweepKeys(context, { scan }, FIRST_GROUP);
+  }),
+);
+
 const waiting = [queue("q", [1], dead, k), having(/^KEY#/)];
 const running = [waiting, leased("q")];
+const idle = [running, accept];
+const fullRing = [queue("q", [1], { maxMessages: 2, overflow: "ring" }, k), enqueue("q", "p01")];
 const prepared = prepare(X, work("x", large));
 const manyKeys = messages(50).map((message) => ({ ...message, key: message.body }));
 const either = { tolerates: [overtaken] };
@@ -30,6 +57,7 @@ export const ofKeys: readonly Scenario[] = [
   faults("with a key, in one phase", running, onePhase(X, work("x"))),
   faults("with a key", running, reject),
   faults("with a key", [running, reject], redrive("d")),
+  faults("with a key that waits in a full ring", fullRing, prepare(X, work("x"))),
   faults("that runs and waits", [running, send("a")], find),
   faults("that waits", [running, send("a", large)], remove),
   orders("enqueue / enqueue, with one key", running, [send("a"), send("b")]),
@@ -38,6 +66,13 @@ export const ofKeys: readonly Scenario[] = [
   orders("enqueue / remove, with one key", waiting, [send("a"), remove]),
   orders("acquire / remove, with one key", waiting, [acquire("q"), remove]),
   orders("acquire / accept, with one key", [running, send("a")], [acquire("q"), accept]),
+  orders("sweep of keys / enqueue", idle, [sweep, [send("a"), send("b"), find]]),
+  orders("sweep of keys / reject", running, [sweep, [reject, find]]),
+  orders("sweep of keys / redrive", [running, reject], [sweep, [redrive("d"), find]]),
+  orders("sweep of keys / acquire", [idle, send("a")], [sweep, [acquire("q"), send("b"), acquire("q")]]),
+  orders("sweep of keys / commit", [idle, prepared], [sweep, [commit(), find]]),
+  orders("redrive / enqueue, with one key", [running, reject], [redrive("d"), send("b")], either),
+  orders("commit / acquire, with one key in a full ring", [fullRing, prepare(Y, work("y"))], [commit(Y), acquire("q")]),
   orders("commit / acquire, with one key", [waiting, prepared], [commit(), acquire("q")]),
   orders("commit / reject, with one key", [running, prepared], [commit(), reject]),
   orders("commit / commit, with one key", [running, prepared, prepare(Y, work("y"))], [commit(), commit(Y)]),
