@@ -128,8 +128,8 @@ export const leaseFromBatch = async (
       progress.isFull = found.isFull;
       return round === 0;
     }
-    // Only the rest of the run or the group's record has changed, so no other consumer has taken this message.
-    if (found.group !== undefined && next?.version === found.batch.version) rounds = Math.min(rounds + 1, MAX_ATTEMPTS);
+    // Only the rest of the run has changed, so no other consumer was faster.
+    if (found.later.length > 0 && next?.version === found.batch.version) rounds = Math.min(rounds + 1, MAX_ATTEMPTS);
     batch = next;
   }
   // Its messages may have expired only by this clock.
@@ -334,9 +334,9 @@ const tryLease = async (
     return batch;
   }
   progress.runs.forget();
-  // The write of another batch, or of a group's record that was swept, may be the only one that has failed.
-  const hasOtherWrites = claim !== undefined && claim.writes.length > 0;
-  const item = result.found ?? (hasOtherWrites ? await context.store.read(batchKey(batch.key)) : undefined);
+  // The write of another batch may be the only one that has failed.
+  const hasOtherBatches = claim !== undefined && claim.writes.length > 1;
+  const item = result.found ?? (hasOtherBatches ? await context.store.read(batchKey(batch.key)) : undefined);
   const current = item && readBatch(item, batch.key);
   if (current === undefined) return undefined;
   // The call may have leased other messages of this batch before.

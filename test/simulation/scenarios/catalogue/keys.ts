@@ -28,6 +28,8 @@ const work = (letter: string, fields?: typeof large) => () => ({
   enqueue: [{ queue: "q", messages: messages(1, { ...k, ...fields }, letter) }],
 });
 const find = call("GET /queues/{queue}/keys", (c) => c.findKey("q", "k"));
+/** An acquire that loses the record of its group to the sweep finds the message at its next look. */
+const awaitOne = call("POST /queues/{queue}/deliveries", (c) => c.acquire("q", { waitSeconds: 5 }));
 const remove = call("DELETE /queues/{queue}/keys", (c, { headers }) => c.removeKey("q", "k", headers));
 
 /** The table of the scenarios scans in no order, so this sorts its records. */
@@ -69,7 +71,7 @@ export const ofKeys: readonly Scenario[] = [
   orders("sweep of keys / enqueue", idle, [sweep, [send("a"), send("b"), find]]),
   orders("sweep of keys / reject", running, [sweep, [reject, find]]),
   orders("sweep of keys / redrive", [running, reject], [sweep, [redrive("d"), find]]),
-  orders("sweep of keys / acquire", [idle, send("a")], [sweep, [acquire("q"), send("b"), acquire("q")]]),
+  orders("sweep of keys / acquire", [idle, send("a")], [sweep, [awaitOne, send("b"), acquire("q")]]),
   orders("sweep of keys / commit", [idle, prepared], [sweep, [commit(), find]]),
   orders("redrive / enqueue, with one key", [running, reject], [redrive("d"), send("b")], either),
   orders("commit / acquire, with one key in a full ring", [fullRing, prepare(Y, work("y"))], [commit(Y), acquire("q")]),
