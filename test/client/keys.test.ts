@@ -76,7 +76,7 @@ it.each([undefined, null, "", 17, ["a"], "x".repeat(256), "😀".repeat(256), "\
   "find and remove refuse the key %j",
   async (key) => {
     const { queue } = await start();
-    await queue.send(1, { key: String(key).toWellFormed().slice(0, 255) || "a" });
+    await queue.send(1, { key: String(key).slice(0, 255).toWellFormed() || "a" });
 
     await expect(queue.find(key as string)).rejects.toThrow(/key must be a string of 1 to 255 characters/);
     await expect(queue.remove(key as string)).rejects.toThrow(TypeError);

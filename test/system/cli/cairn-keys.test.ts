@@ -48,7 +48,7 @@ it("counts an emoji as one character of a key", async () => {
   await newQueue("wide");
   const flag = `--message-key=${"😀".repeat(255)}`;
   await cairn("send", "wide", "1", flag);
-  expect(await cairn("purge", "wide", `${flag}😀`)).toMatchObject({ code: 64 });
+  expect(await cairn("purge", "wide", `${flag}😀`)).toMatchObject({ err: expect.stringContaining("1 to 255") });
   expect(await cairn("purge", "wide", flag)).toMatchObject({ code: 0, out: "Deleted 1 message of wide.\n" });
 });
 
