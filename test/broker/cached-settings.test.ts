@@ -5,7 +5,7 @@ import type { Client } from "../support/http/client.ts";
 import { type InProcess, useInProcessService } from "../support/in-process.ts";
 import { newXid } from "../support/names.ts";
 import { declared } from "../support/steps/messages.ts";
-import { bodiesOf, expectOk, expectRefused, newQueue, take } from "../support/steps/moves.ts";
+import { begin, bodiesOf, expectOk, expectRefused, newQueue, newSession, take } from "../support/steps/moves.ts";
 import { idsOf } from "../support/steps/outcomes.ts";
 import { useTable } from "../support/tables/table.ts";
 
@@ -99,13 +99,16 @@ describe("a reject", () => {
     expect(await bodiesOf(operator, dead)).toEqual(["a"]);
   });
 
-  it.each(["reject", "ring"] as const)("uses the successor of a full dead-letter queue with overflow %s", async (overflow) => {
-    const [full, dead] = [await newQueue(c, ["old"], { maxMessages: 1, overflow }), await newQueue(operator)];
-    const { queue, ids } = await inLastDelivery({ deadLetterQueue: full });
-    await change(queue, { deadLetterQueue: dead });
-    expectOk(await c.reject(ids));
-    expect([await bodiesOf(operator, full), await bodiesOf(operator, dead)]).toEqual([["old"], ["a"]]);
-  });
+  it.each(["reject", "ring"] as const)(
+    "uses the successor of a full dead-letter queue with overflow %s",
+    async (overflow) => {
+      const [full, dead] = [await newQueue(c, ["old"], { maxMessages: 1, overflow }), await newQueue(operator)];
+      const { queue, ids } = await inLastDelivery({ deadLetterQueue: full });
+      await change(queue, { deadLetterQueue: dead });
+      expectOk(await c.reject(ids));
+      expect([await bodiesOf(operator, full), await bodiesOf(operator, dead)]).toEqual([["old"], ["a"]]);
+    },
+  );
 
   it("drops nothing from a dead-letter queue that is no longer a ring", async () => {
     const dead = await newQueue(c, ["old"], { maxMessages: 1, overflow: "ring" });
@@ -138,6 +141,16 @@ describe.each([
     await send(queue);
     expect(await bodiesOf(operator, dead)).toEqual(["old"]);
   });
+});
+
+it("a prepare drops nothing from a queue that has stopped being a ring since its branch sent to it", async () => {
+  const queue = await newQueue(c, ["old"], { maxMessages: 1, overflow: "ring" });
+  const [session, xid] = [await newSession(c), newXid()];
+  await (await begin(session, xid)).enqueue(queue, [{ body: "new" }]);
+  expectOk(await session.end(xid));
+  await change(queue, { overflow: "reject" });
+  expect((await c.prepare(xid)).body).toMatchObject({ xa: "XA_RBROLLBACK" });
+  expect(await bodiesOf(operator, queue)).toEqual(["old"]);
 });
 
 it("settings that were read while a change was announced are not cached", async () => {
