@@ -146,6 +146,14 @@ describe("the sweep of keys", () => {
     expect(await records()).toEqual(["GROUP k", "KEY k"]);
   });
 
+  it("keeps the record of a key that is sent again after the sweep has read it", async () => {
+    const queue = await newQueue(c);
+    await send(queue, "k");
+    await c.removeKey(queue, "k");
+    await sweep(() => send(queue, "k"));
+    expect(await statesOf(queue, "k")).toEqual(["waiting"]);
+  });
+
   it("lets no acquire that has read a deleted record of a group run beside another", async () => {
     const queue = await newQueue(c, [], { priorities: 2 } as object);
     const other = (await service.process(`${queue}-other`)).client;
