@@ -149,7 +149,7 @@ it("a prepare drops nothing from a queue that has stopped being a ring since its
   await (await begin(session, xid)).enqueue(queue, [{ body: "new" }]);
   expectOk(await session.end(xid));
   await change(queue, { overflow: "reject" });
-  expect((await c.prepare(xid)).body).toMatchObject({ xa: "XA_RBROLLBACK" });
+  expectRefused(await c.prepare(xid), "other-outcome");
   expect(await bodiesOf(operator, queue)).toEqual(["old"]);
 });
 
