@@ -98,6 +98,7 @@ function storageOf(
     sources: { commands, "failed-commands": new PostgresQueue(database, "failed-commands") },
     wakeUps,
     isShared: true,
+    isSorted: true,
     clock,
     room: {
       get shortage() {

@@ -1,6 +1,6 @@
-import type { Delivered } from "../../../domain/delivery.ts";
+import type { Delivered, Delivery } from "../../../domain/delivery.ts";
 import { mustBeAlone } from "../../../domain/failure.ts";
-import type { Message } from "../../../domain/message.ts";
+import { groupOf, type Message } from "../../../domain/message.ts";
 import {
   type Lease,
   leaseMessages,
@@ -50,7 +50,7 @@ export interface Acquire {
 }
 
 export interface AcquireProgress {
-  readonly queue: Queue;
+  queue: Queue;
   readonly call: Acquire;
   readonly token: string;
   readonly allowance: Allowance;
@@ -327,6 +327,12 @@ const tryLease = async (
     return "done";
   };
   if (result.done) return done();
+  if (result.changedQueue !== undefined) {
+    const { maxDeliveries } = result.changedQueue.settings;
+    // The search goes on in the partitions and lanes with which it began.
+    progress.queue = { ...queue, settings: { ...queue.settings, maxDeliveries } };
+    return batch;
+  }
   progress.runs.forget();
   // The write of another batch may be the only one that has failed.
   const hasOtherBatches = claim !== undefined && claim.writes.length > 1;
@@ -372,21 +378,46 @@ export const loadLeased = async (
 ): Promise<readonly Delivered[]> => {
   const loaded = await Promise.allSettled(leased.map((each) => toDelivered(context, queue, each)));
   const failed = loaded.findIndex(({ status }) => status === "rejected");
-  if (failed !== -1) await undoLeases(context, leased.slice(failed));
+  if (failed !== -1) await undoLeases(context, deliveryIdsOf(leased.slice(failed)));
   const [first] = loaded;
   if (first?.status === "rejected") throw first.reason;
   const readable = failed === -1 ? loaded : loaded.slice(0, failed);
-  return readable
+  const delivered = readable
     .flatMap((each) => (each.status === "fulfilled" ? each.value : []))
     .toSorted((a, b) =>
       a.batch.partition === b.batch.partition ? a.batch.position + a.index - b.batch.position - b.index : 0,
     );
+  const repeated = fromRepeatedKeys(delivered);
+  if (repeated.length === 0) return delivered;
+  await undoLeases(
+    context,
+    repeated.flatMap(({ batch, index, lease }) => (lease === undefined ? [] : { batch, index, token: lease.token })),
+  );
+  return delivered.filter((one) => !repeated.includes(one));
 };
 
-export const undoLeases = async (context: Context, leased: readonly LeasedMessages[]): Promise<void> => {
-  const deliveries = leased.flatMap(({ batch, indexes, lease }) =>
+/**
+ * The leased messages that repeat the key of an earlier one, and those that follow them in their group. A consumer may handle the
+ * messages of a response at once, so these must wait. A batch's record lacks the key, so this shows only after the lease.
+ */
+const fromRepeatedKeys = (delivered: readonly Delivered[]): readonly Delivered[] => {
+  const [keys, endedGroups] = [new Set<string>(), new Set<string>()];
+  return delivered.filter(({ message, lease }) => {
+    const [group, { key }] = [groupOf(message), message.properties];
+    if (group === undefined || lease === undefined) return false;
+    if (key !== undefined && keys.has(key)) endedGroups.add(group);
+    if (endedGroups.has(group)) return true;
+    if (key !== undefined) keys.add(key);
+    return false;
+  });
+};
+
+export const deliveryIdsOf = (leased: readonly LeasedMessages[]): readonly Delivery[] =>
+  leased.flatMap(({ batch, indexes, lease }) =>
     lease === undefined ? [] : indexes.map((index) => ({ batch: batch.key, index, token: lease.token })),
   );
+
+export const undoLeases = async (context: Context, deliveries: readonly Delivery[]): Promise<void> => {
   const call = { deliveries, session: undefined, xid: undefined };
   const undo = settleDeliveries(context, call, (batch, indexes) => ({ after: undoLease(batch, indexes), dead: [] }));
   // Otherwise, the messages become available when their leases expire.
