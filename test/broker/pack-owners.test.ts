@@ -9,7 +9,8 @@ import { readBatch, writeBatch } from "../../shared/records/batch.ts";
 import { batchKey, branchKey } from "../../shared/records/keys.ts";
 import { type Item, put, type Write } from "../../shared/records/write.ts";
 import { useInProcessService } from "../support/in-process.ts";
-import { expectXa, newQueue, take } from "../support/steps/moves.ts";
+import { bodiesOf, countsOf, expectOk, expectXa, newQueue, take } from "../support/steps/moves.ts";
+import { idsOf } from "../support/steps/outcomes.ts";
 import { packBody, packXids } from "../support/steps/packs.ts";
 
 describe("the prepare of a pack", () => {
@@ -55,6 +56,26 @@ describe("an unpack", () => {
     const holds = Object.entries(batch.holds).map(([incarnation, { parts: _parts, ...hold }]) => [incarnation, hold]);
     return writeBatch(batch, { ...batch, holds: Object.fromEntries(holds), version: batch.version + 1 });
   };
+
+  it("succeeds in one call if another message of its batch is accepted just before it writes", async () => {
+    const [process, { client: other }] = [await service.process("unpacker"), await service.process("other")];
+    const from = await newQueue(other, ["committed", "rolled back", "accepted"]);
+    const ids = idsOf(await take(other, from, 3, 600));
+    const { xid, parts } = packXids(2);
+    const [first = "", second = ""] = parts;
+    expectXa(await other.prepare(xid, packBody(ids.slice(0, 2).map((accept) => ({ accept })))), "XA_OK");
+    const outside = ids.slice(2);
+    process.onCall = async (call, next) => {
+      if (call.operation === "TransactWriteItems" && outside.length > 0)
+        expectOk(await other.accept(outside.splice(0)));
+      return next();
+    };
+
+    expectXa(await process.client.commit(first), "XA_OK");
+    expectXa(await other.rollback(second), "XA_OK");
+    expect(await countsOf(other, from)).toEqual({ available: 1, leased: 0, held: 0 });
+    expect(await bodiesOf(other, from)).toEqual(["rolled back"]);
+  });
 
   it.each([
     ["the pack names no part for a message", withOwners("[[1],[0]]")],

@@ -122,6 +122,16 @@ describe("concurrent transactions", () => {
     );
   });
 
+  it("share a pack if they send different numbers of messages to one queue", async () => {
+    const shop = await stage();
+    const bodiesOf = (item: string) => PARTS.slice(PARTS.indexOf(item)).map((other) => item + other);
+    shop.commitTogether();
+
+    expect(await shop.run((tx, item) => Promise.all(bodiesOf(item).map((body) => shop.send(tx, body))))).toEqual({});
+    expect(shop.calls).toEqual(["prepare pack", "commit pack"]);
+    expect((await shop.bodies()).sort()).toEqual(PARTS.flatMap(bodiesOf));
+  });
+
   it("of a consumer share a pack, and then one acquire", async () => {
     const shop = await stage();
     await shop.queue.sendAll(PARTS.map((body) => ({ body })));

@@ -128,4 +128,25 @@ export const keys: readonly Bug[] = [
     find: "before === undefined ? leasedUntilMs :",
     replace: "before === undefined ? 0 :",
   },
+  {
+    name: "key-absorbed-has-other-id",
+    rule: "An absorbed send returns the id that the waiting message's sender has chosen.",
+    file: "shared/broker/core/message-keys.ts",
+    find: "{ messageId = messageIdOf(batch.messageIdBase, 0) } = message.properties",
+    replace: "messageId = messageIdOf(batch.messageIdBase, 0)",
+  },
+  {
+    name: "key-held-is-not-running",
+    rule: "A message that a branch has accepted is reported as running.",
+    file: "shared/broker/queues/by-key.ts",
+    find: 'state === "leased" || state === "held"',
+    replace: 'state === "leased"',
+  },
+  {
+    name: "key-state-of-other-add",
+    rule: "A commit checks each message against its own key, even if the branch also sends messages without one.",
+    file: "shared/broker/transactions/keyed-adds.ts",
+    find: "new Map(keyed.map((add, i)",
+    replace: "new Map(adds.map((add, i)",
+  },
 ];

@@ -79,4 +79,18 @@ export const packsInClient: readonly Bug[] = [
     find: "(await this.#findPart(part, limits())) ?? own",
     replace: "own",
   },
+  {
+    name: "client-pack-abort-keeps-name",
+    rule: "A transaction that is aborted while its pack is being prepared rolls back its part.",
+    file: "client/src/coordinator/prepares.ts",
+    find: "name: part, error: signal.reason",
+    replace: "name: { gtrid }, error: signal.reason",
+  },
+  {
+    name: "client-pack-names-queue-once",
+    rule: "A transaction that sends several messages to one queue can be a part of a pack.",
+    file: "client/src/coordinator/pack.ts",
+    find: "sent.map(({ target }) => Object(target).queue)",
+    replace: "[...new Set(sent.map(({ target }) => Object(target).queue))]",
+  },
 ];

@@ -123,4 +123,18 @@ export const packs: readonly Bug[] = [
     find: "batch ? sizeOf(batch, indexes) : 0",
     replace: "operation.bytes",
   },
+  {
+    name: "pack-part-takes-all-ttls",
+    rule: "After an unpack, each message has its own time to live.",
+    file: unpack,
+    find: "own(operation.ttlSeconds)",
+    replace: "operation.ttlSeconds",
+  },
+  {
+    name: "pack-unpack-keeps-old-batch",
+    rule: "An unpack reads a batch again if another call has changed it.",
+    file: unpack,
+    find: "retries === 0 ? firstMoves : moveHolds(await loadHeld(context, pack))",
+    replace: "firstMoves",
+  },
 ];

@@ -163,4 +163,25 @@ export const postgres: readonly Bug[] = [
     find: ".records IN ROW EXCLUSIVE MODE",
     replace: ".store IN ROW EXCLUSIVE MODE",
   },
+  {
+    name: "pgstore-queries-share-end",
+    rule: "Concurrent reads share a result only if their ranges end at the same key.",
+    file: "shared/store/postgres/reads.ts",
+    find: "range.below}",
+    replace: "0}",
+  },
+  {
+    name: "pgstore-earlier-write-skips-read",
+    rule: "A transaction reads a record if any of its commits needs it.",
+    file: "shared/store/postgres/writes.ts",
+    find: "!distinct.get(nameOf(key))?.needsItem",
+    replace: "!distinct.has(nameOf(key))",
+  },
+  {
+    name: "pgstore-rewrite-keeps-ttl",
+    rule: "A record that is rewritten expires at its new time.",
+    file: "shared/store/postgres/functions.ts",
+    find: ", ttl = c.ttl",
+    replace: "",
+  },
 ];

@@ -317,6 +317,19 @@ describe("a branch", () => {
     expect(await c.stats(queue)).toMatchObject({ enqueued: "1", available: "1", dropped: "0" });
   });
 
+  it("checks each message against its own key, if it also sends messages without one", async () => {
+    const { queue } = await withRunning();
+    await send(queue, "waiting", { key: "l" });
+    const keyed = [job("second"), job("absorbed", { key: "l" }), job("new", { key: "m" })];
+    expectOk(await c.commit(await prepare(queue, [{ body: "before" }, ...keyed, { body: "after" }])));
+    expect(await Promise.all(["k", "l", "m"].map((key) => states(queue, key)))).toEqual([
+      ["first running", "second waiting"],
+      ["waiting waiting"],
+      ["new waiting"],
+    ]);
+    expect((await offered(queue)).map(({ body }) => body)).toEqual(["waiting", "before", "new", "after"]);
+  });
+
   it("can send the key of the message that it accepts", async () => {
     const { queue, running } = await withRunning();
     const work = { accept: idsOf(running), enqueue: [{ queue, messages: [job("second")] }] };

@@ -43,6 +43,13 @@ describe("the store", () => {
     expect(pages.map(({ items }) => items.length)).toEqual([1, 3]);
   });
 
+  test("gives each query its own end, if two with one beginning share a statement", async () => {
+    const store = (await database.open("ends")).store();
+    await store.commit(["a", "b", "c"].map((sk) => put(key(sk), {})));
+    const pages = await Promise.all(["b", "a", "c"].map((to) => store.query({ pk: "P", from: "a", to })));
+    expect(pages.map(({ items }) => items.map(({ sk }) => sk).join(""))).toEqual(["ab", "a", "abc"]);
+  });
+
   test("reads the record of an update, although a later write of its group doesn't need it", async () => {
     const [one, other] = [await database.open("needs"), await database.open("needs")];
     await one.store().commit([put(key("a"), { n: 1 })]);
@@ -51,6 +58,17 @@ describe("the store", () => {
       other.store().commit([remove(key("a"))]),
     ]);
     expect(results).toMatchObject([{ n: 2 }, { done: true }]);
+  });
+
+  test("reads the record of an update, although an earlier write of its group doesn't need it", async () => {
+    const [one, other] = [await database.open("earlier"), await database.open("earlier")];
+    await one.store().commit([put(key("a"), { n: 1 }), put(key("taken"), {})]);
+    // The first commit is refused, so the second one finds the stored record.
+    const results = await Promise.all([
+      other.store().commit([remove(key("a")), put(key("taken"), {}, mustNotExist)]),
+      other.store().incrementCounter(add(key("a"))),
+    ]);
+    expect(results).toMatchObject([{ done: false }, { n: 2 }]);
   });
 
   test("judges each commit of a group alone, after the earlier ones", async () => {
