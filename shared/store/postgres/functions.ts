@@ -33,7 +33,8 @@ const withSettings = (...more: readonly string[]): string =>
 /**
  * - `read_records` has the memory for its largest result, because a full disk must not fail a read.
  * - `lock_records` takes advisory locks, because a missing record has no row to lock. Its read is a statement of its own, because a
- *   statement sees only what was committed when it began.
+ *   statement sees only what was committed when it began. It begins with the table lock that the write will need: a REINDEX that came
+ *   between the read and the write would deadlock.
  * - `write_records` finds each row once, and changes it by its place: `ON CONFLICT` would visit all its old versions. The main
  *   statement runs first, so the triggers of insertions have all their locks before that of a deletion takes one.
  */
@@ -55,6 +56,7 @@ END $$;
 CREATE OR REPLACE FUNCTION ${schema}.lock_records(ids bigint[], pks bytea[], sks bytea[], items bytea[])
 RETURNS boolean ${withSettings(LOCK_TIMEOUT)} AS $$
 BEGIN
+  LOCK records IN ROW EXCLUSIVE MODE;
   PERFORM pg_advisory_xact_lock(id) FROM unnest(ids) id;
   RETURN NOT EXISTS (SELECT FROM unnest(pks, sks, items) k (pk, sk, item)
     WHERE k.item IS DISTINCT FROM (${currentSql("item", "k.pk", "k.sk")}));

@@ -8,7 +8,9 @@ import { type TestContext, test } from "vitest";
 import { type CairnService, startCairn } from "../../../local/index.ts";
 import { openPostgres } from "../../../local/storage/postgres/open.ts";
 import { put } from "../../../shared/records/write.ts";
+import { lockRecords, putSql } from "../../../shared/store/postgres/functions.ts";
 import { Pool } from "../../../shared/store/postgres/pool.ts";
+import { rowOf } from "../../../shared/store/postgres/rows.ts";
 import { client as clientAt } from "../../support/http/client.ts";
 import { wait } from "../../support/poll.ts";
 import {
@@ -65,6 +67,22 @@ test.concurrent.for([
   expect(await health()).toBe(200);
   // The pooler decides when it closes the idle ones.
   expect(isPooled ? database.most.busy : database.most.all).toBeLessThanOrEqual(CONNECTIONS);
+});
+
+test.concurrent("a REINDEX that begins during a write waits for it, without a deadlock", async (context) => {
+  const { expect } = context;
+  const database = await startDatabase(context);
+  await openStorage(context, urlOf(database.asService));
+  const row = rowOf({ pk: "P", sk: "a" });
+  const writer = await database.connect();
+  await writer.query("BEGIN; SET LOCAL search_path = cairn_service");
+  await writer.query(`SELECT ${lockRecords("cairn_service", [row], [[row, undefined]])}`);
+  const reindexing = database.sql(`REINDEX TABLE ${RECORDS}`);
+  const waiting = "SELECT FROM pg_stat_activity WHERE query LIKE 'REINDEX%' AND wait_event = 'relation'";
+  await expect.poll(() => database.sql(waiting)).toHaveLength(1);
+
+  await Promise.all([reindexing, writer.query(`${putSql("cairn_service", [row])}; COMMIT`)]);
+  expect(await database.sql(`SELECT FROM ${RECORDS} WHERE pk = 'P'`)).toHaveLength(1);
 });
 
 test.concurrent("a failover loses nothing, although the old primary returns and stays up", async (context) => {
