@@ -9,9 +9,11 @@ const GOOD_PROBES = 3;
 export class Availability {
   /** Set while it lasts. */
   outage: Outage | undefined;
-  /** Called when an outage begins or changes its kind, and with undefined when it ends. */
+  /** Called when an outage begins, changes its kind or has a new cause, and with undefined when it ends. */
   onChange: (outage: Outage | undefined) => void = () => {};
   readonly #write: (needsRoom: boolean) => Promise<unknown>;
+  /** The codes of its causes so far. The one that lasts may come last, as a wrong password does after a restart. */
+  readonly #causes = new Set<unknown>();
   #probe: Promise<void> | undefined;
   #probing: NodeJS.Timeout | undefined;
   #probesToPass = 0;
@@ -26,7 +28,8 @@ export class Availability {
   note(cause: unknown): Outage {
     const outage = outageOf(cause);
     if (this.#isStopped) return outage;
-    const isNews = outage.message !== this.outage?.message;
+    const isNews = outage.message !== this.outage?.message || !this.#causes.has(sqlStateOf(outage));
+    this.#causes.add(sqlStateOf(outage));
     this.outage = outage;
     this.#probesToPass = outage instanceof DiskFull ? GOOD_PROBES : 1;
     this.#probing ??= setInterval(() => this.#ask(), PROBE_EVERY_MS).unref();
@@ -71,6 +74,7 @@ export class Availability {
     clearInterval(this.#probing);
     this.#probing = undefined;
     this.outage = undefined;
+    this.#causes.clear();
     this.onChange(undefined);
   }
 }

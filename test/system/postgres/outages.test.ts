@@ -2,6 +2,7 @@
 /** A database that takes no writes costs retries, and no messages. */
 import { expect, onTestFinished, test } from "vitest";
 import { put } from "../../../shared/records/write.ts";
+import { Availability, sqlStateOf } from "../../../shared/store/postgres/availability.ts";
 import { startStandby } from "../../support/servers/postgres.ts";
 import { bodiesOf, expectOk, newQueue } from "../../support/steps/moves.ts";
 import { type Started, startWire, useDatabase } from "./rig.ts";
@@ -39,6 +40,18 @@ test("a database that is down", async () => {
   const service = await database.start("down", { database: wire.url.replace("@", ":hunter2@") });
   await survives(service, /unavailable/, wire.cut, wire.mend);
   expect(service.log.join()).not.toContain("hunter2");
+});
+
+test("the log names each new cause of an outage, once", () => {
+  const availability = new Availability(() => new Promise(() => {}));
+  onTestFinished(() => availability.stop());
+  const logged: unknown[] = [];
+  availability.onChange = (outage) => logged.push(sqlStateOf(outage));
+  // The server restarts, and then refuses the password.
+  const causes = ["57P01", "57P01", "ECONNREFUSED", "57P01", "28P01", "28P01"];
+  for (const code of causes) availability.note(Object.assign(new Error("no"), { code }));
+
+  expect(logged).toEqual(["57P01", "ECONNREFUSED", "28P01"]);
 });
 
 test("a database that is read-only", async () => {
