@@ -69,7 +69,7 @@ const start = async () => {
   const settings = { ...primary.connection, options: `-c search_path=${name}` };
   const newPool = (): pg.Pool => {
     const pool = new pg.Pool({ ...settings, max: 1 });
-    onTestFinished(() => pool.end());
+    onTestFinished(() => (pool.ending ? undefined : pool.end()));
     return pool;
   };
   const open = async (options: PostgresOptions = {}, on: pg.Pool | Database<unknown> = newPool()) => {
@@ -167,7 +167,8 @@ describe("what another process has left in doubt waits for the standby", () => {
     ["the next hand-over, with one connection", 1],
   ])("in %s", async (_, later) => {
     const shop = await start();
-    const [db, other] = [await shop.open({ outbox: true }), await shop.open({ outbox: true })];
+    const pool = shop.newPool();
+    const [db, other] = [await shop.open({ outbox: true }, pool), await shop.open({ outbox: true })];
     const elsewhere = new Cairn({ url: service.baseUrl }).queue(`${shop.name}-other`);
     await elsewhere.create();
     await other.transaction((tx) => tx.send(elsewhere, "first"));
@@ -177,6 +178,8 @@ describe("what another process has left in doubt waits for the standby", () => {
     await db.transaction(shop.sell);
     await expect.poll(() => commits).toBeGreaterThan(0);
     await db.stop({ withinMs: 0 });
+    // Its next hand-over may have begun a write, which would wait for the standby, too.
+    await pool.end();
     end();
     await admin.query(
       `insert into ${shop.name}.cairn_outbox (queue, body) select '${shop.name}-other', '1' from generate_series(1, ${later})`,
