@@ -29,6 +29,8 @@ interface Fault {
   readonly call?: (call: Call) => Promise<Response> | false;
   /** Gets the COMMIT of the victim, and the statement that ends its connection. */
   readonly commit?: (run: () => Promise<unknown>, kill: () => Promise<unknown>) => Promise<unknown>;
+  /** `commit` gets the first COMMIT of each transaction. */
+  readonly strikesAll?: true;
   /** The victim is aborted, and its COMMIT goes on, once all others have ended. */
   readonly holdsVictim?: true;
   /** The client learns of all commits at once, so that they share a call. */
@@ -59,6 +61,7 @@ async function outcomeOf(fault: Fault, packs: boolean) {
   const pool = shop.newPool().on("connect", (client) => client.on("error", () => {}));
   const othersEnded = Promise.withResolvers<void>();
   const commitTogether = meetingOf(ALL.length);
+  const struck = new Set(fault.strikesAll ? ALL : ["victim"]);
   /** By connection. */
   const items = new Map<unknown, string | undefined>();
   driver.around(pool, async (text, run, { id }) => {
@@ -67,10 +70,10 @@ async function outcomeOf(fault: Fault, packs: boolean) {
     if (!/\bcommit$/.test(text) || item === undefined) return run();
     items.delete(id);
     if (fault.commit === undefined) return fault.commitsTogether ? run().finally(commitTogether) : run();
-    if (item !== "victim") return run();
+    if (!struck.delete(item)) return run();
     seen.faults++;
     if (fault.holdsVictim) await othersEnded.promise;
-    return fault.commit(run, () => shop.admin.query(driver.kill(id)));
+    return fault.commit(run, () => shop.admin.query(`select pg_terminate_backend(${id}, 60000)`));
   });
   const db = await shop.open({ packs }, pool, new Cairn({ url: shop.url, retryForMs: fault.retryForMs ?? 30_000 }));
 
@@ -120,10 +123,10 @@ async function outcomeOf(fault: Fault, packs: boolean) {
   };
 }
 
-const compare = async (newFault: () => Fault, failed: readonly string[] = []) => {
+const compare = async (newFault: () => Fault, failed: readonly string[] = [], runs = JOBS) => {
   const rows = ALL.filter((item) => !failed.includes(item));
-  const sent = [...rows.filter((item) => item !== "j1"), "j2 again", "s2 again"].sort();
-  const expected = { failed, runs: JOBS, rows, sent, dead: [], inDoubt: [] };
+  const sent = rows.flatMap((item) => (item === "j1" ? [] : item.endsWith("2") ? [item, `${item} again`] : item));
+  const expected = { failed, runs, rows, sent, dead: [], inDoubt: [] };
   const [without, packed] = [await outcomeOf(newFault(), false), await outcomeOf(newFault(), true)];
   expect({ without, packed }).toEqual({ without: expected, packed: expected });
 };
@@ -202,3 +205,17 @@ it.concurrent.each<[string, Fault, string[]]>([
   ["loses its answer", { commit: (run) => run().then(() => Promise.reject(new Error("Connection terminated"))) }, []],
   ["loses its connection", { commit: (run, kill) => kill().then(run) }, ["victim"]],
 ])("one COMMIT %s", (_, fault, failed) => compare(() => fault, failed));
+
+const refusal = (code: string) => () =>
+  Promise.reject(Object.assign(new Error("a fault"), { code, severity: "ERROR" }));
+
+it.concurrent.each<[string, NonNullable<Fault["commit"]>]>([
+  ["loses its connection", (run, kill) => kill().then(run)],
+  ["meets a shutdown", (_, kill) => kill().then(refusal("57P01"))],
+  ["meets a full disk", (_, kill) => kill().then(refusal("53100"))],
+])("each COMMIT %s, and the handlers run again", (_, commit) =>
+  compare(() => ({ strikesAll: true, commit }), SENDERS, [...JOBS, ...JOBS].sort()),
+);
+
+it.concurrent("each COMMIT is cancelled after it has committed", () =>
+  compare(() => ({ strikesAll: true, commit: (run) => run().then(refusal("57014")) })));
