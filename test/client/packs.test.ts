@@ -371,6 +371,36 @@ describe("nothing is lost or sent twice", () => {
     },
   );
 
+  it("if a pack is silent, which gets only half of the caller's time", async () => {
+    const shop = await stage();
+    Object.assign(shop.cairn.connection, { retryForMs: 2_000 });
+    const call = vi.spyOn(shop.cairn.connection, "call");
+    shop.hooks.fault = (name) => name === "prepare pack" && never();
+
+    expect(await shop.run()).toEqual({});
+    await expect(call.mock.results[0]?.value).rejects.toThrow("timed out after 1 s");
+    await shop.expectOnly(PARTS);
+  });
+
+  it("if a pack keeps failing, which gets only two attempts", async () => {
+    const shop = await stage();
+    shop.hooks.fault = (call) => call === "prepare pack" && down();
+
+    expect(await shop.run()).toEqual({});
+    expect(shop.calls.filter((call) => call === "prepare pack").length).toBeLessThanOrEqual(2);
+    await shop.expectOnly(PARTS);
+  });
+
+  it("if neither a pack nor the questions for its parts get an answer", async () => {
+    const shop = await stage();
+    Object.assign(shop.cairn.connection, { retryForMs: 0 });
+    shop.hooks.fault = (call) => call.startsWith("prepare") && down();
+
+    expect(Object.values(await shop.run())).toMatchObject(PARTS.map(() => ({ code: "unavailable" })));
+    expect(shop.calls).toContain("prepare part");
+    await shop.expectOnly([]);
+  });
+
   it("if a prepare arrives after its repetition was refused", async () => {
     const shop = await stage();
     const attempts: (() => Promise<Response>)[] = [];

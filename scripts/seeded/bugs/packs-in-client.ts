@@ -46,7 +46,7 @@ export const packsInClient: readonly Bug[] = [
   },
   {
     name: "client-pack-part-assumed-prepared",
-    rule: "A part that was rolled back during the prepare of its pack does not let its database commit.",
+    rule: "A part about which Cairn has not answered does not let its database commit.",
     file: "client/src/coordinator/prepares.ts",
     find: 'return result.state === "refused" ? undefined : result;',
     replace: 'return result.state === "refused" ? undefined : { state: "prepared", name: { gtrid } };',
