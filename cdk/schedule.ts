@@ -45,6 +45,11 @@ export interface CairnScheduleProps {
    */
   readonly tenant?: string;
   /**
+   * Each message waits while consumers have so many messages of its tenant, up to 1,000.
+   * @default - the queue's `maxPerTenant`
+   */
+  readonly maxPerTenant?: number;
+  /**
    * The priority of each message, from 0 to 9.
    * @default 4
    */

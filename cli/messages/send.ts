@@ -3,8 +3,8 @@ import { InvalidArgumentError } from "commander";
 import type { Enqueued, MessageInput } from "../../client/src/api.ts";
 import { refuseIfOlderForKey } from "../../client/src/http/older-service.ts";
 import { exchangePath, queuePath } from "../../shared/diagnosis/paths.ts";
-import { MESSAGE_BYTES } from "../../shared/domain/limits.ts";
-import { type CairnCommand, delayOf, repeated, secondsOf } from "../command.ts";
+import { MESSAGE_BYTES, PER_TENANT_MAX } from "../../shared/domain/limits.ts";
+import { type CairnCommand, countUpTo, delayOf, repeated, secondsOf } from "../command.ts";
 import { Failure, misuse } from "../failure.ts";
 import { pairsOf } from "../pairs.ts";
 import { onService, serviceCommand } from "../service/action.ts";
@@ -15,7 +15,7 @@ import { bodyOf } from "./body.ts";
 interface Options
   extends Pick<
     MessageInput,
-    "contentType" | "group" | "tenant" | "priority" | "deduplicationId" | "correlationId" | "replyTo"
+    "contentType" | "group" | "tenant" | "maxPerTenant" | "priority" | "deduplicationId" | "correlationId" | "replyTo"
   > {
   readonly id?: string;
   readonly header?: readonly string[];
@@ -65,6 +65,7 @@ export const withMessageOptions = (command: CairnCommand): CairnCommand =>
     .option("--group <GROUP>", "messages of a group are handled in order, one at a time")
     .option("--message-key <KEY>", "for each key, one message runs and at most one waits")
     .option("--tenant <TENANT>", "on a queue with tenants, they take turns")
+    .option("--max-per-tenant <N>", "it waits while so many messages of its tenant run", countUpTo(PER_TENANT_MAX))
     .option("--priority <0-9>", "on a queue with priorities, higher goes first; default: 4", priorityOf)
     .option("--ttl <TIME>", "let it expire after this time", secondsOf)
     .option("--id <ID>", "its message id")
@@ -106,6 +107,7 @@ export async function messageOf(given: string | undefined, options: Options): Pr
     group,
     key: options.messageKey,
     tenant: options.tenant,
+    maxPerTenant: options.maxPerTenant,
     priority,
     deduplicationId,
     correlationId,

@@ -107,6 +107,15 @@ export async function tenants(calls: Calls, own: Resources): Promise<void> {
   throw new Failure(["a tenant must not wait for the flood of another one: 20 receives have not got its message"]);
 }
 
+export async function tenantLimit(calls: Calls, own: Resources): Promise<void> {
+  const queue = await newQueue(calls, own, "tenant-limit", { tenants: true, maxPerTenant: 1 });
+  await queue.send(["first", "second"].map((id) => message(id, { tenant: KEY })));
+  const first = await queue.receive("a tenant with a limit of one must get one message", ["first"]);
+  await queue.receive("a tenant at its limit must get no message", []);
+  await queue.settle("accept", "accepted", first);
+  await queue.receive("an accept must let the tenant's next message start", ["second"]);
+}
+
 export async function runs(calls: Calls, own: Resources): Promise<void> {
   const queue = await newQueue(calls, own, "runs", { maxPerGroup: 2 });
   await queue.send(["a1", "a2", "a3"].map((id) => message(id, { group: KEY })));

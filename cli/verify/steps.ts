@@ -17,6 +17,7 @@ import {
   results,
   retries,
   runs,
+  tenantLimit,
   tenants,
 } from "./feature-steps.ts";
 import { level, NotOffered, type Store, sharedCalls, sqs } from "./optional-steps.ts";
@@ -48,6 +49,7 @@ export const steps: readonly Step[] = [
   { name: "results", needs: "receive", run: results },
   { name: "priorities", needs: "receive", level: OPTIONAL_SETTINGS_LEVEL, run: priorities },
   { name: "tenants", needs: "receive", level: TENANTS_LEVEL, run: tenants },
+  { name: "per-tenant", needs: "receive", level: TENANTS_LEVEL, run: tenantLimit },
   { name: "runs", needs: "groups", level: OPTIONAL_SETTINGS_LEVEL, run: runs },
   { name: "pause", needs: "receive", level: OPTIONAL_SETTINGS_LEVEL, run: pause },
   { name: "rate-limit", needs: "receive", level: OPTIONAL_SETTINGS_LEVEL, run: rateLimit },

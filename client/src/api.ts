@@ -141,6 +141,7 @@ export type Delivery = {
   readonly group?: string;
   readonly key?: string;
   readonly tenant?: string;
+  readonly maxPerTenant?: number;
   /** From 0 to 9. On a queue with `priorities`, higher goes first. On other queues it changes no order. Default: 4. */
   readonly priority?: number;
   readonly deduplicationId?: string;
@@ -229,6 +230,7 @@ export type KeyedMessages = {
     readonly group?: string;
     readonly key?: string;
     readonly tenant?: string;
+    readonly maxPerTenant?: number;
     /** From 0 to 9. On a queue with `priorities`, higher goes first. On other queues it changes no order. Default: 4. */
     readonly priority?: number;
     readonly deduplicationId?: string;
@@ -314,6 +316,7 @@ export type Message = {
   readonly group?: string;
   readonly key?: string;
   readonly tenant?: string;
+  readonly maxPerTenant?: number;
   /** From 0 to 9. On a queue with `priorities`, higher goes first. On other queues it changes no order. Default: 4. */
   readonly priority?: number;
   readonly deduplicationId?: string;
@@ -432,6 +435,8 @@ export type Queue = {
   readonly priorities?: number;
   /** The messages' tenants take turns, so that one tenant's flood doesn't delay the others. That holds for up to `partitions` − 2 floods at once, and such a queue never gets more partitions. It can only be set for a new queue, and needs level 4 of the store. Default: `false`. */
   readonly tenants?: boolean;
+  /** How many messages of one tenant all consumers together may have at once, up to 1,000. It needs `tenants`, and a message may name another limit. Default: no limit. */
+  readonly maxPerTenant?: number;
   /** No consumer gets messages. It needs level 2 of the store. Default: `false`. */
   readonly paused?: boolean;
   /** All consumers together get at most `messages` in each window of `seconds`, up to 86,400. It needs level 2 of the store. Default: no limit. */
@@ -466,6 +471,7 @@ export type QueuePage = {
     readonly maxPerGroup?: number;
     readonly priorities?: number;
     readonly tenants?: boolean;
+    readonly maxPerTenant?: number;
     readonly paused?: boolean;
     readonly rateLimit?: { readonly messages: number; readonly seconds: number };
     readonly depth: Counter;
@@ -509,6 +515,7 @@ export type QueueWithStats = {
   readonly maxPerGroup?: number;
   readonly priorities?: number;
   readonly tenants?: boolean;
+  readonly maxPerTenant?: number;
   readonly paused?: boolean;
   readonly rateLimit?: { readonly messages: number; readonly seconds: number };
   readonly stats: {
@@ -646,6 +653,7 @@ export type Timer = {
     readonly group?: string;
     readonly key?: string;
     readonly tenant?: string;
+    readonly maxPerTenant?: number;
     /** From 0 to 9. On a queue with `priorities`, higher goes first. On other queues it changes no order. Default: 4. */
     readonly priority?: number;
   };
@@ -674,6 +682,7 @@ export type TimerPage = {
       readonly group?: string;
       readonly key?: string;
       readonly tenant?: string;
+      readonly maxPerTenant?: number;
       /** From 0 to 9. On a queue with `priorities`, higher goes first. On other queues it changes no order. Default: 4. */
       readonly priority?: number;
     };
@@ -726,6 +735,8 @@ export type MessageInput = {
   readonly key?: string;
   /** Whom the message is for, in up to 255 characters. On a queue with `tenants`, they take turns. On other queues it changes no order. It can't be used with `group`, and needs level 4 of the store. Default: none. */
   readonly tenant?: string;
+  /** On a queue with `tenants`, the message waits while consumers have so many messages of its `tenant`, up to 1,000. On other queues it has no effect. Default: the queue's `maxPerTenant`. */
+  readonly maxPerTenant?: number;
   /** From 0 to 9. On a queue with `priorities`, higher goes first. On other queues it changes no order. Default: 4. */
   readonly priority?: number;
   /** The queue ignores further messages with this id, of up to 255 characters, for 24 hours. Default: none. */
@@ -758,6 +769,8 @@ export type TimerInput = {
     readonly key?: string;
     /** Whom the message is for, in up to 255 characters. On a queue with `tenants`, they take turns. On other queues it changes no order. It can't be used with `group`, and needs level 4 of the store. Default: none. */
     readonly tenant?: string;
+    /** On a queue with `tenants`, the message waits while consumers have so many messages of its `tenant`, up to 1,000. On other queues it has no effect. Default: the queue's `maxPerTenant`. */
+    readonly maxPerTenant?: number;
     /** From 0 to 9. On a queue with `priorities`, higher goes first. On other queues it changes no order. Default: 4. */
     readonly priority?: number;
     /** The queue ignores further messages with this id, of up to 255 characters, for 24 hours. Default: none. */

@@ -241,7 +241,7 @@ export const setQueuePaused = (queue: string, paused: boolean): Action => ({
   },
 });
 
-export const changeDelivery = ({ queue, rateLimit, maxPerGroup = 1 }: ListedQueue): Action => ({
+export const changeDelivery = ({ queue, rateLimit, maxPerGroup = 1, tenants, maxPerTenant }: ListedQueue): Action => ({
   verb: "Change delivery",
   question: `Change how ${queue} delivers`,
   details: (
@@ -259,12 +259,19 @@ export const changeDelivery = ({ queue, rateLimit, maxPerGroup = 1 }: ListedQueu
         Messages of one group at once
         <input name="maxPerGroup" type="number" min={1} required defaultValue={String(maxPerGroup)} />
       </label>
+      {tenants && (
+        <label>
+          Messages of one tenant at once (empty: no limit)
+          <input name="maxPerTenant" type="number" min={1} defaultValue={String(maxPerTenant ?? "")} />
+        </label>
+      )}
     </>
   ),
   async *run(api, form) {
     await api.call("PATCH", queuePath(queue), {
       rateLimit: form.messages ? { messages: Number(form.messages), seconds: Number(form.seconds) } : null,
       maxPerGroup: Number(form.maxPerGroup),
+      ...(tenants && { maxPerTenant: form.maxPerTenant ? Number(form.maxPerTenant) : null }),
     });
     yield { text: "Changed the delivery. It applies everywhere within 30 s." };
   },

@@ -233,6 +233,8 @@ def _fields_of(options: dict[str, Any]) -> dict[str, Any]:
         raise ValueError("a message with a key can't have a deduplication_id, or be transient: leave one of them out")
     if "tenant" in fields and "group" in fields and fields["group"] != fields.get("key"):
         raise ValueError("a message with a tenant can't have a group: leave one of them out")
+    if "maxPerTenant" in fields and "tenant" not in fields:
+        raise ValueError("max_per_tenant needs a tenant: give one, or leave out the limit")
     return fields
 
 
@@ -287,6 +289,7 @@ _RULES: dict[str, Callable[[str, Any], Any]] = {
     "group": _text,
     "key": _text,
     "tenant": _text,
+    "maxPerTenant": functools.partial(_integer, 1, 1000),
     "headers": _headers,
     "delaySeconds": functools.partial(_integer, 0, _LIFETIME_SECONDS),
     "ttlSeconds": functools.partial(_integer, 1, _LIFETIME_SECONDS),

@@ -136,6 +136,10 @@ export const queueFacts = ({
     listed.maxPerGroup !== undefined && ["maxPerGroup", `${listed.maxPerGroup} messages of a group at once`],
     listed.priorities !== undefined && ["priorities", `${listed.priorities} lanes`],
     listed.tenants === true && ["tenants", `take turns, with up to ${counted(listed.partitions - 2, "flood")} at once`],
+    listed.maxPerTenant !== undefined && [
+      "maxPerTenant",
+      `${counted(listed.maxPerTenant, "message")} of a tenant at once`,
+    ],
     stats.floods !== undefined && [
       "floods",
       stats.floods.map(({ tenant, messages }) => `${oneLine(tenant, 40)} (${messages})`).join(", "),

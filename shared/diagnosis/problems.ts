@@ -134,7 +134,8 @@ const describe: Readonly<Record<Kind, (state: QueueState, nowMs: number) => stri
     if (deliverable(stats) === 0 || sources.length > 0) return undefined;
     // An older service doesn't say whether they only wait for a failing message of their group.
     const hint = leases.length === 0 && failing?.state !== "delayed" ? ": start one" : "";
-    return `${counted(deliverable(stats), "message")} waiting for a consumer${hint}`;
+    const orLimit = listed.maxPerTenant !== undefined && leases.length > 0 ? ", or for their tenant's limit" : "";
+    return `${counted(deliverable(stats), "message")} waiting for a consumer${orLimit}${hint}`;
   },
   throttled({ listed: { throttledAt } }, nowMs) {
     if (throttledAt === undefined || nowMs - Date.parse(throttledAt) > THROTTLED_MS) return undefined;

@@ -169,6 +169,10 @@ export const FLOOD_MESSAGES = 100;
 export const OVERTAKING_MESSAGES = 20;
 /** Tenants for which one commit chooses a partition, counted in each queue and lane. The choices must fit into its record. */
 export const TENANTS_PER_COMMIT = 500;
+/** The highest `maxPerTenant`. A search reads a record for each running message of the tenant. */
+export const PER_TENANT_MAX = 1_000;
+/** A search leaves a partition after so many batches that must wait for their tenant's limit. A flood may have any number. */
+export const WAITING_BATCHES_MAX = 100;
 /** Messages in one window of a rate limit, and its length. */
 export const RATE_MESSAGES_MAX = 1_000_000_000;
 export const RATE_SECONDS_MAX = 86_400;

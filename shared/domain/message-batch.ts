@@ -65,6 +65,10 @@ export interface MessageBatch {
   readonly holds: Readonly<Record<string, Hold>>;
   /** The group of all these messages, if they have one. */
   readonly group?: string;
+  /** A digest of the tenant of all these messages, on a queue with `tenants`. */
+  readonly tenantId?: string;
+  /** The lowest limit that one of them names. It replaces the queue's setting. */
+  readonly maxPerTenant?: number;
   readonly payload: Payload;
 }
 

@@ -186,6 +186,8 @@ export const batchItem = (batch: MessageBatch): Item => {
     ...(leases.length > 0 && { l: `[${leases.join()}]` }),
     ...holdsItem(batch),
     ...(batch.group !== undefined && { g: batch.group }),
+    ...(batch.tenantId !== undefined && { n: batch.tenantId }),
+    ...(batch.maxPerTenant !== undefined && { u: batch.maxPerTenant }),
     ...payloadItem(batch.payload, batchId(batch.key)),
   };
 };
@@ -220,6 +222,8 @@ export const readBatch = (item: Item, key: BatchKey): MessageBatch => {
         ),
       ),
       ...("g" in item && { group: text(item, "g") }),
+      ...("n" in item && { tenantId: text(item, "n") }),
+      ...("u" in item && { maxPerTenant: integer(item, "u") }),
       payload: readPayload(item, batchId(key)),
     };
     records.set(batch, item);

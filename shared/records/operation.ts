@@ -1,6 +1,6 @@
 /**
  * Stored operations of a branch: `j` a JSON tuple, `b` inline bodies, `d` the queue's dead-letter queue, `y` delays, `s`
- * slot, `n` tenant. The tuple of a timer is in `t`: version 0.1 refuses an operation without `j`, and would take any other for a removal.
+ * slot, `n` tenant, `u` its limit. The tuple of a timer is in `t`: version 0.1 refuses an operation without `j`, and would take any other for a removal.
  */
 import type { Payload } from "../domain/message-batch.ts";
 import type { Add, Operation, Remove, TimerOperation } from "../domain/operation.ts";
@@ -41,7 +41,7 @@ const chunksTuple = (payload: Payload | undefined): readonly [owner?: string, fi
 export const operationValue = (operation: Operation): Value => {
   if (operation.kind === "timer") return { t: JSON.stringify(timerTuple(operation)) };
   if (operation.kind === "remove") return { j: JSON.stringify(removeTuple(operation)) };
-  const { payload, slot, group, key, tenant, deadLetterQueue, delaySeconds } = operation;
+  const { payload, slot, group, key, tenant, maxPerTenant, deadLetterQueue, delaySeconds } = operation;
   return {
     j: JSON.stringify(addTuple(operation)),
     ...(payload.kind === "inline" && { b: payload.bytes }),
@@ -49,6 +49,7 @@ export const operationValue = (operation: Operation): Value => {
     ...(group !== undefined && { g: group }),
     ...(key !== undefined && { k: key === group ? "" : key }),
     ...(tenant !== undefined && { n: tenant }),
+    ...(maxPerTenant !== undefined && { u: maxPerTenant }),
     ...(deadLetterQueue !== undefined && { d: deadLetterQueue }),
     ...(delaySeconds.some((delay) => delay !== 0) && { y: encodeRunLength(delaySeconds) }),
   };
@@ -69,7 +70,8 @@ export const operationBytes = (values: readonly Value[]): number =>
     const g = typeof value.g === "string" ? Buffer.byteLength(value.g) + 2 : 0;
     const k = typeof value.k === "string" ? Buffer.byteLength(value.k) + 2 : 0;
     const n = typeof value.n === "string" ? Buffer.byteLength(value.n) + 2 : 0;
-    return sum + json + d + y + s + g + k + n + (value.b instanceof Uint8Array ? value.b.length + 2 : 0) + 6;
+    const u = value.u === undefined ? 0 : NUMBER_BYTES;
+    return sum + json + d + y + s + g + k + n + u + (value.b instanceof Uint8Array ? value.b.length + 2 : 0) + 6;
   }, 0);
 
 export const readOperation = (item: Item, value: Value): Operation => {
@@ -85,7 +87,7 @@ export const readOperation = (item: Item, value: Value): Operation => {
 
 const readAdd = (
   tuple: ReturnType<typeof addTuple>,
-  { b: bytes, d: deadLetterQueue, g: group, k: key, n: tenant, s: slot, y: delays }: Item,
+  { b: bytes, d: deadLetterQueue, g: group, k: key, n: tenant, s: slot, u: maxPerTenant, y: delays }: Item,
 ): Add => {
   const [, id, queue, generation, partition, count, sizes, overheadBytes, messageIdBase, ttls, deduplications] = tuple;
   const payload = bytes instanceof Uint8Array ? ({ kind: "inline", bytes } as const) : readChunks(tuple[11], tuple[12]);
@@ -100,6 +102,7 @@ const readAdd = (
     ...(typeof group === "string" && { group }),
     ...(typeof key === "string" && { key: key || String(group) }),
     ...(typeof tenant === "string" && { tenant }),
+    ...(typeof maxPerTenant === "number" && { maxPerTenant }),
     sizes: decodeRunLength(sizes, count),
     overheadBytes,
     messageIdBase,

@@ -40,8 +40,8 @@ export interface WakeUps {
 }
 
 /**
- * `message`: one may be available now. `commit`: a branch has settled messages, which only matters if they had a group. `settings`:
- * the queue was changed or deleted. Older services take that for `message`.
+ * `message`: one may be available now. `commit`: messages were settled, which only matters to those that wait for their group
+ * or their tenant's limit. `settings`: the queue was changed or deleted. Older services take that for `message`.
  */
 export type WakeCause = "message" | "commit" | "settings";
 

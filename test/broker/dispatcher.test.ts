@@ -2,9 +2,11 @@ import { expect, it } from "vitest";
 import { submitMessages } from "../../shared/broker/async/submit.ts";
 import { raiseLevel } from "../../shared/broker/core/level.ts";
 import { dispatch } from "../../shared/broker/push/dispatch.ts";
+import { nextDue } from "../../shared/broker/push/next-due.ts";
 import { Ownership } from "../../shared/broker/push/ownership.ts";
 import { AWAKE_MS } from "../../shared/broker/push/ring.ts";
 import { changeQueue } from "../../shared/broker/queues/queues.ts";
+import { acquire } from "../../shared/broker/queues/receive/acquire.ts";
 import type { Push } from "../../shared/domain/push.ts";
 import type { Targets } from "../../shared/transport/port.ts";
 import { answered } from "../support/steps/branches.ts";
@@ -45,6 +47,24 @@ it("a frozen dispatcher does not take its queue back from the next one", async (
   await frozen?.renew(call, undefined);
   await next?.renew(call, undefined);
   expect([frozen?.isValid(call.now()), next?.isValid(call.now())]).toEqual([false, true]);
+});
+
+it("a message that waits for its tenant's limit is due when the lease ends that has the slot", async () => {
+  const call = open();
+  await raiseLevel(call);
+  const queue = await declared(call, { push, tenants: true, maxPerTenant: 1 });
+  await put(
+    call,
+    queue,
+    ["a", "b"].map((body) => messageOf(body, { tenant: "a" })),
+    1,
+  );
+  const wanted = { queue: queue.name, maxMessages: 1, waitSeconds: 0, leaseSeconds: 600, settle: "explicit" } as const;
+  const [running] = answered(await acquire(call, { ...wanted, session: undefined, xid: undefined }));
+
+  expect(await nextDue(open(), queue.name)).toBeUndefined();
+  table.wait(550_000);
+  expect(await nextDue(open(), queue.name)).toBe(running?.lease?.expiresAtMs);
 });
 
 it("an urgent message is pushed as soon as the running call has ended", async () => {

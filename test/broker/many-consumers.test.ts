@@ -6,6 +6,7 @@ import { type Acquire, leaseFromBatch } from "../../shared/broker/queues/receive
 import { GroupSet } from "../../shared/broker/queues/receive/listed-groups.ts";
 import { readFront } from "../../shared/broker/queues/receive/pick-list.ts";
 import { RunFinder } from "../../shared/broker/queues/receive/runs.ts";
+import { TenantLimits } from "../../shared/broker/queues/receive/tenant-limits.ts";
 import { accept, endLeases, release } from "../../shared/broker/queues/settle/settle.ts";
 import type { Delivered, Delivery } from "../../shared/domain/delivery.ts";
 import type { Queue, QueueSettings } from "../../shared/domain/queue.ts";
@@ -127,6 +128,7 @@ it("a call that returns to a batch and loses a race there delivers its earlier m
     call: { queue: queue.name, maxMessages: 3, waitSeconds: 0, leaseSeconds: 60, settle: "explicit", ...nobody },
     token: "token",
     allowance: await Allowance.of(call, queue),
+    tenants: new TenantLimits(call, queue),
     leased: [],
     messagesLeft: 3,
     bytesLeft: 1_000_000,

@@ -1,5 +1,6 @@
 import { describe, expect, it, onTestFinished } from "vitest";
 import { submitMessages } from "../../shared/broker/async/submit.ts";
+import { raiseLevel } from "../../shared/broker/core/level.ts";
 import type { RoutingContext } from "../../shared/broker/exchanges/router.ts";
 import { acquire } from "../../shared/broker/queues/receive/acquire.ts";
 import { accept, reject, release } from "../../shared/broker/queues/settle/settle.ts";
@@ -70,6 +71,30 @@ const takeFirstOfGroup = async (call: TestCall, queue: Queue) => {
 };
 
 describe("a waiting acquire is woken", () => {
+  it("by the accept that frees a slot of its tenant", async () => {
+    const { call, waited } = await stage();
+    await raiseLevel(call);
+    const queue = await declared(call, { tenants: true, maxPerTenant: 1 });
+    await put(
+      call,
+      queue,
+      ["first", "second"].map((body) => messageOf(body, { tenant: "a" })),
+      1,
+    );
+    const running = answered(
+      await acquire(call, { queue: queue.name, maxMessages: 1, waitSeconds: 0, settle: "explicit", ...nobody }),
+    );
+    const waiting = receive(call, queue);
+    await waited(1);
+
+    await accept(call, {
+      deliveries: running.map(({ batch, index, lease }) => ({ batch, index, token: lease?.token ?? "" })),
+      ...nobody,
+    });
+
+    expect(await waiting).toBe("second");
+  });
+
   it.each([
     ["send", "new"],
     ["commit of a send", "new"],

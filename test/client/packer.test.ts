@@ -36,7 +36,7 @@ const chosenOf = (works: readonly Work[]): readonly number[] =>
     .choose(works.map((work, number) => ({ gtrid: newGtrid("aa"), work, number })))
     .map(({ number }) => number);
 
-it.each([{ group: "g" }, { key: "k" }, { priority: 0 }, { tenant: "t" }])(
+it.each([{ group: "g" }, { key: "k" }, { priority: 0 }, { tenant: "t" }, { tenant: "t", maxPerTenant: 1 }])(
   "takes %o only if the service names the feature",
   (fields) => {
     const work = workOf({}, fields);

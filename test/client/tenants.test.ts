@@ -44,13 +44,56 @@ it.each(byDialect({ postgres: ["two phases", "the outbox"], mysql: ["the outbox"
   },
 );
 
-it("the outbox refuses a tenant with a group before the commit", async () => {
+it.each(byDialect({ postgres: ["two phases", "the outbox"], mysql: ["the outbox"] }))(
+  "with %s, handlers reach the limit of each tenant, and never exceed it",
+  async (kind) => {
+    const { open, queue, quick, items, expectEmpty } = await newShop({ tenants: true, maxPerTenant: 2 });
+    const db = await open({ outbox: kind === "the outbox" });
+    const plans = { free: { maxPerTenant: 1 }, usual: {}, paid: { maxPerTenant: 3 } };
+    const jobs = Object.entries(plans).flatMap(([tenant, plan]) =>
+      Array.from({ length: 8 }, (_, n) => ({ tenant, ...plan, ...(n % 2 === 0 && { key: `${tenant} ${n}` }) })),
+    );
+    await Promise.all(jobs.map((options) => db.transaction((tx) => tx.send(queue, 1, options), unhurried)));
+    await (kind === "the outbox" ? db.flush({ withinMs: 100_000 }) : db.recover());
+    const running: Record<string, number> = {};
+    const most: Record<string, number> = {};
+    const allStarted = Promise.withResolvers<void>();
+
+    await using _ = db.consume(
+      queue,
+      async ({ tenant = "" }, tx) => {
+        running[tenant] = (running[tenant] ?? 0) + 1;
+        most[tenant] = Math.max(most[tenant] ?? 0, running[tenant]);
+        if (Object.values(running).reduce((sum, count) => sum + count) === 6) allStarted.resolve();
+        await allStarted.promise;
+        await tx.query(insert, [tenant]);
+        running[tenant]--;
+      },
+      { ...quick, concurrency: 8, leaseSeconds: 600 },
+    );
+
+    await expectEmpty();
+    expect(most).toEqual({ free: 1, usual: 2, paid: 3 });
+    expect(await items()).toHaveLength(24);
+  },
+);
+
+it("ensure adds, keeps and removes the limit", async () => {
+  const { queue } = await newShop({ tenants: true });
+
+  expect(await queue.ensure({ maxPerTenant: 5 })).toMatchObject({ maxPerTenant: 5 });
+  expect(await queue.ensure({ tenants: true })).toMatchObject({ maxPerTenant: 5 });
+  expect(await queue.ensure({ maxPerTenant: null })).not.toHaveProperty("maxPerTenant");
+});
+
+it("the outbox refuses a tenant with a group, and a limit without a tenant, before the commit", async () => {
   const { open, queue } = await newShop({ tenants: true });
   const db = await open({ outbox: true });
 
   await expect(db.transaction((tx) => tx.send(queue, 1, { tenant: "a", group: "g" }))).rejects.toThrow(
     "can't have a group",
   );
+  await expect(db.transaction((tx) => tx.send(queue, 1, { maxPerTenant: 1 }))).rejects.toThrow("needs a tenant");
 
   expect(await db.outbox()).toMatchObject({ waiting: 0, setAside: 0 });
 });

@@ -182,7 +182,7 @@ export class Connection {
 
 /** Every call with messages or settings may name a tenant, so the refused field tells what the call needs. */
 const neededByFields = ({ errors }: CairnError): CallOptions["needs"] =>
-  errors.some(({ path }) => /^tenants$|message(s\[\d+])?\.tenant$/.test(path))
+  errors.some(({ path }) => /^(tenants|maxPerTenant)$|message(s\[\d+])?\.tenant$/.test(path))
     ? { feature: "tenants", does: "let tenants take turns" }
     : undefined;
 

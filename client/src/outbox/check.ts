@@ -22,6 +22,9 @@ export const checkMessage = ({ target, message }: Addressed): void => {
   if (message.tenant && message.group && message.group !== message.key) {
     throw new TypeError("a message with a tenant can't have a group: leave one of them out");
   }
+  if (message.maxPerTenant && !message.tenant) {
+    throw new TypeError("maxPerTenant needs a tenant: give one, or leave out the limit");
+  }
   if (Buffer.byteLength(message.body, message.bodyEncoding) > BODY_BYTES) {
     throw new TypeError(`a body may have ${BODY_BYTES} bytes: store a larger one elsewhere, and send its address`);
   }
@@ -29,6 +32,7 @@ export const checkMessage = ({ target, message }: Addressed): void => {
 
 const BODY_BYTES = 1024 * 1024;
 const HEADERS_BYTES = 16 * 1024;
+const PER_TENANT_MAX = 1_000;
 const LIFETIME_SECONDS = 315_360_000;
 
 type Rule = readonly [expected: string, holds: (value: unknown) => boolean];
@@ -72,6 +76,7 @@ const RULES: Readonly<Record<keyof MessageInput, Rule>> = {
   group: text(1),
   key: text(1),
   tenant: text(1),
+  maxPerTenant: integer(1, PER_TENANT_MAX),
   deduplicationId: text(1),
   deliveryMode: oneOf("persistent", "transient"),
   ttlSeconds: integer(1, LIFETIME_SECONDS),

@@ -3,7 +3,8 @@ import type { Queue as QueueForm } from "../api.ts";
 import { ifExists, isCode } from "../errors.ts";
 import type { Connection } from "../http/connection.ts";
 
-type Settings = Partial<Omit<QueueForm, "queue" | "push" | "rateLimit">> & {
+type Settings = Partial<Omit<QueueForm, "queue" | "push" | "rateLimit" | "maxPerTenant">> & {
+  readonly maxPerTenant?: number | null | undefined;
   readonly rateLimit?: object | null | undefined;
   readonly push?: { readonly target?: unknown; readonly paused?: boolean | undefined } | null | undefined;
 };
@@ -12,8 +13,9 @@ export const ensureQueue = async (connection: Connection, name: string, settings
   const call = (method: "PUT" | "PATCH", body: object, queue = name): Promise<QueueForm> =>
     connection.call(method, `/queues/${queue}`, { body });
   const { partitions, ...changes } = withoutResuming(settings);
-  const { deadLetterQueue, paused, push, rateLimit } = changes;
-  const body = { ...changes, partitions, push: push ?? undefined, rateLimit: rateLimit ?? undefined };
+  const { deadLetterQueue, paused, push, rateLimit, maxPerTenant } = changes;
+  const limits = { rateLimit: rateLimit ?? undefined, maxPerTenant: maxPerTenant ?? undefined };
+  const body = { ...changes, partitions, push: push ?? undefined, ...limits };
   const declare = async (): Promise<QueueForm | undefined> => {
     // Only a change takes a subscription without its target. For a new queue, the declaration says what is missing.
     if (push && push.target === undefined && (await ifExists(call("PATCH", {})))) return undefined;
@@ -25,7 +27,8 @@ export const ensureQueue = async (connection: Connection, name: string, settings
   if (typeof deadLetterQueue === "string") await unlessItDiffers(call("PUT", {}, encodeURIComponent(deadLetterQueue)));
   const declared = first === "again" ? await declare() : first;
   // A declaration of an existing queue doesn't compare these in full.
-  if (declared !== undefined && [paused, push, rateLimit].every((value) => value === undefined)) return declared;
+  const isCompared = [paused, push, rateLimit].every((value) => value === undefined) && maxPerTenant !== null;
+  if (declared !== undefined && isCompared) return declared;
 
   const queue = await call("PATCH", changes);
   if (partitions === undefined || hasPartitions(queue, partitions)) return queue;

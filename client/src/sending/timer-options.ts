@@ -52,6 +52,7 @@ const OPTIONS: readonly string[] = [
   "group",
   "key",
   "tenant",
+  "maxPerTenant",
   "priority",
 ] satisfies (keyof ScheduleOptions)[];
 

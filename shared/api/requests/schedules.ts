@@ -6,7 +6,7 @@ import { nameText, shortText } from "./fields.ts";
 import { messageBody } from "./messages.ts";
 import { timerChangeOf } from "./timers.ts";
 
-const { headers, group, key: messageKey, tenant, priority, ttlSeconds } = messageBody.shape;
+const { headers, group, key: messageKey, tenant, maxPerTenant, priority, ttlSeconds } = messageBody.shape;
 
 const schedule = z.strictObject({
   queue: nameText,
@@ -18,6 +18,7 @@ const schedule = z.strictObject({
   group,
   messageKey,
   tenant,
+  maxPerTenant,
   priority,
   ttlSeconds,
 });

@@ -26,6 +26,8 @@ const texts: Readonly<Record<string, string>> = {
     "The number of lanes for the messages' `priority`, from 2 to 4. It can only be set for a new queue, and needs level 2 of the store. Default: none, so priorities change no order.",
   tenants:
     "The messages' tenants take turns, so that one tenant's flood doesn't delay the others. That holds for up to `partitions` − 2 floods at once, and such a queue never gets more partitions. It can only be set for a new queue, and needs level 4 of the store. Default: `false`.",
+  maxPerTenant:
+    "How many messages of one tenant all consumers together may have at once, up to 1,000. It needs `tenants`, and a message may name another limit. Default: no limit.",
   paused: "No consumer gets messages. It needs level 2 of the store. Default: `false`.",
   rateLimit:
     "All consumers together get at most `messages` in each window of `seconds`, up to 86,400. It needs level 2 of the store. Default: no limit.",

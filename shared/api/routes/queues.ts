@@ -42,7 +42,7 @@ export const queueRoutes = {
       ...aboutTargets,
       "`maxPerGroup`: how many messages of one group a consumer may get at once (default 1). `priorities` divides the `priority` of messages into so many lanes, and higher ones are delivered first. While a queue is `paused`, no consumer gets messages. With a `rateLimit`, all consumers together get at most `messages` in each window of `seconds`.",
       "These four settings need a store of level 2 (409 `illegal-state`), and responses have them only while the queue uses them. A declaration that leaves one out accepts the queue's value. `paused` applies only to a new queue, and is never compared.",
-      "With `tenants`, the tenants of its messages take turns: see `docs/guides/tenants.md`. It needs a store of level 4, and is compared like those four. `partitions` then applies to each lane, and must be at least 3; 1 stands for the default of 8.",
+      "With `tenants`, the tenants of its messages take turns: see `docs/guides/tenants.md`. `maxPerTenant` limits how many messages of one tenant consumers have at once. Both need a store of level 4, and are compared like those four. `partitions` then applies to each lane, and must be at least 3; 1 stands for the default of 8.",
     ],
     headers: ["Session", "Prefer"],
     responses: {
@@ -63,7 +63,7 @@ export const queueRoutes = {
       "One partition carries about 300 small messages a second, and keeps all its messages in order. With several partitions, those of one session and those of one `group` stay in order. `partitions` can be raised, but not lowered. A queue without `maxMessages` and `maxBytes` also gets more partitions on its own while the table throttles it. New messages then go to new partitions. Consumers get the earlier messages first, so those of a session stay in order. A queue can have 64 partitions, and 85 with all that it had before.",
       "New values of `messageTtlSeconds` and `retentionSeconds` apply to messages enqueued afterwards. If `maxDeliveries` was never set, its default follows `deadLetterQueue`.",
       "`push` creates the queue's subscription, or changes the fields that it names. `push: null` ends the subscription.",
-      "`paused: false` resumes the queue, and `rateLimit: null` removes its rate limit. `priorities` and `tenants` can't be changed, nor the `partitions` of a queue with tenants.",
+      "`paused: false` resumes the queue, and null for `rateLimit` or `maxPerTenant` removes that limit. `priorities` and `tenants` can't be changed, nor the `partitions` of a queue with tenants.",
     ],
     responses: { 200: ["All settings.", "queue"] },
     problems: ["not-found", "illegal-state"],

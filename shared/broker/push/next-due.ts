@@ -1,3 +1,4 @@
+import { WAITING_BATCHES_MAX } from "../../domain/limits.ts";
 import type { EffectiveState, MessageState } from "../../domain/message-batch.ts";
 import { activePush, type Queue, searchOrder } from "../../domain/queue.ts";
 import type { Context } from "../core/context.ts";
@@ -7,6 +8,7 @@ import { Allowance } from "../queues/receive/allowance.ts";
 import { firstOfGroup } from "../queues/receive/groups.ts";
 import { followsDelayed } from "../queues/receive/lease.ts";
 import { MIN_FIRST_BATCHES, readFront } from "../queues/receive/pick-list.ts";
+import { TenantLimits } from "../queues/receive/tenant-limits.ts";
 import { refreshBatches } from "../transactions/resolve.ts";
 
 /** Later messages are left to the next tick. */
@@ -32,18 +34,21 @@ export const nextDue = async (context: Context, name: string): Promise<number | 
 interface Passed {
   readonly readers: PartitionReader[];
   readonly groups: Set<string>;
+  readonly tenants: TenantLimits;
 }
 
 const earliestIn = async (context: Context, queue: Queue): Promise<number> => {
-  const passed: Passed = { readers: [], groups: new Set() };
+  const passed: Passed = { readers: [], groups: new Set(), tenants: new TenantLimits(context, queue) };
   let dueMs = NEVER;
   for (const partition of searchOrder(queue, 0)) {
     const { reader, ...front } = await readFront(context, queue, partition, MIN_FIRST_BATCHES);
     passed.readers.push(reader);
     dueMs = Math.min(dueMs, reader.skipsUntilMs);
+    const { refusals } = passed.tenants;
     for await (const batch of batchesFrom(context, reader, front)) {
       dueMs = Math.min(dueMs, await earliestOf(batch, passed));
       if (dueMs <= context.now() || context.now() >= context.stopAtMs) return context.now();
+      if (passed.tenants.refusals - refusals >= WAITING_BATCHES_MAX) break;
     }
     await reader.updateIndex();
   }
@@ -62,7 +67,11 @@ async function* batchesFrom(
 }
 
 const earliestOf = async ({ batch, states }: BatchWithStates, passed: Passed): Promise<number> => {
-  const times = batch.states.map((stored, index) => availableAt(stored, states[index]));
+  // A slot of its tenant gets free by a write, which rings, or at the end of a lease.
+  const mustWait = states.includes("available") && (await passed.tenants.isFull(batch));
+  const times = batch.states.map((stored, index) =>
+    mustWait && states[index] === "available" ? NEVER : availableAt(stored, states[index]),
+  );
   if (batch.group === undefined) return Math.min(...times);
   const firstMs = times[firstOfGroup(batch, states) ?? -1];
   if (firstMs === undefined || passed.groups.has(batch.group)) return NEVER;

@@ -21,6 +21,7 @@ import {
   partitionsOf,
   type Queue,
   type QueueSettings,
+  refuseLimitWithoutTenants,
   type SettingsChanges,
   sameSettings,
   unchangeable,
@@ -68,7 +69,7 @@ export const declareQueue = async (
   if (settings.deadLetterQueue === name) return ownDeadLetterQueue;
   const found = await context.queues.findCurrent(context, name);
   if (found !== undefined) return redeclare(found, isDefaultDeliveries ? withStoredDefault(found, settings) : settings);
-  const partitions = firstPartitions(settings);
+  const partitions = refuseLimitWithoutTenants(settings) ?? firstPartitions(settings);
   if (isRefusal(partitions)) return partitions;
   const reference = await referenceTo(context, settings.deadLetterQueue);
   if (isRefusal(reference)) return reference;
@@ -141,6 +142,8 @@ export const changeQueue = async (
     if (changes.push && settings.push === undefined) return missingTarget;
     const errors = unchangeable(queue, settings);
     if (errors.length > 0) return refuseFields(...errors);
+    const withoutTenants = refuseLimitWithoutTenants(settings);
+    if (withoutTenants !== undefined) return withoutTenants;
     const reference = await referenceTo(context, changes.deadLetterQueue ?? null);
     if (isRefusal(reference)) return reference;
     const sqs = changeSqs?.(queue);

@@ -213,7 +213,7 @@ test("each request field of these routes is known to the check of rights", () =>
   const harmless = `at countDelivery cron cursor delaySeconds drop enqueue.mandatory enqueue.messages enqueue.routingKey failIfLost
     inSeconds inSteps key leaseSeconds limit mandatory maxMessages maxPerGroup message message.body message.bodyEncoding
     message.contentType message.correlationId message.deduplicationId message.delaySeconds message.deliveryMode message.group
-    message.headers message.key message.messageId message.priority message.replyTo message.tenant message.ttlSeconds messages onePhase reason routingKey settle
+    message.headers message.key message.maxPerTenant message.messageId message.priority message.replyTo message.tenant message.ttlSeconds messages onePhase reason routingKey settle
     state timeZone timeoutSeconds timers.at timers.cancel timers.cron timers.inSeconds timers.key timers.message timers.timeZone
     waitSeconds job results results.deliveryId results.reason results.value`;
   expect([...new Set(fields)].sort()).toEqual(`${checked} ${harmless}`.split(/\s+/).sort());

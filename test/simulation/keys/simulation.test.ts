@@ -4,6 +4,7 @@ import { setTimeout as sleep } from "node:timers/promises";
 import { expect, it } from "vitest";
 import { raiseLevel } from "../../../shared/broker/core/level.ts";
 import { dispatch } from "../../../shared/broker/push/dispatch.ts";
+import type { Properties } from "../../../shared/domain/message.ts";
 import { ignoreUnavailable } from "../../../shared/domain/refusal.ts";
 import { openDispatcher } from "../../../shared/runtime/invocation.ts";
 import { withLog } from "../../../shared/telemetry/log.ts";
@@ -24,12 +25,18 @@ const ROWS = 10;
 const CHANGES_PER_SENDER = 2;
 const CLOCKS_DIFFER_MS = 4_000;
 
+const MAX_PER_TENANT = 2;
+const limits = { tenants: true, partitions: 3, priorities: 2, maxPerTenant: MAX_PER_TENANT };
+const push = { target: { function: "target" }, concurrency: 3, batchSize: 2, timeoutSeconds: 5 };
+
 const queues = {
   "a plain queue": {},
   priorities: { priorities: 3 },
   runs: { maxPerGroup: 3 },
   tenants: { tenants: true, partitions: 4, priorities: 2 },
-  push: { push: { target: { function: "target" }, concurrency: 3, batchSize: 2, timeoutSeconds: 5 } },
+  push: { push },
+  "limits for tenants": limits,
+  "push and limits for tenants": { ...limits, push },
 };
 
 /** Returns the situations that the run has reached. */
@@ -38,13 +45,20 @@ const play = async (kind: keyof typeof queues, scheduler: Scheduler, chance: Cha
   const rows = Array.from({ length: ROWS }, () => ({ version: 0, copy: 0, runsUntilMs: 0 }));
   const [reached, overlaps, dispatchers] = [new Set<string>(), [] as string[], [] as Promise<unknown>[]];
 
+  const hasLimits = kind.includes("limits");
+  const runs: { readonly tenant: string | undefined; readonly endMs: number }[] = [];
+
   /** False if it fails. A handler that has outlived its lease changes nothing, as in a transaction. */
-  const handle = async (key: string | undefined, leaseEndMs: number): Promise<boolean> => {
+  const handle = async ({ key, tenant }: Pick<Properties, "key" | "tenant">, leaseEndMs: number): Promise<boolean> => {
     const row = rows[Number(key)] ?? expect.unreachable(`a message has the key ${key}`);
     const [{ version }, endMs] = [row, Date.now() + chance.whole(1, 1_500)];
     if (endMs > leaseEndMs - CLOCKS_DIFFER_MS) return false;
     if (row.runsUntilMs > Date.now()) overlaps.push(`row ${key} at ${Date.now()}`);
     row.runsUntilMs = endMs;
+    runs.push({ tenant, endMs });
+    const running = hasLimits ? runs.filter((run) => run.tenant === tenant && run.endMs > Date.now()).length : 0;
+    if (running === MAX_PER_TENANT) reached.add("a tenant was at its limit");
+    if (running > MAX_PER_TENANT) overlaps.push(`tenant ${tenant} at ${Date.now()}`);
     await sleep(endMs - Date.now());
     if (row.version > version) reached.add("a row changed during a run");
     if (chance.isOneIn(5)) return false;
@@ -56,7 +70,7 @@ const play = async (kind: keyof typeof queues, scheduler: Scheduler, chance: Cha
     call: (_, messages) =>
       Promise.all(
         messages.map(async ({ message, lease }) => ({
-          kind: (await handle(message.properties.key, lease?.expiresAtMs ?? 0)) ? "accepted" : "declined",
+          kind: (await handle(message.properties, lease?.expiresAtMs ?? 0)) ? "accepted" : "declined",
         })),
       ),
   };
@@ -82,7 +96,10 @@ const play = async (kind: keyof typeof queues, scheduler: Scheduler, chance: Cha
     const row = rows[key] ?? expect.unreachable();
     const more = { priorities: { priority: chance.of([0, 4, 9]) }, runs: { group: `g${key % 3}` } }[kind as string];
     // The messages of one key end up in different partitions.
-    const ofTenant = kind === "tenants" && { tenant: chance.of(["a", "b", "c", "d"]), priority: chance.of([0, 9]) };
+    const ofTenant = kind.includes("tenants") && {
+      tenant: chance.of(hasLimits ? ["a", "a", "a", "b"] : ["a", "b", "c", "d"]),
+      priority: chance.of([0, 9]),
+    };
     const message = { body: "sync", key: String(key), ...more, ...ofTenant };
     const work = { enqueue: [{ queue: "q", messages: [message] }] };
     const id = (0x1000 + ++changes).toString(16);
@@ -101,8 +118,8 @@ const play = async (kind: keyof typeof queues, scheduler: Scheduler, chance: Cha
   };
   const consume = async () => {
     const { deliveries } = await answered(() => c.acquire("q", { maxMessages: 3, maxPerGroup: 3, waitSeconds: 2 }));
-    for (const { key, leaseExpiresAt, deliveryId } of deliveries) {
-      const isDone = await handle(key, Date.parse(leaseExpiresAt));
+    for (const { leaseExpiresAt, deliveryId, ...message } of deliveries) {
+      const isDone = await handle(message, Date.parse(leaseExpiresAt));
       await answered(() => (isDone ? c.accept([deliveryId]) : c.release([deliveryId], { delaySeconds: 1 })));
     }
   };
@@ -122,7 +139,9 @@ const play = async (kind: keyof typeof queues, scheduler: Scheduler, chance: Cha
     async () => any().crash(),
   );
   const background = [
-    ...(kind === "push" ? [] : [1, 2, 3]).map((i) => repeat(`consumer ${i}`, 500, () => phase === "over", consume)),
+    ...(kind.startsWith("push") ? [] : [1, 2, 3]).map((i) =>
+      repeat(`consumer ${i}`, 500, () => phase === "over", consume),
+    ),
     repeat(
       "job",
       3_000,
@@ -149,7 +168,7 @@ const play = async (kind: keyof typeof queues, scheduler: Scheduler, chance: Cha
 };
 
 it.for(Object.keys(queues) as (keyof typeof queues)[])(
-  "with %s, no row stays stale, and no two runs of a key overlap",
+  "with %s, no row stays stale, no two runs of a key overlap, and no tenant exceeds a limit",
   async (kind) => {
     const reached = new Set<string>();
     const errors: string[] = [];
@@ -166,6 +185,10 @@ it.for(Object.keys(queues) as (keyof typeof queues)[])(
     }
 
     expect(errors).toEqual([]);
-    expect([...reached].toSorted()).toEqual(["a row changed during a run", "a send was absorbed"]);
+    expect([...reached].toSorted()).toEqual([
+      "a row changed during a run",
+      "a send was absorbed",
+      ...(kind.includes("limits") ? ["a tenant was at its limit"] : []),
+    ]);
   },
 );

@@ -1,7 +1,9 @@
 // tags: slow
 import { expect, it } from "vitest";
 import { Cairn } from "../../../client/src/index.ts";
+import { client } from "../../support/http/client.ts";
 import { useService } from "../../support/service.ts";
+import { take } from "../../support/steps/moves.ts";
 import { callCairn } from "./cairn.ts";
 
 const service = useService();
@@ -24,4 +26,18 @@ it("creates a queue with tenants, sends for them, and shows them and their flood
     code: 1,
     err: expect.stringContaining("can't be used with group"),
   });
+});
+
+it("sets, shows and removes a limit for each tenant, and sends with one", async () => {
+  await cairn("create", "plans", "--set", "tenants=true", "--set", "max-per-tenant=1");
+  for (const body of ["1", "2", "3"]) await cairn("send", "plans", body, "--tenant=paid", "--max-per-tenant=2");
+  expect(await take(client(service.baseUrl), "plans", 3, 600)).toHaveLength(2);
+
+  expect((await cairn("queue", "plans")).out).toMatch(/^maxPerTenant +1 message of a tenant at once$/m);
+  expect((await cairn("queue", "plans")).out).toContain(
+    "1 message waiting for a consumer, or for their tenant's limit",
+  );
+  expect((await cairn("send", "plans", "1", "--max-per-tenant=2")).err).toContain("needs a tenant");
+  expect(await cairn("change", "plans", "--set", "maxPerTenant=null")).toMatchObject({ code: 0 });
+  expect((await cairn("queue", "plans")).out).not.toContain("maxPerTenant");
 });

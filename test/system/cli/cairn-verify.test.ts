@@ -92,7 +92,7 @@ describe("a working service", () => {
       [1, 2].map(() => runCairn(["verify", "--url", url, "--timeout", "10m"])),
     )) {
       expect(out.match(/^\S+(?= +ok( +[\d.]+){6}$)/gm)?.join(" "), out).toBe(
-        "create send receive level timers timer-keys groups delay retries duplicates exchange keys results priorities tenants runs pause " +
+        "create send receive level timers timer-keys groups delay retries duplicates exchange keys results priorities tenants per-tenant runs pause " +
           "rate-limit prepare recover commit rollback worker shared packs sqs firing clean-up",
       );
       expect(out).toContain("Dollars are calculated");

@@ -256,6 +256,12 @@ it("shows the tenants that flood, and sends for a tenant", async () => {
   await inspect("tenants");
   await act("Send a message", { Body: "1", Tenant: "quiet" });
   await expect.poll(async () => (await browseAll(c, "runs")).map(({ tenant }) => tenant)).toContain("quiet");
+  await act("Change delivery", { "one tenant": "3" });
+  await see("3 messages of a tenant at once");
+  await act("Change delivery", { "one tenant": "" });
+  await expect
+    .poll(async () => (await c.getQueue("runs")).body, { timeout: WAIT_MS })
+    .not.toHaveProperty("maxPerTenant");
 });
 
 it("shows the control characters of users' texts, and applies none", async () => {

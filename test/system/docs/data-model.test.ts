@@ -75,8 +75,8 @@ describe("shared/records/README.md", () => {
     await raiseLevel({ store: service.store(), now: service.now });
     await timersOn(process.client, "letters").set("nightly", { cron: "0 3 * * *" });
     await process.client.prepare(newXid(), { timers: [scheduling("letters", "held", 60)] });
-    await process.client.declare("imports", withTenants());
-    await process.client.enqueue("imports", [{ body: "file", key: "file", tenant: "acme" }]);
+    await process.client.declare("imports", withTenants({ maxPerTenant: 2 }));
+    await process.client.enqueue("imports", [{ body: "file", key: "file", tenant: "acme", maxPerTenant: 3 }]);
     const { deliveries } = (await process.client.acquire("imports")).body;
     await process.client.prepare(newXid(), withValues([deliveries[0]?.deliveryId ?? ""], [1]));
     const met = new Set<string>();

@@ -134,12 +134,14 @@ it("refuses before the commit what the relay would set aside after it, and takes
     ...{ delaySeconds: 0, ttlSeconds: 315_360_000, priority: 9, deliveryMode: "persistent", bodyEncoding: "utf8" },
     headers: { a: "é".repeat(8_188) },
   };
-  expect([...Object.keys(most), "body", "key", "tenant"].sort()).toEqual(Object.keys(messageBody.shape).sort());
+  expect([...Object.keys(most), "body", "key", "tenant", "maxPerTenant"].sort()).toEqual(
+    Object.keys(messageBody.shape).sort(),
+  );
   const wrong = [
     { delay: 5 },
     { delay_seconds: 1, delaySeconds: 1 },
     ...[{ key: "" }, { key: "a", deduplication_id: "b" }, { key: "a", delivery_mode: "transient" }],
-    ...[{ tenant: "" }, { tenant: "a", group: "g" }],
+    ...[{ tenant: "" }, { tenant: "a", group: "g" }, { max_per_tenant: 1 }, { tenant: "a", max_per_tenant: 1_001 }],
     ...[-1, "5", true, 315_360_001].map((delay_seconds) => ({ delay_seconds })),
     ...["", `${text}x`, "x".repeat(256), "\ud800", 1.5, ["a"]].map((group) => ({ group })),
     ...[{ a: {} }, ["a"], { a: "\ud800" }, { a: "é".repeat(8_189) }].map((headers) => ({ headers })),

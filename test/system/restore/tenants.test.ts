@@ -1,8 +1,10 @@
 // tags: slow
 import { describe, expect, it } from "vitest";
 import { submitMessages } from "../../../shared/broker/async/submit.ts";
+import type { Context } from "../../../shared/broker/core/context.ts";
 import { raiseLevel } from "../../../shared/broker/core/level.ts";
 import type { RoutingContext } from "../../../shared/broker/exchanges/router.ts";
+import { acquire } from "../../../shared/broker/queues/receive/acquire.ts";
 import { repair } from "../../../shared/broker/restore/repair.ts";
 import { commitBranch } from "../../../shared/broker/transactions/verbs.ts";
 import type { Message } from "../../../shared/domain/message.ts";
@@ -39,6 +41,26 @@ describe("A table restored from a backup taken during", () => {
       );
       const queue = (await call.queues.findCurrent(call, "q")) ?? expect.unreachable();
       expect((await bodiesOn(call, queue)).toSorted(), half.changes.join()).toEqual(["a", "b", "before"]);
+    }
+  });
+
+  it("a receive with a limit for each tenant loses no slot and no message", async () => {
+    const store = await newStore();
+    const queue = await declared(callOn(store), { tenants: true, maxPerTenant: 2 }, "q");
+    await send(
+      callOn(store),
+      ["1", "2", "3"].map((body) => messageOf(body, { tenant: "a" })),
+    );
+    const wanted = { queue: "q", maxMessages: 3, waitSeconds: 0, leaseSeconds: 60, settle: "explicit" } as const;
+    const receive = async (call: Context) =>
+      answered(await acquire(call, { ...wanted, session: undefined, xid: undefined }));
+    const halves = await halvesOf(store, () => receive(callOn(store)));
+    expect(halves.filter(({ changes }) => changes.join().includes("SLOTS"))).not.toEqual([]);
+    for (const half of halves) {
+      await repair({ store: half.store, now: Date.now });
+      const later = { ...callOn(half.store), now: () => Date.now() + 61_000, stopAtMs: Number.POSITIVE_INFINITY };
+      expect([(await receive(later)).length, await receive(later)], half.changes.join()).toEqual([2, []]);
+      expect(await bodiesOn(later, queue), half.changes.join()).toHaveLength(3);
     }
   });
 

@@ -42,7 +42,7 @@ it("on one store, tenants are refused and their outbox rows wait until an operat
   await using db = await withPostgres(cairn, postgres.pool, options);
   await using outbox = await withPostgres(cairn, postgres.pool, { ...options, outbox: true });
   await outbox.transaction(async (tx) => {
-    await tx.send(queue, 1, { tenant });
+    await tx.send(queue, 1, { tenant, maxPerTenant: 1 });
     await tx.send(other, 2);
   });
 
@@ -53,7 +53,9 @@ it("on one store, tenants are refused and their outbox rows wait until an operat
     proxy.target = url;
     for (const call of [
       () => cairn.queue("new").ensure({ tenants: true }),
+      () => cairn.queue("new").ensure({ tenants: true, maxPerTenant: 1 }),
       () => queue.send(1, { tenant }),
+      () => queue.send(1, { tenant, maxPerTenant: 1 }),
       () => queue.sendAll(Array(100).fill({ body: 1, tenant })),
       () => queue.schedule("a", 1, { inSeconds: 1, tenant }),
       () => cairn.exchange("amq.direct").publish("", 1, { tenant }),

@@ -18,7 +18,7 @@ async function verify(url: string): Promise<{ readonly level: number; readonly n
 const needing = (level: number, ...steps: readonly string[]): object =>
   Object.fromEntries(steps.map((step) => [step, expect.stringContaining(`needs a store of level ${level}`)]));
 
-const aboveLevel2 = { ...needing(3, "timer-keys", "packs"), ...needing(4, "tenants") };
+const aboveLevel2 = { ...needing(3, "timer-keys", "packs"), ...needing(4, "tenants", "per-tenant") };
 
 it.each<[Release, number, object]>([
   ["36adadd", 1, { ...aboveLevel2, ...needing(2, "timers", "priorities", "runs", "pause", "rate-limit", "firing") }],

@@ -2,6 +2,7 @@ import type { Delivered, Delivery } from "../../../domain/delivery.ts";
 import { mustBeAlone } from "../../../domain/failure.ts";
 import { groupOf, type Message } from "../../../domain/message.ts";
 import {
+  type BatchKey,
   type Lease,
   leaseMessages,
   type MessageBatch,
@@ -30,6 +31,7 @@ import type { Allowance } from "./allowance.ts";
 import { type Claim, claimGroup, type FreeGroup, firstOfGroup, inspectGroup } from "./groups.ts";
 import type { GroupSet } from "./listed-groups.ts";
 import type { RunFinder } from "./runs.ts";
+import type { TenantLimits } from "./tenant-limits.ts";
 
 export interface Acquire {
   readonly queue: string;
@@ -54,6 +56,7 @@ export interface AcquireProgress {
   readonly call: Acquire;
   readonly token: string;
   readonly allowance: Allowance;
+  readonly tenants: TenantLimits;
   readonly leased: LeasedMessages[];
   messagesLeft: number;
   bytesLeft: number;
@@ -168,11 +171,13 @@ const inspectBatch = async (
   const { batch, states } = current;
   const first = firstOfGroup(batch, states);
   if (batch.group !== undefined && first !== -1) progress.groups.add(batch.group);
-  const available = only.filter((index) => states[index] === "available" && index === (first ?? index));
+  const due = only.filter((index) => states[index] === "available" && index === (first ?? index));
+  const available = await progress.tenants.permit(batch, due.slice(0, progress.messagesLeft), progress.token);
   if (first !== undefined && (states[first] === "leased" || states[first] === "held")) progress.busyGroup ??= batch;
   const name = available.length > 0 ? batch.group : undefined;
   const mustWait = name !== undefined && (await followsDelayed(progress, batch));
   const group = mustWait ? "busy" : name === undefined ? name : await inspectGroup(context, queue, name, current, from);
+  if (group === "busy") progress.tenants.giveBack(batch, available);
   const wanted = group === "busy" ? [] : available.slice(0, progress.messagesLeft);
   const suspect = firstSuspect(progress, batch, wanted);
   const isAlone = suspect === 0 && progress.leased.length === 0;
@@ -312,7 +317,8 @@ const tryLease = async (
     dropped: expired.dropped,
   });
   const done = (): "done" => {
-    forgetEarlierLeases(progress, batch, [...claimable, ...expired.settled]);
+    // A lease may end during the call, which then leases the message again, or removes it as expired.
+    forgetLeases(progress, batch.key, [...claimable, ...expired.settled]);
     addLeased(progress, {
       batch: delivered,
       indexes: claimable,
@@ -338,11 +344,13 @@ const tryLease = async (
   const hasOtherBatches = claim !== undefined && claim.writes.length > 1;
   const item = result.found ?? (hasOtherBatches ? await context.store.read(batchKey(batch.key)) : undefined);
   const current = item && readBatch(item, batch.key);
-  if (current === undefined) return undefined;
   // The call may have leased other messages of this batch before.
-  const known = progress.leased.flatMap((one) => (isSameBatch(one.batch, batch) ? one.indexes : []));
-  const own = indexesLeasedUnder(current, token).filter((index) => !known.includes(index));
-  if (own.length === 0) return current;
+  const known = progress.leased.flatMap((one) => (isSameBatch(one.batch.key, batch.key) ? one.indexes : []));
+  const own = current === undefined ? [] : indexesLeasedUnder(current, token).filter((index) => !known.includes(index));
+  if (current === undefined || own.length === 0) {
+    progress.tenants.giveBack(batch, claimable);
+    return current;
+  }
   // An earlier attempt had succeeded, but its response was lost. A run is returned whole, so that it has no gap.
   if (group !== undefined) return done();
   addLeased(progress, { batch: current, indexes: own, lease, messages, isAlone });
@@ -357,19 +365,25 @@ const addLeased = (progress: AcquireProgress, leased: LeasedMessages): void => {
   progress.bytesLeft -= messages === undefined ? maxBytes(batch, indexes) : measuredBytes(messages, indexes);
 };
 
-/** A lease may end during the call, which then leases the message again, or removes it as expired. */
-const forgetEarlierLeases = (progress: AcquireProgress, batch: MessageBatch, indexes: readonly number[]): void => {
+const forgetLeases = (progress: AcquireProgress, key: BatchKey, indexes: readonly number[]): void => {
   for (const [i, earlier] of progress.leased.entries()) {
-    if (!isSameBatch(earlier.batch, batch)) continue;
+    if (!isSameBatch(earlier.batch.key, key)) continue;
     progress.leased[i] = { ...earlier, indexes: earlier.indexes.filter((index) => !indexes.includes(index)) };
   }
 };
 
-const isSameBatch = ({ key: a }: MessageBatch, { key: b }: MessageBatch): boolean =>
-  a.partition === b.partition && a.position === b.position;
+const isSameBatch = (a: BatchKey, b: BatchKey): boolean => a.partition === b.partition && a.position === b.position;
 
 const indexesLeasedUnder = (batch: MessageBatch, token: string): readonly number[] =>
   batch.states.flatMap((message, i) => (message.state === "leased" && message.lease.token === token ? [i] : []));
+
+/** Undoes the leases of the messages that get no slot of their tenant. */
+export const keepWithinLimits = async (context: Context, progress: AcquireProgress): Promise<void> => {
+  const excess = await progress.tenants.close(progress.leased, progress.token);
+  if (excess.length === 0) return;
+  for (const { batch, index } of excess) forgetLeases(progress, batch, [index]);
+  await undoLeases(context, excess);
+};
 
 /** If a payload can't be read, its message and all later ones are released, so that none is delivered out of order. */
 export const loadLeased = async (

@@ -71,9 +71,10 @@ export class Polling {
 
   /** True if it has ended early. */
   async #pause(ms: number): Promise<boolean> {
-    const { groups, busyGroup } = this.#last ?? {};
-    if (this.#waiter !== undefined) return this.#waiter.wait(ms, groups?.size !== 0);
-    if (busyGroup !== undefined && this.#watchedMs < WATCH_MS) return this.#watch(busyGroup, ms);
+    const { groups, busyGroup, tenants } = this.#last ?? {};
+    if (this.#waiter !== undefined) return this.#waiter.wait(ms, groups?.size !== 0 || tenants?.refusals !== 0);
+    const awaited = busyGroup ?? tenants?.awaited;
+    if (awaited !== undefined && this.#watchedMs < WATCH_MS) return this.#watch(awaited, ms);
     await sleep(ms, undefined, { signal: this.#context.endOfWait }).catch(() => {});
     return false;
   }

@@ -2,6 +2,7 @@
 
 import { withTenants } from "../../../support/steps/tenants.ts";
 import { acquire, commit, declare, deleteQueue, enqueue, keyed, onePhase, prepare, redrive, reject } from "../acts.ts";
+import type { Tolerance } from "../judge.ts";
 import { faults, orders, type Scenario } from "../scenario.ts";
 import { dead, large, leased, messages, queue, workWith } from "../scenes.ts";
 import { X, Y } from "../state.ts";
@@ -23,6 +24,21 @@ const failing = [
   enqueue("q", messages(2, { tenant: "a" })),
 ];
 
+const limited = [
+  queue("q", [], { ...tenants, maxPerTenant: 2 } as typeof tenants),
+  enqueue("q", messages(3, { tenant: "a" })),
+];
+
+const namesIn = (value: unknown): readonly string[] => JSON.stringify(value ?? []).match(/\b[a-z]\d\d\b/g) ?? [];
+
+const withinLimit: Tolerance = {
+  because: "an interrupted or a concurrent acquire may leave a slot unused: no more messages run, and none is lost",
+  allows: ({ responses, messages }, references) =>
+    namesIn(responses).length <= 2 &&
+    new Set(namesIn(responses)).size === namesIn(responses).length &&
+    references.some((one) => namesIn(one.messages).every((name) => namesIn(messages).includes(name))),
+};
+
 const scenarios: readonly Scenario[] = [
   faults("of tenants", given, keyed(enqueue("b", ofBoth))),
   faults("of tenants, in steps", given, keyed(enqueue("b", withKeys)), { isLarge: true }),
@@ -32,6 +48,10 @@ const scenarios: readonly Scenario[] = [
     isLarge: true,
   }),
   faults("of tenants", given, acquire("b", 2), { tolerates: [byMessage] }),
+  faults("with a limit for each tenant", limited, acquire("q", 3), { tolerates: [withinLimit] }),
+  orders("acquire / acquire, with a limit for each tenant", limited, [acquire("q", 2), acquire("q", 2)], {
+    tolerates: [withinLimit],
+  }),
   faults("of a tenant", [failing, leased("q", 2)], reject),
   faults("of a tenant", [failing, leased("q", 2), reject], redrive("d")),
   orders("enqueue / a flood, of tenants", given, [enqueue("b", ofBoth), enqueue("b", flood)]),

@@ -1,0 +1,145 @@
+/** `maxPerTenant` in one search: which messages it may lease, and which of those it may deliver. `tenant-slots.ts` explains slots. */
+import type { Delivery } from "../../../domain/delivery.ts";
+import { WAITING_BATCHES_MAX } from "../../../domain/limits.ts";
+import type { BatchKey, Lease, MessageBatch } from "../../../domain/message-batch.ts";
+import type { PartitionRef, Queue } from "../../../domain/queue.ts";
+import { ignoreUnavailable } from "../../../domain/refusal.ts";
+import { partitionName } from "../../../records/keys.ts";
+import type { Context } from "../../core/context.ts";
+import { forEachConcurrently, mapConcurrently } from "../../core/lists.ts";
+import type { Selected } from "../settle/select-messages.ts";
+import { candidates, type InspectedSlot, readSlots, release, reserve, take } from "./tenant-slots.ts";
+
+/** A search tries other slots so often if consumers have been faster. */
+const ATTEMPTS = 3;
+
+/** Passing many batches is costly. After a process has done that without getting past them, it passes fewer for a while. */
+const AFTER_A_FLOOD = { ms: 2_000, batches: 10 };
+
+/** What a search has and knows of one tenant. */
+interface Tenant {
+  /** By number. Those that the search has tried to reserve count as reserved, by itself or by another. */
+  readonly slots: Map<string, InspectedSlot>;
+  /** Reserved by the search, and not needed so far. */
+  readonly spare: InspectedSlot[];
+}
+
+/** It reads and writes nothing for a message without a limit. */
+export class TenantLimits {
+  /** How often messages of a batch were passed over, because their tenant had no free slot. */
+  refusals = 0;
+  /** The batch of the one message that such a tenant waits for, if its limit is 1. */
+  awaited: MessageBatch | undefined;
+  readonly #context: Context;
+  readonly #queue: Queue;
+  readonly #tenants = new Map<string, Promise<Tenant>>();
+  /** The reserved slot of each message that the search may lease, or has leased. */
+  readonly #permits = new Map<string, { readonly tenant: Tenant; readonly slot: InspectedSlot }>();
+  readonly #spares: InspectedSlot[][] = [];
+
+  constructor(context: Context, queue: Queue) {
+    this.#context = context;
+    this.#queue = queue;
+  }
+
+  /** For a caller that leases nothing: whether the messages of this batch must wait for a delivery to end. */
+  async isFull(batch: MessageBatch): Promise<boolean> {
+    const [{ tenantId }, limit] = [batch, this.#limitOf(batch)];
+    if (tenantId === undefined || limit === undefined) return false;
+    const { slots } = await this.#tenant(tenantId);
+    const isFull = [...slots.values()].filter(({ state }) => state === "running").length >= limit;
+    if (isFull) this.refusals++;
+    return isFull;
+  }
+
+  /** Reserves slots for these available messages, and returns those that have one. `token` is that of the search's leases. */
+  async permit(batch: MessageBatch, indexes: readonly number[], token: string): Promise<readonly number[]> {
+    const [{ tenantId }, limit] = [batch, this.#limitOf(batch)];
+    if (tenantId === undefined || limit === undefined || indexes.length === 0) return indexes;
+    const tenant = await this.#tenant(tenantId);
+    const withoutSlot = (): readonly number[] =>
+      indexes.filter((index) => {
+        const slot = this.#permits.get(nameOf(batch.key, index))?.slot ?? tenant.spare.pop();
+        if (slot !== undefined) this.#permits.set(nameOf(batch.key, index), { tenant, slot });
+        return slot === undefined;
+      });
+    let left = withoutSlot();
+    for (let attempt = 0; attempt < ATTEMPTS && left.length > 0; attempt++) {
+      const free = candidates(this.#queue, tenantId, limit, [...tenant.slots.values()], left.length);
+      const chosen = free.slice(0, left.length);
+      for (const slot of chosen) tenant.slots.set(slot.key.sk, { ...slot, state: "reserved" });
+      const areReserved = await mapConcurrently(chosen, (slot) => reserve(this.#context, slot, token));
+      tenant.spare.push(...chosen.filter((_, i) => areReserved[i]));
+      left = withoutSlot();
+      if (left.length === 0 || chosen.length === free.length) break;
+      // Those that were faster have probably reserved other slots, too.
+      for (const slot of await readSlots(this.#context, this.#queue, tenantId)) tenant.slots.set(slot.key.sk, slot);
+    }
+    if (left.length > 0) {
+      this.refusals++;
+      if (limit === 1) this.awaited ??= [...tenant.slots.values()].find(({ state }) => state === "running")?.batch;
+    }
+    return indexes.filter((index) => !left.includes(index));
+  }
+
+  /** Whether to leave a partition after so many refusals there. A flood may have any number of batches. */
+  mustLeave(partition: PartitionRef, refusals: number): boolean {
+    const [{ queues, now }, name] = [this.#context, partitionName(partition)];
+    if (refusals < AFTER_A_FLOOD.batches) return false;
+    if (now() < (queues.floodedAtMs.get(name) ?? 0) + AFTER_A_FLOOD.ms) return true;
+    if (refusals < WAITING_BATCHES_MAX) return false;
+    queues.floodedAtMs.set(name, now());
+    return true;
+  }
+
+  /** Call for permitted messages that were not leased. Their slots can serve for others. */
+  giveBack({ key }: MessageBatch, indexes: readonly number[]): void {
+    for (const index of indexes) {
+      const permit = this.#permits.get(nameOf(key, index));
+      this.#permits.delete(nameOf(key, index));
+      permit?.tenant.spare.push(permit.slot);
+    }
+  }
+
+  /**
+   * Takes the slots of the leased messages, and releases the others. Returns the deliveries that have no slot, and must not be made.
+   * If the table doesn't answer, a slot is free again when its reservation has run out, or its lease is undone.
+   */
+  async close(
+    leased: readonly (Selected & { readonly lease: Lease | undefined })[],
+    token: string,
+  ): Promise<readonly Delivery[]> {
+    const limited = leased.flatMap(({ batch, indexes, lease }) =>
+      lease === undefined || this.#limitOf(batch) === undefined
+        ? []
+        : indexes.map((index) => ({ delivery: { batch: batch.key, index, token }, lease })),
+    );
+    const excess = await mapConcurrently(limited, async ({ delivery, lease }) => {
+      const slot = this.#permits.get(nameOf(delivery.batch, delivery.index))?.slot;
+      this.#permits.delete(nameOf(delivery.batch, delivery.index));
+      const taking = slot && take(this.#context, this.#queue, slot, delivery, lease.expiresAtMs);
+      return (await taking?.catch(ignoreUnavailable)) ? [] : [delivery];
+    });
+    const unused = [...this.#spares.flat(), ...[...this.#permits.values()].map(({ slot }) => slot)];
+    await forEachConcurrently(unused, (slot) => release(this.#context, slot, token).catch(ignoreUnavailable));
+    return excess.flat();
+  }
+
+  #limitOf({ tenantId, maxPerTenant }: MessageBatch): number | undefined {
+    return tenantId === undefined ? undefined : (maxPerTenant ?? this.#queue.settings.maxPerTenant);
+  }
+
+  #tenant(tenantId: string): Promise<Tenant> {
+    const read = async (): Promise<Tenant> => {
+      const slots = await readSlots(this.#context, this.#queue, tenantId);
+      const spare: InspectedSlot[] = [];
+      this.#spares.push(spare);
+      return { slots: new Map(slots.map((slot) => [slot.key.sk, slot])), spare };
+    };
+    const tenant = this.#tenants.get(tenantId) ?? read();
+    this.#tenants.set(tenantId, tenant);
+    return tenant;
+  }
+}
+
+const nameOf = ({ partition, position }: BatchKey, index: number): string => `${partition} ${position + index}`;
