@@ -22,6 +22,9 @@ class Site {
   readonly c: Client;
   readonly queue: string;
   readonly chance = new Chance(1);
+  /** The most jobs that have run at once. */
+  mostRunning = 0;
+  #running = 0;
   #keys = 0;
   #isOver = false;
 
@@ -35,8 +38,8 @@ class Site {
     return this.c.enqueue(this.queue, all, () => ({ tenant, ...(hasKeys && { key: `job-${++this.#keys}` }) }));
   }
 
-  async whileConsuming<T>(work: () => Promise<T>): Promise<T> {
-    const consumers = Array.from({ length: CONSUMERS }, () => this.#consume());
+  async whileConsuming<T>(work: () => Promise<T>, count = CONSUMERS): Promise<T> {
+    const consumers = Array.from({ length: count }, () => this.#consume());
     const result = await work();
     this.#isOver = true;
     await Promise.all(consumers);
@@ -56,7 +59,9 @@ class Site {
     while (!this.#isOver) {
       for (const delivery of await this.c.acquire(this.queue, 1, 2)) {
         this.started.push({ body: delivery.body, atMs: Date.now() });
+        this.mostRunning = Math.max(this.mostRunning, ++this.#running);
         await sleep(JOB_MS * (0.5 + this.chance.next()));
+        this.#running--;
         await this.c.accept([delivery]);
       }
     }
@@ -144,6 +149,38 @@ export const measureSlowFlood = (seconds: number): Promise<Result> =>
     return { p50Ms, p99Ms, limits };
   });
 
+/** One tenant has a backlog, and more consumers wait than its limit allows. Ideally, a job starts at the moment when another ends. */
+export const measureLimit = (
+  maxPerTenant: number,
+  consumers: number,
+  hasKeys: boolean,
+  seconds = 30,
+): Promise<Result> =>
+  onSite({ tenants: true, maxPerTenant }, async (site) => {
+    const idealPerSecond = (maxPerTenant * 1000) / JOB_MS;
+    await site.cloud.table.prepare(async () => {
+      for (let sent = 0; sent < idealPerSecond * (seconds + 10); sent += PER_CALL) {
+        await site.send("limited", bodies(PER_CALL, BYTES), hasKeys);
+      }
+    });
+    let jobs = 0;
+    const cost = await site.whileConsuming(async () => {
+      await sleep(3_000);
+      return site.costOf(async () => {
+        const before = site.started.length;
+        await sleep(seconds * 1000);
+        jobs = site.started.length - before;
+        return jobs;
+      });
+    }, consumers);
+    const limits = [
+      { of: "jobs at once", measured: site.mostRunning, atMost: maxPerTenant },
+      { of: "share of the ideal rate", measured: jobs / seconds / idealPerSecond, atLeast: 0.8 },
+      { of: "failed writes", measured: cost.failedWrites, atMost: 1 },
+    ];
+    return { ...cost, perSecond: jobs / seconds, limits };
+  });
+
 interface Ceilings {
   readonly wru: number;
   readonly rru: number;
@@ -177,6 +214,9 @@ export const tenantRows: readonly LoadRow<undefined>[] = [
   { name: "tenants: behind five floods of 100,000", measure: () => measureFloods(5, 100_000) },
   { name: "tenants: behind five floods of 2,000 keys", measure: () => measureFloods(5, 2_000, true) },
   { name: "tenants: a slow flood amid busy traffic", measure: () => measureSlowFlood(120) },
+  { name: "tenants: a limit of 30", measure: () => measureLimit(30, 40, false) },
+  { name: "tenants: a limit of 30, with keys", measure: () => measureLimit(30, 40, true) },
+  { name: "tenants: a limit of 2, with keys", measure: () => measureLimit(2, 10, true) },
   { name: "tenants: single jobs", measure: () => measureCosts(true, { wru: 6.6, rru: 11.3, waitingRru: 137 }) },
   {
     name: "tenants: single jobs, on a plain queue",

@@ -9,7 +9,11 @@ export type Units = Receipt;
 
 export type Delivery = Pick<shapes.Delivery, "deliveryId" | "messageId" | "body">;
 
-export type QueueSettings = shapes.QueueSettings & { readonly priorities?: number; readonly tenants?: boolean };
+export type QueueSettings = shapes.QueueSettings & {
+  readonly priorities?: number;
+  readonly tenants?: boolean;
+  readonly maxPerTenant?: number;
+};
 
 /** Throws if a call is refused or a delivery is not accepted. */
 export interface Client {

@@ -4,7 +4,7 @@ import { measureFlow } from "../../../bench/flows/flow.ts";
 import { crowded } from "../../../bench/flows/packs.ts";
 import { batchConsumers, batchHandler, consumers, outbox, twoPhases } from "../../../bench/flows/parts.ts";
 import { measureRate } from "../../../bench/flows/rate-rows.ts";
-import { measureCosts, measureFloods, measureSlowFlood } from "../../../bench/flows/tenant-rows.ts";
+import { measureCosts, measureFloods, measureLimit, measureSlowFlood } from "../../../bench/flows/tenant-rows.ts";
 import { dollarsPerMillion } from "../../../cli/verify/cost.ts";
 import { page, section, tableRows } from "../../../scripts/docs/markdown.ts";
 
@@ -67,6 +67,7 @@ test("consumers in processes of their own reach a rate limit, and exceed it in n
 test.for([
   ["five floods", () => measureFloods(5, 1_000)],
   ["a slow flood", () => measureSlowFlood(20)],
+  ["a limit for each", () => measureLimit(30, 40, false, 5)],
   ["single jobs", () => measureCosts(true, { wru: 6.6, rru: 11.3, waitingRru: 137 })],
 ] as const)("tenants keep their limits with %s", async ([, measure]) => {
   const { limits } = await measure();
