@@ -1,6 +1,6 @@
 import type { Bug } from "../bug.ts";
 
-/** Turns for tenants. */
+/** Turns and limits for tenants. */
 export const tenants: readonly Bug[] = [
   {
     name: "tenant-takes-first-partition",
@@ -113,5 +113,82 @@ export const tenants: readonly Bug[] = [
     file: "client/src/http/connection.ts",
     find: "new LacksFeature(",
     replace: "new CairnError(",
+  },
+  {
+    name: "slot-taken-unguarded",
+    rule: "A search takes only a slot that it has still reserved.",
+    file: "shared/records/tenant-slot.ts",
+    find: 'ttlAfter(leasedUntilMs) },\n    hasValue("o", token),',
+    replace: "ttlAfter(leasedUntilMs) },",
+  },
+  {
+    name: "slot-reserved-after-take",
+    rule: "A reservation fails if the slot was taken since it was read.",
+    file: "shared/records/tenant-slot.ts",
+    find: 'hasValue("l", last?.token),',
+    replace: "",
+  },
+  {
+    name: "delivered-without-slot",
+    rule: "A message that gets no slot is not delivered.",
+    file: "shared/broker/queues/receive/lease.ts",
+    find: "if (excess.length === 0) return;",
+    replace: "if (excess.length >= 0) return;",
+  },
+  {
+    name: "held-frees-slot",
+    rule: "A message that a branch holds keeps its slot.",
+    file: "shared/broker/queues/receive/tenant-slots.ts",
+    find: 'message?.state === "held" || ',
+    replace: "",
+  },
+  {
+    name: "lapsed-lease-stays",
+    rule: "A lease that has run out is revoked before its slot is taken.",
+    file: "shared/broker/queues/receive/tenant-slots.ts",
+    find: 'slot.state === "lapsed" && !(await',
+    replace: "false && !(await",
+  },
+  {
+    name: "far-slot-seems-free",
+    rule: "A running message counts however far it is from the others.",
+    file: "shared/broker/queues/receive/tenant-slots.ts",
+    find: "(position > end ?",
+    replace: "(false ?",
+  },
+  {
+    name: "unused-slot-is-kept",
+    rule: "A search releases the slots that it has not used.",
+    file: "shared/broker/queues/receive/tenant-limits.ts",
+    find: "forEachConcurrently(unused,",
+    replace: "forEachConcurrently(unused.slice(0, 0),",
+  },
+  {
+    name: "branch-loses-limit",
+    rule: "A prepared message keeps its limit.",
+    file: "shared/records/operation.ts",
+    find: "...(maxPerTenant !== undefined && { u: maxPerTenant }),",
+    replace: "",
+  },
+  {
+    name: "limited-flood-is-read",
+    rule: "A search doesn't read all of a flood that waits for its limit.",
+    file: "shared/broker/queues/receive/tenant-limits.ts",
+    find: "if (refusals < WAITING_BATCHES_MAX) return false;",
+    replace: "if (refusals < 100 * WAITING_BATCHES_MAX) return false;",
+  },
+  {
+    name: "free-slot-wakes-nobody",
+    rule: "A settle wakes a consumer that waits for a slot.",
+    file: "shared/broker/queues/settle/settle.ts",
+    find: 'wakeConsumers(context, ofTenants, "commit");',
+    replace: "",
+  },
+  {
+    name: "dispatcher-polls-limit",
+    rule: "A dispatcher sleeps while its messages wait for a slot.",
+    file: "shared/broker/push/next-due.ts",
+    find: "mustWait && states[index]",
+    replace: "false && states[index]",
   },
 ];
