@@ -86,6 +86,27 @@ it("ensure adds, keeps and removes the limit", async () => {
   expect(await queue.ensure({ maxPerTenant: null })).not.toHaveProperty("maxPerTenant");
 });
 
+it.each([Number.NaN, Number.POSITIVE_INFINITY])(
+  "a limit of %d is refused, and changes nothing",
+  async (maxPerTenant) => {
+    const { open, queue } = await newShop({ tenants: true, maxPerTenant: 2 });
+    const [db, options] = [await open(), { tenant: "a", maxPerTenant }];
+
+    for (const call of [
+      () => queue.change({ maxPerTenant }),
+      () => queue.ensure({ maxPerTenant }),
+      () => queue.send(1, options),
+      () => queue.schedule("a", 1, { ...options, inSeconds: 0 }),
+      () => db.transaction((tx) => tx.send(queue, 1, options)),
+    ]) {
+      await expect(call(), String(call)).rejects.toThrow(`an integer from 1 to 1000, not ${maxPerTenant}`);
+    }
+
+    expect(await queue.ensure()).toMatchObject({ maxPerTenant: 2 });
+    expect(await queue.stats()).toMatchObject({ available: 0 });
+  },
+);
+
 it("the outbox refuses a tenant with a group, and a limit without a tenant, before the commit", async () => {
   const { open, queue } = await newShop({ tenants: true });
   const db = await open({ outbox: true });

@@ -1,7 +1,7 @@
 import type { MessageInput } from "../api.ts";
 import type { Addressed } from "../coordinator/branch.ts";
 import { didYouMean } from "../nearest.ts";
-import { isShortText } from "../sending/limits.ts";
+import { isShortText, PER_TENANT_MAX } from "../sending/limits.ts";
 
 /** Throws a `TypeError` for a message that Cairn would refuse on any queue: after the commit, its sender could not be told. */
 export const checkMessage = ({ target, message }: Addressed): void => {
@@ -32,7 +32,6 @@ export const checkMessage = ({ target, message }: Addressed): void => {
 
 const BODY_BYTES = 1024 * 1024;
 const HEADERS_BYTES = 16 * 1024;
-const PER_TENANT_MAX = 1_000;
 const LIFETIME_SECONDS = 315_360_000;
 
 type Rule = readonly [expected: string, holds: (value: unknown) => boolean];

@@ -4,7 +4,7 @@ import type { MessageInput } from "../api.ts";
 import type { SendOptions } from "../message.ts";
 import { withTrace } from "../trace.ts";
 import { whenReady } from "../waiting.ts";
-import { withWholeSeconds } from "./limits.ts";
+import { checkPerTenant, withWholeSeconds } from "./limits.ts";
 
 /**
  * JSON values go as JSON; bytes, and a string with another content type, go as they are. The schema checks what a consumer will
@@ -15,6 +15,7 @@ export const encodeMessage = (
   options: SendOptions = {},
   schema?: StandardSchemaV1,
 ): MessageInput | Promise<MessageInput> => {
+  checkPerTenant(options?.maxPerTenant);
   // The caller may change its objects before the message is sent.
   const fields = withTrace(
     withWholeSeconds({ ...options, ...(options?.headers && { headers: { ...options.headers } }) }),

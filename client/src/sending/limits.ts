@@ -17,6 +17,8 @@ export const RESULT_BYTES = 16 * 1024;
 export const BYTES_OF_RESULTS = 1_000_000;
 export const WAIT_SECONDS_MAX = 20;
 
+export const PER_TENANT_MAX = 1_000;
+
 /** Whether this can be a key, a group or an id. Like the service, this counts code points, so an emoji is one character. */
 export const isShortText = (value: unknown): value is string =>
   typeof value === "string" && /^\P{Surrogate}{1,255}$/u.test(value);
@@ -33,6 +35,12 @@ export const withWholeSeconds = <T extends object>(fields: T): T => {
     if (value < 0 && (name === "delaySeconds" || name === "inSeconds")) rounded = { ...rounded, [name]: 0 };
   }
   return rounded;
+};
+
+/** In JSON, `NaN` and `Infinity` would become null. That removes the limit of a queue, and gives a message the queue's limit. */
+export const checkPerTenant = (limit: unknown): void => {
+  if (typeof limit !== "number" || Number.isFinite(limit)) return;
+  throw new TypeError(`maxPerTenant must be an integer from 1 to ${PER_TENANT_MAX}, not ${limit}`);
 };
 
 /** Learns how many messages fit one prepare. That depends on their records, which only the service knows. */
