@@ -19,7 +19,7 @@ import { Chance } from "../history/random.ts";
 import { newWorld, Process } from "../scheduler/process.ts";
 import { oldestFirst, Scheduler } from "../scheduler/scheduler.ts";
 
-const SEEDS = process.env.SEED ? [Number(process.env.SEED)] : Array.from({ length: isFull ? 20 : 3 }, (_, i) => i + 1);
+const SEEDS = process.env.SEED ? [Number(process.env.SEED)] : Array.from({ length: isFull ? 20 : 5 }, (_, i) => i + 1);
 /** A later change would heal a stale row, so there are many rows with few changes. */
 const ROWS = 10;
 const CHANGES_PER_SENDER = 2;
