@@ -22,7 +22,7 @@ export class Project {
     this.folder = folder;
     mkdirSync(folder, { recursive: true });
     const added =
-      /^(npm_(package|lifecycle|command|execpath|config_local_prefix)|VITEST|CAIRN_|NODE_(PATH|ENV|OPTIONS))/;
+      /^(npm_(package|lifecycle|command|execpath|config_(local_prefix|loglevel))|VITEST|CAIRN_|NODE_(PATH|ENV|OPTIONS))/;
     const paths = (process.env.PATH ?? "").split(delimiter).filter((path) => !path.includes("node_modules"));
     this.env = {
       ...Object.fromEntries(Object.entries(process.env).filter(([name]) => !added.test(name))),
