@@ -10,7 +10,7 @@ export type Release = (typeof releases)[number];
 export const since = (first: Release): readonly Release[] => releases.slice(releases.indexOf(first));
 
 /** It must be able to run beside today's code. */
-export const lastRelease: Release = "7dbf3cb1";
+export const lastRelease = "a50f4b1d";
 
 export const fixturePath = (release: Release, name: string): string =>
   fileURLToPath(new URL(`../../support/fixtures/${release}/${name}`, import.meta.url));

@@ -172,7 +172,7 @@ it.each(sharedKinds)(
     }
     for (const service of [oldService, newService, lastService])
       expect(service.output()).not.toMatch(/Unreadable| 500/);
-    expect(expectOk(await c.storeStatus()).level).toBe(3);
+    expect(expectOk(await c.storeStatus()).level).toBe(4);
   },
 );
 
