@@ -1,5 +1,7 @@
 import { SEQUENCES_OF_A_LANE } from "../../../shared/domain/queue.ts";
-import type { MessageInput, QueueSettings } from "../http/shapes.ts";
+import type { Client } from "../http/client.ts";
+import type { Delivery, MessageInput, QueueSettings } from "../http/shapes.ts";
+import { take } from "./moves.ts";
 
 export const withTenants = (more: object = {}): QueueSettings => ({ ...more, tenants: true }) as QueueSettings;
 
@@ -17,3 +19,9 @@ export const partitionsByTenant = (
       [...new Set(own.map(({ sequence }) => Number((BigInt(sequence) % SEQUENCES_OF_A_LANE) % BigInt(partitions))))],
     ]),
   );
+
+/** Leases all that the limits allow, for an hour. One call may not look at all partitions. */
+export const takeAll = async (c: Client, queue: string): Promise<readonly Delivery[]> => {
+  const taken = await take(c, queue, 500, 3_600);
+  return taken.length === 0 ? [] : [...taken, ...(await takeAll(c, queue))];
+};

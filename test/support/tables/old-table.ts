@@ -1,5 +1,5 @@
 /** Tables that an older version wrote: `test/support/fixtures/README.md` says how they were made. */
-import { inflateRawSync } from "node:zlib";
+import { deflateRawSync, inflateRawSync } from "node:zlib";
 import { BatchWriteItemCommand, type DynamoDBClient, UpdateTimeToLiveCommand } from "@aws-sdk/client-dynamodb";
 import { marshall } from "@aws-sdk/util-dynamodb";
 import type { InProcess, InProcessService } from "../in-process.ts";
@@ -53,6 +53,18 @@ export const putItems = async (client: DynamoDBClient, table: string, items: rea
 };
 
 /** Binary values are `{"base64"}`, or `{"deflated"}` where that is shorter. */
+export const toStored = (value: unknown): Stored => {
+  if (value === null || typeof value !== "object") return value as Stored;
+  if (Array.isArray(value)) return value.map(toStored);
+  if (!(value instanceof Uint8Array)) {
+    return Object.fromEntries(Object.entries(value).map(([name, inner]) => [name, toStored(inner)]));
+  }
+  const deflated = deflateRawSync(value);
+  return deflated.length < value.length
+    ? { deflated: deflated.toString("base64") }
+    : { base64: Buffer.from(value).toString("base64") };
+};
+
 export const fromStored = (stored: Stored): unknown => {
   if (stored === null || typeof stored !== "object") return stored;
   if (Array.isArray(stored)) return stored.map(fromStored);

@@ -5,7 +5,7 @@ import { Cairn } from "../../../client/src/index.ts";
 import { withPostgres } from "../../../client/src/postgres.ts";
 import { sqsClient } from "../../api/sqs/support.ts";
 import { bodiesOf, browseAll, drain, expectOk } from "../../support/steps/moves.ts";
-import { fixture, since } from "./releases.ts";
+import { fixture, since, waitingRowsOf } from "./releases.ts";
 import { copiesSince, serveCopy, useCopies } from "./serve-copy.ts";
 
 const { serve, postgres } = useCopies();
@@ -74,8 +74,7 @@ it.each(since("36adadd"))("the outbox that commit %s wrote is handed over once a
     recoverEverySeconds: 0,
     onError: (error) => errors.push(error),
   });
-  // Since 7dbf3cb1, three more rows have keys.
-  expect(await db.outbox()).toMatchObject({ waiting: since("7dbf3cb1").includes(release) ? 6 : 3, setAside: 1 });
+  expect(await db.outbox()).toMatchObject({ waiting: waitingRowsOf(release), setAside: 1 });
 
   await db.transaction((tx) => tx.send("mail", "new", { group: "g" }));
   await postgres.pool.query("update cairn_outbox set options = null where set_aside is not null");

@@ -10,19 +10,12 @@ import type { Client } from "../../support/http/client.ts";
 import { bodiesOf, browseAll, countsOf, drain, expectOk, expectXa, stateOf } from "../../support/steps/moves.ts";
 import { packXids } from "../../support/steps/packs.ts";
 import { timersOn } from "../../support/steps/timers.ts";
-import { fixture } from "./releases.ts";
+import { clientTables, fixture, since } from "./releases.ts";
 import { copiesSince, serveCopy, useCopies } from "./serve-copy.ts";
 
 const { serve, postgres } = useCopies();
 
 const WIDE_KEY = "page #7/ü 🪨";
-
-/** Each store has the client's tables that belong to it. */
-const clientTables = {
-  "SQLite file": "postgres.sql",
-  table: "postgres-of-table.sql",
-  "store in PostgreSQL": "postgres-of-store.sql",
-};
 
 /**
  * Both packs have the same parts. Part 0 accepts and sends, part 1 sends to two queues, part 2 only accepts, and part 3 sends to two
@@ -188,20 +181,26 @@ describe.each(copiesSince("7dbf3cb1"))("a %s that commit %s wrote", (kind, relea
   });
 });
 
-it("a remembered answer that fills two records is given again, and its messages are not stored twice", async () => {
-  const { c } = await serveCopy("7dbf3cb1");
-  const ids = Array.from({ length: 6_200 }, (_, i) => hash("sha512", String(i), "base64url"));
-  const body = { messages: ids.map((messageId) => ({ body: "", messageId })), inSteps: true };
-  const answer = await c.call("POST", "/queues/bulk/messages", { body, headers: once("bulk") });
-  expect(expectOk(answer, 201)).toMatchObject({ messages: ids.map((messageId) => ({ messageId })) });
-  expect(await c.stats("bulk")).toMatchObject({ enqueued: "6200", available: "0" });
-});
+it.each(since("7dbf3cb1"))(
+  "an answer of commit %s that fills two records is given again, and its messages are not stored twice",
+  async (release) => {
+    const { c } = await serveCopy(release);
+    const ids = Array.from({ length: 6_200 }, (_, i) => hash("sha512", String(i), "base64url"));
+    const body = { messages: ids.map((messageId) => ({ body: "", messageId })), inSteps: true };
+    const answer = await c.call("POST", "/queues/bulk/messages", { body, headers: once("bulk") });
+    expect(expectOk(answer, 201)).toMatchObject({ messages: ids.map((messageId) => ({ messageId })) });
+    expect(await c.stats("bulk")).toMatchObject({ enqueued: "6200", available: "0" });
+  },
+);
 
-it("the token that a process of commit 7dbf3cb1 has shared in PostgreSQL is valid", async () => {
-  const { store, old } = await serve("store in PostgreSQL", "7dbf3cb1");
-  const clock = vi.spyOn(Date, "now").mockReturnValue(Date.parse(old.writtenAt));
-  onTestFinished(() => clock.mockRestore());
-  // Only `publish` and `stop` use the tokens of this process.
-  const shared = new SharedTokens({} as Tokens, store);
-  expect(await shared.find("7".repeat(64))).toMatchObject({ name: "push:pushed" });
-});
+it.each(since("7dbf3cb1"))(
+  "the token that a process of commit %s has shared in PostgreSQL is valid",
+  async (release) => {
+    const { store, old } = await serve("store in PostgreSQL", release);
+    const clock = vi.spyOn(Date, "now").mockReturnValue(Date.parse(old.writtenAt));
+    onTestFinished(() => clock.mockRestore());
+    // Only `publish` and `stop` use the tokens of this process.
+    const shared = new SharedTokens({} as Tokens, store);
+    expect(await shared.find("7".repeat(64))).toMatchObject({ name: "push:pushed" });
+  },
+);

@@ -88,8 +88,9 @@ describe.each(releases)("the client's tables that commit %s wrote", (release) =>
     const prepared = async (): Promise<string[]> => (await c.recover()).map(({ xid }) => xid).toSorted();
     const [{ id }] = (await pool.query("select id from cairn_databases")).rows;
     const { own, others } = Object.groupBy(await prepared(), (xid) => (xid.includes(id) ? "own" : "others"));
-    // The third is a hand-over of the outbox, and ten more are the parts of two packs.
-    expect(own).toHaveLength({ "64775ed": 2, "36adadd": 3, dd45688: 3, "7dbf3cb1": 13 }[release]);
+    // The third is a hand-over of the outbox, and the others are parts of packs.
+    const counts: Partial<Record<Release, number>> = { "64775ed": 2, "36adadd": 3, dd45688: 3, "7dbf3cb1": 13 };
+    expect(own).toHaveLength(counts[release] ?? 17);
 
     const errors: unknown[] = [];
     const db = await withPostgres(new Cairn({ url }), pool, {

@@ -5,8 +5,8 @@ import { Cairn } from "../../../client/src/index.ts";
 import { withMysql } from "../../../client/src/mysql.ts";
 import { useMysql } from "../../support/mysql.ts";
 import { flavours } from "../../support/needs/mysql.ts";
-import { bodiesOf, browseAll } from "../../support/steps/moves.ts";
-import { fixture, since } from "./releases.ts";
+import { bodiesOf, browseAll, take } from "../../support/steps/moves.ts";
+import { fixture, since, waitingRowsOf } from "./releases.ts";
 import { serveCopy } from "./serve-copy.ts";
 
 // Both servers have the same tables, so one is enough.
@@ -31,7 +31,7 @@ describe.each(flavours.slice(0, 1))("on %s", (flavour) => {
         recoverEverySeconds: 0,
         onError: (error) => errors.push(error),
       });
-      expect(await db.outbox()).toMatchObject({ waiting: hasKeys ? 6 : 3, setAside: 1 });
+      expect(await db.outbox()).toMatchObject({ waiting: waitingRowsOf(release), setAside: 1 });
 
       await db.transaction((tx) => tx.send("mysql-mail", "new", { group: "g" }));
       await mysql.pool.query("update cairn_outbox set options = null where set_aside is not null");
@@ -56,6 +56,10 @@ describe.each(flavours.slice(0, 1))("on %s", (flavour) => {
           { body: '"first"', key: "page:7" },
           { body: '"other"', key: "page:8" },
         ]);
+      }
+      if (since("a50f4b1d").includes(release)) {
+        expect(await take(c, "mysql-tenant-mail", 2)).toMatchObject([{ body: '"one"', tenant: "acme" }]);
+        expect(await bodiesOf(c, "mysql-tenant-mail")).toEqual(['"two"']);
       }
       wait(600);
       await runSchedule();

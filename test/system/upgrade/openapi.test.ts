@@ -3,7 +3,7 @@ import { readFileSync } from "node:fs";
 import { gunzipSync } from "node:zlib";
 import { expect, it } from "vitest";
 import { type Json, openApiBreaks } from "./openapi-breaks.ts";
-import { fixture, type Release, releases } from "./releases.ts";
+import { fixture, type Release, releases, since } from "./releases.ts";
 
 const documentOf = (release: Release): Json => JSON.parse(String(gunzipSync(fixture(release, "openapi.json.gz"))));
 const released = documentOf("64775ed");
@@ -12,9 +12,10 @@ it.each(releases)("the API keeps what commit %s described", (release) => {
   const today = JSON.parse(readFileSync(new URL("../../../docs/openapi.json", import.meta.url), "utf8"));
   // A reject has the status `kept` only with `drop: false`, which 64775ed does not take.
   const kept = "post /deliveries/reject 200.application/json.outcomes[].status: more values";
-  // No release took the empty prefix that it named as the default.
+  // No release before a50f4b1d took the empty prefix that it named as the default.
   const prefix = "get /dtx.query:xidPrefix: another default";
-  expect(openApiBreaks(documentOf(release), today)).toEqual(release === "64775ed" ? [kept, prefix] : [prefix]);
+  const allowed = [...(release === "64775ed" ? [kept] : []), ...(since("a50f4b1d").includes(release) ? [] : [prefix])];
+  expect(openApiBreaks(documentOf(release), today)).toEqual(allowed);
 });
 
 const enqueue = "paths /queues/{queue}/messages post";

@@ -4,7 +4,7 @@ import { existsSync, mkdirSync, mkdtempSync, renameSync, rmSync } from "node:fs"
 import { join } from "node:path";
 import { fileURLToPath } from "node:url";
 import { checkOut } from "../../../bench/support/release.ts";
-import type { lastRelease, Release } from "./releases.ts";
+import type { Release } from "./releases.ts";
 
 /** The folder of today's code. */
 export const today = fileURLToPath(new URL("../../../", import.meta.url));
@@ -13,7 +13,7 @@ export const today = fileURLToPath(new URL("../../../", import.meta.url));
 const cache = join(today, ".cache/releases");
 
 /** Returns its folder. All test files share it, with what was compiled from it, so none may change it. */
-export function useRelease(commit: Release | typeof lastRelease): string {
+export function useRelease(commit: Release): string {
   // The folder has a link to ours, which must not have moved.
   const folder = join(cache, `${commit}-${hash("sha1", today).slice(0, 8)}`);
   if (existsSync(folder)) return folder;

@@ -1,8 +1,9 @@
-/** The releases whose data and interfaces are in `test/support/fixtures/`, the newest last. */
+/** The releases whose data and interfaces are in `test/support/fixtures/`, the newest last. `npm run pin` adds one. */
 import { readFileSync } from "node:fs";
+import { join } from "node:path";
 import { fileURLToPath } from "node:url";
 
-export const releases = ["64775ed", "36adadd", "dd45688", "7dbf3cb1"] as const;
+export const releases = ["64775ed", "36adadd", "dd45688", "7dbf3cb1", "a50f4b1d"] as const;
 
 export type Release = (typeof releases)[number];
 
@@ -10,9 +11,26 @@ export type Release = (typeof releases)[number];
 export const since = (first: Release): readonly Release[] => releases.slice(releases.indexOf(first));
 
 /** It must be able to run beside today's code. */
-export const lastRelease = "a50f4b1d";
+export const lastRelease = releases.at(-1) as Release;
 
-export const fixturePath = (release: Release, name: string): string =>
-  fileURLToPath(new URL(`../../support/fixtures/${release}/${name}`, import.meta.url));
+/** `LAST_FIXTURES` names a folder of `npm run pin -- --into`, which then takes the place of the last release's. */
+const folderOf = (release: Release): string =>
+  (release === lastRelease && process.env.LAST_FIXTURES) ||
+  fileURLToPath(new URL(`../../support/fixtures/${release}`, import.meta.url));
+
+export const fixturePath = (release: Release, name: string): string => join(folderOf(release), name);
 
 export const fixture = (release: Release, name: string): Buffer => readFileSync(fixturePath(release, name));
+
+/** In each outbox. Since 7dbf3cb1, three more rows have keys, and since a50f4b1d, two more have a tenant. */
+export const waitingRowsOf = (release: Release): number =>
+  3 + (since("7dbf3cb1").includes(release) ? 3 : 0) + (since("a50f4b1d").includes(release) ? 2 : 0);
+
+export type Kind = "SQLite file" | "table" | "store in PostgreSQL";
+
+/** Each store has the client's tables that belong to it. */
+export const clientTables: Readonly<Record<Kind, string>> = {
+  "SQLite file": "postgres.sql",
+  table: "postgres-of-table.sql",
+  "store in PostgreSQL": "postgres-of-store.sql",
+};

@@ -5,33 +5,26 @@
  */
 import { isDeepStrictEqual } from "node:util";
 import { CfnResource, type Stack } from "aws-cdk-lib";
-import { Template } from "aws-cdk-lib/assertions";
 import { Queue } from "aws-cdk-lib/aws-sqs";
 import { expect, it } from "vitest";
 import { type Resource, testApp } from "../cdk/synthesized.ts";
 import { fixture, type Release, releases } from "./releases.ts";
 import { apps } from "./stacks.ts";
+import { FIXED_PROPERTIES, pinnableIn } from "./template-parts.ts";
 
-/** Outputs are listed like resources, with the type `Output`. */
 type Pinned = readonly (Resource & { readonly id: string })[];
 
 const pinnedBy = (commit: Release): Record<string, Pinned> => JSON.parse(String(fixture(commit, "resources.json")));
 
-const fixed = [
-  ...["TableName", "KeySchema", "QueueName", "FifoQueue", "LogGroupName", "TopicName", "ProtocolType", "DomainName"],
-  ...["ServiceToken", "Queue", "Key", "Settings", "Table", "TableId", "Value", "Export"],
-];
-
 const identityOf = (resource: Resource | undefined): unknown[] => [
   resource?.Type,
   resource?.DeletionPolicy?.startsWith("Retain") ?? false,
-  ...fixed.map((name) => resource?.Properties?.[name]),
+  ...FIXED_PROPERTIES.map((name) => resource?.Properties?.[name]),
 ];
 
 const lostIn = (stack: Stack, pinned: Pinned): Pinned => {
-  const { Resources, Outputs = {} } = Template.fromStack(stack).toJSON();
-  const current = (id: string) => Resources[id] ?? (Outputs[id] && { Type: "Output", Properties: Outputs[id] });
-  return pinned.filter((old) => !isDeepStrictEqual(identityOf(old), identityOf(current(old.id))));
+  const current = pinnableIn(stack);
+  return pinned.filter((old) => !isDeepStrictEqual(identityOf(old), identityOf(current[old.id])));
 };
 
 const stacks: Record<string, Stack> = Object.assign({}, ...Object.values(apps).map((make) => make()));

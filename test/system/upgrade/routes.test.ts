@@ -9,18 +9,11 @@ import { isAudited } from "../../../shared/api/description.ts";
 import { routes } from "../../../shared/api/routes.ts";
 import { type Resource, referenced, resourcesOf, testApp } from "../cdk/synthesized.ts";
 import { fixture, releases } from "./releases.ts";
-
-/** The key of a route, the logical ids of its resources, and the handler of its function. */
-type Wiring = Record<"key" | "route" | "integration" | "function" | "handler", string>;
+import { type Wiring, wiringsOf } from "./template-parts.ts";
 
 const template = Template.fromStack(testApp({ sqs: true }).stack);
 const resources: Record<string, Resource | undefined> = template.toJSON().Resources;
-const current = resourcesOf(template, "AWS::ApiGatewayV2::Route").map(([route, { Properties }]): Wiring => {
-  const integration = String(referenced(Properties.Target));
-  const id = String(referenced(resources[integration]?.Properties.IntegrationUri));
-  const handler = String(resources[id]?.Properties.Handler);
-  return { key: String(Properties.RouteKey), route, integration, function: id, handler };
-});
+const current = wiringsOf(template);
 
 describe.each(releases.slice(1))("after commit %s", (release) => {
   const released: readonly Wiring[] = JSON.parse(String(fixture(release, "routes.json")));

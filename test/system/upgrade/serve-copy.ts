@@ -14,9 +14,7 @@ import { client } from "../../support/http/client.ts";
 import { type InProcessService, useInProcessService } from "../../support/in-process.ts";
 import { type PostgresUnderTest, usePostgres } from "../../support/postgres.ts";
 import { serveOldTable } from "../../support/tables/old-table.ts";
-import { fixture, type Release, since } from "./releases.ts";
-
-type Kind = "SQLite file" | "table" | "store in PostgreSQL";
+import { fixture, type Kind, type Release, since } from "./releases.ts";
 
 /** Each store that this release or a later one wrote. */
 export const copiesSince = (first: Release): readonly (readonly [Kind, Release])[] =>

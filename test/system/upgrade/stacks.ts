@@ -47,6 +47,14 @@ export const apps: Record<string, () => Record<string, Stack>> = {
     new CairnSchedule(jobs, "Nightly", { cairn, queue, ...schedule });
     return { jobService, jobs };
   },
+  tenants: () => {
+    const tenants = new Stack(emptyApp(), "Imports");
+    const cairn = new Cairn(tenants, "Cairn");
+    const queue = new CairnQueue(tenants, "Imports", { cairn, queueName: "imports", tenants: true, maxPerTenant: 2 });
+    const schedule = { key: "nightly", cron: "0 4 * * *", body: {}, tenant: "acme", maxPerTenant: 5 };
+    new CairnSchedule(tenants, "Nightly", { cairn, queue, ...schedule });
+    return { tenants };
+  },
 };
 
 /** Cairn in one stack, and an application in another. `isEmpty`: the application uses nothing of Cairn. */

@@ -1,0 +1,31 @@
+/**
+ * The modules of the release that write its data. They have the types of today's modules, so the type check says when one of them has
+ * moved, and the script keeps fitting the next release. Today's code only starts the servers and makes the calls.
+ */
+import { checkOut } from "../../bench/support/release.ts";
+
+export type Code = Awaited<ReturnType<typeof loadCode>>;
+
+/** Puts the commit's sources into an empty folder, and imports them from there. */
+export async function loadCode(commit: string, folder: string) {
+  const load = checkOut(commit, folder);
+  return {
+    client: await load<typeof import("../../client/src/index.ts")>("client/src/index.ts"),
+    postgres: await load<typeof import("../../client/src/postgres.ts")>("client/src/postgres.ts"),
+    mysql: await load<typeof import("../../client/src/mysql.ts")>("client/src/mysql.ts"),
+    ...(await load<typeof import("../../local/service.ts")>("local/service.ts")),
+    ...(await load<typeof import("../../local/access/shared-tokens.ts")>("local/access/shared-tokens.ts")),
+    ...(await load<typeof import("../../local/access/tokens.ts")>("local/access/tokens.ts")),
+    ...(await load<typeof import("../../local/storage/table.ts")>("local/storage/table.ts")),
+    ...(await load<typeof import("../../local/storage/postgres/open.ts")>("local/storage/postgres/open.ts")),
+    ...(await load<typeof import("../../shared/runtime/aws.ts")>("shared/runtime/aws.ts")),
+    ...(await load<typeof import("../../shared/runtime/sqlite.ts")>("shared/runtime/sqlite.ts")),
+    ...(await load<typeof import("../../shared/broker/core/level.ts")>("shared/broker/core/level.ts")),
+    ...(await load<typeof import("../../shared/broker/restore/backup-time.ts")>(
+      "shared/broker/restore/backup-time.ts",
+    )),
+    ...(await load<typeof import("../../shared/records/cursor.ts")>("shared/records/cursor.ts")),
+    ...(await load<typeof import("../../shared/records/keys.ts")>("shared/records/keys.ts")),
+    ...(await load<typeof import("../../shared/records/queue.ts")>("shared/records/queue.ts")),
+  };
+}

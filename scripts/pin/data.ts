@@ -1,0 +1,103 @@
+/** Lets the release's service and client do all the work in each kind of store, and collects what they have written. */
+import { createPool } from "mysql2/promise";
+import pg from "pg";
+import { withStops } from "../../bench/peers/stage.ts";
+import type { MessageSource } from "../../local/triggers/event-source.ts";
+import { type Client, clientOf } from "../../test/support/http/client.ts";
+import { startMysql } from "../../test/support/servers/mysql.ts";
+import { startPostgres, urlOf } from "../../test/support/servers/postgres.ts";
+import { expectOk } from "../../test/support/steps/moves.ts";
+import type { Code } from "./code.ts";
+import type { Files } from "./files.ts";
+import { START_MS, type Stage } from "./stage.ts";
+import { type NewStore, newFile, newPostgresStore, newTable } from "./stores.ts";
+import { allWork } from "./work/all.ts";
+
+export const dataFiles = (code: Code, scratch: string): Promise<Files> =>
+  withStops(async (defer) => {
+    // The service refuses to keep its store on a server with `fsync=off`.
+    const postgresServer = await startPostgres("fsync=on");
+    defer(postgresServer.stop);
+    const mysqlServer = await startMysql("mariadb");
+    defer(mysqlServer.stop);
+    const [postgres, mysql] = [new pg.Pool(postgresServer.connection), createPool(mysqlServer.connection)];
+    for (const pool of [postgres, mysql]) defer(() => pool.end());
+    const files = {};
+    for (const open of [
+      () => newFile(code, scratch),
+      () => newTable(code, scratch),
+      () => newPostgresStore(code, urlOf(postgresServer)),
+    ]) {
+      await postgres.query("drop schema public cascade; create schema public");
+      Object.assign(files, await fill(open, { code, postgres, mysql }));
+    }
+    return files;
+  });
+
+const realNow = Date.now;
+
+async function fill(open: () => Promise<NewStore>, given: Pick<Stage, "code" | "postgres" | "mysql">): Promise<Files> {
+  let aheadMs = START_MS - realNow();
+  let stoppedAtMs: number | undefined;
+  Date.now = () => stoppedAtMs ?? realNow() + aheadMs;
+  const { kind, storage, finish } = await open();
+  console.log(`writing the ${kind}`);
+  const { url, runSchedule, stop } = await given.code.runService(
+    { ...storage, sources: { commands: silentSource(), "failed-commands": silentSource() } },
+    { scheduleSeconds: 0, push: { pushed: () => Promise.reject(new Error("the function fails")) }, log() {} },
+  );
+  // The work replaces `fetch` while the release's client runs.
+  const { fetch } = globalThis;
+  const stage: Stage = {
+    ...given,
+    kind,
+    url,
+    c: clientOf((path, request) => fetch(url + path, request)),
+    store: storage.store(),
+    deliveries: {},
+    jobs: {},
+    files: {},
+    wait: (seconds) => {
+      aheadMs += seconds * 1_000;
+      stoppedAtMs = undefined;
+    },
+    stopClock: () => {
+      stoppedAtMs = Date.now();
+    },
+    runSchedule,
+  };
+  const doAll = async (): Promise<object> => {
+    for (const work of allWork) await work(stage);
+    return factsOf(stage);
+  };
+  return { ...(await finish(await doAll().finally(stop))), ...stage.files };
+}
+
+/** Gives the worker no message. */
+function silentSource(): MessageSource {
+  const { promise, resolve } = Promise.withResolvers<[]>();
+  const ignore = async (): Promise<void> => {};
+  const close = (): void => resolve([]);
+  return { arn: "none", receive: () => promise, remove: ignore, retryLater: ignore, giveBack: ignore, close };
+}
+
+/** What the service says last. */
+async function factsOf({ c, deliveries, jobs }: Stage): Promise<object> {
+  const queues = await queuesOf(c);
+  const { storeId, changeCounter, level } = expectOk(await c.storeStatus());
+  return { writtenAt: new Date(Date.now()).toISOString(), storeId, level, changeCounter, deliveries, jobs, queues };
+}
+
+/** The worker changes these as soon as a service starts. */
+const WITH_PENDING_COMMANDS = ["commands", "transient"];
+
+async function queuesOf(c: Client, cursor?: string): Promise<readonly object[]> {
+  const page = expectOk(await c.listQueues({ cursor }));
+  const queues: object[] = [];
+  for (const { queue } of page.queues.filter(({ queue }) => !WITH_PENDING_COMMANDS.includes(queue))) {
+    const view = expectOk(await c.getQueue(queue));
+    // The age changes with the clock.
+    queues.push({ ...view, stats: { ...view.stats, oldestAgeSeconds: undefined } });
+  }
+  return page.cursor === undefined ? queues : [...queues, ...(await queuesOf(c, page.cursor))];
+}

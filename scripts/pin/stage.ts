@@ -1,0 +1,78 @@
+/** What a piece of work gets, and the steps that several pieces take. */
+import assert from "node:assert/strict";
+import { setTimeout as sleep } from "node:timers/promises";
+import type { Pool as MysqlPool } from "mysql2/promise";
+import type { Pool } from "pg";
+import type { ScannableStore } from "../../shared/store/port.ts";
+import type { Client } from "../../test/support/http/client.ts";
+import type { MessageInput } from "../../test/support/http/shapes.ts";
+import { expectOk, take } from "../../test/support/steps/moves.ts";
+import type { Kind } from "../../test/system/upgrade/releases.ts";
+import type { Code } from "./code.ts";
+
+/**
+ * The release's service on a new store. It has no worker and no schedule, so commands stay pending, and timers don't fire. It pushes
+ * the queue `pushed` to a function that fails.
+ */
+export interface Stage {
+  readonly kind: Kind;
+  readonly code: Code;
+  readonly url: string;
+  readonly c: Client;
+  /** For records that only load or a restore would cause. Write them with the functions of `code`. */
+  readonly store: ScannableStore;
+  /** Empty databases for the release's client. */
+  readonly postgres: Pool;
+  readonly mysql: MysqlPool;
+  /** The ids of deliveries that the tests settle, and of jobs that they wait for, by a name that they know. */
+  readonly deliveries: Record<string, string>;
+  readonly jobs: Record<string, string>;
+  /** Files that belong to this store, by their paths. */
+  readonly files: Record<string, string>;
+  /** Moves the clock forward. */
+  wait(seconds: number): void;
+  /** Stops the clock until the next `wait`. */
+  stopClock(): void;
+  runSchedule(): Promise<void>;
+}
+
+/** Writes records that the tests in `test/system/upgrade/` expect. It uses queues of its own, and throws if a call fails. */
+export type Work = (stage: Stage) => Promise<void>;
+
+/** Each store begins at this time. */
+export const START_MS = Date.parse("2025-01-01T00:00:00Z");
+
+/** In seconds. Leases and delays last so long, because the tests expect the counts that the release gave last. */
+export const HOUR = 3_600;
+
+/** Creates each queue with its settings, in the given order. */
+export async function declare(c: Client, queues: Readonly<Record<string, object>>): Promise<void> {
+  for (const [queue, settings] of Object.entries(queues)) expectOk(await c.declare(queue, settings), 201);
+}
+
+/** Sends the messages in one call. A text is a body. */
+export async function send(c: Client, queue: string, ...messages: readonly (string | MessageInput)[]): Promise<void> {
+  const inputs = messages.map((one) => (typeof one === "string" ? { body: one } : one));
+  expectOk(await c.enqueue(queue, inputs), 201);
+}
+
+/** Leases the next message for an hour, and returns the id of its delivery. */
+export async function lease(c: Client, queue: string, expectedBody: string): Promise<string> {
+  const [delivery] = await take(c, queue, 1, HOUR);
+  assert.equal(delivery?.body, expectedBody, `the next message of ${queue}`);
+  return delivery.deliveryId;
+}
+
+/** Sends a message to a queue that has no other to give, and leases it. */
+export async function sendAndLease(c: Client, queue: string, message: MessageInput): Promise<string> {
+  await send(c, queue, message);
+  return lease(c, queue, message.body);
+}
+
+const PATIENCE_MS = 60_000;
+
+export async function until(what: string, isReached: () => Promise<boolean>): Promise<void> {
+  for (const sinceMs = performance.now(); !(await isReached()); await sleep(20)) {
+    assert(performance.now() < sinceMs + PATIENCE_MS, `gave up waiting until ${what}`);
+  }
+}

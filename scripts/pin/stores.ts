@@ -1,0 +1,79 @@
+/** The three kinds of stores: how the release creates each, and how its contents become files. */
+import { execFileSync } from "node:child_process";
+import { readFileSync, realpathSync } from "node:fs";
+import { dirname, join } from "node:path";
+import { DatabaseSync } from "node:sqlite";
+import { DynamoDB } from "@aws-sdk/client-dynamodb";
+import type { Storage } from "../../local/service.ts";
+import { awsEnvironment, setEnvironment } from "../../local/storage/credentials.ts";
+import { startTableEngine } from "../../local/storage/table-engine.ts";
+import type { QueuedMessage } from "../../shared/transport/port.ts";
+import { allRecords } from "../../test/support/tables/all-records.ts";
+import { toStored } from "../../test/support/tables/old-table.ts";
+import type { Kind } from "../../test/system/upgrade/releases.ts";
+import type { Code } from "./code.ts";
+import { type Files, gzip, jsonLines } from "./files.ts";
+
+export interface NewStore {
+  readonly kind: Kind;
+  readonly storage: Omit<Storage, "sources">;
+  /** Closes the store, after the service has stopped. `facts` are the service's last answers. */
+  finish(facts: object): Promise<Files>;
+}
+
+export async function newFile(code: Code, folder: string): Promise<NewStore> {
+  const path = join(folder, "cairn.sqlite");
+  const storage = code.onSqlite(path, Date.now);
+  await code.raiseLevel({ store: storage.store(), now: Date.now });
+  const finish = async (facts: object): Promise<Files> => {
+    storage.close();
+    const file = new DatabaseSync(path);
+    file.exec("vacuum");
+    file.close();
+    return { "cairn.sqlite.gz": gzip(readFileSync(path)), "sqlite.json": jsonLines(facts) };
+  };
+  return { kind: "SQLite file", storage, finish };
+}
+
+export async function newTable(code: Code, folder: string): Promise<NewStore> {
+  setEnvironment(awsEnvironment(process.env, []));
+  const { endpoint, stop, unref } = await startTableEngine(folder, false);
+  unref?.();
+  await code.ensureTable(endpoint, "cairn");
+  // The engine would expire the items by the real clock.
+  const TimeToLiveSpecification = { AttributeName: "ttl", Enabled: false };
+  await new DynamoDB({ endpoint }).updateTimeToLive({ TableName: "cairn", TimeToLiveSpecification });
+  const table = code.onDynamodb("cairn", endpoint);
+  await code.raiseLevel({ store: table.store(), now: Date.now });
+  const queued: QueuedMessage[] = [];
+  const commandQueue = {
+    send: async (messages: readonly QueuedMessage[]) => void queued.push(...messages),
+    redeliverAfter: async () => {},
+    drain: async () => {},
+  };
+  const finish = async (facts: object): Promise<Files> => {
+    const items = (await allRecords(table.store())).map(toStored);
+    void stop();
+    return { "table.json": jsonLines({ ...facts, queued, items }) };
+  };
+  return { kind: "table", storage: { ...table, commandQueue: () => commandQueue }, finish };
+}
+
+/** Commands for `psql`, and a setting that PostgreSQL 16 and older don't know. */
+const NOT_PORTABLE = /^(\\(un)?restrict |SET transaction_timeout ).*\n/gm;
+
+export async function newPostgresStore(code: Code, url: string): Promise<NewStore> {
+  const storage = await code.openPostgres({ url, setting: "the store's URL", table: "cairn" }, () => {}, Date.now);
+  const finish = async (facts: object): Promise<Files> => {
+    await storage.close();
+    const flags = ["--inserts", "--no-owner", "--schema=cairn_service", url];
+    const dump = execFileSync(join(postgresPrograms(), "pg_dump"), flags, { maxBuffer: Number.POSITIVE_INFINITY });
+    return { "store.sql.gz": gzip(String(dump).replace(NOT_PORTABLE, "")), "store.json": jsonLines(facts) };
+  };
+  return { kind: "store in PostgreSQL", storage, finish };
+}
+
+/** Only `initdb` and `postgres` may be on the PATH, as links. */
+const postgresPrograms = (): string =>
+  process.env.POSTGRES_BIN ||
+  dirname(realpathSync(execFileSync("/bin/sh", ["-c", "command -v initdb"], { encoding: "utf8" }).trim()));

@@ -1,0 +1,47 @@
+import type { Work } from "../stage.ts";
+import { clientOnMysql, clientOnPostgres } from "./clients.ts";
+import { keys, largeAnswer, rememberedAnswers } from "./keys.ts";
+import { bodies, delays, failures, groups, limits, pendingCommands, preparedBranches } from "./messages.ts";
+import { cursorAndCollisions, restore, sharedToken } from "./operations.ts";
+import { packsWithKeys, plainPacks } from "./packs.ts";
+import { pausedPush, sqsQueues } from "./push-and-sqs.ts";
+import { delayIndex, grownQueue, lanes, pauseAndRate, quietList, runs } from "./receiving.ts";
+import { results } from "./results.ts";
+import { slots, tenants } from "./tenants.ts";
+import { timers, wideTimers } from "./timers.ts";
+
+/** Runs in this order, in each kind of store. To pin a new kind of record, add its work here. */
+export const allWork: readonly Work[] = [
+  restore,
+  // First, because it runs the schedule, which would change the records of other work.
+  timers,
+  wideTimers,
+  bodies,
+  limits,
+  groups,
+  delays,
+  failures,
+  preparedBranches,
+  grownQueue,
+  lanes,
+  delayIndex,
+  runs,
+  pauseAndRate,
+  keys,
+  rememberedAnswers,
+  largeAnswer,
+  plainPacks,
+  packsWithKeys,
+  tenants,
+  slots,
+  results,
+  clientOnPostgres,
+  clientOnMysql,
+  cursorAndCollisions,
+  pausedPush,
+  // Last, because their records last only for minutes.
+  sqsQueues,
+  sharedToken,
+  quietList,
+  pendingCommands,
+];
