@@ -1,6 +1,7 @@
 // An application that uses only what the last release has. `two-versions.test.ts` runs it with both clients. Each sale gets a row in
 // `shipments` from a batch, and one in `invoices` from a handler whose first attempt often fails. Each third one has a timer.
 // Another third is followed by four transactions that share a pack. Each sale also triggers a job with a key, which counts sales.
+// The last third gets a report, which is a job of a tenant with a limit. Its result goes into `answers`.
 import { setTimeout as sleep } from "node:timers/promises";
 import { Cairn } from "cairn-server/client";
 import { withPostgres } from "cairn-server/client/postgres";
@@ -8,6 +9,8 @@ import pg from "pg";
 
 const pool = new pg.Pool({ max: 30 });
 const cairn = new Cairn();
+// Through `cairn`, an outcome would first wait for the outbox, and be `pending` if that takes too long.
+const reports = new Cairn().queue("reports");
 class Expected extends Error {}
 const onError = (error) => error instanceof Expected || console.error(error);
 const options = { schema: "cairn", recoverEverySeconds: 2, onError };
@@ -40,7 +43,22 @@ const consumers = [
     ({ body }, tx) => tx.query("insert into totals select $1::int, count(*) from sales where id % 4 = $1", [body]),
     { concurrency: 2, leaseSeconds: 10, onError },
   ),
+  direct.consume("reports", report, { concurrency: 4, leaseSeconds: 10, keepResults: true, onError }),
+  direct.consume("questions", answer, { concurrency: 4, leaseSeconds: 10, onError }),
 ];
+
+/** A tenant's next job may start only after this transaction has ended, or its lease. */
+async function report({ body, tenant, deliveryCount }, tx) {
+  const { rows } = await tx.query("select pg_try_advisory_xact_lock(1, $1) as alone", [tenant]);
+  await tx.query("insert into reports values ($1, $2, $3, $4)", [body, tenant, rows[0].alone, deliveryCount]);
+  await tx.send("questions", body);
+  return 2 * body;
+}
+
+async function answer({ body }, tx) {
+  const { state, value } = await reports.outcome(`report #${body}`);
+  await tx.query("insert into answers values ($1, $2, $3)", [body, state, value]);
+}
 
 /** In every second pack, the COMMIT of one part fails on a deferred constraint, so the service has to unpack it. */
 async function pick(sale) {
@@ -49,7 +67,7 @@ async function pick(sale) {
   let arrived = 0;
   const pickOne = async (id, tx) => {
     await tx.query("insert into picks values ($1)", [id]);
-    await tx.send("picks", id);
+    await tx.send("picks", id, [{}, { key: `pick #${id}` }, { group: `pick #${id}` }, { tenant: "acme" }][id % 4]);
     if (++arrived === ids.length) all.resolve();
     await all.promise;
   };
@@ -76,6 +94,7 @@ const sell = async (db) => {
       await tx.send("hooks", id, id % 3 === 0 ? { delaySeconds: 1 } : {});
       if (id % 3 === 1) await tx.schedule("reminders", `sale #${id}`, id, { inSeconds: 1, priority: id % 10 });
       await tx.send("totals", id % 4, { key: `total #${id % 4}` });
+      if (id % 3 === 0) await tx.send("reports", id, { key: `report #${id}`, tenant: String(id % 2) });
       return id;
     });
     if (sale % 3 === 2) await pick(sale);

@@ -29,6 +29,8 @@ import {
   take,
 } from "../../support/steps/moves.ts";
 import { packBody, packXids } from "../../support/steps/packs.ts";
+import { acceptWith, failWith, withValues } from "../../support/steps/results.ts";
+import { jobsOf, partitionsByTenant, takeAll, withTenants } from "../../support/steps/tenants.ts";
 import { cancelling, scheduling, timersOn } from "../../support/steps/timers.ts";
 import { isFull } from "../../support/suite/size.ts";
 import { today, useRelease } from "./release-code.ts";
@@ -102,8 +104,11 @@ it.each(sharedKinds)(
     create table picks (id int unique deferrable initially deferred);
     insert into picks values (0);
     create table picked (id int);
-    create table totals (remainder int, sales int)`);
-    for (const queue of ["picks", "totals"]) expectOk(await c.declare(queue), 201);
+    create table totals (remainder int, sales int);
+    create table reports (id int, tenant int, was_alone boolean, deliveries int);
+    create table answers (id int, state text, value int)`);
+    expectOk(await c.declare("reports", withTenants({ maxPerTenant: 1 })), 201);
+    for (const queue of ["picks", "totals", "questions"]) expectOk(await c.declare(queue), 201);
     expectOk(await c.declareExchange("sales", { type: "fanout" }), 201);
     for (const queue of ["shipments", "invoices"]) {
       expectOk(await c.call("PUT", `/queues/${queue}`, { body: { maxPerGroup: 10 } }), 201);
@@ -159,9 +164,16 @@ it.each(sharedKinds)(
     // A job begins after the last send of its key, so one of them has counted all sales.
     const uncounted = "(select id % 4, count(*) from sales group by 1 except select * from totals) missing";
     await expect.poll(() => count(uncounted), patiently).toBe(0);
+    const reported = sales.filter((id) => id % 3 === 0);
+    await expect.poll(() => ids("answers"), patiently).toEqual(reported);
+    const { rows: answers } = await postgres.pool.query("select * from answers order by id");
+    expect(answers).toEqual(reported.map((id) => ({ id, state: "done", value: 2 * id })));
+    // A job whose lease has ended may still be running beside the next one.
+    const keptLeases = "tenant not in (select tenant from reports where deliveries > 1)";
+    expect(await ids(`reports where not was_alone and ${keptLeases}`)).toEqual([]);
     for (const { baseUrl } of [oldService, lastService]) expect(gateway.packers).toContain(baseUrl);
     await expect.poll(() => c.recover(), patiently).toEqual([]);
-    for (const queue of ["payments", "shipments", "invoices", "picks", "totals"]) {
+    for (const queue of ["payments", "shipments", "invoices", "picks", "totals", "reports", "questions"]) {
       await expect.poll(() => countsOf(c, queue), patiently).toEqual({ available: 0, leased: 0, held: 0 });
     }
     expect(gateway.failures).toEqual([]);
@@ -192,7 +204,12 @@ describe.each([...sharedKinds, "SQLite file"] as const)("on one %s", (kind) => {
     let service = await startService({ root: first, dataDir, env });
     onTestFinished(async () => void (await service.stop()));
     const c = client(() => service.baseUrl);
-    const finishers = [await beginWork(c), await beginLevel2Work(c), await beginLevel3Work(c)];
+    const finishers = [
+      await beginWork(c),
+      await beginLevel2Work(c),
+      await beginLevel3Work(c),
+      await beginLevel4Work(c),
+    ];
     const { queues } = expectOk(await c.listQueues());
 
     await service.stop();
@@ -342,6 +359,63 @@ async function beginLevel3Work(c: Client): Promise<() => Promise<void>> {
     expect(await bodiesOf(c, "parts-in")).toEqual(["split 0"]);
     expect(await countsOf(c, "parts-in")).toEqual({ available: 1, leased: 0, held: 0 });
     await expect.poll(() => bodiesOf(c, "wide"), patiently).toEqual(["order #7/ü"]);
+  };
+}
+
+/** The same for tenants, their slots, results, and a pack that has all of these. */
+async function beginLevel4Work(c: Client): Promise<() => Promise<void>> {
+  expectOk(await c.declare("turns", withTenants()), 201);
+  expectOk(await c.enqueue("turns", jobsOf("flood", 150)), 201);
+
+  expectOk(await c.declare("slots", withTenants({ maxPerTenant: 2, priorities: 3 })), 201);
+  const ofSmall = jobsOf("small", 3).map((job) => ({ ...job, maxPerTenant: 1 }));
+  expectOk(await c.enqueue("slots", [...jobsOf("usual", 4), ...ofSmall]), 201);
+  const { usual = [], small = [] } = Object.groupBy(await takeAll(c, "slots"), ({ tenant }) => String(tenant));
+  expect([usual.length, small.length]).toEqual([2, 1]);
+  expectXa(await c.prepare("1.09.", { accept: small.map(({ deliveryId }) => deliveryId) }), "XA_OK");
+
+  expectOk(await c.declare("results"), 201);
+  const jobs = new Map<string, string | undefined>();
+  const start = async (key: string) => {
+    expectOk(await c.enqueue("results", [{ body: key, key }]), 201);
+    jobs.set(key, expectOk(await c.outcome("results", key)).job);
+    return (await take(c, "results", 1, 3_600))[0]?.deliveryId ?? "";
+  };
+  expectOk(await acceptWith(c, await start("done"), 1));
+  expectOk(await failWith(c, "reject", await start("failed"), "no use"));
+  const [running, kept, undone] = [await start("running"), await start("kept"), await start("undone")];
+  const { xid, parts } = packXids(3);
+  const pack = packBody([
+    { accept: kept, send: [["slots", { body: "urgent", tenant: "late", priority: 9, key: "k" }]] },
+    { accept: undone, send: [["slots", { body: "undone", key: "u" }]] },
+    { send: [["slots", { body: "grouped", group: "g" }]] },
+  ]);
+  expectXa(await c.prepare(xid, { ...withValues([kept, undone], [2, 3]), ...pack }), "XA_OK");
+
+  return async () => {
+    for (const tenant of ["flood", "quiet"]) expectOk(await c.enqueue("turns", jobsOf(tenant, 1)), 201);
+    const partitions = partitionsByTenant(await browseAll(c, "turns"));
+    expect(partitions.get("flood")).toHaveLength(1);
+    expect(partitions.get("quiet")).not.toEqual(partitions.get("flood"));
+
+    const started = async () => (await takeAll(c, "slots")).map(({ body }) => body);
+    expect(await started()).toEqual([]);
+    await acceptAll(c, usual.slice(1));
+    expect(await started()).toEqual(["usual 2"]);
+    expectXa(await c.commit("1.09."), "XA_OK");
+    expect(await started()).toEqual(["small 1"]);
+
+    for (const [i, part] of parts.entries()) expectXa(await (i === 1 ? c.rollback(part) : c.commit(part)), "XA_OK");
+    expect(await started()).toEqual(["urgent", "grouped"]);
+    expectOk(await acceptWith(c, running, 4));
+    const outcomes = await Promise.all([...jobs].map(([key, job]) => c.outcome("results", key, { job })));
+    expect(outcomes.map(({ body }) => body)).toMatchObject([
+      { state: "done", value: "1" },
+      { state: "failed", reason: "no use" },
+      { state: "done", value: "4" },
+      { state: "done", value: "2" },
+      { state: "pending" },
+    ]);
   };
 }
 
