@@ -2,6 +2,7 @@ import type { Addressed } from "../coordinator/branch.ts";
 import type { Branch } from "../coordinator/coordinator.ts";
 import { type CairnError, isMissingRight, isRefusal, isTooMuchWork, LacksFeature, messageOf } from "../errors.ts";
 import { MESSAGES_PER_CALL, SizeThatFits } from "../sending/limits.ts";
+import { unlessAborted } from "../waiting.ts";
 import type { HeldOutbox, LastHandOver, Outbox, Source } from "./port.ts";
 import { messageIn, type Row, sorted } from "./rows.ts";
 
@@ -91,7 +92,7 @@ export class HandOvers {
     const attempt: Attempt = { gtrid: identity.newGtrid(), rows: [], result: "locked" };
     try {
       await coordinator.run(
-        (branch) => outbox.locked(identity.storeId, (held) => this.#move(held, branch, attempt)),
+        (branch) => outbox.locked(identity.storeId, (held) => this.#move(held, branch, attempt, signal)),
         options,
       );
     } catch (error) {
@@ -114,14 +115,15 @@ export class HandOvers {
     return attempt.result;
   }
 
-  async #move(lock: HeldOutbox, branch: Branch, attempt: Attempt): Promise<void> {
-    if (await this.#needsProof(lock)) {
+  async #move(lock: HeldOutbox, branch: Branch, attempt: Attempt, signal: AbortSignal): Promise<void> {
+    // Cairn may be slow. When the time is over, the lock must be free, but a commit may go on.
+    if (await unlessAborted(signal, this.#needsProof(lock))) {
       // The proof is a transaction of its own, and this one may have the pool's only connection.
       attempt.unproven = lock.lastGtrid;
       attempt.result = "more";
       return;
     }
-    await this.#commit(lock.lastGtrid, false);
+    await unlessAborted(signal, this.#commit(lock.lastGtrid, false));
     const most = this.#probes > 0 ? 1 : this.#fits.size;
     this.#probes = Math.max(0, this.#probes - 1);
     const { rows, hasMore } = await lock.oldest(most, [...this.refused.keys()]);
@@ -137,19 +139,13 @@ export class HandOvers {
     const hasSetAside = messages.length < rows.length;
     attempt.result = hasMore || hasSetAside ? "more" : "done";
     if (rows.length === 0 || hasSetAside) {
-      if (lock.lastGtrid !== undefined) await lock.remove([], null);
+      if (lock.lastGtrid !== undefined) await lock.forgetLast();
       return;
     }
-    await lock.remove(
-      rows.map(({ id }) => id),
-      attempt.gtrid,
-    );
     attempt.rows = rows;
     this.#ownGtrid = attempt.gtrid;
-    await lock.prepareAndRecord(branch, attempt.gtrid, {
-      accepted: [],
-      sent: sorted(messages),
-    });
+    const ids = rows.map(({ id }) => id);
+    await lock.prepareAndRemove(branch, attempt.gtrid, { accepted: [], sent: sorted(messages) }, ids);
   }
 
   /** Halves the hand-over until one row is refused. Only that shows that its queue is full, or that the row is wrong. */

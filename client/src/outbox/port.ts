@@ -59,10 +59,10 @@ export interface HeldOutbox extends LastHandOver {
   /** The oldest waiting rows, as many bytes as fit one call. `hasMore`: there may be further ones. */
   oldest(most: number, except: readonly string[]): Promise<{ rows: readonly Row[]; hasMore: boolean }>;
   setAside(id: string, reason: string): Promise<void>;
-  /** Deletes the rows of a hand-over, and notes its branch. */
-  remove(ids: readonly string[], gtrid: string | null): Promise<void>;
-  /** Prepares the branch, and writes its commit record. */
-  prepareAndRecord(branch: Branch, gtrid: string, work: Work): Promise<void>;
+  /** Notes that the branch of the last hand-over has ended. */
+  forgetLast(): Promise<void>;
+  /** Prepares the branch of a hand-over, writes its commit record, deletes its rows, and notes the branch. */
+  prepareAndRemove(branch: Branch, gtrid: string, work: Work, ids: readonly string[]): Promise<void>;
 }
 
 export interface OutboxStatus {

@@ -56,8 +56,12 @@ export class OutboxTable implements Outbox {
         ...lock,
         oldest: (most, except) => this.#oldest(query, most, except),
         setAside: (id, reason) => this.#setAside(query, [id], reason),
-        remove: (ids, gtrid) => this.#remove(query, ids, gtrid),
-        prepareAndRecord: (...given) => this.#records.prepareAndRecord(query, begunAtMs, ...given),
+        forgetLast: () => this.#remove(query, [], null),
+        // The client has the connection to itself, and closes it unless the server confirms the rollback.
+        prepareAndRemove: (branch, gtrid, sent, ids) =>
+          this.#remove(query, ids, gtrid).then(() =>
+            this.#records.prepareAndRecord(query, begunAtMs, branch, gtrid, sent),
+          ),
       });
     }, IMPATIENT);
   }

@@ -28,6 +28,17 @@ interface Holder {
   readonly resolve: (decision: Decision) => void;
 }
 
+/** Changes that are made in the statement that inserts a commit record. In their SQL, that insert is `recorded`, and its gtrid `$1`. */
+export interface Alongside {
+  /** Common table expressions. */
+  readonly changes: string;
+  readonly columns: string;
+  /** For `$2` and on. */
+  readonly values: readonly string[];
+  /** Gets the values of the columns, and throws if the transaction must not commit. */
+  check(row: Readonly<Record<string, unknown>>): void;
+}
+
 /** The records that say which transactions PostgreSQL has committed. */
 export class PostgresRecords<Tx> implements CommitRecords {
   readonly wasRefused = (error: unknown): boolean => error instanceof TransactionAbortedError || wasRefused(error);
@@ -45,7 +56,13 @@ export class PostgresRecords<Tx> implements CommitRecords {
   }
 
   /** The last step of a transaction: when the record commits, so does everything else. */
-  async prepareAndRecord(open: Open<Tx>, branch: Branch, given: string, work: Work): Promise<void> {
+  async prepareAndRecord(
+    open: Open<Tx>,
+    branch: Branch,
+    given: string,
+    work: Work,
+    alongside?: Alongside,
+  ): Promise<void> {
     const { transactions, schema } = this.#tables;
     const { client, query, marks, watch } = open;
     open.needsStandby = true;
@@ -53,13 +70,16 @@ export class PostgresRecords<Tx> implements CommitRecords {
     // Marks need a look at the result. A hand-over would gain little, because it has many messages.
     if (watch.owner === "application" && !marks.isWatched && this.#recordWithCommit(client, gtrid))
       return branch.mayCommit();
-    const [row] = await query(
-      `insert into ${transactions} (gtrid, outcome)
+    const insert = `insert into ${transactions} (gtrid, outcome)
        select $1::text, 'committed' where ${marks.isIntact} and ${IS_IN_TIME}
        returning txid_current()::text as id, xmin::text as writer, pg_backend_pid()::text as pid, ${MAKE_DURABLE} as durable,
-                 ${HAS_STANDBY} as standby`,
-      [gtrid],
-    ).catch((error) => {
+                 ${HAS_STANDBY} as standby`;
+    // If this statement gets no answer, only the record says whether its changes were committed.
+    if (alongside !== undefined) branch.mayCommit();
+    const text = alongside
+      ? `with recorded as (${insert}), ${alongside.changes} select *, ${alongside.columns} from recorded`
+      : insert;
+    const [row] = await query(text, [gtrid, ...(alongside?.values ?? [])]).catch((error) => {
       if (hasCode(error, /^23505$/)) throw new TransactionAbortedError(gtrid);
       return withGrants(schema, `select, insert on ${transactions}`)(error);
     });
@@ -67,6 +87,7 @@ export class PostgresRecords<Tx> implements CommitRecords {
       await marks.remaining();
       throw tookTooLong();
     }
+    alongside?.check(row);
     watch.pid = Number(row.pid);
     const id = String(row.id);
     // Some test helpers replace a pool's BEGIN with a savepoint, which writes under an id of its own.

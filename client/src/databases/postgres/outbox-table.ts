@@ -4,7 +4,7 @@ import { type Columns, EXPIRED, type Row } from "../../outbox/rows.ts";
 import type { Sink } from "../../queues/collector.ts";
 import { BYTES_PER_CALL } from "../../sending/limits.ts";
 import { orderedSink } from "../sql/sink.ts";
-import type { PostgresRecords } from "./commit-records.ts";
+import type { Alongside, PostgresRecords } from "./commit-records.ts";
 import { withGrants } from "./errors.ts";
 import type { Query, TransactionMarks } from "./marks.ts";
 import { pagesOf } from "./outbox-pages.ts";
@@ -89,8 +89,9 @@ export class OutboxTable<Tx> implements Outbox {
         ...lock,
         oldest: (most, except) => this.#oldest(query, most, except),
         setAside: (id, reason) => this.#setAside(query, id, reason),
-        remove: (ids, gtrid) => this.#remove(query, ids, gtrid),
-        prepareAndRecord: (branch, gtrid, sent) => this.#records.prepareAndRecord(open, branch, gtrid, sent),
+        forgetLast: () => this.#forgetLast(query),
+        prepareAndRemove: (branch, gtrid, sent, ids) =>
+          this.#records.prepareAndRecord(open, branch, gtrid, sent, this.#removal(ids)),
       });
     }, SETTINGS);
   }
@@ -176,15 +177,24 @@ export class OutboxTable<Tx> implements Outbox {
     return { rows: rows as unknown as Row[], hasMore: ids.length >= most || ids.length > rows.length };
   }
 
-  async #remove(query: Query, ids: readonly string[], gtrid: string | null): Promise<void> {
-    const [row] = await query(
-      `with removed as (delete from ${this.#rows} where ${HAS_ID} returning 1),
-            noted as (update ${this.#lock} set last_gtrid = $2::text where id = 1 returning 1)
-       select (select count(*) from removed)::text as removed, (select count(*) from noted)::text as noted`,
-      [ids.join(), gtrid],
-    );
-    requireRows(this.#rows, row?.removed, ids.length);
-    requireRows(this.#lock, row?.noted, 1);
+  async #forgetLast(query: Query): Promise<void> {
+    const noted = await query(`update ${this.#lock} set last_gtrid = null where id = 1 returning true as noted`);
+    requireRows(this.#lock, noted.length, 1);
+  }
+
+  /** Rows are deleted only together with their commit record. So even if a driver loses the ROLLBACK, no later COMMIT loses messages. */
+  #removal(ids: readonly string[]): Alongside {
+    const isRecorded = "exists (select from recorded)";
+    return {
+      changes: `removed as (delete from ${this.#rows} where ${HAS_ID.replace("$1", "$2")} and ${isRecorded} returning 1),
+                noted as (update ${this.#lock} set last_gtrid = $1::text where id = 1 and ${isRecorded} returning 1)`,
+      columns: "(select count(*) from removed)::text as removed, (select count(*) from noted)::text as noted",
+      values: [ids.join()],
+      check: ({ removed, noted }) => {
+        requireRows(this.#rows, removed, ids.length);
+        requireRows(this.#lock, noted, 1);
+      },
+    };
   }
 
   async #setAside(query: Query, id: string, reason: string): Promise<void> {
