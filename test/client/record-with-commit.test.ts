@@ -2,6 +2,7 @@
 /** On a pool of `pg`, the commit record and the COMMIT are one request, unless other code has had the connection, or a proxy is in between. */
 import type pg from "pg";
 import { describe, expect, it } from "vitest";
+import { Background } from "../../client/src/coordinator/background.ts";
 import { fromPool } from "../../client/src/databases/postgres/adapters/pg.ts";
 import { PostgresRecords } from "../../client/src/databases/postgres/commit-records.ts";
 import { Sql } from "../../client/src/databases/postgres/sql.ts";
@@ -77,7 +78,7 @@ it("waits for the disk, whatever the connection's setting is", async () => {
 
 it("keeps a key out of the statement's text, unless it is hex", async () => {
   const { name, newPool, column } = await newShop();
-  const sql = new Sql(fromPool(newPool()), { isPool: true, timeoutMs: undefined, report() {} });
+  const sql = new Sql(fromPool(newPool()), { isPool: true, timeoutMs: undefined, background: new Background() });
   await sql.start();
   const records = new PostgresRecords(sql, await openTables(sql, { schema: name }));
   const key = "it's a \\ key";

@@ -47,12 +47,10 @@ it.each(Object.entries(allAdapters))("%s sells while its connection answers", as
 });
 
 describe.concurrent.each(Object.entries(allAdapters))("%s", (title, connect) => {
-  /** The others hide their connections. */
-  const canClose = !["Prisma", "drizzle on postgres.js"].includes(title);
-
   it.each([
-    ["BEGIN", BEGIN, canClose && title !== "postgres.js"],
-    ["the commit record", RECORD, canClose],
+    // It shows a transaction's connection only with the first statement after BEGIN.
+    ["BEGIN", BEGIN, !title.includes("postgres.js")],
+    ["the commit record", RECORD, true],
   ])("gives up a connection that is silent at %s", async (_, at, isClosed) => {
     const { wire, sell, expectSold } = await start(connect);
     wire.next = { at, server: "gone" };
@@ -90,7 +88,7 @@ describe.concurrent.each(Object.entries(allAdapters))("%s", (title, connect) => 
 
     await expect(db.outbox()).rejects.toThrow(DatabaseTimeoutError);
     expect(await db.outbox()).toMatchObject({ waiting: 0 });
-    await expect.poll(() => wire.silent.size).toBe(canClose ? 0 : 1);
+    await expect.poll(() => wire.silent.size).toBe(0);
   });
 
   it("waits for a COMMIT that waits for a lock, and behind a long statement", async () => {

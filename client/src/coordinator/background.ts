@@ -1,11 +1,13 @@
 import { AsyncResource } from "node:async_hooks";
 import { setMaxListeners } from "node:events";
 import { endsWithin, LONGEST_TIMER_MS } from "../waiting.ts";
+import { FreezeGuard } from "./freeze-guard.ts";
 
 /** The work of a coordinator that no caller waits for. */
 export class Background {
   /** Lambda freezes a process when its handler returns. There callers wait for their work, and no timer is started. */
   readonly freezes: boolean = process.env.AWS_LAMBDA_FUNCTION_NAME !== undefined;
+  readonly guard: FreezeGuard;
   readonly #onError: (error: unknown) => void;
   readonly #running = new Set<Promise<void>>();
   /** A framework may keep a request's transaction in the asynchronous context. This work must not join it. */
@@ -17,6 +19,7 @@ export class Background {
 
   constructor(onError = (error: unknown): void => console.error(error)) {
     this.#onError = onError;
+    this.guard = new FreezeGuard(this.freezes);
     setMaxListeners(0, this.signal);
   }
 

@@ -11,6 +11,7 @@ import {
 import type { Watched } from "../consuming/outages.ts";
 import type { Work } from "../coordinator/branch.ts";
 import type { LambdaContext, RunOptions } from "../coordinator/coordinator.ts";
+import type { FreezeGuard } from "../coordinator/freeze-guard.ts";
 import { RecoverySchedule } from "../coordinator/recovery.ts";
 import { CairnError } from "../errors.ts";
 import type { Message } from "../message.ts";
@@ -62,12 +63,14 @@ export interface Driver<Tx> extends Watched {
 export class DatabaseTransactions<Tx> implements AsyncDisposable {
   readonly #cairn: Cairn;
   readonly #driver: Driver<Tx>;
+  readonly #guard: FreezeGuard;
   readonly #recoveries: RecoverySchedule;
 
   /** @internal */
   constructor(cairn: Cairn, driver: Driver<Tx>, recoverEverySeconds = 30) {
     this.#cairn = cairn;
     this.#driver = driver;
+    this.#guard = driver.coordinator.background.guard;
     this.#recoveries = new RecoverySchedule(driver.coordinator.background, recoverEverySeconds, () =>
       driver.recover("timer"),
     );
@@ -75,7 +78,7 @@ export class DatabaseTransactions<Tx> implements AsyncDisposable {
 
   /** @internal */
   async start(): Promise<void> {
-    await this.#driver.start?.();
+    await this.#guard.call(async () => this.#driver.start?.());
     if (!this.#driver.coordinator.background.freezes) void this.#recoveries.runIfDue();
   }
 
@@ -102,7 +105,7 @@ export class DatabaseTransactions<Tx> implements AsyncDisposable {
    */
   transaction<R>(work: (tx: Tx) => Promise<R> | R, options: TransactionOptions = {}): Promise<R> {
     warnOfUnknownOptions("transaction()", options, ["retries", "signal", "context"]);
-    return this.#run(work, { ...options, mayPack: true });
+    return this.#guard.call(() => this.#run(work, { ...options, mayPack: true }));
   }
 
   /**
@@ -152,7 +155,13 @@ export class DatabaseTransactions<Tx> implements AsyncDisposable {
   ): Consumer {
     checkHandler(handler);
     const source = typeof queue === "string" ? this.#cairn.queue<T>(queue) : queue;
-    const database = this.#forConsumers();
+    const { coordinator, health, run } = this.#forConsumers();
+    // A consumer has no call that the application awaits, so each of its steps counts as one.
+    const database: ConsumerDatabase<Tx> = {
+      coordinator,
+      health: { blame: (error) => health.blame(error), probe: () => this.#guard.call(() => health.probe()) },
+      run: (work, plan) => this.#guard.call(() => run(work, plan)),
+    };
     return source.consumeWith(inTransaction(database, handler, { mayPack: true }), options, database);
   }
 
@@ -171,7 +180,7 @@ export class DatabaseTransactions<Tx> implements AsyncDisposable {
    */
   handler<T = unknown>(handle: (message: Message<T>, tx: Tx) => unknown, options?: HandlerOptions<T>): PushHandler {
     checkHandler(handle);
-    return pushHandler(this.#forConsumers(), handle, options);
+    return this.#guarded(pushHandler(this.#forConsumers(), handle, options));
   }
 
   /**
@@ -192,7 +201,7 @@ export class DatabaseTransactions<Tx> implements AsyncDisposable {
     options?: BatchHandlerOptions<T>,
   ): PushHandler {
     checkHandler(handle);
-    return pushBatchHandler(this.#forConsumers(), handle, options);
+    return this.#guarded(pushBatchHandler(this.#forConsumers(), handle, options));
   }
 
   /**
@@ -200,7 +209,7 @@ export class DatabaseTransactions<Tx> implements AsyncDisposable {
    *
    * Without the outbox, it uses an SQL database only when a transaction is in doubt, and once a day.
    */
-  readonly recoveryHandler = (): Promise<void> => this.#driver.recover("function");
+  readonly recoveryHandler = (): Promise<void> => this.#guard.call(() => this.#driver.recover("function"));
 
   /**
    * Finishes the transactions and outbox rows that dead processes left behind. This also runs in the background every 30 s; call
@@ -215,7 +224,7 @@ export class DatabaseTransactions<Tx> implements AsyncDisposable {
    * await db.recover();
    */
   recover(): Promise<void> {
-    return this.#driver.recover("caller");
+    return this.#guard.call(() => this.#driver.recover("caller"));
   }
 
   /**
@@ -239,12 +248,18 @@ export class DatabaseTransactions<Tx> implements AsyncDisposable {
   async stop(options?: DeadlineOptions): Promise<void> {
     const withinMs = deadlineOf("stop()", options);
     const { background } = this.#driver.coordinator;
-    if (!background.isStopped) void background.run(async () => this.#driver.drain?.(withinMs));
-    await background.stop(withinMs);
+    await this.#guard.call(() => {
+      if (!background.isStopped) void background.run(async () => this.#driver.drain?.(withinMs));
+      return background.stop(withinMs);
+    });
   }
 
   [Symbol.asyncDispose](): Promise<void> {
     return this.stop();
+  }
+
+  #guarded(handler: PushHandler): PushHandler {
+    return (...given) => this.#guard.call(() => handler(...given));
   }
 
   #forConsumers(): ConsumerDatabase<Tx> {

@@ -32,7 +32,11 @@ export class OwnRows {
   }
 
   /** Returns whether the rows that were committed before this call were handed over in time. */
-  async handOver(untilMs: number, signal?: AbortSignal): Promise<boolean> {
+  handOver(untilMs: number, signal?: AbortSignal): Promise<boolean> {
+    return this.#coordinator.background.guard.call(() => this.#handOver(untilMs, signal));
+  }
+
+  async #handOver(untilMs: number, signal?: AbortSignal): Promise<boolean> {
     // After `stop`, the pool may have ended, and each transaction hands over itself.
     while (!this.#coordinator.background.isStopped) {
       this.#next ??= this.#running.then(() => this.#attempt());

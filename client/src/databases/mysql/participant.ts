@@ -31,7 +31,7 @@ export const openParticipant = async <Connection extends MysqlConnection>(
     );
   }
   const background = new Background(options.onError);
-  const sql = new Sql(pool, options.databaseTimeoutMs, (error) => background.report(error));
+  const sql = new Sql(pool, options.databaseTimeoutMs, background);
   await sql.start();
   await checkServer(sql.read);
   const names = await openTables(sql, options);

@@ -1,3 +1,4 @@
+import type { Background } from "../../coordinator/background.ts";
 import { type Watch, Watchdog } from "../sql/watchdog.ts";
 import { hasNumber, isReadOnly, TRANSACTION_IN_PROGRESS } from "./errors.ts";
 import { type MysqlConnection, type MysqlPool, type Query, queryOn, type Result, serverOf, takenFrom } from "./pool.ts";
@@ -28,17 +29,18 @@ export const IMPATIENT: Settings = { innodb_lock_wait_timeout: 2 };
 export class Sql<Connection extends MysqlConnection = MysqlConnection> {
   readonly #pool: MysqlPool<Connection>;
   readonly #watchdog: Watchdog;
-  readonly #report: (error: unknown) => void;
+  readonly #background: Background;
   #latest: Connection | undefined;
   #version = "";
 
-  constructor(pool: MysqlPool<Connection>, timeoutMs: number | undefined, report: (error: unknown) => void) {
+  constructor(pool: MysqlPool<Connection>, timeoutMs: number | undefined, background: Background) {
     this.#pool = pool;
     this.#watchdog = new Watchdog(
       serverOf(() => this.#latest),
+      background.guard,
       timeoutMs,
     );
-    this.#report = report;
+    this.#background = background;
   }
 
   /** Finds out which server this is. */
@@ -77,11 +79,12 @@ export class Sql<Connection extends MysqlConnection = MysqlConnection> {
       }
       await end();
     };
-    await this.#watchdog.watch(owner, run).catch((error) => {
+    // A clean-up takes no lock. It must not wait for a function's next call, when the thread's id may be another's.
+    await (isCleanUp ? this.#watchdog.statement(run) : this.#watchdog.transaction(owner, run)).catch((error) => {
       outcome ??= { error };
     });
     // After a silent COMMIT or ROLLBACK, the caller may get another result.
-    if (watched?.hasFailedAtEnd) this.#report(watched.failure);
+    if (watched?.hasFailedAtEnd) this.#background.report(watched.failure);
     else if (watched?.failure && watched.pid !== undefined && !isCleanUp)
       this.#endLockWait(watched.pid).catch(() => {});
     if (outcome !== undefined && "result" in outcome) return outcome.result;
@@ -115,10 +118,11 @@ export class Sql<Connection extends MysqlConnection = MysqlConnection> {
 
   /** Ends a thread of the server. Behind a proxy with ids of its own it does nothing, because it would hit another thread. */
   kill(threadId: number): Promise<void> {
-    return this.transaction("client", async ({ connection, query }) => {
+    const end = async ({ connection, query }: Session<Connection>): Promise<void> => {
       const { rows } = await query("select connection_id() as id");
       if (Number(rows[0]?.id) === connection.threadId) await query(`kill ${threadId}`);
-    });
+    };
+    return this.transaction("client", end, true);
   }
 
   /**

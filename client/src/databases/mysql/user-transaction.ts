@@ -2,7 +2,7 @@ import type { Coordinator } from "../../coordinator/coordinator.ts";
 import type { Identity } from "../../coordinator/identity.ts";
 import type { Plan } from "../../db/transactions.ts";
 import { Collector, type Outgoing, type Sink } from "../../queues/collector.ts";
-import { unlessAborted } from "../../waiting.ts";
+import { endsWithin, unlessAborted } from "../../waiting.ts";
 import { type Done, runAttempts } from "../sql/attempts.ts";
 import type { MysqlRecords } from "./commit-records.ts";
 import { isConflict, wasRefused } from "./errors.ts";
@@ -34,6 +34,9 @@ export interface Transaction<Connection extends MysqlConnection = MysqlConnectio
   readonly execute: Connection["execute"];
 }
 
+/** How long an aborted transaction waits until the server has ended its thread. The pool may have no connection for that. */
+const KILL_MS = 1_000;
+
 interface Participant<Connection extends MysqlConnection> {
   readonly sql: Sql<Connection>;
   readonly records: MysqlRecords;
@@ -56,11 +59,11 @@ export const runTransaction = <Connection extends MysqlConnection, R>(
       plan.signal?.throwIfAborted();
       const calling = callUser(session.connection, guard, sinkOn(guard.query), userFunction, plan);
       const done = await calling
-        .catch((error) => {
+        .catch(async (error) => {
           if (!plan.signal?.aborted) throw error;
           session.close();
           // The server notices the closed connection only after a running statement, and keeps its locks until then.
-          sql.kill(session.connection.threadId).catch(() => {});
+          await endsWithin(KILL_MS, sql.kill(session.connection.threadId)).catch(() => {});
           throw error;
         })
         .finally(() => guard.close());

@@ -18,7 +18,10 @@ import type { OnConnect, Rows } from "../sql/connection.ts";
  * await db.transaction((tx) => tx.send("payments", { item: "coffee" }));
  */
 export interface Database<Tx> {
-  /** Commits when the work resolves, and rolls back when it rejects. Rejects when the commit failed. */
+  /**
+   * Commits when the work resolves, and rolls back when it rejects. Rejects when the commit failed. If the server has not confirmed the
+   * COMMIT or ROLLBACK, it must close the connection.
+   */
   transaction<R>(work: (tx: Tx) => Promise<R>, onConnect?: OnConnect): Promise<R>;
   /**
    * Runs one statement with `$1`, `$2` …: in the transaction, or on its own without one.
@@ -46,6 +49,10 @@ export interface Database<Tx> {
   readonly orm?: unknown;
   /** @internal Runs a statement on a new connection outside the pool, which may be full. */
   queryBeside?(text: string, onConnect: OnConnect): Promise<{ readonly rows: Rows }>;
+  /** @internal Runs before the first statement. */
+  start?(): Promise<void>;
+  /** @internal The driver has a `query_timeout`, as far as the adapter can see. */
+  readonly hasQueryTimeout?: boolean;
   /** @internal The process goes on when the server ends a connection. */
   readonly survivesDisconnects?: boolean;
   /** @internal The database runs inside this process, and no other process can reach it. */

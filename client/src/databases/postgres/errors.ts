@@ -40,6 +40,11 @@ export const statementFailed = (options?: ErrorOptions): Error =>
     code: "25P02",
   });
 
+export const leftOpen = (): Error =>
+  new Error(
+    "nothing was committed: the ORM has reported success, but has left the transaction open, so the client has closed its connection",
+  );
+
 export const standbySkipped = (): Error =>
   new Error(
     "PostgreSQL has committed, but its wait for the synchronous standby was cancelled, so a failover could still lose the commit: check the standby",

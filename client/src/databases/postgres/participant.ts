@@ -44,7 +44,7 @@ export const openParticipant = async <Tx>(
   const sql = new Sql((isPool ? fromPool(given as PgPool) : given) as Database<Tx>, {
     isPool,
     timeoutMs: options.databaseTimeoutMs,
-    report: (error) => background.report(error),
+    background,
   });
   await sql.start();
   const tables = await openTables(sql, options);

@@ -1,9 +1,11 @@
+import type { Background } from "../../coordinator/background.ts";
 import type { OnConnect } from "../sql/connection.ts";
 import { type Watch, Watchdog } from "../sql/watchdog.ts";
 import { serverOf } from "./activity.ts";
 import { fromKnex } from "./adapters/knex.ts";
 import type { Database } from "./database.ts";
-import { isReadOnly, standbySkipped } from "./errors.ts";
+import { isReadOnly, leftOpen, standbySkipped } from "./errors.ts";
+import { warnOfHiddenConnections, warnOfQueryTimeout } from "./hidden-connections.ts";
 import { endedByOthers, IS_INSIDE, type Query, TransactionMarks } from "./marks.ts";
 import { inOrder } from "./placeholders.ts";
 
@@ -38,7 +40,7 @@ export interface Open<Tx> {
 interface SqlOptions {
   readonly isPool: boolean;
   readonly timeoutMs: number | undefined;
-  readonly report: (error: unknown) => void;
+  readonly background: Background;
 }
 
 /**
@@ -50,25 +52,30 @@ export class Sql<Tx> {
   /** The client itself runs BEGIN and COMMIT, and other code gets the connection only as `tx.client`. */
   readonly isPool: boolean;
   readonly #watchdog: Watchdog;
-  readonly #report: SqlOptions["report"];
+  readonly #background: Background;
   #bindsByNumber = false;
   /** No pooler or proxy is between the pool and the server. */
   isDirect = false;
 
-  constructor(database: Database<Tx>, { isPool, timeoutMs, report }: SqlOptions) {
-    this.#watchdog = new Watchdog(serverOf(database), timeoutMs);
-    this.#report = report;
+  constructor(database: Database<Tx>, { isPool, timeoutMs, background }: SqlOptions) {
+    this.#watchdog = new Watchdog(serverOf(database), background.guard, timeoutMs);
+    this.#background = background;
     this.isPool = isPool;
     this.database = database;
   }
 
   /** Finds out how the adapter binds values and how it reaches the server. Refuses one that is bound to a transaction. */
   async start(): Promise<void> {
-    await this.transaction(({ marks }) => marks.watch(), "client");
+    await this.database.start?.();
+    const canClose = await this.transaction(
+      ({ marks, watch }) => marks.watch().then(() => watch.connection !== undefined),
+      "client",
+    );
+    if (!canClose && !this.database.isEmbedded) warnOfHiddenConnections(this.database, this.#background.freezes);
     const text = `select $2::text || $1::text as bound, ${IS_INSIDE} as inside,
                          host(inet_client_addr()) || ' ' || inet_client_port() as peer`;
     let address: string | undefined;
-    const { rows } = await this.#watchdog.watch("client", async (watch) => {
+    const { rows } = await this.#watchdog.statement(async (watch) => {
       const result = await this.database
         .query(undefined, text, ["1", "2"], watch.onConnect)
         .catch(() => this.query(undefined, text, ["", ""]));
@@ -114,7 +121,7 @@ export class Sql<Tx> {
 
   /** Runs a statement in no transaction. */
   readonly outside: Query = (text, values) =>
-    this.#watchdog.watch("client", ({ onConnect }) => this.#in(undefined, onConnect)(text, values));
+    this.#watchdog.statement(({ onConnect }) => this.#in(undefined, onConnect)(text, values));
 
   /**
    * Ends only after the work, unless its connection is silent. Fails with the work's own error, also if the ORM swallows or
@@ -143,21 +150,25 @@ export class Sql<Tx> {
       }
     };
     try {
-      await this.#watchdog.watch(owner, async (watch) => {
+      await this.#watchdog.transaction(owner, async (watch) => {
         watched = watch;
         const begun = (client: Tx): Promise<void> =>
           watch.work(() => {
             working = run(client, watch);
             return working;
           });
-        await this.database.transaction(begun, watch.onConnect);
-        if (open?.needsStandby && watch.connection?.hasSkippedStandby?.()) throw standbySkipped();
+        await this.database.transaction(begun, watch.onConnect).catch((error) => {
+          if (watch.connection === undefined) warnOfQueryTimeout(error);
+          throw error;
+        });
+        if (watch.connection?.wasLeftOpen) throw leftOpen();
+        if (open?.needsStandby && watch.connection?.hasSkippedStandby) throw standbySkipped();
       });
     } finally {
       hasEnded = true;
       if (isLeftReadOnly && this.database.survivesDisconnects) await this.#endReadOnly();
       // After a silent COMMIT or ROLLBACK, the caller gets another result.
-      if (watched?.hasFailedAtEnd) this.#report(watched.failure);
+      if (watched?.hasFailedAtEnd) this.#background.report(watched.failure);
       if (watched?.failure === undefined || watched.hasFailedAtEnd) await working;
     }
     if (working === undefined) throw new Error("the adapter's transaction() has returned without running its work");

@@ -6,10 +6,22 @@ export interface TakenConnection {
   readonly pid?: number | undefined;
   /** @internal The IP address and the port of the client's socket, with a space between them. */
   readonly localAddress?: string | undefined;
-  /** Called if it is silent or read-only. Its statements must then fail, and the pool must not use it again. */
+  /** Called if it is silent or read-only, or if its transaction must end. Its statements must then fail, and the pool must not use it again. */
   close(): void;
+  /** @internal Like `close`, if that first waits for a statement to be cancelled. The process is about to be frozen. */
+  closeNow?(): void;
+  /** @internal Resolves when a close, or a return to the pool, is complete. Undefined if neither has begun. */
+  readonly settling?: Promise<unknown> | undefined;
+  /** @internal The pool has it again, so another caller may be using it. */
+  readonly isReturned?: boolean;
+  /** @internal The call awaits no answer on it. If it takes long, it is waiting for a hook of the ORM. */
+  readonly isIdle?: boolean;
+  /** @internal Called when the ORM says that the transaction has begun. */
+  noteBegin?(): void;
+  /** @internal The ORM has not ended the transaction, so the connection was closed. */
+  readonly wasLeftOpen?: boolean;
   /** @internal Whether a COMMIT has succeeded since it was taken, although the wait for a synchronous standby was cancelled. */
-  hasSkippedStandby?(): boolean;
+  readonly hasSkippedStandby?: boolean;
 }
 
 /** An adapter that can close a connection calls this as soon as it has one. */

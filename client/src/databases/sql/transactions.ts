@@ -71,7 +71,7 @@ export class SqlTransactions<Tx, Foreign> extends DatabaseTransactions<Tx> {
    * await db.flush({ withinMs: 20_000 });
    */
   async flush(options?: DeadlineOptions): Promise<void> {
-    await this.#outboxFor("flush").relay.flush(deadlineOf("flush()", options));
+    await this.#call(() => this.#outboxFor("flush").relay.flush(deadlineOf("flush()", options)));
   }
 
   /**
@@ -87,7 +87,7 @@ export class SqlTransactions<Tx, Foreign> extends DatabaseTransactions<Tx> {
    * if (setAside > 0 || oldestAgeSeconds > 60) console.log(`${waiting} messages wait, and ${setAside} need a decision`);
    */
   async outbox(): Promise<OutboxStatus> {
-    return this.#outboxFor("outbox").outbox.status();
+    return this.#call(() => this.#outboxFor("outbox").outbox.status());
   }
 
   /**
@@ -109,9 +109,11 @@ export class SqlTransactions<Tx, Foreign> extends DatabaseTransactions<Tx> {
     if (ids !== undefined && !(Array.isArray(ids) && ids.every((id) => /^\d+$/.test(String(id))))) {
       throw new TypeError(`the ids must be an array of integers, from the column id of ${outbox.name}`);
     }
-    const count = await outbox.resolveSetAside(action, ids?.map(String));
-    await relay.wake();
-    return count;
+    return this.#call(async () => {
+      const count = await outbox.resolveSetAside(action, ids?.map(String));
+      await relay.wake();
+      return count;
+    });
   }
 
   /**
@@ -128,8 +130,8 @@ export class SqlTransactions<Tx, Foreign> extends DatabaseTransactions<Tx> {
    * await copy.adopt();
    */
   async adopt(): Promise<void> {
-    await this.#participant.identity.declare("copy");
-    await commitUnderFormerIds(this.#participant);
+    const participant = this.#participant;
+    await this.#call(() => participant.identity.declare("copy").then(() => commitUnderFormerIds(participant)));
   }
 
   /**
@@ -145,19 +147,19 @@ export class SqlTransactions<Tx, Foreign> extends DatabaseTransactions<Tx> {
    * await restored.resume();
    */
   async resume(): Promise<void> {
-    await this.#participant.identity.declare("original");
-    await recover(this.#participant);
+    const participant = this.#participant;
+    await this.#call(() => participant.identity.declare("original").then(() => recover(participant)));
   }
 
   /** @internal For `cairn relay`. */
   async poll(): Promise<void> {
-    await this.#outboxFor("poll").relay.poll();
+    await this.#call(() => this.#outboxFor("poll").relay.poll());
   }
 
   /** @internal For `cairn relay status`. */
   async setAsideRows(): Promise<readonly Remainder[]> {
     const { outbox } = this.#outboxFor("setAsideRows");
-    return outbox.remainders(await outbox.newestId(), []);
+    return this.#call(async () => outbox.remainders(await outbox.newestId(), []));
   }
 
   /** @internal For `cairn relay status`. Rejects with a `CopyError` if no row is handed over before `adopt()` or `resume()`. */
@@ -166,8 +168,12 @@ export class SqlTransactions<Tx, Foreign> extends DatabaseTransactions<Tx> {
     identity.refuseCopy();
     // Cairn has not answered.
     if (identity.storeId === "") return;
-    const owner = await this.#outboxFor("checkIdentity").outbox.owner();
+    const owner = await this.#call(() => this.#outboxFor("checkIdentity").outbox.owner());
     if (owner !== undefined && owner !== identity.storeId) throw otherStore(owner, identity.storeId);
+  }
+
+  #call<R>(work: () => Promise<R>): Promise<R> {
+    return this.#participant.coordinator.background.guard.call(work);
   }
 
   #outboxFor(method: string): { relay: Relay; outbox: NonNullable<SqlParticipant<Tx, Foreign>["outbox"]> } {

@@ -1,6 +1,7 @@
 import { AsyncResource } from "node:async_hooks";
 import { setTimeout as sleep } from "node:timers/promises";
 import { inspect } from "node:util";
+import type { FreezeGuard } from "../../coordinator/freeze-guard.ts";
 import { endsWithin, LONGEST_TIMER_MS } from "../../waiting.ts";
 import type { OnConnect, Rows, TakenConnection } from "./connection.ts";
 import { DatabaseTimeoutError } from "./errors.ts";
@@ -41,29 +42,48 @@ type Activity = readonly Backend[] | "unreachable" | "unknown";
  */
 export class Watchdog {
   readonly #server: Server;
+  readonly #guard: FreezeGuard;
   readonly #timeoutMs: number;
   readonly #watches = new Set<Watch>();
   /** A framework may keep a request's transaction in the asynchronous context. The question must not join it. */
   readonly #scope = new AsyncResource("cairn-client");
   #isRunning = false;
 
-  constructor(server: Server, timeoutMs = 10_000) {
+  constructor(server: Server, guard: FreezeGuard, timeoutMs = 10_000) {
     if (typeof timeoutMs !== "number" || !(timeoutMs > 0)) {
       throw new TypeError(`databaseTimeoutMs must be a number of ms above 0, not ${inspect(timeoutMs)}`);
     }
     this.#server = server;
+    this.#guard = guard;
     this.#timeoutMs = timeoutMs;
   }
 
-  /** Watches one transaction, or one statement outside of any. */
-  async watch<R>(owner: Watch["owner"], run: (watch: Watch) => Promise<R>): Promise<R> {
-    const watch = new Watch(owner);
+  /** Watches a transaction. In a function, it doesn't outlast the calls that are running. */
+  transaction<R>(owner: Watch["owner"], run: (watch: Watch) => Promise<R>): Promise<R> {
+    let watch: Watch | undefined;
+    const begin = (): Promise<R> => {
+      watch = new Watch(owner);
+      return this.#watch(watch, run);
+    };
+    return this.#guard.transaction(begin, (reason) => {
+      watch?.giveUp(reason);
+      watch?.connection?.closeNow?.();
+    });
+  }
+
+  /** Watches work of the client that keeps no lock from one statement to the next. */
+  statement<R>(run: (watch: Watch) => Promise<R>): Promise<R> {
+    return this.#watch(new Watch("client"), run);
+  }
+
+  async #watch<R>(watch: Watch, run: (watch: Watch) => Promise<R>): Promise<R> {
     this.#watches.add(watch);
     if (!this.#isRunning) void this.#scope.runInAsyncScope(() => this.#run());
     try {
       return await watch.wait(() => run(watch));
     } finally {
       this.#watches.delete(watch);
+      if (watch.connection?.settling !== undefined) await watch.connection.settling;
       watch.connection = undefined;
     }
   }
@@ -150,7 +170,7 @@ export class Watch {
   connection: TakenConnection | undefined;
   /** The server's process. Behind a pooler, the driver reports a number of the pooler's instead. */
   pid: number | undefined;
-  failure: DatabaseTimeoutError | undefined;
+  failure: Error | undefined;
   /** It was COMMIT or ROLLBACK that had no answer. */
   hasFailedAtEnd = false;
   #phase: "beginning" | "working" | "ending" = "beginning";
@@ -176,6 +196,7 @@ export class Watch {
   /** Runs the function of a transaction that has begun. Rejects if it must not commit. */
   async work(run: () => Promise<unknown>): Promise<void> {
     if (this.failure !== undefined) throw this.failure;
+    this.connection?.noteBegin?.();
     this.#byMs = performance.now();
     this.#phase = "working";
     try {
@@ -204,6 +225,7 @@ export class Watch {
   }
 
   hasWaitedSince(ms: number): boolean {
+    if (this.connection?.isIdle) this.restart();
     return this.#isWaiting && this.#waitingSinceMs <= ms;
   }
 
@@ -222,7 +244,8 @@ export class Watch {
     return known.length > 0 ? known : all;
   }
 
-  giveUp(failure: DatabaseTimeoutError): void {
+  giveUp(failure: Error): void {
+    if (this.failure !== undefined) return;
     this.failure = failure;
     this.hasFailedAtEnd = this.#phase === "ending";
     for (const reject of this.#waiting) reject(this.failure);

@@ -2,8 +2,10 @@ import type { OnConnect, Rows } from "../../sql/connection.ts";
 import type { Database } from "../database.ts";
 import { withOrderedNesting } from "./nesting.ts";
 import type { PgPool } from "./pg.ts";
-import { besidePool, surviveDisconnects, takenFrom } from "./pg-connections.ts";
+import { besidePool, surviveDisconnects } from "./pg-connections.ts";
+import { Loan, withLoan } from "./pg-loan.ts";
 import { onPglite } from "./pglite-connection.ts";
+import { fromPostgresJs } from "./postgres-js.ts";
 
 interface Runner {
   execute(query: never): PromiseLike<unknown>;
@@ -39,6 +41,8 @@ export const fromDrizzle = <Tx extends Runner, Config>(
   surviveDisconnects(db.$client);
   const { session } = db as { readonly session?: { readonly client?: PgPool } };
   const pool = session?.client !== undefined && "totalCount" in session.client ? session.client : undefined;
+  const { unsafe, subscribe } = Object(db.$client);
+  const postgresJs = unsafe && subscribe ? fromPostgresJs(Object(db.$client)) : undefined;
   // When BEGIN fails, drizzle doesn't return a connection that it has taken. So it gets one that is taken here.
   const onClient = async <R>(
     onConnect: OnConnect | undefined,
@@ -46,22 +50,20 @@ export const fromDrizzle = <Tx extends Runner, Config>(
   ): Promise<R> => {
     if (pool === undefined) return use(db);
     const client = await pool.connect();
-    try {
-      onConnect?.(takenFrom(client));
-      return await use(
-        Object.create(db, { session: { value: Object.create(session ?? null, { client: { value: client } }) } }),
-      );
-    } finally {
-      client.release();
-    }
+    return withLoan(new Loan(client, (isClosed) => client.release(isClosed)), onConnect, () =>
+      use(Object.create(db, { session: { value: Object.create(session ?? null, { client: { value: client } }) } })),
+    );
   };
   return withOrderedNesting("transaction", {
     ...besidePool(pool),
     ...onPglite(db.$client),
     orm: db,
+    hasQueryTimeout: pool === undefined && Boolean(Object(session?.client).connectionParameters?.query_timeout),
     survivesDisconnects: db.$client !== undefined,
     transaction: (work, onConnect) => onClient(onConnect, (bound) => bound.transaction(work, config)),
     async query(tx, sql, params, onConnect) {
+      // On postgres.js, only the driver's own query shows its connection.
+      if (postgresJs !== undefined) return postgresJs.query(tx && Object(tx).session.client, sql, params, onConnect);
       // A query that is already built, so that this file needn't load a second copy of drizzle.
       const built = { getSQL: () => ({ toQuery: () => ({ sql, params }) }) } as never;
       const result = await (tx?.execute(built) ?? onClient(onConnect, (bound) => bound.execute(built)));

@@ -1,6 +1,7 @@
 import type { OnConnect, Rows } from "../../sql/connection.ts";
 import type { Database } from "../database.ts";
-import { queryOnce, type RawClient, takenFrom } from "./pg-connections.ts";
+import { queryOnce, type RawClient } from "./pg-connections.ts";
+import { Loan, withLoan } from "./pg-loan.ts";
 
 interface Runner {
   raw(text: string): { options(options: object): PromiseLike<unknown> };
@@ -38,12 +39,7 @@ export const fromKnex = <Tx extends Runner, Config>(knex: Knex<Tx, Config>, conf
   const onConnection = async <R>(onConnect: OnConnect, use: (connection: RawClient) => PromiseLike<R>): Promise<R> => {
     const pool = driver();
     const connection = await pool.acquireConnection();
-    try {
-      onConnect(takenFrom(connection));
-      return await use(connection);
-    } finally {
-      pool.releaseConnection(connection);
-    }
+    return withLoan(new Loan(connection, () => pool.releaseConnection(connection)), onConnect, () => use(connection));
   };
   return {
     orm: knex,
@@ -59,7 +55,7 @@ export const fromKnex = <Tx extends Runner, Config>(knex: Knex<Tx, Config>, conf
     },
     async queryBeside(text, onConnect) {
       const client = await driver().acquireRawConnection();
-      onConnect(takenFrom(client));
+      onConnect(new Loan(client));
       return queryOnce(client, text);
     },
     // knex refuses the statements of a transaction that has ended.

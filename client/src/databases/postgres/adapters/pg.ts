@@ -1,9 +1,9 @@
 import type { OnConnect } from "../../sql/connection.ts";
 import type { Database } from "../database.ts";
-import { isAnswer, isReadOnly, statementFailed } from "../errors.ts";
+import { isReadOnly, statementFailed } from "../errors.ts";
 import { endedByOthers } from "../marks.ts";
-import { cancelAndThen } from "./pg-cancel.ts";
-import { besidePool, type RawClient, surviveDisconnects, takenFrom } from "./pg-connections.ts";
+import { besidePool, surviveDisconnects } from "./pg-connections.ts";
+import { Loan, withLoan } from "./pg-loan.ts";
 
 /** The part of a `pg` client that is used here. */
 export interface PgClient {
@@ -31,43 +31,31 @@ interface LastStatement {
 /** Transactions on a pool of `pg`. */
 export const fromPool = <Client extends PgClient>(pool: PgPool<Client>): Database<Client> => {
   surviveDisconnects(pool);
-  const abandoned = new WeakSet<Client>();
+  const loans = new WeakMap<Client, Loan>();
   /** The working connections whose BEGIN has begun a transaction. */
   const outermost = new WeakMap<Client, { last?: LastStatement }>();
-  const discard = (client: Client): void => {
-    if (abandoned.has(client)) return;
-    abandoned.add(client);
-    cancelAndThen(client, () => {
-      client.release(true);
-      // The pool serves its next caller only when the socket has closed. A socket that is paused or silent would never do that.
-      (client as Partial<RawClient>).connection?.stream?.destroy();
-    });
-  };
   const withClient = async <R>(
     onConnect: OnConnect | undefined,
-    use: (client: Client, onBroken: (error: Error) => void) => Promise<R>,
+    use: (client: Client, loan: Loan) => Promise<R>,
   ): Promise<R> => {
     const client = await pool.connect();
-    let broken: Error | undefined;
-    const onBroken = (error: Error): void => {
-      broken = error;
+    let isBroken = false;
+    const onBroken = (): void => {
+      isBroken = true;
       outermost.delete(client);
     };
-    client.on("error", onBroken);
-    try {
-      onConnect?.({ ...takenFrom(client), close: () => discard(client) });
-      return await use(client, onBroken);
-    } finally {
+    const loan = new Loan(client, (isClosed) => {
       client.off("error", onBroken);
-      // After the driver's `query_timeout`, the statement is still running.
-      if (broken !== undefined && !isAnswer(broken)) discard(client);
-      if (!abandoned.has(client)) client.release(broken);
-    }
+      client.release(isClosed || isBroken);
+    });
+    client.on("error", onBroken);
+    loans.set(client, loan);
+    return withLoan(loan, onConnect, () => use(client, loan));
   };
   return {
     ...besidePool(pool),
     transaction: (work, onConnect) =>
-      withClient(onConnect, async (client, onBroken) => {
+      withClient(onConnect, async (client, loan) => {
         const ending: { last?: LastStatement } = {};
         try {
           // Some test helpers replace BEGIN and COMMIT. They would not recognize a COMMIT behind another statement.
@@ -78,8 +66,8 @@ export const fromPool = <Client extends PgClient>(pool: PgPool<Client>): Databas
           return result;
         } catch (error) {
           // After a failover, the pool would keep its connection to the former primary.
-          if (ending.last !== undefined && isReadOnly(error)) discard(client);
-          if (!abandoned.has(client)) await client.query("rollback").catch(onBroken);
+          if (ending.last !== undefined && isReadOnly(error)) loan.close();
+          if (loan.isLent) await client.query("rollback").catch(() => loan.close());
           throw error;
         }
       }),
@@ -90,19 +78,15 @@ export const fromPool = <Client extends PgClient>(pool: PgPool<Client>): Databas
     },
     query(tx, text, values, onConnect) {
       if (tx !== undefined) return tx.query(text, [...values]);
-      return withClient(onConnect, (client, onBroken) =>
+      return withClient(onConnect, (client, loan) =>
         client.query(text, [...values]).catch((error) => {
-          onBroken(error);
+          // As the pool's own `query` does. The connection may be broken, or lead to a former primary.
+          loan.close();
           throw error;
         }),
       );
     },
-    abandon(client) {
-      discard(client);
-      // The server notices the closed connection only after a running statement, and keeps its locks until then.
-      const { pid } = takenFrom(client);
-      pool.query("select pg_cancel_backend(pid) from pg_stat_activity where pid = $1", [pid]).catch(() => {});
-    },
+    abandon: (client) => loans.get(client)?.close(),
   };
 };
 

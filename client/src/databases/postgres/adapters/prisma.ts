@@ -2,7 +2,7 @@ import { warnOfUnknownOptions } from "../../../unknown-options.ts";
 import type { Rows } from "../../sql/connection.ts";
 import type { Database } from "../database.ts";
 import { withOrderedNesting } from "./nesting.ts";
-import { withPool } from "./pg-connections.ts";
+import { isInCall, tap, withPool } from "./pg-connections.ts";
 
 interface Runner {
   $queryRawUnsafe(text: string, ...values: unknown[]): PromiseLike<unknown>;
@@ -12,9 +12,23 @@ interface Prisma<Tx, Options> extends Runner {
   $transaction<R>(work: (tx: Tx) => Promise<R>, options?: Options): Promise<R>;
 }
 
+/** Prisma's driver adapter, as the application has made it. Each `connect` gives an object with a pool. */
+interface Factory {
+  readonly adapterName?: string;
+  readonly externalPool?: object | null;
+  readonly config?: { readonly query_timeout?: unknown };
+  connect(): Promise<Connected>;
+}
+
+interface Connected {
+  startTransaction(...given: unknown[]): unknown;
+  underlyingDriver?(): object;
+  dispose(): Promise<void>;
+}
+
 /**
  * Interactive transactions of Prisma. `options` are those of `$transaction`: its `timeout`, 5 s by default, includes the call to Cairn.
- * If you have given `PrismaPg` a pool of `pg`, pass it as `pool`: the client can then close connections that are silent.
+ * The client finds the pool of `PrismaPg` on its own. With another driver adapter that has a pool like that of `pg`, pass it as `pool`.
  *
  * @example
  * import { Cairn } from "cairn-client";
@@ -36,13 +50,37 @@ export const fromPrisma = <Tx extends Runner, Options>(
   own: { readonly pool?: object } = {},
 ): Database<Tx> => {
   warnOfUnknownOptions("the third argument of fromPrisma()", own, ["pool"]);
+  const factory: Factory = Object(Object(prisma)._engineConfig?.adapter);
+  const isPg = factory.adapterName === "@prisma/adapter-pg";
+  const pool = own.pool ?? (isPg ? (factory.externalPool ?? undefined) : undefined);
   return withOrderedNesting(
     "$transaction",
-    withPool(own.pool, {
+    withPool(pool, {
       orm: prisma,
       survivesDisconnects: true,
+      hasQueryTimeout: Boolean(factory.config?.query_timeout),
+      ...(isPg && pool === undefined && { start: () => tapHiddenPools(factory) }),
       transaction: (work) => prisma.$transaction(work, options),
       query: async (tx, text, values) => ({ rows: (await (tx ?? prisma).$queryRawUnsafe(text, ...values)) as Rows }),
     }),
   );
+};
+
+const wrapped = new WeakSet<object>();
+
+/**
+ * Unless it was given a pool, `PrismaPg` makes one that only Prisma's private fields lead to. But its class sees that pool when a
+ * transaction begins. The sample that shows the class opens no connection.
+ */
+const tapHiddenPools = async (factory: Factory): Promise<void> => {
+  const sample = await factory.connect();
+  await sample.dispose();
+  const prototype: Connected = Object.getPrototypeOf(sample);
+  const { startTransaction, underlyingDriver } = prototype;
+  if (wrapped.has(prototype) || underlyingDriver === undefined) return;
+  wrapped.add(prototype);
+  prototype.startTransaction = function (...given) {
+    if (isInCall()) tap(underlyingDriver.call(this));
+    return startTransaction.apply(this, given);
+  };
 };

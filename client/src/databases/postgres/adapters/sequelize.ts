@@ -2,7 +2,8 @@ import { AsyncLocalStorage } from "node:async_hooks";
 import type { OnConnect, Rows } from "../../sql/connection.ts";
 import type { Database } from "../database.ts";
 import { endedByOthers } from "../marks.ts";
-import { queryOnce, type RawClient, takenFrom } from "./pg-connections.ts";
+import { queryOnce, type RawClient } from "./pg-connections.ts";
+import { Loan } from "./pg-loan.ts";
 
 interface Connection extends RawClient {
   query(text: string, values?: readonly unknown[]): Promise<{ readonly rows: Rows }>;
@@ -13,6 +14,7 @@ interface Manager {
   readonly config: { readonly replication?: false | { readonly write?: object } };
   getConnection(options: { readonly type: "write" }): Promise<Connection>;
   releaseConnection(connection: Connection): void;
+  destroyConnection?(connection: Connection): Promise<void>;
   connect(config: object): Promise<Connection>;
 }
 
@@ -23,14 +25,40 @@ interface Sequelize<Tx, Options> {
   transaction(options?: Options): Promise<Tx>;
 }
 
-/** Sequelize shows a transaction's connection only after its BEGIN, which may already be silent. Its hook shows it before. */
 const callers = new AsyncLocalStorage<{ onConnect: OnConnect | undefined }>();
-const hooked = new WeakSet<object>();
+const tapped = new WeakSet<object>();
 
-const reportConnection = (connection: Connection): void => {
-  const caller = callers.getStore();
-  caller?.onConnect?.(takenFrom(connection));
-  if (caller !== undefined) caller.onConnect = undefined;
+/**
+ * Makes the first connection that Sequelize takes for a call a loan. Sequelize shows a transaction's connection only after its BEGIN,
+ * which may already be silent, and releases it before its `afterCommit` hooks run.
+ */
+const tap = (sequelize: object, manager: Manager): void => {
+  if (tapped.has(sequelize)) return;
+  tapped.add(sequelize);
+  const loans = new WeakMap<Connection, Loan>();
+  const release = manager.releaseConnection.bind(manager);
+  const destroy = manager.destroyConnection?.bind(manager);
+  Object(sequelize).addHook("afterPoolAcquire", (connection: Connection) => {
+    loans.delete(connection);
+    const caller = callers.getStore();
+    const onConnect = caller?.onConnect;
+    if (caller === undefined || onConnect === undefined) return;
+    caller.onConnect = undefined;
+    // Sequelize itself takes a broken connection out of its pool.
+    const loan = new Loan(connection, (isClosed) => isClosed || release(connection));
+    loans.set(connection, loan);
+    onConnect(loan);
+  });
+  manager.releaseConnection = (connection) => {
+    const loan = loans.get(connection);
+    return loan === undefined || loan.isReturned ? release(connection) : void loan.end();
+  };
+  manager.destroyConnection = async (connection) => {
+    const loan = loans.get(connection);
+    loan?.close();
+    await loan?.settling;
+    await destroy?.(connection);
+  };
 };
 
 /**
@@ -56,13 +84,13 @@ export const fromSequelize = <Tx, Options>(
   options?: NoInfer<Options>,
 ): Database<Tx> => {
   const manager: Manager = Object(sequelize).connectionManager;
-  if (!hooked.has(sequelize)) Object(sequelize).addHook("afterPoolAcquire", reportConnection);
-  hooked.add(sequelize);
+  tap(sequelize, manager);
+  // A repeated COMMIT succeeds, although the first has failed and rolled the transaction back.
+  const once = { ...options, retry: { max: 1 } } as Options;
   return {
     orm: sequelize,
     survivesDisconnects: true,
-    transaction: (work, onConnect) =>
-      callers.run({ onConnect }, () => sequelize.transaction({ ...options } as Options, work)),
+    transaction: (work, onConnect) => callers.run({ onConnect }, () => sequelize.transaction({ ...once }, work)),
     // Statements go to `pg` directly, because Sequelize's `query` rewrites dollar signs, even inside of strings.
     async query(tx, text, values, onConnect) {
       if (tx !== undefined) {
@@ -77,7 +105,7 @@ export const fromSequelize = <Tx, Options>(
     async queryBeside(text, onConnect) {
       const { config } = manager;
       const connection = await manager.connect(Object(config.replication).write ?? config);
-      onConnect(takenFrom(connection));
+      onConnect(new Loan(connection));
       return queryOnce(connection, text);
     },
   };

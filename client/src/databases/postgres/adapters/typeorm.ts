@@ -1,6 +1,7 @@
 import type { OnConnect, Rows } from "../../sql/connection.ts";
 import type { Database } from "../database.ts";
-import { besidePool, takenFrom } from "./pg-connections.ts";
+import { besidePool } from "./pg-connections.ts";
+import { Loan, withLoan } from "./pg-loan.ts";
 
 interface QueryRunner {
   query(text: string, values: unknown[], isStructured: true): Promise<{ readonly records: Rows }>;
@@ -43,12 +44,8 @@ export const fromTypeOrm = <Tx extends Manager>(source: DataSource<Tx>, isolatio
     use: (runner: QueryRunner) => Promise<R>,
   ): Promise<R> => {
     const runner = source.createQueryRunner();
-    try {
-      if (runner.connect !== undefined) onConnect?.(takenFrom(await runner.connect()));
-      return await use(runner);
-    } finally {
-      await runner.release();
-    }
+    if (runner.connect === undefined) return use(runner).finally(() => runner.release());
+    return withLoan(new Loan(await runner.connect(), () => void runner.release()), onConnect, () => use(runner));
   };
   return {
     ...besidePool(Object(source).driver?.master),

@@ -1,0 +1,207 @@
+/**
+ * A connection of `pg` for the time in which one call has it. A loan keeps two rules, whatever the ORM on top of it does:
+ *
+ * 1. The connection returns to its pool only if the server has confirmed that its transaction has ended. Otherwise it is closed. An
+ *    ORM's rejection is no such proof: after its `query_timeout`, `pg` drops a ROLLBACK that still waits behind another statement,
+ *    and the connection's next user would commit the failed work. So the loan listens to the server's own messages.
+ * 2. Once it has returned, the client never touches it again, because another caller may have it.
+ *
+ * A loan is `lent`, and then either `returned`, or `closing` and `closed`. It is closing while its statement is being cancelled.
+ */
+import { type EventEmitter, once } from "node:events";
+import type { Socket } from "node:net";
+import { endsWithin } from "../../../waiting.ts";
+import type { OnConnect, TakenConnection } from "../../sql/connection.ts";
+import { cancelAndThen } from "./pg-cancel.ts";
+
+/** A client of `pg`. Its native binding has `native` instead of `connection`. */
+interface Client extends Partial<Pick<EventEmitter, "on" | "listeners">> {
+  readonly processID?: number;
+  readonly readyForQuery?: boolean;
+  readonly connection?: EventEmitter & { readonly stream?: Socket };
+  readonly native?: unknown;
+  end?(): Promise<unknown>;
+}
+
+/** What the server has said on a connection since its loan began. */
+interface Heard {
+  /** The tag of the last statement that has succeeded, such as "COMMIT". */
+  tag?: string;
+  hasBegun?: boolean;
+  isInTransaction?: boolean;
+  /** A statement has failed. The transaction's status follows in a message of its own. */
+  awaitsStatus?: boolean;
+  /** A commit's wait for the standby was cancelled. The server only warns of that, and without a code of its own. */
+  hasSkippedStandby?: boolean;
+}
+
+const BEGIN = /^(BEGIN|START TRANSACTION)$/;
+/** The server sends the status right after an error. */
+const STATUS_MS = 1_000;
+
+/** Runs `use` on a connection that the adapter has taken from its pool. Ends only when `release` has been called. */
+export const withLoan = async <R>(
+  loan: Loan,
+  onConnect: OnConnect | undefined,
+  use: () => PromiseLike<R>,
+): Promise<R> => {
+  try {
+    onConnect?.(loan);
+    return await use();
+  } catch (error) {
+    // The native binding doesn't show the server's messages.
+    if (loan.isNative) loan.close();
+    throw error;
+  } finally {
+    await loan.end();
+  }
+};
+
+export class Loan implements TakenConnection {
+  readonly pid: number | undefined;
+  readonly localAddress: string | undefined;
+  wasLeftOpen = false;
+  readonly #client: Client;
+  readonly #release: (isClosed: boolean) => void;
+  readonly #heard: Heard = {};
+  #state: "lent" | "returned" | "closing" | "closed" = "lent";
+  #ownsTransaction = false;
+  #settling: Promise<unknown> | undefined;
+  #onClosed = ignore;
+
+  /** `release` gives the connection back to its pool, or frees its place there. It is called once. */
+  constructor(client: unknown, release: (isClosed: boolean) => void = ignore) {
+    this.#client = client as Client;
+    this.#release = release;
+    const { localAddress, localPort } = this.#client.connection?.stream ?? {};
+    this.pid = this.#client.processID;
+    this.localAddress = localAddress && `${localAddress} ${localPort}`;
+    listenTo(this.#client, this.#heard);
+  }
+
+  get isNative(): boolean {
+    return this.#client.native !== undefined;
+  }
+
+  get isLent(): boolean {
+    return this.#state === "lent";
+  }
+
+  get isReturned(): boolean {
+    return this.#state === "returned";
+  }
+
+  get isIdle(): boolean {
+    return this.isReturned || (this.isLent && this.#client.readyForQuery === true && !this.isNative);
+  }
+
+  get hasSkippedStandby(): boolean {
+    return this.#heard.hasSkippedStandby === true;
+  }
+
+  get settling(): Promise<unknown> | undefined {
+    return this.#settling;
+  }
+
+  /** Some test helpers replace BEGIN with a savepoint. Their transaction stays open on purpose. */
+  noteBegin(): void {
+    this.#ownsTransaction = this.#heard.hasBegun === true && this.#heard.tag !== "SAVEPOINT";
+  }
+
+  /** The ORM is done with the connection. One that is at rest returns to its pool at once. */
+  end(): Promise<unknown> | undefined {
+    const { connection } = this.#client;
+    if (this.#state === "lent" && this.#heard.awaitsStatus && connection !== undefined) {
+      const status = Promise.race([once(connection, "readyForQuery"), once(connection, "end")]).catch(ignore);
+      this.#settling = endsWithin(STATUS_MS, status).then(() => this.#returnOrClose());
+      return this.#settling;
+    }
+    return this.#returnOrClose();
+  }
+
+  close(): void {
+    if (this.#state !== "lent") return;
+    this.#state = "closing";
+    this.#settling = new Promise<void>((resolve) => {
+      this.#onClosed = resolve;
+    });
+    ignoreErrorsOf(this.#client);
+    if (this.#heard.awaitsStatus) this.#destroy();
+    else cancelAndThen(this.#client, () => this.#destroy());
+  }
+
+  closeNow(): void {
+    this.close();
+    this.#destroy();
+  }
+
+  #returnOrClose(): Promise<unknown> | undefined {
+    if (this.#state !== "lent") return this.isReturned ? undefined : this.#settling;
+    const { tag = "", isInTransaction } = this.#heard;
+    this.wasLeftOpen = isInTransaction === true && (this.#ownsTransaction || BEGIN.test(tag));
+    // A statement behind the COMMIT is that of a hook.
+    const isRunning = this.#client.readyForQuery === false && tag !== "COMMIT";
+    if (this.wasLeftOpen || isRunning) {
+      this.close();
+      return this.#settling;
+    }
+    this.#state = "returned";
+    heardOn.set(this.#client, {});
+    this.#release(false);
+    return undefined;
+  }
+
+  /** To its pool and its ORM, the client then looks like any whose connection has broken. */
+  #destroy(): void {
+    if (this.#state !== "closing") return;
+    this.#state = "closed";
+    const { connection } = this.#client;
+    if (connection?.stream === undefined) this.#client.end?.().catch(ignore);
+    else {
+      connection.stream.destroy();
+      // The socket would say so only later, when the pool may have lent the client again.
+      if (connection.listenerCount("error") > 0) connection.emit("error", closed());
+    }
+    this.#release(true);
+    this.#onClosed();
+  }
+}
+
+const closed = (): Error =>
+  new Error("Cairn has closed a connection that is silent or read-only, or whose transaction had to end");
+
+const heardOn = new WeakMap<object, Heard>();
+
+/** A client gets its listeners once. They write to the notes of its present loan. */
+const listenTo = (client: Client, notes: Heard): void => {
+  const isListening = heardOn.has(client);
+  heardOn.set(client, notes);
+  if (isListening) return;
+  const heard = (): Heard => heardOn.get(client) as Heard;
+  client.on?.("notice", ({ routine }) => {
+    if (routine === "SyncRepWaitForLSN") heard().hasSkippedStandby = true;
+  });
+  // Before the client's own listeners, which call the ORM back.
+  client.connection
+    ?.prependListener?.("commandComplete", ({ text }) => {
+      heard().tag = text;
+      heard().hasBegun ||= BEGIN.test(text);
+    })
+    .prependListener("errorMessage", () => {
+      heard().awaitsStatus = true;
+    })
+    .prependListener("readyForQuery", ({ status }) => {
+      heard().awaitsStatus = false;
+      heard().isInTransaction = status !== "I";
+    });
+};
+
+const ignore = (): void => {};
+
+/** An error without a listener would end the process. Returns whether it has added the listener. */
+export const ignoreErrorsOf = (source: unknown): boolean => {
+  const emitter = source as Partial<EventEmitter> | undefined;
+  if (emitter?.listeners?.("error").includes(ignore) !== false) return false;
+  emitter.on?.("error", ignore);
+  return true;
+};
