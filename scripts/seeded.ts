@@ -7,6 +7,7 @@ import { allFiles, filesWith } from "../test/support/suite/tags.ts";
 import type { Bug } from "./seeded/bug.ts";
 import { client } from "./seeded/bugs/client.ts";
 import { disk } from "./seeded/bugs/disk.ts";
+import { endedTransactions } from "./seeded/bugs/ended-transactions.ts";
 import { handOvers } from "./seeded/bugs/hand-overs.ts";
 import { keys } from "./seeded/bugs/keys.ts";
 import { messages } from "./seeded/bugs/messages.ts";
@@ -44,6 +45,7 @@ const allBugs: readonly Bug[] = [
   ...client,
   ...packsInClient,
   ...handOvers,
+  ...endedTransactions,
 ];
 
 /** The cheapest first. The other folders of `system` compile the code, so they would fail for a bug's types. */

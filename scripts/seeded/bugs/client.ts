@@ -322,7 +322,7 @@ export const client: readonly Bug[] = [
     name: "outbox-overtakes",
     rule: "A hand-over first commits the branch of the one before.",
     file: "client/src/outbox/hand-over.ts",
-    find: "await this.#commit(lock.lastGtrid, false);",
+    find: "await unlessAborted(signal, this.#commit(lock.lastGtrid, false));",
     replace: "",
   },
   {

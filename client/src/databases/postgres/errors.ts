@@ -42,7 +42,7 @@ export const statementFailed = (options?: ErrorOptions): Error =>
 
 export const leftOpen = (): Error =>
   new Error(
-    "nothing was committed: the ORM has reported success, but has left the transaction open, so the client has closed its connection",
+    "the ORM has reported success, but has left a transaction open, so the client has rolled that back: end each nested transaction",
   );
 
 export const standbySkipped = (): Error =>

@@ -1,0 +1,78 @@
+import type { Bug } from "../bug.ts";
+
+const loan = "client/src/databases/postgres/adapters/pg-loan.ts";
+const guard = "client/src/coordinator/freeze-guard.ts";
+
+/** No transaction outlives the call that began it. */
+export const endedTransactions: readonly Bug[] = [
+  {
+    name: "ended-trusts-the-orm",
+    rule: "A connection whose ROLLBACK was not confirmed doesn't return to its pool.",
+    file: loan,
+    find: "if (this.wasLeftOpen || isRunning)",
+    replace: "if (false)",
+  },
+  {
+    name: "ended-open-transaction-is-success",
+    rule: "A transaction that the ORM has left open doesn't succeed.",
+    file: "client/src/databases/postgres/sql.ts",
+    find: "if (watch.connection?.wasLeftOpen) throw leftOpen();",
+    replace: "",
+  },
+  {
+    name: "ended-closes-returned-connection",
+    rule: "The client never touches a connection that its pool has again.",
+    file: loan,
+    find: 'this.#state = "returned";',
+    replace: "",
+  },
+  {
+    name: "ended-cancels-on-returned-connection",
+    rule: "An aborted transaction cancels no statement of the connection's next user.",
+    file: "client/src/databases/postgres/user-transaction.ts",
+    find: "if (connection?.isReturned) return;",
+    replace: "",
+  },
+  {
+    name: "ended-hook-is-silence",
+    rule: "A slow hook of the ORM is no silent connection.",
+    file: "client/src/databases/sql/watchdog.ts",
+    find: "if (this.connection?.isIdle) this.restart();",
+    replace: "",
+  },
+  {
+    name: "ended-sequelize-repeats-commit",
+    rule: "Sequelize doesn't repeat a COMMIT that has failed.",
+    file: "client/src/databases/postgres/adapters/sequelize.ts",
+    find: ", retry: { max: 1 } }",
+    replace: " }",
+  },
+  {
+    name: "ended-hand-over-presumes-rollback",
+    rule: "After a hand-over's deletion has got no answer, only the commit record decides its branch.",
+    file: "client/src/databases/postgres/commit-records.ts",
+    find: "if (alongside !== undefined) branch.mayCommit();",
+    replace: "",
+  },
+  {
+    name: "ended-function-keeps-transaction",
+    rule: "A function's last call closes the transactions that are still open.",
+    file: guard,
+    find: "close(new Error(reason));",
+    replace: "void close;",
+  },
+  {
+    name: "ended-function-begins-after-return",
+    rule: "After a function's last call has returned, no transaction begins.",
+    file: guard,
+    find: "this.#waiting = [];",
+    replace: "",
+  },
+  {
+    name: "ended-hand-over-outwaits-deadline",
+    rule: "At its deadline, a hand-over stops waiting for Cairn under the outbox's lock.",
+    file: "client/src/outbox/hand-over.ts",
+    find: "unlessAborted(signal, this.#commit(",
+    replace: "unlessAborted(undefined, this.#commit(",
+  },
+];
