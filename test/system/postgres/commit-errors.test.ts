@@ -52,10 +52,11 @@ async function failEachCommit(client: Client, countdown: Countdown): Promise<voi
   expect(countdown.hits).toBeGreaterThan(20);
 }
 
-/** Sends through the command queue, and lets one of its commits fail. `redeliver` ends the wait of a message for its next delivery. */
-async function sendLater(client: Client, countdown: Countdown, redeliver: () => Promise<void>): Promise<void> {
+/** Sends through the command queue, and lets one of its commits fail. `isIdle` helps the workers on, and says whether they are done. */
+async function sendLater(client: Client, countdown: Countdown, isIdle: () => Promise<boolean>): Promise<void> {
   const [queue, session] = [await newQueue(client), await newSession(client)];
-  const arrived = () => redeliver().then(() => bodiesOf(client, queue));
+  const hitsBefore = countdown.hits;
+  const arrived = () => isIdle().then(() => bodiesOf(client, queue));
   for (const [sender, message] of [
     [session.later, { body: "command" }],
     [client, { body: "transient", deliveryMode: "transient" }],
@@ -63,10 +64,13 @@ async function sendLater(client: Client, countdown: Countdown, redeliver: () => 
     const key = { "idempotency-key": unique() };
     await countdown.repeat(message.body, async () => {
       const answer = await sender.enqueue(queue, [message], key);
-      if (answer.problem === undefined) await expect.poll(arrived).toContain(message.body);
+      if (answer.problem !== undefined) return answer;
+      await expect.poll(arrived).toContain(message.body);
+      await expect.poll(isIdle).toBe(true);
       return answer;
     });
   }
+  expect(countdown.hits - hitsBefore).toBeGreaterThanOrEqual(2);
   expect(await bodiesOf(client, queue)).toEqual(["command", "transient"]);
 }
 
@@ -80,13 +84,18 @@ describe.each([
     wire.answerWithError((sql) => sql.includes("write_records") && countdown.isDue(), code, isCommitted);
     await failEachCommit(client, countdown);
 
-    const redeliver = async (): Promise<void> => {
-      await database.sql(`UPDATE "${table}_service".commands SET visible_at = now()`);
-      await advanceTime(61);
+    const commands = `"${table}_service".commands`;
+    let mended = countdown.hits;
+    const isIdle = async (): Promise<boolean> => {
+      // Only once for each fault. A worker that loses its lease can't delete its message, so a slow one would never get to the next.
+      for (; mended < countdown.hits; mended++) await database.sql(`UPDATE ${commands} SET visible_at = now()`);
+      // The scheduled job finds a command whose notification was lost.
+      await advanceTime(0);
+      return (await database.sql(`SELECT FROM ${commands}`)).length === 0;
     };
     for (const statement of [/INSERT INTO \S+commands/, /DELETE FROM \S+commands/]) {
       wire.answerWithError((sql) => statement.test(sql) && countdown.isDue(), code, isCommitted);
-      await sendLater(client, countdown, redeliver);
+      await sendLater(client, countdown, isIdle);
     }
   });
 
