@@ -312,15 +312,20 @@ describe("a tenant", () => {
     expect([await take(c, queue), await take(c, queue, 5)].map(({ length }) => length)).toEqual([1, 2]);
   });
 
-  it("comes after the priority", async () => {
+  // Half of the searches prefer short partitions. If all were equally long, that would change no order.
+  it.each([
+    ["equally long", [8, 8, 8]],
+    ["the longer the more urgent", [48, 16, 4]],
+    ["the shorter the more urgent", [4, 16, 48]],
+    ["longest in the middle", [8, 48, 4]],
+  ])("comes after the priority, if the partitions are %s", async (_, counts) => {
     const queue = await newTenants({ priorities: 3 });
-    await send(
-      queue,
-      mixed(24, (i) => ({ priority: [0, 4, 9][i % 3] ?? 0 })),
-    );
+    const lanes = [9, 4, 0].map((priority, lane) => mixed(counts[lane] ?? 0, () => ({ priority })));
+    await send(queue, lanes.toReversed().flat());
+    const expected = lanes.flat().map(({ priority }) => priority);
     const priorities = [];
-    while (priorities.length < 24) priorities.push((await consume(c, queue))[0]?.priority);
-    expect(priorities).toEqual([9, 4, 0].flatMap((priority) => Array(8).fill(priority)));
+    while (priorities.length < expected.length) priorities.push((await consume(c, queue))[0]?.priority);
+    expect(priorities).toEqual(expected);
   });
 
   it("runs one job of a key at a time, even if they are in different partitions", async () => {

@@ -2,7 +2,9 @@
 /**
  * An error is no outcome. Each test answers one COMMIT with an error, once after a real commit and once after a rollback. The rows
  * and the messages must agree, and a call that rejects must have committed nothing, or say that its outcome is unknown.
+ * In some cases, a second fault then strikes the client's look-up of the outcome.
  */
+import type { Socket } from "node:net";
 import { Readable } from "node:stream";
 import { describe, it } from "vitest";
 import { fromPool } from "../../client/src/databases/postgres/adapters/pg.ts";
@@ -13,7 +15,7 @@ import { isPack, meetingOf, PARTS } from "./crowd.ts";
 import { useDynamo } from "./dynamo.ts";
 import { useInlineService } from "./inline-service.ts";
 import { loadOrms } from "./orms.ts";
-import { insert, intercept, type Shop, unhurried, useShops } from "./shop.ts";
+import { aMinuteLater, insert, intercept, type Shop, unhurried, useShops } from "./shop.ts";
 import { expect, onTestFinished } from "./side-by-side.ts";
 import { startSilentWire } from "./silent-wire.ts";
 import { adapters } from "./sql/adapters.ts";
@@ -30,7 +32,12 @@ interface Case {
   readonly isCommitted: boolean;
   /** The database gives this error only after a rollback. */
   readonly isProof: boolean;
+  /** What happens to the look-ups that follow, one after the other. Further ones succeed. */
+  readonly lookUps?: readonly LookUpFault[];
 }
+
+/** A look-up first tries to abort the transaction. If the transaction has committed, it then reads the record. */
+type LookUpFault = "is lost" | "loses its answer" | "can't read";
 
 const casesOf = <Code>(errorOf: (code: Code) => object, doubtful: Code[], proofs: Code[] = []): Case[] =>
   [
@@ -42,7 +49,7 @@ const casesOf = <Code>(errorOf: (code: Code) => object, doubtful: Code[], proofs
     error: Object.assign(new Error(`error ${code}`), errorOf(code)),
   }));
 
-const sqlCases = byDialect({
+const singleFaults = byDialect({
   // A code of each class that a failing server, an operator or a pooler may cause, one that no version has, and a broken connection.
   postgres: casesOf(
     (code: string) => (code === "ECONNRESET" ? { code } : { code, severity: "ERROR" }),
@@ -57,6 +64,21 @@ const sqlCases = byDialect({
     [1020, 1213, 1792, 1836, 3101],
   ),
 });
+
+/** The first two cases are one error, after a commit and after a rollback. */
+const withLookUps = (cases: readonly Case[], lookUps: readonly LookUpFault[]): Case[] =>
+  cases
+    .slice(0, lookUps.includes("can't read") ? 1 : 2)
+    .map((one) => ({ ...one, lookUps, item: `${one.item}, and the look-up ${lookUps.join(", and then ")}` }));
+
+const sqlCases = [
+  ...singleFaults,
+  ...withLookUps(singleFaults, ["is lost"]),
+  ...withLookUps(singleFaults, ["can't read"]),
+  ...withLookUps(singleFaults, ["loses its answer", "is lost"]),
+];
+
+const broken = (): Error => Object.assign(new Error("read ECONNRESET"), { code: "ECONNRESET", fatal: true });
 
 const committedOf = (cases: readonly Case[]): string[] => cases.flatMap((one) => (one.isCommitted ? [one.item] : []));
 
@@ -74,8 +96,13 @@ const start = async (options: { outbox?: boolean; packs?: boolean } = {}) => {
   const shop = await newShop();
   let next: { readonly one: Case; readonly after: RegExp } | undefined;
   const chosen = new Map<number, Case>();
+  const lookUps: LookUpFault[] = [];
   const pool = shop.newPool();
   driver.around(pool, async (text, run, { id, query }) => {
+    if (lookUps.length > 0 && text.includes(lookUps[0] === "can't read" ? "select outcome" : "'aborted'")) {
+      if (lookUps.shift() !== "loses its answer") throw broken();
+      chosen.set(id, { item: "a look-up", error: broken(), isCommitted: true, isProof: false });
+    }
     if (next?.after.test(text)) {
       chosen.set(id, next.one);
       next = undefined;
@@ -83,6 +110,7 @@ const start = async (options: { outbox?: boolean; packs?: boolean } = {}) => {
     const one = chosen.get(id);
     if (one === undefined || !/\bcommit$/.test(text)) return run();
     chosen.delete(id);
+    lookUps.push(...(one.lookUps ?? []));
     await (one.isCommitted ? run() : query("rollback"));
     throw one.error;
   });
@@ -90,7 +118,7 @@ const start = async (options: { outbox?: boolean; packs?: boolean } = {}) => {
   const strike = (one: Case, after = /into orders/): void => {
     next = { one, after };
   };
-  return { ...shop, db, strike, isWaitingToStrike: () => next !== undefined };
+  return { ...shop, db, strike, lookUps, isWaitingToStrike: () => next !== undefined || lookUps.length > 0 };
 };
 
 const expectNoBranch = async ({ call, column }: Shop): Promise<void> => {
@@ -110,13 +138,37 @@ describe("after an error of an SQL database's COMMIT", () => {
         await (usesClient ? tx.client.query(insert, [one.item]) : tx.query(insert, [one.item]));
         await shop.sendInTwoPhases(tx, one.item);
       }, unhurried);
-      expect(await resultOf(selling), one.item).toBe(truthOf(one));
+      expect([await resultOf(selling), shop.isWaitingToStrike()], one.item).toEqual([truthOf(one), false]);
     }
 
     await expectNoBranch(shop);
     expect(await shop.items()).toEqual(committedOf(sqlCases));
     expect((await shop.sentInTwoPhases()).sort()).toEqual(committedOf(sqlCases).sort());
   });
+
+  it.each(singleFaults.slice(0, 2))(
+    "a transaction whose look-ups all fail leaves its branch to recovery, which may fail too: $item",
+    async (one) => {
+      const shop = await start();
+      shop.strike({ ...one, lookUps: Array(100).fill("is lost") });
+      const selling = shop.db.transaction(async (tx) => {
+        await tx.query(insert, [one.item]);
+        await shop.sendInTwoPhases(tx, one.item);
+      }, unhurried);
+      expect(await resultOf(selling)).toBe("unknown");
+
+      intercept(aMinuteLater);
+      for (const fault of ["is lost", "loses its answer"] as const) {
+        shop.lookUps.splice(0, Number.POSITIVE_INFINITY, fault);
+        await shop.db.recover().catch(() => {});
+        expect([shop.lookUps, await shop.sentInTwoPhases()], fault).toEqual([[], []]);
+      }
+      await shop.db.recover();
+
+      await expectNoBranch(shop);
+      expect([await shop.items(), await shop.sentInTwoPhases()]).toEqual([committedOf([one]), committedOf([one])]);
+    },
+  );
 
   postgresOnly.it("a part of a pack follows its own record, and the other parts commit", async () => {
     const shop = await start();
@@ -150,7 +202,7 @@ describe("after an error of an SQL database's COMMIT", () => {
 
   it("a transaction that sends through the outbox says that its outcome is unknown, unless the error proves a rollback", async () => {
     const shop = await start({ outbox: true });
-    for (const one of sqlCases) {
+    for (const one of singleFaults) {
       shop.strike(one);
       const selling = shop.db.transaction((tx) =>
         tx.query(insert, [one.item]).then(() => tx.send(shop.name, one.item)),
@@ -159,7 +211,7 @@ describe("after an error of an SQL database's COMMIT", () => {
     }
     await shop.db.flush();
 
-    expect(await shop.both()).toEqual([committedOf(sqlCases), committedOf(sqlCases)]);
+    expect(await shop.both()).toEqual([committedOf(singleFaults), committedOf(singleFaults)]);
   });
 
   it("a hand-over sends each row of the outbox once", async () => {
@@ -192,26 +244,36 @@ describe("after an error of an SQL database's COMMIT", () => {
     );
 
     await shop.expectEmpty();
+    expect(shop.isWaitingToStrike()).toBe(false);
     expect((await shop.items()).sort()).toEqual(items.sort());
   });
 });
 
 postgresOnly.describe.each(Object.entries(adapters))("with %s", (_, connect) => {
   it.each([
-    ["two phases", false, "resolved"],
-    ["the outbox", true, "unknown"],
-  ])("a COMMIT that is cancelled too late keeps its message, with %s", async (_, outbox, result) => {
+    ["two phases", false, "resolved", false],
+    ["the outbox", true, "unknown", false],
+    ["two phases, and a broken look-up", false, "resolved", true],
+    ["the outbox, and a broken look-up", true, "unknown", true],
+  ])("a COMMIT that is cancelled too late keeps its message, with %s", async (_, outbox, result, breaksLookUp) => {
     const shop = await newShop();
     const wire = await startSilentWire(shop.settings.port);
     const orm = await connect({ ...shop, settings: { ...shop.settings, port: wire.port } });
     onTestFinished(() => wire.cut());
     const db = await shop.open<unknown>({ outbox }, orm.pool ?? orm.database);
+    const breakLookUp = (answer: Buffer, client: Socket): Buffer => {
+      if (!answer.includes("committed")) return answer;
+      wire.rewrite = undefined;
+      client.destroy();
+      return answer;
+    };
     const selling = db.transaction(async (tx) => {
       await orm.add(tx.client, "coffee");
       await tx.send(shop.name, "coffee");
       wire.rewrite = (answer) => {
         const rewritten = withErrorForCommit(answer, "57014");
-        if (rewritten !== undefined) wire.rewrite = undefined;
+        // With the outbox, only an ORM's error needs a look-up.
+        if (rewritten !== undefined) wire.rewrite = breaksLookUp && (!outbox || !orm.pool) ? breakLookUp : undefined;
         return rewritten ?? answer;
       };
     });
@@ -242,13 +304,18 @@ postgresOnly.it.each([
 
 postgresOnly.describe("after an error of DynamoDB's commit", () => {
   const dynamo = useDynamo();
-  const cases = casesOf(
+  const errors = casesOf(
     (name: string) => ({ name }),
     [
       ..."InternalServerError ThrottlingException TransactionInProgressException ValidationException".split(" "),
       ..."AccessDeniedException TransactionCanceledException NeverSeenException ECONNRESET".split(" "),
     ],
   );
+  const cases = [
+    ...errors,
+    ...withLookUps(errors, ["is lost"]),
+    ...withLookUps(errors, ["loses its answer", "is lost"]),
+  ];
 
   /** The SDK repeats some errors, so each of its attempts gets the same one. */
   const startOnDynamo = async () => {
@@ -258,10 +325,18 @@ postgresOnly.describe("after an error of DynamoDB's commit", () => {
     const { requestHandler } = client.config;
     const handle = requestHandler.handle.bind(requestHandler);
     const striking = new Set<Case>();
+    /** By gtrid. */
+    const lookUps = new Map<string, LookUpFault[]>();
     requestHandler.handle = async (request, options) => {
       const body = Buffer.from(request.body).toString();
+      const gtrid = /[0-9a-f]{40}/.exec(body)?.[0] ?? "";
+      const second = body.includes(":aborted") && lookUps.get(gtrid)?.shift();
+      if (second === "loses its answer") (await handle(request, options)).response.body.resume();
+      // The SDK doesn't repeat this error.
+      if (second) throw new Error("a fault of the look-up");
       const one = [...striking].find(({ item }) => body.includes(`"${item}"`));
       if (one === undefined) return handle(request, options);
+      lookUps.set(gtrid, [...(one.lookUps ?? [])]);
       if (one.isCommitted) (await handle(request, options)).response.body.resume();
       const { name } = one.error;
       if (name === "ECONNRESET") throw Object.assign(new Error("reset"), { code: name });
@@ -277,11 +352,11 @@ postgresOnly.describe("after an error of DynamoDB's commit", () => {
     const db = await withDynamo(shop.cairn, client, { table: shop.name, recoverEverySeconds: 0, onError: () => {} });
     onTestFinished(() => db.stop());
     const items = async () => (await dynamo.scan(shop.name)).flatMap(({ item }) => item ?? []).sort();
-    return { ...shop, db, striking, items };
+    return { ...shop, db, striking, items, unstruck: () => [...lookUps.values()].flat() };
   };
 
   it("a transaction follows its record", async () => {
-    const { name, db, striking, items, bodies } = await startOnDynamo();
+    const { name, db, striking, items, bodies, unstruck } = await startOnDynamo();
     for (const one of cases) striking.add(one);
     const sell = ({ item }: Case) =>
       db.transaction((tx) => {
@@ -290,6 +365,7 @@ postgresOnly.describe("after an error of DynamoDB's commit", () => {
       }, unhurried);
 
     expect(await Promise.all(cases.map((one) => resultOf(sell(one))))).toEqual(cases.map(truthOf));
+    expect(unstruck()).toEqual([]);
     expect([await items(), (await bodies()).sort()]).toEqual([committedOf(cases).sort(), committedOf(cases).sort()]);
   });
 

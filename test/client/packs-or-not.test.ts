@@ -1,5 +1,8 @@
 // tags: slow
-/** Each fault strikes the same mixed work with packs and without. No transaction may fail, or end otherwise, because it shared a pack. */
+/**
+ * Each fault strikes the same mixed work with packs and without. No transaction may fail, or end otherwise, because it shared a pack.
+ * The same holds if a second fault strikes the call that handles the first.
+ */
 import { it } from "vitest";
 import { Cairn } from "../../client/src/index.ts";
 import type { Transaction } from "../../client/src/postgres.ts";
@@ -22,11 +25,15 @@ interface Call {
   readonly verb: string;
   /** Whether it is for several transactions. */
   readonly isShared: boolean;
+  /** Whether the same call was made before. */
+  readonly isRepeated: boolean;
   readonly body: string;
   readonly pass: Pass;
 }
 interface Fault {
   readonly call?: (call: Call) => Promise<Response> | false;
+  /** Gets each call before `call` does, once the first fault has struck. With packs, it must strike too. */
+  readonly second?: Fault["call"];
   /** Gets the COMMIT of the victim, and the statement that ends its connection. */
   readonly commit?: (run: () => Promise<unknown>, kill: () => Promise<unknown>) => Promise<unknown>;
   /** `commit` gets the first COMMIT of each transaction. */
@@ -47,15 +54,21 @@ async function outcomeOf(fault: Fault, packs: boolean) {
   await jobs.create({ maxDeliveries: 1, deadLetterQueue: dead.name });
   await jobs.sendAll(JOBS.map((body) => ({ body })));
 
-  const seen = { packs: 0, faults: 0, isOver: false };
+  const seen = { packs: 0, faults: 0, seconds: 0, isOver: false };
+  const made = new Set<string>();
   const end = intercept((request) => {
     const [, route, xid = "", action] = request.path.split("/");
     if (route !== "dtx") return false;
     if (xid === "" && request.body === "") return seen.isOver && aMinuteLater(request);
     if (isPack(xid)) seen.packs++;
     const verb = action ?? Object.keys(JSON.parse(request.body)).join();
-    const answer = !seen.isOver && fault.call?.({ ...request, verb, isShared: xid === "" || isPack(xid) });
-    if (answer) seen.faults++;
+    if (seen.isOver) return false;
+    const isRepeated = made.has(request.path + request.body);
+    made.add(request.path + request.body);
+    const call = { ...request, verb, isRepeated, isShared: xid === "" || isPack(xid) };
+    const second = seen.faults > 0 && fault.second?.(call);
+    const answer = second || fault.call?.(call);
+    if (answer) seen[second ? "seconds" : "faults"]++;
     return answer;
   });
   const pool = shop.newPool().on("connect", (client) => client.on("error", () => {}));
@@ -113,6 +126,7 @@ async function outcomeOf(fault: Fault, packs: boolean) {
 
   const [id] = await shop.column("select id from cairn_databases");
   expect([seen.faults > 0, seen.packs > 0], "the fault has struck, and there was a pack").toEqual([true, packs]);
+  if (packs && fault.second) expect(seen.seconds, "the second fault has struck").toBeGreaterThan(0);
   return {
     failed,
     runs: runs.sort(),
@@ -160,6 +174,43 @@ it.concurrent.each(eachVerb([...passing, ...others]))("each shared %s %s", (stru
     commitsTogether: struck === "commit",
     call: ({ verb, isShared, pass }) => verb === struck && isShared && answer(pass),
   })),
+);
+
+const refusals: [string, Answer][] = [
+  ["is refused by an older service", problem(400, "invalid-argument", false)],
+  ["is refused for its token", problem(401, "unauthorized", false)],
+  ["gets a proxy's 403", page(403)],
+];
+const losses = passing.filter(([name]) => name === "is lost" || name === "loses its answer");
+const eachPair = (firsts: [string, Answer][], seconds: [string, Answer][]) =>
+  firsts.flatMap(([name, first]) => seconds.map(([next, second]) => [name, next, first, second] as const));
+
+it.concurrent.each(eachPair(losses, [...refusals, ...losses]))(
+  "a shared prepare %s, and its repetition %s",
+  (_, __, first, second) =>
+    compare(() => ({
+      call: ({ verb, isShared, pass }) => verb === "prepare" && isShared && first(pass),
+      second: ({ verb, isShared, isRepeated, pass }) => verb === "prepare" && isShared && isRepeated && second(pass),
+    })),
+);
+
+it.concurrent.each(eachPair(losses, [...refusals.slice(2), ...losses]))(
+  "each shared prepare %s, and the look-up of each part %s",
+  (_, __, first, second) =>
+    compare(() => ({
+      call: ({ verb, isShared, pass }) => verb === "prepare" && isShared && first(pass),
+      second: ({ verb, body, isRepeated, pass }) => verb === "prepare" && body === "" && !isRepeated && second(pass),
+    })),
+);
+
+it.concurrent.each(eachPair(losses, losses))(
+  "each shared commit %s, and each commit that replaces it %s",
+  (_, __, first, second) =>
+    compare(() => ({
+      commitsTogether: true,
+      call: ({ verb, isShared, pass }) => verb === "commit" && isShared && first(pass),
+      second: ({ verb, isShared, isRepeated, pass }) => verb === "commit" && !isShared && !isRepeated && second(pass),
+    })),
 );
 
 it.concurrent.each(eachVerb(passing))("during an outage, each %s %s", (struck, _, answer) =>
@@ -215,6 +266,18 @@ it.concurrent.each<[string, NonNullable<Fault["commit"]>]>([
   ["meets a full disk", (_, kill) => kill().then(refusal("53100"))],
 ])("each COMMIT %s, and the handlers run again", (_, commit) =>
   compare(() => ({ strikesAll: true, commit }), SENDERS, [...JOBS, ...JOBS].sort()),
+);
+
+it.concurrent.each(losses)("each COMMIT loses its connection, and the rollback of its branch %s", (_, answer) =>
+  compare(
+    () => ({
+      strikesAll: true,
+      commit: (run, kill) => kill().then(run),
+      second: ({ verb, isRepeated, pass }) => verb === "rollback" && !isRepeated && answer(pass),
+    }),
+    SENDERS,
+    [...JOBS, ...JOBS].sort(),
+  ),
 );
 
 it.concurrent("each COMMIT is cancelled after it has committed", () =>

@@ -129,6 +129,13 @@ export const client: readonly Bug[] = [
     replace: "",
   },
   {
+    name: "failed-look-up-is-rollback",
+    rule: "If the question after an ORM's failed COMMIT fails too, the outcome is unknown.",
+    file: "client/src/databases/postgres/user-transaction.ts",
+    find: 'row?.status === "aborted" ||',
+    replace: 'row?.status !== "committed" ||',
+  },
+  {
     name: "coordinator-trusts-orm",
     rule: "An ORM's report of success does not commit messages whose rows were rolled back.",
     file: "client/src/coordinator/coordinator.ts",

@@ -45,6 +45,13 @@ export const packsInClient: readonly Bug[] = [
     replace: "",
   },
   {
+    name: "client-pack-repetition-refused",
+    rule: "The refusal of a repeated prepare does not prove that the pack was never stored.",
+    file: "client/src/coordinator/prepares.ts",
+    find: " && !error.wasRepeated",
+    replace: "",
+  },
+  {
     name: "client-pack-part-assumed-prepared",
     rule: "A part about which Cairn has not answered does not let its database commit.",
     file: "client/src/coordinator/prepares.ts",

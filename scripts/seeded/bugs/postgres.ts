@@ -150,6 +150,13 @@ export const postgres: readonly Bug[] = [
     replace: "this.#close(connection);",
   },
   {
+    name: "pgstore-repeated-commits-take-all",
+    rule: "Commits that were given up count against the connections for commits.",
+    file: "shared/store/postgres/pool.ts",
+    find: 'this.#in("lent", "abandoned")',
+    replace: 'this.#in("lent")',
+  },
+  {
     name: "pgstore-refusal-fails-callers",
     rule: "If new connections are refused, callers share the open ones.",
     file: "shared/store/postgres/pool.ts",

@@ -38,6 +38,13 @@ export const tenants: readonly Bug[] = [
     replace: "byLength[0]",
   },
   {
+    name: "short-partition-overtakes-lane",
+    rule: "A search prefers short partitions only within a lane.",
+    file: "shared/broker/core/tenants.ts",
+    find: "({ ref }) => laneOfPartition(ref.partition)",
+    replace: "() => 0",
+  },
+  {
     name: "tenant-is-hashed",
     rule: "A tenant that can't stay takes the shortest partition.",
     file: "shared/domain/tenants.ts",
