@@ -40,6 +40,8 @@ export interface Surroundings {
   readonly name: string;
   readonly chance: Chance;
   readonly hasOutbox: boolean;
+  /** With an ORM, the client has to look up whether a transaction has committed. */
+  readonly hasOrm: boolean;
   /** Then nearly all transactions meet others, handlers too, and some send in bulk. */
   readonly isMixed: boolean;
   /** It believes that it runs in Lambda, so it shares hand-overs, and starts no timer for recovery. */
@@ -85,7 +87,6 @@ export class Application {
   #meeting: Meeting | undefined;
   /** Few, because each send is a statement. */
   #bulksLeft = 1;
-  #hasOrm = false;
   #isStopping = false;
   #numbers = 0;
 
@@ -106,11 +107,9 @@ export class Application {
     const cairn = new Cairn({ url: "http://cairn.invalid", retryForMs });
     const recoverEverySeconds = chance.of([2, 10, 30]);
     const options = { schema: "cairn", outbox: this.#at.hasOutbox, recoverEverySeconds, onError: this.report };
-    // With an ORM, the client has to look up whether a transaction has committed.
-    this.#hasOrm = chance.isOneIn(4);
     // The client reads this before its first wait.
     if (this.#at.isFunction) process.env.AWS_LAMBDA_FUNCTION_NAME = this.#at.name;
-    const opening = this.#hasOrm
+    const opening = this.#at.hasOrm
       ? withPostgres(cairn, fromKysely(new Kysely({ dialect: new PostgresDialect({ pool }) }), { pool }), options)
       : withPostgres(cairn, pool, options);
     delete process.env.AWS_LAMBDA_FUNCTION_NAME;
@@ -190,7 +189,7 @@ export class Application {
       if (meeting !== undefined) await this.#endWith(meeting.arrive(), tx, transaction);
       if (chance.isOneIn(12)) throw new Abort();
     };
-    const isOwn = hasOutbox && !this.#hasOrm && chance.isOneIn(5);
+    const isOwn = hasOutbox && !this.#at.hasOrm && chance.isOneIn(5);
     try {
       await (isOwn ? this.#inOwnTransaction(db, work) : db.transaction(work));
       note({ what: "result", transaction, result: "committed" });
@@ -237,7 +236,7 @@ export class Application {
       await tx.query("rollback to savepoint attempt");
       this.#reach("a send undone by a savepoint");
     } else await tx.send(queue, await this.#write(tx, { transaction, queue, ...options }), options);
-    if (this.#hasOrm) this.#reach("a send through an ORM");
+    if (this.#at.hasOrm) this.#reach("a send through an ORM");
   }
 
   /** The transactions of one meeting seldom share these, but a later pack has the same groups and keys again. */

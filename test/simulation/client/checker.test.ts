@@ -120,6 +120,7 @@ describe("an incorrect history of clients", () => {
       [send("a", { fate: "invalid" }), ...rows("a"), { what: "set aside", count: 0 }],
     ],
     ["failed without a cause", "recovery has not waited", [fault, { what: "abort", xid: "1.0a.", ageMs: 100 }]],
+    ["prepared twice", "a stored pack is overlooked", [fault, { what: "overlooked", xid: "1.0a02." }]],
     ["unfinished", "a branch in doubt", [{ what: "unfinished", line: "branch 1.0a. is in doubt" }]],
     ["internal error", "a consumer has ended", [{ what: "bug", line: "TypeError" }]],
   ];

@@ -9,6 +9,7 @@ export const promises = {
   "wrong result":
     "docs/guides/transactions.md: a call that succeeds has committed, and one that rejects has not, or says so",
   "failed without a cause": "docs/guides/transactions.md: recovery finishes only what dead processes have left",
+  "prepared twice": "client/src/coordinator/prepares.ts: no transaction fails because its pack has",
   "flushed too early": "docs/guides/outbox.md: a flush resolves when Cairn has all earlier rows",
   "row dropped": "docs/guides/outbox.md: a row that can't be sent is set aside, and no other",
   "miscounted bytes": "docs/guides/queues.md: a queue stays within its limits, and only a full one refuses a message",
@@ -61,6 +62,9 @@ export const check = (events: readonly Event[]): readonly Anomaly[] => {
       .map((event) =>
         anomaly("failed without a cause", `recovery has rolled back the young branch ${event.xid}`, [event]),
       ),
+    ...all(events, "overlooked").map((event) =>
+      anomaly("prepared twice", `the work of the stored pack ${event.xid} was prepared again`, [event]),
+    ),
     ...all(events, "room")
       .filter(({ room }) => room !== "exact")
       .map((event) => anomaly("miscounted bytes", `${event.queue} is empty, and has ${event.room} room`, [event])),

@@ -6,9 +6,14 @@ import { type ForeignAnswer, foreignAnswers } from "../../support/http/foreign-a
 import type { Chance } from "../history/random.ts";
 import type { Note, Situation } from "./history.ts";
 import type { Host, Network } from "./network.ts";
+import { CallRemedies } from "./remedies.ts";
+import { StoredPacks } from "./stored-packs.ts";
 
 /** The lists of `POST /dtx`, in its request or its response. */
 type Shared = Partial<Record<"prepare" | "commit", readonly { readonly xid: string; readonly problem?: object }[]>>;
+
+/** Cairn's answer to a token that has just expired. It says nothing about an earlier attempt of the call. */
+const REFUSAL = JSON.stringify({ code: "unauthorized", detail: "the token has expired", retryable: false });
 
 export class Gateway {
   readonly #service: Fetch;
@@ -17,6 +22,8 @@ export class Gateway {
   readonly #note: Note;
   /** The process that has prepared each branch, and when its first request for that arrived. */
   readonly #prepares = new Map<string, { readonly who: string; readonly atMs: number }>();
+  readonly #remedies = new CallRemedies();
+  readonly #packs = new StoredPacks();
 
   constructor(service: Fetch, network: Network, chance: Chance, note: Note) {
     this.#service = service;
@@ -28,22 +35,54 @@ export class Gateway {
   async fetch(host: Host, url: string, { signal, ...request }: RequestInit): Promise<Response> {
     const { pathname, search } = new URL(url);
     const kind = request.method === "POST" && pathname.startsWith("/dtx") ? "a call for a branch" : "a call";
+    const call = {
+      who: host.actor.name,
+      method: String(request.method),
+      path: pathname,
+      body: String(request.body ?? ""),
+    };
+    const remedy = this.#remedies.remedyOf(call, (xid) => this.#prepares.get(xid)?.who);
+    const overlooked = this.#packs.overlookedBy(call.path, call.body);
+    if (overlooked !== undefined) this.#note(call.who, { what: "overlooked", xid: overlooked });
+    const prepared = preparedBy(pathname, request);
+    const pack = prepared.find(isPack);
     const send = async (): Promise<Response> => {
-      for (const xid of preparedBy(pathname, request).flatMap((one) => (isPack(one) ? partsOf(one) : one)))
+      // A refused acquire would end its consumer, as it should.
+      if (kind === "a call for a branch" && remedy === "a repeated call" && this.#refuses(host, pack))
+        return { status: 401, headers: new Headers(), text: async () => REFUSAL };
+      for (const xid of prepared.flatMap((one) => (isPack(one) ? partsOf(one) : one)))
         if (!this.#prepares.has(xid)) this.#prepares.set(xid, { who: host.actor.name, atMs: Date.now() });
       const response = await this.#serve(host.actor.name, pathname + search, request);
       // Recovery takes the age of a branch from it.
       response.headers.set("date", new Date(Date.now()).toUTCString());
       this.#observe(host.actor.name, pathname, request, response.status, await response.text());
+      if (pack !== undefined && response.status === 200) this.#packs.noteStored(pack, call.body);
       return response;
     };
-    const response = await this.#network.trip(host, kind, send);
+    const answer = await this.#network.trip(host, kind, send, { remedy });
+    const isFirstPrepare = prepared.length > 0 && remedy === undefined && answer?.status === 200;
+    const response = isFirstPrepare && this.#interruptsPrepare(host, pack) ? undefined : answer;
+    await this.#remedies.noteEnd(call, response);
     if (response !== undefined) return response;
     if (this.#chance.isOneIn(3)) throw new TypeError("fetch failed");
     const name = this.#chance.of(Object.keys(foreignAnswers) as [ForeignAnswer, ...ForeignAnswer[]]);
     const { status, headers, text } = foreignAnswers[name];
     this.#note(host.actor.name, { what: "fault", name: `a proxy answers ${name}` });
     return { status, headers: new Headers(headers), text: async () => text };
+  }
+
+  /** The first faults that lead to the repetition of a stored pack, and to a recovery. By chance alone, they are too rare. */
+  #interruptsPrepare(host: Host, pack: string | undefined): boolean {
+    if (pack !== undefined && this.#network.strikes(host, "a call for a branch loses its answer", 2)) return true;
+    const crashes = this.#network.strikes(host, "a call for a branch is the last before a crash", 20);
+    if (crashes) host.crash();
+    return crashes;
+  }
+
+  #refuses(host: Host, pack: string | undefined): boolean {
+    return pack !== undefined && this.#packs.isStored(pack)
+      ? this.#network.strikes(host, "the repetition of a stored pack is refused", 1.5)
+      : this.#network.strikes(host, "a repeated call is refused", 3);
   }
 
   /** Lets an unpack race some whole commits. The prepare of a part unpacks, and decides nothing. */

@@ -86,6 +86,8 @@ export type Happening =
   | { readonly what: "flush"; readonly since: number; readonly queue: string; readonly found: readonly string[] }
   /** A process has rolled back the branch of another, so long after its prepare had arrived. */
   | { readonly what: "abort"; readonly xid: string; readonly ageMs: number }
+  /** A process has prepared work of this stored pack again, and has asked for none of its parts. */
+  | { readonly what: "overlooked"; readonly xid: string }
   | { readonly what: "call"; readonly line: string }
   /** An error that the client has passed to `onError`, or a warning. */
   | { readonly what: "report"; readonly line: string }

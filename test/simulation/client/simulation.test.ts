@@ -3,8 +3,10 @@ import { afterAll, expect, it } from "vitest";
 import { isFull, sampleOf } from "../../support/suite/size.ts";
 import { sumOf, type Tally } from "../history/reached.ts";
 import { isMixed } from "../mixed-work.ts";
+import { isAboutSecondFaults, stillRare } from "../second-faults.ts";
 import { report } from "./checker.ts";
 import { situationsOfFunctions, situationsOfPacks } from "./history.ts";
+import { secondFaults } from "./network.ts";
 import { isInLambda, simulateClients } from "./simulation.ts";
 import { startVirtualPostgres } from "./virtual-postgres.ts";
 
@@ -40,4 +42,15 @@ it("fixed seeds of functions in Lambda have no anomaly, and share their hand-ove
     reached = sumOf(reached, situations);
   }
   expect(missing()).toEqual([]);
+}, 1_800_000);
+
+it("fixed seeds with second faults have no anomaly, and reach each of those often", async () => {
+  let reached: Tally = {};
+  for (const [i, seed] of FIXED_SEEDS.filter(isAboutSecondFaults).entries()) {
+    if (i >= 6 && stillRare(secondFaults, reached).length === 0) break;
+    const { anomalies, faults } = await simulateClients(seed, server);
+    expect(report(anomalies), `npm run simulate -- --only client --seed ${seed}`).toBe("");
+    reached = sumOf(reached, faults);
+  }
+  expect(stillRare(secondFaults, reached)).toEqual([]);
 }, 1_800_000);

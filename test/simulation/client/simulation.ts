@@ -17,6 +17,7 @@ import { isMixed, roomOf } from "../mixed-work.ts";
 import { newWorld, Process } from "../scheduler/process.ts";
 import { type Actor, oldestFirst, Scheduler, START_MS } from "../scheduler/scheduler.ts";
 import { actors } from "../scheduler/virtual.ts";
+import { isAboutSecondFaults } from "../second-faults.ts";
 import { Application, queues, TABLES } from "./application.ts";
 import { type Anomaly, check } from "./checker.ts";
 import { Database } from "./database.ts";
@@ -58,6 +59,8 @@ const LONGEST_FAULTS_MS = 180_000;
 const LONGEST_END_MS = 600_000;
 /** Longer than commit records are kept. */
 const DOWNTIME_MS = 3 * 86_400_000;
+/** Where the faults go on for so long after the last transaction, they also strike its recovery. */
+const FIRST_RECOVERIES_MS = 20_000;
 /** For a whole run, without a downtime. */
 const STUCK_MS = 3_600_000;
 
@@ -75,6 +78,8 @@ class Simulation {
   readonly #writesInvalidRows: boolean;
   readonly #isMixed: boolean;
   readonly #isInLambda: boolean;
+  readonly #isAboutSecondFaults: boolean;
+  readonly #ormOneIn: number;
   #results = 0;
   #endMs = Number.POSITIVE_INFINITY;
   #downUntilMs = 0;
@@ -85,11 +90,16 @@ class Simulation {
     this.#scheduler = scheduler;
     this.#chance = chance;
     this.#database = new Database(server, scheduler, (name) => this.#note("PostgreSQL", { what: "situation", name }));
-    this.#network = new Network(scheduler, chance, this.#note);
+    this.#isAboutSecondFaults = isAboutSecondFaults(seed);
+    this.#network = new Network(scheduler, chance, this.#note, this.#isAboutSecondFaults);
     this.#function = new SimulatedFunction(chance);
     this.#isMixed = isMixed(seed);
     this.#isInLambda = isInLambda(seed);
-    const all = this.#isInLambda || (this.#isMixed ? false : chance.of([false, false, true, true, undefined]));
+    // Only an ORM with the outbox asks PostgreSQL about a transaction that has no commit record.
+    const isAboutOrms = seed % 10 === 0;
+    this.#ormOneIn = isAboutOrms ? 1 : 4;
+    const all =
+      this.#isInLambda || isAboutOrms || (this.#isMixed ? false : chance.of([false, false, true, true, undefined]));
     this.#outboxes = Array.from({ length: chance.whole(2, 3) }, () => all ?? chance.isOneIn(2));
     this.#writesInvalidRows = chance.isOneIn(4);
   }
@@ -146,6 +156,7 @@ class Simulation {
     }
     while (!this.#isOver()) await sleep(100);
     if (chance.isOneIn(4)) await this.#downForDays();
+    else if (this.#isAboutSecondFaults) await sleep(FIRST_RECOVERIES_MS);
     this.#network.isCalm = true;
     scheduler.strategy = oldestFirst;
 
@@ -220,6 +231,7 @@ class Simulation {
       name,
       chance,
       hasOutbox,
+      hasOrm: chance.isOneIn(this.#ormOneIn),
       isMixed: this.#isMixed,
       isFunction: this.#isInLambda && !chance.isOneIn(6),
       writesInvalidRows: this.#writesInvalidRows,
@@ -246,7 +258,7 @@ class Simulation {
     this.#note("the simulation", { what: "fault", name: "all processes are down for days" });
     this.#downUntilMs = Date.now() + DOWNTIME_MS;
     for (const host of this.#hosts.values()) host.crash();
-    await sleep(DOWNTIME_MS + 20_000);
+    await sleep(DOWNTIME_MS + FIRST_RECOVERIES_MS);
   }
 
   /** Something that moves between two of these reads could escape them, so the answer counts only if nothing has happened. */

@@ -4,6 +4,7 @@ import { withErrorForCommit } from "../../support/commit-answer.ts";
 import { requestOf } from "./backend.ts";
 import type { Session } from "./database.ts";
 import type { Host, Network } from "./network.ts";
+import { remedyIn } from "./remedies.ts";
 
 type Link = Pick<Network, "trip" | "errorOfCommit">;
 
@@ -58,7 +59,8 @@ export class SimulatedSocket extends Duplex {
   async #exchange(): Promise<void> {
     const request = Buffer.concat(this.#unsent.splice(0));
     if (this.destroyed) return;
-    const kind = /^Q.{4}(.*; )?commit\b/is.test(request.toString("latin1")) ? "a COMMIT" : "a statement";
+    const text = request.toString("latin1");
+    const kind = /^Q.{4}(.*; )?commit\b/is.test(text) ? "a COMMIT" : "a statement";
     const send = async (): Promise<Buffer | undefined> => {
       const error = kind === "a COMMIT" ? this.#network.errorOfCommit(this.#host) : undefined;
       const answer = await this.#session.send(error?.commits === false ? ROLLBACK : request);
@@ -67,7 +69,10 @@ export class SimulatedSocket extends Duplex {
       return (error && answer && withErrorForCommit(answer, error.code)) ?? answer;
     };
     this.#isTravelling = true;
-    const answer = await this.#network.trip(this.#host, kind, send, this.#session.close);
+    const answer = await this.#network.trip(this.#host, kind, send, {
+      hangUp: this.#session.close,
+      remedy: remedyIn(text),
+    });
     this.#isBroken = answer === undefined;
     if (this.#isBroken) this.#reset();
     else if (!this.destroyed) this.push(answer);

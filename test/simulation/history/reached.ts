@@ -3,7 +3,7 @@
 import { parseDelivery } from "../../../shared/domain/delivery.ts";
 import { SEQUENCES_OF_A_GROWTH } from "../../../shared/domain/queue.ts";
 import { delayIndexSk, pickListSk } from "../../../shared/records/keys.ts";
-import { type FaultName, faults } from "../scheduler/faults.ts";
+import { type FaultName, faultPairs, faults, type PairName } from "../scheduler/faults.ts";
 import type { Row } from "../scheduler/table.ts";
 import { branchIn, gather, isCertain, isPrepared } from "./facts.ts";
 import type { Entry } from "./history.ts";
@@ -19,11 +19,22 @@ const events = [
   "a bell repeated",
 ] as const;
 
-export type Reach = (fault: FaultName | (typeof events)[number]) => void;
+/** Work that handles an earlier fault. In the runs about second faults, it is done by an actor of this name. */
+export const remedies = ["a repeated request", "a request that is repeated again", "the scheduled recovery"] as const;
+export type Remedy = (typeof remedies)[number];
+
+/** Each counts when its second fault strikes. */
+export const secondFaults = [
+  ...(Object.keys(faultPairs) as PairName[]),
+  ...remedies.map((remedy) => `a fault during ${remedy}` as const),
+];
+
+export type Reach = (fault: FaultName | (typeof events | typeof secondFaults)[number]) => void;
 
 export type Tally = Record<string, number>;
 
-export const noFaults = (): Tally => Object.fromEntries([...Object.keys(faults), ...events].map((name) => [name, 0]));
+export const noFaults = (): Tally =>
+  Object.fromEntries([...Object.keys(faults), ...events, ...secondFaults].map((name) => [name, 0]));
 
 export const sumOf = (a: Tally, b: Tally): Tally =>
   Object.fromEntries(Object.keys({ ...a, ...b }).map((name) => [name, (a[name] ?? 0) + (b[name] ?? 0)]));

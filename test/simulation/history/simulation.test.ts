@@ -1,7 +1,9 @@
 // tags: slow
 import { expect, it } from "vitest";
 import { isFull } from "../../support/suite/size.ts";
-import { sumOf, type Tally } from "./reached.ts";
+import { isMixed } from "../mixed-work.ts";
+import { isAboutSecondFaults, stillRare } from "../second-faults.ts";
+import { secondFaults, sumOf, type Tally } from "./reached.ts";
 import { simulate } from "./simulation.ts";
 import { report } from "./verdict.ts";
 
@@ -13,9 +15,11 @@ const COVERING = [12, 18, 19, 22, 24];
 const first = [...ONCE_FAILED, ...COVERING];
 const USUAL_RUNS = isFull ? 35 : first.length;
 
+const isSecond = (name: string): boolean => secondFaults.some((second) => second === name);
+
 it("fixed seeds have no anomaly, and reach each fault and each rare situation", async () => {
   let reached: Tally = {};
-  const missing = () => Object.keys(reached).filter((name) => reached[name] === 0);
+  const missing = () => Object.keys(reached).filter((name) => reached[name] === 0 && !isSecond(name));
   for (const [i, seed] of [...new Set([...first, ...FIXED_SEEDS])].entries()) {
     // Any change of the broker changes the runs. More seeds keep that from failing this test by chance.
     if (i >= USUAL_RUNS && missing().length === 0) break;
@@ -24,4 +28,19 @@ it("fixed seeds have no anomaly, and reach each fault and each rare situation", 
     reached = sumOf(reached, { ...faults, ...situations });
   }
   expect(missing()).toEqual([]);
+});
+
+it("fixed seeds with second faults have no anomaly, and reach each of those often", async () => {
+  let reached: Tally = {};
+  for (const [i, seed] of FIXED_SEEDS.filter(isAboutSecondFaults).entries()) {
+    if (i >= 3 && stillRare(secondFaults, reached).length === 0) break;
+    const { anomalies, faults } = await simulate(seed);
+    expect(report(anomalies), `npm run simulate -- --only service --seed ${seed}`).toBe("");
+    reached = sumOf(reached, faults);
+  }
+  expect(stillRare(secondFaults, reached)).toEqual([]);
+});
+
+it("the seeds that once failed have kept their runs: none has mixed work or second faults", () => {
+  expect(ONCE_FAILED.filter((seed) => isMixed(seed) || isAboutSecondFaults(seed))).toEqual([]);
 });

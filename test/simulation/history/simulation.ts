@@ -15,6 +15,8 @@ import { isMixed } from "../mixed-work.ts";
 import { newWorld, Process, type World } from "../scheduler/process.ts";
 import { oldestFirst, Scheduler, START_MS } from "../scheduler/scheduler.ts";
 import type { Row } from "../scheduler/table.ts";
+import { actors } from "../scheduler/virtual.ts";
+import { isAboutSecondFaults } from "../second-faults.ts";
 import { deadLetterQueue, declareAll, queues } from "./broker.ts";
 import { type Caller, consume, grow, importAll, produce, remind, transact } from "./callers.ts";
 import { attach, declare, drain, enqueue, stats } from "./calls.ts";
@@ -24,7 +26,7 @@ import { toLines } from "./history.ts";
 import { declareMixed, finishMixed, mixedRoles } from "./mixing.ts";
 import { transactPacked } from "./packing.ts";
 import { Chance } from "./random.ts";
-import { noFaults, type Reach, situationsIn, type Tally } from "./reached.ts";
+import { noFaults, type Reach, type Remedy, situationsIn, type Tally } from "./reached.ts";
 import { heavy, keep, PatientRecorder } from "./repeating-clients.ts";
 import { type Role, roles } from "./roles.ts";
 import { finishSoak, type ServiceUnderSoak, type SoakResult } from "./run-soak.ts";
@@ -88,6 +90,9 @@ class Simulation implements ServiceUnderSoak {
   readonly #machines: readonly [Machine, ...Machine[]];
   readonly #queues: readonly [string, ...string[]];
   readonly #isMixed: boolean;
+  readonly #hasSecondFaults: boolean;
+  /** By caller and request: how often in a row it has got no result. */
+  readonly #failures = new Map<string, number>();
   readonly #dispatchers = new Set<Promise<unknown>>();
   #phase: "start" | "faults" | "end" | "calm" = "start";
   #mostOffMs = 0;
@@ -96,6 +101,7 @@ class Simulation implements ServiceUnderSoak {
     this.#world = world;
     this.#chance = new Chance(seed);
     this.#isMixed = isMixed(seed);
+    this.#hasSecondFaults = isAboutSecondFaults(seed);
     this.#machines = [this.#newMachine(), this.#newMachine(), this.#newMachine()];
     const any = () => (this.#chance.isOneIn(4) ? pushedQueue : this.#chance.of(queues));
     this.#queues = [any(), ...Array.from({ length: this.#chance.whole(0, 3) }, any)];
@@ -114,14 +120,16 @@ class Simulation implements ServiceUnderSoak {
     await this.#machines[0].process.raiseLevel();
     await this.#declare();
     this.#phase = "faults";
-    scheduler.strategy = chaos(scheduler, chance, this.#reach);
+    scheduler.strategy = chaos(scheduler, chance, this.#reach, this.#hasSecondFaults);
     const cast = [...always, ...sometimes.filter(() => chance.isOneIn(3)), ...(this.#isMixed ? mixedRoles : [])];
     // So two clocks differ by at most 10 s, as guarantee 6 requires.
     const jumpMs = chance.of([0, 0, 500, 5_000]);
     await Promise.all([
       ...cast.map(([who, play]) => scheduler.spawn(who, () => play(this.#caller(who), who))),
       this.#repeat(300, ({ process }) => process.runWorker(chance.of(["once", "twice", "twice at once"]))),
-      this.#repeat(8_000, ({ process }) => process.runSchedule()),
+      this.#repeat(this.#hasSecondFaults ? 1_000 : 8_000, ({ process }) =>
+        this.#as("the scheduled recovery", () => process.runSchedule()),
+      ),
       chance.isOneIn(2) && this.#repeat(3_000, async (machine) => this.#crash(machine)),
       chance.isOneIn(3) && this.#repeat(4_000, (machine) => this.#markAny(machine)),
       jumpMs > 0 && this.#repeat(3_000, async (machine) => this.#jump(machine, chance.whole(-jumpMs, jumpMs))),
@@ -204,7 +212,27 @@ class Simulation implements ServiceUnderSoak {
     return { who, to: this.to, chance: this.#chance, isOver: this.#isOver, queues: this.#queues };
   }
 
+  /** Lets the strategy see that the work handles an earlier fault. */
+  #as<T>(remedy: Remedy, work: () => Promise<T>): Promise<T> {
+    return this.#hasSecondFaults ? this.#world.scheduler.spawn(remedy, work) : work();
+  }
+
   readonly #fetch: Fetch = async (path, request) => {
+    const key = JSON.stringify([actors.getStore()?.name, path, request]);
+    const failures = this.#failures.get(key) ?? 0;
+    const send = () => this.#send(path, request);
+    const remedy = failures === 1 ? "a repeated request" : "a request that is repeated again";
+    try {
+      const response = await (failures === 0 ? send() : this.#as(remedy, send));
+      this.#failures.set(key, response.status < 500 ? 0 : failures + 1);
+      return response;
+    } catch (error) {
+      this.#failures.set(key, failures + 1);
+      throw error;
+    }
+  };
+
+  readonly #send: Fetch = async (path, request) => {
     const answered = this.#chance.of(this.#machines).process.fetch(path, request);
     // The handler goes on without its caller.
     const patienceMs = this.#phase === "faults" ? this.#chance.of([1_000, 30_000]) : 30_000;

@@ -12,6 +12,8 @@ export interface Fault {
   readonly attempt: (attempt: Attempt) => Promise<object>;
   /** It also replaces all further attempts. */
   readonly isLasting?: true;
+  /** Strikes the handling of this fault: the SDK's retry, or the next call of the invocation to which it applies. */
+  readonly second?: { readonly at: "retry" | "next call"; readonly fault: Fault };
 }
 
 /** One attempt of a call, and what a fault can do there. */
@@ -85,3 +87,25 @@ export const faults = {
 } as const;
 
 export type FaultName = keyof typeof faults;
+
+const pair = (first: FaultName, at: "retry" | "next call", second: FaultName): Fault => ({
+  ...faults[first],
+  appliesTo: isWrite,
+  second: { at, fault: faults[second] },
+});
+
+/** A fault of a write, and a second one while the service handles the first. */
+export const faultPairs = {
+  "response lost, and so is the retry's": pair("response lost", "retry", "response lost"),
+  "response lost, and the retry in conflict": pair("response lost", "retry", "in conflict"),
+  "response lost, and every retry throttled": pair("response lost", "retry", "throttled every time"),
+  "response lost, and the next call gets 5xx every time": pair("response lost", "next call", "5xx every time"),
+  "in conflict, and the next write is applied with 5xx": pair("in conflict", "next call", "applied, 5xx"),
+  "every response lost, and the next call gets 5xx every time": pair(
+    "every response lost",
+    "next call",
+    "5xx every time",
+  ),
+} as const;
+
+export type PairName = keyof typeof faultPairs;

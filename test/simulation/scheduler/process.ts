@@ -18,7 +18,7 @@ import { fetchThrough } from "../../support/http/gateway.ts";
 import { Scope } from "../../support/request-scope.ts";
 import { MemoryQueues } from "../../support/tables/memory-queues.ts";
 import { type Deliveries, runWorkers } from "../../support/workers.ts";
-import { type Attempt, FROZEN_MS } from "./faults.ts";
+import { type Attempt, type Fault, FROZEN_MS } from "./faults.ts";
 import type { Scheduler } from "./scheduler.ts";
 import { newClient, withRetries } from "./sdk.ts";
 import { type Call, Table, type View } from "./table.ts";
@@ -45,6 +45,8 @@ export class Process {
   readonly #world: World;
   readonly #parts: Partial<ServiceParts>;
   readonly #running = new Set<Scope>();
+  /** The second faults that wait for the next call of an invocation. */
+  readonly #seconds = new WeakMap<Scope, Fault>();
   /** Only calls with a fault pass through the SDK, which takes more time than all the rest. */
   #clients: { table?: DynamoDBClient; queue?: DynamoDBClient } = {};
   #service: Service | undefined;
@@ -125,7 +127,10 @@ export class Process {
     const kind = call.operation === "SendMessageBatch" ? "queue" : "table";
     const send = async (view?: View) =>
       kind === "queue" ? queues.send(call.input as SendMessageBatchRequest) : table.answer(call, scheduler.nowMs, view);
-    const fault = await scheduler.step(call);
+    const waiting = this.#seconds.get(scope);
+    const second = waiting?.appliesTo(call) ? waiting : undefined;
+    if (second !== undefined) this.#seconds.delete(scope);
+    const fault = (await scheduler.step(call)) ?? second;
     if (fault === undefined) return send();
     const attempt: Attempt = {
       ...call,
@@ -142,13 +147,21 @@ export class Process {
       deleteExpired: () => table.deleteExpired(scheduler.nowMs),
     };
     this.#clients[kind] ??= newClient(kind);
-    return withRetries(this.#clients[kind], call, (nth) =>
+    const answered = withRetries(this.#clients[kind], call, (nth) =>
       nth === 0
         ? fault.attempt(attempt)
-        : scope.unlessStopped(() => (fault.isLasting ? fault.attempt(attempt) : send())),
+        : scope.unlessStopped(() => faultOfRetry(fault, nth)?.attempt(attempt) ?? send()),
     );
+    const next = fault.second?.at === "next call" && fault.second.fault;
+    return next ? answered.finally(() => this.#seconds.set(scope, next)) : answered;
   }
 }
+
+/** `nth` counts the retries from 1. */
+const faultOfRetry = (first: Fault, nth: number): Fault | undefined => {
+  if (first.second?.at !== "retry") return first.isLasting && first;
+  return nth === 1 || first.second.fault.isLasting ? first.second.fault : undefined;
+};
 
 const scopes = new AsyncLocalStorage<Scope>();
 const addressed = new AsyncLocalStorage<Process>();

@@ -2,7 +2,7 @@
 import { expectOk } from "../../../support/steps/moves.ts";
 import { changesBetween } from "../../../support/tables/table-changes.ts";
 import type { Deliveries } from "../../../support/workers.ts";
-import { type FaultName, faults } from "../../scheduler/faults.ts";
+import { faultPairs, faults as singleFaults } from "../../scheduler/faults.ts";
 import { randomFrom } from "../../scheduler/random.ts";
 import { type Actor, oldestFirst, type Step, type Strategy } from "../../scheduler/scheduler.ts";
 import { judge, type Outcome } from "../judge.ts";
@@ -11,6 +11,9 @@ import { type Act, type Reply, routeOf, type Stage } from "../scenario.ts";
 import { newStage, play, type Scene } from "../stage.ts";
 import { deletesQueue, namesIn, readFinal, readVisible } from "../state.ts";
 import { isUnfinished, summaryOf } from "../summary.ts";
+
+export const faults = { ...singleFaults, ...faultPairs };
+export type FaultName = keyof typeof faults;
 
 export interface Case {
   /** What happens before the crash: the request, and pauses in milliseconds. */

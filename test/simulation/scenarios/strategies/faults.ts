@@ -1,17 +1,17 @@
 /**
- * The crash matrix: every fault at every call of a request. Then the process crashes, recovery runs, and the client repeats
- * its request if it has to. In the references, the whole request comes before the crash, after it, or both.
+ * The crash matrix: every fault, and every pair of faults, at every call of a request. Then the process crashes, recovery runs, and
+ * the client repeats its request if it has to. In the references, the whole request comes before the crash, after it, or both.
  */
 import { fnv1a } from "../../../../shared/domain/name.ts";
 import type { Deliveries } from "../../../support/workers.ts";
-import { type FaultName, FROZEN_MS, faults, isRead, isWrite } from "../../scheduler/faults.ts";
+import { FROZEN_MS, isRead, isWrite } from "../../scheduler/faults.ts";
 import type { Step } from "../../scheduler/scheduler.ts";
 import { judge, lowCounters, type Outcome, type Tolerance } from "../judge.ts";
 import { routeOf } from "../scenario.ts";
 import { isEachFault, isSample, only, seed } from "../settings.ts";
 import { failIn, type Scene } from "../stage.ts";
 import { byMessage } from "../tolerances.ts";
-import { type Case, type Played, playCase } from "./crash.ts";
+import { type Case, type FaultName, faults, type Played, playCase } from "./crash.ts";
 import { textOfCall } from "./footprint.ts";
 
 /** Longer than expiring records are kept, and longer than a retention of an hour. */
@@ -21,7 +21,7 @@ const names = (Object.keys(faults) as FaultName[]).filter((name) => name.include
 const named = (pattern: RegExp): readonly FaultName[] => names.filter((name) => pattern.test(name));
 
 /** The write may have succeeded, and the service never learns it. So it cannot tell its caller. */
-const IN_DOUBT = named(/every response lost|lost, frozen/);
+const IN_DOUBT = named(/every response lost|lost, frozen|every retry/);
 /** These may leave payloads and blocks that were stored before any record referred to them. */
 const ORPHANING = named(/stopped|every|late|frozen/);
 
