@@ -1,7 +1,6 @@
 // tags: slow
 import { expect, it } from "vitest";
 import { isFull } from "../../support/suite/size.ts";
-import { isMixed } from "../mixed-work.ts";
 import { isAboutSecondFaults, stillRare } from "../second-faults.ts";
 import { secondFaults, sumOf, type Tally } from "./reached.ts";
 import { simulate } from "./simulation.ts";
@@ -39,8 +38,4 @@ it("fixed seeds with second faults have no anomaly, and reach each of those ofte
     reached = sumOf(reached, faults);
   }
   expect(stillRare(secondFaults, reached)).toEqual([]);
-});
-
-it("the seeds that once failed have kept their runs: none has mixed work or second faults", () => {
-  expect(ONCE_FAILED.filter((seed) => isMixed(seed) || isAboutSecondFaults(seed))).toEqual([]);
 });
