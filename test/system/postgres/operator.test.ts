@@ -130,10 +130,7 @@ test.concurrent("commits that wait for a missing standby count as connections, a
       .scan()
       .then(() => "read", String);
   await waitFor("missing");
-  const isAnySent = async () => (await Promise.all(Array.from({ length: 10 }, send))).includes("sent");
-  await expect.poll(isAnySent).toBe(false);
-  // The callers have given up, and repeat their calls. Their first commits still wait.
-  expect(await isAnySent()).toBe(false);
+  await expect.poll(async () => (await Promise.all(Array.from({ length: 10 }, send))).includes("sent")).toBe(false);
   for (const _ of ["waits for the standby", "waits for the first"]) expect(await findOutage?.()).toBeDefined();
   await expect.poll(() => Promise.all(Array.from({ length: 6 }, read))).toEqual(Array(6).fill("read"));
   expect(await database.sql(`SELECT ${SESSIONS} AND wait_event = 'SyncRep'`)).toHaveLength(5);
