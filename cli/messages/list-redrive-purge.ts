@@ -1,6 +1,7 @@
-import type { Message, MessagePage, Purged, QueueWithStats, Redriven } from "../../client/src/api.ts";
+import type { Message, MessagePage, Purged, QueueWithStats } from "../../client/src/api.ts";
 import { ifExists } from "../../client/src/errors.ts";
 import { ofNewService } from "../../client/src/http/older-service.ts";
+import { redriveToEnd } from "../../client/src/queues/continued.ts";
 import { countsLine, messageState, whyDead } from "../../shared/diagnosis/descriptions.ts";
 import { failureLine, findDeadLetters } from "../../shared/diagnosis/failing.ts";
 import { firstPage } from "../../shared/diagnosis/pages.ts";
@@ -166,7 +167,7 @@ export const redrive = async (
   to: string | undefined,
 ): Promise<Report> => {
   const body = { ...(to !== undefined && { to }), ...(sequences.length > 0 && { sequences }) };
-  const redriven: Redriven = await service.call("POST", `${queuePath(queue)}/redrive`, body);
+  const redriven = await redriveToEnd((one) => service.call("POST", `${queuePath(queue)}/redrive`, one), body);
   const isMissing = !redriven.more && redriven.redriven + redriven.left < sequences.length;
   return {
     data: redriven,

@@ -391,7 +391,7 @@ export type Problem = {
   readonly heldForMs?: number;
 };
 
-export type Purged = { readonly purged: number; readonly more: boolean };
+export type Purged = { readonly purged: number; readonly more: boolean; readonly cursor?: string };
 
 export type Queue = {
   readonly queue: string;
@@ -554,7 +554,12 @@ export type RecoveryPage = {
   readonly cursor?: string;
 };
 
-export type Redriven = { readonly redriven: number; readonly left: number; readonly more: boolean };
+export type Redriven = {
+  readonly redriven: number;
+  readonly left: number;
+  readonly more: boolean;
+  readonly cursor?: string;
+};
 
 export type Rejected = {
   readonly outcomes: readonly {

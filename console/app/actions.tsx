@@ -13,7 +13,7 @@ import type {
 } from "../../client/src/api.ts";
 import { effectOf, type Unfinished } from "../../shared/diagnosis/descriptions.ts";
 import { leasedPages } from "../../shared/diagnosis/diagnosis.ts";
-import { pagesOf } from "../../shared/diagnosis/pages.ts";
+import { type Api, PAGE, pagesOf } from "../../shared/diagnosis/pages.ts";
 import { branchPath, queuePath, sessionPath, timerPath } from "../../shared/diagnosis/paths.ts";
 import type { ListedQueue } from "../../shared/diagnosis/problems.ts";
 import { counted } from "../../shared/diagnosis/words.ts";
@@ -101,31 +101,46 @@ export const redrive = (queue: string, sequences: readonly string[]): Action => 
   question: `Redrive ${counted(sequences.length, "message")}?`,
   details: <p>Each dead letter returns to the queue that it came from. Fix the cause first, or it will fail again.</p>,
   async *run(api) {
-    const { redriven } = await api.call<Redriven>("POST", `${queuePath(queue)}/redrive`, { sequences });
-    yield { text: moved(redriven, sequences.length) };
+    yield { text: moved(await workOn(api, queue, "redrive", { sequences }), sequences.length) };
   },
 });
 
-/** Moves a page at a time. It ends after `depth` messages, because those that fail again return to this queue. */
-export const redriveAll = ({ queue, depth }: ListedQueue): Action => ({
+/** So many messages are moved between two reports of the progress. */
+const REDRIVEN_AT_ONCE = 100;
+
+/** Lists all dead letters before it moves any, because those that fail again return to this queue. */
+export const redriveAll = ({ queue }: ListedQueue): Action => ({
   ...redrive(queue, []),
   verb: "Redrive all",
   question: `Redrive all dead letters of ${queue}?`,
   async *run(api) {
-    const total = Math.max(1, Number(depth));
-    let tried = 0;
-    let redriven = 0;
+    const all: string[] = [];
     yield { text: moved(0, 0), fraction: 0 };
-    for await (const { messages } of pagesOf<MessagePage>(api, `${queuePath(queue)}/messages?limit=100`)) {
-      const sequences = messages.slice(0, total - tried).map(({ sequence }) => sequence);
-      if (sequences.length > 0)
-        redriven += (await api.call<Redriven>("POST", `${queuePath(queue)}/redrive`, { sequences })).redriven;
+    for await (const { messages } of pagesOf<MessagePage>(api, `${queuePath(queue)}/messages?limit=${PAGE}`)) {
+      all.push(...messages.map(({ sequence }) => sequence));
+      yield { text: `Found ${counted(all.length, "message")}. ${moved(0, 0)}`, fraction: 0 };
+    }
+    let [tried, redriven] = [0, 0];
+    while (tried < all.length) {
+      const sequences = all.slice(tried, tried + REDRIVEN_AT_ONCE);
+      redriven += await workOn(api, queue, "redrive", { sequences });
       tried += sequences.length;
-      yield { text: moved(redriven, tried), fraction: tried / total };
-      if (tried === total) return;
+      yield { text: moved(redriven, tried), fraction: tried / all.length };
     }
   },
 });
+
+/** Returns how many of the messages were moved or deleted. Their sequences limit the work, so a further call needs no cursor. */
+async function workOn(
+  api: Api,
+  queue: string,
+  verb: "redrive" | "purge",
+  body: { readonly sequences: readonly string[] },
+): Promise<number> {
+  const answer = await api.call<Redriven | Purged>("POST", `${queuePath(queue)}/${verb}`, body);
+  const count = "purged" in answer ? answer.purged : answer.redriven;
+  return answer.more && count > 0 ? count + (await workOn(api, queue, verb, body)) : count;
+}
 
 const moved = (count: number, tried: number): string =>
   `Moved ${counted(count, "message")} back.${count < tried ? ` ${tried - count} not moved: no available dead letter, or its queue is full or deleted.` : ""}`;
@@ -155,7 +170,7 @@ export const remove = (queue: string, messages: readonly Message[]): Action => (
     let purged = 0;
     for (const [isDelayed, some] of Map.groupBy(messages, ({ state }) => state === "delayed")) {
       const body = { sequences: some.map(({ sequence }) => sequence), ...(isDelayed && { state: "delayed" }) };
-      purged += (await api.call<Purged>("POST", `${queuePath(queue)}/purge`, body)).purged;
+      purged += await workOn(api, queue, "purge", body);
     }
     const others = messages.length - purged;
     yield {

@@ -1,7 +1,11 @@
 import { queueRoutes } from "../../shared/api/routes/queues.ts";
 import { submitRequest } from "../../shared/broker/async/requests.ts";
+import { idempotencyOf } from "../../shared/broker/core/idempotency.ts";
+import { generationToDelete } from "../../shared/broker/queues/queues.ts";
 import { submitRoute } from "../../shared/route.ts";
 
-export const handler = submitRoute(queueRoutes["queues/delete"], (context, call) =>
-  submitRequest(context, { kind: "delete-queue", queue: call.name("queue"), ...call.query }, call.asyncSession),
-);
+export const handler = submitRoute(queueRoutes["queues/delete"], async (context, call) => {
+  const queue = call.name("queue");
+  const pinned = call.asyncSession === undefined ? await generationToDelete(context, queue, idempotencyOf(call)) : {};
+  return submitRequest(context, { kind: "delete-queue", queue, ...call.query, ...pinned }, call.asyncSession);
+});

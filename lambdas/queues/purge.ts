@@ -3,8 +3,10 @@ import { idempotencyOf, unlessAnswered } from "../../shared/broker/core/idempote
 import { purge } from "../../shared/broker/queues/settle/purge.ts";
 import { route } from "../../shared/route.ts";
 
-export const handler = route(queueRoutes["queues/purge"], (context, call) =>
-  unlessAnswered(context, idempotencyOf(call), () =>
-    purge(context, call.name("queue"), call.body.sequences, [call.body.state ?? "available"]),
-  ),
-);
+export const handler = route(queueRoutes["queues/purge"], (context, call) => {
+  const { sequences, state = "available", cursor } = call.body;
+  const idempotency = idempotencyOf(call);
+  return unlessAnswered(context, idempotency, () =>
+    purge(context, call.name("queue"), sequences, [state], { cursor, idempotency }),
+  );
+});

@@ -3,6 +3,9 @@ import { idempotencyOf, unlessAnswered } from "../../shared/broker/core/idempote
 import { redrive } from "../../shared/broker/queues/settle/redrive.ts";
 import { route } from "../../shared/route.ts";
 
-export const handler = route(queueRoutes["queues/redrive"], (context, call) =>
-  unlessAnswered(context, idempotencyOf(call), () => redrive(context, call.name("queue"), call.body)),
-);
+export const handler = route(queueRoutes["queues/redrive"], (context, call) => {
+  const idempotency = idempotencyOf(call);
+  return unlessAnswered(context, idempotency, () =>
+    redrive(context, call.name("queue"), { ...call.body, idempotency }),
+  );
+});

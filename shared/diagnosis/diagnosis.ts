@@ -1,7 +1,7 @@
 /** What `cairn queues` and the console read to find problems. It also runs in a browser. */
 import type { LeasePage, PreparedPage, QueuePage, QueueWithStats, SessionPage } from "../../client/src/api.ts";
 import { MANY_DELIVERIES, mostFailed, originsOf } from "./failing.ts";
-import { type Api, allOf, firstPage, PAGE, pagesOf, preparedBranches } from "./pages.ts";
+import { type Api, allOf, firstPage, PAGE, preparedBranches } from "./pages.ts";
 import { queuePath } from "./paths.ts";
 import { type Lease, type ListedQueue, type Problem, type QueueState, urgencyOf } from "./problems.ts";
 import { age, counted } from "./words.ts";
@@ -88,10 +88,12 @@ export const bySession = (
   [...Map.groupBy(leases, ({ session }) => session)].toSorted(([, a], [, b]) => b.length - a.length);
 
 export async function* leasedPages(service: Api, name: string, session?: string): AsyncGenerator<readonly string[]> {
-  for await (const page of pagesOf<LeasePage>(service, `${queuePath(name)}/leases?limit=${PAGE}`)) {
-    const leases = page.leases.filter((lease) => session === undefined || lease.session === session);
-    if (leases.length > 0) yield leases.map(({ sequence }) => sequence);
-  }
+  // All are listed first. Consumers replace the leases that the caller ends, and a later page would have those.
+  const { entries } = await allOf(service, `${queuePath(name)}/leases?limit=${PAGE}`, (page: LeasePage) => page.leases);
+  const sequences = entries.flatMap((lease) =>
+    session === undefined || lease.session === session ? lease.sequence : [],
+  );
+  for (let at = 0; at < sequences.length; at += PAGE) yield sequences.slice(at, at + PAGE);
 }
 
 /** Those with the most work first. */

@@ -37,6 +37,8 @@ export type Request =
       readonly ifEmpty: boolean;
       readonly ifUnused: boolean;
       readonly force?: boolean;
+      /** Never in a stored command. */
+      readonly generation?: string | undefined;
     }
   | { readonly kind: "declare-exchange"; readonly exchange: string; readonly settings: ExchangeSettings }
   | { readonly kind: "delete-exchange"; readonly exchange: string }

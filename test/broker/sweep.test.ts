@@ -100,7 +100,7 @@ describe("purge", () => {
     const call = table.call();
     const queue = await declared(call);
     await put(call, queue, ["a"]);
-    expect(await purge(table.call(0), queue.name)).toEqual({ purged: 0, more: true });
+    expect(await purge(table.call(0), queue.name)).toEqual({ purged: 0, more: true, cursor: expect.any(String) });
     expect(await purge(table.call(), queue.name)).toEqual({ purged: 1, more: false });
   });
 });

@@ -4,6 +4,7 @@ import type { Connection } from "../http/connection.ts";
 import { ofNewService, tooOld } from "../http/older-service.ts";
 import { decodeBody } from "../sending/encoding.ts";
 import { MESSAGES_PER_CALL } from "../sending/limits.ts";
+import { redriveToEnd } from "./continued.ts";
 
 const STATES = ["available", "delayed", "retrying", "leased", "held"] as const;
 
@@ -144,16 +145,11 @@ export class Backlog {
       );
     }
     if (options.sequences?.length === 0) return { redriven: 0, left: 0 };
-    for (let redriven = 0; ; ) {
-      // The service refuses a misspelled option, without which other messages would move.
-      const answer = await this.#connection.call<Redriven>("POST", `${this.#path}/redrive`, {
-        body: options,
-        headers: { "idempotency-key": randomUUID() },
-      });
-      redriven += answer.redriven;
-      // Each call begins with the messages that the one before has left, so one that moves nothing would be repeated for ever.
-      if (!answer.more || answer.redriven === 0) return { redriven, left: answer.left };
-    }
+    const post = (body: object): Promise<Redriven> =>
+      this.#connection.call("POST", `${this.#path}/redrive`, { body, headers: { "idempotency-key": randomUUID() } });
+    // The service refuses a misspelled option, without which other messages would move.
+    const { redriven, left } = await redriveToEnd(post, options);
+    return { redriven, left };
   }
 }
 

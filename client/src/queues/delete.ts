@@ -1,3 +1,4 @@
+import { randomUUID } from "node:crypto";
 import { isCode } from "../errors.ts";
 import type { Connection } from "../http/connection.ts";
 
@@ -8,7 +9,10 @@ export const deleteResource = async (connection: Connection, path: string, param
     .map((pair) => pair.map(encodeURIComponent).join("="))
     .join("&");
   try {
-    await connection.call("DELETE", query === "" ? path : `${path}?${query}`);
+    await connection.call("DELETE", query === "" ? path : `${path}?${query}`, {
+      // With it, a repetition spares a new queue of the same name.
+      headers: { "idempotency-key": randomUUID() },
+    });
   } catch (error) {
     if (!(isCode(error, "not-found") && error.wasRepeated)) throw error;
   }

@@ -10,6 +10,9 @@ const aboutTargets: readonly string[] = [
   "A call that fails at once on an idle connection, or that SQS doesn't answer, may have arrived, and counts as blocked. `push.owner` is set by `CairnSubscription` and `cairn start --push`, which change only their own subscription.",
 ];
 
+const continued =
+  "`more` means that the time limit was reached. For the rest, repeat the body with the `cursor` of the answer, and with a new `Idempotency-Key` if you use one. Such a call leaves alone the messages that have arrived since the first call began. It gets 404 if the queue has been deleted since then.";
+
 export const queueRoutes = {
   "queues/list": {
     call: "GET /queues",
@@ -90,8 +93,9 @@ export const queueRoutes = {
     description: [
       "The name can be used again at once; a new queue of that name shares nothing with the old one. All messages, leased ones too, go to the dead-letter queue, or are dropped if there is none. Messages held by a branch follow when the branch ends. Its timers are dropped; with `ifEmpty`, a queue that has one is not deleted.",
       "Refused with 409 `not-allowed` while other queues use this one as their `deadLetterQueue`. With `force` it is deleted anyway; those queues then drop and count their dead letters.",
+      "With an `Idempotency-Key` and without `Prefer`, a repeated call gets 404 instead of deleting a new queue of that name.",
     ],
-    headers: ["Session", "Prefer"],
+    headers: ["Session", "Prefer", "Idempotency-Key"],
     responses: { 204: ["Deleted."] },
     problems: ["not-found", "not-allowed", "precondition-failed"],
   },
@@ -101,7 +105,8 @@ export const queueRoutes = {
     body: purgeBody,
     summary: "Purge a queue",
     description: [
-      "Removes the messages that were available when the call began. Delayed, leased and held messages stay. `more` means that the time limit was reached: call again for the rest.",
+      "Removes the messages that were available when the call began. Delayed, leased and held messages stay.",
+      continued,
       "With `state`, removes the messages in that state instead: `delayed` all that wait for a time, `retrying` only those that have been delivered before.",
       "With `sequences`, removes only these messages, if they are in that state.",
     ],
@@ -117,7 +122,8 @@ export const queueRoutes = {
     description: [
       "Moves the available dead letters of this queue back to the queues that they came from, in order, each one atomically. With `to`, moves them all to that queue, including messages that are not dead letters. With `sequences`, moves only these messages, if they are available.",
       "A moved message keeps its `messageId`. Its `deadLetter` field, delay and delivery count are reset, and its `deduplicationId` is not checked.",
-      '`left` counts messages that stay here because their queue was deleted or is full; nothing is evicted for them, even with `overflow: "ring"`. `more` means that the time limit was reached: call again for the rest.',
+      '`left` counts messages that stay here because their queue was deleted or is full; nothing is evicted for them, even with `overflow: "ring"`.',
+      continued,
       "`left` also counts the messages of a blocked group: one of its messages is leased, held or waits for a retry, or an earlier one is delayed. Only a message that `sequences` names can pass earlier ones of its group, and only those that don't wait for a retry.",
     ],
     headers: ["Idempotency-Key"],

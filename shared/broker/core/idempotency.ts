@@ -15,6 +15,7 @@ import {
 } from "../../records/expiring.ts";
 import { branchKey, deduplicationKey, idempotencyKey } from "../../records/keys.ts";
 import type { Write } from "../../records/write.ts";
+import { retryOnConflict } from "../../store/port.ts";
 import { newMessageIdBase } from "./batches.ts";
 import { type Context, extraWritesFor } from "./context.ts";
 import { compress, decompress } from "./payloads.ts";
@@ -148,6 +149,26 @@ export const unlessAnswered = async <Answer extends object>(
   // The work is done, so its caller gets the answer even if it can't be stored.
   await context.store.commit([rememberAnswer(request, answer, context.now())]).catch(ignoreUnavailable);
   return answer;
+};
+
+/**
+ * For work whose repetition must keep a choice of the first attempt, even if that attempt was interrupted or is still running.
+ * The choice is stored before the work begins.
+ */
+export const chosenOnce = async <Choice extends object>(
+  context: Context,
+  request: Idempotency | undefined,
+  choose: () => Promise<Choice>,
+): Promise<Choice> => {
+  if (request === undefined) return choose();
+  // With the hash in its key, the record can't be in the way of another request.
+  const own = { ...request, key: `${request.key} ${request.hash}` };
+  return retryOnConflict<Choice>(context, async () => {
+    const known = await findRemembered<Choice>(context, own);
+    if (known !== undefined && !isRefusal(known)) return known;
+    const choice = await choose();
+    return (await context.store.commit([rememberAnswer(own, choice, context.now())])).done ? choice : "conflict";
+  });
 };
 
 /** Makes an enqueue remember its answer in the transaction that stores the messages. */

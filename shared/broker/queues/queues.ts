@@ -45,6 +45,7 @@ import { retryOnConflict } from "../../store/port.ts";
 import { batchesOf } from "../core/batches.ts";
 import { forgetBindingsTo, isBound } from "../core/bindings.ts";
 import { type Context, extraWritesFor } from "../core/context.ts";
+import { chosenOnce, type Idempotency } from "../core/idempotency.ts";
 import { hasTimers } from "../core/stored-timers.ts";
 import { sweepDeleted } from "../core/sweep.ts";
 import { refreshedBatchesOf } from "../transactions/resolve.ts";
@@ -190,7 +191,21 @@ export interface DeleteConditions {
   readonly force?: boolean;
   /** Drop its messages, even if it has a dead-letter queue. */
   readonly dropMessages?: boolean;
+  /** Delete only this generation. By default, the one that the call finds first. */
+  readonly generation?: string | undefined;
 }
+
+/** The generation that the first attempt of a request has found. Without a queue, that is a text which no generation has. */
+export const generationToDelete = async (
+  context: Context,
+  name: string,
+  request: Idempotency | undefined,
+): Promise<Pick<DeleteConditions, "generation">> =>
+  request === undefined
+    ? {}
+    : chosenOnce(context, request, async () => ({
+        generation: (await context.queues.findCurrent(context, name))?.generation ?? "",
+      }));
 
 /** How long a deletion with `ifEmpty` waits for enqueues that have taken their positions, and not stored their messages yet. */
 const ENQUEUE_MS = 1_000;
@@ -204,7 +219,7 @@ export const deleteQueue = async (
   name: string,
   conditions: DeleteConditions,
 ): Promise<Refusal | undefined> => {
-  let generation: string | undefined;
+  let { generation } = conditions;
   const enqueuedByMs = context.now() + ENQUEUE_MS;
   return retryOnConflict(context, async () => {
     const item = await context.store.read(settingsKey(name));

@@ -527,6 +527,27 @@ itInFull("a long redrive shows its progress, and can be stopped and finished", a
   expect(await countsOf(c, "orders")).toMatchObject({ available: 250 });
 });
 
+itInFull("a redrive of all dead letters moves each once, although they fail again", async () => {
+  const { c, url } = await emptyService();
+  await c.declare("letters");
+  await c.declare("orders", { deadLetterQueue: "letters" });
+  const fail = async (count: number) =>
+    expectOk(await c.reject((await take(c, "orders", count)).map(({ deliveryId = "" }) => deliveryId)));
+  await enqueueBodies(c, "orders", Array(150).fill("a"));
+  await fail(150);
+  // They count in the depth of the queue, and are not moved.
+  await c.enqueue("letters", Array(20).fill({ body: "later", delaySeconds: 900 }));
+  await page.route(/redrive$/, async (route) => {
+    const response = await route.fetch();
+    await fail((await response.json()).redriven);
+    await route.fulfill({ response });
+  });
+  await open(url, "queues/letters");
+  await act("Redrive all");
+  await see("Moved 150 messages back.");
+  expect(await c.stats("orders")).toMatchObject({ enqueued: "300" });
+});
+
 /** A search reads 500 messages with each call, and is stopped after three. */
 const many = 100_000;
 

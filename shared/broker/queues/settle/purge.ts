@@ -1,3 +1,4 @@
+import { extentFrom, extentText } from "../../../domain/extent.ts";
 import {
   type BatchKey,
   type EffectiveState,
@@ -7,23 +8,24 @@ import {
   type WantedState,
 } from "../../../domain/message-batch.ts";
 import { missingQueue, type Queue } from "../../../domain/queue.ts";
-import type { Refusal } from "../../../domain/refusal.ts";
+import { isRefusal, type Refusal } from "../../../domain/refusal.ts";
 import type { Write } from "../../../records/write.ts";
 import type { Context } from "../../core/context.ts";
 import { type MessagesToSettle, selectAllExpired, settleMatching } from "../../core/dead-letters.ts";
 import { emptyDelayIndex, sharingDelayIndex } from "../../core/early-delays.ts";
 import { forEachConcurrently } from "../../core/lists.ts";
 import { announceNextOfGroups, announceReturned } from "../../core/returned.ts";
-import { type Selected, selectMessages } from "./select-messages.ts";
+import { type Continuation, findExtent, type Selected, selectMessages } from "./select-messages.ts";
 
 export interface Purged {
   readonly purged: number;
-  /** The call ran out of time: purge again for the rest. */
+  /** The call ran out of time: purge again with `cursor` for the rest. */
   readonly more: boolean;
+  readonly cursor?: string;
 }
 
 /**
- * Settles the messages that were on the queue when the call began, or the ones with these `sequences` among them, if their state
+ * Settles the messages that were on the queue when the purge began, or the ones with these `sequences` among them, if their state
  * is one of `taken`. Expired ones are dead-lettered or dropped as usual, and don't count as purged.
  */
 export const purge = async (
@@ -31,24 +33,27 @@ export const purge = async (
   name: string,
   sequences?: readonly string[],
   taken: readonly WantedState[] = ["available"],
+  continuation: Continuation = {},
 ): Promise<Purged | Refusal> => {
   const queue = await context.queues.findCurrent(context, name);
   if (queue === undefined) return missingQueue(name);
+  const extent = await findExtent(context, queue, sequences, continuation);
+  if (isRefusal(extent)) return extent;
   const settling = taken.includes("delayed") || taken.includes("retrying") ? sharingDelayIndex(context) : context;
   let purged = 0;
-  for await (const selected of selectMessages(context, queue, sequences)) {
-    let more = false;
+  for await (const selected of selectMessages(context, queue, sequences ?? extent)) {
+    let next: BatchKey | undefined;
     const ofGroups: BatchKey[] = [];
     await forEachConcurrently(selected, async ({ batch, indexes }) => {
-      more ||= context.now() >= context.stopAtMs;
-      if (more) return;
+      if (context.now() >= context.stopAtMs) next ??= batch.key;
+      if (next !== undefined) return;
       const settled = await purgeBatch(settling, queue, { batch, indexes }, taken);
       purged += settled?.purged ?? 0;
       if (settled !== undefined && batch.group !== undefined) ofGroups.push(batch.key);
     });
     // The next message of each group can be delivered now.
     await announceReturned(context, ofGroups);
-    if (more) return { purged, more };
+    if (next !== undefined) return { purged, more: true, cursor: extentText(extentFrom(extent, next)) };
   }
   return { purged, more: false };
 };

@@ -1,7 +1,8 @@
+import { extentText } from "../../../domain/extent.ts";
 import type { Message } from "../../../domain/message.ts";
 import { type MessageBatch, messageIdOf, settleMessages } from "../../../domain/message-batch.ts";
 import { missingQueue, type Queue } from "../../../domain/queue.ts";
-import { type Refusal, refuseFields } from "../../../domain/refusal.ts";
+import { isRefusal, type Refusal, refuseFields } from "../../../domain/refusal.ts";
 import { readBatch } from "../../../records/batch.ts";
 import { batchKey } from "../../../records/keys.ts";
 import { Backoff } from "../../../store/port.ts";
@@ -14,17 +15,18 @@ import { type BatchWithStates, statesNow } from "../../core/sessions.ts";
 import { sweepExpired } from "../../core/sweep.ts";
 import { SettleCounter } from "../../core/write-batch.ts";
 import { isPending, isRunPending } from "../receive/groups.ts";
-import { type Selected, selectMessages } from "./select-messages.ts";
+import { type Continuation, findExtent, type Selected, selectMessages } from "./select-messages.ts";
 
 export interface Redriven {
   readonly redriven: number;
   /** Available messages that stay, because their target is deleted or full, or their group is blocked. */
   readonly left: number;
-  /** The call ran out of time: redrive again for the rest. */
+  /** The call ran out of time: redrive again with `cursor` for the rest. */
   readonly more: boolean;
+  readonly cursor?: string;
 }
 
-export interface Redrive {
+export interface Redrive extends Continuation {
   /** Without it, each dead letter returns to its original queue. */
   readonly to?: string | undefined;
   /** Only these messages. */
@@ -39,7 +41,7 @@ export interface Redrive {
 export const redrive = async (
   context: Context,
   name: string,
-  { to, sequences }: Redrive,
+  { to, sequences, ...continuation }: Redrive,
 ): Promise<Redriven | Refusal> => {
   if (to === name) return refuseFields({ path: "to", message: "must be another queue than this one" });
   const queue = await context.queues.findCurrent(context, name);
@@ -47,11 +49,14 @@ export const redrive = async (
   if (to !== undefined && (await context.queues.findCurrent(context, to)) === undefined) {
     return missingQueue(to);
   }
+  const extent = await findExtent(context, queue, sequences, continuation);
+  if (isRefusal(extent)) return extent;
   const call = { context, queue, to, skipped: new Set<string>(), blocked: new Set<string>() };
   let [redriven, left] = [0, 0];
-  for await (const page of selectMessages(context, queue, sequences)) {
+  for await (const page of selectMessages(context, queue, sequences ?? extent)) {
     for (const selected of page) {
-      if (context.now() >= context.stopAtMs) return { redriven, left, more: true };
+      // The next call reads the messages that were left again, so that no later one of their group passes them.
+      if (context.now() >= context.stopAtMs) return { redriven, left, more: true, cursor: extentText(extent) };
       const part = await redriveBatch(call, selected);
       redriven += part.redriven;
       left += part.left;

@@ -1,9 +1,12 @@
+import type { Extent, PositionRange } from "../../../domain/extent.ts";
 import { MESSAGES_PER_BATCH } from "../../../domain/limits.ts";
 import type { MessageBatch } from "../../../domain/message-batch.ts";
 import { partitionsOf, placeOf, type Queue } from "../../../domain/queue.ts";
+import { type Refusal, refuse } from "../../../domain/refusal.ts";
 import { counterKey } from "../../../records/keys.ts";
 import { readPartitionCounter } from "../../../records/queue.ts";
 import type { Context } from "../../core/context.ts";
+import { chosenOnce, type Idempotency } from "../../core/idempotency.ts";
 import { splitWhile } from "../../core/lists.ts";
 import { refreshedBatchesOf } from "../../transactions/resolve.ts";
 
@@ -12,28 +15,61 @@ export interface Selected {
   readonly indexes: readonly number[];
 }
 
+/** How a call belongs to a purge or a redrive that has begun before it. */
+export interface Continuation {
+  /** From the answer to the call before. */
+  readonly cursor?: Extent | undefined;
+  /** An earlier attempt of this call may have begun the work. */
+  readonly idempotency?: Idempotency | undefined;
+}
+
+/** The part of the queue that a call works on. Without `sequences`, a first call takes all that the queue has now. */
+export const findExtent = async (
+  context: Context,
+  queue: Queue,
+  sequences: readonly string[] | undefined,
+  { cursor, idempotency }: Continuation,
+): Promise<Extent | Refusal> => {
+  const { name, generation } = queue;
+  const choose = async (): Promise<Extent> => ({ generation, ranges: sequences ? [] : await rangesOf(context, queue) });
+  const extent = cursor ?? (await chosenOnce(context, idempotency, choose));
+  return extent.generation === generation
+    ? extent
+    : refuse("not-found", `this work began on a deleted queue, or on another one than ${name}: begin it again`);
+};
+
+const rangesOf = async ({ store }: Context, queue: Queue): Promise<readonly PositionRange[]> => {
+  const partitions = partitionsOf(queue);
+  const counters = await store.readAll(partitions.map(counterKey));
+  return partitions.map(({ partition }, i) => {
+    const counter = counters[i];
+    // Messages that are enqueued later have no lower position.
+    return [partition, 0, counter === undefined ? 0 : readPartitionCounter(counter).enqueued];
+  });
+};
+
 /**
- * The messages with these sequences, or all that were on the queue when the call began. Reads one page of a partition at a time.
- * Sequences of other messages are ignored: they may have been settled.
+ * The messages with these sequences, or all in this extent. Reads one page of a partition at a time. Sequences of other messages
+ * are ignored: they may have been settled.
  */
 export const selectMessages = (
   context: Context,
   queue: Queue,
-  sequences: readonly string[] | undefined,
+  wanted: readonly string[] | Extent,
 ): AsyncGenerator<readonly Selected[]> =>
-  sequences === undefined ? selectAll(context, queue) : selectChosen(context, queue, sequences);
+  "ranges" in wanted ? selectAll(context, queue, wanted) : selectChosen(context, queue, wanted);
 
-async function* selectAll(context: Context, queue: Queue): AsyncGenerator<readonly Selected[]> {
-  const partitions = partitionsOf(queue);
-  const counters = await context.store.readAll(partitions.map(counterKey));
-  for (const [i, partition] of partitions.entries()) {
-    const counter = counters[i];
-    // Messages that are enqueued later have no lower position.
-    const end = counter === undefined ? 0 : readPartitionCounter(counter).enqueued;
-    for await (const page of refreshedBatchesOf(context, queue, partition)) {
-      const earlier = page.filter(({ batch }) => batch.key.position < end);
-      yield earlier.map(({ batch, states }) => ({ batch, indexes: [...states.keys()] }));
-      if (earlier.length < page.length) break;
+async function* selectAll(context: Context, queue: Queue, { ranges }: Extent): AsyncGenerator<readonly Selected[]> {
+  const { name, generation } = queue;
+  for (const [partition, from, end] of ranges) {
+    if (from >= end) continue;
+    for await (const page of refreshedBatchesOf(
+      context,
+      queue,
+      { name, generation, partition },
+      { from, to: end - 1 },
+    )) {
+      yield page.map(({ batch, states }) => ({ batch, indexes: [...states.keys()] }));
     }
   }
 }
