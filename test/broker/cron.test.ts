@@ -1,10 +1,12 @@
 import { describe, expect, it } from "vitest";
 import { raiseLevel } from "../../shared/broker/core/level.ts";
+import { loadTimers } from "../../shared/broker/core/stored-timers.ts";
 import { cancelTimer, setTimer } from "../../shared/broker/timers/change.ts";
 import { bringTimersForward } from "../../shared/broker/timers/clock.ts";
 import { fireTimers } from "../../shared/broker/timers/job.ts";
 import { getTimer } from "../../shared/broker/timers/read.ts";
 import type { When } from "../../shared/domain/timer.ts";
+import { writeTimer } from "../../shared/records/timer.ts";
 import { answered } from "../support/steps/branches.ts";
 import { declared, messageOf, standing } from "../support/steps/messages.ts";
 import { useTable } from "../support/tables/table.ts";
@@ -75,6 +77,47 @@ it.for([
 
   expect(await end()).toEqual(days.map((day) => `${day}T00:00`));
 });
+
+describe("a timer that an earlier version has made due on a day that matches only one day field", () => {
+  /** It is due on Wednesday, 3 March. */
+  const stored = async () => {
+    const timer = await cronFrom("2027-03-02T12:00Z", "0 0 */1 * MON");
+    const { name, generation } = timer.queue;
+    for (const state of await loadTimers(table.call(), [{ name, generation, key: "k" }])) {
+      const old = state.timer && { ...state.timer, dueAtMs: Date.parse("2027-03-03T00:00Z") };
+      expect(await table.call().store.commit(writeTimer(state, old))).toMatchObject({ done: true });
+    }
+    return timer;
+  };
+
+  it("gets its right time when it is declared again, and keeps that even while it is overdue", async () => {
+    const { declare, end } = await stored();
+    const monday = { dueAtMs: Date.parse("2027-03-08T00:00Z") };
+    expect(await declare()).toEqual(monday);
+    goTo("2027-03-08T00:01Z");
+    expect(await declare()).toEqual(monday);
+    await runJobs(1, 0);
+    expect(await end()).toEqual(["08T00:00"]);
+  });
+
+  it.for([1, 7])("fires only on its right day, if the job runs every %d days", async (days) => {
+    const { end } = await stored();
+    await runJobs(7 / days, days * 24 * 60 * MINUTE_MS);
+    expect(await end()).toEqual(["08T00:00"]);
+  });
+});
+
+it.for([
+  ["2027-03-22T00:00Z", "2027-03-28T01:00Z"],
+  ["2027-10-25T00:00Z", "2027-10-31T00:30Z"],
+] as const)(
+  "from %s, a timer with both day fields keeps its time at a change of daylight saving time",
+  async ([start, due]) => {
+    const { declare, end } = await cronFrom(start, "30 2 */1 * SUN", "Europe/Berlin");
+    expect(await declare()).toEqual({ dueAtMs: Date.parse(due) });
+    await end();
+  },
+);
 
 it("after a day of downtime, the missed occurrences become one, and the schedule continues", async () => {
   const { declare, end } = await cronFrom("2027-01-10T00:01Z", "*/5 * * * *");

@@ -57,4 +57,11 @@ export const timers: readonly Bug[] = [
     find: "? formerMs : dueAtMs;",
     replace: "? dueAtMs : dueAtMs;",
   },
+  {
+    name: "cron-fires-on-excluded-day",
+    rule: "A stored timer doesn't fire on a day that its expression excludes.",
+    file: "shared/broker/timers/fire.ts",
+    find: "onMatchingDay(before.timer)",
+    replace: "before.timer",
+  },
 ];

@@ -5,12 +5,30 @@ import type { Cron, Timer } from "../../domain/timer.ts";
 
 /** The first occurrence after this time. Undefined if there is none. */
 export const nextOccurrence = ({ expression, timeZone }: Cron, afterMs: number): number | undefined => {
-  const [, , day = "", , weekday = ""] = expression.split(/\s+/);
-  // As in Vixie cron, a day must match both of its fields if one of them begins with `*`. Otherwise, either is enough.
-  const domAndDow = day.startsWith("*") || weekday.startsWith("*");
+  const domAndDow = needsBoth(dayFieldsOf(expression));
   // As in Vixie cron, `30 2,14 * * *` has fixed times: a change of daylight saving time neither skips nor repeats one.
   const pattern = new Pattern(expression, { timezone: timeZone, domAndDow, fixedTimeRule: "no-wildcard" });
   return pattern.nextRun(new Date(afterMs))?.getTime();
+};
+
+/** The day of the month, and the day of the week. */
+const dayFieldsOf = (expression: string): readonly string[] =>
+  expression.split(/\s+/).filter((_, i) => i === 2 || i === 4);
+
+/** As in Vixie cron, a day must match both of its fields if one of them begins with `*`. Otherwise, either is enough. */
+const needsBoth = (days: readonly string[]): boolean => days.some((field) => field.startsWith("*"));
+
+/**
+ * Before version 0.4, either day field was always enough, so a stored timer may be due on a day that its expression excludes. This
+ * moves it to the first real occurrence after that, and returns the same timer if it is right.
+ */
+export const onMatchingDay = (timer: Timer): Timer => {
+  const { message, cron } = timer;
+  if (cron === undefined) return timer;
+  const days = dayFieldsOf(cron.expression);
+  if (!needsBoth(days) || days.includes("*")) return timer;
+  const dueAtMs = nextOccurrence(cron, timer.dueAtMs - 1_000) ?? timer.dueAtMs;
+  return dueAtMs === timer.dueAtMs ? timer : { message, cron, dueAtMs };
 };
 
 /** Checks a result of `plainCron`. `path` precedes the names of the fields in a refusal. */

@@ -12,7 +12,7 @@ import { AlreadyProcessed } from "../core/guarded-store.ts";
 import { mapConcurrently } from "../core/lists.ts";
 import { inTransactions, writeTimers } from "../core/stored-timers.ts";
 import { enqueue } from "../queues/send/enqueue.ts";
-import { nextOccurrence } from "./cron.ts";
+import { nextOccurrence, onMatchingDay } from "./cron.ts";
 
 export interface Firing {
   readonly before: SetTimer;
@@ -24,7 +24,7 @@ export interface Firing {
 /** What a timer that is due does now. */
 export const firingOf = (before: SetTimer, nowMs: number): Firing => {
   const { message, cron } = before.timer;
-  const dueAtMs = trueDueAtMs(before.timer, nowMs);
+  const dueAtMs = trueDueAtMs(onMatchingDay(before.timer), nowMs);
   if (cron !== undefined && dueAtMs > nowMs) return { before, messages: [], after: { message, dueAtMs, cron } };
   const messages = [firedMessage(message, before.ref.key, dueAtMs)];
   if (cron === undefined) return { before, messages, after: undefined };

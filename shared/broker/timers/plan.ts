@@ -119,6 +119,6 @@ const keepingDueTime = async (
     after.cron.expression === before?.cron?.expression &&
     after.cron.timeZone === before.cron.timeZone;
   if (!isSameSchedule) return after;
-  const { broughtForward } = await import("./cron.ts");
-  return broughtForward({ ...before, message: after.message }, context.now());
+  const { broughtForward, onMatchingDay } = await import("./cron.ts");
+  return broughtForward(onMatchingDay({ ...before, message: after.message }), context.now());
 };
