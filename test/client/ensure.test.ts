@@ -79,6 +79,21 @@ it("refuses wrong settings, and creates no queue for them", async () => {
   await expect(queue.ensure({ priorities: 3 })).rejects.toThrow("can only be set when a queue is created");
 });
 
+it.each([
+  [{}, { priorities: 3 }],
+  [{}, { maxMessages: 5 }],
+  [{}, { maxPerTenant: 5 }],
+  [{}, { push: { batchSize: 5 } }],
+  [{ tenants: true }, { partitions: 60 }],
+])("a queue with %o that refuses %o gets no dead-letter queue, and no other change", async (first, wrong) => {
+  const [queue, letters] = [queueOf(), queueOf()];
+  const before = await queue.ensure(first);
+  const ensuring = queue.ensure({ deadLetterQueue: letters.name, leaseSeconds: 9, ...wrong });
+  await expect(ensuring).rejects.toMatchObject({ code: "invalid-argument" });
+  await expect(letters.stats()).rejects.toMatchObject({ code: "not-found" });
+  expect(await queue.change({})).toEqual(before);
+});
+
 it("creates and finds a queue without a change, which the first release lacks", async () => {
   const [queue, sent] = [queueOf(), vi.spyOn(globalThis, "fetch")];
   const settings = { leaseSeconds: 7, deadLetterQueue: unique() };

@@ -22,21 +22,30 @@ export const ensureQueue = async (connection: Connection, name: string, settings
     return unlessItDiffers(call("PUT", body));
   };
 
-  // First, so that wrong settings create no dead-letter queue.
-  const first = await declare().catch((error) => (isCode(error, "not-found") ? "again" : Promise.reject(error)));
-  if (typeof deadLetterQueue === "string") await unlessItDiffers(call("PUT", {}, encodeURIComponent(deadLetterQueue)));
-  const declared = first === "again" ? await declare() : first;
+  const createDeadLetterQueue = async (): Promise<void> => {
+    if (typeof deadLetterQueue === "string")
+      await unlessItDiffers(call("PUT", {}, encodeURIComponent(deadLetterQueue)));
+  };
+  // The service looks for the dead-letter queue after all other checks. So wrong settings create none, and none has to be deleted.
+  const withDeadLetterQueue = <T>(attempt: () => Promise<T>): Promise<T> =>
+    attempt().catch((error) =>
+      isCode(error, "not-found") ? createDeadLetterQueue().then(attempt) : Promise.reject(error),
+    );
+  const change = (more = {}): Promise<QueueForm> => withDeadLetterQueue(() => call("PATCH", { ...changes, ...more }));
+
+  const declared = await withDeadLetterQueue(declare);
   // A declaration of an existing queue doesn't compare these in full.
   const isCompared = [paused, push, rateLimit].every((value) => value === undefined) && maxPerTenant !== null;
-  if (declared !== undefined && isCompared) return declared;
+  // Nor does it notice that the dead-letter queue was deleted.
+  if (declared !== undefined && isCompared) return createDeadLetterQueue().then(() => declared);
 
-  const queue = await call("PATCH", changes);
-  if (partitions === undefined || hasPartitions(queue, partitions)) return queue;
-  return call("PATCH", { partitions }).catch(async (error) => {
-    // A busy queue grows on its own.
-    const current = isCode(error, "invalid-argument") ? await call("PATCH", {}) : queue;
-    return hasPartitions(current, partitions) ? current : Promise.reject(error);
-  });
+  const hasEnough = async (): Promise<boolean> =>
+    partitions === undefined || hasPartitions(await call("PATCH", {}), partitions);
+  if (await hasEnough()) return change();
+  // A busy queue grows on its own.
+  return change({ partitions }).catch(async (error) =>
+    isCode(error, "invalid-argument") && (await hasEnough()) ? change() : Promise.reject(error),
+  );
 };
 
 /** An operator's pause must outlast a deployment. */

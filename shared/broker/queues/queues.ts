@@ -72,10 +72,10 @@ export const declareQueue = async (
   if (found !== undefined) return redeclare(found, isDefaultDeliveries ? withStoredDefault(found, settings) : settings);
   const partitions = refuseLimitWithoutTenants(settings) ?? firstPartitions(settings);
   if (isRefusal(partitions)) return partitions;
-  const reference = await referenceTo(context, settings.deadLetterQueue);
-  if (isRefusal(reference)) return reference;
   const tooLow = await requireLevel(context, settings);
   if (tooLow !== undefined) return tooLow;
+  const reference = await referenceTo(context, settings.deadLetterQueue);
+  if (isRefusal(reference)) return reference;
   const push = settings.push ?? context.dispatcher?.presets?.get(name);
   const generation = randomBytes(6).toString("base64url");
   const queue: Queue = {
@@ -145,13 +145,14 @@ export const changeQueue = async (
     if (errors.length > 0) return refuseFields(...errors);
     const withoutTenants = refuseLimitWithoutTenants(settings);
     if (withoutTenants !== undefined) return withoutTenants;
-    const reference = await referenceTo(context, changes.deadLetterQueue ?? null);
-    if (isRefusal(reference)) return reference;
     const sqs = changeSqs?.(queue);
     if (isRefusal(sqs)) return sqs;
-    if (sqs === undefined && sameSettings(queue.settings, settings)) return queue;
-    const tooLow = await requireLevel(context, settings);
+    const isUnchanged = sqs === undefined && sameSettings(queue.settings, settings);
+    const tooLow = isUnchanged ? undefined : await requireLevel(context, settings);
     if (tooLow !== undefined) return tooLow;
+    const reference = await referenceTo(context, changes.deadLetterQueue ?? null);
+    if (isRefusal(reference)) return reference;
+    if (isUnchanged) return queue;
     const changed = { ...queue, ...(sqs && { sqs }) };
     const commit = await context.store.commit([
       ...updateSettings(changed, versionOf(item), settings, context.now()),
@@ -173,7 +174,10 @@ const ownDeadLetterQueue: Refusal = refuseFields({
   message: "must be another queue than this one",
 });
 
-/** Writes that make a queue the dead-letter queue of another one. */
+/**
+ * Writes that make a queue the dead-letter queue of another one. This check comes last: a client creates the missing queue, which
+ * would stay behind if the settings were refused after that.
+ */
 const referenceTo = async (context: Context, name: string | null): Promise<readonly Write[] | Refusal> => {
   if (name === null) return [];
   const queue = await context.queues.findCurrent(context, name);

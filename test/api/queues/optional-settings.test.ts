@@ -32,6 +32,13 @@ describe("below level 2", () => {
     if (name !== "priorities") expectRefused(await change(queue, { [name]: value }), "illegal-state");
     expect(expectOk(await change(queue, { paused: false, rateLimit: null }))).toEqual({ queue, ...contractDefaults });
   });
+
+  it("that refusal comes before one for a missing dead-letter queue, which a client would create", async () => {
+    const [queue, body] = [unique(), { paused: true, deadLetterQueue: unique() }];
+    expectRefused(await declare(queue, body), "illegal-state");
+    expectOk(await declare(queue, {}), 201);
+    expectRefused(await change(queue, body), "illegal-state");
+  });
 });
 
 describe("at level 2", () => {
