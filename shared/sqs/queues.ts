@@ -2,12 +2,10 @@
 import type * as z from "zod";
 import { encodeCursor } from "../api/requests/fields.ts";
 import type { Context } from "../broker/core/context.ts";
-import { saveCursor } from "../broker/core/cursors.ts";
 import { queueNames, queuesDeadLetteringTo } from "../broker/queues/inspect/list.ts";
 import { getQueue } from "../broker/queues/inspect/statistics.ts";
 import { changeQueue, declareQueue, deleteQueue, describeQueue } from "../broker/queues/queues.ts";
-import { purge } from "../broker/queues/settle/purge.ts";
-import { parseExtent } from "../domain/extent.ts";
+import { purgeAll } from "../broker/queues/settle/purge-all.ts";
 import {
   PER_GROUP_MAX,
   SQS_DEDUPLICATION_SECONDS,
@@ -16,7 +14,7 @@ import {
   SQS_TAGS,
 } from "../domain/limits.ts";
 import { isName, NAME_SHAPE } from "../domain/name.ts";
-import { defaultSettings, type Queue, queueId } from "../domain/queue.ts";
+import { defaultSettings, type Queue } from "../domain/queue.ts";
 import { isRefusal, type Refusal, refuse } from "../domain/refusal.ts";
 import { noSqsSettings, type SqsSettings } from "../domain/sqs-settings.ts";
 import { arnOf, urlOf } from "../edge/sqs/address.ts";
@@ -41,9 +39,6 @@ import {
   unknownAttribute,
 } from "../edge/sqs/queue-attributes.ts";
 import { isXmlText } from "../edge/sqs/text.ts";
-import { readCursor } from "../records/cursor.ts";
-import { cursorKey } from "../records/keys.ts";
-import { remove } from "../records/write.ts";
 import { logWarning } from "../telemetry/log.ts";
 import { action, findQueue, queueAction, type RunAction } from "./action.ts";
 
@@ -227,28 +222,11 @@ function tagged(sqs: SqsSettings, added: readonly (readonly [string, string])[])
   return Object.keys(tags).length > SQS_TAGS ? invalid(`a queue may have ${SQS_TAGS} tags`) : { ...sqs, tags };
 }
 
-/** SQS gives a purge this long, and refuses another one meanwhile. So a call within this time can only be a repetition. */
-const PURGE_REPEATED_MS = 60_000;
-
-/** SQS's protocol has no cursor. So a purge that runs out of time stores its own, and the repetition continues from there. */
-export const purgeQueue: RunAction = queueAction(none, async (context, queue) => {
-  const name = `purge#${queueId(queue)}`;
-  const stored = readCursor(await context.store.read(cursorKey(name)));
-  const cursor = context.now() < Number(stored.untilMs) ? parseExtent(stored.rest ?? "") : undefined;
-  const refusal =
-    isFifo(queue) && cursor === undefined
-      ? await change(context, queue, (sqs) => ({ ...sqs, purges: sqs.purges + 1 }))
-      : undefined;
-  const purged =
-    refusal ?? (await purge(context, queue.name, undefined, ["available", "delayed", "leased"], { cursor }));
-  if (isRefusal(purged)) return purged;
-  if (purged.cursor === undefined) {
-    if (cursor !== undefined) await context.store.commit([remove(cursorKey(name))]);
-    return undefined;
-  }
-  await saveCursor(context, name, { rest: purged.cursor, untilMs: String(context.now() + PURGE_REPEATED_MS) });
-  return refuse("unavailable", `${purged.purged} messages were deleted: repeat the call within 60 s for the rest`);
-});
+export const purgeQueue: RunAction = queueAction(none, (context, queue) =>
+  purgeAll(context, queue, async () =>
+    isFifo(queue) ? change(context, queue, (sqs) => ({ ...sqs, purges: sqs.purges + 1 })) : undefined,
+  ),
+);
 
 export const deleteQueueWithMessages: RunAction = queueAction(none, (context, { name }) =>
   deleteQueue(context, name, { ifEmpty: false, ifUnused: false, force: true, dropMessages: true }),

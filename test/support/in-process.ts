@@ -11,6 +11,7 @@ import { openGateway } from "../../local/http/gateway.ts";
 import type { LocalQueues } from "../../local/storage/queues.ts";
 import { failedMessages, queueEvent } from "../../local/triggers/queue-event.ts";
 import { routes } from "../../shared/api/routes.ts";
+import { sqsRoutes } from "../../shared/api/sqs.ts";
 import { raiseLevel } from "../../shared/broker/core/level.ts";
 import { schedules } from "../../shared/resources.ts";
 import type { Service } from "../../shared/runtime/service.ts";
@@ -223,7 +224,7 @@ class Process implements InProcess {
   async start(): Promise<void> {
     await this.restart();
     const loadHandler = async (lambda: string) => (event: unknown) => this.#invoke(lambda, event);
-    this.#gateway = fetchThrough(await openGateway({ routes, loadHandler }));
+    this.#gateway = fetchThrough(await openGateway({ routes: [...routes, ...sqsRoutes], loadHandler }));
   }
 
   close(): void {
