@@ -48,8 +48,28 @@ export class CairnError extends Error {
     this.errors = problem.errors ?? [];
     this.state = problem.state;
     if (problem.heldForMs !== undefined) this.heldForMs = problem.heldForMs;
+    const isAboutMessage = new.target === CairnError && this.errors.some(({ path }) => FIELD_OF_A_SEND.test(path));
+    if (isAboutMessage && this.code === "invalid-argument") Object.setPrototypeOf(this, ALSO_TYPE_ERROR);
   }
 }
+
+const FIELD_OF_A_SEND = /(^|\.)(message(s\[\d+])?\.|routingKey$)/;
+
+/**
+ * The service finds a wrong option of a send, but with the outbox the client must. Programs catch a `CairnError` for the first and a
+ * `TypeError` for the second, so either error is both. This prototype has the brand by which `instanceof` recognizes a `CairnError`.
+ */
+const ALSO_TYPE_ERROR: object = Object.create(
+  TypeError.prototype,
+  Object.getOwnPropertyDescriptors(CairnError.prototype),
+);
+
+/** For an option that the service would refuse, if the client finds that on its own. Its `name` is that of the client's other checks. */
+export const wrongOption = (path: string, detail: string, code: Problem["code"] = "invalid-argument"): CairnError => {
+  const error = new CairnError({ code, detail, status: code === "payload-too-large" ? 413 : 400 });
+  Object.setPrototypeOf(error, ALSO_TYPE_ERROR);
+  return Object.assign(error, { name: "TypeError", errors: [{ path, message: detail }] });
+};
 
 /** The call is right, and a newer version of the service would take it. */
 export class LacksFeature extends CairnError {}

@@ -23,6 +23,7 @@ export type Request =
       readonly reason?: string;
       readonly countDelivery?: false;
       readonly drop?: false;
+      readonly lastDelivery?: true;
     }
   | {
       readonly kind: "declare-queue";

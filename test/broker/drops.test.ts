@@ -47,6 +47,8 @@ const afterLeases = (find: (queue: string) => Promise<unknown>) => (given: { que
 
 const ways: Record<string, (given: Awaited<ReturnType<typeof inLastDelivery>>) => Promise<unknown>> = {
   "a release": ({ ids }) => c.release(ids, { reason: "can't parse secret" }),
+  "a reject at the consumer's limit": ({ ids }) =>
+    c.call("POST", "/deliveries/reject", { body: { deliveryIds: ids, reason: "secret", lastDelivery: true } }),
   "the end of its lease by an operator": ({ queue, sequences }) =>
     c.call("POST", `/queues/${queue}/leases/end`, { body: { sequences } }),
   "an acquire": afterLeases((queue) => c.acquire(queue)),
@@ -89,6 +91,16 @@ it.each([
   const problem = expect.stringContaining(`${deadLetterQueue} is full or deleted`);
   expect(loggedOf(queue)).toMatchObject(lost.map((messageId) => ({ problem, messageId })));
   expect(Number((await dropsOf(queue))?.messages ?? 0)).toBe(lost.length);
+});
+
+it("at a consumer's limit, only the messages that a full dead-letter queue doesn't take count", async () => {
+  const deadLetterQueue = await newQueue(c, [], { maxMessages: 1 });
+  const { queue, ids } = await inLastDelivery({ deadLetterQueue, maxDeliveries: 0 });
+  expectOk(await c.call("POST", "/deliveries/reject", { body: { deliveryIds: ids, lastDelivery: true } }));
+
+  expect(loggedOf(queue)).toMatchObject([{ messageId: "b" }]);
+  expect(await dropsOf(queue)).toMatchObject({ messages: "1" });
+  expect(await take(c, deadLetterQueue)).toMatchObject([{ deadLetter: { reason: "rejected" } }]);
 });
 
 it("an accept and a reject in the last delivery are no such drops", async () => {

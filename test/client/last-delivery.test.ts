@@ -1,7 +1,9 @@
-import { afterEach, expect, it, vi } from "vitest";
-import { Cairn, type Queue } from "../../client/src/index.ts";
+import { afterEach, describe, expect, it, vi } from "vitest";
+import type { QueuePage } from "../../client/src/api.ts";
+import { Cairn, type Queue, Reject } from "../../client/src/index.ts";
 import { unique } from "../support/names.ts";
 import { useService } from "../support/service.ts";
+import { intercept } from "./calls.ts";
 
 const service = useService();
 const newQueue = (): Queue => new Cairn({ url: service.baseUrl }).queue(unique());
@@ -45,4 +47,50 @@ it("the handler and onError see which delivery is the last", async () => {
   await expect.poll(() => queue.stats()).toMatchObject({ deadLettered: 1 });
   expect(handled).toEqual([undefined, undefined, true]);
   expect(reported).toEqual(handled);
+});
+
+describe("a consumer's maxDeliveries", () => {
+  /** Consumes the queue's one message until it has left. Returns the count that `cairn queues` and the console show. */
+  const dropsAfter = async (queue: Queue, error: Error) => {
+    const consumer = queue.consume(() => Promise.reject(error), { maxDeliveries: 1, onError() {} });
+    await expect.poll(() => queue.stats().then(({ dropped, deadLettered }) => dropped + deadLettered)).toBe(1);
+    await consumer.stop();
+    const { connection } = new Cairn({ url: service.baseUrl });
+    const { queues } = await connection.call<QueuePage>("GET", `/queues?prefix=${queue.name}`);
+    return queues[0]?.droppedAfterDeliveries?.messages;
+  };
+
+  const withMessage = async (settings = {}) => {
+    const queue = newQueue();
+    await queue.ensure(settings);
+    await queue.send("a");
+    return { queue, warnings: catchWarnings() };
+  };
+
+  it.each(["fails", "has ended its process"])("warns of a dropped message that %s, and counts it", async (how) => {
+    const { queue, warnings } = await withMessage();
+    if (how !== "fails") {
+      for await (const delivery of queue.deliveries()) {
+        await delivery.release();
+        break;
+      }
+    }
+    expect(await dropsAfter(queue, new Error("no"))).toBe("1");
+    expect(warnings()).toEqual([expect.stringContaining(`a consumer of queue ${queue.name} has maxDeliveries`)]);
+  });
+
+  it.each([
+    ["a dead-letter queue takes the message", { deadLetterQueue: unique() }, new Error("no")],
+    ["the handler rejects the message itself", {}, new Reject("no")],
+  ])("says nothing if %s", async (_, settings, error) => {
+    const { queue, warnings } = await withMessage(settings);
+    expect([await dropsAfter(queue, error), warnings()]).toEqual([undefined, []]);
+  });
+
+  it("still drops and warns if the service is too old to count that", async () => {
+    const { queue, warnings } = await withMessage();
+    const problem = { code: "invalid-argument", detail: "lastDelivery is not a known field", retryable: false };
+    intercept(({ body }) => body.includes("lastDelivery") && Promise.resolve(Response.json(problem, { status: 400 })));
+    expect([await dropsAfter(queue, new Error("no")), warnings().length]).toEqual([undefined, 1]);
+  });
 });

@@ -2,7 +2,7 @@
 import { setTimeout as sleep } from "node:timers/promises";
 import { describe, expect, it, vi } from "vitest";
 import * as z from "zod";
-import { Cairn } from "../../client/src/index.ts";
+import { Cairn, CairnError } from "../../client/src/index.ts";
 import { sorted } from "../../client/src/outbox/rows.ts";
 import { down, insert, intercept, useShops } from "./shop.ts";
 import { byDialect, driver } from "./sql/database.ts";
@@ -69,8 +69,22 @@ describe("a send", () => {
   ])("is refused at once if Cairn would refuse it: %#", async ({ body = "", ...options }) => {
     const { queue, send } = await start();
 
-    await expect(queue.send(body, options as object)).rejects.toMatchObject({ name: "CairnError" });
-    await expect(send(body, options)).rejects.toThrow(TypeError);
+    const direct = await queue.send(body, options as object).catch((error) => error);
+    const stored = await send(body, options).catch((error) => error);
+
+    expect([direct, stored].map((error) => error instanceof CairnError)).toEqual([true, true]);
+    // A body is no option.
+    expect([direct, stored].map((error) => error instanceof TypeError)).toEqual([body === "", true]);
+    expect([direct.name, stored.name]).toEqual(["CairnError", "TypeError"]);
+    expect(stored).toMatchObject({ code: direct.code, status: direct.status });
+  });
+
+  it("takes an infinite time to live as none, and refuses NaN", async () => {
+    const { db, send } = await start();
+
+    await expect(db.transaction(() => {}, { retries: Number.NaN })).rejects.toThrow("retries is NaN");
+    await expect(send("a", { ttlSeconds: Number.POSITIVE_INFINITY })).resolves.toBeUndefined();
+    await expect(send("a", { ttlSeconds: Number.NaN })).rejects.toThrow("ttlSeconds is NaN");
   });
 
   it("works while Cairn is down, also at the start", async () => {

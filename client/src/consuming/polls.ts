@@ -1,5 +1,6 @@
 import { inspect } from "node:util";
 import { secondsIn } from "../message.ts";
+import { refuseNaN } from "../nan.ts";
 
 /** From the start of a call that finds nothing to that of the next. Without it, a consumer that doesn't wait would spin. */
 const SHORTEST_INTERVAL_MS = 250;
@@ -17,6 +18,7 @@ export class Polls {
   #nextAtMs = 0;
 
   constructor({ maxPollIntervalSeconds: longest, waitSeconds = longest === undefined ? 5 : 0 }: PollOptions) {
+    refuseNaN({ waitSeconds });
     this.#waitSeconds = waitSeconds;
     this.#longestMs = longest === undefined ? SHORTEST_INTERVAL_MS : Number(secondsIn(longest)) * 1_000;
     if (!(this.#longestMs >= SHORTEST_INTERVAL_MS && this.#longestMs <= LONGEST_INTERVAL_SECONDS * 1_000)) {

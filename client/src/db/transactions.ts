@@ -15,6 +15,7 @@ import type { FreezeGuard } from "../coordinator/freeze-guard.ts";
 import { RecoverySchedule } from "../coordinator/recovery.ts";
 import { CairnError } from "../errors.ts";
 import type { Message } from "../message.ts";
+import { refuseNaN } from "../nan.ts";
 import type { Queue } from "../queues/queue.ts";
 import { forOneMessage } from "../results.ts";
 import { warnOfUnknownOptions } from "../unknown-options.ts";
@@ -103,8 +104,9 @@ export class DatabaseTransactions<Tx> implements AsyncDisposable {
    * );
    * console.log("sold", order);
    */
-  transaction<R>(work: (tx: Tx) => Promise<R> | R, options: TransactionOptions = {}): Promise<R> {
+  async transaction<R>(work: (tx: Tx) => Promise<R> | R, options: TransactionOptions = {}): Promise<R> {
     warnOfUnknownOptions("transaction()", options, ["retries", "signal", "context"]);
+    refuseNaN({ retries: options?.retries });
     return this.#guard.call(() => this.#run(work, { ...options, mayPack: true }));
   }
 

@@ -1,9 +1,10 @@
 import type { MessageInput } from "../api.ts";
 import type { Addressed } from "../coordinator/branch.ts";
+import { wrongOption } from "../errors.ts";
 import { didYouMean } from "../nearest.ts";
 import { isShortText, PER_TENANT_MAX } from "../sending/limits.ts";
 
-/** Throws a `TypeError` for a message that Cairn would refuse on any queue: after the commit, its sender could not be told. */
+/** Throws for a message that Cairn would refuse on any queue: after the commit, its sender could not be told. */
 export const checkMessage = ({ target, message }: Addressed): void => {
   if ("queue" in target) check("queue", target.queue, name);
   else {
@@ -11,22 +12,30 @@ export const checkMessage = ({ target, message }: Addressed): void => {
     check("routingKey", target.routingKey ?? "", text(0));
   }
   for (const [field, value] of Object.entries(message)) {
-    if (value === undefined || value === null) continue;
+    // In JSON, an infinite time to live is null.
+    if (value === undefined || value === null || (field === "ttlSeconds" && value === Infinity)) continue;
     if (!Object.hasOwn(RULES, field))
-      throw new TypeError(`a message has no field ${JSON.stringify(field)}${didYouMean(field, Object.keys(RULES))}`);
+      throw wrongOption(
+        field,
+        `a message has no field ${JSON.stringify(field)}${didYouMean(field, Object.keys(RULES))}`,
+      );
     check(field, value, RULES[field as keyof MessageInput]);
   }
   if (message.key && (message.deduplicationId || message.deliveryMode === "transient")) {
-    throw new TypeError("a message with a key can't have a deduplicationId, or be transient: leave one of them out");
+    throw wrongOption(
+      "key",
+      "a message with a key can't have a deduplicationId, or be transient: leave one of them out",
+    );
   }
   if (message.tenant && message.group && message.group !== message.key) {
-    throw new TypeError("a message with a tenant can't have a group: leave one of them out");
+    throw wrongOption("tenant", "a message with a tenant can't have a group: leave one of them out");
   }
   if (message.maxPerTenant && !message.tenant) {
-    throw new TypeError("maxPerTenant needs a tenant: give one, or leave out the limit");
+    throw wrongOption("maxPerTenant", "maxPerTenant needs a tenant: give one, or leave out the limit");
   }
   if (Buffer.byteLength(message.body, message.bodyEncoding) > BODY_BYTES) {
-    throw new TypeError(`a body may have ${BODY_BYTES} bytes: store a larger one elsewhere, and send its address`);
+    const detail = `a body may have ${BODY_BYTES} bytes: store a larger one elsewhere, and send its address`;
+    throw wrongOption("body", detail, "payload-too-large");
   }
 };
 
@@ -37,7 +46,7 @@ const LIFETIME_SECONDS = 315_360_000;
 type Rule = readonly [expected: string, holds: (value: unknown) => boolean];
 
 const check = (field: string, value: unknown, [expected, holds]: Rule): void => {
-  if (!holds(value)) throw new TypeError(`${field} must be ${expected}`);
+  if (!holds(value)) throw wrongOption(field, `${field} must be ${expected}`);
 };
 
 const isUnicode = (value: unknown): value is string => typeof value === "string" && !/\p{Surrogate}/u.test(value);

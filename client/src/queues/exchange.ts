@@ -3,6 +3,7 @@ import type { Binding, Enqueued, Exchange as ExchangeForm } from "../api.ts";
 import type { Connection } from "../http/connection.ts";
 import { refuseIfOlderForKey } from "../http/older-service.ts";
 import type { SendOptions } from "../message.ts";
+import { refuseNaN } from "../nan.ts";
 import { encodeMessage } from "../sending/encoding.ts";
 import { warnOfUnknownOptions } from "../unknown-options.ts";
 import { deleteResource } from "./delete.ts";
@@ -78,6 +79,7 @@ export class Exchange<T = unknown> {
    * await events.bind("receipts", "order.*");
    */
   async bind(queue: QueueOrName, bindingKey = "", headers: Binding["arguments"] = {}): Promise<void> {
+    refuseNaN({ headers });
     const body = { queue: nameOf(queue), bindingKey, arguments: headers };
     await this.#connection.call("PUT", `/exchanges/${this.name}/bindings`, { body });
   }

@@ -2,6 +2,7 @@ import { isAnyArrayBuffer } from "node:util/types";
 import type { StandardSchemaV1 } from "@standard-schema/spec";
 import type { MessageInput } from "../api.ts";
 import type { SendOptions } from "../message.ts";
+import { refuseNaN } from "../nan.ts";
 import { withTrace } from "../trace.ts";
 import { whenReady } from "../waiting.ts";
 import { checkPerTenant, withWholeSeconds } from "./limits.ts";
@@ -16,6 +17,7 @@ export const encodeMessage = (
   schema?: StandardSchemaV1,
 ): MessageInput | Promise<MessageInput> => {
   checkPerTenant(options?.maxPerTenant);
+  refuseNaN(options);
   // The caller may change its objects before the message is sent.
   const fields = withTrace(
     withWholeSeconds({ ...options, ...(options?.headers && { headers: { ...options.headers } }) }),

@@ -1,4 +1,6 @@
 /** The service's limits, as far as the client keeps them on its own. */
+import { wrongOption } from "../errors.ts";
+
 export const MESSAGES_PER_CALL = 500;
 export const PER_GROUP_MAX = 10;
 export const BRANCHES_PER_CALL = 25;
@@ -40,7 +42,7 @@ export const withWholeSeconds = <T extends object>(fields: T): T => {
 /** In JSON, `NaN` and `Infinity` would become null. That removes the limit of a queue, and gives a message the queue's limit. */
 export const checkPerTenant = (limit: unknown): void => {
   if (typeof limit !== "number" || Number.isFinite(limit)) return;
-  throw new TypeError(`maxPerTenant must be an integer from 1 to ${PER_TENANT_MAX}, not ${limit}`);
+  throw wrongOption("maxPerTenant", `maxPerTenant must be an integer from 1 to ${PER_TENANT_MAX}, not ${limit}`);
 };
 
 /** Learns how many messages fit one prepare. That depends on their records, which only the service knows. */

@@ -114,4 +114,11 @@ export const retries: readonly Bug[] = [
     find: "[await withCurrentSettings(context, queue), delta]",
     replace: "[queue, delta]",
   },
+  {
+    name: "retry-consumers-drop-unseen",
+    rule: "A message that is dropped at its consumer's limit is logged and counted.",
+    file: "client/src/consuming/leases.ts",
+    find: "{ ...fields, lastDelivery: true }",
+    replace: "fields",
+  },
 ];

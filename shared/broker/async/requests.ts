@@ -56,6 +56,7 @@ interface SettleRoute {
     readonly reason?: string | undefined;
     readonly countDelivery?: boolean;
     readonly drop?: boolean;
+    readonly lastDelivery?: boolean;
     readonly failIfLost?: boolean;
     readonly results?: readonly GivenResult[] | undefined;
   };
@@ -66,7 +67,16 @@ export const submitSettle = async (
   verb: SettleVerb,
   { session, xid, asyncSession, body }: SettleRoute,
 ): Promise<CommandResult | Submitted> => {
-  const { deliveryIds, delaySeconds = 0, reason, countDelivery, drop, failIfLost = false, results } = body;
+  const {
+    deliveryIds,
+    delaySeconds = 0,
+    reason,
+    countDelivery,
+    drop,
+    lastDelivery,
+    failIfLost = false,
+    results,
+  } = body;
   if (results !== undefined && (xid ?? asyncSession) !== undefined) {
     return refuse(
       "command-invalid",
@@ -88,6 +98,7 @@ export const submitSettle = async (
     ...(reason !== undefined && { reason }),
     ...(countDelivery === false && { countDelivery }),
     ...(drop === false && { drop }),
+    ...(lastDelivery === true && { lastDelivery }),
   };
   if (asyncSession === undefined) {
     return settledResult(verb, deliveries, await settle(context, how, { deliveries, session, xid, failIfLost }));
@@ -104,6 +115,7 @@ export const settle = (
     reason,
     countDelivery,
     drop,
+    lastDelivery,
   }: Omit<Extract<Request, { kind: "settle" }>, "kind" | "deliveryIds">,
   call: SettleCall,
 ): Promise<readonly SettleOutcome[] | Refusal> => {
@@ -113,7 +125,7 @@ export const settle = (
     case "release":
       return release(context, call, delaySeconds, reason, countDelivery);
     case "reject":
-      return reject(context, call, reason, drop);
+      return reject(context, call, reason, drop, lastDelivery);
   }
 };
 

@@ -67,6 +67,8 @@ export const updateBatch = async (
   const withoutDeadLetters = { ...changing, dropped: (changing.dropped ?? 0) + dead.length };
   if (dead.length === 0) return writeSettled(context, cached, before, after, withoutDeadLetters);
   const counter = changing.counter ?? new SettleCounter(context, before.key);
+  const isExhausted = (why: Pick<DeadLetterRef, "reason"> | undefined): boolean =>
+    changing.isLastDelivery === true || why?.reason === "max-deliveries";
   let loaded: Awaited<ReturnType<typeof loadInOrder>> | undefined;
   // Other calls may delete, declare or fill the dead-letter queue at the same time.
   const changed = await retryOnConflict<UpdateResult>(context, async (retries) => {
@@ -77,7 +79,7 @@ export const updateBatch = async (
     }
     if (target === undefined) {
       if (changing.mayDrop === false) return refuseToDrop(dead);
-      const lost = await loadExhausted(context, queue, before, dead);
+      const lost = await loadExhausted(context, queue, before, dead.filter(isExhausted));
       const dropping = { ...withoutDeadLetters, counter, exhausted: lost.length };
       const result = await writeSettled(context, queue, before, after, dropping);
       if (mayHaveSettled(result, before, dead)) reportDrops(context, queue, lost);
@@ -94,7 +96,7 @@ export const updateBatch = async (
       return refuseToDrop(inOrder.filter((_, i) => isLeftOut[i]));
     }
     const lost = deadLetters.filter(
-      (message) => message.properties.deadLetter?.reason === "max-deliveries" && !fitting.includes(message),
+      (message) => isExhausted(message.properties.deadLetter) && !fitting.includes(message),
     );
     const counted = {
       settled: newlySettled(before, after).length - fitting.length,
@@ -132,9 +134,7 @@ const loadExhausted = async (
   batch: MessageBatch,
   dead: readonly DeadLetterRef[],
 ): Promise<readonly (Message | undefined)[]> => {
-  const exhausted = dead
-    .filter(({ reason }) => reason === "max-deliveries")
-    .map((one) => ({ ...one, deliveryCount: deliveriesOf(messageStateAt(batch, one.index)) }));
+  const exhausted = dead.map((one) => ({ ...one, deliveryCount: deliveriesOf(messageStateAt(batch, one.index)) }));
   if (exhausted.length === 0) return [];
   return loadDeadLetters(context, { ...batch, queue: queue.name }, exhausted, context.now()).catch((error) => {
     if (error instanceof Unavailable) throw error;

@@ -98,6 +98,8 @@ export interface UpdateOptions {
   readonly exhausted?: number;
   /** If false, the change fails unless the dead-letter queue takes all dead letters. */
   readonly mayDrop?: boolean;
+  /** The dead letters have reached their consumer's limit of deliveries, so their loss counts like one by the queue's limit. */
+  readonly isLastDelivery?: boolean;
 }
 
 /** Stores a changed batch whose settled messages move nowhere. Counts them first. */
