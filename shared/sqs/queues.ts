@@ -15,7 +15,7 @@ import {
 } from "../domain/limits.ts";
 import { isName, NAME_SHAPE } from "../domain/name.ts";
 import { defaultSettings, type Queue } from "../domain/queue.ts";
-import { isRefusal, type Refusal, refuse } from "../domain/refusal.ts";
+import { isRefusal, type Refusal } from "../domain/refusal.ts";
 import { noSqsSettings, type SqsSettings } from "../domain/sqs-settings.ts";
 import { arnOf, urlOf } from "../edge/sqs/address.ts";
 import type { SqsCall } from "../edge/sqs/call.ts";
