@@ -41,11 +41,16 @@ export interface Outgoing {
 }
 
 /** Takes a message of a transaction. `encode` fails if the message can't be sent or does not fit its schema. */
-export type Sink = (target: Target, encode: () => MessageInput | Promise<MessageInput>) => Promise<void>;
+export type Sink = (
+  target: Target,
+  encode: () => MessageInput | Promise<MessageInput>,
+  options?: SendOptions,
+) => Promise<void>;
 
 export const senderTo = (sink: Sink): Pick<Outgoing, "send" | "publish"> => ({
-  send: (queue, body, options) => sink({ queue: nameOf(queue) }, () => encodeFor(queue, body, options)),
-  publish: (exchange, routingKey, body, options) => sink({ exchange, routingKey }, () => encodeMessage(body, options)),
+  send: (queue, body, options) => sink({ queue: nameOf(queue) }, () => encodeFor(queue, body, options), options),
+  publish: (exchange, routingKey, body, options) =>
+    sink({ exchange, routingKey }, () => encodeMessage(body, options), options),
 });
 
 const nameOf = <T>(queue: string | Queue<T>): string => (typeof queue === "object" ? queue.name : checkName(queue));
@@ -73,13 +78,14 @@ export class Collector {
   readonly #statements = new Set<Promise<unknown>>();
   #hasEnded = false;
   #refusal: Error | undefined;
+  #remaining: ReadonlySet<number> = new Set();
 
   /** With `outbox`, sent messages go there, and are not part of the work. Timers always are: only a prepare can hold their keys. */
   constructor(marks?: Marks, outbox?: Sink) {
     this.#marks = marks;
-    const collect: Sink = (target, encode) =>
+    const collect: Sink = (target, encode, options) =>
       this.#add(async () => {
-        if (outbox !== undefined) return outbox(target, encode).then(() => ({}));
+        if (outbox !== undefined) return outbox(target, encode, options).then(() => ({}));
         const [message, mark] = await Promise.all([encode(), marks?.set()]);
         return { sent: [{ target, message }], mark };
       });
@@ -112,17 +118,22 @@ export class Collector {
       await Promise.allSettled(this.#parts);
     }
     const parts = await Promise.all(this.#parts);
-    const remaining = await this.#marks?.remaining();
+    if (this.#marks !== undefined) this.#remaining = await this.#marks.remaining();
     // A function that was not awaited may be about to send the message for its row.
     if (this.#statements.size > 0) await Promise.allSettled(this.#statements).then(() => nextTurn());
     if (this.#refusal !== undefined) throw this.#refusal;
-    const kept = parts.filter(({ mark }) => mark === undefined || remaining?.has(mark));
+    const kept = parts.filter(({ mark }) => mark === undefined || this.#remaining.has(mark));
     const changes = kept.flatMap(({ timers = [] }) => timers);
     return {
       accepted: kept.flatMap(({ accepted = [] }) => accepted),
       sent: kept.flatMap(({ sent = [] }) => sent),
       timers: [...new Map(changes.map((change) => [`${change.queue}/${change.key}`, change])).values()],
     };
+  }
+
+  /** After `collect`: the marks that no rollback has removed. */
+  get remaining(): ReadonlySet<number> {
+    return this.#remaining;
   }
 
   get hasEnded(): boolean {

@@ -9,7 +9,7 @@ import { isServerFault } from "./errors.ts";
 import { identityTableOf } from "./identity-table.ts";
 import { OutboxTable } from "./outbox-table.ts";
 import type { MysqlConnection, MysqlPool } from "./pool.ts";
-import { type ForeignTransaction, sinkOn } from "./sending.ts";
+import { type ForeignTransaction, sendingOn } from "./sending.ts";
 import { checkServer } from "./server-check.ts";
 import { Sql } from "./sql.ts";
 import { openTables, type TableOptions } from "./tables.ts";
@@ -55,7 +55,7 @@ export const openParticipant = async <Connection extends MysqlConnection>(
     checkAccess: () => checkServer(sql.read),
     run: (work, plan, onSent) =>
       runTransaction(
-        { sql, records, identity, coordinator, sinkOn: (query) => sinkOn(query, names, onSent) },
+        { sql, records, identity, coordinator, sendingOn: (query) => sendingOn(query, names, onSent) },
         work,
         plan,
       ),

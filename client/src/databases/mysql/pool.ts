@@ -21,8 +21,10 @@ export interface MysqlPool<Connection extends MysqlConnection = MysqlConnection>
 export interface Result {
   /** Each value as text. Select other text than ASCII with `cast(… as binary)`, which the connection's character set can't change. */
   readonly rows: readonly Readonly<Record<string, string | null>>[];
-  /** These three are known only after a statement that returns no rows. */
+  /** These four are known only after a statement that returns no rows. */
   readonly affectedRows: number;
+  /** "0" if the statement has generated no id. */
+  readonly insertId: string;
   readonly isInTransaction: boolean;
   readonly isAutocommit: boolean;
 }
@@ -68,10 +70,11 @@ export const withLateStack = <R>(connection: object, send: () => Promise<R>): Pr
 };
 
 export const resultOf = (answer: unknown): Result => {
-  const { affectedRows = 0, serverStatus = 0 } = Object(answer);
+  const { affectedRows = 0, insertId = 0, serverStatus = 0 } = Object(answer);
   return {
     rows: Array.isArray(answer) ? answer : [],
     affectedRows: Number(affectedRows),
+    insertId: String(insertId),
     isInTransaction: (serverStatus & IN_TRANSACTION) !== 0,
     isAutocommit: (serverStatus & AUTOCOMMIT) !== 0,
   };

@@ -1,10 +1,11 @@
 import type { Columns } from "../../outbox/rows.ts";
 import type { Sink } from "../../queues/collector.ts";
+import type { LateRow, Sending } from "../sql/held-rows.ts";
 import { orderedSink } from "../sql/sink.ts";
 import { hasNumber, NO_SUCH_SAVEPOINT } from "./errors.ts";
 import { type Query, queryOn, resultOf } from "./pool.ts";
 import type { Names } from "./tables.ts";
-import { literal } from "./text.ts";
+import { deleteByKeys, fromKeys, literal } from "./text.ts";
 
 /** A transaction that the application has begun: a connection of mysql2, or a transaction of knex, drizzle or Prisma. */
 export type ForeignTransaction =
@@ -26,8 +27,44 @@ type Run = (statement: Statement) => Promise<number>;
 /** Only MariaDB has a variable for this. MySQL takes the condition for a comment. */
 const IF_IN_TRANSACTION = "/*M! where @@in_transaction or not @@autocommit */";
 
+const CONTENT = "queue, exchange, routing_key, body, bytes, options, created_at";
+
+/** The statements of a transaction that the client runs for the application. */
+export const sendingOn = (query: Query, names: Names, onSent: () => void): Sending => ({
+  sink: sinkOn(query, names, onSent),
+  async insertAll(rows) {
+    await query(`insert into ${names.outbox} (${CONTENT}) values (${rows.map(contentOf).join("), (")})`);
+    for (const _ of rows) onSent();
+  },
+  async movableSink(onInserted) {
+    const noting: Query = async (text) => {
+      const result = await query(text);
+      if (result.insertId !== "0") onInserted(result.insertId);
+      return result;
+    };
+    return sinkOn(noting, names, onSent);
+  },
+  async move(given) {
+    const { outbox } = names;
+    // A locking read of a row that a savepoint has undone would lock the gap, in which others may insert.
+    const { rows } = await query(`select id ${fromKeys(outbox, "id", given)} limit ${given.length}`);
+    const ids = rows.map(({ id }) => String(id));
+    if (ids.length === 0) return;
+    await query(
+      `insert into ${outbox} (${CONTENT}) select ${CONTENT} ${fromKeys(outbox, "id", ids)} order by id limit ${ids.length}`,
+    );
+    await query(deleteByKeys(outbox, "id", ids));
+  },
+});
+
+const contentOf = ({ queue, exchange, key, body, bytes, options, age }: LateRow): string => {
+  const text = (value: string | null): string => (value === null ? "null" : literal(value));
+  const createdAt = age === null ? "utc_timestamp(6)" : `utc_timestamp(6) - interval ${age} second`;
+  return [...[queue, exchange, key, body].map(text), `from_base64(${text(bytes)})`, text(options), createdAt].join();
+};
+
 /** Inserts messages into the outbox. */
-export const sinkOn = (query: Query, names: Names, onSent: () => void): Sink => {
+const sinkOn = (query: Query, names: Names, onSent: () => void): Sink => {
   const run = runOn(query);
   const insertNow = ({ into, fields }: Insert): Promise<unknown> => run((write) => `${into} values (${fields(write)})`);
   return sinkOf(names, insertNow, run, onSent);

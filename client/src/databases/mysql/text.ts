@@ -13,12 +13,16 @@ export const quoted = (name: string): string => `\`${name.replaceAll("`", "``")}
  * Deletes a table's rows with these primary keys. With `IN (…)`, the server may read the whole table, and then waits for each row
  * that an open transaction has inserted.
  */
-export const deleteByKeys = (table: string, key: "id" | "gtrid", keys: readonly string[]): string => {
+export const deleteByKeys = (table: string, key: "id" | "gtrid", keys: readonly string[]): string =>
+  `delete ${table} ${fromKeys(table, key, keys)}`;
+
+/** The FROM and WHERE of a statement that locks only the rows with these primary keys. */
+export const fromKeys = (table: string, key: "id" | "gtrid", keys: readonly string[]): string => {
   const isId = key === "id";
   const json = JSON.stringify(isId ? keys : keys.map((one) => Buffer.from(one).toString("hex")));
   const wanted = `json_table('${json}', '$[*]' columns (one ${isId ? "bigint" : "varchar(256)"} path '$')) as wanted`;
   const where = `where ${key} = ${isId ? "wanted.one" : "unhex(wanted.one)"}`;
-  return `delete ${table} from ${wanted} straight_join ${table} force index (primary) ${where}`;
+  return `from ${wanted} straight_join ${table} force index (primary) ${where}`;
 };
 
 /** Like `deleteByKeys`. On a connection without a database, MySQL refuses an update that has a `json_table`. */

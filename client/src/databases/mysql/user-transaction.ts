@@ -1,9 +1,10 @@
 import type { Coordinator } from "../../coordinator/coordinator.ts";
 import type { Identity } from "../../coordinator/identity.ts";
 import type { Plan } from "../../db/transactions.ts";
-import { Collector, type Outgoing, type Sink } from "../../queues/collector.ts";
+import { Collector, type Outgoing } from "../../queues/collector.ts";
 import { endsWithin, unlessAborted } from "../../waiting.ts";
 import { type Done, runAttempts } from "../sql/attempts.ts";
+import { HeldRows, type Sending } from "../sql/held-rows.ts";
 import type { MysqlRecords } from "./commit-records.ts";
 import { isConflict, wasRefused } from "./errors.ts";
 import { Guard } from "./guard.ts";
@@ -42,12 +43,16 @@ interface Participant<Connection extends MysqlConnection> {
   readonly records: MysqlRecords;
   readonly identity: Identity;
   readonly coordinator: Coordinator;
-  sinkOn(query: Query): Sink;
+  sendingOn(query: Query): Sending;
 }
+
+/** The usual statements at which MySQL commits. */
+const COMMITS =
+  /^\s*(commit|begin(?!\s+not\b)|start\s+transaction|truncate|rename|lock|(create|alter|drop)(?!\s+(or\s+replace\s+)?temporary\b))\b/i;
 
 /** Runs a user's function in a transaction, and again after a conflict. */
 export const runTransaction = <Connection extends MysqlConnection, R>(
-  { sql, records, identity, coordinator, sinkOn }: Participant<Connection>,
+  { sql, records, identity, coordinator, sendingOn }: Participant<Connection>,
   userFunction: (tx: Transaction<Connection>) => Promise<R> | R,
   plan: Plan,
 ): Promise<R> =>
@@ -57,7 +62,7 @@ export const runTransaction = <Connection extends MysqlConnection, R>(
       const guard = new Guard(session, records.table);
       await guard.begin();
       plan.signal?.throwIfAborted();
-      const calling = callUser(session.connection, guard, sinkOn(guard.query), userFunction, plan);
+      const calling = callUser(session.connection, guard, sendingOn(guard.query), userFunction, plan);
       const done = await calling
         .catch(async (error) => {
           if (!plan.signal?.aborted) throw error;
@@ -75,18 +80,27 @@ export const runTransaction = <Connection extends MysqlConnection, R>(
 const callUser = async <Connection extends MysqlConnection, R>(
   connection: Connection,
   guard: Guard,
-  sink: Sink,
+  sending: Sending,
   userFunction: (tx: Transaction<Connection>) => Promise<R> | R,
   { signal, accepted = [] }: Plan,
 ): Promise<Done<R>> => {
-  const collector = new Collector(guard, sink);
+  const held = new HeldRows(sending, guard);
+  const collector = new Collector(guard, held.sink);
+  // The transaction will fail, but the rows that it commits must have their messages, unless a deadlock has undone both.
+  const placeEarly = async (): Promise<void> => {
+    await guard.check();
+    await held.place(await guard.remaining());
+  };
   const guarded =
     (method: "query" | "execute"): MysqlConnection["query"] =>
     (...given) => {
       collector.refuseAfterEnd();
       const [statement] = given;
       const send = (): Promise<unknown> => withLateStack(connection, () => connection[method](...given));
-      return collector.track(guard.run(String(statement?.sql ?? statement), send));
+      const text = String(statement?.sql ?? statement);
+      const run = (): Promise<unknown> => guard.run(text, send);
+      if (held.isEmpty || !COMMITS.test(text)) return collector.track(run());
+      return collector.track(placeEarly().then(run));
     };
   const methods = { query: guarded("query"), execute: guarded("execute") };
   // The connection's own methods would reach it also after the guard's check.
@@ -112,5 +126,6 @@ const callUser = async <Connection extends MysqlConnection, R>(
     result = await userFunction(tx);
   });
   const work = await unlessAborted(signal, collecting).finally(() => collector.end());
+  if (!held.isEmpty) await held.place(collector.remaining);
   return { result: result as R, work: { ...work, accepted: [...accepted, ...work.accepted] } };
 };

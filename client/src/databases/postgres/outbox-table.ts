@@ -1,22 +1,20 @@
 import { otherStore } from "../../coordinator/identity.ts";
 import type { HeldOutbox, LastHandOver, Outbox, OutboxStatus, Progress, Remainder } from "../../outbox/port.ts";
-import { type Columns, EXPIRED, type Row } from "../../outbox/rows.ts";
+import { EXPIRED, type Row } from "../../outbox/rows.ts";
 import type { Sink } from "../../queues/collector.ts";
 import { BYTES_PER_CALL } from "../../sending/limits.ts";
-import { orderedSink } from "../sql/sink.ts";
 import type { Alongside, PostgresRecords } from "./commit-records.ts";
 import { withGrants } from "./errors.ts";
-import type { Query, TransactionMarks } from "./marks.ts";
+import type { Query } from "./marks.ts";
 import { pagesOf } from "./outbox-pages.ts";
 import { requireRows } from "./row-security.ts";
+import { HAS_ID, sinkOn } from "./sending.ts";
 import { HAS_STANDBY, type Sql } from "./sql.ts";
 import type { Tables } from "./tables.ts";
 
 const DESTINATION = "left(coalesce('queue ' || queue, 'exchange ' || exchange, 'no queue'), 200)";
 /** $3: destinations to leave out. */
 const IS_DUE = `set_aside is null and ${DESTINATION} <> all (string_to_array($3::text, ','))`;
-/** The subquery hides the number of ids. For thousands, PostgreSQL would read the whole table. */
-const HAS_ID = "id = any ((select string_to_array($1::text, ','))::bigint[])";
 const IS_WAITING = "set_aside is null";
 const IS_SET_ASIDE = "set_aside is not null";
 
@@ -34,7 +32,7 @@ export class OutboxTable<Tx> implements Outbox {
   readonly name: string;
   readonly #sql: Sql<Tx>;
   readonly #records: PostgresRecords<Tx>;
-  readonly #schema: string;
+  readonly #tables: Tables;
   readonly #rows: string;
   readonly #lock: string;
   readonly #markers: string;
@@ -43,42 +41,14 @@ export class OutboxTable<Tx> implements Outbox {
     this.name = tables.outbox;
     this.#sql = sql;
     this.#records = records;
-    this.#schema = tables.schema;
+    this.#tables = tables;
     this.#rows = tables.outbox;
     this.#lock = tables.outboxLock;
     this.#markers = tables.transactions;
   }
 
   sinkIn(tx: Tx, onSent: () => void): Sink {
-    return this.sink(this.#sql.inForeign(tx), onSent);
-  }
-
-  /** Inserts messages in a transaction, unless its marks show that it has ended. */
-  sink(query: Query, onSent: () => void, marks?: TransactionMarks): Sink {
-    const insert = ({ key, ...others }: Columns, marker?: string): Promise<unknown> => {
-      // PostgreSQL plans the statement each time, so it has only what this row needs.
-      const columns = Object.entries({ ...others, routing_key: key }).filter(([, value]) => value !== null);
-      const fields = columns.map(([name], i) => fieldOf(name, `$${i + 1}::text`)).join();
-      const values = columns.map(([, value]) => value);
-      const into = `insert into ${this.#rows} (${columns.map(([name]) => name).join()})`;
-      const { isIntact = "true" } = marks ?? {};
-      const row = isIntact === "true" ? `values (${fields})` : `select ${fields} where ${isIntact}`;
-      // The marker is inserted again, because reading it would make serializable transactions conflict.
-      const inserting =
-        marker === undefined
-          ? query(`${into} ${row}`, values)
-          : query(
-              `with lost as (${markerOf(`$${values.length + 1}`)} on conflict do nothing returning 1)
-               ${into} select ${fields} where ${isIntact} and not exists (select from lost)`,
-              [...values, marker],
-            );
-      return inserting.catch(withGrants(this.#schema, `insert on ${this.#rows}`));
-    };
-    const markerOf = (key: string): string =>
-      `insert into ${this.#markers} (gtrid, outcome) values (${key}::text, 'aborted')`;
-    const mark = (marker: string): Promise<unknown> =>
-      query(markerOf("$1"), [marker]).catch(withGrants(this.#schema, `insert on ${this.#markers}`));
-    return orderedSink({ insert, mark }, onSent);
+    return sinkOn(this.#sql.inForeign(tx), this.#tables, onSent);
   }
 
   locked(storeId: string, work: (held: HeldOutbox) => Promise<void>): Promise<void> {
@@ -127,7 +97,7 @@ export class OutboxTable<Tx> implements Outbox {
   }
 
   rethrow(error: unknown): never {
-    return withGrants(this.#schema, `select, insert, update, delete on ${this.#rows}, ${this.#lock}`)(error);
+    return withGrants(this.#tables.schema, `select, insert, update, delete on ${this.#rows}, ${this.#lock}`)(error);
   }
 
   setAside(id: string, reason: string): Promise<void> {
@@ -309,11 +279,6 @@ export class OutboxTable<Tx> implements Outbox {
     return count;
   }
 }
-
-const fieldOf = (column: string, parameter: string): string => {
-  if (column === "bytes") return `decode(${parameter}, 'base64')`;
-  return column === "options" ? `${parameter}::json` : parameter;
-};
 
 const lastIn = ({ last, standby }: Readonly<Record<string, unknown>>): LastHandOver => ({
   lastGtrid: textIn(last),

@@ -8,10 +8,12 @@ import { fromPool, type PgClient, type PgPool } from "./adapters/pg.ts";
 import { isPglite } from "./adapters/pglite-connection.ts";
 import { PostgresRecords } from "./commit-records.ts";
 import type { Database } from "./database.ts";
+import { DeferredConstraints } from "./deferred.ts";
 import { healthOf } from "./health.ts";
 import { identityTableOf } from "./identity-table.ts";
 import { OutboxTable } from "./outbox-table.ts";
 import { checkRowSecurity } from "./row-security.ts";
+import { sendingOn } from "./sending.ts";
 import { Sql } from "./sql.ts";
 import { openTables, type TableOptions } from "./tables.ts";
 import { runTransaction, type Transaction } from "./user-transaction.ts";
@@ -53,6 +55,7 @@ export const openParticipant = async <Tx>(
   const coordinator = new Coordinator(connection, records, background, { packs: options.packs ?? true });
   const outbox = options.outbox ? new OutboxTable(sql, tables, records) : undefined;
   const identity = new Identity(connection, identityTableOf(sql, tables, outbox), (error) => background.report(error));
+  const deferred = new DeferredConstraints();
   return {
     coordinator,
     identity,
@@ -62,9 +65,9 @@ export const openParticipant = async <Tx>(
     // A policy may have been added since the start.
     checkAccess: () => checkRowSecurity(sql.outside, tables.needs),
     run: (work, plan, onSent) =>
-      runTransaction({ sql, records, identity, coordinator }, work, {
+      runTransaction({ sql, records, identity, coordinator, deferred }, work, {
         ...plan,
-        ...(outbox && { outbox: ({ query, marks }) => outbox.sink(query, onSent, marks) }),
+        ...(outbox && { outbox: ({ query, marks }) => sendingOn(query, tables, marks, onSent) }),
       }),
   };
 };

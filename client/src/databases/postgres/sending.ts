@@ -1,0 +1,100 @@
+import type { Columns } from "../../outbox/rows.ts";
+import type { Sink } from "../../queues/collector.ts";
+import type { LateRow, Sending } from "../sql/held-rows.ts";
+import { orderedSink } from "../sql/sink.ts";
+import { withGrants } from "./errors.ts";
+import { endedByOthers, type Query, type TransactionMarks } from "./marks.ts";
+import type { Tables } from "./tables.ts";
+
+/** The subquery hides the number of ids. For thousands, PostgreSQL would read the whole table. */
+export const HAS_ID = "id = any ((select string_to_array($1::text, ','))::bigint[])";
+
+const CONTENT = "queue, exchange, routing_key, body, bytes, options, created_at";
+
+/** The statements of a transaction that the client runs for the application. */
+export const sendingOn = (query: Query, tables: Tables, marks: TransactionMarks, onSent: () => void): Sending => {
+  const { outbox, schema } = tables;
+  return {
+    sink: sinkOn(query, tables, onSent, marks),
+    async insertAll(rows) {
+      const { into, fields, values } = insertOf(outbox, rows);
+      const text = `${into} select * from (values (${fields.join("), (")})) as sent where ${marks.isIntact} returning true as sent`;
+      const inserted = await query(text, values).catch(withGrants(schema, `insert on ${outbox}`));
+      if (inserted.length === 0 && marks.isWatched) throw endedByOthers();
+      for (const _ of rows) onSent();
+    },
+    async movableSink(onInserted) {
+      const [row] = await query(
+        `select has_table_privilege($1::text, 'select') and has_table_privilege($1::text, 'delete') and not row_security_active($1::text)
+                and current_setting('transaction_isolation') <> 'serializable' as may`,
+        [outbox],
+      );
+      return row?.may ? sinkOn(query, tables, onSent, marks, onInserted) : undefined;
+    },
+    async move(ids) {
+      await query(
+        `with moved as (delete from ${outbox} where ${HAS_ID} returning *)
+         insert into ${outbox} (${CONTENT}) select ${CONTENT} from moved order by id`,
+        [ids.join()],
+      ).catch(withGrants(schema, `select, insert, delete on ${outbox}`));
+    },
+  };
+};
+
+/** Inserts messages in a transaction, unless its marks show that it has ended. `onInserted` needs the privilege to select. */
+export const sinkOn = (
+  query: Query,
+  { outbox, transactions, schema }: Tables,
+  onSent: () => void,
+  marks?: TransactionMarks,
+  onInserted?: (id: string) => void,
+): Sink => {
+  const insert = async (columns: Columns, marker?: string): Promise<void> => {
+    const { into, fields, values } = insertOf(outbox, [{ ...columns, age: null }]);
+    const { isIntact = "true" } = marks ?? {};
+    const row = isIntact === "true" ? `values (${fields})` : `select ${fields} where ${isIntact}`;
+    const returning = onInserted === undefined ? "" : " returning id::text";
+    // The marker is inserted again, because reading it would make serializable transactions conflict.
+    const inserting =
+      marker === undefined
+        ? query(`${into} ${row}${returning}`, values)
+        : query(
+            `with lost as (${markerOf(`$${values.length + 1}`)} on conflict do nothing returning 1)
+             ${into} select ${fields} where ${isIntact} and not exists (select from lost)${returning}`,
+            [...values, marker],
+          );
+    const inserted = await inserting.catch(withGrants(schema, `insert on ${outbox}`));
+    if (onInserted !== undefined) for (const { id } of inserted) onInserted(String(id));
+  };
+  const markerOf = (key: string): string =>
+    `insert into ${transactions} (gtrid, outcome) values (${key}::text, 'aborted')`;
+  const mark = (marker: string): Promise<unknown> =>
+    query(markerOf("$1"), [marker]).catch(withGrants(schema, `insert on ${transactions}`));
+  return orderedSink({ insert, mark }, onSent);
+};
+
+/** For each field of a row, its column, and the expression that fills that from a parameter. */
+const FIELDS: readonly (readonly [field: keyof LateRow, column: string, fill: (parameter: string) => string])[] = [
+  ["queue", "queue", String],
+  ["exchange", "exchange", String],
+  ["body", "body", String],
+  ["bytes", "bytes", (parameter) => `decode(${parameter}, 'base64')`],
+  ["options", "options", (parameter) => `${parameter}::json`],
+  ["key", "routing_key", String],
+  ["age", "created_at", (parameter) => `clock_timestamp() - coalesce(${parameter}, '0')::interval`],
+];
+
+interface Insert {
+  readonly into: string;
+  /** The list of expressions of each row. */
+  readonly fields: readonly string[];
+  readonly values: readonly unknown[];
+}
+
+/** PostgreSQL plans the statement each time, so it has only the columns that these rows need. */
+const insertOf = (table: string, rows: readonly LateRow[]): Insert => {
+  const needed = FIELDS.filter(([field]) => rows.some((row) => row[field] !== null));
+  const values: unknown[] = [];
+  const fields = rows.map((row) => needed.map(([field, , fill]) => fill(`$${values.push(row[field])}::text`)).join());
+  return { into: `insert into ${table} (${needed.map(([, column]) => column).join()})`, fields, values };
+};

@@ -1,0 +1,108 @@
+/**
+ * A hand-over takes the outbox's rows in the order of their ids. A row that got its id at the send would keep that place even if its
+ * transaction then waited for another's lock. So a message with a group or a key is held in memory, and inserted when the transaction's
+ * function has returned. All later messages of the transaction are held too, so they keep their order. Marks tell which of them a
+ * rollback to a savepoint has undone.
+ *
+ * The alternative, to insert each row at once and give it a new id at the end, reads the outbox. That needs more privileges than a
+ * send, and makes serializable transactions conflict. It is used only for the messages that exceed the limit of memory.
+ */
+import { type Columns, columnsOf } from "../../outbox/rows.ts";
+import type { Marks, Sink } from "../../queues/collector.ts";
+
+/** Characters that a transaction holds in memory. */
+const HELD_SIZE = 16 * 1024 * 1024;
+/** What a held row needs besides its columns. */
+const ROW_SIZE = 400;
+/** The limits of one statement. On PostgreSQL, its text stays below the 16 KB at which RDS Proxy pins a connection. */
+const STATEMENT_ROWS = 100;
+const STATEMENT_SIZE = 256 * 1024;
+
+export interface LateRow extends Columns {
+  /** The seconds since the send, if the message has a delay or a time to live, which count from then. */
+  readonly age: string | null;
+}
+
+/** The statements with which one transaction sends. */
+export interface Sending {
+  /** Inserts each message at once. */
+  readonly sink: Sink;
+  /** Inserts the rows in their order. */
+  insertAll(rows: readonly LateRow[]): Promise<void>;
+  /** Like `sink`, for rows that will be moved. Undefined if this transaction can't move rows. */
+  movableSink(onInserted: (id: string) => void): Promise<Sink | undefined>;
+  /** Gives new ids to those of these rows that still exist, in their order. */
+  move(ids: readonly string[]): Promise<void>;
+}
+
+interface Held {
+  readonly columns: Columns;
+  readonly mark: number;
+  /** Undefined if the message doesn't depend on it. */
+  readonly sentAtMs: number | undefined;
+}
+
+export class HeldRows {
+  readonly #sending: Sending;
+  readonly #marks: Marks;
+  readonly #held: Promise<Held>[] = [];
+  readonly #movableIds: string[] = [];
+  #size = 0;
+  #hasAsked = false;
+  #movableSink: Sink | undefined;
+
+  constructor(sending: Sending, marks: Marks) {
+    this.#sending = sending;
+    this.#marks = marks;
+  }
+
+  get isEmpty(): boolean {
+    return this.#held.length === 0;
+  }
+
+  readonly sink: Sink = async (target, encode, options) => {
+    if (this.isEmpty && !options?.group && !options?.key) return this.#sending.sink(target, encode);
+    if (this.#movableSink !== undefined) return this.#movableSink(target, encode);
+    const sentAtMs = options?.delaySeconds || options?.ttlSeconds ? performance.now() : undefined;
+    const holding = Promise.all([encode(), this.#marks.set()]).then(([message, mark]) => ({
+      columns: columnsOf(target, message),
+      mark,
+      sentAtMs,
+    }));
+    this.#held.push(holding);
+    const { columns } = await holding;
+    this.#size += ROW_SIZE + sizeOf(columns);
+    if (this.#size <= HELD_SIZE || this.#hasAsked) return;
+    this.#hasAsked = true;
+    this.#movableSink = await this.#sending.movableSink((id) => this.#movableIds.push(id));
+  };
+
+  /** Gives the rows their place. Call it when the transaction has taken all its locks, with the marks that remain. */
+  async place(remaining: ReadonlySet<number>): Promise<void> {
+    const kept = (await Promise.all(this.#held.splice(0))).filter(({ mark }) => remaining.has(mark));
+    for (const page of pagesOf(kept, ({ columns }) => sizeOf(columns)))
+      await this.#sending.insertAll(page.map(lateRowOf));
+    for (const ids of pagesOf(this.#movableIds.splice(0), () => 0)) await this.#sending.move(ids);
+  }
+}
+
+const sizeOf = (columns: Columns): number => Object.values(columns).reduce((sum, text) => sum + (text?.length ?? 0), 0);
+
+const lateRowOf = ({ columns, sentAtMs }: Held): LateRow => ({
+  ...columns,
+  age: sentAtMs === undefined ? null : ((performance.now() - sentAtMs) / 1_000).toFixed(3),
+});
+
+/** Splits rows into statements. A row that is too large for one gets a statement of its own. */
+function* pagesOf<T>(rows: readonly T[], measure: (row: T) => number): Generator<readonly T[]> {
+  let [page, size] = [[] as T[], 0];
+  for (const row of rows) {
+    if (page.length === STATEMENT_ROWS || (page.length > 0 && size + measure(row) > STATEMENT_SIZE)) {
+      yield page;
+      [page, size] = [[], 0];
+    }
+    page.push(row);
+    size += measure(row);
+  }
+  if (page.length > 0) yield page;
+}
