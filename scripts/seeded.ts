@@ -9,6 +9,7 @@ import { client } from "./seeded/bugs/client.ts";
 import { disk } from "./seeded/bugs/disk.ts";
 import { endedTransactions } from "./seeded/bugs/ended-transactions.ts";
 import { handOvers } from "./seeded/bugs/hand-overs.ts";
+import { heldRows } from "./seeded/bugs/held-rows.ts";
 import { keys } from "./seeded/bugs/keys.ts";
 import { messages } from "./seeded/bugs/messages.ts";
 import { packs } from "./seeded/bugs/packs.ts";
@@ -46,6 +47,7 @@ const allBugs: readonly Bug[] = [
   ...packsInClient,
   ...handOvers,
   ...endedTransactions,
+  ...heldRows,
 ];
 
 /** The cheapest first. The other folders of `system` compile the code, so they would fail for a bug's types. */

@@ -107,6 +107,17 @@ describe("code that outlives the function of a transaction", () => {
     expect(await both()).toEqual([[], []]);
   });
 
+  it("can't roll back the last of many sends during the prepare", async () => {
+    const { name, open, bodies } = await newShop();
+    const selling = (await open()).transaction(async ({ client, send }) => {
+      for (let left = 40; left > 0; left--) await client.query("savepoint a").then(() => send(name, left));
+      intercept(({ path, pass }) => path.endsWith("/prepare") && client.query("rollback to a").then(pass));
+    });
+
+    await expect(selling).rejects.toThrow("other code has run");
+    expect(await bodies()).toEqual([]);
+  });
+
   it("can't roll back between the commit record and the COMMIT, and leave its message", async () => {
     const { name, open, newPool, both, expectEmpty } = await newShop();
     let kept: pg.PoolClient | undefined;

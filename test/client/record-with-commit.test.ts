@@ -76,6 +76,15 @@ it("waits for the disk, whatever the connection's setting is", async () => {
   expect(await both()).toEqual(sold);
 });
 
+it("waits for the disk if the COMMIT is a request of its own, too", async () => {
+  const { pool, admin, sell, both } = await start(undefined, { max: 1 });
+  await admin.query(atCommit("assert current_setting('synchronous_commit') = 'on'"));
+  await pool.query("set synchronous_commit = off");
+  await sell("savepoint part");
+
+  expect(await both()).toEqual(sold);
+});
+
 it("keeps a key out of the statement's text, unless it is hex", async () => {
   const { name, newPool, column } = await newShop();
   const sql = new Sql(fromPool(newPool()), { isPool: true, timeoutMs: undefined, background: new Background() });

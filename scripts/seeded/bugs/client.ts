@@ -245,7 +245,7 @@ export const client: readonly Bug[] = [
     name: "late-savepoint-unnoticed",
     rule: "A rollback to a savepoint during the prepare fails the transaction.",
     file: "client/src/databases/postgres/marks.ts",
-    find: "this.#hasLast = true;",
+    find: "this.#isNewestKept ?? ",
     replace: "",
   },
   {
@@ -303,6 +303,20 @@ export const client: readonly Bug[] = [
     file: "client/src/databases/postgres/commit-records.ts",
     find: "'committed') returning ",
     replace: "'committed') returning 1, -- ",
+  },
+  {
+    name: "record-not-durable",
+    rule: "A COMMIT that follows a commit record in a request of its own waits for the disk.",
+    file: "client/src/databases/postgres/commit-records.ts",
+    find: "if (row.lax)",
+    replace: "if (false)",
+  },
+  {
+    name: "settings-pin-proxy",
+    rule: "The client's settings don't make RDS Proxy pin a connection.",
+    file: "client/src/databases/postgres/settings.ts",
+    find: "if (!mayDo) return",
+    replace: "if (true) return",
   },
   {
     name: "one-trip-key-in-text",

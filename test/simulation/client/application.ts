@@ -188,6 +188,7 @@ export class Application {
       else for (let left = chance.of([1, 1, 2, 3]); left > 0; left--) await this.#sendAny(tx, transaction, isApart);
       if (meeting !== undefined) await this.#endWith(meeting.arrive(), tx, transaction);
       if (chance.isOneIn(12)) throw new Abort();
+      if (!isOwn) note({ what: "return", transaction });
     };
     const isOwn = hasOutbox && !this.#at.hasOrm && chance.isOneIn(5);
     try {

@@ -96,6 +96,11 @@ describe("an incorrect history of clients", () => {
     ["duplicated", "two effects", [send("a"), ...rows("a"), ...effects("a", "a")]],
     ["duplicated", "an effect, and still on its queue", [send("a"), ...rows("a"), ...effects("a"), ...drained("a")]],
     ["reordered", "within a transaction", [send("a"), send("b", { transaction: "a" }), ...swapped]],
+    [
+      "reordered",
+      "after an early send",
+      [send("b"), send("a"), told("a"), { what: "return", transaction: "b" }, ...swapped],
+    ],
     ["reordered", "within a process", [send("a"), told("a"), send("b"), ...swapped]],
     [
       "reordered",

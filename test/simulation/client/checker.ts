@@ -34,6 +34,8 @@ interface Trace {
   readonly send: Of<"send">;
   readonly result: Of<"result"> | undefined;
   readonly isCommitted: boolean;
+  /** It has got its place in its group after this event. */
+  readonly placedAfter: number;
   /** Its committed effects or its first plain handling, and where a drain has found it. */
   readonly arrivals: readonly Event[];
   readonly events: readonly Event[];
@@ -43,11 +45,13 @@ interface Trace {
 export const check = (events: readonly Event[]): readonly Anomaly[] => {
   const byMessage = Map.groupBy(events, (event) => ("message" in event ? event.message : undefined));
   const results = new Map(all(events, "result").map((result) => [result.transaction, result]));
+  const returns = new Map(all(events, "return").map(({ transaction, n }) => [transaction, n]));
   const traces = all(events, "send").map((send): Trace => {
     const [own, result] = [byMessage.get(send.message) ?? [], results.get(send.transaction)];
     byMessage.delete(send.message);
     const arrivals = [...all(own, "effect"), ...all(own, "plainly handled").slice(0, 1), ...all(own, "drained")];
-    return { send, result, isCommitted: all(own, "row").length > 0, arrivals, events: result ? [...own, result] : own };
+    const [isCommitted, placedAfter] = [all(own, "row").length > 0, returns.get(send.transaction) ?? send.n];
+    return { send, result, isCommitted, placedAfter, arrivals, events: result ? [...own, result] : own };
   });
   byMessage.delete(undefined);
   return [
@@ -134,7 +138,7 @@ const isKnownBefore = ({ result }: Trace, n: number): boolean => result?.result 
 const mustPrecede = (a: Trace, b: Trace): boolean =>
   a.send.transaction === b.send.transaction
     ? a.send.n < b.send.n
-    : isKnownBefore(a, b.send.n) && (a.send.who === b.send.who || (a.send.hasOutbox && b.send.hasOutbox));
+    : isKnownBefore(a, b.placedAfter) && (a.send.who === b.send.who || (a.send.hasOutbox && b.send.hasOutbox));
 
 const order = (traces: readonly Trace[]): readonly Anomaly[] => {
   const grouped = traces.filter(({ send, arrivals }) => send.group !== undefined && arrivals.length > 0);

@@ -55,7 +55,7 @@ it.each([
 
 it("ends a wait at its lock_timeout, and a second wait at once", async () => {
   const got = await withLockedKey(async (_, first, second) => {
-    await first.query("select set_config('lock_timeout', '1h', true)");
+    await first.query("set local lock_timeout = '1h'");
     return Promise.all([resultOf(first.query(INSERT)), sleep(1_000).then(() => resultOf(second.query(INSERT)))]);
   });
   expect(got).toEqual(["55P03 after 3600 s", "55P03 after 1 s"]);
@@ -63,7 +63,7 @@ it("ends a wait at its lock_timeout, and a second wait at once", async () => {
 
 it("ends an idle transaction at its timeout, which releases its locks", async () => {
   const got = await withLockedKey(async (holder, waiter) => {
-    await holder.query("select set_config('idle_in_transaction_session_timeout', '3600000', true)");
+    await holder.query("do $$ begin set local idle_in_transaction_session_timeout = '3600000'; end $$");
     return resultOf(waiter.query(INSERT));
   });
   expect(got).toBe("done after 3600 s");

@@ -8,7 +8,7 @@ import type { PostgresServer } from "../../support/servers/postgres.ts";
 import type { Scheduler } from "../scheduler/scheduler.ts";
 import { Backend, isInTransaction, requestOf } from "./backend.ts";
 import type { Situation } from "./history.ts";
-import { TICK, timeoutsIn, VIRTUAL_SCHEMA } from "./virtual-postgres.ts";
+import { TICK, timeoutsIn, VIRTUAL_SCHEMA, withVirtualTimeouts } from "./virtual-postgres.ts";
 
 /** The server's clock moves in such steps, because each costs a statement. */
 const TICK_MS = 250;
@@ -79,7 +79,7 @@ export class Database {
     };
     const send = async (request: Buffer): Promise<Buffer | undefined> => {
       cancelTimer();
-      const answer = isClosed ? undefined : await this.#run(open, request, timeouts.lock_timeout);
+      const answer = isClosed ? undefined : await this.#run(open, withVirtualTimeouts(request), timeouts.lock_timeout);
       timeouts = answer !== undefined && isInTransaction(answer) ? { ...timeouts, ...timeoutsIn(answer) } : {};
       cancelTimer = this.#after(timeouts.idle_in_transaction_session_timeout, () => {
         this.#reach("an idle transaction timed out");

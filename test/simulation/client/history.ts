@@ -72,6 +72,8 @@ export interface Send {
 export type Happening =
   /** The transaction has written the message's row, and is about to send it. */
   | Send
+  /** The function of a `db.transaction` returns. Only now do its messages get their place. */
+  | { readonly what: "return"; readonly transaction: string }
   /** What the caller was told. `aborted`: it has thrown itself, a queue was full, or it has broken a constraint. */
   | {
       readonly what: "result";

@@ -3,6 +3,7 @@
  * get its functions without being rewritten.
  */
 import { type PostgresServer, startPostgres } from "../../support/servers/postgres.ts";
+import { requestOf } from "./backend.ts";
 
 /** Nothing in the server may happen by the real clock. */
 export const startVirtualPostgres = (): Promise<PostgresServer> =>
@@ -10,6 +11,13 @@ export const startVirtualPostgres = (): Promise<PostgresServer> =>
 
 /** From now on, the server's clock shows `$1`, in ms. */
 export const TICK = "insert into virtual.ticks values (pg_catalog.clock_timestamp(), to_timestamp($1 / 1000.0))";
+
+/** Replaces each SET LOCAL of a timeout, which would run in real time. Such a statement has no values. */
+export const withVirtualTimeouts = (request: Buffer): Buffer => {
+  if (request.toString("latin1", 0, 1) !== "Q") return request;
+  const text = request.subarray(5, -1).toString();
+  return requestOf(text.replace(/set local (\w+_timeout) = ('\w+')/g, "call virtual.set_timeout('$1', $2)"));
+};
 
 /** The timeouts that the statements of an answer have set, in ms. The server ignores them. */
 export const timeoutsIn = (answer: Buffer): Readonly<Record<string, number>> =>
@@ -34,11 +42,9 @@ export const VIRTUAL_SCHEMA = `
            virtual.at(xact_start) as xact_start, virtual.at(query_start) as query_start, virtual.at(state_change) as state_change
     from pg_catalog.pg_stat_activity;
 
-  create function virtual.set_config(name text, value text, is_local boolean) returns text language plpgsql as $$
+  create procedure virtual.set_timeout(name text, value text) language plpgsql as $$
   begin
-    if name not like '%timeout' then return pg_catalog.set_config(name, value, is_local); end if;
     raise notice 'virtual % = %', name, date_part('epoch', regexp_replace(value, '^(\\d+)$', '\\1ms')::interval) * 1000;
-    return value;
   end $$;
 
   -- The session sleeps in virtual time, after the statement and before its commit.

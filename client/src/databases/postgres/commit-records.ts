@@ -5,7 +5,8 @@ import type { Decision } from "../../coordinator/endings.ts";
 import { CLEAN_MS, KEPT_HOURS, LONGEST_HOURS } from "../sql/retention.ts";
 import { hasCode, wasRefused, withGrants } from "./errors.ts";
 import { IS_INSIDE, type Query } from "./marks.ts";
-import { HAS_STANDBY, MAKE_DURABLE, type Open, type Sql } from "./sql.ts";
+import { DURABLE, setConfig } from "./settings.ts";
+import { HAS_STANDBY, type Open, type Sql } from "./sql.ts";
 import type { Tables } from "./tables.ts";
 
 /** Without the index, each cleaning reads the whole table. */
@@ -72,7 +73,7 @@ export class PostgresRecords<Tx> implements CommitRecords {
       return branch.mayCommit();
     const insert = `insert into ${transactions} (gtrid, outcome)
        select $1::text, 'committed' where ${marks.isIntact} and ${IS_IN_TIME}
-       returning txid_current()::text as id, xmin::text as writer, pg_backend_pid()::text as pid, ${MAKE_DURABLE} as durable,
+       returning txid_current()::text as id, xmin::text as writer, pg_backend_pid()::text as pid, ${DURABLE.when} as lax,
                  ${HAS_STANDBY} as standby`;
     // If this statement gets no answer, only the record says whether its changes were committed.
     if (alongside !== undefined) branch.mayCommit();
@@ -89,6 +90,7 @@ export class PostgresRecords<Tx> implements CommitRecords {
     }
     alongside?.check(row);
     watch.pid = Number(row.pid);
+    if (row.lax) await query(`set local ${DURABLE.name} = ${DURABLE.value}`);
     const id = String(row.id);
     // Some test helpers replace a pool's BEGIN with a savepoint, which writes under an id of its own.
     const isNested = String(BigInt.asUintN(32, BigInt(id))) !== row.writer;
@@ -112,7 +114,7 @@ export class PostgresRecords<Tx> implements CommitRecords {
     if (!this.#sql.isDirect) return false;
     if (!/^[0-9a-f]+$/.test(gtrid)) return false;
     const { transactions, schema } = this.#tables;
-    const text = `insert into ${transactions} (gtrid, outcome) values ('${gtrid}', 'committed') returning ${MAKE_DURABLE},
+    const text = `insert into ${transactions} (gtrid, outcome) values ('${gtrid}', 'committed') returning ${setConfig(DURABLE)},
       (case when not ${IS_IN_TIME} then '${TOO_LATE}'
             when xmin::text <> (txid_current() % 4294967296)::text then '${IN_SAVEPOINT}' end)::int`;
     const explain = (error: unknown): never => {

@@ -2,6 +2,7 @@ import type { Marks } from "../../queues/collector.ts";
 import { endsWithin } from "../../waiting.ts";
 import type { Rows } from "../sql/connection.ts";
 import { hasCode, statementFailed, unlessFailedBefore } from "./errors.ts";
+import { setLocal } from "./settings.ts";
 
 export type Query = (text: string, values?: readonly unknown[]) => Promise<Rows>;
 
@@ -12,7 +13,8 @@ const BLOCKED_MS = 250;
 /** Further marks share one setting. A session never forgets a setting's name, and each new one takes longer to add. */
 const OWN_SETTINGS = 32;
 const SHARED = "current_setting('cairn.marks', true)";
-const LAST = "current_setting('cairn.mark_last', true)";
+/** Pgpool-II sends a statement with a volatile function, or with the documented prefix, to the primary, which alone has all marks. */
+const ON_PRIMARY = "random() as cairn_primary";
 
 let transactions = 0;
 
@@ -23,6 +25,7 @@ let transactions = 0;
  */
 export class TransactionMarks implements Marks {
   readonly #query: Query;
+  readonly #mayDo: boolean;
   /** Tells these marks from those of an earlier part of the same outer transaction. */
   readonly #number = ++transactions;
   readonly #value = `'${this.#number}'`;
@@ -31,13 +34,14 @@ export class TransactionMarks implements Marks {
   #blocked: number | undefined;
   #first: Promise<unknown> | undefined;
   #shared: Promise<number> | undefined;
-  /** `remaining` sets a last mark, because any later rollback to a savepoint would make its answer wrong. */
-  #hasLast = false;
+  /** An SQL condition: no rollback to a savepoint has made the answer of `remaining` wrong. */
+  #isNewestKept: string | undefined;
   /** The server's id of the transaction, if `remaining` has found that it has written. */
   transactionId: string | undefined;
 
-  constructor(query: Query) {
+  constructor(query: Query, mayDo: boolean) {
     this.#query = query;
+    this.#mayDo = mayDo;
   }
 
   /** Other code may have reached the connection. */
@@ -45,10 +49,9 @@ export class TransactionMarks implements Marks {
     return this.#first !== undefined;
   }
 
-  /** An SQL condition: mark 0 is still there, and so is the last one. */
+  /** An SQL condition: mark 0 is still there, and so are all that `remaining` has found. */
   get isIntact(): string {
-    if (this.#hasLast) return `${LAST} = ${this.#value}`;
-    return this.#first === undefined ? "true" : `current_setting('cairn.mark_0', true) = ${this.#value}`;
+    return this.#isNewestKept ?? (this.#first === undefined ? "true" : this.#has(0));
   }
 
   /** Sets mark 0, unless it is set. Call it before each statement that may be a savepoint, or may end the transaction. */
@@ -77,9 +80,8 @@ export class TransactionMarks implements Marks {
       { length: Math.min(this.#count, OWN_SETTINGS) },
       (_, mark) => `current_setting('cairn.mark_${mark}', true)`,
     );
-    const last = this.#hasLast ? LAST : `set_config('cairn.mark_last', ${this.#value}, true)`;
-    const text = `select array_positions(array[${marks.join()}], ${this.#value})::text as kept, ${SHARED} as shared, ${last} as last,
-                         txid_current_if_assigned()::text as id`;
+    const text = `select array_positions(array[${marks.join()}], ${this.#value})::text as kept, ${SHARED} as shared, ${this.isIntact} as intact,
+                         txid_current_if_assigned()::text as id from ${ON_PRIMARY}`;
     const [row] = await this.#first
       .then(() => this.#query(text))
       .catch((cause) => {
@@ -91,12 +93,18 @@ export class TransactionMarks implements Marks {
         .match(/\d+/g)
         ?.map((position) => Number(position) - 1),
     );
-    if (!kept.has(0) || row?.last !== String(this.#number)) throw endedByOthers();
-    this.#hasLast = true;
+    if (row?.intact !== true) throw endedByOthers();
     if (typeof row.id === "string") this.transactionId = row.id;
-    for (const [, mark] of String(row?.shared).matchAll(new RegExp(` ${this.#number}:(\\d+)`, "g")))
-      kept.add(Number(mark));
+    const ranges = [...String(row?.shared).matchAll(new RegExp(`(\\d+)-(\\d+):${this.#number}\\b`, "g"))];
+    const newest = ranges.at(-1)?.[0];
+    // A rollback to a savepoint removes the newest marks first.
+    this.#isNewestKept = newest ? `${SHARED} like '% ${newest}'` : this.#has(Math.max(...kept));
+    for (const [, from, to] of ranges) for (let mark = Number(from); mark <= Number(to); mark++) kept.add(mark);
     return kept;
+  }
+
+  #has(mark: number): string {
+    return `current_setting('cairn.mark_${mark}', true) = ${this.#value}`;
   }
 
   /** An open cursor blocks the connection, and its reader may be waiting for this send. */
@@ -116,11 +124,12 @@ export class TransactionMarks implements Marks {
   #setNext(): Promise<unknown> {
     const mark = this.#count++;
     if (mark >= OWN_SETTINGS) {
-      return this.#query(
-        `select set_config('cairn.marks', concat(${SHARED}, ' ${this.#number}:${mark}'), true) is null`,
-      );
+      // The setting lists ranges, so it grows only with rollbacks. This mark extends the last range, or else begins one.
+      const added = ` ${mark}-${mark}:${this.#number}`;
+      const value = `replace(concat(${SHARED}, '${added}'), '-${mark - 1}:${this.#number}${added}', '-${mark}:${this.#number}')`;
+      return this.#query(setLocal([{ name: "cairn.marks", value }], this.#mayDo));
     }
-    // Not `select set_config`: after a query, the transaction could not set its isolation level.
+    // Not in a DO block: after one, the transaction could not set its isolation level.
     return this.#query(`set local cairn.mark_${mark} = ${this.#value}`);
   }
 }

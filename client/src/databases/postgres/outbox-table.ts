@@ -87,11 +87,11 @@ export class OutboxTable<Tx> implements Outbox {
   }
 
   async noteEnded(gtrid: string): Promise<void> {
-    // A note that a crash loses does no harm, so it doesn't wait for the disk or a standby.
+    // A note that a crash loses does no harm, so it need not wait for the disk or a standby. But RDS Proxy would pin the connection.
+    const hurry = this.#sql.isDirect ? "returning set_config('synchronous_commit', 'off', true)" : "";
     await this.#sql.outside(
       `update ${this.#lock} set last_gtrid = null
-       where id = (select id from ${this.#lock} where last_gtrid = $1::text for update skip locked)
-       returning set_config('synchronous_commit', 'off', true)`,
+       where id = (select id from ${this.#lock} where last_gtrid = $1::text for update skip locked) ${hurry}`,
       [gtrid],
     );
   }

@@ -8,10 +8,7 @@ import { isReadOnly, leftOpen, standbySkipped } from "./errors.ts";
 import { warnOfHiddenConnections, warnOfQueryTimeout } from "./hidden-connections.ts";
 import { endedByOthers, IS_INSIDE, type Query, TransactionMarks } from "./marks.ts";
 import { inOrder } from "./placeholders.ts";
-
-/** An SQL expression that makes the commit wait for the disk, without weakening a stricter setting. */
-export const MAKE_DURABLE =
-  "case when current_setting('synchronous_commit') = 'off' then set_config('synchronous_commit', 'on', true) end";
+import { DURABLE, LIMITED_LOCK_WAITS, MAY_DO, setLocal } from "./settings.ts";
 
 /**
  * An SQL condition: commits wait for a synchronous standby. Such a commit becomes visible without the standby if its wait is cancelled,
@@ -19,13 +16,6 @@ export const MAKE_DURABLE =
  * rely on what it has seen once a write of its own has committed.
  */
 export const HAS_STANDBY = "current_setting('synchronous_standby_names') <> ''";
-
-/**
- * An SQL expression that ends a wait for a lock, unless the connection has a limit of its own. The process may have died, or given the
- * statement up, and the server would not notice. The time outlasts the locks of a frozen process.
- */
-const LIMIT_LOCK_WAITS =
-  "case when current_setting('lock_timeout') = '0' then set_config('lock_timeout', '15s', true) end";
 
 /** A transaction that has begun. */
 export interface Open<Tx> {
@@ -56,6 +46,8 @@ export class Sql<Tx> {
   #bindsByNumber = false;
   /** No pooler or proxy is between the pool and the server. */
   isDirect = false;
+  /** The role may run a DO block. */
+  mayDo = false;
 
   constructor(database: Database<Tx>, { isPool, timeoutMs, background }: SqlOptions) {
     this.#watchdog = new Watchdog(serverOf(database), background.guard, timeoutMs);
@@ -72,7 +64,7 @@ export class Sql<Tx> {
       "client",
     );
     if (!canClose && !this.database.isEmbedded) warnOfHiddenConnections(this.database, this.#background.freezes);
-    const text = `select $2::text || $1::text as bound, ${IS_INSIDE} as inside,
+    const text = `select $2::text || $1::text as bound, ${IS_INSIDE} as inside, ${MAY_DO} as blocks,
                          host(inet_client_addr()) || ' ' || inet_client_port() as peer`;
     let address: string | undefined;
     const { rows } = await this.#watchdog.statement(async (watch) => {
@@ -90,6 +82,7 @@ export class Sql<Tx> {
     }
     this.#bindsByNumber = rows[0].bound === "21";
     this.isDirect = address !== undefined && rows[0].peer === address;
+    this.mayDo = rows[0].blocks === true;
   }
 
   async query(
@@ -138,7 +131,7 @@ export class Sql<Tx> {
       // The ORM may have given the connection to another caller.
       const query: Query = (...given) =>
         hasEnded ? Promise.reject(watch.failure ?? endedByOthers()) : watch.wait(() => inside(...given));
-      const marks = new TransactionMarks(query);
+      const marks = new TransactionMarks(query, this.mayDo);
       try {
         if (!this.isPool) await marks.watch();
         open = { client, query, marks, watch, needsStandby: owner === "client" };
@@ -181,12 +174,12 @@ export class Sql<Tx> {
     settings: Readonly<Record<string, string>> = {},
   ): Promise<R> {
     return this.transaction(async (open) => {
-      await open.query("set transaction isolation level read committed");
+      await open.query("set local transaction_isolation = 'read committed'");
       // Other processes need the same rows, so one that freezes must not keep its locks.
       // PGlite has no other processes, and never answers again once this limit has been reached.
       const all = { idle_in_transaction_session_timeout: this.database.isEmbedded ? "0" : "10s", ...settings };
-      const others = Object.entries(all).map(([name, value]) => `set_config('${name}', '${value}', true)`);
-      await open.query(`select concat(${[MAKE_DURABLE, LIMIT_LOCK_WAITS, ...others].join()})`);
+      const others = Object.entries(all).map(([name, value]) => ({ name, value: `'${value}'` }));
+      await open.query(setLocal([DURABLE, LIMITED_LOCK_WAITS, ...others], this.mayDo));
       return work(open.query, open);
     }, "client");
   }
