@@ -3,6 +3,7 @@
 import { setTimeout as sleep } from "node:timers/promises";
 import { describe, expect, it, onTestFinished, vi } from "vitest";
 import * as z from "zod";
+import { fromPool } from "../../client/src/databases/postgres/adapters/pg.ts";
 import type { SendOptions } from "../../client/src/index.ts";
 import type { Transaction, Transactions } from "../../client/src/postgres.ts";
 import { eventOf } from "./events.ts";
@@ -69,10 +70,10 @@ describe.each(Object.entries(adapters))("with %s", (_, newOrm) => {
     expect([rows, await bodies()]).toEqual(Array(2).fill(["had the lock", "waited"]));
   });
 
-  it("a savepoint undoes its own sends, and no others", async () => {
+  it.each([5, 120])("of %i sends, savepoints undo their own, and no others", async (count) => {
     const { name, shop, db, nested } = await start();
     const work = async (tx: Tx) => {
-      for (const n of upTo(50)) {
+      for (const n of upTo(count)) {
         const part = async () => {
           await tx.send(name, n, n % 2 === 0 ? group : {});
           if (n % 7 === 2) throw new Error("no");
@@ -82,7 +83,7 @@ describe.each(Object.entries(adapters))("with %s", (_, newOrm) => {
     };
 
     expect(await rowsAfter(shop, () => db.transaction(work))).toEqual(
-      upTo(50).filter((n) => n % 3 === 0 || n % 7 !== 2),
+      upTo(count).filter((n) => n % 3 === 0 || n % 7 !== 2),
     );
   });
 });
@@ -124,9 +125,10 @@ describe("the order of the locks", () => {
     await consumer?.stop();
   });
 
-  postgresOnly.it("holds for a lock that a deferred trigger takes", async () => {
+  postgresOnly.it.each(["pg", "knex"])("holds for a lock that a deferred trigger takes, with %s", async (title) => {
     const shop = await newShopWithRow();
-    const db = await shop.open<unknown>(outbox);
+    const orm = await adapters[title]?.(shop);
+    const db = await shop.open<unknown>(outbox, orm?.pool ?? orm?.database);
     await shop.admin.query(`create table changes (n int);
       create function at_commit() returns trigger language plpgsql as $$ begin ${LOCK}; return null; end $$;
       create constraint trigger at_commit after insert on changes initially deferred for each row execute function at_commit()`);
@@ -230,6 +232,43 @@ describe("one transaction", () => {
     const own = statements.slice(1, statements.indexOf("commit"));
     expect(own.toSorted()).toEqual([...Array(inserts).fill("insert"), "update"]);
   });
+});
+
+postgresOnly.it("with an ORM, a group costs no further statement", async () => {
+  const { name, open, newPool } = await newShop();
+  const real = fromPool(newPool());
+  let [sender, statements]: [unknown, string[]] = [undefined, []];
+  const counting: typeof real = {
+    transaction: (work) => real.transaction(work).finally(() => (sender = undefined)),
+    query(tx, text, values) {
+      // The question for deferred constraints comes only every few seconds.
+      if (tx !== undefined && tx === sender && !text.includes("pg_trigger")) statements.push(text);
+      return real.query(tx, text, values);
+    },
+  };
+  const db = await open(outbox, counting);
+  await db.stop();
+  const countOf = async (options: SendOptions) => {
+    statements = [];
+    await db.transaction((tx) => {
+      sender = tx.client;
+      return tx.send(name, "tea", options);
+    });
+    return statements.length;
+  };
+
+  expect([await countOf({}), await countOf(group)]).toEqual([2, 2]);
+});
+
+postgresOnly.it("a transaction that has caught the error of a statement sends nothing", async () => {
+  const { name, open, column } = await newShop();
+  const selling = (await open(outbox)).transaction(async (tx) => {
+    await tx.send(name, "tea", group);
+    await tx.query("select 1 / 0").catch(ignore);
+  });
+
+  await expect(selling).rejects.toThrow("a statement of the transaction had failed");
+  expect(await column("select id from cairn_outbox")).toEqual([]);
 });
 
 describe("messages beyond the limit of memory", () => {

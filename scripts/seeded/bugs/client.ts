@@ -217,8 +217,8 @@ export const client: readonly Bug[] = [
     name: "mysql-ended-unnoticed",
     rule: "A transaction that the server has ended commits nothing that came later.",
     file: "client/src/databases/mysql/user-transaction.ts",
-    find: "await guard.check();",
-    replace: "",
+    find: "await guard.check();\n      await finish",
+    replace: "await finish",
   },
   {
     name: "mysql-savepoint-ignored",

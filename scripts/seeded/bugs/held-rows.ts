@@ -31,6 +31,13 @@ export const heldRows: readonly Bug[] = [
     replace: "true",
   },
   {
+    name: "held-rows-placed-unchecked",
+    rule: "The statement that inserts all held messages does nothing if a savepoint has undone one.",
+    file: "client/src/databases/postgres/marks.ts",
+    find: "write(isNoneLost)",
+    replace: 'write("true")',
+  },
+  {
     name: "held-rows-not-moved",
     rule: "Messages beyond the limit of memory get their place at the end, too.",
     file: "client/src/databases/sql/held-rows.ts",
@@ -48,8 +55,8 @@ export const heldRows: readonly Bug[] = [
     name: "held-rows-missed-unnoticed",
     rule: "A transaction fails if a late rollback has kept its held messages out of the outbox.",
     file: "client/src/databases/postgres/sending.ts",
-    find: "inserted.length === 0 && ",
-    replace: "false && ",
+    find: "throw endedByOthers();",
+    replace: "return;",
   },
   {
     name: "held-rows-miss-early-commit",

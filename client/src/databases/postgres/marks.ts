@@ -103,6 +103,21 @@ export class TransactionMarks implements Marks {
     return kept;
   }
 
+  /**
+   * Like `remaining`, but saves its statement if `write` succeeds. That gets an SQL condition which holds if no mark is lost. It
+   * returns the transaction's id if it has written under that condition.
+   */
+  async remainingAfter(write: (isNoneLost: string) => Promise<string | undefined>): Promise<ReadonlySet<number>> {
+    if (this.#first === undefined || this.#count > OWN_SETTINGS) return this.remaining();
+    const all = Array.from({ length: this.#count }, (_, mark) => mark);
+    const isNoneLost = all.map((mark) => this.#has(mark)).join(" and ");
+    const id = await this.#first.then(() => write(isNoneLost)).catch(unlessFailedBefore);
+    if (!id) return this.remaining();
+    this.transactionId = id;
+    this.#isNewestKept = isNoneLost;
+    return new Set(all);
+  }
+
   #has(mark: number): string {
     return `current_setting('cairn.mark_${mark}', true) = ${this.#value}`;
   }

@@ -11,17 +11,32 @@ export const HAS_ID = "id = any ((select string_to_array($1::text, ','))::bigint
 
 const CONTENT = "queue, exchange, routing_key, body, bytes, options, created_at";
 
+export interface PostgresSending extends Sending {
+  /** Inserts the rows if an SQL condition holds, and then returns the transaction's id. */
+  insertIf(rows: readonly LateRow[], condition: string): Promise<string | undefined>;
+}
+
 /** The statements of a transaction that the client runs for the application. */
-export const sendingOn = (query: Query, tables: Tables, marks: TransactionMarks, onSent: () => void): Sending => {
+export const sendingOn = (
+  query: Query,
+  tables: Tables,
+  marks: TransactionMarks,
+  onSent: () => void,
+): PostgresSending => {
   const { outbox, schema } = tables;
+  const insertIf: PostgresSending["insertIf"] = async (rows, condition) => {
+    const { into, fields, values } = insertOf(outbox, rows);
+    const text = `${into} select * from (values (${fields.join("), (")})) as sent where ${condition} returning txid_current()::text as id`;
+    const [first] = await query(text, values).catch(withGrants(schema, `insert on ${outbox}`));
+    if (first === undefined) return undefined;
+    for (const _ of rows) onSent();
+    return String(first.id);
+  };
   return {
     sink: sinkOn(query, tables, onSent, marks),
+    insertIf,
     async insertAll(rows) {
-      const { into, fields, values } = insertOf(outbox, rows);
-      const text = `${into} select * from (values (${fields.join("), (")})) as sent where ${marks.isIntact} returning true as sent`;
-      const inserted = await query(text, values).catch(withGrants(schema, `insert on ${outbox}`));
-      if (inserted.length === 0 && marks.isWatched) throw endedByOthers();
-      for (const _ of rows) onSent();
+      if ((await insertIf(rows, marks.isIntact)) === undefined) throw endedByOthers();
     },
     async movableSink(onInserted) {
       const [row] = await query(

@@ -15,7 +15,7 @@ const HELD_SIZE = 16 * 1024 * 1024;
 /** What a held row needs besides its columns. */
 const ROW_SIZE = 400;
 /** The limits of one statement. On PostgreSQL, its text stays below the 16 KB at which RDS Proxy pins a connection. */
-const STATEMENT_ROWS = 100;
+const STATEMENT_ROWS = 50;
 const STATEMENT_SIZE = 256 * 1024;
 
 export interface LateRow extends Columns {
@@ -83,6 +83,14 @@ export class HeldRows {
     for (const page of pagesOf(kept, ({ columns }) => sizeOf(columns)))
       await this.#sending.insertAll(page.map(lateRowOf));
     for (const ids of pagesOf(this.#movableIds.splice(0), () => 0)) await this.#sending.move(ids);
+  }
+
+  /** If one statement takes all rows, lets `insert` try that. Unless it returns a result, they are still held. */
+  async tryToPlace<R>(insert: (rows: readonly LateRow[]) => Promise<R | undefined>): Promise<R | undefined> {
+    if (this.isEmpty || this.#held.length > STATEMENT_ROWS || this.#size > STATEMENT_SIZE) return undefined;
+    const result = await insert((await Promise.all(this.#held)).map(lateRowOf));
+    if (result !== undefined) this.#held.length = 0;
+    return result;
   }
 }
 
