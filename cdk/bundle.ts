@@ -1,8 +1,10 @@
 import { readFileSync, rmSync } from "node:fs";
 import { fileURLToPath } from "node:url";
 import { build, type Plugin } from "esbuild";
+import { functionOf } from "../shared/api/route.ts";
+import { routes as allRoutes } from "../shared/api/routes.ts";
 import { functionsFolder } from "./constructs/handler-function.ts";
-import { functionNames, lambdas, routesByFunction } from "./functions.ts";
+import { formerFunctionOf, functionNames, lambdas } from "./functions.ts";
 
 const root = fileURLToPath(new URL("../", import.meta.url));
 
@@ -22,7 +24,10 @@ const sharedFunctions: Plugin = {
   setup: ({ onResolve, onLoad }) => {
     onResolve({ filter: /^shared-function:/ }, ({ path }) => ({ path, namespace: "generated" }));
     onLoad({ filter: /./, namespace: "generated" }, ({ path }) => {
-      const routes = routesByFunction.get(path.slice(path.indexOf(":") + 1)) ?? [];
+      const name = path.slice(path.indexOf(":") + 1);
+      const routes = allRoutes.filter(
+        (route) => functionOf(route) === name || formerFunctionOf.get(route.call) === name,
+      );
       const lines = [
         'import { byRoute } from "./shared/edge/http/by-route.ts";',
         ...routes.map(({ lambda }, i) => `import { handler as handler${i} } from "./lambdas/${lambda}.ts";`),

@@ -16,6 +16,12 @@ export const routesByFunction: ReadonlyMap<string, readonly DescribedRoute[]> = 
   routes.map(functionOf).map((lambda) => [lambda, routes.filter((route) => functionOf(route) === lambda)]),
 );
 
+/**
+ * The routes that had another function in the last release, with that function. An update changes its code before it switches the
+ * route, so it must still serve the route, or calls would fail in between.
+ */
+export const formerFunctionOf: ReadonlyMap<string, string> = new Map([["GET /queues/{queue}/outcomes", "api/write"]]);
+
 const others: readonly string[] = [
   sqsFunction,
   ...schedules,

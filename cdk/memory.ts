@@ -16,6 +16,8 @@ const memory: Readonly<Record<string, number>> = {
   "schedule/metrics": 512,
   // It mostly waits for targets.
   "push/dispatch": 512,
+  // It reads one record a second, for up to 20 s.
+  "queues/outcome": 256,
   health: 256,
 };
 

@@ -84,11 +84,18 @@ describe("the API", () => {
     );
   });
 
-  test("has seven functions", () => {
+  test("has eight functions", () => {
     expect([...new Set(apiRoutes.map((route) => functionBehind(route).Properties.Handler))].toSorted()).toEqual(
-      ["api/commit", "api/read", "api/recover", "api/write", "exchanges/publish", "health", "queues/acquire"].map(
-        (lambda) => `${lambda}.handler`,
-      ),
+      [
+        "api/commit",
+        "api/read",
+        "api/recover",
+        "api/write",
+        "exchanges/publish",
+        "health",
+        "queues/acquire",
+        "queues/outcome",
+      ].map((lambda) => `${lambda}.handler`),
     );
   });
 
@@ -174,6 +181,7 @@ describe("each function", () => {
     const memory = (lambda: string) => byLambda.get(lambda)?.MemorySize;
 
     expect(["health", "push/dispatch", "api/write", "exchanges/publish"].map(memory)).toEqual([256, 512, 1_024, 1_769]);
+    expect(memory("queues/outcome")).toBe(256);
   });
 
   test("that continues its own work may invoke itself more than 16 times", () => {
@@ -234,7 +242,15 @@ describe("each function", () => {
     ["health", granted.none],
     ...["api/read", "api/recover"].map((lambda) => [lambda, granted.read] as const),
     ...schedules.map((schedule) => [schedule.lambda, granted[schedule.tableAccess]] as const),
-    ...["api/write", "api/commit", "queues/acquire", "exchanges/publish", dispatcher, "push/resources"]
+    ...[
+      "api/write",
+      "api/commit",
+      "queues/acquire",
+      "queues/outcome",
+      "exchanges/publish",
+      dispatcher,
+      "push/resources",
+    ]
       .concat(consumers.map(({ lambda }) => lambda))
       .map((lambda) => [lambda, granted.write] as const),
   ]);
