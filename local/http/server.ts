@@ -34,6 +34,9 @@ export interface HttpApi {
 
 const shutdownTimeoutMs = 3_000;
 
+/** New connections that can wait for a busy process. Each waiting call has its own, and beyond Node's 511 they would stall or be reset. */
+const BACKLOG = 4_096;
+
 /** A server that refuses the web pages of other origins. Throws `StartFailure` if the port is in use. */
 export async function startServer(options: ServerOptions, respond: Site["respond"]): Promise<HttpApi> {
   const { host = "127.0.0.1", allowHosts = [], clock = Date.now, shutdownMs = shutdownTimeoutMs } = options;
@@ -92,7 +95,7 @@ async function listen(
   { port = 0, portSetting = "PORT" }: ServerOptions,
 ): Promise<number> {
   try {
-    await once(server.listen({ port, host: host.replace(/^\[|\]$/g, "") }), "listening");
+    await once(server.listen({ port, host: host.replace(/^\[|\]$/g, ""), backlog: BACKLOG }), "listening");
   } catch (error) {
     const { code, message } = error as NodeJS.ErrnoException;
     if (code === "EADDRINUSE") throw new StartFailure(`port ${port} is in use: set ${portSetting} to another one`);

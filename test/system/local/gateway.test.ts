@@ -1,3 +1,4 @@
+import { execFileSync } from "node:child_process";
 import { afterEach, describe, expect, onTestFinished, test, vi } from "vitest";
 import type { Handler } from "../../../local/handlers.ts";
 import { serve } from "../../../local/http/serve.ts";
@@ -48,6 +49,17 @@ async function catching(): Promise<{ readonly api: HttpApi; readonly event: () =
   });
   return { api: caught, event: () => last as Seen };
 }
+
+test("1,000 callers can connect while the process is busy", async () => {
+  const { port } = await serving(() => ok(""));
+  const program = `let connected = 0;
+    for (let i = 0; i < 1_000; i++) {
+      net.connect(${port}, "127.0.0.1", () => ++connected === 1_000 && (console.log(connected), process.exit()));
+    }`;
+
+  // This call blocks the server's thread.
+  expect(execFileSync(process.execPath, ["--eval", program], { encoding: "utf8", timeout: 60_000 })).toMatch(/^1000/);
+});
 
 describe("the event", () => {
   test.each([
