@@ -56,6 +56,7 @@ describe.each(Object.entries(adapters))("%s", (_, adapterOf) => {
     onTestFinished(() => db.stop({ withinMs: 0 }));
     return {
       service,
+      cairn,
       db,
       database,
       run,
@@ -96,6 +97,17 @@ describe.each(Object.entries(adapters))("%s", (_, adapterOf) => {
     expect(failures).toEqual(["no stock", expect.stringContaining("duplicate key")]);
     expect(await rows()).toEqual([1, 2, 3, 5].map((id) => ({ id, paid: 1 })));
     expect(await bodies("payments")).toEqual([]);
+  });
+
+  it("finds a finished job inside a transaction, although it came through the outbox", async () => {
+    const { db, cairn } = await openShop({ outbox: true });
+    const payments = cairn.queue("payments");
+    await using _ = payments.consume(({ body }) => body, { keepResults: true });
+    await db.transaction((tx) => tx.send(payments, 1, { key: "k" }));
+    await db.flush();
+
+    const outcome = await db.transaction(() => payments.outcome("k", { waitSeconds: 100 }));
+    expect(outcome).toEqual({ state: "done", value: 1 });
   });
 
   it("undoes a send with its savepoint, and commits a timer", async () => {

@@ -78,6 +78,7 @@ export class Endings {
     known?.committing?.end();
     // This caller may know the decision that the first one still had to ask for.
     this.#unfinished.set(gtrid, Object.assign(known ?? { groups: [] }, ending, { committing: undefined }));
+    this.#connection.commits.note(gtrid, { attempt: () => this.#attemptForCall(gtrid) });
   }
 
   /** Tries again to end the branches whose attempts have failed. */
@@ -100,11 +101,22 @@ export class Endings {
     await ending.attempt;
   }
 
+  /** For a call that needs the branch's messages. The transaction or a recovery reports the errors. */
+  #attemptForCall(gtrid: string): Promise<void> {
+    return this.#background.run(async () => {
+      await this.finish(gtrid).catch(() => {});
+      // After the deadline of `stop`, only another process can end the branch, and this one would never learn of it.
+      if (this.#background.signal.aborted) this.#connection.commits.forget(gtrid);
+    });
+  }
+
   async #attempt(gtrid: string, unfinished: Unfinished): Promise<void> {
     // A later branch of its group is waiting. In the end, it does what a recovery would do.
     if (unfinished.committing) await endsWithin(RECOVERED_AFTER_MS, unfinished.committing.ended);
     const { decide, groups, redelivery, pack, retryForMs, mayBeOld } = unfinished;
     const verb = await decide();
+    if (verb === "rollback") this.#connection.commits.forget(gtrid);
+    else this.#connection.commits.note(gtrid, { isCommitted: true });
     if (verb === "commit") for (const group of groups) await this.#finishEarlier(gtrid, group);
     const options = { signal: this.#background.signal, ...(retryForMs !== undefined && { retryForMs }) };
     const call = async (body?: object): Promise<void> => {
@@ -129,6 +141,7 @@ export class Endings {
       this.#background.report(error);
     }
     this.#unfinished.delete(gtrid);
+    this.#connection.commits.forget(gtrid);
     for (const group of groups) {
       const branches = this.#ofGroup.get(group);
       if (branches?.delete(gtrid) && branches.size === 0) this.#ofGroup.delete(group);

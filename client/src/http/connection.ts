@@ -1,9 +1,11 @@
 import { setMaxListeners } from "node:events";
-import { setTimeout as sleep } from "node:timers/promises";
 import { CairnError, LacksFeature } from "../errors.ts";
 import { withWholeSeconds } from "../sending/limits.ts";
+import { OwnCommits } from "../sending/own-commits.ts";
+import { pause } from "../waiting.ts";
 import { errorOfForeign } from "./foreign-answer.ts";
 import { isProblem, isSuccess, parsed } from "./proofs.ts";
+import { shares } from "./request-limit.ts";
 import { type Signed, Signer, type SigningOptions } from "./signing.ts";
 import { type Answer, exchange } from "./transport.ts";
 
@@ -15,7 +17,7 @@ export interface ConnectionOptions extends SigningOptions {
   readonly url?: string;
   /**
    * How long a call may take while the service is busy, silent or can't be reached, in ms. An attempt that has begun gets
-   * at least 5 s. If several transactions share a call, that call gets half of this time, though at least 1 s and at most 5 s. After
+   * at least 5 s. For a call that waits for a message or a job, the time counts from its failure. If several transactions share a call, that call gets half of this time, though at least 1 s and at most 5 s. After
    * that, each transaction makes a call of its own.
    * Default: 30,000.
    */
@@ -34,6 +36,13 @@ export interface CallOptions {
   readonly giveUp?: { readonly attempts: number; readonly afterMs: number };
   /** How long the service may take on purpose, as in a long poll. It is added to the limit of each attempt. */
   readonly waitMs?: number;
+  /**
+   * For a call that waits: its form that is answered at once. Only the first attempt waits, and only if the process has room for that
+   * (see `request-limit.ts`). The time for retries counts from its failure. So the caller must ask again after an early, empty answer.
+   */
+  readonly withoutWait?: { readonly path?: string; readonly body?: object } | undefined;
+  /** A process may make thousands of these calls at once. Their attempts that don't wait leave room for other calls, too. */
+  readonly isPoll?: boolean;
   /** An older deployment lacks this route. Its gateway's 404 is then a refusal, and no outage. */
   readonly mayLackRoute?: boolean;
   /** The call uses a feature that an older service lacks. Its refusal then says that it is too old to do what `does` names. A new route also needs `mayLackRoute`. */
@@ -68,7 +77,8 @@ const known = new Set<string>();
 export class Connection {
   readonly retryForMs: number;
   /** The outboxes in which this process may have messages that the service lacks. See `outbox/own-rows.ts`. */
-  readonly outboxes = new Set<{ handOver(untilMs: number, signal?: AbortSignal): Promise<boolean> }>();
+  readonly outboxes = new Set<{ handOver(key: string, untilMs: number, signal?: AbortSignal): Promise<boolean> }>();
+  readonly commits = new OwnCommits();
   readonly #url: string;
   readonly #signer: Signer;
   #hasWarned = false;
@@ -89,23 +99,32 @@ export class Connection {
   }
 
   async call<T>(method: string, path: string, options: CallOptions = {}): Promise<T> {
-    const startMs = Date.now();
-    const { giveUp } = options;
-    const untilMs = startMs + (giveUp?.afterMs ?? options.retryForMs ?? this.retryForMs);
-    const lastStartMs = Math.min(untilMs, startMs + (options.repeatForMs ?? Number.POSITIVE_INFINITY));
+    const { giveUp, withoutWait } = options;
+    const forMs = giveUp?.afterMs ?? options.retryForMs ?? this.retryForMs;
+    const repeatForMs = Math.min(forMs, options.repeatForMs ?? Number.POSITIVE_INFINITY);
+    let startMs = Date.now();
     for (let attempt = 1; ; attempt++) {
       const pauseMs = Math.min(FIRST_PAUSE_MS * 2 ** (attempt - 1), LONGEST_PAUSE_MS);
-      const leftMs = Math.max(untilMs - Date.now(), giveUp ? 0 : SHORTEST_ATTEMPT_MS);
-      const limitMs = Math.min(leftMs, LONGEST_ATTEMPT_MS) + (options.waitMs ?? 0);
-      const { answer, error, retryAfterMs = 0 } = await this.#attempt<T>(method, path, options, limitMs);
+      const leftMs = Math.max(startMs + forMs - Date.now(), giveUp ? 0 : SHORTEST_ATTEMPT_MS);
+      const limitMs = Math.min(leftMs, LONGEST_ATTEMPT_MS);
+      const waits = withoutWait !== undefined && attempt === 1 && !shares.waits.isUsedUp;
+      const {
+        answer,
+        error,
+        retryAfterMs = 0,
+      } = await (waits
+        ? shares.waits.run(() => this.#attempt<T>(method, path, { ...options, isPoll: false }, limitMs))
+        : this.#attempt<T>(method, withoutWait?.path ?? path, withoutItsWait(options), limitMs));
       if (error === undefined) return answer as T;
+      if (waits) startMs = Date.now();
       const { heldForMs } = error;
       const sleepMs = heldForMs === undefined ? Math.max(retryAfterMs, jittered(pauseMs)) : pauseForHold(heldForMs);
       if (attempt > 1) error.wasRepeated = true;
-      if (!error.retryable || attempt === giveUp?.attempts || Date.now() + sleepMs > lastStartMs) throw error;
+      if (!error.retryable || attempt === giveUp?.attempts || Date.now() + sleepMs > startMs + repeatForMs) throw error;
       if (error.status < 400 && Date.now() + sleepMs > startMs + QUIET_MS) this.#warn(error);
       const hasWaited = heldForMs !== undefined && (await options.onHeld?.(error));
-      if (!hasWaited) await sleep(sleepMs, undefined, { signal: options.signal });
+      if (!hasWaited) await pause(sleepMs, options.signal);
+      options.signal?.throwIfAborted();
       options.onRepeat?.();
     }
   }
@@ -139,9 +158,10 @@ export class Connection {
     const headers = { ...options.headers, ...(body !== null && { "content-type": "application/json" }) };
     let signed: Signed | undefined;
     try {
-      const response = await within(limitMs, options.signal, async (signal) => {
+      const response = await within(limitMs + (options.waitMs ?? 0), options.signal, async (signal) => {
         signed = await this.#signer.sign({ url, method, headers, body });
-        return exchange(url, { method, headers: signed.headers, body, signal });
+        const request = { method, headers: signed.headers, body, signal };
+        return options.isPoll ? shares.polls.run(() => exchange(url, request), signal) : exchange(url, request);
       });
       options.onAnswer?.(response.headers);
       const { status } = response;
@@ -179,6 +199,9 @@ export class Connection {
     }
   }
 }
+
+const withoutItsWait = (options: CallOptions): CallOptions =>
+  options.withoutWait === undefined ? options : { ...options, body: options.withoutWait.body, waitMs: 0 };
 
 /** Every call with messages or settings may name a tenant, so the refused field tells what the call needs. */
 const neededByFields = ({ errors }: CairnError): CallOptions["needs"] =>

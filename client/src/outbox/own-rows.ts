@@ -1,21 +1,38 @@
 /**
  * With the outbox, a transaction resolves before Cairn has its messages. A call for a key that follows at once would miss the new job,
- * or take the one before it. So a process that has written rows registers with its connection, and such calls first hand them over.
- * It leaves again after a hand-over that began after its last commit, so that later calls don't need the database.
+ * or take the one before it. So a process notes the keys of the rows that it writes, and a call for such a key first hands them over.
+ *
+ * That takes a connection, which the caller may be holding. So a key is forgotten as soon as the relay has handed over all rows, for
+ * whatever reason, in a run that began after the key's commit. Calls for other keys never use the database.
  */
 import type { Coordinator } from "../coordinator/coordinator.ts";
+import type { Sink } from "../queues/collector.ts";
 import { endsWithin, pause, unlessAborted } from "../waiting.ts";
 import type { Relay } from "./relay.ts";
 
-/** One attempt, which may outlast the call that has asked for it. */
+/** One attempt. On a server, it may outlast the call that has asked for it. */
 const ATTEMPT_MS = 5_000;
 const PAUSE_MS = 100;
+/** Limits the memory during an outage. Further keys are noted as `ANY_KEY`. */
+export const MOST_KEYS = 10_000;
+/** No message has this key. */
+const ANY_KEY = "";
+
+/** Adds the key of each message that passes through the sink to `keys`. */
+export const collectingKeys =
+  (sink: Sink, keys: string[]): Sink =>
+  (target, encode, options) => {
+    if (options?.key) keys.push(options.key);
+    return sink(target, encode, options);
+  };
 
 export class OwnRows {
   readonly #relay: Relay;
   readonly #coordinator: Coordinator;
-  /** All rows of this process are committed by then. */
-  #committedByMs = 0;
+  /** The keys that may still have rows of this process, each with the time by which those are committed. */
+  readonly #committedByMs = new Map<string, number>();
+  /** The calls that wait. Each is told when a key may have been forgotten. */
+  readonly #waiting = new Set<() => void>();
   #running: Promise<unknown> = Promise.resolve();
   /** The attempt that begins after the running one. All calls that arrive until then share it. */
   #next: Promise<boolean> | undefined;
@@ -23,46 +40,78 @@ export class OwnRows {
   constructor(relay: Relay, coordinator: Coordinator) {
     this.#relay = relay;
     this.#coordinator = coordinator;
+    relay.onHandedOver = (startMs) => this.#forgetBefore(startMs);
   }
 
-  /** Rows were committed, or may be within this time. */
-  note(withinMs = 0): void {
-    this.#committedByMs = Math.max(this.#committedByMs, performance.now() + withinMs);
-    this.#coordinator.connection.outboxes.add(this);
+  /** Rows with these keys were committed, or may be within this time. */
+  note(keys: readonly string[], withinMs = 0): void {
+    const noted = this.#committedByMs;
+    for (const given of keys) {
+      const key = noted.size < MOST_KEYS ? given : ANY_KEY;
+      noted.set(key, Math.max(noted.get(key) ?? 0, performance.now() + withinMs));
+      this.#coordinator.connection.outboxes.add(this);
+    }
   }
 
-  /** Returns whether the rows that were committed before this call were handed over in time. */
-  handOver(untilMs: number, signal?: AbortSignal): Promise<boolean> {
-    return this.#coordinator.background.guard.call(() => this.#handOver(untilMs, signal));
+  /** Returns whether the key's rows that were committed before this call were handed over in time. */
+  handOver(key: string, untilMs: number, signal?: AbortSignal): Promise<boolean> {
+    return this.#coordinator.background.guard.call(() => this.#handOver(key, untilMs, signal));
   }
 
-  async #handOver(untilMs: number, signal?: AbortSignal): Promise<boolean> {
+  async #handOver(key: string, untilMs: number, signal?: AbortSignal): Promise<boolean> {
+    const { background } = this.#coordinator;
     // After `stop`, the pool may have ended, and each transaction hands over itself.
-    while (!this.#coordinator.background.isStopped) {
-      this.#next ??= this.#running.then(() => this.#attempt());
-      const attempt = this.#next;
-      this.#running = attempt;
-      if (!(await endsWithin(untilMs - performance.now(), unlessAborted(signal, attempt)))) return false;
+    while (this.#mayHave(key) && !background.isStopped) {
+      signal?.throwIfAborted();
+      const leftMs = untilMs - performance.now();
+      if (leftMs <= 0) return false;
+      // A function is frozen after it has returned, so there no attempt may outlast its call.
+      const attempt = background.freezes ? this.#attempt(leftMs) : this.#share(key, leftMs, signal);
       if (await attempt) return true;
-      await pause(PAUSE_MS, signal);
-      if (performance.now() >= untilMs) return false;
+      if (this.#mayHave(key)) await pause(Math.max(0, Math.min(PAUSE_MS, untilMs - performance.now())), signal);
     }
     return true;
   }
 
+  #mayHave(key: string): boolean {
+    return this.#committedByMs.has(key) || this.#committedByMs.has(ANY_KEY);
+  }
+
+  #forgetBefore(startMs: number): void {
+    for (const [key, committedByMs] of this.#committedByMs)
+      if (committedByMs < startMs) this.#committedByMs.delete(key);
+    if (this.#committedByMs.size === 0) this.#coordinator.connection.outboxes.delete(this);
+    for (const tell of this.#waiting) tell();
+  }
+
+  /** Waits for the next attempt. A hand-over that is already running may be enough, and may be the last to get a connection. */
+  async #share(key: string, withinMs: number, signal: AbortSignal | undefined): Promise<boolean> {
+    this.#next ??= this.#running.then(() => {
+      this.#next = undefined;
+      return this.#attempt(ATTEMPT_MS);
+    });
+    const attempt = this.#next;
+    this.#running = attempt;
+    let tell = (): void => {};
+    const ended = new Promise<boolean>((resolve) => {
+      tell = () => void (this.#mayHave(key) || resolve(true));
+      void attempt.then(resolve);
+    });
+    this.#waiting.add(tell);
+    return (
+      (await endsWithin(withinMs, unlessAborted(signal, ended)).finally(() => this.#waiting.delete(tell))) && ended
+    );
+  }
+
   /** Never rejects. The relay reports the causes, because it fails in the same way. */
-  async #attempt(): Promise<boolean> {
-    const { background, connection } = this.#coordinator;
-    this.#next = undefined;
-    const startMs = performance.now();
+  async #attempt(withinMs: number): Promise<boolean> {
     let isDone = false;
-    await background.run(async () => {
-      isDone = await this.#relay.drain(ATTEMPT_MS).then(
+    await this.#coordinator.background.run(async () => {
+      isDone = await this.#relay.drain(Math.min(withinMs, ATTEMPT_MS)).then(
         () => true,
         () => false,
       );
     });
-    if (isDone && startMs > this.#committedByMs) connection.outboxes.delete(this);
     return isDone;
   }
 }

@@ -28,6 +28,8 @@ interface Draining {
 
 /** Decides when this process hands over. With nothing to wait for, it doesn't poll. */
 export class Relay {
+  /** Called when Cairn has all rows that were committed before `startMs`, except those that it refuses. */
+  onHandedOver: (startMs: number) => void = () => {};
   readonly #participant: Source;
   readonly #handOvers: HandOvers;
   readonly #background: Background;
@@ -118,6 +120,7 @@ export class Relay {
     let cause: unknown;
     const work = async (): Promise<void> => {
       if (isNeeded !== undefined && !(await isNeeded)) return;
+      const startMs = performance.now();
       const upToId = await this.#participant.outbox.newestId();
       this.#retryRefused();
       for (const sinceMs = performance.now(); !deadline.signal.aborted; ) {
@@ -125,7 +128,10 @@ export class Relay {
         try {
           const { hasWaiting, ...last } = await this.#participant.outbox.progress(upToId, [...refused.keys()]);
           if (!hasWaiting) {
-            if (!trustsOthers || this.#handOvers.isOwn(last)) await this.#handOvers.commit(last);
+            if (!trustsOthers || last.lastGtrid === undefined || this.#handOvers.isOwn(last)) {
+              await this.#handOvers.commit(last);
+              this.onHandedOver(startMs);
+            }
             return after?.(upToId, refused);
           }
           if ((await this.#handOvers.next(deadline.signal)) === "locked") await pause(COLLECT_MS, deadline.signal);
@@ -171,7 +177,9 @@ export class Relay {
     for (const sinceMs = performance.now(); !this.#background.isStopped; ) {
       this.#isWoken = false;
       if (performance.now() >= this.#retriedAtMs + RETRY_REFUSED_MS) this.#retryRefused();
+      const startMs = performance.now();
       const result = await this.#handOvers.next(signal);
+      if (result === "done" && this.#handOvers.refused.size === 0) this.onHandedOver(startMs);
       this.#setback = result === "locked" ? (this.#setback ?? { sinceMs: performance.now() }) : undefined;
       // The time runs only between probes, so that many refused destinations leave room for the others.
       if (this.#handOvers.isProbing) this.#retriedAtMs = performance.now();

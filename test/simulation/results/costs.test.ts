@@ -41,12 +41,16 @@ it("a result adds 3 WRU to an accept and 2 to a transaction, and jobs without on
     }).toEqual({ accept: 2, acceptWithResult: 5, transaction: 13, transactionWithResult: 15, deadLetter: 8 });
   }));
 
-it("waiting 20 s takes one call, 15 RRU and no write", () =>
+it.each([
+  [1, 7.5],
+  [20, 17],
+])("waiting %i s takes two calls, %d RRU and no write", (waitSeconds, rru) =>
   simulated(async (c) => {
     await send(c);
     const startMs = Date.now();
-    const { body, receipt } = await c.outcome("q", "import:17", { waitSeconds: 20 });
-    expect([body.state, Math.round((Date.now() - startMs) / 1_000), receipt.wru]).toEqual(["pending", 20, 0]);
-    expect(receipt.rru).toBeGreaterThan(10);
-    expect(receipt.rru).toBeLessThanOrEqual(15);
-  }));
+    const look = await c.outcome("q", "import:17");
+    const { body, receipt } = await c.outcome("q", "import:17", { waitSeconds, job: String(look.body.job) });
+    expect([body.state, Math.round((Date.now() - startMs) / 1_000), receipt.wru]).toEqual(["pending", waitSeconds, 0]);
+    expect([look.receipt.wru, look.receipt.rru + receipt.rru]).toEqual([0, rru]);
+  }),
+);

@@ -53,9 +53,9 @@ export const openParticipant = async <Connection extends MysqlConnection>(
     },
     // The settings can change while the server runs.
     checkAccess: () => checkServer(sql.read),
-    run: (work, plan, onSent) =>
+    run: (work, plan, onSent, keys) =>
       runTransaction(
-        { sql, records, identity, coordinator, sendingOn: (query) => sendingOn(query, names, onSent) },
+        { sql, records, identity, coordinator, sendingOn: (query) => sendingOn(query, names, onSent, keys) },
         work,
         plan,
       ),

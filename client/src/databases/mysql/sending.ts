@@ -30,7 +30,8 @@ const IF_IN_TRANSACTION = "/*M! where @@in_transaction or not @@autocommit */";
 const CONTENT = "queue, exchange, routing_key, body, bytes, options, created_at";
 
 /** The statements of a transaction that the client runs for the application. */
-export const sendingOn = (query: Query, names: Names, onSent: () => void): Sending => ({
+export const sendingOn = (query: Query, names: Names, onSent: () => void, keys: string[]): Sending => ({
+  keys,
   sink: sinkOn(query, names, onSent),
   async insertAll(rows) {
     await query(`insert into ${names.outbox} (${CONTENT}) values (${rows.map(contentOf).join("), (")})`);

@@ -64,10 +64,10 @@ export const openParticipant = async <Tx>(
     health: healthOf(sql, tables, identity),
     // A policy may have been added since the start.
     checkAccess: () => checkRowSecurity(sql.outside, tables.needs),
-    run: (work, plan, onSent) =>
+    run: (work, plan, onSent, keys) =>
       runTransaction({ sql, records, identity, coordinator, deferred }, work, {
         ...plan,
-        ...(outbox && { outbox: ({ query, marks }) => sendingOn(query, tables, marks, onSent) }),
+        ...(outbox && { outbox: ({ query, marks }) => sendingOn(query, tables, marks, onSent, keys) }),
       }),
   };
 };

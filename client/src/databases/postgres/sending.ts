@@ -22,6 +22,7 @@ export const sendingOn = (
   tables: Tables,
   marks: TransactionMarks,
   onSent: () => void,
+  keys: string[],
 ): PostgresSending => {
   const { outbox, schema } = tables;
   const insertIf: PostgresSending["insertIf"] = async (rows, condition) => {
@@ -33,6 +34,7 @@ export const sendingOn = (
     return String(first.id);
   };
   return {
+    keys,
     sink: sinkOn(query, tables, onSent, marks),
     insertIf,
     async insertAll(rows) {

@@ -55,14 +55,15 @@ export class SqlDriver<Tx, Foreign> implements Driver<Tx> {
     // Before the transaction takes a connection, which may be the pool's only one.
     if (identity.id === "") await (relay === undefined ? identity.load({ signal: plan.signal }) : this.#loadBriefly());
     let sent = 0;
+    const keys: string[] = [];
     const wake = async (): Promise<void> => {
-      this.ownRows?.note();
+      this.ownRows?.note(keys);
       await relay?.wake(sent, plan.context && coordinator.patienceMs(plan.context));
     };
     const onSent = (): void => {
       sent++;
     };
-    const result = await this.#participant.run(work, plan, onSent).catch(async (error) => {
+    const result = await this.#participant.run(work, plan, onSent, keys).catch(async (error) => {
       if (sent > 0 && error instanceof OutcomeUnknownError) await wake();
       throw error;
     });

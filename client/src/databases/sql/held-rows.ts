@@ -25,6 +25,8 @@ export interface LateRow extends Columns {
 
 /** The statements with which one transaction sends. */
 export interface Sending {
+  /** Gets the key of each message that has one. */
+  readonly keys: string[];
   /** Inserts each message at once. */
   readonly sink: Sink;
   /** Inserts the rows in their order. */
@@ -61,6 +63,7 @@ export class HeldRows {
   }
 
   readonly sink: Sink = async (target, encode, options) => {
+    if (options?.key) this.#sending.keys.push(options.key);
     if (this.isEmpty && !options?.group && !options?.key) return this.#sending.sink(target, encode);
     if (this.#movableSink !== undefined) return this.#movableSink(target, encode);
     const sentAtMs = options?.delaySeconds || options?.ttlSeconds ? performance.now() : undefined;

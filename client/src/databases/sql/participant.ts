@@ -22,8 +22,8 @@ export interface SqlParticipant<Tx, Foreign> extends Watched {
   readonly outbox: (Outbox & { sinkIn(tx: Foreign, onSent: () => void): Sink }) | undefined;
   /** Rejects if the database may hide rows of the client's tables, which would make the outbox look empty. */
   checkAccess?(): Promise<unknown>;
-  /** Runs a user's function in a transaction. `onSent` is called for each row of the outbox. */
-  run<R>(work: (tx: Tx) => Promise<R> | R, plan: Plan, onSent: () => void): Promise<R>;
+  /** Runs a user's function in a transaction. `onSent` is called for each row of the outbox, and `keys` gets their keys. */
+  run<R>(work: (tx: Tx) => Promise<R> | R, plan: Plan, onSent: () => void, keys: string[]): Promise<R>;
 }
 
 /** One round of recovery. `deliver` comes before the chores, so that they can't hold it up. Returns whether they are finished. */

@@ -2,7 +2,7 @@ import type { Cairn } from "../../cairn.ts";
 import { type DeadlineOptions, deadlineOf } from "../../consuming/consumer.ts";
 import { otherStore } from "../../coordinator/identity.ts";
 import { DatabaseTransactions } from "../../db/transactions.ts";
-import type { OwnRows } from "../../outbox/own-rows.ts";
+import { collectingKeys, type OwnRows } from "../../outbox/own-rows.ts";
 import type { OutboxStatus, Remainder } from "../../outbox/port.ts";
 import { type Relay, WATCH_MS } from "../../outbox/relay.ts";
 import { type Outgoing, senderTo } from "../../queues/collector.ts";
@@ -47,11 +47,12 @@ export class SqlTransactions<Tx, Foreign> extends DatabaseTransactions<Tx> {
    */
   within(tx: Foreign): Pick<Outgoing, "send" | "publish"> {
     const { relay, outbox } = this.#outboxFor("within");
+    const keys: string[] = [];
     const onInserted = (): void => {
-      this.#ownRows?.note(WATCH_MS);
+      this.#ownRows?.note(keys.splice(0), WATCH_MS);
       relay.watch();
     };
-    return Object.assign(senderTo(outbox.sinkIn(tx, onInserted)), {
+    return Object.assign(senderTo(collectingKeys(outbox.sinkIn(tx, onInserted), keys)), {
       schedule: refuseTimer,
       cancel: refuseTimer,
     });
