@@ -3,6 +3,7 @@ import { once } from "node:events";
 import { createServer, type IncomingMessage, type Server, type ServerResponse } from "node:http";
 import type { AddressInfo, Socket } from "node:net";
 import { StartFailure } from "../start-failure.ts";
+import { acceptFirst } from "./accepting.ts";
 import { drain } from "./body.ts";
 import { problemReply, type Reply, send } from "./reply.ts";
 import { foreignPage } from "./web-pages.ts";
@@ -42,8 +43,11 @@ export async function startServer(options: ServerOptions, respond: Site["respond
   const { host = "127.0.0.1", allowHosts = [], clock = Date.now, shutdownMs = shutdownTimeoutMs } = options;
   const site: Site = { respond, names: [host, ...allowHosts], clock };
   // Longer than the minute for which many clients keep a connection.
-  const server = createServer({ keepAliveTimeout: 65_000 }, (request, response) => {
-    void answer(site, request, response, server);
+  const server = createServer({ keepAliveTimeout: 65_000 });
+  const accepting = acceptFirst(server);
+  server.on("request", async (request, response) => {
+    await accepting();
+    await answer(site, request, response, server);
   });
   server.on("clientError", refuseUnreadable);
   const port = await listen(server, host, options);

@@ -163,4 +163,11 @@ export const results: readonly Bug[] = [
     find: "background.freezes ?",
     replace: "false ?",
   },
+  {
+    name: "wait-starved-by-older-connections",
+    rule: "The local service accepts a burst of connections before it begins further handlers.",
+    file: "local/http/server.ts",
+    find: "await accepting();",
+    replace: "",
+  },
 ];

@@ -1,6 +1,9 @@
 import { execFileSync } from "node:child_process";
+import { EventEmitter } from "node:events";
+import { connect } from "node:net";
 import { afterEach, describe, expect, onTestFinished, test, vi } from "vitest";
 import type { Handler } from "../../../local/handlers.ts";
+import { acceptFirst } from "../../../local/http/accepting.ts";
 import { serve } from "../../../local/http/serve.ts";
 import type { HttpApi } from "../../../local/http/server.ts";
 import type { Route } from "../../../shared/api/route.ts";
@@ -59,6 +62,34 @@ test("1,000 callers can connect while the process is busy", async () => {
 
   // This call blocks the server's thread.
   expect(execFileSync(process.execPath, ["--eval", program], { encoding: "utf8", timeout: 60_000 })).toMatch(/^1000/);
+});
+
+test("a burst of connections is accepted before its handlers make the turns of the event loop long", async () => {
+  const seen = { calls: 0, turns: 0, turn: undefined as NodeJS.Immediate | undefined };
+  const { port } = await serving(() => {
+    seen.calls++;
+    seen.turn ??= setImmediate(() => Object.assign(seen, { turns: seen.turns + 1, turn: undefined }));
+    return ok("");
+  });
+  for (let i = 0; i < 200; i++) {
+    const socket = connect(port, "127.0.0.1");
+    socket.write("GET /open HTTP/1.1\r\nHost: 127.0.0.1\r\nConnection: close\r\n\r\n");
+    socket.resume();
+  }
+
+  await expect.poll(() => seen.calls).toBe(200);
+  expect(seen.turns).toBeLessThan(100);
+});
+
+test("requests wait for new connections only briefly, even if those never stop", async () => {
+  const server = new EventEmitter();
+  const accepting = acceptFirst(server);
+  server.emit("connection");
+  let isHeld = true;
+  void accepting()?.then(() => (isHeld = false));
+  for (; isHeld; await new Promise(setImmediate)) server.emit("connection");
+
+  await expect.poll(() => [accepting()]).toEqual([undefined]);
 });
 
 describe("the event", () => {
