@@ -1,7 +1,7 @@
 import { setMaxListeners } from "node:events";
 import { CairnError, LacksFeature } from "../errors.ts";
+import { OwnCommits } from "../own-commits.ts";
 import { withWholeSeconds } from "../sending/limits.ts";
-import { OwnCommits } from "../sending/own-commits.ts";
 import { pause } from "../waiting.ts";
 import { errorOfForeign } from "./foreign-answer.ts";
 import { isProblem, isSuccess, parsed } from "./proofs.ts";

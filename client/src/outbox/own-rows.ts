@@ -6,7 +6,6 @@
  * whatever reason, in a run that began after the key's commit. Calls for other keys never use the database.
  */
 import type { Coordinator } from "../coordinator/coordinator.ts";
-import type { Sink } from "../queues/collector.ts";
 import { endsWithin, pause, unlessAborted } from "../waiting.ts";
 import type { Relay } from "./relay.ts";
 
@@ -17,14 +16,6 @@ const PAUSE_MS = 100;
 export const MOST_KEYS = 10_000;
 /** No message has this key. */
 const ANY_KEY = "";
-
-/** Adds the key of each message that passes through the sink to `keys`. */
-export const collectingKeys =
-  (sink: Sink, keys: string[]): Sink =>
-  (target, encode, options) => {
-    if (options?.key) keys.push(options.key);
-    return sink(target, encode, options);
-  };
 
 export class OwnRows {
   readonly #relay: Relay;

@@ -116,11 +116,11 @@ export class Relay {
   /** Hands over all rows that were committed before this call, except those that Cairn refuses. */
   async drain(withinMs: number, { isNeeded, trustsOthers = false, after }: Draining = {}): Promise<void> {
     this.#collecting?.abort();
+    const startMs = performance.now();
     const deadline = new AbortController();
     let cause: unknown;
     const work = async (): Promise<void> => {
       if (isNeeded !== undefined && !(await isNeeded)) return;
-      const startMs = performance.now();
       const upToId = await this.#participant.outbox.newestId();
       this.#retryRefused();
       for (const sinceMs = performance.now(); !deadline.signal.aborted; ) {
@@ -128,7 +128,7 @@ export class Relay {
         try {
           const { hasWaiting, ...last } = await this.#participant.outbox.progress(upToId, [...refused.keys()]);
           if (!hasWaiting) {
-            if (!trustsOthers || last.lastGtrid === undefined || this.#handOvers.isOwn(last)) {
+            if (last.lastGtrid === undefined || !trustsOthers || this.#handOvers.isOwn(last)) {
               await this.#handOvers.commit(last);
               this.onHandedOver(startMs);
             }

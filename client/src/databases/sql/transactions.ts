@@ -2,10 +2,10 @@ import type { Cairn } from "../../cairn.ts";
 import { type DeadlineOptions, deadlineOf } from "../../consuming/consumer.ts";
 import { otherStore } from "../../coordinator/identity.ts";
 import { DatabaseTransactions } from "../../db/transactions.ts";
-import { collectingKeys, type OwnRows } from "../../outbox/own-rows.ts";
+import type { OwnRows } from "../../outbox/own-rows.ts";
 import type { OutboxStatus, Remainder } from "../../outbox/port.ts";
 import { type Relay, WATCH_MS } from "../../outbox/relay.ts";
-import { type Outgoing, senderTo } from "../../queues/collector.ts";
+import { type Outgoing, type Sink, senderTo } from "../../queues/collector.ts";
 import { SqlDriver } from "./driver.ts";
 import { commitUnderFormerIds, recover, type SqlParticipant } from "./participant.ts";
 
@@ -52,7 +52,12 @@ export class SqlTransactions<Tx, Foreign> extends DatabaseTransactions<Tx> {
       this.#ownRows?.note(keys.splice(0), WATCH_MS);
       relay.watch();
     };
-    return Object.assign(senderTo(collectingKeys(outbox.sinkIn(tx, onInserted), keys)), {
+    const insert = outbox.sinkIn(tx, onInserted);
+    const sink: Sink = (target, encode, options) => {
+      if (options?.key) keys.push(options.key);
+      return insert(target, encode);
+    };
+    return Object.assign(senderTo(sink), {
       schedule: refuseTimer,
       cancel: refuseTimer,
     });

@@ -6,7 +6,7 @@
  * A branch is listed from its prepare until Cairn has committed it, or until it is known to be rolled back. Calls wait for it only once
  * its transaction has ended, because they may be a part of that transaction.
  */
-import { endsWithin, pause, unlessAborted } from "../waiting.ts";
+import { endsWithin, pause, unlessAborted } from "./waiting.ts";
 
 const PAUSE_MS = 250;
 
