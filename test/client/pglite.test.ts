@@ -2,8 +2,10 @@
 import { PGlite } from "@electric-sql/pglite";
 import { sql } from "drizzle-orm";
 import { drizzle } from "drizzle-orm/pglite";
+import { CompiledQuery, Kysely, PGliteDialect } from "kysely";
 import { afterAll, beforeAll, describe, expect, it, onTestFinished, vi } from "vitest";
 import { fromDrizzle } from "../../client/src/databases/postgres/adapters/drizzle.ts";
+import { fromKysely } from "../../client/src/databases/postgres/adapters/kysely.ts";
 import { fromPglite } from "../../client/src/databases/postgres/adapters/pglite.ts";
 import { Cairn } from "../../client/src/index.ts";
 import { type Database, type PostgresOptions, withPostgres } from "../../client/src/postgres.ts";
@@ -33,9 +35,16 @@ const adapters: Record<string, (pglite: PGlite) => Adapter> = {
     const orm = drizzle(pglite);
     return { database: fromDrizzle(orm), run: (text, client = orm) => (client as typeof orm).execute(sql.raw(text)) };
   },
+  fromKysely(pglite) {
+    const orm = new Kysely({ dialect: new PGliteDialect({ pglite }) });
+    // `withSchema` makes another executor, which needs the guard, too.
+    const run: Adapter["run"] = (text, client = orm) =>
+      (client as typeof orm).withSchema("public").executeQuery(CompiledQuery.raw(text));
+    return { database: fromKysely(orm), run };
+  },
 };
 
-// An instance for each adapter, so that neither profits from what the other has done to it.
+// An instance for each adapter, so that none profits from what another has done to it.
 describe.each(Object.entries(adapters))("%s", (_, adapterOf) => {
   let pglite: PGlite;
   beforeAll(async () => {
@@ -207,7 +216,7 @@ describe.each(Object.entries(adapters))("%s", (_, adapterOf) => {
     await order(2);
     wake.resolve();
 
-    expect(await late.promise).toContain("this transaction has ended");
+    expect(await late.promise).toMatch(/this transaction has ended|Transaction is already rolled back/);
     expect(await rows()).toEqual([1, 2].map((id) => ({ id, paid: 0 })));
   });
 

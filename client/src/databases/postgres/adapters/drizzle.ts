@@ -1,4 +1,5 @@
 import type { OnConnect, Rows } from "../../sql/connection.ts";
+import { refuseHttpDriver } from "../../sql/http-drivers.ts";
 import type { Database } from "../database.ts";
 import { withOrderedNesting } from "./nesting.ts";
 import type { PgPool } from "./pg.ts";
@@ -38,6 +39,7 @@ export const fromDrizzle = <Tx extends Runner, Config>(
   db: Drizzle<Tx, Config>,
   config?: NoInfer<Config>,
 ): Database<Tx> => {
+  refuseHttpDriver(db);
   surviveDisconnects(db.$client);
   const { session } = db as { readonly session?: { readonly client?: PgPool } };
   const pool = session?.client !== undefined && "totalCount" in session.client ? session.client : undefined;

@@ -1,7 +1,9 @@
 import { warnOfUnknownOptions } from "../../../unknown-options.ts";
 import type { Rows } from "../../sql/connection.ts";
+import { refuseHttpDriver } from "../../sql/http-drivers.ts";
 import type { Database } from "../database.ts";
 import { withPool } from "./pg-connections.ts";
+import { onKyselyPglite } from "./pglite-kysely.ts";
 
 interface Runner {
   executeQuery(query: never): Promise<unknown>;
@@ -29,7 +31,7 @@ export interface KyselyOptions {
 }
 
 /**
- * Transactions of Kysely.
+ * Transactions of Kysely, on a pool or with its `PGliteDialect`.
  *
  * @example
  * import { Cairn } from "cairn-client";
@@ -48,8 +50,9 @@ export interface KyselyOptions {
  */
 export const fromKysely = <Tx extends Runner>(db: Kysely<Tx>, options: KyselyOptions = {}): Database<Tx> => {
   warnOfUnknownOptions("fromKysely()", options, ["pool", "isolationLevel"]);
+  refuseHttpDriver(db);
   const { pool, isolationLevel } = options;
-  return withPool(pool, {
+  const database = withPool<Tx>(pool, {
     orm: db,
     transaction: (work) =>
       (isolationLevel ? db.transaction().setIsolationLevel(isolationLevel) : db.transaction()).execute(work),
@@ -60,4 +63,5 @@ export const fromKysely = <Tx extends Runner>(db: Kysely<Tx>, options: KyselyOpt
       return (await (tx ?? db).executeQuery(compiled as never)) as { rows: Rows };
     },
   });
+  return onKyselyPglite(db, database);
 };

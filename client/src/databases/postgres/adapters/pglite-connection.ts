@@ -27,28 +27,43 @@ export const onPglite = (client: unknown): { readonly isEmbedded?: boolean; aban
   return { isEmbedded: true, abandon() {} };
 };
 
+/** Knows whether its caller runs inside the transaction that has the connection. */
+export class SingleConnection {
+  /** Resolves when the function of the transaction around the caller has ended. */
+  readonly #enclosing = new AsyncLocalStorage<Promise<void>>();
+
+  /** Runs the function of a transaction. */
+  hold<R>(work: () => Promise<R>): Promise<R> {
+    let end = (): void => {};
+    const ended = new Promise<void>((resolve) => {
+      end = resolve;
+    });
+    return this.#enclosing.run(ended, async () => work()).finally(end);
+  }
+
+  /** Call before anything waits for the connection. */
+  async refuseIfHeldByCaller(what: "statement" | "transaction"): Promise<void> {
+    const ended = this.#enclosing.getStore();
+    if (ended !== undefined && !(await endsWithin(PATIENCE_MS, ended))) throw waitsForItself(what);
+  }
+}
+
 const guard = (pglite: Record<"query" | "exec" | "transaction", Method>): void => {
   guarded.add(pglite);
-  /** Resolves when the function of the transaction around the caller has ended. */
-  const enclosing = new AsyncLocalStorage<Promise<void>>();
+  const connection = new SingleConnection();
   const transaction = pglite.transaction.bind(pglite);
   pglite.transaction = (work) =>
-    transaction((tx: Parameters<Work>[0]) => {
-      let end = (): void => {};
-      const ended = new Promise<void>((resolve) => {
-        end = resolve;
-      });
-      const run = async (): Promise<unknown> => (work as Work)(tx);
-      return enclosing.run(ended, run).finally(() => {
-        refuseStatements(tx);
-        end();
-      });
-    });
+    transaction((tx: Parameters<Work>[0]) =>
+      connection
+        .hold(() => (work as Work)(tx))
+        .finally(() => {
+          refuseStatements(tx);
+        }),
+    );
   for (const name of ["query", "exec", "transaction"] as const) {
     const method = pglite[name].bind(pglite);
     pglite[name] = async (...given) => {
-      const ended = enclosing.getStore();
-      if (ended !== undefined && !(await endsWithin(PATIENCE_MS, ended))) throw waitsForItself(name);
+      await connection.refuseIfHeldByCaller(name === "transaction" ? name : "statement");
       return method(...given);
     };
   }
@@ -61,8 +76,8 @@ const refuseStatements = (tx: Record<string, Method>): void => {
   }
 };
 
-const waitsForItself = (method: string): Error =>
+const waitsForItself = (what: string): Error =>
   new Error(
-    `a transaction has started ${method === "transaction" ? "another transaction" : "a statement outside tx"}, which can't run ` +
+    `a transaction has started ${what === "transaction" ? "another transaction" : "a statement outside tx"}, which can't run ` +
       "before that transaction ends, because PGlite has only one connection: use tx.query() or tx.client, or wait until it has ended",
   );

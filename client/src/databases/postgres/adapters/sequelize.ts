@@ -83,6 +83,12 @@ export const fromSequelize = <Tx, Options>(
   sequelize: Sequelize<Tx, Options>,
   options?: NoInfer<Options>,
 ): Database<Tx> => {
+  const { version } = Object(sequelize).constructor;
+  if (Number.parseInt(version, 10) > 6) {
+    throw new TypeError(
+      `fromSequelize supports Sequelize 6, not ${version}, which manages its connections differently: use version 6, or give withPostgres a pool of pg or an adapter of your own`,
+    );
+  }
   const manager: Manager = Object(sequelize).connectionManager;
   tap(sequelize, manager);
   // A repeated COMMIT succeeds, although the first has failed and rolled the transaction back.
