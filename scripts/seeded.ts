@@ -14,6 +14,7 @@ import { keys } from "./seeded/bugs/keys.ts";
 import { messages } from "./seeded/bugs/messages.ts";
 import { packs } from "./seeded/bugs/packs.ts";
 import { packsInClient } from "./seeded/bugs/packs-in-client.ts";
+import { platforms } from "./seeded/bugs/platforms.ts";
 import { postgres } from "./seeded/bugs/postgres.ts";
 import { push } from "./seeded/bugs/push.ts";
 import { quiet } from "./seeded/bugs/quiet.ts";
@@ -39,6 +40,7 @@ const allBugs: readonly Bug[] = [
   ...quiet,
   ...timers,
   ...packs,
+  ...platforms,
   ...postgres,
   ...push,
   ...tokens,

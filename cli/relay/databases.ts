@@ -45,7 +45,7 @@ export const dialects: Readonly<Record<Kind, Dialect>> = {
         fallback_application_name: "cairn relay",
       });
       return {
-        open: (cairn, options) => postgres.withPostgres(cairn, pool, { ...options, outbox: true }),
+        open: (cairn, options) => postgres.withPostgres(cairn, pool, { ...options, outbox: true, serverless: false }),
         end: () => pool.end(),
       };
     },
@@ -55,7 +55,10 @@ export const dialects: Readonly<Record<Kind, Dialect>> = {
     poolFor(uri) {
       const { createPool } = driver<typeof import("mysql2/promise")>("mysql2/promise", "MySQL and MariaDB");
       const pool = createPool({ uri, connectionLimit: CONNECTIONS, connectTimeout: CONNECT_MS });
-      return { open: (cairn, options) => mysql.withMysql(cairn, pool, options), end: () => pool.end() };
+      return {
+        open: (cairn, options) => mysql.withMysql(cairn, pool, { ...options, serverless: false }),
+        end: () => pool.end(),
+      };
     },
   },
 };

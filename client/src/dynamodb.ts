@@ -1,5 +1,5 @@
 import type { Cairn } from "./cairn.ts";
-import { Background } from "./coordinator/background.ts";
+import { Background, type BackgroundOptions } from "./coordinator/background.ts";
 import { Coordinator } from "./coordinator/coordinator.ts";
 import { recoverBranches } from "./coordinator/recovery.ts";
 import { DynamoRecords } from "./databases/dynamodb/commit-records.ts";
@@ -16,11 +16,9 @@ export type { BatchHandlerOptions, HandlerOptions, PushHandler } from "./db/push
 export type { TransactionOptions } from "./db/transactions.ts";
 export type { DynamoTransaction };
 
-export interface DynamoOptions extends TableOptions {
+export interface DynamoOptions extends TableOptions, BackgroundOptions {
   /** How often to finish transactions that a dead process left behind, in seconds; 0: only by `recover()`. Default: 30. */
   readonly recoverEverySeconds?: number;
-  /** Called with errors of the background work and of `handler`. Default: `console.error`. */
-  readonly onError?: (error: unknown) => void;
 }
 
 /**
@@ -49,11 +47,13 @@ export const withDynamo = async (
     "ttlAttribute",
     "prefix",
     "recoverEverySeconds",
+    "serverless",
+    "waitUntil",
     "onError",
   ]);
   const sdk = await openSdk(client);
   const table = await openTable(sdk, options);
-  const background = new Background(options.onError);
+  const background = new Background(options);
   const records = new DynamoRecords(sdk, table, background.signal);
   const coordinator = new Coordinator(cairn.connection, records, background);
   const recover = async (): Promise<void> => void (await recoverBranches(coordinator, table.prefix));

@@ -42,6 +42,8 @@ export const withMysql = async <Connection extends MysqlConnection = MysqlConnec
     "recoverEverySeconds",
     "outboxWaitMs",
     "databaseTimeoutMs",
+    "serverless",
+    "waitUntil",
     "onError",
   ]);
   const transactions = new Transactions(cairn, await openParticipant(cairn.connection, pool, options), options);

@@ -44,6 +44,8 @@ export const withPostgres = async <Tx = PgClient>(
     "recoverEverySeconds",
     "outboxWaitMs",
     "databaseTimeoutMs",
+    "serverless",
+    "waitUntil",
     "onError",
   ]);
   const transactions = new Transactions<Tx>(cairn, await openParticipant(cairn.connection, database, options), options);

@@ -142,6 +142,20 @@ describe("a hand-over", () => {
     expect([(await call("GET", `/queues/${name}`)).stats.available, errors]).toEqual([String(count), []]);
   });
 
+  it("takes fewer rows after a read has failed, as it does with an adapter that limits the size of an answer", async () => {
+    const { name, admin, open, newPool, bodies } = await newShop();
+    const pool = driver.around(newPool(), async (text, run) => {
+      const result = await run();
+      if (text.includes(" as destination") && JSON.stringify(result).length > 20_000) throw new Error("too large");
+      return result;
+    });
+    const db = await open(outbox, pool);
+    await admin.query(`insert into cairn_outbox (queue, body) select '${name}', n from ${series(1, 300)}`);
+    await db.flush({ withinMs: 100_000 });
+
+    expect((await bodies()).toSorted((a: number, b: number) => a - b)).toEqual(upTo(300));
+  });
+
   it("sorts by queue and group, but not across a publish or a repeated deduplication id", () => {
     const messages = "a1 b1 a2 p1 b2 a3! b3! a4 b4".split(" ").map((body) => ({
       target: body.startsWith("p") ? { exchange: "e", routingKey: "" } : { queue: "q" },

@@ -71,7 +71,7 @@ export interface RunOptions extends Pick<Waiter, "recoverNow"> {
 
 /** How long a transaction waits for the end of its branch, which then continues in the background. */
 const PATIENCE_MS = 1_000;
-/** In Lambda, how long a committed transaction waits for a recovery that is due. */
+/** In a function, how long a committed transaction waits for a recovery that is due. */
 const CHORES_MS = 1_500;
 /** What a function needs of its time to return its result. */
 const RETURN_MS = 500;
@@ -102,7 +102,7 @@ export class Coordinator {
     this.connection = connection;
     this.records = records;
     this.background = background;
-    this.#packer = packs ? new Packer(connection, background.signal, { isLambda: background.freezes }) : undefined;
+    this.#packer = packs ? new Packer(connection, background.signal, { isFunction: background.freezes }) : undefined;
     this.#prepares = new Prepares(connection, background.signal, this.#packer);
     this.endings = new Endings(connection, background, async (gtrid) => records.expire?.(gtrid));
   }
@@ -172,7 +172,9 @@ export class Coordinator {
 
   /** Where nothing runs in the background, gives the chores a moment of the caller's time. */
   async beforeFreezing(context: LambdaContext | undefined, chores: () => Promise<unknown>): Promise<void> {
-    if (this.background.freezes) await endsWithin(Math.min(this.patienceMs(context), CHORES_MS), chores());
+    if (!this.background.freezes) return;
+    const working = chores();
+    if (!this.background.outlivesResponse) await endsWithin(Math.min(this.patienceMs(context), CHORES_MS), working);
   }
 
   /** How long a caller waits for work that could also continue in the background. */

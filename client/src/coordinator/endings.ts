@@ -10,6 +10,7 @@
 import { CairnError, ifExists, orOnOlderService } from "../errors.ts";
 import type { Connection } from "../http/connection.ts";
 import type { Redelivery } from "../message.ts";
+import { joinable } from "../platform.ts";
 import { endsWithin } from "../waiting.ts";
 import { xidOf } from "../xid-format.ts";
 import type { Background } from "./background.ts";
@@ -95,9 +96,11 @@ export class Endings {
   async finish(gtrid: string): Promise<void> {
     const ending = this.#unfinished.get(gtrid);
     if (ending === undefined) return;
-    ending.attempt ??= this.#attempt(gtrid, ending).finally(() => {
-      ending.attempt = undefined;
-    });
+    ending.attempt =
+      joinable(ending.attempt) ??
+      this.#attempt(gtrid, ending).finally(() => {
+        ending.attempt = undefined;
+      });
     await ending.attempt;
   }
 

@@ -2,6 +2,7 @@ import { randomBytes } from "node:crypto";
 import type { Session, StoreStatus } from "../api.ts";
 import { ifExists } from "../errors.ts";
 import type { CallOptions, Connection } from "../http/connection.ts";
+import { joinable } from "../platform.ts";
 import { DATABASE_ID_DIGITS } from "../xid-format.ts";
 import { newGtrid } from "./branch.ts";
 
@@ -131,7 +132,7 @@ export class Identity {
   }
 
   #alone(change: () => Promise<void>): Promise<void> {
-    const changing = this.#lastChange.then(change);
+    const changing = Promise.resolve(joinable(this.#lastChange)).then(change);
     this.#lastChange = changing.catch(() => {});
     return changing;
   }

@@ -1,5 +1,6 @@
 import type { PreparedPage } from "../api.ts";
 import { CairnError, ifExists } from "../errors.ts";
+import { isInWorkers } from "../platform.ts";
 import { endsWithin } from "../waiting.ts";
 import { xidOf, xidPrefixOf } from "../xid-format.ts";
 import type { Background } from "./background.ts";
@@ -133,7 +134,8 @@ export class RecoverySchedule {
 
   async #run(): Promise<void> {
     this.#cancelNext?.();
-    this.#dueAtMs = Number.POSITIVE_INFINITY;
+    // In Workers, the round never ends if its request is cancelled.
+    this.#dueAtMs = isInWorkers() ? Date.now() + this.#everyMs : Number.POSITIVE_INFINITY;
     this.#round = { startMs: Date.now(), ended: this.#background.run(this.#recover) };
     await this.#round.ended;
     this.#round = undefined;

@@ -11,7 +11,7 @@
 /** Fewer transactions don't wait for each other. */
 const FEWEST = 4;
 /** The transactions of a pushed event begin together, and each call that they save costs money. */
-const FEWEST_IN_LAMBDA = 2;
+const FEWEST_IN_FUNCTIONS = 2;
 const MOST_SKIPPED = 256;
 const BACK_OFF_FACTOR = 8;
 
@@ -25,8 +25,8 @@ export class RunningTransactions {
   #backOff = 1;
   #callsToSkip = 0;
 
-  constructor({ isLambda = false } = {}) {
-    this.#fewest = isLambda ? FEWEST_IN_LAMBDA : FEWEST;
+  constructor({ isFunction = false } = {}) {
+    this.#fewest = isFunction ? FEWEST_IN_FUNCTIONS : FEWEST;
   }
 
   async during(transaction: () => Promise<void>): Promise<void> {

@@ -4,12 +4,14 @@
  * decides what it carries: prepares that can be packed become a pack, and all others share the call as separate branches.
  *
  * A shared call is only a first attempt. A branch that doesn't succeed in it repeats its call alone, and there gets its own retries
- * and its own error. So one branch never fails because of another.
+ * and its own error. So one branch never fails because of another. In Cloudflare Workers each branch calls alone, because a shared
+ * call would end with the request that began it.
  */
 import type { ManyResults } from "../api.ts";
 import { type CairnError, isMissingRight, isTooMuchWork } from "../errors.ts";
 import type { CallOptions, Connection } from "../http/connection.ts";
 import { refuseIfOlder } from "../http/older-service.ts";
+import { isInWorkers } from "../platform.ts";
 import { BRANCHES_PER_CALL, BYTES_OF_BRANCHES, MESSAGES_PER_CALL } from "../sending/limits.ts";
 import { unlessAborted } from "../waiting.ts";
 import { xidOf } from "../xid-format.ts";
@@ -63,7 +65,7 @@ export class SharedCalls {
     const [work, body] = [given ?? NO_WORK, given && bodyOf(given)];
     const mayPack = options.mayPack === true && this.#packer?.takes(work) === true;
     const mayShare = !options.isAlone && (mayPack || startMs >= this.#aloneUntilMs);
-    if (mayShare && this.#gathering.isWorthJoining(mayPack) && isSmall(work, body)) {
+    if (mayShare && !isInWorkers() && this.#gathering.isWorthJoining(mayPack) && isSmall(work, body)) {
       const sharing = new Promise<Part | "done" | "alone">((resolve) =>
         this.#gathering.join({ gtrid, work, body, signal, mayPack, resolve }),
       );

@@ -86,7 +86,7 @@ export class DatabaseTransactions<Tx> implements AsyncDisposable {
   /**
    * Runs a database transaction. Its messages are sent and removed if and only if it commits. If the function throws, nothing has
    * happened. A rollback to a savepoint also undoes the sends, accepts and changes of timers since that savepoint. With the
-   * outbox, it may return before Cairn has its messages, even in Lambda: `flush` waits for them.
+   * outbox, it may return before Cairn has its messages, even in a function: `flush` waits for them.
    *
    * @example
    * import { Cairn } from "cairn-client";
@@ -284,7 +284,7 @@ export class DatabaseTransactions<Tx> implements AsyncDisposable {
         coordinator.beforeFreezing(plan.context, () => recoveries.runIfDue()),
       );
     } catch (error) {
-      // In Lambda, recovery otherwise follows a commit, and there may be none until it has run.
+      // In a function, recovery otherwise follows a commit, and there may be none until it has run.
       if (mayNeedRecovery(error)) await coordinator.beforeFreezing(plan.context, () => recoveries.finish());
       throw error;
     }

@@ -1,6 +1,7 @@
 import { setMaxListeners } from "node:events";
 import { CairnError, LacksFeature } from "../errors.ts";
 import { OwnCommits } from "../own-commits.ts";
+import { newSetOfRequest } from "../platform.ts";
 import { withWholeSeconds } from "../sending/limits.ts";
 import { pause } from "../waiting.ts";
 import { errorOfForeign } from "./foreign-answer.ts";
@@ -77,7 +78,7 @@ const known = new Set<string>();
 export class Connection {
   readonly retryForMs: number;
   /** The outboxes in which this process may have messages that the service lacks. See `outbox/own-rows.ts`. */
-  readonly outboxes = new Set<{ handOver(key: string, untilMs: number, signal?: AbortSignal): Promise<boolean> }>();
+  readonly outboxes = newSetOfRequest<{ handOver(key: string, untilMs: number, signal?: AbortSignal): Promise<boolean> }>();
   readonly commits = new OwnCommits();
   readonly #url: string;
   readonly #signer: Signer;

@@ -1,4 +1,5 @@
 import { AwsV4Signer } from "aws4fetch";
+import { joinable } from "../platform.ts";
 
 /** Credentials of AWS, as the AWS SDK has them. */
 export interface AwsCredentials {
@@ -87,7 +88,7 @@ export class Signer {
   }
 
   #searchOnce(): ReturnType<typeof searchWithSdk> {
-    this.#search ??= searchWithSdk(SDK_CHAIN);
+    this.#search = joinable(this.#search) ?? searchWithSdk(SDK_CHAIN);
     return this.#search;
   }
 }

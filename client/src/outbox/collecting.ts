@@ -13,6 +13,7 @@
  * lasts for one statement, so a collector that freezes or dies doesn't keep it. Its rows then wait for the next hand-over.
  */
 import { messageOf } from "../errors.ts";
+import { joinable } from "../platform.ts";
 import type { Source } from "./port.ts";
 
 /** How long the collector waits for rows. A hand-over costs about as much as ten transactions. */
@@ -45,7 +46,7 @@ export class Collecting {
     };
     const ask = async (): Promise<boolean> => {
       // A collector that an earlier question has found may have looked for rows before this commit.
-      while (this.#role !== undefined) if (await this.#role) return true;
+      while (joinable(this.#role) !== undefined) if (await this.#role) return true;
       if (hasEnded) return false;
       own = this.#collect(sent).then((isNeeded) => {
         if (!isNeeded) giveUp();

@@ -1,6 +1,7 @@
 import type { Addressed } from "../coordinator/branch.ts";
 import type { Branch } from "../coordinator/coordinator.ts";
 import { type CairnError, isMissingRight, isRefusal, isTooMuchWork, LacksFeature, messageOf } from "../errors.ts";
+import { joinable } from "../platform.ts";
 import { MESSAGES_PER_CALL, SizeThatFits } from "../sending/limits.ts";
 import { unlessAborted } from "../waiting.ts";
 import type { HeldOutbox, LastHandOver, Outbox, Source } from "./port.ts";
@@ -35,7 +36,7 @@ export class HandOvers {
 
   /** Runs one hand-over, after those that this process has begun. */
   next(signal: AbortSignal): Promise<Result> {
-    const result = this.#running.then(() => this.#run(signal));
+    const result = Promise.resolve(joinable(this.#running)).then(() => this.#run(signal));
     this.#running = result.catch(() => {
       // The check needs no connection while it waits for Cairn, so an outage doesn't take one from the application.
       if (!signal.aborted) this.#isChecked = false;
@@ -105,7 +106,7 @@ export class HandOvers {
     if (attempt.rows.length > 0) {
       await coordinator.endings.finish(attempt.gtrid);
       this.#committedGtrid = attempt.gtrid;
-      // In Lambda, the next hand-over is usually that of another process. Without the note, it only makes one more call.
+      // Among functions, the next hand-over is usually that of another process. Without the note, it only makes one more call.
       if (coordinator.background.freezes) await outbox.noteEnded(attempt.gtrid).catch(() => {});
       this.#rowsTaken += attempt.rows.length;
       this.#fits.hasFit(attempt.rows.length);
@@ -126,7 +127,11 @@ export class HandOvers {
     await unlessAborted(signal, this.#commit(lock.lastGtrid, false));
     const most = this.#probes > 0 ? 1 : this.#fits.size;
     this.#probes = Math.max(0, this.#probes - 1);
-    const { rows, hasMore } = await lock.oldest(most, [...this.refused.keys()]);
+    const { rows, hasMore } = await lock.oldest(most, [...this.refused.keys()]).catch((error) => {
+      // Perhaps the adapter limits the size of an answer, or so many rows take too long.
+      if (most > 1) this.#fits.wasRefused(most);
+      throw error;
+    });
     const messages: Addressed[] = [];
     for (const row of rows) {
       try {

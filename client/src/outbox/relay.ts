@@ -11,6 +11,8 @@ import type { Source } from "./port.ts";
 const COLLECT_MS = 20;
 /** The default of `outboxWaitMs`. A function with less time doesn't collect, because it might strand the rows of others. */
 const WAIT_MS = 1_000;
+/** The same with `waitUntil`, where no response waits. It outlasts a cold start of Cairn. */
+const AFTER_RESPONSE_MS = 10_000;
 const LONGEST_PAUSE_MS = 5_000;
 /** How long the relay looks for the commit of a transaction that it doesn't own. A later one is found by recovery. */
 export const WATCH_MS = 30_000;
@@ -33,7 +35,7 @@ export class Relay {
   readonly #participant: Source;
   readonly #handOvers: HandOvers;
   readonly #background: Background;
-  /** How long a transaction in Lambda, or after `stop`, tries to hand over its messages. */
+  /** How long a transaction in a function, or after `stop`, tries to hand over its messages. */
   readonly #waitMs: number;
   /** Undefined if the program has given `outboxWaitMs`: each of its transactions waits until Cairn has its messages. */
   readonly #sharing: Collecting | undefined;
@@ -52,7 +54,7 @@ export class Relay {
     if (waitMs !== undefined && (typeof waitMs !== "number" || !(waitMs > 0))) {
       throw new TypeError(`outboxWaitMs must be a number of ms above 0, not ${inspect(waitMs)}`);
     }
-    this.#waitMs = waitMs ?? WAIT_MS;
+    this.#waitMs = waitMs ?? (participant.coordinator.background.outlivesResponse ? AFTER_RESPONSE_MS : WAIT_MS);
     this.#sharing = waitMs === undefined ? new Collecting(participant) : undefined;
     this.#participant = participant;
     this.#handOvers = new HandOvers(participant);

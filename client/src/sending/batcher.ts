@@ -1,4 +1,5 @@
 import { isRefusal } from "../errors.ts";
+import { isInWorkers } from "../platform.ts";
 
 /** How much an item uses of one of a call's limits. */
 export type Share = readonly [used: number, limit: number];
@@ -12,6 +13,9 @@ interface Waiting<T, R> {
 /**
  * Combines items that are added at the same time into one call. Only one call runs at a time: items keep their order, and those
  * added during a call share the next one.
+ *
+ * In Cloudflare Workers, that next call would belong to the first caller's request, and end with it. So there, only the items of one
+ * turn of the event loop wait for each other. They all come from the same request.
  */
 export class Batcher<T, R> {
   readonly #run: (items: readonly T[]) => Promise<readonly R[]>;
@@ -35,17 +39,20 @@ export class Batcher<T, R> {
     this.#isRunning = true;
     // Also takes the items that are added in the same turn of the event loop.
     await undefined;
-    while (this.#waiting.length > 0) await this.#settle(this.#takeBatch());
-    this.#isRunning = false;
+    const isOfOneTurn = isInWorkers();
+    const waiting = isOfOneTurn ? this.#waiting.splice(0) : this.#waiting;
+    if (isOfOneTurn) this.#isRunning = false;
+    while (waiting.length > 0) await this.#settle(this.#takeBatch(waiting));
+    if (!isOfOneTurn) this.#isRunning = false;
   }
 
-  #takeBatch(): readonly Waiting<T, R>[] {
+  #takeBatch(waiting: Waiting<T, R>[]): readonly Waiting<T, R>[] {
     let sums: readonly Share[] = [];
-    const end = this.#waiting.findIndex(({ item }, index) => {
+    const end = waiting.findIndex(({ item }, index) => {
       sums = this.#sharesOf(item).map(([used, limit], i) => [used + (sums[i]?.[0] ?? 0), limit]);
       return index > 0 && sums.some(([used, limit]) => used > limit);
     });
-    return this.#waiting.splice(0, end === -1 ? this.#waiting.length : end);
+    return waiting.splice(0, end === -1 ? waiting.length : end);
   }
 
   async #settle(batch: readonly Waiting<T, R>[]): Promise<void> {

@@ -2,6 +2,7 @@ import { Background } from "../../coordinator/background.ts";
 import { Coordinator } from "../../coordinator/coordinator.ts";
 import { Identity } from "../../coordinator/identity.ts";
 import type { Connection as Service } from "../../http/connection.ts";
+import { refuseHttpDriver } from "../sql/http-drivers.ts";
 import type { SqlOptions } from "../sql/options.ts";
 import type { SqlParticipant } from "../sql/participant.ts";
 import { MysqlRecords } from "./commit-records.ts";
@@ -23,6 +24,7 @@ export const openParticipant = async <Connection extends MysqlConnection>(
   pool: MysqlPool<Connection>,
   options: MysqlOptions,
 ): Promise<SqlParticipant<Transaction<Connection>, ForeignTransaction>> => {
+  refuseHttpDriver(pool);
   const { getConnection, promise } = Object(pool);
   if (typeof getConnection !== "function" || promise !== undefined) {
     const advice = typeof getConnection === "function" ? "pass pool.promise()" : "call its createPool()";
@@ -30,7 +32,7 @@ export const openParticipant = async <Connection extends MysqlConnection>(
       `withMysql needs a pool of mysql2/promise, not ${pool ? `this ${typeof pool}` : pool}: ${advice}. To send in an ORM's transaction, use db.within()`,
     );
   }
-  const background = new Background(options.onError);
+  const background = new Background(options);
   const sql = new Sql(pool, options.databaseTimeoutMs, background);
   await sql.start();
   await checkServer(sql.read);

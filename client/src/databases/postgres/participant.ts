@@ -2,6 +2,7 @@ import { Background } from "../../coordinator/background.ts";
 import { Coordinator } from "../../coordinator/coordinator.ts";
 import { Identity } from "../../coordinator/identity.ts";
 import type { Connection } from "../../http/connection.ts";
+import { refuseHttpDriver } from "../sql/http-drivers.ts";
 import type { SqlOptions } from "../sql/options.ts";
 import type { SqlParticipant } from "../sql/participant.ts";
 import { fromPool, type PgClient, type PgPool } from "./adapters/pg.ts";
@@ -33,6 +34,7 @@ export const openParticipant = async <Tx>(
   options: PostgresOptions,
 ): Promise<SqlParticipant<Transaction<Tx>, Tx>> => {
   if (isPglite(given)) throw new TypeError("withPostgres needs an adapter for PGlite: pass fromPglite(pglite)");
+  refuseHttpDriver(given);
   const has = (name: string): boolean => typeof Object(given)[name] === "function";
   const isPool = !has("transaction");
   // A client of `pg`, TypeORM's data source and Sequelize have methods with the same names.
@@ -42,7 +44,7 @@ export const openParticipant = async <Tx>(
       `withPostgres needs a pool of pg, not ${given ? `this ${typeof given}` : given}. For an ORM, pass its adapter, such as fromKnex(knex)`,
     );
   }
-  const background = new Background(options.onError);
+  const background = new Background(options);
   const sql = new Sql((isPool ? fromPool(given as PgPool) : given) as Database<Tx>, {
     isPool,
     timeoutMs: options.databaseTimeoutMs,

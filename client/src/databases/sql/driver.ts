@@ -8,6 +8,7 @@ import type { Driver, Plan } from "../../db/transactions.ts";
 import { isCode, isRefusal, isUnavailable } from "../../errors.ts";
 import { OwnRows } from "../../outbox/own-rows.ts";
 import { Relay } from "../../outbox/relay.ts";
+import { joinable } from "../../platform.ts";
 import { endsWithin } from "../../waiting.ts";
 import { recover, type SqlParticipant } from "./participant.ts";
 
@@ -21,6 +22,8 @@ export class SqlDriver<Tx, Foreign> implements Driver<Tx> {
   readonly relay: Relay | undefined;
   readonly ownRows: OwnRows | undefined;
   readonly #participant: SqlParticipant<Tx, Foreign>;
+  /** The program has given `outboxWaitMs`. */
+  readonly #alwaysWaits: boolean;
   #cleanAtMs = 0;
   #mayListAll = true;
   #loading: Promise<unknown> | undefined;
@@ -32,6 +35,7 @@ export class SqlDriver<Tx, Foreign> implements Driver<Tx> {
     this.relay = outbox && new Relay({ ...participant, outbox }, outboxWaitMs);
     this.ownRows = this.relay && new OwnRows(this.relay, this.coordinator);
     this.#participant = participant;
+    this.#alwaysWaits = outboxWaitMs !== undefined;
   }
 
   async start(): Promise<void> {
@@ -58,7 +62,8 @@ export class SqlDriver<Tx, Foreign> implements Driver<Tx> {
     const keys: string[] = [];
     const wake = async (): Promise<void> => {
       this.ownRows?.note(keys);
-      await relay?.wake(sent, plan.context && coordinator.patienceMs(plan.context));
+      const handingOver = relay?.wake(sent, plan.context && coordinator.patienceMs(plan.context));
+      if (this.#alwaysWaits || !coordinator.background.outlivesResponse) await handingOver;
     };
     const onSent = (): void => {
       sent++;
@@ -116,7 +121,7 @@ export class SqlDriver<Tx, Foreign> implements Driver<Tx> {
       await identity.load({ retryForMs: 0, signal: background.signal }).catch(() => {});
       this.#loading = undefined;
     };
-    this.#loading ??= endsWithin(BRIEFLY_MS, background.run(load));
+    this.#loading = joinable(this.#loading) ?? endsWithin(BRIEFLY_MS, background.run(load));
     return this.#loading;
   }
 }

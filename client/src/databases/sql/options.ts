@@ -1,11 +1,13 @@
+import type { BackgroundOptions } from "../../coordinator/background.ts";
+
 /** The options that all SQL databases have. */
-export interface SqlOptions {
+export interface SqlOptions extends BackgroundOptions {
   /** How often to finish transactions that a dead process left behind, in seconds; 0: only by `recover()`. Default: 30. */
   readonly recoverEverySeconds?: number;
   /**
-   * In Lambda, makes each committed transaction wait up to so many ms until Cairn has its messages. Its `context` can shorten that.
-   * Without it, functions share their hand-overs, which is faster and cheaper under load: a transaction may leave its messages to
-   * another function, and otherwise waits up to 1,000 ms. Default: none.
+   * In a function, makes each committed transaction wait up to so many ms until Cairn has its messages, even with `waitUntil`. Its
+   * `context` can shorten that. Without it, functions share their hand-overs, which is faster and cheaper under load: a transaction may
+   * leave its messages to another function, and otherwise waits up to 1,000 ms. Default: none.
    */
   readonly outboxWaitMs?: number;
   /**
@@ -13,6 +15,4 @@ export interface SqlOptions {
    * connection up unless the statement is running or waits for a lock. `Infinity` turns that off. Default: 10,000.
    */
   readonly databaseTimeoutMs?: number;
-  /** Called with errors of the background work. Default: `console.error`. */
-  readonly onError?: (error: unknown) => void;
 }

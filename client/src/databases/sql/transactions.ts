@@ -6,6 +6,7 @@ import type { OwnRows } from "../../outbox/own-rows.ts";
 import type { OutboxStatus, Remainder } from "../../outbox/port.ts";
 import { type Relay, WATCH_MS } from "../../outbox/relay.ts";
 import { type Outgoing, type Sink, senderTo } from "../../queues/collector.ts";
+import { warnOnce } from "../../warn.ts";
 import { SqlDriver } from "./driver.ts";
 import { commitUnderFormerIds, recover, type SqlParticipant } from "./participant.ts";
 
@@ -14,6 +15,8 @@ export class SqlTransactions<Tx, Foreign> extends DatabaseTransactions<Tx> {
   readonly #participant: SqlParticipant<Tx, Foreign>;
   readonly #relay: Relay | undefined;
   readonly #ownRows: OwnRows | undefined;
+  /** In a function: since when a send of `within` has waited for a `flush`. */
+  #unflushedSinceMs: number | undefined;
 
   /** @internal */
   constructor(
@@ -29,8 +32,8 @@ export class SqlTransactions<Tx, Foreign> extends DatabaseTransactions<Tx> {
   }
 
   /**
-   * Sends messages in a transaction that your application or framework owns. Await each send. Needs the outbox. It has no
-   * timers, because their keys must be held between the last statement and the commit, and the client sees neither.
+   * Sends messages in a transaction that your application or framework owns. Await each send. Needs the outbox. In a function, call
+   * `flush` after the commit. It has no timers, because their keys must be held between the last statement and the commit, and the client sees neither.
    *
    * @example
    * import { Cairn } from "cairn-client";
@@ -51,6 +54,7 @@ export class SqlTransactions<Tx, Foreign> extends DatabaseTransactions<Tx> {
     const onInserted = (): void => {
       this.#ownRows?.note(keys.splice(0), WATCH_MS);
       relay.watch();
+      if (this.#participant.coordinator.background.freezes) this.#expectFlush();
     };
     const insert = outbox.sinkIn(tx, onInserted);
     const sink: Sink = (target, encode, options) => {
@@ -77,6 +81,7 @@ export class SqlTransactions<Tx, Foreign> extends DatabaseTransactions<Tx> {
    * await db.flush({ withinMs: 20_000 });
    */
   async flush(options?: DeadlineOptions): Promise<void> {
+    this.#unflushedSinceMs = undefined;
     await this.#call(() => this.#outboxFor("flush").relay.flush(deadlineOf("flush()", options)));
   }
 
@@ -180,6 +185,16 @@ export class SqlTransactions<Tx, Foreign> extends DatabaseTransactions<Tx> {
 
   #call<R>(work: () => Promise<R>): Promise<R> {
     return this.#participant.coordinator.background.guard.call(work);
+  }
+
+  /** A function has no timer that looks for the application's commit. Only a later send can notice that nothing has followed it. */
+  #expectFlush(): void {
+    this.#unflushedSinceMs ??= Date.now();
+    if (Date.now() - this.#unflushedSinceMs < WATCH_MS) return;
+    warnOnce(
+      "CAIRN_NOT_FLUSHED",
+      "in a function, the messages of db.within() wait for a recovery or another transaction: call db.flush() after your commit",
+    );
   }
 
   #outboxFor(method: string): { relay: Relay; outbox: NonNullable<SqlParticipant<Tx, Foreign>["outbox"]> } {
