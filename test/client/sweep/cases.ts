@@ -1,0 +1,157 @@
+/** What the sweep combines. The statements are not listed here: it takes them from an undisturbed run. */
+import { byDialect } from "../sql/database.ts";
+
+export const POOL_SIZE = 2;
+/** The value of each timeout that an application can choose freely. */
+export const TIMEOUT_MS = 250;
+/** A function's time. The client aborts its handler 600 ms before the end. */
+export const FUNCTION_MS = 1_100;
+
+/** A brief stall outlasts a statement's timeout, but not that of the ROLLBACK behind it. A lock makes the server itself wait. */
+export type FaultKind =
+  | "stalled request"
+  | "stalled answer"
+  | "briefly stalled request"
+  | "lock"
+  | "reset before the server"
+  | "reset after the server";
+
+export const STALLS = ["stalled request", "stalled answer"] as const;
+export const RESETS = ["reset before the server", "reset after the server"] as const;
+
+interface TimeoutRule {
+  /** A stall lasts two and a half times so long, unless the call returns first. */
+  readonly ms: number;
+  readonly faults: readonly FaultKind[];
+  /** The statements to which it applies, if not to all. */
+  readonly at?: RegExp;
+  /** It also applies to the other callers. */
+  readonly isShared?: true;
+}
+
+const ofDriver: TimeoutRule = {
+  ms: TIMEOUT_MS,
+  faults: [...STALLS, "briefly stalled request", "lock"],
+  isShared: true,
+};
+const ofCall: TimeoutRule = { ms: TIMEOUT_MS, faults: [...STALLS, "lock"] };
+
+const rules = {
+  query_timeout: ofDriver,
+  statement_timeout: { ...ofDriver, faults: ["lock"] },
+  lock_wait_timeout: { ...ofDriver, ms: 1_000, faults: ["lock"] },
+  "Prisma's timeout": { ...ofCall, isShared: true },
+  // knex waits 5 s for its ROLLBACK.
+  "knex's timeout": { ...ofDriver, ms: 2_200, at: /orders/ },
+  "knex's timeout with cancel": { ...ofDriver, ms: 2_200, at: /orders/ },
+  "mysql2's timeout": { ...ofDriver, at: /orders/ },
+  "retry and query_timeout": { ...ofDriver, faults: [...STALLS, ...RESETS] },
+  // The watchdog gives an answer one more second. With this timeout, a second fault can be a stall after a reset.
+  databaseTimeoutMs: { ms: 700, faults: [...STALLS, ...RESETS], isShared: true },
+  signal: ofCall,
+  handlerTimeoutSeconds: ofCall,
+  "remaining time": { ...ofCall, ms: FUNCTION_MS },
+  "outboxWaitMs of 1 s": { ...ofCall, ms: 1_000 },
+} satisfies Record<string, TimeoutRule>;
+
+export type Timeout = keyof typeof rules;
+export const timeouts: Readonly<Record<Timeout, TimeoutRule>> = rules;
+
+export interface Flow {
+  readonly call: "transaction" | "within" | "flush" | "consume" | "handler";
+  /** Those of the client. The adapter's own are added. */
+  readonly timeouts: readonly Timeout[];
+  readonly outbox?: true;
+  /** The process is frozen when the call returns, and its database is behind a pooler. */
+  readonly isFunction?: true;
+  /** A recovery is due, which a function runs after its commit. */
+  readonly recovers?: true;
+}
+
+const allFlows = {
+  "two phases": { call: "transaction", timeouts: ["databaseTimeoutMs", "signal"] },
+  outbox: { call: "transaction", timeouts: ["databaseTimeoutMs", "signal"], outbox: true },
+  "hand-over": { call: "flush", timeouts: ["databaseTimeoutMs"], outbox: true },
+  consumer: { call: "consume", timeouts: ["databaseTimeoutMs", "handlerTimeoutSeconds"] },
+  within: { call: "within", timeouts: ["databaseTimeoutMs"], outbox: true },
+  "function with two phases": { call: "transaction", timeouts: ["databaseTimeoutMs", "signal"], isFunction: true },
+  "function with outbox": { call: "transaction", timeouts: ["outboxWaitMs of 1 s"], outbox: true, isFunction: true },
+  "function with recovery": { call: "transaction", timeouts: ["remaining time"], isFunction: true, recovers: true },
+  "pushed function": { call: "handler", timeouts: ["remaining time", "handlerTimeoutSeconds"], isFunction: true },
+} satisfies Record<string, Flow>;
+
+export type FlowName = keyof typeof allFlows;
+export const flows: Readonly<Record<FlowName, Flow>> = allFlows;
+
+const usual = ["query_timeout", "statement_timeout"] as const;
+
+/** Each adapter with the timeouts that its users set. */
+const onPostgres = {
+  pg: usual,
+  drizzle: usual,
+  "drizzle on postgres.js": usual,
+  knex: [...usual, "knex's timeout", "knex's timeout with cancel"],
+  Kysely: usual,
+  "Kysely without pool": usual,
+  "postgres.js": usual,
+  Prisma: [...usual, "Prisma's timeout"],
+  "Prisma without pool": [...usual, "Prisma's timeout"],
+  Sequelize: [...usual, "retry and query_timeout"],
+  TypeORM: usual,
+} as const;
+
+const onMysql = {
+  mysql2: ["mysql2's timeout", "lock_wait_timeout"],
+  "knex on mysql2": [],
+  "drizzle on mysql2": [],
+  "Prisma on mariadb": ["Prisma's timeout"],
+} as const;
+
+export type AdapterName = keyof typeof onPostgres | keyof typeof onMysql;
+const timeoutsOf: Readonly<Record<AdapterName, readonly Timeout[]>> = { ...onPostgres, ...onMysql };
+
+export const adapterNames = Object.keys(byDialect<object>({ postgres: onPostgres, mysql: onMysql })) as AdapterName[];
+
+/** On MySQL, the client has no adapters for ORMs. It only sends in their transactions. */
+export const flowsOf = (adapter: AdapterName): readonly FlowName[] =>
+  adapter in onMysql && adapter !== "mysql2"
+    ? ["within"]
+    : (Object.keys(flows) as FlowName[]).filter((flow) => flow !== "within");
+
+/** A function's recovery has the statements of the hand-over's first check, so it needs no second sweep with the adapter's timeouts. */
+export const timeoutsIn = (adapter: AdapterName, flow: FlowName): readonly Timeout[] => [
+  ...flows[flow].timeouts,
+  ...(flows[flow].recovers ? [] : timeoutsOf[adapter]),
+];
+
+/** A statement of a run. */
+export interface Statement {
+  /** Its text, shortened, and without what differs between runs. */
+  readonly label: string;
+  /** How often the run has sent it so far, with this one. */
+  readonly count: number;
+}
+
+export interface Fault extends Statement {
+  readonly kind: FaultKind;
+}
+
+/** Without a timeout and a fault, this is the undisturbed run. A second fault counts its statement from the first fault on. */
+export interface Case {
+  readonly adapter: AdapterName;
+  readonly flow: FlowName;
+  readonly timeout?: Timeout;
+  readonly faults: readonly Fault[];
+}
+
+export const nameOf = ({ adapter, flow, timeout, faults }: Case): string =>
+  [adapter, flow, timeout ?? "undisturbed", ...faults.map(({ kind, label, count }) => `${kind} at ${label} #${count}`)].join(" / ");
+
+export function caseOf(name: string): Case {
+  const [adapter, flow, timeout, ...faults] = name.split(" / ");
+  const faultOf = (text: string) => {
+    const [, kind, label, count] = /^(.*?) at (.*) #(\d+)$/.exec(text) ?? [];
+    return { kind, label, count: Number(count) };
+  };
+  return { adapter, flow, timeout, faults: faults.map(faultOf) } as Case;
+}
