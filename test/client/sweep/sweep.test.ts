@@ -86,10 +86,18 @@ function isChosen(name: string): boolean {
   return name.startsWith(CASE) || CASE.startsWith(name);
 }
 
-async function newBench(adapter: AdapterName): Promise<Bench> {
-  const bench = await Bench.open(await newShop());
-  onTestFinished(() => bench.close());
-  // A schema's first hand-over has one more statement, and a process's first call is slow.
-  expect((await bench.run({ adapter, flow: "hand-over", faults: [] })).violations).toEqual(new Map());
+/** Processes that all load their ORMs at once would use up the time of their first case. So two lines take turns. */
+const starting: Promise<unknown>[] = [Promise.resolve(), Promise.resolve()];
+
+function newBench(adapter: AdapterName): Promise<Bench> {
+  const start = async (): Promise<Bench> => {
+    const bench = await Bench.open(await newShop());
+    onTestFinished(() => bench.close());
+    // A schema's first hand-over has one more statement, and a process's first call is slow.
+    expect((await bench.run({ adapter, flow: "hand-over", faults: [] })).violations).toEqual(new Map());
+    return bench;
+  };
+  const bench = (starting.shift() as Promise<unknown>).then(start, start);
+  starting.push(bench);
   return bench;
 }
