@@ -161,7 +161,8 @@ const adapters: Record<AdapterName, Open> = {
     const Order = orm.define("order", { item: DataTypes.TEXT }, { timestamps: false });
     return {
       database: fromSequelize(orm),
-      add: ({ client }, item) => Order.create({ item }, { transaction: client }),
+      // Sequelize would also repeat this statement after its timeout, and so insert two rows in one transaction.
+      add: ({ client }, item) => Order.create({ item }, { transaction: client, retry: { max: 1 } } as object),
       end: () => orm.close(),
     };
   },

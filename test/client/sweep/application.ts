@@ -7,6 +7,7 @@ import { byDialect, isPostgres } from "../sql/database.ts";
 import type { Settings } from "../sql/server.ts";
 import { type Opened, openAdapter } from "./adapters.ts";
 import { type Case, type Flow, FUNCTION_MS, flows, POOL_SIZE, TIMEOUT_MS, timeouts } from "./cases.ts";
+import { clock } from "./clock.ts";
 
 interface Place {
   readonly url: string;
@@ -52,16 +53,19 @@ const reportOf = (item: string, calling: Promise<unknown>, isCertain = true): Pr
     }),
   );
 
-function call(item: string, event: Event): Promise<Report> {
+async function call(item: string, event: Event): Promise<Report> {
   const { db, timeout, schema, queue, within } = current;
-  const endMs = Date.now() + FUNCTION_MS;
-  const context = timeout === "remaining time" ? { getRemainingTimeInMillis: () => endMs - Date.now() } : undefined;
+  const getRemainingTimeInMillis = (): number =>
+    FUNCTION_MS - (clock.phase === "before the fault" ? 0 : performance.now() - clock.faultAtMs);
+  const context = timeout === "remaining time" ? { getRemainingTimeInMillis } : undefined;
+  const deadline = new AbortController();
+  const timer = setTimeout(() => deadline.abort(), TIMEOUT_MS);
   const controls = { ...atOnce, ...(timeout === "handlerTimeoutSeconds" && { handlerTimeoutSeconds: TIMEOUT_MS / 1_000 }) };
   const calls: Record<Flow["call"], () => Promise<unknown>> = {
     transaction: () =>
       db.transaction((tx) => sell(tx, item), {
         ...(context && { context }),
-        ...(timeout === "signal" && { signal: AbortSignal.timeout(TIMEOUT_MS) }),
+        ...(timeout === "signal" && { signal: deadline.signal }),
       }),
     within: async () => within?.(item, (tx) => db.within(tx).send(queue, item)),
     flush: () => db.flush(),
@@ -81,7 +85,11 @@ function call(item: string, event: Event): Promise<Report> {
       if (batchItemFailures.length > 0) throw new Error("the handler has reported a failure");
     },
   };
-  return reportOf(item, calls[current.call](), current.call === "transaction");
+  clock.phase = "before the fault";
+  const report = await reportOf(item, calls[current.call](), current.call === "transaction");
+  clock.phase = "outside the call";
+  clearTimeout(timer);
+  return report;
 }
 
 /** On a busy machine, a short timeout also fires without a fault. A call that fails sooner than that has another cause. */
@@ -121,6 +129,10 @@ const functions = {
   },
 
   call,
+
+  async noteFault(): Promise<void> {
+    if (clock.phase === "before the fault") Object.assign(clock, { phase: "after the fault", faultAtMs: performance.now() });
+  },
 
   /** A stall is measured in this process, one timeout after the other, so that it outlasts them however late they fire. */
   async wait(times: readonly number[]): Promise<void> {

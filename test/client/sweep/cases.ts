@@ -2,8 +2,8 @@
 import { byDialect } from "../sql/database.ts";
 
 export const POOL_SIZE = 2;
-/** The value of each timeout that an application can choose freely. */
-export const TIMEOUT_MS = 250;
+/** The value of each timeout that an application can choose freely. No timer of the client or a driver has it by default. */
+export const TIMEOUT_MS = 260;
 /** A function's time. The client aborts its handler 600 ms before the end. */
 export const FUNCTION_MS = 1_100;
 
@@ -25,22 +25,21 @@ interface TimeoutRule {
   readonly faults: readonly FaultKind[];
   /** The statements to which it applies, if not to all. */
   readonly at?: RegExp;
-  /** It also applies to the other callers. */
+  /** It is no plain timer of the application's process, so it can also fire outside the call, if the machine is busy. */
   readonly isShared?: true;
 }
 
 const ofDriver: TimeoutRule = {
   ms: TIMEOUT_MS,
   faults: [...STALLS, "briefly stalled request", "lock"],
-  isShared: true,
 };
 const ofCall: TimeoutRule = { ms: TIMEOUT_MS, faults: [...STALLS, "lock"] };
 
 const rules = {
   query_timeout: ofDriver,
-  statement_timeout: { ...ofDriver, faults: ["lock"] },
-  lock_wait_timeout: { ...ofDriver, ms: 1_000, faults: ["lock"] },
-  "Prisma's timeout": { ...ofCall, isShared: true },
+  statement_timeout: { ms: TIMEOUT_MS, faults: ["lock"], isShared: true },
+  lock_wait_timeout: { ms: 1_000, faults: ["lock"], isShared: true },
+  "Prisma's timeout": ofCall,
   // knex waits 5 s for its ROLLBACK.
   "knex's timeout": { ...ofDriver, ms: 2_200, at: /orders/ },
   "knex's timeout with cancel": { ...ofDriver, ms: 2_200, at: /orders/ },

@@ -65,6 +65,7 @@ export class Faults {
   }
 
   #inject(kind: FaultKind, link: Link, text: string, table: string | undefined): void {
+    void this.#application.ask("noteFault");
     if (kind === "reset before the server") return link.reset();
     if (kind === "reset after the server") return link.resetAtAnswer();
     const endStall = link.stall(kind === "stalled answer" ? "answer" : "request");

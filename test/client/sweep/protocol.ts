@@ -10,6 +10,8 @@ export interface Request {
   /** Only the first message of a statement has one. */
   readonly text: string | undefined;
   readonly getsAnswer: boolean;
+  /** It interrupts a statement. The server keeps that statement's locks until the client goes on. */
+  readonly pauses?: boolean;
 }
 
 /** The end of an answer. Not each says whether the connection is in a transaction. */
@@ -55,7 +57,7 @@ function postgres(): Protocol {
     const text = { Q: first, P: second, B: isParsed ? undefined : prepared.get(second) }[type];
     if (type === "P") prepared.set(first, second);
     isParsed = type === "P" || (isParsed && type === "D");
-    return { bytes, text, getsAnswer: type === "Q" || type === "S" };
+    return { bytes, text, getsAnswer: type === "Q" || type === "S", pauses: type === "H" };
   };
   return {
     requestsIn: (chunk) => [...requests(chunk)].map(requestOf),

@@ -101,7 +101,7 @@ export class Link {
     this.#far.destroy();
   }
 
-  #forward({ bytes, text, getsAnswer }: Request): void {
+  #forward({ bytes, text, getsAnswer, pauses }: Request): void {
     this.#wire.events++;
     if (this.#isClosing) return;
     if (text === CANCEL && this.#wire.isPooler) return this.cut();
@@ -111,6 +111,7 @@ export class Link {
     }
     if (this.#isClosing) return;
     if (getsAnswer) this.#unanswered++;
+    if (pauses) this.isInTransaction = true;
     this.#toServer.pass(() => this.#far.write(bytes));
   }
 
