@@ -6,8 +6,11 @@ import { Cairn } from "../../client/src/index.ts";
 import { eventOf } from "./events.ts";
 import { sendAsOther } from "./functions.ts";
 import { useInlineService } from "./inline-service.ts";
+import { orms } from "./orms.ts";
 import { insert, intercept, never, useShops } from "./shop.ts";
+import { startSilentWire } from "./silent-wire.ts";
 import { type Around, driver } from "./sql/database.ts";
+import { postgresOnly } from "./sql/server.ts";
 
 const newShop = useShops(useInlineService());
 beforeEach(() => {
@@ -101,3 +104,18 @@ it("each method works after a call has returned", async () => {
 
   expect(await queue.stats()).toMatchObject({ available: 1 });
 });
+
+postgresOnly.it.each(["postgres.js", "drizzle on postgres.js"])(
+  "with %s, a statement outside a transaction ends although the function reads no answer",
+  async (title) => {
+    const shop = await newShop();
+    const wire = await startSilentWire(shop.settings.port);
+    const orm = await orms[title]?.({ ...shop, settings: { ...shop.settings, port: wire.port } });
+    onTestFinished(wire.cut);
+    wire.next = { at: /insert into orders/, server: "executed" };
+    orm?.database.query(undefined, insert, ["tea"]).catch(() => {});
+
+    await expect.poll(shop.items).toEqual(["tea"]);
+    await expect.poll(shop.activity).toEqual([]);
+  },
+);

@@ -75,4 +75,11 @@ export const endedTransactions: readonly Bug[] = [
     find: "unlessAborted(signal, this.#commit(",
     replace: "unlessAborted(undefined, this.#commit(",
   },
+  {
+    name: "ended-statement-pauses-for-types",
+    rule: "On postgres.js, a statement outside a transaction needs no second request, which a frozen function would not send.",
+    file: "client/src/databases/postgres/adapters/postgres-js.ts",
+    find: "unsafe(text, typed as never[])",
+    replace: "unsafe(text, values as never[])",
+  },
 ];

@@ -9,6 +9,9 @@ interface Sql<Tx> extends Runner {
   begin(options: string, work: (tx: Tx) => unknown): Promise<unknown>;
 }
 
+/** PostgreSQL's number of this type. */
+const TEXT = 25;
+
 /**
  * Transactions of postgres.js. `options` follow BEGIN, such as "isolation level serializable".
  *
@@ -30,7 +33,10 @@ export const fromPostgresJs = <Tx extends Runner>(sql: Sql<Tx>, options = ""): D
   survivesDisconnects: true,
   transaction: <R>(work: (tx: Tx) => Promise<R>) => sql.begin(options, work) as Promise<R>,
   async query(tx, text, values, onConnect) {
-    const query = (tx ?? sql).unsafe(text, [...values] as never[]).execute();
+    // Without their types, postgres.js would pause the statement to ask for them. A function that is frozen in that pause keeps its
+    // locks. Outside a transaction, all statements are the client's own, and take only text.
+    const typed = values.map((value) => (tx === undefined && Object(sql).typed?.(value, TEXT)) || value);
+    const query = (tx ?? sql).unsafe(text, typed as never[]).execute();
     // Since version 4, a query knows its connection.
     const sent = query as { readonly connection?: { destroy?(): void }; cancel?(): Promise<unknown> };
     const close = (): void => {
