@@ -34,7 +34,11 @@ const pgSettings = (settings: Settings, timeout: Timeout | undefined) => ({
 
 const newPgPool = (settings: Settings, timeout: Timeout | undefined) => driver.newPool(pgSettings(settings, timeout));
 
-const newPostgresJs = async ({ host, port, user, database }: Settings, timeout: Timeout | undefined, schema: string) => {
+const newPostgresJs = async (
+  { host, port, user, database }: Settings,
+  timeout: Timeout | undefined,
+  schema: string,
+) => {
   const { default: postgres } = await import("postgres");
   return postgres({
     ...{ host, port, user, database, max: POOL_SIZE, onnotice: ignore },
@@ -180,9 +184,19 @@ const adapters: Record<AdapterName, Open> = {
   mysql2,
   "knex on mysql2": besideMysql2(async (settings) => {
     const { default: knex } = await import("knex");
-    const orm = knex({ client: "mysql2", connection: { ...settings }, pool: { min: 0, max: 1 }, log: { warn: ignore } });
+    const orm = knex({
+      client: "mysql2",
+      connection: { ...settings },
+      pool: { min: 0, max: 1 },
+      log: { warn: ignore },
+    });
     return {
-      within: (item, send) => orm.transaction((tx) => tx("orders").insert({ item }).then(() => send(tx))),
+      within: (item, send) =>
+        orm.transaction((tx) =>
+          tx("orders")
+            .insert({ item })
+            .then(() => send(tx)),
+        ),
       end: () => orm.destroy(),
     };
   }),
@@ -202,7 +216,10 @@ const adapters: Record<AdapterName, Open> = {
     const orm = await newPrisma(new PrismaMariaDb({ ...settings, ...limits }), "mysql");
     return {
       within: (item, send) =>
-        orm.$transaction((tx: Client) => tx.orders.create({ data: { item } }).then(() => send(tx)), prismaLimits(timeout)),
+        orm.$transaction(
+          (tx: Client) => tx.orders.create({ data: { item } }).then(() => send(tx)),
+          prismaLimits(timeout),
+        ),
       end: () => orm.$disconnect(),
     };
   }),
@@ -220,7 +237,10 @@ export async function openAdapter(
 ): Promise<Opened> {
   const adapter = await adapters[name](settings, timeout, schema);
   try {
-    return { ...adapter, db: await driver.open(cairn, adapter.database, { ...options, ...(isPostgres && { schema }) }) };
+    return {
+      ...adapter,
+      db: await driver.open(cairn, adapter.database, { ...options, ...(isPostgres && { schema }) }),
+    };
   } catch (error) {
     adapter.end().catch(ignore);
     throw error;

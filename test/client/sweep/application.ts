@@ -60,7 +60,10 @@ async function call(item: string, event: Event): Promise<Report> {
   const context = timeout === "remaining time" ? { getRemainingTimeInMillis } : undefined;
   const deadline = new AbortController();
   const timer = setTimeout(() => deadline.abort(), TIMEOUT_MS);
-  const controls = { ...atOnce, ...(timeout === "handlerTimeoutSeconds" && { handlerTimeoutSeconds: TIMEOUT_MS / 1_000 }) };
+  const controls = {
+    ...atOnce,
+    ...(timeout === "handlerTimeoutSeconds" && { handlerTimeoutSeconds: TIMEOUT_MS / 1_000 }),
+  };
   const calls: Record<Flow["call"], () => Promise<unknown>> = {
     transaction: () =>
       db.transaction((tx) => sell(tx, item), {
@@ -131,7 +134,8 @@ const functions = {
   call,
 
   async noteFault(): Promise<void> {
-    if (clock.phase === "before the fault") Object.assign(clock, { phase: "after the fault", faultAtMs: performance.now() });
+    if (clock.phase === "before the fault")
+      Object.assign(clock, { phase: "after the fault", faultAtMs: performance.now() });
   },
 
   /** A stall is measured in this process, one timeout after the other, so that it outlasts them however late they fire. */
@@ -151,7 +155,9 @@ const functions = {
           resolve();
           await Promise.all(arrivals.map(({ promise }) => promise));
           // A late cancel request needs a running statement to hit.
-          await tx.query(byDialect({ postgres: "select pg_sleep(0.02)::text as other", mysql: "select sleep(0.02) as other" }));
+          await tx.query(
+            byDialect({ postgres: "select pg_sleep(0.02)::text as other", mysql: "select sleep(0.02) as other" }),
+          );
           await sell(tx, item);
         };
         report = await reportOf(item, current.db.transaction(work));

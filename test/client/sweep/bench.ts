@@ -195,8 +195,8 @@ export class Bench {
       const held = await this.#held(faults);
       if (wire.events !== before || ![...wire.links].every(({ isAtRest }) => isAtRest)) continue;
       if (held === undefined) return undefined;
-      const open = [...wire.links].find(({ isInTransaction }) => isInTransaction);
-      if (open !== undefined) return `a transaction is open after: ${open.lastStatement}`;
+      const open = [...wire.links].filter(({ isInTransaction }) => isInTransaction);
+      if (open.length > 0) return `a transaction is open after: ${open.map(({ lastStatement }) => lastStatement)}`;
       // The server is still cleaning up after a connection that it has closed.
       this.#step = `the wait for the end of ${held}`;
     }
@@ -224,7 +224,11 @@ export class Bench {
   }
 }
 
-function* judge(reports: readonly Report[], rows: readonly string[], messages: readonly string[]): Generator<[Violation, string]> {
+function* judge(
+  reports: readonly Report[],
+  rows: readonly string[],
+  messages: readonly string[],
+): Generator<[Violation, string]> {
   for (const { item, outcome, error } of reports) {
     const [inRows = 0, inMessages = 0] = [rows, messages].map((all) => all.filter((one) => one === item).length);
     const detail = `"${item}" has ${inRows} rows and ${inMessages} messages, and should be ${outcome} (${error ?? "no error"})`;

@@ -144,7 +144,12 @@ export interface Case {
 }
 
 export const nameOf = ({ adapter, flow, timeout, faults }: Case): string =>
-  [adapter, flow, timeout ?? "undisturbed", ...faults.map(({ kind, label, count }) => `${kind} at ${label} #${count}`)].join(" / ");
+  [
+    adapter,
+    flow,
+    timeout ?? "undisturbed",
+    ...faults.map(({ kind, label, count }) => `${kind} at ${label} #${count}`),
+  ].join(" / ");
 
 export function caseOf(name: string): Case {
   const [adapter, flow, timeout, ...faults] = name.split(" / ");

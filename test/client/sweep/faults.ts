@@ -66,8 +66,12 @@ export class Faults {
 
   #inject(kind: FaultKind, link: Link, text: string, table: string | undefined): void {
     void this.#application.ask("noteFault");
-    if (kind === "reset before the server") return link.reset();
-    if (kind === "reset after the server") return link.resetAtAnswer();
+    if (kind === "reset before the server") link.reset();
+    else if (kind === "reset after the server") link.resetAtAnswer();
+    else this.#stall(kind, link, text, table);
+  }
+
+  #stall(kind: FaultKind, link: Link, text: string, table: string | undefined): void {
     const endStall = link.stall(kind === "stalled answer" ? "answer" : "request");
     const { ms } = timeouts[this.#case.timeout ?? "signal"];
     const wait = () => this.#application.ask("wait", kind.startsWith("briefly") ? [ms, ms / 2] : [ms, ms, ms / 2]);
@@ -88,7 +92,10 @@ async function lock({ admin }: Shop, table: string | undefined): Promise<() => P
   const connection = await admin[driver.connect]();
   const [take, free] = byDialect({
     postgres: [`begin; lock table ${table} nowait`, "rollback"],
-    mysql: [`set session lock_wait_timeout = 1; lock tables ${table} write`, "set session lock_wait_timeout = default; unlock tables"],
+    mysql: [
+      `set session lock_wait_timeout = 1; lock tables ${table} write`,
+      "set session lock_wait_timeout = default; unlock tables",
+    ],
   });
   await connection.query(take).catch(() => {});
   let unlocking: Promise<unknown> | undefined;

@@ -55,14 +55,24 @@ export interface Handled {
 export function secondFaults(handled: readonly Handled[]): readonly Case[] {
   const all = handled.flatMap(({ first, after, undisturbed }) =>
     after
-      .filter(({ label, count }, at) => count === 1 && (at < NEXT_STATEMENTS || !undisturbed.some((one) => one.label === label)))
+      .filter(
+        ({ label, count }, at) =>
+          count === 1 && (at < NEXT_STATEMENTS || !undisturbed.some((one) => one.label === label)),
+      )
       .filter(({ label }, at) => label !== CONNECT || at < NEXT_STATEMENTS)
       .flatMap(({ label }) =>
-        [...STALLS, ...RESETS].map((kind): Case => ({ ...first, faults: [...first.faults, { kind, label, count: 1 }] })),
+        [...STALLS, ...RESETS].map(
+          (kind): Case => ({ ...first, faults: [...first.faults, { kind, label, count: 1 }] }),
+        ),
       ),
   );
   const isStall = (kind: FaultKind | undefined) => kind?.startsWith("stalled");
-  return oneOfEach(all, ({ flow, timeout, faults: [, second] }) => [flows[flow].isFunction, timeout, second?.label, isStall(second?.kind)]);
+  return oneOfEach(all, ({ flow, timeout, faults: [, second] }) => [
+    flows[flow].isFunction,
+    timeout,
+    second?.label,
+    isStall(second?.kind),
+  ]);
 }
 
 /** The seed chooses one case of each group. */

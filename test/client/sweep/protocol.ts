@@ -50,7 +50,8 @@ function postgres(): Protocol {
   const prepared = new Map<string, string>();
   let isParsed = false;
   const requestOf = (bytes: Buffer): Request => {
-    if (bytes[0] === 0) return { bytes, text: bytes.readInt32BE(4) === CANCEL_CODE ? CANCEL : CONNECT, getsAnswer: true };
+    if (bytes[0] === 0)
+      return { bytes, text: bytes.readInt32BE(4) === CANCEL_CODE ? CANCEL : CONNECT, getsAnswer: true };
     const type = bytes.toString("latin1", 0, 1);
     const [first = "", second = ""] = bytes.toString("latin1", 5).split("\0", 2);
     // Parse, and Bind of a statement that an earlier request has parsed. postgres.js waits for the types in between, with Flush.

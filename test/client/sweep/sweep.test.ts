@@ -44,7 +44,7 @@ it.concurrent.each(adapters)("%s keeps rows and messages together, and leaves no
     const ms = Math.round(performance.now() - startMs);
     appendFileSync(report, `${JSON.stringify({ name, isReached, ms, violations: Object.fromEntries(violations) })}\n`);
     for (const [kind, detail] of violations)
-      if (!isKnownLimit(one, kind)) failures.push(`${kind}: ${detail}\n  CASE="${name}"`);
+      if (!isKnownLimit(one, kind, detail)) failures.push(`${kind}: ${detail}\n  CASE="${name}"`);
     return result;
   };
   const runAll = async (cases: readonly Case[]): Promise<ReadonlyMap<Case, Result>> => {
@@ -68,9 +68,12 @@ it.concurrent.each(adapters)("%s keeps rows and messages together, and leaves no
   const flows = flowsOf(adapter).filter((flow) => isChosen(`${adapter} / ${flow} / `));
   const recorded = [...(await runAll(flows.map((flow) => ({ adapter, flow, faults: [] }))))];
   const undisturbed = new Map(recorded.map(([{ flow }, { seen }]) => [flow, seen[0] ?? []]));
-  for (const statements of undisturbed.values()) expect(statements.map(({ text }) => text).join("\n")).toMatch(/commit;?$/im);
+  for (const statements of undisturbed.values())
+    expect(statements.map(({ text }) => text).join("\n")).toMatch(/commit;?$/im);
 
-  const all = recorded.flatMap(([one, { seen }]) => firstFaults(one, seen[0] ?? [], CASE !== "")).filter((one) => isChosen(nameOf(one)));
+  const all = recorded
+    .flatMap(([one, { seen }]) => firstFaults(one, seen[0] ?? [], CASE !== ""))
+    .filter((one) => isChosen(nameOf(one)));
   const firsts = await runAll(isWhole ? all : oneOfEach(all, ({ flow, timeout }) => [flow, timeout]));
   const handled = [...firsts].map(
     ([first, { seen }]): Handled => ({ first, after: seen[1] ?? [], undisturbed: undisturbed.get(first.flow) ?? [] }),

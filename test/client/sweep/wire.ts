@@ -103,9 +103,8 @@ export class Link {
 
   #forward({ bytes, text, getsAnswer, pauses }: Request): void {
     this.#wire.events++;
-    if (this.#isClosing) return;
-    if (text === CANCEL && this.#wire.isPooler) return this.cut();
-    if (text !== undefined) {
+    if (text === CANCEL && this.#wire.isPooler) this.#closeAtServer();
+    if (text !== undefined && !this.#isClosing) {
       this.#wire.onStatement(text, this);
       this.lastStatement = text.replaceAll(/\s+/g, " ").slice(0, 80);
     }
@@ -121,11 +120,12 @@ export class Link {
       this.#unanswered--;
       this.isInTransaction = isInTransaction ?? this.isInTransaction;
     }
+    if (this.#resetsAtAnswer && !this.#near.destroyed) this.reset();
     if (this.#near.destroyed) return;
-    if (this.#resetsAtAnswer) return this.reset();
     // The client compares its own address with the one that the server sees.
     const [seen, own] = [`127.0.0.1 ${this.#far.localPort}`, `127.0.0.1 ${this.#near.remotePort}`];
-    if (!this.#wire.isPooler && seen.length === own.length && chunk.includes(seen)) chunk.write(own, chunk.indexOf(seen));
+    if (!this.#wire.isPooler && seen.length === own.length && chunk.includes(seen))
+      chunk.write(own, chunk.indexOf(seen));
     this.#toClient.pass(() => this.#near.write(chunk));
   }
 
