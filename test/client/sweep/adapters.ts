@@ -112,6 +112,21 @@ const besideMysql2 =
     return { ...own, within, end: () => Promise.allSettled([end(), own.end()]) };
   };
 
+const prismaOnMariadb = (useTextProtocol: boolean): Open =>
+  besideMysql2(async (settings, timeout) => {
+    const { PrismaMariaDb } = await import("@prisma/adapter-mariadb");
+    const limits = { connectionLimit: 1, connectTimeout: LONG_MS, acquireTimeout: 2 * LONG_MS };
+    const orm = await newPrisma(new PrismaMariaDb({ ...settings, ...limits }, { useTextProtocol }), "mysql");
+    return {
+      within: (item, send) =>
+        orm.$transaction(
+          (tx: Client) => tx.orders.create({ data: { item } }).then(() => send(tx)),
+          prismaLimits(timeout),
+        ),
+      end: () => orm.$disconnect(),
+    };
+  });
+
 const adapters: Record<AdapterName, Open> = {
   async pg(settings, timeout) {
     const pool = newPgPool(settings, timeout);
@@ -210,19 +225,8 @@ const adapters: Record<AdapterName, Open> = {
       end: () => pool.end(),
     };
   }),
-  "Prisma on mariadb": besideMysql2(async (settings, timeout) => {
-    const { PrismaMariaDb } = await import("@prisma/adapter-mariadb");
-    const limits = { connectionLimit: 1, connectTimeout: LONG_MS, acquireTimeout: 2 * LONG_MS };
-    const orm = await newPrisma(new PrismaMariaDb({ ...settings, ...limits }), "mysql");
-    return {
-      within: (item, send) =>
-        orm.$transaction(
-          (tx: Client) => tx.orders.create({ data: { item } }).then(() => send(tx)),
-          prismaLimits(timeout),
-        ),
-      end: () => orm.$disconnect(),
-    };
-  }),
+  "Prisma on mariadb": prismaOnMariadb(false),
+  "Prisma on mariadb with useTextProtocol": prismaOnMariadb(true),
 };
 
 export interface Opened extends Adapter {

@@ -104,6 +104,7 @@ const onMysql = {
   "knex on mysql2": [],
   "drizzle on mysql2": [],
   "Prisma on mariadb": ["Prisma's timeout"],
+  "Prisma on mariadb with useTextProtocol": ["Prisma's timeout"],
 } as const;
 
 export type AdapterName = keyof typeof onPostgres | keyof typeof onMysql;
