@@ -335,17 +335,20 @@ postgresOnly.it("a role that may only insert into the outbox sends to groups", a
   expect(await bodies()).toEqual([1]);
 });
 
-postgresOnly.it("a ROLLBACK that comes just before the insert sends nothing", async () => {
-  const { name, open, newPool, column } = await newShop();
-  const pool = driver.around(newPool(), async (text, run, connection) => {
-    if (/^insert into \S+cairn_outbox /.test(text)) await connection.query("rollback and chain");
-    return run();
-  });
-  const selling = (await open(outbox, pool)).transaction(async ({ client, send }) => {
-    await client.query(insert, ["tea"]);
-    await send(name, "tea", group);
-  });
+postgresOnly.it.each([1, 60])(
+  "a ROLLBACK that comes just before the insert of %i rows sends nothing",
+  async (count) => {
+    const { name, open, newPool, column } = await newShop();
+    const pool = driver.around(newPool(), async (text, run, connection) => {
+      if (/^insert into \S+cairn_outbox /.test(text)) await connection.query("rollback and chain");
+      return run();
+    });
+    const selling = (await open(outbox, pool)).transaction(async ({ client, send }) => {
+      await client.query(insert, ["tea"]);
+      for (const n of upTo(count)) await send(name, n, group);
+    });
 
-  await expect(selling).rejects.toThrow("other code has run");
-  expect(await column("select id from cairn_outbox")).toEqual([]);
-});
+    await expect(selling).rejects.toThrow("other code has run");
+    expect(await column("select id from cairn_outbox")).toEqual([]);
+  },
+);
