@@ -6,14 +6,14 @@
  * A branch is listed from its prepare until Cairn has committed it, or until it is known to be rolled back. Calls wait for it only once
  * its transaction has ended, because they may be a part of that transaction.
  */
-import { endsWithin, pause, unlessAborted } from "./waiting.ts";
+import { pause } from "./waiting.ts";
 
 const PAUSE_MS = 250;
 
 interface Listed {
   readonly keys: readonly string[];
-  /** Waits for the running attempt to end the branch, or makes one. Never rejects. */
-  attempt?: () => Promise<void>;
+  /** Waits at most so long for the running attempt to end the branch, or makes one. Rejects only with the signal's reason. */
+  attempt?: (withinMs: number, signal: AbortSignal | undefined) => Promise<unknown>;
   /** The database has committed it. */
   isCommitted?: true;
 }
@@ -49,7 +49,7 @@ export class OwnCommits {
       while (this.#branches.has(gtrid)) {
         signal?.throwIfAborted();
         if (performance.now() >= untilMs) return false;
-        await endsWithin(untilMs - performance.now(), unlessAborted(signal, attempt()));
+        await attempt(untilMs - performance.now(), signal);
         if (this.#branches.has(gtrid))
           await pause(Math.max(0, Math.min(PAUSE_MS, untilMs - performance.now())), signal);
       }

@@ -57,11 +57,11 @@ it.each(onPg)("with %s, no later caller commits an order whose ROLLBACK has time
     return Reflect.apply(query, this, given);
   });
   onTestFinished(() => spy.mockRestore());
-  const failing = db.transaction((tx) => add(tx.client, "lost").then(() => tx.query(lock.statement)));
+  const failing = db.transaction(async (tx) => add(tx.client, "lost").then(() => tx.query(lock.statement)));
   await expect(failing).rejects.toThrow();
   expect(Object(client).connection.stream.destroyed).toBe(true);
   await lock.release();
-  await db.transaction((tx) => add(tx.client, "coffee").then(() => tx.send(name, "coffee")));
+  await db.transaction(async (tx) => add(tx.client, "coffee").then(() => tx.send(name, "coffee")));
 
   await expect.poll(both).toEqual([["coffee"], ["coffee"]]);
 });
@@ -148,7 +148,7 @@ describe.concurrent("a transaction rejects", () => {
     await expect(selling).rejects.toMatchObject({
       cause: { message: expect.stringContaining("left a transaction open") },
     });
-    await db.transaction((tx) => add(tx.client, "coffee").then(() => tx.send(name, "coffee")));
+    await db.transaction(async (tx) => add(tx.client, "coffee").then(() => tx.send(name, "coffee")));
     await db.flush();
 
     expect(await both()).toEqual([["coffee"], ["coffee"]]);

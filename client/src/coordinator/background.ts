@@ -96,7 +96,7 @@ export class Background {
     const [kept, waitUntil] = [new Set<Promise<void>>(), this.#waitUntil];
     void track(kept, Promise.resolve());
     try {
-      waitUntil?.(idle(kept));
+      waitUntil?.(this.guard.call(() => idle(kept)));
     } catch (cause) {
       this.#waitUntil = undefined;
       this.report(

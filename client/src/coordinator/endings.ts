@@ -11,7 +11,7 @@ import { CairnError, ifExists, orOnOlderService } from "../errors.ts";
 import type { Connection } from "../http/connection.ts";
 import type { Redelivery } from "../message.ts";
 import { joinable } from "../platform.ts";
-import { endsWithin } from "../waiting.ts";
+import { endsWithin, unlessAborted } from "../waiting.ts";
 import { xidOf } from "../xid-format.ts";
 import type { Background } from "./background.ts";
 import { callBranch, RECOVERED_AFTER_MS } from "./branch.ts";
@@ -79,7 +79,10 @@ export class Endings {
     known?.committing?.end();
     // This caller may know the decision that the first one still had to ask for.
     this.#unfinished.set(gtrid, Object.assign(known ?? { groups: [] }, ending, { committing: undefined }));
-    this.#connection.commits.note(gtrid, { attempt: () => this.#attemptForCall(gtrid) });
+    this.#connection.commits.note(gtrid, {
+      attempt: (withinMs, signal) =>
+        this.#background.guard.call(() => endsWithin(withinMs, unlessAborted(signal, this.#attemptForCall(gtrid)))),
+    });
   }
 
   /** Tries again to end the branches whose attempts have failed. */
