@@ -170,4 +170,11 @@ export const results: readonly Bug[] = [
     find: "await accepting();",
     replace: "",
   },
+  {
+    name: "stored-results-have-moved",
+    rule: "The results that the last release has stored are found.",
+    file: "shared/records/keys.ts",
+    find: '"RESULT", queueId(queue), job',
+    replace: '"RESULT", job, queueId(queue)',
+  },
 ];

@@ -198,4 +198,11 @@ export const tenants: readonly Bug[] = [
     find: "mustWait && states[index]",
     replace: "false && states[index]",
   },
+  {
+    name: "stored-slots-have-moved",
+    rule: "The slots that the last release has taken count against their tenant's limit.",
+    file: "shared/records/keys.ts",
+    find: "`SLOTS#",
+    replace: "`SLOT#",
+  },
 ];
