@@ -255,7 +255,8 @@ export class DynamoStore implements ScannableStore {
         let isThrottled = false;
         if (error instanceof TransactionCanceledException) {
           const reasons = error.CancellationReasons ?? [];
-          const failures = failuresOf(writes, reasons);
+          // A conflict says nothing about an attempt without a response. Only a retry with the same token does.
+          const failures = failuresOf(writes, reasons, !mayArrive);
           this.#conflicted.push(...writes.filter((_, i) => reasons[i]?.Code === "TransactionConflict"));
           isThrottled = reasons.some(({ Code = "" }) => throttling.includes(Code));
           // AWS bills every write of a cancelled transaction, unless it was throttled.
@@ -285,11 +286,15 @@ const retryable: readonly string[] = ["None", "TransactionConflict", ...throttli
  * The writes whose condition failed. None if the transaction was only cancelled by conflicts or throttling, and can be
  * retried.
  */
-const failuresOf = (writes: readonly Write[], reasons: readonly CancellationReason[]): readonly Failure[] => {
+const failuresOf = (
+  writes: readonly Write[],
+  reasons: readonly CancellationReason[],
+  mayReload: boolean,
+): readonly Failure[] => {
   const failures: Failure[] = [];
   for (const [i, write] of writes.entries()) {
     const reason = reasons[i];
-    const mustReload = write.reloadsOnConflict === true && reason?.Code === "TransactionConflict";
+    const mustReload = mayReload && write.reloadsOnConflict === true && reason?.Code === "TransactionConflict";
     if (mustReload || reason?.Code === "ConditionalCheckFailed") {
       const { Item = {} } = reason ?? {};
       failures.push({ write, found: Object.keys(Item).length > 0 ? fromItem(Item) : undefined });

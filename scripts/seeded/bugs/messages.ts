@@ -226,4 +226,11 @@ export const messages: readonly Bug[] = [
     find: "await withDeadLetterQueue(declare);",
     replace: "await createDeadLetterQueue().then(declare);",
   },
+  {
+    name: "conflict-of-retry-reloads",
+    rule: "After a lost response, a conflict does not prove that the transaction has failed.",
+    file: "shared/store/dynamodb.ts",
+    find: "reasons, !mayArrive)",
+    replace: "reasons, true)",
+  },
 ];
