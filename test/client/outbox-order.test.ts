@@ -275,14 +275,14 @@ describe("messages beyond the limit of memory", () => {
   const numbers = upTo(24);
   const ordered = [0, ...numbers.filter((n) => n % 4 !== 0)];
 
-  /** Another transaction sends 0 before the end. `early` is the number of inserts before that. */
+  /** Another transaction sends 0 before the end. `early` is the number of inserts before the function has returned. */
   async function sendLarge(shop: Shop, first: string) {
     let inserts = 0;
     const pool = driver.around(shop.newPool(), (text, run) => {
       if (/^insert into \S+cairn_outbox /.test(text)) inserts++;
       return run();
     });
-    const db = await shop.open<unknown>(outbox, pool);
+    const [db, other] = [await shop.open<unknown>(outbox, pool), await shop.open<unknown>(outbox)];
     const send = (tx: Tx, n: number) => tx.send(shop.name, [n, "x".repeat(1_000_000)], group);
     intercept(down);
     const early = await db.transaction(async (tx) => {
@@ -291,10 +291,10 @@ describe("messages beyond the limit of memory", () => {
         await tx.query("savepoint part");
         await send(tx, n);
         await tx.query(n % 4 === 0 ? "rollback to part" : "release savepoint part");
+        // Not later: once MySQL has undone an insert, it locks the end of the table until the transaction ends.
+        if (n === 19) await other.transaction((inner) => send(inner, 0));
       }
-      const count = inserts;
-      await db.transaction((other) => send(other, 0));
-      return count;
+      return inserts;
     });
     const starts = await shop.column("select left(body, 5) from cairn_outbox order by id");
     return { early, rows: starts.map((start) => Number(/\d+/.exec(String(start)))) };

@@ -78,6 +78,7 @@ const workOn = (shop: Shop, db: Transactions<unknown>): Record<string, () => Pro
   };
   return {
     transaction: () => db.transaction(sell),
+    "a large message": () => db.transaction((tx) => tx.send(name, "x".repeat(20_000))),
     savepoints: () =>
       db.transaction(async (tx) => {
         for (let left = 40; left > 0; left--) await tx.query("savepoint part").then(() => sell(tx));
