@@ -33,10 +33,10 @@ const ignore = (): void => {};
 const textOf = (error: unknown): string => String(error).replaceAll(/\s+/g, " ").slice(0, 200);
 
 async function sell(tx: Transaction<unknown>, item: string): Promise<void> {
-  const { add, queue, outbox } = current;
+  const { add, queue, outbox, isFunction } = current;
   await add(tx, item);
-  // On MySQL, only a timer makes a transaction use two phases.
-  if (isPostgres || outbox) await tx.send(queue, item);
+  // Messages of a group take another path, so servers have one, and functions don't. On MySQL, only a timer needs two phases.
+  if (isPostgres || outbox) await tx.send(queue, item, isFunction ? {} : { group: "orders" });
   else await tx.schedule(queue, item, item, { inSeconds: 3_600 });
 }
 

@@ -45,7 +45,7 @@ export class Faults {
     const used = (link.isInTransaction && this.#usedTables.get(link)) || new Set<string>();
     const tables = text.match(TABLES) ?? [];
     const freeTable = tables.find((table) => !used.has(table));
-    this.#usedTables.set(link, used.union(new Set(tables)));
+    this.#usedTables.set(link, new Set([...used, ...tables]));
     seen.push({ label, count, text, freeTable });
     const fault = this.#case.faults[this.seen.length - 1];
     if (fault?.label !== label || fault.count !== count) return;

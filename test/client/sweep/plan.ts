@@ -75,8 +75,17 @@ export function secondFaults(handled: readonly Handled[]): readonly Case[] {
   ]);
 }
 
+/** CI tries one case of each flow, and a stall or a lock that outlasts each timeout. */
+export const sampleOfFirsts = (all: readonly Case[]): readonly Case[] => {
+  const outlasting = all.filter(({ faults: [first] }) => /^(stalled|lock)/.test(String(first?.kind)));
+  return [...new Set([...oneOfEach(all, ({ flow }) => [flow]), ...oneOfEach(outlasting, ({ timeout }) => [timeout])])];
+};
+
+export const sampleOfSeconds = (all: readonly Case[]): readonly Case[] =>
+  oneOfEach(all, ({ faults: [, second] }) => [second?.kind]);
+
 /** The seed chooses one case of each group. */
-export function oneOfEach(cases: readonly Case[], groupOf: (one: Case) => readonly unknown[]): readonly Case[] {
+function oneOfEach(cases: readonly Case[], groupOf: (one: Case) => readonly unknown[]): readonly Case[] {
   const rank = (one: Case): string => hash("sha1", `${SEED} ${nameOf(one)}`);
   const groups = Map.groupBy(cases, (one) => groupOf(one).join());
   return [...groups.values()].map((group) => group.reduce((best, one) => (rank(one) < rank(best) ? one : best)));

@@ -5,6 +5,7 @@ import { join } from "node:path";
 import { beforeAll, it, vi } from "vitest";
 import { isFull } from "../../support/suite/size.ts";
 import { root } from "../../support/suite/tags.ts";
+import { LONG_LIMIT_MS } from "../../support/suite/time-limit.ts";
 import { generatedPrisma } from "../prisma.ts";
 import { useShops } from "../shop.ts";
 import { expect, onTestFinished, useSideBySide } from "../side-by-side.ts";
@@ -12,7 +13,7 @@ import { byDialect, databaseName } from "../sql/database.ts";
 import { Bench, type Result } from "./bench.ts";
 import { type AdapterName, adapterNames, type Case, caseOf, flowsOf, nameOf } from "./cases.ts";
 import { isKnownLimit } from "./limits.ts";
-import { firstFaults, type Handled, oneOfEach, secondFaults } from "./plan.ts";
+import { firstFaults, type Handled, sampleOfFirsts, sampleOfSeconds, secondFaults } from "./plan.ts";
 
 /** The name of a case, or its beginning. */
 const { CASE = "" } = process.env;
@@ -20,6 +21,8 @@ const isWhole = isFull || CASE !== "";
 const adapters = adapterNames.filter((adapter) => isChosen(`${adapter} / `));
 /** For each adapter. Cases mostly wait. */
 const BENCHES = byDialect({ postgres: isWhole ? 3 : 1, mysql: isWhole ? 8 : 2 });
+/** In `npm run test:all`, the sweep shares the machine with five other files. */
+const limit = isWhole ? { timeout: 4 * LONG_LIMIT_MS } : {};
 const report = join(root, `reports/sweep-${databaseName}.jsonl`);
 
 useSideBySide();
@@ -32,7 +35,7 @@ beforeAll(async () => {
   writeFileSync(report, "");
 });
 
-it.concurrent.each(adapters)("%s keeps rows and messages together, and leaves nothing open", async (adapter) => {
+it.concurrent.each(adapters)("%s keeps rows and messages together, and leaves nothing open", limit, async (adapter) => {
   const idle: Bench[] = [];
   const failures: string[] = [];
   const run = async (one: Case): Promise<Result> => {
@@ -74,12 +77,12 @@ it.concurrent.each(adapters)("%s keeps rows and messages together, and leaves no
   const all = recorded
     .flatMap(([one, { seen }]) => firstFaults(one, seen[0] ?? [], CASE !== ""))
     .filter((one) => isChosen(nameOf(one)));
-  const firsts = await runAll(isWhole ? all : oneOfEach(all, ({ flow, timeout }) => [flow, timeout]));
+  const firsts = await runAll(isWhole ? all : sampleOfFirsts(all));
   const handled = [...firsts].map(
     ([first, { seen }]): Handled => ({ first, after: seen[1] ?? [], undisturbed: undisturbed.get(first.flow) ?? [] }),
   );
   const seconds = secondFaults(handled);
-  await runAll(isWhole ? seconds : oneOfEach(seconds, ({ flow }) => [flow]));
+  await runAll(isWhole ? seconds : sampleOfSeconds(seconds));
 
   expect(failures.join("\n")).toBe("");
   expect([...firsts.values()].some(({ isReached }) => isReached)).toBe(true);
