@@ -12,5 +12,5 @@ export function isKnownLimit({ adapter, timeout }: Case, kind: Violation, detail
   if (adapter === "Prisma on mariadb")
     return databaseName === "mysql" && timeout === "Prisma's timeout" && kind === "message without row";
   // postgres.js shows a connection only after its BEGIN. Such a transaction is empty, so it has no lock.
-  return adapter.endsWith("postgres.js") && isFrozen && /open after: begin *$/.test(detail);
+  return adapter.endsWith("postgres.js") && isFrozen && /open after: (begin *,?)+$/.test(detail);
 }
