@@ -78,7 +78,9 @@ const known = new Set<string>();
 export class Connection {
   readonly retryForMs: number;
   /** The outboxes in which this process may have messages that the service lacks. See `outbox/own-rows.ts`. */
-  readonly outboxes = newSetOfRequest<{ handOver(key: string, untilMs: number, signal?: AbortSignal): Promise<boolean> }>();
+  readonly outboxes = newSetOfRequest<{
+    handOver(key: string, untilMs: number, signal?: AbortSignal): Promise<boolean>;
+  }>();
   readonly commits = new OwnCommits();
   readonly #url: string;
   readonly #signer: Signer;
