@@ -54,7 +54,7 @@ const allBugs: readonly Bug[] = [
 
 /** The cheapest first. The other folders of `system` compile the code, so they would fail for a bug's types. */
 const usualSuites =
-  "unit,broker,api,client,simulation,system/replicas,system/restore,system/postgres,system/disk,system/cli,system/examples/python-module";
+  "unit,broker,api,client,simulation,system/replicas,system/restore,system/postgres,system/disk,system/cli,system/local/gateway,system/upgrade/data,system/examples/python-module";
 
 /** A bug counts as caught only by a test that CI runs. */
 const filesOfCi = allFiles.filter((file) => !filesWith("nightly").includes(file));
