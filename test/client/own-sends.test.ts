@@ -2,6 +2,7 @@
 /** `outcome`, `find` and `remove` see what the transactions of their process have committed, even before Cairn has it. */
 import { setTimeout as sleep } from "node:timers/promises";
 import { expect, it, onTestFinished, vi } from "vitest";
+import { FreezeGuard } from "../../client/src/coordinator/freeze-guard.ts";
 import { withDynamo } from "../../client/src/dynamodb.ts";
 import { Cairn, type Outgoing, type Queue } from "../../client/src/index.ts";
 import { MOST_KEYS, OwnRows } from "../../client/src/outbox/own-rows.ts";
@@ -193,7 +194,7 @@ function rowsDuringOutage(freezes: boolean) {
     await sleep(withinMs + 20, undefined, { ref: false }).finally(() => drains.running--);
     throw new Error("too late");
   };
-  const background = { freezes, run: (work: () => Promise<void>) => work() };
+  const background = { freezes, guard: new FreezeGuard(freezes), run: (work: () => Promise<void>) => work() };
   return {
     drains,
     rows: new OwnRows({ drain } as never, { background, connection: { outboxes: new Set() } } as never),
