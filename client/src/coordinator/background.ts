@@ -10,7 +10,7 @@ import { FreezeGuard } from "./freeze-guard.ts";
 export interface BackgroundOptions {
   /**
    * Whether this process is a function, which its platform may freeze as soon as it has answered. The client then starts no timers,
-   * and each call finishes its work before it returns. Default: true in Lambda, on Vercel, in Cloud Run functions and in Cloudflare
+   * and does its background work during your calls. Default: true in Lambda, on Vercel, in Cloud Run functions and in Cloudflare
    * Workers, and if you give `waitUntil`.
    */
   readonly serverless?: boolean;
