@@ -57,10 +57,12 @@ async function open({ name, settings, step }: Part) {
     if (isStruck()) await Promise.all([stands.resolve(), thawed.promise]);
     return result;
   };
+  let hasSent = false;
   const inTransaction = new Set<object>();
   const pool = driver.around(driver.newPool(settings), async (text, run, connection) => {
     if (step < 0 && steps !== undefined && does === "hand-over") await slowDown(text);
     if (/^(begin|start transaction|set .*autocommit)/i.test(text)) inTransaction.add(connection);
+    if (hasSent && /^commit$/i.test(text)) steps ??= [];
     const isStep = inTransaction.has(connection) || does === "function";
     if (/^(commit|rollback)$/i.test(text)) inTransaction.delete(connection);
     return isStep ? counted(text, run) : run();
@@ -89,7 +91,7 @@ async function open({ name, settings, step }: Part) {
     db.transaction(async (tx) => {
       // A key is in the order of the group with its name.
       await tx.send(name, 4, { key: "0" });
-      steps = [];
+      hasSent = true;
     });
   return AsyncLocalStorage.bind(() => {
     if (does !== "function") steps = [];

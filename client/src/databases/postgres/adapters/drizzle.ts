@@ -64,8 +64,9 @@ export const fromDrizzle = <Tx extends Runner, Config>(
     survivesDisconnects: db.$client !== undefined,
     transaction: (work, onConnect) => onClient(onConnect, (bound) => bound.transaction(work, config)),
     async query(tx, sql, params, onConnect) {
-      // On postgres.js, only the driver's own query shows its connection.
-      if (postgresJs !== undefined) return postgresJs.query(tx && Object(tx).session.client, sql, params, onConnect);
+      // On postgres.js, only the driver's own query shows its connection. The application's statements keep drizzle's errors.
+      if (postgresJs !== undefined && onConnect !== undefined)
+        return postgresJs.query(tx && Object(tx).session.client, sql, params, onConnect);
       // A query that is already built, so that this file needn't load a second copy of drizzle.
       const built = { getSQL: () => ({ toQuery: () => ({ sql, params }) }) } as never;
       const result = await (tx?.execute(built) ?? onClient(onConnect, (bound) => bound.execute(built)));
