@@ -182,7 +182,7 @@ export class DatabaseTransactions<Tx> implements AsyncDisposable {
    */
   handler<T = unknown>(handle: (message: Message<T>, tx: Tx) => unknown, options?: HandlerOptions<T>): PushHandler {
     checkHandler(handle);
-    return this.#guarded(pushHandler(this.#forConsumers(), handle, options));
+    return pushHandler(this.#forConsumers(), handle, options);
   }
 
   /**
@@ -203,7 +203,7 @@ export class DatabaseTransactions<Tx> implements AsyncDisposable {
     options?: BatchHandlerOptions<T>,
   ): PushHandler {
     checkHandler(handle);
-    return this.#guarded(pushBatchHandler(this.#forConsumers(), handle, options));
+    return pushBatchHandler(this.#forConsumers(), handle, options);
   }
 
   /**
@@ -258,10 +258,6 @@ export class DatabaseTransactions<Tx> implements AsyncDisposable {
 
   [Symbol.asyncDispose](): Promise<void> {
     return this.stop();
-  }
-
-  #guarded(handler: PushHandler): PushHandler {
-    return (...given) => this.#guard.call(() => handler(...given));
   }
 
   #forConsumers(): ConsumerDatabase<Tx> {
