@@ -1,6 +1,6 @@
 /**
  * The purge of SQS, whose protocol has no cursor. A call that runs out of time stores its own, and the next call continues from there.
- * SQS gives a purge 60 s and refuses another one meanwhile, so a call within that time counts as a repetition.
+ * SQS gives a purge 60 s and refuses another one during them, so a call within that time counts as a repetition.
  */
 import { parseExtent } from "../../../domain/extent.ts";
 import { type Queue, queueId } from "../../../domain/queue.ts";
