@@ -45,6 +45,7 @@ export const fromDrizzle = <Tx extends Runner, Config>(
   const pool = session?.client !== undefined && "totalCount" in session.client ? session.client : undefined;
   const { unsafe, subscribe } = Object(db.$client);
   const postgresJs = unsafe && subscribe ? fromPostgresJs(Object(db.$client)) : undefined;
+  const begun = new WeakSet<Tx>();
   // When BEGIN fails, drizzle doesn't return a connection that it has taken. So it gets one that is taken here.
   const onClient = async <R>(
     onConnect: OnConnect | undefined,
@@ -64,9 +65,12 @@ export const fromDrizzle = <Tx extends Runner, Config>(
     survivesDisconnects: db.$client !== undefined,
     transaction: (work, onConnect) => onClient(onConnect, (bound) => bound.transaction(work, config)),
     async query(tx, sql, params, onConnect) {
-      // On postgres.js, only the driver's own query shows its connection. The application's statements keep drizzle's errors.
-      if (postgresJs !== undefined && onConnect !== undefined)
+      // On postgres.js, only the driver's own query shows its connection. It would overtake drizzle's, which start later. So in a
+      // transaction it runs only the client's first statement, which comes before any other.
+      if (postgresJs !== undefined && onConnect !== undefined && (tx === undefined || !begun.has(tx))) {
+        if (tx !== undefined) begun.add(tx);
         return postgresJs.query(tx && Object(tx).session.client, sql, params, onConnect);
+      }
       // A query that is already built, so that this file needn't load a second copy of drizzle.
       const built = { getSQL: () => ({ toQuery: () => ({ sql, params }) }) } as never;
       const result = await (tx?.execute(built) ?? onClient(onConnect, (bound) => bound.execute(built)));
