@@ -237,21 +237,21 @@ describe("one transaction", () => {
 postgresOnly.it("with an ORM, a group costs no further statement", async () => {
   const { name, open, newPool } = await newShop();
   const real = fromPool(newPool());
-  let [sender, statements]: [unknown, string[]] = [undefined, []];
+  // A hand-over may run at the same time, so each transaction has a list of its own.
+  const lists = new Map<unknown, string[]>();
   const counting: typeof real = {
-    transaction: (work) => real.transaction(work).finally(() => (sender = undefined)),
+    transaction: (work) => real.transaction((tx) => lists.set(tx, []) && work(tx)),
     query(tx, text, values) {
       // The question for deferred constraints comes only every few seconds.
-      if (tx !== undefined && tx === sender && !text.includes("pg_trigger")) statements.push(text);
+      if (!text.includes("pg_trigger")) lists.get(tx)?.push(text);
       return real.query(tx, text, values);
     },
   };
   const db = await open(outbox, counting);
-  await db.stop();
   const countOf = async (options: SendOptions) => {
-    statements = [];
+    const statements: string[] = [];
     await db.transaction((tx) => {
-      sender = tx.client;
+      lists.set(tx.client, statements);
       return tx.send(name, "tea", options);
     });
     return statements.length;
