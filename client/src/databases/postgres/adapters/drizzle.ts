@@ -67,7 +67,7 @@ export const fromDrizzle = <Tx extends Runner, Config>(
     async query(tx, sql, params, onConnect) {
       // On postgres.js, only the driver's own query shows its connection. It would overtake drizzle's, which start later. So in a
       // transaction it runs only the client's first statement, which comes before any other.
-      if (postgresJs !== undefined && onConnect !== undefined && (tx === undefined || !begun.has(tx))) {
+      if (postgresJs !== undefined && (tx === undefined || (onConnect !== undefined && !begun.has(tx)))) {
         if (tx !== undefined) begun.add(tx);
         return postgresJs.query(tx && Object(tx).session.client, sql, params, onConnect);
       }
