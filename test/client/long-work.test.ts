@@ -91,7 +91,7 @@ const fill = async (queue: string, body: string, count: number) => {
 const layouts = [{}, { partitions: 4 }, { priorities: 3 }, { tenants: true }];
 
 describe("a purge of several calls", () => {
-  it.each(layouts)("spares the messages that are sent meanwhile, with %o", async (settings) => {
+  it.each(layouts)("spares the messages that are sent during it, with %o", async (settings) => {
     const queue = await newQueue(c, [], settings);
     await fill(queue, "old", 40);
     runOutOfTime();
@@ -268,13 +268,13 @@ describe("PurgeQueue of SQS", () => {
     return { queue, purge };
   };
 
-  it("continues when it is repeated, and the next one begins anew", async () => {
+  it("continues when it is repeated, and the next one starts over", async () => {
     const { queue, purge } = await interrupted();
     expect([await purge(), await bodiesOf(c, queue)]).toEqual([200, ["new"]]);
     expect([await purge(), await bodiesOf(c, queue)]).toEqual([200, []]);
   });
 
-  it("begins anew if it was given up", async () => {
+  it("starts over if it was given up", async () => {
     const { queue, purge } = await interrupted();
     service.wait(LONG_CALL_MS + 61_000);
     expect([await purge(), await bodiesOf(c, queue)]).toEqual([200, []]);

@@ -30,7 +30,7 @@ async function rowsAfter(shop: Shop, work: () => Promise<unknown>) {
   return rows.map((body) => JSON.parse(String(body)));
 }
 
-/** The first transaction sends first, but gets the row's lock only after the second, which sends meanwhile. */
+/** The first transaction sends first, but gets the row's lock only after the second, which sends in between. */
 function overtake(db: Transactions<unknown>, send: (tx: Tx, body: string) => Promise<unknown>) {
   const [hasSent, hasLocked] = [Promise.withResolvers<void>(), Promise.withResolvers<void>()];
   return Promise.all([
