@@ -5,7 +5,7 @@ import { join } from "node:path";
 import { afterAll, beforeEach, expect, it, vi } from "vitest";
 import { newGtrid } from "../../client/src/coordinator/branch.ts";
 import { SharedCalls } from "../../client/src/coordinator/shared-calls.ts";
-import { Cairn } from "../../client/src/index.ts";
+import { Cairn, type Queue } from "../../client/src/index.ts";
 import { tokenOf } from "../support/token-file.ts";
 import { type Store, sqlOf, useKills } from "./kills.ts";
 import { aMinuteLater, down, insert, intercept, type Shop } from "./shop.ts";
@@ -14,7 +14,12 @@ import { isPostgres } from "./sql/database.ts";
 const folder = mkdtempSync(join(tmpdir(), "cairn-tokens-"));
 const tokenFile = join(folder, "tokens");
 // The queue of a shop begins with t, and those of the kills with sql-.
-writeFileSync(tokenFile, `${tokenOf("root")}\n${tokenOf("shop")} name=shop send=t*,sql-*,receipts receive=t*,sql-*\n`);
+const tokens = [
+  tokenOf("root"),
+  `${tokenOf("shop")} name=shop send=t*,sql-*,receipts receive=t*,sql-*`,
+  ...["send", "receive", "operate"].map((scope) => `${tokenOf(scope)} scopes=${scope}`),
+];
+writeFileSync(tokenFile, tokens.join("\n"));
 
 const expectAgreement = await useKills({ CAIRN_TOKEN_FILE: tokenFile });
 const { service, newShop } = expectAgreement;
@@ -149,3 +154,34 @@ it("what the token may not do says which scope it needs", async () => {
       .consume(() => {}).done,
   ).rejects.toThrow("lacks the right receive=payroll");
 });
+
+const callsWithScopes: [string, string[], (queue: Queue, key: string) => Promise<unknown>][] = [
+  ["find", ["receive", "operate"], (queue, key) => queue.find(key)],
+  ["outcome", ["receive", "operate"], (queue, key) => queue.outcome(key, { waitSeconds: 0 })],
+  ["timer", ["receive", "operate"], (queue, key) => queue.timer(key)],
+  ["remove", ["send"], (queue, key) => queue.remove(key)],
+  ["cancelJob", ["send"], (queue, key) => queue.cancelJob(key)],
+  ["cancel", ["send"], (queue, key) => queue.cancel(key)],
+  ["timers", ["operate"], (queue, prefix) => Array.fromAsync(queue.timers({ prefix }))],
+  ["counts", ["operate"], (queue) => queue.counts()],
+  ["messages", ["operate"], (queue, key) => Array.fromAsync(queue.messages({ where: { key } }))],
+  ["summary", ["operate"], (queue, key) => queue.summary({ key })],
+  ["runNow", ["operate"], (queue, key) => queue.runNow({ where: { key } })],
+  ["redrive", ["operate"], (queue, key) => queue.redrive({ where: { key } })],
+];
+
+it.each(callsWithScopes)(
+  "%s needs only one of %j, even if the key or the queue is missing",
+  async (_, scopes, call) => {
+    const { name, queue } = await newShop();
+    await queue.send(1, { key: "known" });
+    await queue.schedule("known", 1, { inSeconds: 3_600 });
+    const refused = refusedCalls();
+    for (const scope of scopes) {
+      const cairn = new Cairn({ token: tokenOf(scope) });
+      for (const key of ["known", "unknown"]) await call(cairn.queue(name), key);
+      await expect(call(cairn.queue("missing"), "known")).rejects.toMatchObject({ code: "not-found" });
+    }
+    expect(refused).toEqual([]);
+  },
+);
