@@ -74,13 +74,16 @@ const allBugs: readonly Bug[] = [
 const usualSuites =
   "unit,broker,api,client,simulation,system/replicas,system/restore,system/postgres,system/disk,system/cli,system/local/gateway,system/upgrade/data,system/examples/python-module,system/console/history";
 
+/** Each has its own copy of the tree. A bug often makes its test wait for a timeout, which needs no core. */
+const BUGS_AT_ONCE = 3;
+
 /** A bug counts as caught only by a test that CI runs. */
 const filesOfCi = allFiles.filter((file) => !filesWith("nightly").includes(file));
 delete process.env.SUITE;
 
 const command = new Command("npm run test:seeded --")
   .description(
-    "Applies bugs of one line in turn to a copy of the working tree, and names a test that catches each. " +
+    "Applies bugs of one line to copies of the working tree, and names a test that catches each. " +
       "Exits with 1 if a bug escapes.",
   )
   .argument("[filters...]", "only bugs whose name or file contains one of these")
@@ -103,31 +106,39 @@ if (options.list) {
 }
 
 async function tryBugs(suites: readonly (readonly string[])[]): Promise<void> {
-  const copy = realpathSync(mkdtempSync(join(tmpdir(), "cairn-seeded-")));
-  process.on("exit", () => rmSync(copy, { recursive: true, force: true, maxRetries: 5 }));
   for (const signal of ["SIGINT", "SIGTERM", "SIGHUP"] as const) {
     process.on(signal, () => process.exit(128 + constants.signals[signal]));
   }
-  // Some tests take a release from git. Without a repository, their files can't be loaded, and so catch nothing.
-  execFileSync("git", ["clone", "--quiet", "--shared", "--no-checkout", root, copy]);
-  copyTree(root, copy);
-  const search = new Search(copy, console.warn);
   const caught: Test[] = [];
-  for (const bug of bugs) {
-    const test = await search.catcherOf(bug, suites, readCatchers()[bug.name]);
-    if (test === undefined) {
-      console.log(`ESCAPED ${bug.name.padEnd(width)}  no test shows this: ${bug.rule}`);
-      process.exitCode = 1;
-      continue;
+  // The searches share this iterator, so each bug goes to one of them.
+  const remaining = bugs.values();
+  const work = async (search: Search): Promise<void> => {
+    for (const bug of remaining) {
+      const test = await search.catcherOf(bug, suites, readCatchers()[bug.name]);
+      if (test === undefined) {
+        console.log(`ESCAPED ${bug.name.padEnd(width)}  no test shows this: ${bug.rule}`);
+        process.exitCode = 1;
+        continue;
+      }
+      console.log(`caught  ${bug.name.padEnd(width)}  ${test.file}: ${test.name ?? "the whole file"}`);
+      caught.push(test);
+      if (options.save) saveCatcher(bug, test);
     }
-    console.log(`caught  ${bug.name.padEnd(width)}  ${test.file}: ${test.name ?? "the whole file"}`);
-    caught.push(test);
-    if (options.save) saveCatcher(bug, test);
-  }
+  };
+  await Promise.all(Array.from({ length: Math.min(BUGS_AT_ONCE, bugs.length) }, searchInNewCopy).map(work));
   console.log(`\n${caught.length} of ${bugs.length} bugs caught`);
   for (const [suite, { length }] of Map.groupBy(caught, ({ file }) => file.split("/")[1])) {
     console.log(`  ${length} by test/${suite}`);
   }
+}
+
+function searchInNewCopy(): Search {
+  const copy = realpathSync(mkdtempSync(join(tmpdir(), "cairn-seeded-")));
+  process.on("exit", () => rmSync(copy, { recursive: true, force: true, maxRetries: 5 }));
+  // Some tests take a release from git. Without a repository, their files can't be loaded, and so catch nothing.
+  execFileSync("git", ["clone", "--quiet", "--shared", "--no-checkout", root, copy]);
+  copyTree(root, copy);
+  return new Search(copy, console.warn);
 }
 
 function checkBugs(): void {
