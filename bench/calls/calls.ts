@@ -19,7 +19,7 @@ const MOST_RATIO = 1.2;
 const WIDTHS = [34, 12, 10, 9, 10];
 
 /** Prints a table in Markdown, and returns whether calls to another host cost about as much as those to loopback. */
-export const measureCalls = (print: (line: string) => void, { calls = 150, rounds = 7 } = {}): Promise<boolean> =>
+export const measureCalls = (print: (line: string) => void, { calls = 150, rounds = 51 } = {}): Promise<boolean> =>
   withStops(async (defer) => {
     const { root } = await loadLastRelease(defer);
     const { baseUrl, stop } = await startOnFile(undefined, { CAIRN_ALLOW_HOST: OTHER_HOST });
