@@ -159,3 +159,15 @@ describe("an incorrect history of clients", () => {
     expect([...new Set(bad.map(([name]) => name))].toSorted()).toEqual(Object.keys(promises).toSorted());
   });
 });
+
+it.each([
+  [16, undefined, ["wrong history"]],
+  [17, undefined, []],
+  [17, "p2", ["wrong history"]],
+])("with %i consumers, a run of p1 that names %s has the anomalies %j", (length, consumer, expected) => {
+  const line = "POST /queues/q/deliveries {} → 200";
+  const acquires = Array.from({ length }, (_, i): Line => ({ what: "call", who: `p${i}`, line }));
+  const end: Line[] = [...rows("a"), ...effects("a"), { what: "shown done", message: "a", consumer }];
+
+  expect(anomaliesIn([send("a"), told("a"), ...acquires, handled("a"), ...end])).toEqual(expected);
+});

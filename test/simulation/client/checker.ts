@@ -1,4 +1,5 @@
 /** Holds the rows of the database against the messages. */
+import { CONSUMERS_PER_BATCH } from "../../../shared/domain/limits.ts";
 import { described, type Event } from "./history.ts";
 
 export const promises = {
@@ -117,6 +118,7 @@ const rowAndMessage = (
   const [shown, handled] = [all(events, "shown done"), arrivals.filter(({ what }) => what !== "drained")];
   const hadIt = (consumer: string | undefined): boolean =>
     consumer === "push" ||
+    (consumer === undefined && hasTooManyConsumers(send.queue, history)) ||
     [...all(events, "handle"), ...all(events, "plainly handled")].some(({ who }) => who === consumer);
   const told = send.fate === "undone" ? undefined : result?.result;
   const isCancelled = all(events, "shown cancelled").length > 0;
@@ -151,6 +153,12 @@ const rowAndMessage = (
     ],
   ];
   return breaches.flatMap(([holds, name, says]) => (holds ? anomaly(name, `${send.message} ${says}`, events) : []));
+};
+
+/** docs/guides/history.md: a batch keeps only so many names, and the runs of further consumers have none. */
+const hasTooManyConsumers = (queue: string, history: readonly Event[]): boolean => {
+  const acquires = all(history, "call").filter(({ line }) => line.startsWith(`POST /queues/${queue}/deliveries `));
+  return new Set(acquires.map(({ who }) => who)).size > CONSUMERS_PER_BATCH;
 };
 
 /** docs/guides/running-jobs.md: if the service dies during a cancel, the repeated call may answer `none`. */
