@@ -5,6 +5,7 @@ import { once } from "node:events";
 import { Readable } from "node:stream";
 import { fileURLToPath } from "node:url";
 import { it } from "vitest";
+import { isFull } from "../support/suite/size.ts";
 import {
   type Bench,
   databaseKinds,
@@ -30,6 +31,11 @@ if (isPostgres) await loadOrms();
 const { newBench, forEach } = useBenches();
 const allKinds = [...handlerKinds, ...onlyOnce("queue: deliveries")];
 const patiently = { timeout: 180_000, interval: 100 };
+/**
+ * In a full run, each test has some 20 services in this process, so the tests take turns. On a busy machine, the polls of five such
+ * tests would use up the process's CPU time, and healthy calls would time out.
+ */
+const together = isFull && isPostgres ? it : it.concurrent;
 
 /** Begins a fault, and returns a function that ends it. */
 type Fault = (bench: Bench) => Promise<() => unknown>;
@@ -70,7 +76,7 @@ const answers = new Map<string, () => Promise<Response>>();
 const problem = (status: number, fields: object) => async () =>
   Response.json({ detail: "a fault", ...fields }, { status });
 
-it.concurrent.each([
+together.each([
   ["down", 0, ofCairn(down)],
   ["silent", 1, ofCairn(never)],
   ["throttled", 2, ofCairn(problem(429, { code: "too-many-requests", retryable: true }))],
@@ -121,7 +127,7 @@ const strikeDatabases = (each: typeof forEach, turn: number, ofSql: Fault, ofDyn
     strike(bench, bench.store === "DynamoDB" ? ofDynamo : ofSql),
   );
 
-it.concurrent.each<[string, number, Fault, Fault]>([
+together.each<[string, number, Fault, Fault]>([
   ["down", 1, databaseDown, ofTable(refused)],
   ["silent", 0, silentWire, silentTable],
   ["throttled", 3, ({ shop }) => shop.useUpConnections(), ofTable(refusal("ThrottlingException"))],
@@ -129,7 +135,7 @@ it.concurrent.each<[string, number, Fault, Fault]>([
 
 const allSqlKinds = [...sqlKinds, ...ormKinds];
 
-it.concurrent.each([
+together.each([
   ["ends its connections", 0, ({ shop }: Bench) => shop.endConnections()],
   ["loses its connections", 1, ({ wire }: Bench) => wire.cut()],
 ])("the SQL database %s, and is back before the handler's next statement", (_, turn, interrupt) =>
@@ -146,7 +152,7 @@ it.concurrent.each([
   }),
 );
 
-it.concurrent("the SQL database loses a connection at COMMIT, and works otherwise", () =>
+together("the SQL database loses a connection at COMMIT, and works otherwise", () =>
   forEach(some(allSqlKinds, 2), {}, async (bench) => {
     bench.wire.next = { at: COMMIT, server: "gone" };
     await bench.send("abc");
@@ -155,9 +161,10 @@ it.concurrent("the SQL database loses a connection at COMMIT, and works otherwis
     for (const socket of bench.wire.silent) socket.end();
 
     await bench.expectEnd("abc");
-  }));
+  }),
+);
 
-it.concurrent("the SQL database goes down during COMMIT", () =>
+together("the SQL database goes down during COMMIT", () =>
   forEach(some(allSqlKinds, 1), {}, async (bench) => {
     const { admin, name, column } = bench.shop;
     const { stall, state, stalled, resume } = byDialect({
@@ -188,9 +195,10 @@ it.concurrent("the SQL database goes down during COMMIT", () =>
     await bench.send("d");
 
     await bench.expectEnd("abcd");
-  }));
+  }),
+);
 
-it.concurrent("a handler times out because the SQL database is silent", () =>
+together("a handler times out because the SQL database is silent", () =>
   forEach(some(allSqlKinds, 3), { postgres: { databaseTimeoutMs: 1_000 } }, async (bench) => {
     let isOver = false;
     await bench.send("abc");
@@ -203,9 +211,10 @@ it.concurrent("a handler times out because the SQL database is silent", () =>
     [isOver, bench.wire.isDown] = [true, false];
 
     await bench.expectEnd("abc");
-  }));
+  }),
+);
 
-it.concurrent("a handler times out while the SQL database stalls, and the probe outlasts the stall", async () => {
+together("a handler times out while the SQL database stalls, and the probe outlasts the stall", async () => {
   const bench = await newBench("SQL: consume");
   const { lock, unlock, waiting } = byDialect({
     postgres: {
@@ -233,7 +242,7 @@ it.concurrent("a handler times out while the SQL database stalls, and the probe 
   await bench.expectEnd("a");
 });
 
-it.concurrent("a handler hangs", () =>
+together("a handler hangs", () =>
   forEach(some([...handlerKinds, ...ormKinds], 0), { maxDeliveries: 2 }, async (bench) => {
     await bench.send(["a", "hang", "b"]);
     const hanging = hang();
@@ -242,9 +251,10 @@ it.concurrent("a handler hangs", () =>
     });
 
     await bench.expectEnd("ab", ["hang"]);
-  }));
+  }),
+);
 
-it.concurrent.each([
+together.each([
   ["its own code", "select 1", () => true],
   ["a statement", `select ${sleepForAnHour}`, isClosable],
 ])("frees the locks of a handler that hangs in %s, with each adapter", (_, statement, isFreed) =>
