@@ -253,7 +253,7 @@ describe("a start", () => {
       npmStart([], { PORT: "0", CAIRN_DATA: join(file, "below") }),
       npmStart([], { PORT: "0", CAIRN_DATA: inUse.dataDir }),
       npmStart([], { PORT: "http", CAIRN_DATA: join(folder, "never") }),
-      npmStart(["--port", "1"], { CAIRN_DATA: join(folder, "never") }),
+      npmStart(["--prot", "1"], { CAIRN_DATA: join(folder, "never") }),
     ]);
     expect(failures.map(({ stderr }) => stderr)).toEqual([
       `cairn: port ${port} is in use: set PORT to another one\n`,
@@ -261,7 +261,7 @@ describe("a start", () => {
       expect.stringMatching(/^cairn: cannot write to the data folder .*\/below \(CAIRN_DATA\): .*\n$/),
       expect.stringMatching(/^cairn: Cairn is already running on the data folder .*\/used: stop it, .*\n$/),
       expect.stringMatching(/^cairn: PORT must be .*\n$/),
-      expect.stringMatching(/^cairn: unknown argument --port.*\n$/),
+      expect.stringMatching(/^cairn: unknown argument --prot.*\n$/),
     ]);
     for (const { code, stdout } of failures) expect([code, stdout]).toEqual([1, ""]);
   });
