@@ -17,7 +17,7 @@ export const routesByFunction: ReadonlyMap<string, readonly DescribedRoute[]> = 
 );
 
 /**
- * The routes that had another function in the last release, with that function. An update changes its code before it switches the
+ * The routes that had another function in an earlier release, with that function. An update changes its code before it switches the
  * route, so it must still serve the route, or calls would fail in between.
  */
 export const formerFunctionOf: ReadonlyMap<string, string> = new Map([["GET /queues/{queue}/outcomes", "api/write"]]);

@@ -27,7 +27,7 @@ interface Work {
 
 interface Setup {
   readonly name: string;
-  /** The row that this one is compared with: the last release on the same host. */
+  /** The row that this one is compared with: the last release on the same host, with the same history. */
   readonly base?: string;
   readonly client: Partial<Stage>;
 }
@@ -79,12 +79,14 @@ const startSetups = async (defer: Defer): Promise<readonly Setup[]> => {
     withPostgres: released.withPostgres,
     schema: newName(),
   });
+  const bare = `${lastRelease}, no history`;
   const elsewhere = `${lastRelease}, other host`;
   return [
-    { name: lastRelease, client: old(await start("off", root)) },
-    { name: "today, no history", base: lastRelease, client: today(await start("off")) },
+    { name: bare, client: old(await start("off", root)) },
+    { name: "today, no history", base: bare, client: today(await start("off")) },
+    { name: lastRelease, client: old(await start("all", root)) },
     { name: "today", base: lastRelease, client: today(await start("all")) },
-    { name: elsewhere, client: old(onOtherHost(await start("off", root))) },
+    { name: elsewhere, client: old(onOtherHost(await start("all", root))) },
     { name: "today, other host", base: elsewhere, client: today(onOtherHost(await start("all"))) },
   ];
 };

@@ -56,6 +56,7 @@ async function fill(open: () => Promise<NewStore>, given: Pick<Stage, "code" | "
     store: storage.store(),
     deliveries: {},
     jobs: {},
+    answers: {},
     files: {},
     wait: (seconds) => {
       aheadMs += seconds * 1_000;
@@ -82,10 +83,11 @@ function silentSource(): MessageSource {
 }
 
 /** What the service says last. */
-async function factsOf({ c, deliveries, jobs }: Stage): Promise<object> {
+async function factsOf({ c, deliveries, jobs, answers }: Stage): Promise<object> {
   const queues = await queuesOf(c);
   const { storeId, changeCounter, level } = expectOk(await c.storeStatus());
-  return { writtenAt: new Date(Date.now()).toISOString(), storeId, level, changeCounter, deliveries, jobs, queues };
+  const writtenAt = new Date(Date.now()).toISOString();
+  return { writtenAt, storeId, level, changeCounter, deliveries, jobs, answers, queues };
 }
 
 /** The worker changes these as soon as a service starts. */

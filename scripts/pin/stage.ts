@@ -7,6 +7,7 @@ import type { ScannableStore } from "../../shared/store/port.ts";
 import type { Client } from "../../test/support/http/client.ts";
 import type { MessageInput } from "../../test/support/http/shapes.ts";
 import { expectOk, take } from "../../test/support/steps/moves.ts";
+import { allRecords } from "../../test/support/tables/all-records.ts";
 import type { Kind } from "../../test/system/upgrade/releases.ts";
 import type { Code } from "./code.ts";
 
@@ -27,6 +28,8 @@ export interface Stage {
   /** The ids of deliveries that the tests settle, and of jobs that they wait for, by a name that they know. */
   readonly deliveries: Record<string, string>;
   readonly jobs: Record<string, string>;
+  /** What the release has answered to calls that the tests repeat, by a name that they know. */
+  readonly answers: Record<string, unknown>;
   /** Files that belong to this store, by their paths. */
   readonly files: Record<string, string>;
   /** Moves the clock forward. */
@@ -76,3 +79,12 @@ export async function until(what: string, isReached: () => Promise<boolean>): Pr
     assert(performance.now() < sinceMs + PATIENCE_MS, `gave up waiting until ${what}`);
   }
 }
+
+/** Searches a queue that has no message to give, until its record with this sort key has the attribute. */
+export const searchUntil = ({ c, store, wait }: Stage, queue: string, sk: string, attribute: string): Promise<void> =>
+  until(`the record ${sk} of ${queue} has ${attribute}`, async () => {
+    wait(6);
+    assert.deepEqual(await take(c, queue), []);
+    const own = (await allRecords(store)).filter(({ pk }) => String(pk).startsWith(`QUEUE#${queue}#`));
+    return own.some((item) => item.sk === sk && attribute in item);
+  });

@@ -1,19 +1,22 @@
 import type { Work } from "../stage.ts";
 import { clientOnMysql, clientOnPostgres } from "./clients.ts";
-import { keys, largeAnswer, rememberedAnswers } from "./keys.ts";
+import { deflatedRuns, history, namedConsumers } from "./history.ts";
+import { keys, largeAnswer, rememberedAnswers, rememberedDeletion } from "./keys.ts";
 import { bodies, delays, failures, groups, limits, pendingCommands, preparedBranches } from "./messages.ts";
 import { cursorAndCollisions, restore, sharedToken } from "./operations.ts";
 import { packsWithKeys, plainPacks } from "./packs.ts";
 import { pausedPush, sqsQueues } from "./push-and-sqs.ts";
 import { delayIndex, grownQueue, lanes, pauseAndRate, quietList, runs } from "./receiving.ts";
 import { results } from "./results.ts";
-import { slots, tenants } from "./tenants.ts";
+import { runningJobs } from "./running-jobs.ts";
+import { slots, tenantSpans, tenants } from "./tenants.ts";
 import { timers, wideTimers } from "./timers.ts";
 
 /** Runs in this order, in each kind of store. To pin a new kind of record, add its work here. */
 export const allWork: readonly Work[] = [
   restore,
-  // First, because it runs the schedule, which would change the records of other work.
+  // First, because they run the schedule, which would change the records of other work.
+  history,
   timers,
   wideTimers,
   bodies,
@@ -29,12 +32,17 @@ export const allWork: readonly Work[] = [
   pauseAndRate,
   keys,
   rememberedAnswers,
+  rememberedDeletion,
   largeAnswer,
   plainPacks,
   packsWithKeys,
   tenants,
   slots,
+  tenantSpans,
   results,
+  runningJobs,
+  deflatedRuns,
+  namedConsumers,
   clientOnPostgres,
   clientOnMysql,
   cursorAndCollisions,

@@ -48,3 +48,11 @@ export const largeAnswer: Work = async ({ c, kind }) => {
   expectOk(await c.call("POST", "/queues/bulk/messages", { body, headers: once("bulk") }), 201);
   while (expectOk(await c.purge("bulk")).more);
 };
+
+/** A deletion has remembered which queue it meant, and a new queue has taken that name. */
+export const rememberedDeletion: Work = async ({ c }) => {
+  await declare(c, { replaced: {} });
+  expectOk(await c.call("DELETE", "/queues/replaced", { headers: { "idempotency-key": "deletion" } }), 204);
+  await declare(c, { replaced: {} });
+  await send(c, "replaced", "of the new queue");
+};

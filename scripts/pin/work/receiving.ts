@@ -1,8 +1,7 @@
 /** The records that decide which message a consumer gets next. */
 import assert from "node:assert/strict";
-import { drain, expectOk, take } from "../../../test/support/steps/moves.ts";
-import { allRecords } from "../../../test/support/tables/all-records.ts";
-import { declare, HOUR, lease, type Stage, send, until, type Work } from "../stage.ts";
+import { drain, expectOk } from "../../../test/support/steps/moves.ts";
+import { declare, HOUR, lease, searchUntil, send, type Work } from "../stage.ts";
 
 export const grownQueue: Work = async ({ c }) => {
   await declare(c, { grown: {} });
@@ -71,12 +70,3 @@ export const quietList: Work = async (stage) => {
   }
   await searchUntil(stage, "quiet", "LIST", "q");
 };
-
-/** Searches a queue that has no message to give, until its record with this sort key has the attribute. */
-const searchUntil = ({ c, store, wait }: Stage, queue: string, sk: string, attribute: string): Promise<void> =>
-  until(`the record ${sk} of ${queue} has ${attribute}`, async () => {
-    wait(6);
-    assert.deepEqual(await take(c, queue), []);
-    const own = (await allRecords(store)).filter(({ pk }) => String(pk).startsWith(`QUEUE#${queue}#`));
-    return own.some((item) => item.sk === sk && attribute in item);
-  });

@@ -1,8 +1,8 @@
-/** Tenants that take turns, and the slots of tenants with a limit. */
+/** Tenants that take turns, and the slots and spans of tenants with a limit. */
 import { expectOk, expectXa } from "../../../test/support/steps/moves.ts";
 import { jobsOf } from "../../../test/support/steps/tenants.ts";
 import { timersOn } from "../../../test/support/steps/timers.ts";
-import { declare, HOUR, send, sendAndLease, type Work } from "../stage.ts";
+import { declare, HOUR, searchUntil, send, sendAndLease, type Work } from "../stage.ts";
 
 /** One tenant floods the queue. The others have a job that waits, a dead letter, a timer and a prepared send. */
 export const tenants: Work = async ({ c }) => {
@@ -30,4 +30,21 @@ export const slots: Work = async ({ c, deliveries }) => {
     await send(c, "slots", ...jobs.slice(limit));
   }
   expectXa(await c.prepare("1.08.", { accept: [String(deliveries["held 0"])] }), "XA_OK");
+};
+
+/**
+ * In each queue, a search has passed the flood of a tenant at its limit of 1. That is the queue's limit in `spans`, and the jobs' own in
+ * `delay-spans`, whose span also has a delayed job. The last jobs have a higher limit, so only a wrong span can hold them back.
+ */
+export const tenantSpans: Work = async (stage) => {
+  const { c, deliveries } = stage;
+  await declare(c, { spans: { tenants: true, maxPerTenant: 1 }, "delay-spans": { tenants: true } });
+  const free = { tenant: "flood", maxPerTenant: 5 };
+  for (const [queue, limit] of Object.entries({ spans: {}, "delay-spans": { maxPerTenant: 1 } })) {
+    deliveries[queue] = await sendAndLease(c, queue, { body: "running", tenant: "flood", ...limit });
+    for (const job of jobsOf("flood", 20)) await send(c, queue, { ...job, ...limit });
+    if (queue === "delay-spans") await send(c, queue, { ...free, body: "delayed", delaySeconds: HOUR / 2 });
+    await searchUntil(stage, queue, "DELAYS", "n");
+    await send(c, queue, { ...free, body: "behind" });
+  }
 };

@@ -30,7 +30,12 @@ import { serveCopy, servePostgresCopy } from "./serve-copy.ts";
 
 /** What the old version answered just before it stopped. */
 interface Facts extends Pick<OldTable, "writtenAt" | "storeId" | "changeCounter" | "deliveries"> {
-  readonly queues: readonly { readonly queue: string }[];
+  readonly queues: readonly QueueFacts[];
+}
+
+interface QueueFacts {
+  readonly queue: string;
+  readonly stats: { readonly tenantsAtLimit?: readonly { readonly tenant: string }[] };
 }
 
 interface Opened {
@@ -42,6 +47,12 @@ interface Opened {
 const HOUR_MS = 3_600_000;
 
 const bodies = (messages: readonly { readonly body: string }[]): string[] => messages.map(({ body }) => body);
+
+/** Tenants with the same number of waiting jobs are listed in any order. */
+function withSortedTenants(view: QueueFacts): QueueFacts {
+  const tenantsAtLimit = view.stats.tenantsAtLimit?.toSorted((a, b) => a.tenant.localeCompare(b.tenant));
+  return { ...view, stats: { ...view.stats, ...(tenantsAtLimit && { tenantsAtLimit }) } };
+}
 
 describe.each(releases)("a SQLite file that commit %s wrote", (release) =>
   opensWhole(
@@ -123,7 +134,7 @@ function opensWhole(open: () => Promise<Opened>, start = open): void {
     expect(Number(changeCounter)).toBeGreaterThanOrEqual(Number(old.changeCounter));
     // A start without `--push` ends that queue's subscription.
     for (const queue of old.queues.filter(({ queue }) => queue !== "pushed")) {
-      expect(expectOk(await c.getQueue(queue.queue))).toMatchObject(queue);
+      expect(withSortedTenants(expectOk(await c.getQueue(queue.queue)))).toMatchObject(withSortedTenants(queue));
     }
     expect(expectOk(await c.recovery()).unreadable).toEqual([]);
 

@@ -55,6 +55,13 @@ export const apps: Record<string, () => Record<string, Stack>> = {
     new CairnSchedule(tenants, "Nightly", { cairn, queue, ...schedule });
     return { tenants };
   },
+  history: () => {
+    const history = new Stack(emptyApp(), "Mails");
+    const cairn = new Cairn(history, "Cairn", { history: "all" });
+    const kept = { doneSeconds: 3_600, failedSeconds: 86_400, bodyBytes: 200 };
+    new CairnQueue(history, "Mails", { cairn, queueName: "mails", history: kept });
+    return { history };
+  },
 };
 
 /** Cairn in one stack, and an application in another. `isEmpty`: the application uses nothing of Cairn. */

@@ -80,6 +80,7 @@ it("the client keeps each import path of the releases", () => {
   expect(paths("dd45688")).toEqual([".", "./postgres", "./mysql", "./dynamodb", ...adapters]);
   expect(paths("7dbf3cb1")).toEqual(paths("dd45688"));
   expect(paths("a50f4b1d").toSorted()).toEqual([...paths("dd45688"), "./pglite", "./sequelize"].toSorted());
+  expect(paths("517399ba")).toEqual(paths("a50f4b1d"));
 });
 
 it.each(pinned)("the client keeps the public types of $path in commit $release", ({ old, now }) => {
