@@ -3,7 +3,8 @@ import { InvalidArgumentError, Option } from "commander";
 import type { Query } from "../client/src/queues/matching.ts";
 import { isShortText } from "../client/src/sending/limits.ts";
 import { epochMsOf } from "../client/src/times.ts";
-import { type CairnCommand, millisecondsIn } from "./command.ts";
+import { millisecondsIn } from "../local/time-as-typed.ts";
+import type { CairnCommand } from "./command.ts";
 import { Failure } from "./failure.ts";
 import type { Service } from "./service/service.ts";
 

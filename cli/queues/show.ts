@@ -1,6 +1,7 @@
 import type { EndedLeases, Queue } from "../../client/src/api.ts";
 import { ifExists } from "../../client/src/errors.ts";
 import type { QueueSettings } from "../../client/src/queues/queue.ts";
+import { inUnit, millisecondsIn } from "../../local/time-as-typed.ts";
 import { changeBody } from "../../shared/api/requests/queues.ts";
 import { queueFacts } from "../../shared/diagnosis/descriptions.ts";
 import {
@@ -27,7 +28,7 @@ import {
 import { age, counted, left, oneLine } from "../../shared/diagnosis/words.ts";
 import { historyByMode, isHistoryMode } from "../../shared/domain/history.ts";
 import { unusedSettings } from "../../shared/domain/optional-settings.ts";
-import { inUnit, millisecondsIn, TIME_SHAPE } from "../command.ts";
+import { TIME_SHAPE } from "../command.ts";
 import { Failure } from "../failure.ts";
 import { facts, paragraphs, type Report, type Steps } from "../service/report.ts";
 import type { Service } from "../service/service.ts";

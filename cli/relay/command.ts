@@ -1,6 +1,7 @@
 import { Argument, InvalidArgumentError } from "commander";
 import { type Kind, kindOf } from "../../local/database-url.ts";
-import { type CairnCommand, countUpTo, inUnit, repeated, secondsUpTo } from "../command.ts";
+import { inUnit } from "../../local/time-as-typed.ts";
+import { type CairnCommand, countUpTo, repeated, secondsUpTo } from "../command.ts";
 import { misuse } from "../failure.ts";
 import { databaseUrlOf } from "./database-url.ts";
 import { dialects } from "./databases.ts";
