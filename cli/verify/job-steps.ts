@@ -3,7 +3,7 @@ import type { Accepted, Enqueued, KeyedMessages, Removed } from "../../client/sr
 import type { Calls } from "./calls.ts";
 import { type CheckedQueue, check, KEY, message } from "./checked-queue.ts";
 import { newQueue } from "./feature-steps.ts";
-import { NotOffered } from "./optional-steps.ts";
+import { needFeature } from "./optional-steps.ts";
 import { LONG_SECONDS, type Resources } from "./resources.ts";
 
 export async function cancel(calls: Calls, own: Resources): Promise<void> {
@@ -53,11 +53,7 @@ interface RunningJob {
 
 async function startJob(calls: Calls, own: Resources, feature: string): Promise<RunningJob> {
   const queue = await newQueue(calls, own, feature);
-  if (!calls.supports(feature)) {
-    throw new NotOffered([
-      `the service doesn't name the feature ${feature}, which came with version 0.5: upgrade it, and let any proxy pass the header Cairn-Features`,
-    ]);
-  }
+  needFeature(calls, feature);
   await queue.send([message("job", { key: KEY })]);
   const deliveryIds = await queue.receive("a message with a key must arrive", ["job"]);
   return { queue, deliveryIds, keyPath: `/queues/${queue.name}/keys?${new URLSearchParams({ key: KEY })}` };

@@ -1,5 +1,5 @@
 /** Steps for routes that a working service may lack, or that the caller's IAM policy may not include. */
-import type { ManyResults, StoreStatus } from "../../client/src/api.ts";
+import type { Deliveries, ManyResults, StoreStatus, Verb } from "../../client/src/api.ts";
 import type { Route, Scope } from "../../shared/api/route.ts";
 import { type Action, scopeOfAction } from "../../shared/api/sqs.ts";
 import { LOWEST_LEVEL } from "../../shared/domain/level.ts";
@@ -22,6 +22,39 @@ export async function level(calls: Calls, _: Resources, store: Store): Promise<v
   const reading = calls.call<Partial<StoreStatus>>(route.method, route.path);
   // Version 0.1 knows nothing of levels.
   store.level = (await ifOffered(reading, notesOnNewRoute("levels", "0.2", route, "transact"))).level ?? LOWEST_LEVEL;
+}
+
+const WITHOUT_COMMIT_AND_ACQUIRE = "consumers work without it, but make more calls for each message of a backlog";
+
+/** A consumer with a backlog commits its branch and leases the next message in one call, which needs a permission of its own. */
+export async function commitAndAcquire(calls: Calls, own: Resources): Promise<void> {
+  needFeature(calls, "commit-and-acquire");
+  const xid = own.consumerXid;
+  const queue = new CheckedQueue(calls, own.queue("consumer"));
+  await own.createQueue(calls, "consumer");
+  await queue.send([message("old")]);
+  const accept = await queue.receive("a sent message must arrive", ["old"]);
+  await own.ownBranch(xid, calls.call("POST", `/dtx/${xid}/prepare`, { accept }));
+  await queue.send([message("next")]);
+
+  const committing = calls.call<Verb & Deliveries>("POST", `/consumers/${queue.name}/commit`, { xid, maxMessages: 1 });
+  const route = { method: "POST", path: "/consumers/{queue}/commit" } as const;
+  const { xa, deliveries } = await ifOffered(committing, {
+    missing: [
+      "the service has no commit-and-acquire, which came with version 0.5: upgrade it",
+      WITHOUT_COMMIT_AND_ACQUIRE,
+    ],
+    forbidden: [
+      `you need execute-api:Invoke on ${resourceOf(route)}`,
+      `in CDK: cairn.grant(role, "transact", "receive"), and deploy the role's stack again`,
+      WITHOUT_COMMIT_AND_ACQUIRE,
+    ],
+  });
+  check("commit-and-acquire must succeed", xa, "XA_OK");
+  await queue.find("commit-and-acquire must remove what it has accepted", "old", "gone");
+  own.disown(xid);
+  const delivered = deliveries.map(({ messageId }) => messageId);
+  check("commit-and-acquire must deliver the next message", delivered, ["next"]);
 }
 
 const WITHOUT_SHARED_CALLS = "clients work without it, but make a call for each transaction, which costs more";
@@ -101,6 +134,14 @@ export async function sqs(calls: Calls, own: Resources): Promise<void> {
       "let programs with that SDK call through cairn proxy",
     ]);
   });
+}
+
+/** For the features of version 0.5, which clients use only if the service names them. */
+export function needFeature(calls: Calls, feature: string): void {
+  if (calls.supports(feature)) return;
+  throw new NotOffered([
+    `the service doesn't name the feature ${feature}, which came with version 0.5: upgrade it, and let any proxy pass the header Cairn-Features`,
+  ]);
 }
 
 type Notes = Record<"missing" | "forbidden", readonly string[]>;

@@ -42,6 +42,8 @@ export class Resources {
   readonly xids = { commit: `${this.#xidPrefix}01`, rollback: `${this.#xidPrefix}02` } as const;
   /** Of the branches that share their calls. */
   readonly sharedXids = [`${this.#xidPrefix}03`, `${this.#xidPrefix}04`] as const;
+  /** Of the branch whose commit also acquires. */
+  readonly consumerXid = `${this.#xidPrefix}05`;
 
   queue(purpose: string): string {
     return `${this.prefix}-${purpose}`;

@@ -15,7 +15,7 @@ const GRACE_MS = 3_000;
 const TIME_IS_OVER = "the time is over: read the service's logs, or raise --timeout";
 
 /** Runs the steps, and then removes what they have created, whatever has happened. */
-export async function verify(connection: Connection, timeoutMs: number): Promise<Report> {
+export async function verify(connection: Connection, timeoutMs: number, isPriced: boolean): Promise<Report> {
   const own = new Resources();
   const deadline = abortAfter(timeoutMs * 0.75, TIME_IS_OVER);
   const interrupt = new AbortController();
@@ -42,7 +42,7 @@ export async function verify(connection: Connection, timeoutMs: number): Promise
     await resultOf(cleanUp, new Calls(connection, abortAfter(timeoutMs * 0.25, TIME_IS_OVER).signal), own, store),
   );
   if (!isVerified) process.exitCode = 1;
-  return reportOf(isVerified, results, own.left, store.level);
+  return reportOf(isVerified, results, own.left, { level: store.level, isPriced });
 }
 
 /** For a service that has not answered a first call. */

@@ -28,7 +28,7 @@ it("the old service is named as the cause, and today's joins the job that it has
   expect((await cairn("queue", name)).out).toContain("1 message leased by consumers\n");
   expect(await cairn("verify", "--timeout=10m")).toMatchObject({
     code: 0,
-    out: expect.stringContaining("the feature join"),
+    out: expect.stringMatching(/the feature join.*the feature commit-and-acquire/s),
   });
   await older.stop();
 
