@@ -1,6 +1,7 @@
 /** Test files share a process: each must leave it as it found it. */
 import fc from "fast-check";
 import { afterAll, aroundAll, vi } from "vitest";
+import { removeAssemblies } from "./suite/assemblies.ts";
 // A module that imports `setTimeout` keeps the one that it found, so these two must have replaced it before any is loaded.
 import { withoutLeftovers } from "./suite/leftovers.ts";
 import "../simulation/scheduler/virtual.ts";
@@ -20,4 +21,5 @@ afterAll(() => {
   if (process.umask() !== umask) process.umask(umask);
   for (const name of Object.keys(process.env)) if (!(name in environment)) delete process.env[name];
   Object.assign(process.env, environment);
+  removeAssemblies();
 });
