@@ -53,6 +53,8 @@ export interface Database<Tx> {
   start?(): Promise<void>;
   /** @internal The driver has a `query_timeout`, as far as the adapter can see. */
   readonly hasQueryTimeout?: boolean;
+  /** @internal A statement may overtake an earlier one that has not been awaited. Such an ORM must have no cursors. */
+  readonly reordersStatements?: boolean;
   /** @internal The process goes on when the server ends a connection. */
   readonly survivesDisconnects?: boolean;
   /** @internal The database runs inside this process, and no other process can reach it. */

@@ -1,5 +1,5 @@
 import type { Marks } from "../../queues/collector.ts";
-import { endsWithin } from "../../waiting.ts";
+import { endsWithin, nextTurn } from "../../waiting.ts";
 import type { Rows } from "../sql/connection.ts";
 import { hasCode, statementFailed, unlessFailedBefore } from "./errors.ts";
 import { setLocal } from "./settings.ts";
@@ -9,6 +9,7 @@ export type Query = (text: string, values?: readonly unknown[]) => Promise<Rows>
 /** An SQL condition: this connection is in a transaction that the client has marked, or in one around it. */
 export const IS_INSIDE = "coalesce(current_setting('cairn.mark_0', true), '') <> ''";
 
+/** How long a send waits for its mark. */
 const BLOCKED_MS = 250;
 /** Further marks share one setting. A session never forgets a setting's name, and each new one takes longer to add. */
 const OWN_SETTINGS = 32;
@@ -22,16 +23,19 @@ let transactions = 0;
  * Shows what other code has done to a transaction. A mark is a setting that is local to the transaction, so PostgreSQL undoes it
  * with its savepoint. Mark 0 is set before other code can reach the connection: it is lost only when the transaction ends.
  * Until then nothing can be undone, so no statement is spent on marks.
+ *
+ * A send queues its mark on the connection at once, where an INSERT in its place would be. Only that position decides its fate.
  */
 export class TransactionMarks implements Marks {
   readonly #query: Query;
   readonly #mayDo: boolean;
+  readonly #keepsOrder: boolean;
   /** Tells these marks from those of an earlier part of the same outer transaction. */
   readonly #number = ++transactions;
   readonly #value = `'${this.#number}'`;
   #count = 0;
-  /** A mark whose statement waits for another. No later savepoint can have been awaited yet. */
-  #blocked: number | undefined;
+  /** The number of marks whose sends have stopped waiting for them. */
+  #overdue = 0;
   #first: Promise<unknown> | undefined;
   #shared: Promise<number> | undefined;
   /** An SQL condition: no rollback to a savepoint has made the answer of `remaining` wrong. */
@@ -39,7 +43,9 @@ export class TransactionMarks implements Marks {
   /** The server's id of the transaction, if `remaining` has found that it has written. */
   transactionId: string | undefined;
 
-  constructor(query: Query, mayDo: boolean) {
+  /** `keepsOrder`: no later statement can overtake a mark that has not been awaited. */
+  constructor(query: Query, mayDo: boolean, keepsOrder: boolean) {
+    this.#keepsOrder = keepsOrder;
     this.#query = query;
     this.#mayDo = mayDo;
   }
@@ -56,17 +62,21 @@ export class TransactionMarks implements Marks {
 
   /** Sets mark 0, unless it is set. Call it before each statement that may be a savepoint, or may end the transaction. */
   watch(): Promise<unknown> {
-    this.#shared = undefined;
+    this.noteStatement();
     this.#first ??= this.#setNext();
     // `remaining` reports a failure.
     this.#first.catch(() => {});
     return this.#first;
   }
 
+  /** The application runs a statement. A later send must not share a mark that lies before it. */
+  noteStatement(): void {
+    this.#shared = undefined;
+  }
+
   /** Messages that are sent together share a mark: no savepoint can have been awaited between them. */
   async set(): Promise<number> {
     if (this.#first === undefined) return 0;
-    if (this.#blocked !== undefined) return this.#blocked;
     this.#shared ??= this.#setOrQueue();
     queueMicrotask(() => {
       this.#shared = undefined;
@@ -122,17 +132,19 @@ export class TransactionMarks implements Marks {
     return `current_setting('cairn.mark_${mark}', true) = ${this.#value}`;
   }
 
-  /** An open cursor blocks the connection, and its reader may be waiting for this send. */
+  /**
+   * An open cursor blocks the connection, and its reader may be waiting for this send. So a send doesn't wait long for its mark.
+   * Behind an overdue mark it waits only for one turn of the event loop, in which an ORM passes the statement on to its driver.
+   */
   async #setOrQueue(): Promise<number> {
     const mark = this.#count;
     const setting = this.#setNext().catch(unlessFailedBefore);
-    if (await endsWithin(BLOCKED_MS, setting)) return mark;
-    this.#blocked = mark;
-    const unblocking = setting.finally(() => {
-      this.#blocked = undefined;
-    });
-    this.#first = Promise.all([this.#first, unblocking]);
+    if (!this.#keepsOrder) return setting.then(() => mark);
+    if (this.#overdue === 0 && (await endsWithin(BLOCKED_MS, setting))) return mark;
+    this.#overdue++;
+    this.#first = Promise.all([this.#first, setting.finally(() => this.#overdue--)]).then(() => {});
     this.#first.catch(() => {});
+    await nextTurn();
     return mark;
   }
 

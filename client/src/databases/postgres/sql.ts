@@ -131,7 +131,7 @@ export class Sql<Tx> {
       // The ORM may have given the connection to another caller.
       const query: Query = (...given) =>
         hasEnded ? Promise.reject(watch.failure ?? endedByOthers()) : watch.wait(() => inside(...given));
-      const marks = new TransactionMarks(query, this.mayDo);
+      const marks = new TransactionMarks(query, this.mayDo, !this.database.reordersStatements);
       try {
         if (!this.isPool) await marks.watch();
         open = { client, query, marks, watch, needsStandby: owner === "client" };

@@ -58,6 +58,8 @@ export const fromPrisma = <Tx extends Runner, Options>(
     withPool(pool, {
       orm: prisma,
       survivesDisconnects: true,
+      // Prisma runs the statements of one tick as a batch, one after the other. Those of a later tick don't wait for it.
+      reordersStatements: true,
       hasQueryTimeout: Boolean(factory.config?.query_timeout),
       ...(isPg && pool === undefined && { start: () => tapHiddenPools(factory) }),
       transaction: (work) => prisma.$transaction(work, options),
