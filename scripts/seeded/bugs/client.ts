@@ -217,15 +217,15 @@ export const client: readonly Bug[] = [
     name: "mysql-ended-unnoticed",
     rule: "A transaction that the server has ended commits nothing that came later.",
     file: "client/src/databases/mysql/user-transaction.ts",
-    find: "await guard.check();\n      await finish",
-    replace: "await finish",
+    find: "await guard.check();",
+    replace: "",
   },
   {
     name: "mysql-savepoint-ignored",
     rule: "A rollback to a savepoint undoes the accepts and timers since then.",
     file: "client/src/databases/mysql/guard.ts",
     find: "if (!this.#mayHaveSavepoints) return 0;",
-    replace: "if (this.#markers.length === 0) return 0;",
+    replace: "if (this.#newestMark === 0) return 0;",
   },
   {
     name: "mysql-within-unchecked",

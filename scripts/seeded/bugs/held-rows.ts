@@ -62,7 +62,7 @@ export const heldRows: readonly Bug[] = [
     name: "held-rows-miss-early-commit",
     rule: "On MySQL, a statement that commits early commits the held messages, too.",
     file: "client/src/databases/mysql/user-transaction.ts",
-    find: "await held.place(await guard.remaining());",
-    replace: "",
+    find: "send, copies.before(text)",
+    replace: "send",
   },
 ];

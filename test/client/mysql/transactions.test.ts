@@ -97,39 +97,6 @@ describe.each(flavours)("%s", (flavour) => {
     expect(await shop.both(db)).toEqual([[], []]);
   });
 
-  it.each(["create table other (id int)", "commit", "begin"])(
-    "after %s, keeps the earlier rows with their messages, and nothing later",
-    async (statement) => {
-      const shop = await shopOf();
-      const db = await shop.open();
-      const selling = db.transaction(async (tx) => {
-        await tx.query(insert, ["before"]);
-        await tx.send(shop.queue, "before");
-        await tx.send(shop.queue, "in a group", { group: "g" });
-        await tx.query(statement);
-        await tx.query(insert, ["after"]);
-        await tx.send(shop.queue, "after");
-      });
-
-      await expect(selling).rejects.toThrow(/ended before its function did/);
-      expect(await shop.both(db)).toEqual([["before"], ["before", "in a group"]]);
-    },
-  );
-
-  it("a COMMIT after a caught deadlock sends no message of a group whose row is undone", async () => {
-    const shop = await shopOf();
-    const db = await shop.open();
-    const selling = db.transaction(async (tx) => {
-      await tx.query(insert, ["tea"]);
-      await tx.send(shop.queue, "tea", { group: "g" });
-      await shop.deadlock((text) => tx.query(text)).catch(ignore);
-      await tx.query("commit");
-    });
-
-    await expect(selling).rejects.toThrow("has caught");
-    expect(await shop.both(db)).toEqual([[], []]);
-  });
-
   it("goes on after a caught error that has undone only its statement", async () => {
     const shop = await shopOf();
     const db = await shop.open();

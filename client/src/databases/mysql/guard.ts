@@ -1,9 +1,8 @@
-import { newGtrid } from "../../coordinator/branch.ts";
 import type { Marks } from "../../queues/collector.ts";
 import { endedEarly, hasNumber, isConflict, NO_SUCH_SAVEPOINT } from "./errors.ts";
+import { Markers } from "./markers.ts";
 import type { MysqlConnection, Query } from "./pool.ts";
 import type { Session } from "./sql.ts";
-import { deleteByKeys, listOf, literal } from "./text.ts";
 
 /**
  * Notices what a user's function does to its transaction. MySQL ends one silently, after a deadlock or at a statement such as
@@ -14,10 +13,13 @@ import { deleteByKeys, listOf, literal } from "./text.ts";
  * because those can't end a transaction.
  */
 export class Guard implements Marks {
+  /** Mark 0 is the time before any savepoint. It has a row only after `setProvable`. */
+  readonly markers: Markers;
   readonly #session: Session<MysqlConnection>;
-  readonly #table: string;
-  /** The keys of the marker rows. Mark n has the row n - 1, and mark 0 needs none. */
-  readonly #markers: string[] = [];
+  #newestMark = 0;
+  #needsMarkZero = false;
+  /** Settles when each statement that had to wait for its turn has been passed to the driver. */
+  #turn: Promise<void> | undefined;
   #isAutocommit = true;
   #hasRun = false;
   #running = 0;
@@ -29,7 +31,7 @@ export class Guard implements Marks {
   /** The marker rows are in `table`, that of the commit records. */
   constructor(session: Session<MysqlConnection>, table: string) {
     this.#session = session;
-    this.#table = table;
+    this.markers = new Markers(table);
   }
 
   async begin(): Promise<void> {
@@ -37,48 +39,51 @@ export class Guard implements Marks {
   }
 
   /** Runs an ordinary statement of the client. */
-  readonly query: Query = (text) => this.#watch(() => this.#session.query(text));
+  readonly query: Query = (text) => this.#inTurn(() => this.#session.query(text));
 
-  /** Runs a statement of the user. mysql2 runs statements in the order in which it gets them. */
-  run<R>(text: string, send: () => Promise<R>): Promise<R> {
+  /**
+   * Runs a statement of the user. mysql2 runs statements in the order in which it gets them.
+   *
+   * `first` runs before the statement, and all later ones wait for it, so it must use the `query` that it is given.
+   */
+  run<R>(text: string, send: () => Promise<R>, first?: (query: Query) => Promise<void>): Promise<R> {
     if (!this.#hasRun && /^\s*set\s+transaction\b[^;]*(;\s*)?$/i.test(text)) return this.#beginAgain(send);
-    if (!/^\s*(select|insert|update|delete|replace|with)\b[^;]*(;\s*)?$/i.test(text)) this.expectAnything();
-    return this.#watch(send);
+    if (!isOrdinary(text)) this.expectAnything();
+    return this.#inTurn(send, first);
   }
 
   /** Call it before statements that may set a savepoint, or end the transaction. */
   expectAnything(): void {
+    if (this.#mayHaveSavepoints) return;
     this.#hasRun = true;
     this.#mayHaveSavepoints = true;
-    this.#arm();
+    if (this.#needsMarkZero) this.#markZero();
+    else this.#arm();
   }
 
   /** A rollback to a savepoint removes the marker rows that were inserted since. */
-  async set(): Promise<number> {
+  async set(query = this.query): Promise<number> {
     if (!this.#mayHaveSavepoints) return 0;
-    const key = newGtrid("mark-");
-    const mark = this.#markers.push(key);
-    await this.query(`insert into ${this.#table} (gtrid, outcome) values (${literal(key)}, 'mark')`);
+    const mark = ++this.#newestMark;
+    await this.markers.insert(mark, query);
     return mark;
   }
 
+  /** Like `set`, for a mark that must be checked before the transaction's end. `check` would release the user's savepoints. */
+  setProvable(): Promise<number> {
+    this.#needsMarkZero = true;
+    return this.set();
+  }
+
   async remaining(): Promise<ReadonlySet<number>> {
-    if (this.#markers.length === 0) return new Set([0]);
-    const { rows } = await this.query(
-      `select gtrid from ${this.#table} where gtrid in (${listOf(this.#markers)}) limit ${this.#markers.length}`,
-    );
-    const keys = new Set(rows.map(({ gtrid }) => String(gtrid)));
-    if (keys.size > 0) await this.query(deleteByKeys(this.#table, "gtrid", [...keys]));
-    return new Set([0, ...this.#markers.flatMap((key, i) => (keys.has(key) ? [i + 1] : []))]);
+    return new Set([0, ...(await this.markers.remove(this.query))]);
   }
 
   /** Rejects if the transaction has ended. Call it after the last statement of the user's function. */
   async check(): Promise<void> {
     if (this.#armed === undefined) return;
     await this.#armed;
-    await this.#session.query("release savepoint cairn").catch((error) => {
-      throw hasNumber(error, NO_SUCH_SAVEPOINT) ? endedEarly(this.#lastFailure) : error;
-    });
+    await this.#releaseSavepoint();
   }
 
   /** The transaction is about to end. A statement that fails later must not change the connection's settings. */
@@ -86,7 +91,22 @@ export class Guard implements Marks {
     this.#isClosed = true;
   }
 
+  #inTurn<R>(send: () => Promise<R>, first?: (query: Query) => Promise<void>): Promise<R> {
+    if (this.#turn === undefined && first === undefined) return this.#watch(send);
+    const atOnce: Query = (text) => this.#watch(() => this.#session.query(text));
+    // If the transaction had ended before the guard was armed, the marker of mark 0 proves nothing.
+    const ready = Promise.resolve(this.#turn).then(() => first && this.#armed?.then(() => first(atOnce)));
+    const sent = ready.then(() => this.#watch(send));
+    const pass = (): void => {
+      if (this.#turn === turn) this.#turn = undefined;
+    };
+    const turn = ready.then(pass, pass);
+    this.#turn = turn;
+    return sent;
+  }
+
   async #watch<R>(send: () => Promise<R>): Promise<R> {
+    if (this.#isClosed) throw new Error("the transaction has ended: await everything that its function does");
     this.#hasRun = true;
     // This statement would follow a deadlock of the running one before the guard has heard of it.
     if (this.#running > 0) this.#arm();
@@ -114,6 +134,21 @@ export class Guard implements Marks {
     this.#armed.catch(() => {});
   }
 
+  /** Gives mark 0 a marker row, after a check that the transaction has not ended since that mark was set. */
+  #markZero(): void {
+    const checks = this.#armed ? [this.#releaseSavepoint(), this.#session.query("savepoint cairn")] : [];
+    this.#arm();
+    this.#armed = Promise.all([this.#armed, ...checks, this.markers.insert(0, this.query)]).then(() => {});
+    this.#armed.catch(() => {});
+  }
+
+  /** This also releases all later savepoints. */
+  #releaseSavepoint(): Promise<unknown> {
+    return this.#session.query("release savepoint cairn").catch((error) => {
+      throw hasNumber(error, NO_SUCH_SAVEPOINT) ? endedEarly(this.#lastFailure) : error;
+    });
+  }
+
   /** MySQL takes the level of isolation only before a transaction. */
   async #beginAgain<R>(send: () => Promise<R>): Promise<R> {
     const { query, close } = this.#session;
@@ -123,3 +158,7 @@ export class Guard implements Marks {
     return result;
   }
 }
+
+/** Whether this is a single statement that can neither set a savepoint nor end its transaction, unless it fails. */
+export const isOrdinary = (text: string): boolean =>
+  /^\s*(select|insert|update|delete|replace|with)\b[^;]*(;\s*)?$/i.test(text);

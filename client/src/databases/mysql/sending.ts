@@ -29,14 +29,22 @@ const IF_IN_TRANSACTION = "/*M! where @@in_transaction or not @@autocommit */";
 
 const CONTENT = "queue, exchange, routing_key, body, bytes, options, created_at";
 
+export interface MysqlSending extends Sending {
+  /** Resolves to the id of the row. */
+  insertCopy(row: LateRow, query: Query): Promise<string>;
+  deleteCopies(ids: readonly string[]): Promise<unknown>;
+}
+
 /** The statements of a transaction that the client runs for the application. */
-export const sendingOn = (query: Query, names: Names, onSent: () => void, keys: string[]): Sending => ({
+export const sendingOn = (query: Query, names: Names, onSent: () => void, keys: string[]): MysqlSending => ({
   keys,
   sink: sinkOn(query, names, onSent),
   async insertAll(rows) {
-    await query(`insert into ${names.outbox} (${CONTENT}) values (${rows.map(contentOf).join("), (")})`);
+    await query(insertOfLate(names, rows));
     for (const _ of rows) onSent();
   },
+  insertCopy: async (row, atOnce) => (await atOnce(insertOfLate(names, [row]))).insertId,
+  deleteCopies: (ids) => query(deleteByKeys(names.outbox, "id", ids)),
   async movableSink(onInserted) {
     const noting: Query = async (text) => {
       const result = await query(text);
@@ -57,6 +65,9 @@ export const sendingOn = (query: Query, names: Names, onSent: () => void, keys: 
     await query(deleteByKeys(outbox, "id", ids));
   },
 });
+
+const insertOfLate = ({ outbox }: Names, rows: readonly LateRow[]): string =>
+  `insert into ${outbox} (${CONTENT}) values (${rows.map(contentOf).join("), (")})`;
 
 const contentOf = ({ queue, exchange, key, body, bytes, options, age }: LateRow): string => {
   const text = (value: string | null): string => (value === null ? "null" : literal(value));

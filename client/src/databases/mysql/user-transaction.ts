@@ -4,11 +4,13 @@ import type { Plan } from "../../db/transactions.ts";
 import { Collector, type Outgoing } from "../../queues/collector.ts";
 import { endsWithin, unlessAborted } from "../../waiting.ts";
 import { type Done, runAttempts } from "../sql/attempts.ts";
-import { HeldRows, type Sending } from "../sql/held-rows.ts";
+import { HeldRows } from "../sql/held-rows.ts";
 import type { MysqlRecords } from "./commit-records.ts";
+import { Copies } from "./copies.ts";
 import { isConflict, wasRefused } from "./errors.ts";
 import { Guard } from "./guard.ts";
 import { type MysqlConnection, type Query, withLateStack } from "./pool.ts";
+import type { MysqlSending } from "./sending.ts";
 import type { Sql } from "./sql.ts";
 
 /**
@@ -43,12 +45,8 @@ interface Participant<Connection extends MysqlConnection> {
   readonly records: MysqlRecords;
   readonly identity: Identity;
   readonly coordinator: Coordinator;
-  sendingOn(query: Query): Sending;
+  sendingOn(query: Query): MysqlSending;
 }
-
-/** The usual statements at which MySQL commits. */
-const COMMITS =
-  /^\s*(commit|begin(?!\s+not\b)|start\s+transaction|truncate|rename|lock|(create|alter|drop)(?!\s+(or\s+replace\s+)?temporary\b))\b/i;
 
 /** Runs a user's function in a transaction, and again after a conflict. */
 export const runTransaction = <Connection extends MysqlConnection, R>(
@@ -72,7 +70,6 @@ export const runTransaction = <Connection extends MysqlConnection, R>(
           throw error;
         })
         .finally(() => guard.close());
-      await guard.check();
       await finish(done, (...given) => records.prepareAndRecord(session.query, begunAtMs, ...given));
     }),
   );
@@ -80,28 +77,27 @@ export const runTransaction = <Connection extends MysqlConnection, R>(
 const callUser = async <Connection extends MysqlConnection, R>(
   connection: Connection,
   guard: Guard,
-  sending: Sending,
+  sending: MysqlSending,
   userFunction: (tx: Transaction<Connection>) => Promise<R> | R,
   { signal, accepted = [] }: Plan,
 ): Promise<Done<R>> => {
-  const held = new HeldRows(sending, guard);
+  const held = new HeldRows(sending, { set: () => guard.setProvable() });
+  const copies = new Copies(guard, held, sending);
   const collector = new Collector(guard, held.sink);
-  // The transaction will fail, but the rows that it commits must have their messages, unless a deadlock has undone both.
-  const placeEarly = async (): Promise<void> => {
-    await guard.check();
-    await held.place(await guard.remaining());
+  const run = (statement: string | { readonly sql?: string }, send: () => Promise<unknown>): Promise<unknown> => {
+    collector.refuseAfterEnd();
+    const text = String(Object(statement).sql ?? statement);
+    return collector.track(guard.run(text, send, copies.before(text)));
   };
   const guarded =
     (method: "query" | "execute"): MysqlConnection["query"] =>
-    (...given) => {
-      collector.refuseAfterEnd();
-      const [statement] = given;
-      const send = (): Promise<unknown> => withLateStack(connection, () => connection[method](...given));
-      const text = String(statement?.sql ?? statement);
-      const run = (): Promise<unknown> => guard.run(text, send);
-      if (held.isEmpty || !COMMITS.test(text)) return collector.track(run());
-      return collector.track(placeEarly().then(run));
-    };
+    (...given) =>
+      run(given[0], () => withLateStack(connection, () => connection[method](...given)));
+  const prepare = async (statement: string): Promise<unknown> => {
+    const prepared = await Object(connection).prepare(statement);
+    const execute = (...given: unknown[]): Promise<unknown> => run(statement, () => prepared.execute(...given));
+    return Object.assign(Object.create(prepared), { execute });
+  };
   const methods = { query: guarded("query"), execute: guarded("execute") };
   // The connection's own methods would reach it also after the guard's check.
   const endings = {
@@ -117,7 +113,7 @@ const callUser = async <Connection extends MysqlConnection, R>(
     ...methods,
     get client(): Connection {
       if (!collector.hasEnded) guard.expectAnything();
-      client ??= Object.assign(Object.create(connection), methods, endings) as Connection;
+      client ??= Object.assign(Object.create(connection), methods, endings, { prepare }) as Connection;
       return client;
     },
   };
@@ -126,6 +122,9 @@ const callUser = async <Connection extends MysqlConnection, R>(
     result = await userFunction(tx);
   });
   const work = await unlessAborted(signal, collecting).finally(() => collector.end());
+  // First, because after an early commit the copies are messages that a hand-over may already have.
+  await guard.check();
+  await copies.delete(collector.remaining);
   if (!held.isEmpty) await held.place(collector.remaining);
   return { result: result as R, work: { ...work, accepted: [...accepted, ...work.accepted] } };
 };

@@ -37,7 +37,7 @@ export interface Sending {
   move(ids: readonly string[]): Promise<void>;
 }
 
-interface Held {
+export interface Held {
   readonly columns: Columns;
   readonly mark: number;
   /** Undefined if the message doesn't depend on it. */
@@ -46,20 +46,25 @@ interface Held {
 
 export class HeldRows {
   readonly #sending: Sending;
-  readonly #marks: Marks;
+  readonly #marks: Pick<Marks, "set">;
   readonly #held: Promise<Held>[] = [];
   readonly #movableIds: string[] = [];
   #size = 0;
   #hasAsked = false;
   #movableSink: Sink | undefined;
 
-  constructor(sending: Sending, marks: Marks) {
+  constructor(sending: Sending, marks: Pick<Marks, "set">) {
     this.#sending = sending;
     this.#marks = marks;
   }
 
   get isEmpty(): boolean {
     return this.#held.length === 0;
+  }
+
+  /** In the order of their sends, including those that a rollback has undone. */
+  get all(): readonly Promise<Held>[] {
+    return this.#held;
   }
 
   readonly sink: Sink = async (target, encode, options) => {
@@ -99,7 +104,7 @@ export class HeldRows {
 
 const sizeOf = (columns: Columns): number => Object.values(columns).reduce((sum, text) => sum + (text?.length ?? 0), 0);
 
-const lateRowOf = ({ columns, sentAtMs }: Held): LateRow => ({
+export const lateRowOf = ({ columns, sentAtMs }: Held): LateRow => ({
   ...columns,
   age: sentAtMs === undefined ? null : ((performance.now() - sentAtMs) / 1_000).toFixed(3),
 });
