@@ -1,6 +1,6 @@
 // tags: slow needs-time on-mariadb on-mysql nightly-on-newest-postgres
 /** A send has the fate of an INSERT in its place. In these random programs, each send has such an INSERT, its twin. */
-import { describe, it } from "vitest";
+import { it } from "vitest";
 import { isFull } from "../../support/suite/size.ts";
 import { loadOrms } from "../orms.ts";
 import { type Shop, unhurried, useShops } from "../shop.ts";
@@ -38,8 +38,9 @@ async function takeSent({ queue, bodies, expectEmpty }: Shop) {
   return sent;
 }
 
-describe.concurrent.each(ways)("$title, outbox: $outbox", ({ open, outbox }) => {
-  it(`rows and messages agree in the programs ${first} to ${last}`, async () => {
+// PGlite blocks the thread for seconds when it starts, so the other tests would exceed their time limits.
+for (const { title, open, outbox } of ways) {
+  it(`${title}, outbox: ${outbox}: rows and messages agree`, { concurrent: title !== "PGlite" }, async () => {
     const shop = await newShop();
     const stage = await open(shop, outbox);
     const known = new Set<unknown>();
@@ -61,4 +62,4 @@ describe.concurrent.each(ways)("$title, outbox: $outbox", ({ open, outbox }) => 
       if (expected !== undefined) expect(rows, story).toEqual(program.throws ? [] : expected.toSorted());
     }
   });
-});
+}
