@@ -1,6 +1,7 @@
 import type { Background } from "../../coordinator/background.ts";
 import { type Watch, Watchdog } from "../sql/watchdog.ts";
 import { hasNumber, isReadOnly, TRANSACTION_IN_PROGRESS } from "./errors.ts";
+import { isClean, noteStatus } from "./open-work.ts";
 import { type MysqlConnection, type MysqlPool, type Query, queryOn, type Result, serverOf, takenFrom } from "./pool.ts";
 
 /** A connection that is taken from the pool for one transaction. */
@@ -53,7 +54,10 @@ export class Sql<Connection extends MysqlConnection = MysqlConnection> {
     return this.#version.includes("MariaDB");
   }
 
-  /** `work` begins the transaction. It is committed when `work` resolves, and rolled back when it rejects. */
+  /**
+   * `work` begins the transaction. It is committed when `work` resolves, and rolled back when it rejects. A transaction that other code
+   * has left open on the connection is rolled back first.
+   */
   async transaction<R>(
     owner: Watch["owner"],
     work: (session: Session<Connection>) => Promise<R>,
@@ -65,6 +69,7 @@ export class Sql<Connection extends MysqlConnection = MysqlConnection> {
       watched = watch;
       const { session, end } = await this.#take(watch);
       try {
+        if (!isClean(session.connection)) await session.query("rollback");
         let result = undefined as R;
         await watch.work(async () => {
           result = await work(session);
@@ -147,7 +152,7 @@ export class Sql<Connection extends MysqlConnection = MysqlConnection> {
     }
     const level = "set transaction isolation level read committed";
     await query(level).catch(async (error) => {
-      // Without autocommit, each query of the application leaves its connection in a transaction.
+      // With `completion_type = CHAIN`, each COMMIT and ROLLBACK begins the next transaction.
       if (!hasNumber(error, TRANSACTION_IN_PROGRESS)) throw error;
       await query("rollback and no chain");
       await query(level);
@@ -160,6 +165,7 @@ export class Sql<Connection extends MysqlConnection = MysqlConnection> {
     this.#latest = connection;
     const taken = takenFrom(connection);
     let isGone = false;
+    let last: Result | undefined;
     const restoring: string[] = [];
     const close = (): void => {
       if (!isGone) taken.close();
@@ -168,7 +174,10 @@ export class Sql<Connection extends MysqlConnection = MysqlConnection> {
     const query: Query = (text) =>
       isGone
         ? Promise.reject(watch.failure ?? new Error("the transaction has ended"))
-        : watch.wait(() => queryOn(connection, text));
+        : watch.wait(async () => {
+            last = await queryOn(connection, text);
+            return last;
+          });
     const restoreWith = (text: string): void => {
       restoring.push(text);
     };
@@ -177,6 +186,7 @@ export class Sql<Connection extends MysqlConnection = MysqlConnection> {
       session: { connection, query, restoreWith, close },
       async end(): Promise<void> {
         for (const text of restoring) await query(text).catch(close);
+        if (!isGone && last !== undefined) noteStatus(connection, last);
         if (!isGone) connection.release();
         isGone = true;
       },

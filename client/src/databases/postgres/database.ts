@@ -20,7 +20,7 @@ import type { OnConnect, Rows } from "../sql/connection.ts";
 export interface Database<Tx> {
   /**
    * Commits when the work resolves, and rolls back when it rejects. Rejects when the commit failed. If the server has not confirmed the
-   * COMMIT or ROLLBACK, it must close the connection.
+   * COMMIT or ROLLBACK, it must close the connection. It must not commit a transaction that other code has left open on that connection.
    */
   transaction<R>(work: (tx: Tx) => Promise<R>, onConnect?: OnConnect): Promise<R>;
   /**

@@ -45,6 +45,22 @@ export const leftOpen = (): Error =>
     "the ORM has reported success, but has left a transaction open, so the client has rolled that back: end each nested transaction",
   );
 
+/** `pg` has no code for this error. */
+export const isQueryTimeout = (error: unknown): boolean =>
+  unwrapped(error).some(({ message }) => message === "Query read timeout");
+
+export const foundOpen = (): Error =>
+  new Error(
+    "nothing was committed: the pool keeps offering connections on which other code has left a transaction open. " +
+      "End each transaction before you release its connection",
+  );
+
+export const savepointTimedOut = (): Error =>
+  new Error(
+    "nothing was committed: the driver's query_timeout has ended a statement for a savepoint, so the work of a failed nested " +
+      "transaction may not be undone. Set PostgreSQL's statement_timeout lower than the query_timeout",
+  );
+
 export const standbySkipped = (): Error =>
   new Error(
     "PostgreSQL has committed, but its wait for the synchronous standby was cancelled, so a failover could still lose the commit: check the standby",

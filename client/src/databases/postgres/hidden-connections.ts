@@ -1,7 +1,7 @@
 /** Warnings for an adapter that doesn't show its connections. The client can't close one whose transaction the ORM has failed to end. */
 import { warnOnce } from "../../warn.ts";
-import { unwrapped } from "../sql/errors.ts";
 import type { Database } from "./database.ts";
+import { isQueryTimeout } from "./errors.ts";
 
 const WAY_OUT = "Give the ORM a pool of pg, and with Kysely or Prisma pass that to the adapter as `pool`.";
 
@@ -18,8 +18,7 @@ export const warnOfHiddenConnections = <Tx>({ hasQueryTimeout }: Database<Tx>, f
   if (freezes) warnOnce("CAIRN_HIDDEN_CONNECTIONS", FROZEN);
 };
 
-/** For an adapter that hides the setting, too. `pg` has no code for this error. */
+/** For an adapter that hides the setting, too. */
 export const warnOfQueryTimeout = (error: unknown): void => {
-  if (unwrapped(error).some(({ message }) => message === "Query read timeout"))
-    warnOnce("CAIRN_HIDDEN_CONNECTIONS", QUERY_TIMEOUT);
+  if (isQueryTimeout(error)) warnOnce("CAIRN_HIDDEN_CONNECTIONS", QUERY_TIMEOUT);
 };

@@ -1,14 +1,18 @@
 import type { Background } from "../../coordinator/background.ts";
-import type { OnConnect } from "../sql/connection.ts";
+import type { OnConnect, TakenConnection } from "../sql/connection.ts";
 import { type Watch, Watchdog } from "../sql/watchdog.ts";
 import { serverOf } from "./activity.ts";
 import { fromKnex } from "./adapters/knex.ts";
 import type { Database } from "./database.ts";
-import { isReadOnly, leftOpen, standbySkipped } from "./errors.ts";
+import { foundOpen, isReadOnly, leftOpen, savepointTimedOut, standbySkipped } from "./errors.ts";
 import { warnOfHiddenConnections, warnOfQueryTimeout } from "./hidden-connections.ts";
 import { endedByOthers, IS_INSIDE, type Query, TransactionMarks } from "./marks.ts";
 import { inOrder } from "./placeholders.ts";
 import { DURABLE, LIMITED_LOCK_WAITS, MAY_DO, setLocal } from "./settings.ts";
+import { checkTimeouts, STATEMENT_TIMEOUT_SECONDS, warnOfOpenTransaction } from "./timeouts.ts";
+
+/** How many transactions of other code one call rolls back. After a long lock, each connection of the pool may have one. */
+const MOST_ROLLBACKS = 100;
 
 /**
  * An SQL condition: commits wait for a synchronous standby. Such a commit becomes visible without the standby if its wait is cancelled,
@@ -59,13 +63,10 @@ export class Sql<Tx> {
   /** Finds out how the adapter binds values and how it reaches the server. Refuses one that is bound to a transaction. */
   async start(): Promise<void> {
     await this.database.start?.();
-    const canClose = await this.transaction(
-      ({ marks, watch }) => marks.watch().then(() => watch.connection !== undefined),
-      "client",
-    );
-    if (!canClose && !this.database.isEmbedded) warnOfHiddenConnections(this.database, this.#background.freezes);
+    const taken = await this.transaction(({ marks, watch }) => marks.watch().then(() => watch.connection), "client");
+    if (!taken && !this.database.isEmbedded) warnOfHiddenConnections(this.database, this.#background.freezes);
     const text = `select $2::text || $1::text as bound, ${IS_INSIDE} as inside, ${MAY_DO} as blocks,
-                         host(inet_client_addr()) || ' ' || inet_client_port() as peer`;
+                         host(inet_client_addr()) || ' ' || inet_client_port() as peer, ${STATEMENT_TIMEOUT_SECONDS} as seconds`;
     let address: string | undefined;
     const { rows } = await this.#watchdog.statement(async (watch) => {
       const result = await this.database
@@ -83,6 +84,7 @@ export class Sql<Tx> {
     this.#bindsByNumber = rows[0].bound === "21";
     this.isDirect = address !== undefined && rows[0].peer === address;
     this.mayDo = rows[0].blocks === true;
+    checkTimeouts(taken?.queryTimeoutMs ?? 0, Math.round(Number(rows[0].seconds) * 1_000));
   }
 
   async query(
@@ -118,16 +120,36 @@ export class Sql<Tx> {
 
   /**
    * Ends only after the work, unless its connection is silent. Fails with the work's own error, also if the ORM swallows or
-   * wraps it.
+   * wraps it. If other code has left a transaction open on the connection, that is rolled back before the work runs.
    */
   async transaction<R>(work: (open: Open<Tx>) => Promise<R>, owner: Watch["owner"] = "application"): Promise<R> {
+    for (let rollbacks = 0; ; rollbacks++) {
+      let taken = undefined as TakenConnection | undefined;
+      try {
+        return await this.#attempt(work, owner, (connection) => {
+          taken ??= connection;
+        });
+      } catch (error) {
+        if (!taken?.hasJoined || rollbacks === MOST_ROLLBACKS) throw error;
+        warnOfOpenTransaction();
+      }
+    }
+  }
+
+  async #attempt<R>(work: (open: Open<Tx>) => Promise<R>, owner: Watch["owner"], onTaken: OnConnect): Promise<R> {
     let working = undefined as Promise<R> | undefined;
     let watched = undefined as Watch | undefined;
     let open = undefined as Open<Tx> | undefined;
     let hasEnded = false;
     let isLeftReadOnly = false;
     const run = async (client: Tx, watch: Watch): Promise<R> => {
-      const inside = this.#in(client, watch.onConnect);
+      if (watch.connection?.hasJoined) throw foundOpen();
+      const inside: Query = async (text, values) => {
+        const { rows } = await this.query(client, text, values, watch.onConnect);
+        // Between the user's last savepoint and the COMMIT, the client always reads its marks.
+        if (watch.connection?.hasSavepointTimedOut) throw savepointTimedOut();
+        return rows;
+      };
       // The ORM may have given the connection to another caller.
       const query: Query = (...given) =>
         hasEnded ? Promise.reject(watch.failure ?? endedByOthers()) : watch.wait(() => inside(...given));
@@ -150,7 +172,11 @@ export class Sql<Tx> {
             working = run(client, watch);
             return working;
           });
-        await this.database.transaction(begun, watch.onConnect).catch((error) => {
+        const onConnect: OnConnect = (connection) => {
+          onTaken(connection);
+          watch.onConnect(connection);
+        };
+        await this.database.transaction(begun, onConnect).catch((error) => {
           if (watch.connection === undefined) warnOfQueryTimeout(error);
           throw error;
         });

@@ -18,6 +18,12 @@ export interface TakenConnection {
   readonly isIdle?: boolean;
   /** @internal Called when the ORM says that the transaction has begun. */
   noteBegin?(): void;
+  /** @internal Other code had left a transaction open on it, so the BEGIN has not begun one. */
+  readonly hasJoined?: boolean;
+  /** @internal The driver has given up a statement for a savepoint, so work that has failed may not be undone. */
+  readonly hasSavepointTimedOut?: boolean;
+  /** @internal After this time, the driver gives up a statement without ending it. 0 is never. */
+  readonly queryTimeoutMs?: number;
   /** @internal The ORM has not ended the transaction, so the connection was closed. */
   readonly wasLeftOpen?: boolean;
   /** @internal Whether a COMMIT has succeeded since it was taken, although the wait for a synchronous standby was cancelled. */

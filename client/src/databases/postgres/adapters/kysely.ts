@@ -2,8 +2,9 @@ import { warnOfUnknownOptions } from "../../../unknown-options.ts";
 import type { Rows } from "../../sql/connection.ts";
 import { refuseHttpDriver } from "../../sql/http-drivers.ts";
 import type { Database } from "../database.ts";
+import { warnOfOpenTransaction } from "../timeouts.ts";
 import { withPool } from "./pg-connections.ts";
-import { onKyselyPglite } from "./pglite-kysely.ts";
+import { isKyselyPglite, onKyselyPglite } from "./pglite-kysely.ts";
 
 interface Runner {
   executeQuery(query: never): Promise<unknown>;
@@ -52,16 +53,42 @@ export const fromKysely = <Tx extends Runner>(db: Kysely<Tx>, options: KyselyOpt
   warnOfUnknownOptions("fromKysely()", options, ["pool", "isolationLevel"]);
   refuseHttpDriver(db);
   const { pool, isolationLevel } = options;
+  const transact = <R>(on: Kysely<Tx>, work: (tx: Tx) => Promise<R>): Promise<R> =>
+    (isolationLevel ? on.transaction().setIsolationLevel(isolationLevel) : on.transaction()).execute(work);
+  const hidesPool = pool === undefined && !isKyselyPglite(db) && "connection" in db;
   const database = withPool<Tx>(pool, {
     orm: db,
-    transaction: (work) =>
-      (isolationLevel ? db.transaction().setIsolationLevel(isolationLevel) : db.transaction()).execute(work),
-    async query(tx, sql, parameters) {
-      // As `CompiledQuery.raw` makes it, so that this file needn't load Kysely.
-      const query = { kind: "RawNode", sqlFragments: [sql], parameters: [] };
-      const compiled = { sql, parameters, query, queryId: { queryId: "cairn" } };
-      return (await (tx ?? db).executeQuery(compiled as never)) as { rows: Rows };
-    },
+    transaction: (work) => (hidesPool ? onCleanConnection(db, (bound) => transact(bound, work)) : transact(db, work)),
+    query: (tx, sql, parameters) => run(tx ?? db, sql, parameters),
   });
   return onKyselyPglite(db, database);
 };
+
+const run = async (runner: Runner, sql: string, parameters: readonly unknown[] = []): Promise<{ rows: Rows }> => {
+  // As `CompiledQuery.raw` makes it, so that this file needn't load Kysely.
+  const query = { kind: "RawNode", sqlFragments: [sql], parameters: [] };
+  const compiled = { sql, parameters, query, queryId: { queryId: "cairn" } };
+  return (await runner.executeQuery(compiled as never)) as { rows: Rows };
+};
+
+const ROLL_BACK = new Error("other code has left a transaction open");
+
+/** Selects the id of a transaction that other code has left open, if that has written. */
+const OPEN_ID = "select txid_current_if_assigned()::text as id";
+
+/**
+ * Without the pool, only a statement shows whether other code has left work open on a connection. An empty transaction that fails
+ * then rolls that work back. A plain ROLLBACK would also end the outer transaction of a test helper that replaces BEGIN with a savepoint.
+ */
+const onCleanConnection = <Tx, R>(db: Kysely<Tx>, use: (bound: Kysely<Tx>) => Promise<R>): Promise<R> =>
+  Object(db)
+    .connection()
+    .execute(async (bound: Kysely<Tx>) => {
+      const hasOpenWork = async (): Promise<boolean> => Boolean((await run(bound, OPEN_ID)).rows[0]?.id);
+      if (await hasOpenWork()) {
+        const failing = bound.transaction().execute(() => Promise.reject(ROLL_BACK));
+        await failing.catch((error) => error === ROLL_BACK || Promise.reject(error));
+        if (!(await hasOpenWork())) warnOfOpenTransaction();
+      }
+      return use(bound);
+    });

@@ -1,10 +1,12 @@
 /**
- * A connection of `pg` for the time in which one call has it. A loan keeps two rules, whatever the ORM on top of it does:
+ * A connection of `pg` for the time in which one call has it. A loan keeps three rules, whatever the ORM on top of it does:
  *
  * 1. The connection returns to its pool only if the server has confirmed that its transaction has ended. Otherwise it is closed. An
  *    ORM's rejection is no such proof: after its `query_timeout`, `pg` drops a ROLLBACK that still waits behind another statement,
  *    and the connection's next user would commit the failed work. So the loan listens to the server's own messages.
  * 2. Once it has returned, the client never touches it again, because another caller may have it.
+ * 3. It shows whether a COMMIT would include failed work. The application's own transactions are no loans, so one of them may still be
+ *    open when the loan begins. And `pg` drops a ROLLBACK TO SAVEPOINT in the same way as a ROLLBACK, which ORMs ignore.
  *
  * A loan is `lent`, and then either `returned`, or `closing` and `closed`. It is closing while its statement is being cancelled.
  */
@@ -13,13 +15,17 @@ import type { Socket } from "node:net";
 import { endsWithin } from "../../../waiting.ts";
 import type { OnConnect, TakenConnection } from "../../sql/connection.ts";
 import { cancelAndThen } from "./pg-cancel.ts";
+import { onSavepointTimeout } from "./pg-savepoints.ts";
 
 /** A client of `pg`. Its native binding has `native` instead of `connection`. */
 interface Client extends Partial<Pick<EventEmitter, "on" | "listeners">> {
   readonly processID?: number;
   readonly readyForQuery?: boolean;
   readonly connection?: EventEmitter & { readonly stream?: Socket };
+  readonly connectionParameters?: { readonly query_timeout?: unknown };
   readonly native?: unknown;
+  /** Older versions lack it. */
+  getTransactionStatus?(): string | null;
   end?(): Promise<unknown>;
 }
 
@@ -29,6 +35,9 @@ interface Heard {
   tag?: string;
   hasBegun?: boolean;
   isInTransaction?: boolean;
+  /** A BEGIN has found a transaction open, or a statement has found one that has failed. */
+  hasFoundTransaction?: boolean;
+  hasSavepointTimedOut?: boolean;
   /** A statement has failed. The transaction's status follows in a message of its own. */
   awaitsStatus?: boolean;
   /** A commit's wait for the standby was cancelled. The server only warns of that, and without a code of its own. */
@@ -36,6 +45,8 @@ interface Heard {
 }
 
 const BEGIN = /^(BEGIN|START TRANSACTION)$/;
+const ALREADY_IN_TRANSACTION = "25001";
+const IN_FAILED_TRANSACTION = "25P02";
 /** The server sends the status right after an error. */
 const STATUS_MS = 1_000;
 
@@ -66,6 +77,7 @@ export class Loan implements TakenConnection {
   readonly #heard: Heard = {};
   #state: "lent" | "returned" | "closing" | "closed" = "lent";
   #ownsTransaction = false;
+  #hasJoined: boolean | undefined;
   #settling: Promise<unknown> | undefined;
   #onClosed = ignore;
 
@@ -76,6 +88,7 @@ export class Loan implements TakenConnection {
     const { localAddress, localPort } = this.#client.connection?.stream ?? {};
     this.pid = this.#client.processID;
     this.localAddress = localAddress && `${localAddress} ${localPort}`;
+    this.#heard.isInTransaction = /[TE]/.test(this.#client.getTransactionStatus?.() ?? "");
     listenTo(this.#client, this.#heard);
   }
 
@@ -99,12 +112,26 @@ export class Loan implements TakenConnection {
     return this.#heard.hasSkippedStandby === true;
   }
 
+  /** What happens after the ORM's BEGIN is the transaction's own business. */
+  get hasJoined(): boolean {
+    return this.#hasJoined ?? this.#heard.hasFoundTransaction === true;
+  }
+
+  get hasSavepointTimedOut(): boolean {
+    return this.#heard.hasSavepointTimedOut === true;
+  }
+
+  get queryTimeoutMs(): number {
+    return Number(this.#client.connectionParameters?.query_timeout) || 0;
+  }
+
   get settling(): Promise<unknown> | undefined {
     return this.#settling;
   }
 
   /** Some test helpers replace BEGIN with a savepoint. Their transaction stays open on purpose. */
   noteBegin(): void {
+    this.#hasJoined = this.hasJoined;
     this.#ownsTransaction = this.#heard.hasBegun === true && this.#heard.tag !== "SAVEPOINT";
   }
 
@@ -138,7 +165,7 @@ export class Loan implements TakenConnection {
   #returnOrClose(): Promise<unknown> | undefined {
     if (this.#state !== "lent") return this.isReturned ? undefined : this.#settling;
     const { tag = "", isInTransaction } = this.#heard;
-    this.wasLeftOpen = isInTransaction === true && (this.#ownsTransaction || BEGIN.test(tag));
+    this.wasLeftOpen = isInTransaction === true && (this.#ownsTransaction || this.hasJoined || BEGIN.test(tag));
     // A statement behind the COMMIT is that of a hook.
     const isRunning = this.#client.readyForQuery === false && tag !== "COMMIT";
     if (this.wasLeftOpen || isRunning) {
@@ -181,14 +208,25 @@ const listenTo = (client: Client, notes: Heard): void => {
   client.on?.("notice", ({ routine }) => {
     if (routine === "SyncRepWaitForLSN") heard().hasSkippedStandby = true;
   });
+  if (client.connection !== undefined) {
+    onSavepointTimeout(client, () => {
+      heard().hasSavepointTimedOut = true;
+    });
+  }
   // Before the client's own listeners, which call the ORM back.
   client.connection
     ?.prependListener?.("commandComplete", ({ text }) => {
       heard().tag = text;
       heard().hasBegun ||= BEGIN.test(text);
+      if (BEGIN.test(text) && heard().isInTransaction) heard().hasFoundTransaction = true;
     })
-    .prependListener("errorMessage", () => {
+    // For a version of `pg` that doesn't show the status at the start. The server can be told to omit this warning.
+    .prependListener("notice", ({ code }) => {
+      if (code === ALREADY_IN_TRANSACTION) heard().hasFoundTransaction = true;
+    })
+    .prependListener("errorMessage", ({ code }) => {
       heard().awaitsStatus = true;
+      if (code === IN_FAILED_TRANSACTION) heard().hasFoundTransaction = true;
     })
     .prependListener("readyForQuery", ({ status }) => {
       heard().awaitsStatus = false;

@@ -9,16 +9,18 @@ import { SingleConnection } from "./pglite-connection.ts";
 const DERIVING = ["withPlugin", "withPlugins", "withPluginAtFront", "withoutPlugins"] as const;
 
 interface Executor extends Record<(typeof DERIVING)[number], (...given: unknown[]) => Executor> {
-  readonly adapter: object;
   provideConnection(consumer: (connection: unknown) => Promise<unknown>, options?: unknown): Promise<unknown>;
 }
 
 const connections = new WeakMap<object, SingleConnection>();
 
+export const isKyselyPglite = (kysely: unknown): boolean =>
+  Object(kysely).getExecutor?.().adapter.constructor.name.includes("PGlite") === true;
+
 /** Returns the adapter unchanged for any other dialect. */
 export const onKyselyPglite = <Tx>(kysely: unknown, database: Database<Tx>): Database<Tx> => {
-  const executor: Executor | undefined = Object(kysely).getExecutor?.();
-  if (!executor?.adapter.constructor.name.includes("PGlite")) return database;
+  if (!isKyselyPglite(kysely)) return database;
+  const executor: Executor = Object(kysely).getExecutor();
   const connection = connections.get(executor) ?? new SingleConnection();
   if (!connections.has(executor)) guard(executor, connection);
   return {
