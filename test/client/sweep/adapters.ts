@@ -5,7 +5,7 @@ import { newPrisma } from "../prisma.ts";
 import { driver, isPostgres } from "../sql/database.ts";
 import type { Settings } from "../sql/server.ts";
 import { insert } from "../sql/statements.ts";
-import { type AdapterName, POOL_SIZE, TIMEOUT_MS, type Timeout } from "./cases.ts";
+import { ADVISED, type AdapterName, POOL_SIZE, TIMEOUT_MS, type Timeout } from "./cases.ts";
 
 // biome-ignore lint/suspicious/noExplicitAny: each ORM has its own
 type Client = any;
@@ -15,10 +15,43 @@ export interface Adapter {
   readonly database: Database<Client> | object;
   /** Inserts an order with the ORM's own API. */
   add(tx: Transaction<Client>, item: string): PromiseLike<unknown>;
+  /** Runs a nested transaction. */
+  nest(client: Client, work: (inner: Client) => Promise<void>): Promise<unknown>;
   /** Inserts an order and sends in a transaction that the ORM owns. */
   within?(item: string, send: (tx: Client) => Promise<unknown>): Promise<unknown>;
   end(): Promise<unknown>;
 }
+
+/** An adapter for PostgreSQL, whose `within` follows from the ORM's own way to run a transaction. */
+const withOwn = (
+  transact: (work: (client: Client) => Promise<unknown>) => Promise<unknown>,
+  adapter: Adapter,
+): Adapter => ({
+  ...adapter,
+  within: (item, send) =>
+    transact(async (client) => {
+      await adapter.add({ client, query: (...given) => client.query(...given) } as Transaction<Client>, item);
+      await send(client);
+    }),
+});
+
+/** For a library without nested transactions. As ORMs do, it reports the work's error, whatever becomes of the rollback. */
+async function bySavepoint(run: (text: string) => Promise<unknown>, work: () => Promise<void>): Promise<void> {
+  await run("savepoint part");
+  await work().catch(async (error) => {
+    await run("rollback to savepoint part").catch(ignore);
+    throw error;
+  });
+  await run("release savepoint part");
+}
+
+const nestByQuery: Adapter["nest"] = (client, work) =>
+  bySavepoint(
+    (text) => client.query(text),
+    () => work(client),
+  );
+
+const nestByMethod: Adapter["nest"] = (client, work) => client.transaction(work);
 
 type Open = (settings: Settings, timeout: Timeout | undefined, schema: string) => Promise<Adapter>;
 
@@ -29,7 +62,7 @@ const pgSettings = (settings: Settings, timeout: Timeout | undefined) => ({
   ...settings,
   max: POOL_SIZE,
   ...(timeout?.includes("query_timeout") && { query_timeout: TIMEOUT_MS }),
-  ...(timeout === "statement_timeout" && { statement_timeout: TIMEOUT_MS }),
+  ...(timeout === "advised timeouts" && ADVISED),
 });
 
 const newPgPool = (settings: Settings, timeout: Timeout | undefined) => driver.newPool(pgSettings(settings, timeout));
@@ -40,13 +73,15 @@ const newPostgresJs = async (
   schema: string,
 ) => {
   const { default: postgres } = await import("postgres");
+  const { query_timeout: advisedMs, ...ofServer } = ADVISED;
   return postgres({
     ...{ host, port, user, database, max: POOL_SIZE, onnotice: ignore },
     ...(timeout === "query_timeout" && { query_timeout: TIMEOUT_MS / 1_000 }),
+    ...(timeout === "advised timeouts" && { query_timeout: advisedMs / 1_000 }),
     connection: {
       search_path: schema,
       application_name: schema,
-      ...(timeout === "statement_timeout" && { statement_timeout: TIMEOUT_MS }),
+      ...(timeout === "advised timeouts" && ofServer),
     },
   });
 };
@@ -55,22 +90,33 @@ const drizzleOn = async (orm: Client, end: Adapter["end"]): Promise<Adapter> => 
   const { fromDrizzle } = await import("../../../client/src/databases/postgres/adapters/drizzle.ts");
   const { pgTable, text } = await import("drizzle-orm/pg-core");
   const orders = pgTable("orders", { item: text() });
-  return { database: fromDrizzle(orm), add: ({ client }, item) => client.insert(orders).values({ item }), end };
+  return withOwn((work) => orm.transaction(work), {
+    database: fromDrizzle(orm),
+    add: ({ client }, item) => client.insert(orders).values({ item }),
+    nest: nestByMethod,
+    end,
+  });
 };
 
 const kysely =
   (givesPool: boolean): Open =>
   async (settings, timeout) => {
     const { fromKysely } = await import("../../../client/src/databases/postgres/adapters/kysely.ts");
-    const { Kysely, PostgresDialect } = await import("kysely");
+    const { Kysely, PostgresDialect, sql } = await import("kysely");
     const pool = newPgPool(settings, timeout);
     // Without these listeners, any reset would end the process.
     if (!givesPool) pool.on("error", ignore).on("connect", (client) => client.on("error", ignore));
-    return {
-      database: fromKysely(new Kysely({ dialect: new PostgresDialect({ pool }) }), givesPool ? { pool } : {}),
+    const orm = new Kysely({ dialect: new PostgresDialect({ pool }) });
+    return withOwn((work) => orm.transaction().execute(work), {
+      database: fromKysely(orm, givesPool ? { pool } : {}),
       add: ({ client }, item) => client.insertInto("orders").values({ item }).execute(),
+      nest: (client, work) =>
+        bySavepoint(
+          (text) => sql.raw(text).execute(client),
+          () => work(client),
+        ),
       end: () => pool.end(),
-    };
+    });
   };
 
 const prismaLimits = (timeout: Timeout | undefined) => ({
@@ -85,11 +131,12 @@ const prisma =
     const { PrismaPg } = await import("@prisma/adapter-pg");
     const pool = givesPool ? newPgPool(settings, timeout) : undefined;
     const orm = await newPrisma(new PrismaPg(pool ?? pgSettings(settings, timeout), { schema }));
-    return {
+    return withOwn((work) => orm.$transaction(work, prismaLimits(timeout)), {
       database: fromPrisma(orm, prismaLimits(timeout), pool && { pool }),
       add: ({ client }, item) => client.orders.create({ data: { item } }),
+      nest: (client, work) => client.$transaction(work),
       end: () => orm.$disconnect().then(() => pool?.end()),
-    };
+    });
   };
 
 const mysql2: Open = async (settings, timeout) => {
@@ -100,6 +147,7 @@ const mysql2: Open = async (settings, timeout) => {
   return {
     database: pool,
     add: (tx, item) => tx.query({ sql: insert, ...limit } as never, [item]),
+    nest: nestByQuery,
     end: () => pool.end(),
   };
 };
@@ -130,7 +178,26 @@ const prismaOnMariadb = (useTextProtocol: boolean): Open =>
 const adapters: Record<AdapterName, Open> = {
   async pg(settings, timeout) {
     const pool = newPgPool(settings, timeout);
-    return { database: pool, add: (tx, item) => tx.query(insert, [item]), end: () => pool.end() };
+    // As the documentation of `pg` shows it.
+    const transact = async (work: (client: Client) => Promise<unknown>): Promise<void> => {
+      const client = await pool.connect();
+      try {
+        await client.query("begin");
+        await work(client);
+        await client.query("commit");
+      } catch (error) {
+        await client.query("rollback");
+        throw error;
+      } finally {
+        client.release();
+      }
+    };
+    return withOwn(transact, {
+      database: pool,
+      add: (tx, item) => tx.query(insert, [item]),
+      nest: nestByQuery,
+      end: () => pool.end(),
+    });
   },
   async drizzle(settings, timeout) {
     const { drizzle } = await import("drizzle-orm/node-postgres");
@@ -147,25 +214,27 @@ const adapters: Record<AdapterName, Open> = {
     const { default: knex } = await import("knex");
     const pool = { min: 0, max: POOL_SIZE };
     const orm = knex({ client: "pg", connection: pgSettings(settings, timeout), pool, log: { warn: ignore } });
-    return {
+    return withOwn((work) => orm.transaction(work), {
       database: fromKnex(orm),
       add({ client }, item) {
         const query = client("orders").insert({ item });
         return timeout?.startsWith("knex") ? query.timeout(TIMEOUT_MS, { cancel: timeout.endsWith("cancel") }) : query;
       },
+      nest: nestByMethod,
       end: () => orm.destroy(),
-    };
+    });
   },
   Kysely: kysely(true),
   "Kysely without pool": kysely(false),
   async "postgres.js"(...given) {
     const { fromPostgresJs } = await import("../../../client/src/databases/postgres/adapters/postgres-js.ts");
     const sql = await newPostgresJs(...given);
-    return {
+    return withOwn((work) => sql.begin(work), {
       database: fromPostgresJs(sql),
       add: ({ client }, item) => client`insert into orders (item) values (${item})`,
+      nest: (client, work) => client.savepoint(work),
       end: () => sql.end({ timeout: 0 }),
-    };
+    });
   },
   Prisma: prisma(true),
   "Prisma without pool": prisma(false),
@@ -178,23 +247,25 @@ const adapters: Record<AdapterName, Open> = {
       ...(timeout?.startsWith("retry") && { retry: { max: 3 } }),
     });
     const Order = orm.define("order", { item: DataTypes.TEXT }, { timestamps: false });
-    return {
+    return withOwn((work) => orm.transaction(work), {
       database: fromSequelize(orm),
       // Sequelize would also repeat this statement after its timeout, and so insert two rows in one transaction.
       add: ({ client }, item) => Order.create({ item }, { transaction: client, retry: { max: 1 } } as object),
+      nest: (transaction, work) => orm.transaction({ transaction }, work),
       end: () => orm.close(),
-    };
+    });
   },
   async TypeORM(settings, timeout) {
     const { fromTypeOrm } = await import("../../../client/src/databases/postgres/adapters/typeorm.ts");
     const { DataSource, EntitySchema } = await import("typeorm");
     const orders = new EntitySchema({ name: "orders", columns: { item: { type: "text", primary: true } } });
     const source = new DataSource({ type: "postgres", extra: pgSettings(settings, timeout), entities: [orders] });
-    return {
+    return withOwn((work) => source.transaction(work), {
       database: fromTypeOrm(await source.initialize()),
       add: ({ client }, item) => client.insert(orders, { item }),
+      nest: nestByMethod,
       end: () => source.destroy(),
-    };
+    });
   },
   mysql2,
   "knex on mysql2": besideMysql2(async (settings) => {

@@ -6,7 +6,7 @@ import type { PushHandler, Transaction } from "../../../client/src/postgres.ts";
 import { byDialect, isPostgres } from "../sql/database.ts";
 import type { Settings } from "../sql/server.ts";
 import { type Opened, openAdapter } from "./adapters.ts";
-import { type Case, type Flow, FUNCTION_MS, flows, POOL_SIZE, TIMEOUT_MS, timeouts } from "./cases.ts";
+import { type Case, type Flow, FUNCTION_MS, flows, POOL_SIZE, TIMEOUT_MS, timeouts, UNDONE } from "./cases.ts";
 import { clock } from "./clock.ts";
 
 interface Place {
@@ -27,7 +27,7 @@ export interface Report {
 
 export type Event = Parameters<PushHandler>[0];
 
-let current: Case & Place & Opened & Pick<Flow, "call" | "outbox" | "isFunction">;
+let current: Case & Place & Opened & Pick<Flow, "call" | "outbox" | "nests" | "isFunction">;
 
 const ignore = (): void => {};
 const textOf = (error: unknown): string => String(error).replaceAll(/\s+/g, " ").slice(0, 200);
@@ -38,6 +38,14 @@ async function sell(tx: Transaction<unknown>, item: string): Promise<void> {
   // Messages of a group take another path, so servers have one, and functions don't. On MySQL, only a timer needs two phases.
   if (isPostgres || outbox) await tx.send(queue, item, isFunction ? {} : { group: "orders" });
   else await tx.schedule(queue, item, item, { inSeconds: 3_600 });
+}
+
+/** Resolves to the error of the order's nested transaction, if that has failed. */
+async function sellInParts(tx: Transaction<unknown>, item: string): Promise<unknown> {
+  const inPart = async (work: (part: Transaction<unknown>) => Promise<void>): Promise<unknown> =>
+    current.nest(tx.client, (client) => work({ ...tx, client })).then(ignore, (error) => error);
+  await inPart((part) => sell(part, UNDONE).then(() => Promise.reject(new Error("undone on purpose"))));
+  return inPart((part) => sell(part, item));
 }
 
 const handle = ({ body }: Message<string>, tx: Transaction<unknown>): Promise<void> => sell(tx, body);
@@ -54,7 +62,7 @@ const reportOf = (item: string, calling: Promise<unknown>, isCertain = true): Pr
   );
 
 async function call(item: string, event: Event): Promise<Report> {
-  const { db, timeout, schema, queue, within } = current;
+  const { db, timeout, schema, queue, within, nests } = current;
   const getRemainingTimeInMillis = (): number =>
     FUNCTION_MS - (clock.phase === "before the fault" ? 0 : performance.now() - clock.faultAtMs);
   const context = timeout === "remaining time" ? { getRemainingTimeInMillis } : undefined;
@@ -65,11 +73,13 @@ async function call(item: string, event: Event): Promise<Report> {
     ...(timeout === "handlerTimeoutSeconds" && { handlerTimeoutSeconds: TIMEOUT_MS / 1_000 }),
   };
   const calls: Record<Flow["call"], () => Promise<unknown>> = {
-    transaction: () =>
-      db.transaction((tx) => sell(tx, item), {
+    async transaction() {
+      const failureOfPart = await db.transaction<unknown>((tx) => (nests ? sellInParts(tx, item) : sell(tx, item)), {
         ...(context && { context }),
         ...(timeout === "signal" && { signal: deadline.signal }),
-      }),
+      });
+      if (failureOfPart !== undefined) throw failureOfPart;
+    },
     within: async () => within?.(item, (tx) => db.within(tx).send(queue, item)),
     flush: () => db.flush(),
     async consume() {

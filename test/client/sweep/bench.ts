@@ -13,7 +13,7 @@ import { byDialect, driver, isPostgres } from "../sql/database.ts";
 import { insert, insertInOutbox } from "../sql/statements.ts";
 import type { Event, Report } from "./application.ts";
 import { type Application, startApplication } from "./application-process.ts";
-import { type Case, type Flow, flows } from "./cases.ts";
+import { type Case, type Flow, flows, UNDONE } from "./cases.ts";
 import { Faults, type Seen } from "./faults.ts";
 import { startWire, type Wire } from "./wire.ts";
 
@@ -139,6 +139,7 @@ export class Bench {
 
     const mustCommit = flow.call !== "transaction" && flow.call !== "within";
     const reports: Report[] = [mustCommit ? { ...report, outcome: "committed" } : report, ...others.reports];
+    if (flow.nests) reports.push({ item: UNDONE, outcome: "rolled back" });
     for (const [kind, detail] of judge(reports, (await shop.items()) as string[], await messages()))
       violations.set(kind, detail);
 

@@ -1,9 +1,20 @@
 /** What the sweep combines. The statements are not listed here: it takes them from an undisturbed run. */
+import { advisedTimeouts } from "../../support/advised-timeouts.ts";
 import { byDialect } from "../sql/database.ts";
 
 export const POOL_SIZE = 2;
+/** The order of a nested transaction that is always rolled back. */
+export const UNDONE = "undone";
 /** The value of each timeout that an application can choose freely. No timer of the client or a driver has it by default. */
 export const TIMEOUT_MS = 260;
+/**
+ * The manual's timeouts, scaled so that the shortest has that value. The idle timeout is not scaled: it would end open transactions
+ * before the checks see them, and on a busy machine just as another caller takes the connection.
+ */
+export const ADVISED = {
+  ...advisedTimeouts(["statement_timeout", TIMEOUT_MS]),
+  idle_in_transaction_session_timeout: advisedTimeouts().idle_in_transaction_session_timeout,
+};
 /** A function's time. The client aborts its handler 600 ms before the end. */
 export const FUNCTION_MS = 1_100;
 
@@ -37,7 +48,7 @@ const ofCall: TimeoutRule = { ms: TIMEOUT_MS, faults: [...STALLS, "lock"] };
 
 const rules = {
   query_timeout: ofDriver,
-  statement_timeout: { ms: TIMEOUT_MS, faults: ["lock"], isShared: true },
+  "advised timeouts": { ...ofDriver, ms: ADVISED.query_timeout, isShared: true },
   lock_wait_timeout: { ms: 1_000, faults: ["lock"], isShared: true },
   "Prisma's timeout": ofCall,
   // knex waits 5 s for its ROLLBACK.
@@ -62,6 +73,8 @@ export interface Flow {
   /** Those of the client. The adapter's own are added. */
   readonly timeouts: readonly Timeout[];
   readonly outbox?: true;
+  /** The order has a nested transaction, whose failure is caught. Another one before it is always rolled back. */
+  readonly nests?: true;
   /** The process is frozen when the call returns, and its database is behind a pooler. */
   readonly isFunction?: true;
   /** A recovery is due, which a function runs after its commit. */
@@ -71,6 +84,7 @@ export interface Flow {
 const allFlows = {
   "two phases": { call: "transaction", timeouts: ["databaseTimeoutMs", "signal"] },
   outbox: { call: "transaction", timeouts: ["databaseTimeoutMs", "signal"], outbox: true },
+  savepoints: { call: "transaction", timeouts: ["databaseTimeoutMs"], nests: true },
   "hand-over": { call: "flush", timeouts: ["databaseTimeoutMs"], outbox: true },
   consumer: { call: "consume", timeouts: ["databaseTimeoutMs", "handlerTimeoutSeconds"] },
   within: { call: "within", timeouts: ["databaseTimeoutMs"], outbox: true },
@@ -83,7 +97,7 @@ const allFlows = {
 export type FlowName = keyof typeof allFlows;
 export const flows: Readonly<Record<FlowName, Flow>> = allFlows;
 
-const usual = ["query_timeout", "statement_timeout"] as const;
+const usual = ["query_timeout", "advised timeouts"] as const;
 
 /** Each adapter with the timeouts that its users set. */
 const onPostgres = {
@@ -114,10 +128,11 @@ const timeoutsOf: Readonly<Record<AdapterName, readonly Timeout[]>> = { ...onPos
 export const adapterNames = Object.keys(byDialect<object>({ postgres: onPostgres, mysql: onMysql })) as AdapterName[];
 
 /** On MySQL, the client has no adapters for ORMs. It only sends in their transactions. */
-export const flowsOf = (adapter: AdapterName): readonly FlowName[] =>
-  adapter in onMysql && adapter !== "mysql2"
-    ? ["within"]
-    : (Object.keys(flows) as FlowName[]).filter((flow) => flow !== "within");
+export const flowsOf = (adapter: AdapterName): readonly FlowName[] => {
+  const all = Object.keys(flows) as FlowName[];
+  if (adapter in onPostgres) return all;
+  return adapter === "mysql2" ? all.filter((flow) => flow !== "within") : ["within"];
+};
 
 /** A function's recovery has the statements of the hand-over's first check, so it needs no second sweep with the adapter's timeouts. */
 export const timeoutsIn = (adapter: AdapterName, flow: FlowName): readonly Timeout[] => [

@@ -1,11 +1,15 @@
 /** Turns what runs have shown on the wire into cases. */
 import { hash } from "node:crypto";
+import { byDialect } from "../sql/database.ts";
 import { type Case, type FaultKind, flows, nameOf, RESETS, STALLS, timeouts, timeoutsIn } from "./cases.ts";
 import type { Seen } from "./faults.ts";
 import { CONNECT } from "./protocol.ts";
 
 /** After a fault, so many statements count as its handling, even if an undisturbed run has them too. */
 const NEXT_STATEMENTS = 3;
+
+/** The other statements are the ORM's own business. On PostgreSQL, a slow order can leave its transaction open for the client to find. */
+const SWEPT_WITHIN = byDialect({ postgres: /orders|cairn_outbox/, mysql: /cairn_(outbox|send)/ });
 
 const SEED = Number(process.env.SEED ?? 1);
 
@@ -33,8 +37,7 @@ export function firstFaults({ adapter, flow }: Case, undisturbed: readonly Seen[
 
 function sweptIn(name: Case["flow"], all: readonly Seen[]): readonly Seen[] {
   const { call, outbox, isFunction } = flows[name];
-  // The other statements are the ORM's own business.
-  if (call === "within") return all.slice(0, endOfFirst(all)).filter(({ text }) => /cairn_(outbox|send)/.test(text));
+  if (call === "within") return all.slice(0, endOfFirst(all)).filter(({ text }) => SWEPT_WITHIN.test(text));
   // A server's hand-over has a flow of its own. It may or may not begin before the call returns.
   return call === "transaction" && outbox && !isFunction ? all.slice(0, endOfFirst(all)) : all;
 }
