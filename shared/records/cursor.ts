@@ -9,8 +9,8 @@ export type Cursor = Readonly<Record<string, string>>;
 /** Each run that needs a cursor writes it again. */
 const KEPT_SECONDS = 86_400;
 
-export const putCursor = (name: string, cursor: Cursor, nowMs: number): Write =>
-  put(cursorKey(name), { p: cursor, ttl: Math.ceil(nowMs / 1000) + KEPT_SECONDS });
+export const putCursor = (name: string, cursor: Cursor, nowMs: number, keptSeconds = KEPT_SECONDS): Write =>
+  put(cursorKey(name), { p: cursor, ttl: Math.ceil(nowMs / 1000) + keptSeconds });
 
 export const readCursor = (item: Item | undefined): Cursor =>
   Object.fromEntries(Object.entries(isMap(item?.p) ? item.p : {}).map(([list, place]) => [list, String(place)]));

@@ -3,7 +3,7 @@ import type { BatchKey } from "../domain/message-batch.ts";
 import type { Queue, QueueRef } from "../domain/queue.ts";
 import { integer, json } from "./item-reader.ts";
 import { groupKey, keyOf } from "./keys.ts";
-import { atVersion, type Item, mustNotExist, put, remove, type Write } from "./write.ts";
+import { attributes, atVersion, type Item, mustNotExist, put, remove, update, type Write } from "./write.ts";
 
 export interface RunMember {
   readonly batch: BatchKey;
@@ -13,8 +13,10 @@ export interface RunMember {
 /** The messages of a group that one acquire has leased, in order. They are in one partition. */
 export type Run = readonly [RunMember, ...RunMember[]];
 
-/** Kept after the lease, since a branch may hold a message. */
+/** Kept after the lease, since a branch may hold a message. The recovery job renews it while the group has old messages. */
 const KEPT_SECONDS = 30 * 86_400;
+
+const ttlAfter = (atMs: number): number => Math.ceil(atMs / 1000) + KEPT_SECONDS;
 
 /** `before`: the record that was read. Fails if another message of the group was delivered since. */
 export const putDelivered = (
@@ -32,10 +34,14 @@ export const putDelivered = (
     b: first.batch.position,
     i: first.index,
     ...(rest.length > 0 && { r: JSON.stringify(rest.map(({ batch, index }) => [batch.position, index])) }),
-    ttl: Math.ceil(leasedUntilMs / 1000) + KEPT_SECONDS,
+    ttl: ttlAfter(leasedUntilMs),
   };
   return put(groupKey(queue, group), item, before === undefined ? mustNotExist : atVersion(version));
 };
+
+/** It keeps the version, so that no acquire fails because of it. Fails if another message of the group was delivered since the read. */
+export const renewDelivered = (read: Item, nowMs: number): Write =>
+  update(keyOf(read), { set: attributes({ ttl: ttlAfter(nowMs) }) }, atVersion(integer(read, "v")));
 
 /** Fails if another message of the group was delivered since the record was read. */
 export const deleteDelivered = (read: Item): Write => remove(keyOf(read), atVersion(integer(read, "v")));

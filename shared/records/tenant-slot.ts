@@ -5,7 +5,7 @@ import { integer, text } from "./item-reader.ts";
 import { tenantSlotKey } from "./keys.ts";
 import { attributes, hasValue, type Item, type Key, put, update, type Write } from "./write.ts";
 
-/** Kept after the lease, since the consumer may extend that, and a branch may hold the message. */
+/** Kept after the lease, since the consumer may extend that, and a branch may hold the message. The recovery job then renews it. */
 const KEPT_SECONDS = 30 * 86_400;
 
 const ttlAfter = (atMs: number): number => Math.ceil(atMs / 1000) + KEPT_SECONDS;
@@ -42,6 +42,10 @@ export const takeSlot = ({ key }: TenantSlot, { batch, index, token }: Delivery,
     { p: batch.partition, b: batch.position, i: index, l: token, ttl: ttlAfter(leasedUntilMs) },
     hasValue("o", token),
   );
+
+/** Fails if another delivery has taken the slot since it was read. */
+export const renewSlot = ({ key, last }: TenantSlot, nowMs: number): Write =>
+  update(key, { set: attributes({ ttl: ttlAfter(nowMs) }) }, hasValue("l", last?.token));
 
 export const endReservation = ({ key }: TenantSlot, token: string): Write =>
   update(key, { remove: [["o"], ["u"]] }, hasValue("o", token));

@@ -56,8 +56,13 @@ export const continueRound = async (
 export const loadCursor = async ({ store }: Context, name: string): Promise<Cursor> =>
   readCursor(await store.read(cursorKey(name), "eventual"));
 
-export const saveCursor = async ({ store, now }: Context, name: string, cursor: Cursor): Promise<void> => {
-  await store.commit([putCursor(name, cursor, now())]).catch(ignoreUnavailable);
+export const saveCursor = async (
+  { store, now }: Context,
+  name: string,
+  cursor: Cursor,
+  keptSeconds?: number,
+): Promise<void> => {
+  await store.commit([putCursor(name, cursor, now(), keptSeconds)]).catch(ignoreUnavailable);
 };
 
 /** A run that stops early should read few names that it does not visit. */

@@ -1,10 +1,9 @@
 /**
  * Deletes the records of keys and groups whose messages are gone.
  *
- * A settle doesn't write these records, which keeps it cheap, and their time to live must outlast a message that waits or that a
- * prepared branch holds. So they would stay for 30 days. A store that scans in the order of its keys can find them sooner: a round
- * walks through both kinds, and deletes each record that points to no unsettled message. Such a record means the same as none,
- * unless its job has an outcome that can still be read.
+ * A settle doesn't write these records, which keeps it cheap. So they would stay until they expire, 30 days after their last write
+ * or renewal. A store that scans in the order of its keys can find them sooner: a round walks through both kinds, and deletes each
+ * record that points to no unsettled message. Such a record means the same as none, unless its job has an outcome that can still be read.
  * The deletion fails if the record has changed, and a send or an acquire that has read it fails its own condition and reads again.
  */
 import { REMEMBERED_SECONDS } from "../../domain/limits.ts";
@@ -60,7 +59,7 @@ const deletionOfGroup = async ({ store }: KeyContext, item: Item): Promise<Write
   return isSettled ? deleteDelivered(item) : undefined;
 };
 
-/** Also for the record of a redriven message. */
+/** Also for the record of a single message. */
 const deletionOfKey = async (context: KeyContext, item: Item): Promise<Write | undefined> => {
   const [state] = await loadPointed(context.store, [item]);
   const isIdle = state !== undefined && (await withRedriven(context, keyOf(item).pk, state)).length === 0;

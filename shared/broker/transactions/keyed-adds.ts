@@ -5,7 +5,9 @@ import { messageKeyKey, sameKey } from "../../records/keys.ts";
 import { type KeyState, readKeyRecord, unusedKey } from "../../records/message-key.ts";
 import type { Failure } from "../../store/port.ts";
 import type { Context } from "../core/context.ts";
+import { forEachConcurrently } from "../core/lists.ts";
 import { loadKeys, waitingOf } from "../core/message-keys.ts";
+import { makeRoomInKey } from "../core/room-in-keys.ts";
 import { type ApplyInput, addsOf, messageKey, partitionOfAdd, repeatsIn } from "./plan-apply.ts";
 
 type KeyedAdd = Add & { readonly key: string };
@@ -29,6 +31,18 @@ export const readKeysOf = async (
   });
   return { keys, duplicates: new Set(absorbed.map((add) => messageKey(add, 0))) };
 };
+
+/** Call before a commit stores these messages. */
+export const makeRoomInKeys = (
+  context: Context,
+  adds: readonly Add[],
+  { queues, keys, duplicates }: Pick<ApplyInput, "queues" | "keys" | "duplicates">,
+): Promise<void> =>
+  forEachConcurrently(adds.filter(hasKey), async (add) => {
+    const queue = queues.get(queueId(partitionOfAdd(add)));
+    if (queue === undefined || duplicates.has(messageKey(add, 0))) return;
+    await makeRoomInKey(context, queue, add.key, keys.get(add.id) ?? unusedKey);
+  });
 
 /**
  * The messages for limited queues that a commit would absorb now. A full queue neither refuses them nor drops others for them. If
