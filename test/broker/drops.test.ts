@@ -64,6 +64,18 @@ const ways: Record<string, (given: Awaited<ReturnType<typeof inLastDelivery>>) =
   },
 };
 
+it("after a rolled-back last delivery, no count has a message until the recovery job has moved it", async () => {
+  const deadLetterQueue = await newQueue(c);
+  const { queue, ids } = await inLastDelivery({ deadLetterQueue });
+  expectOk(await c.prepare("1.bb.01", { accept: ids }));
+  expectOk(await c.rollback("1.bb.01"));
+  expect(await c.stats(queue)).toMatchObject({ available: "0", leased: "0", held: "0", deadLettered: "0" });
+  expect(await c.stats(deadLetterQueue)).toMatchObject({ available: "0" });
+
+  await one.runSchedule();
+  expect(await c.stats(deadLetterQueue)).toMatchObject({ available: "2" });
+});
+
 it.each(Object.entries(ways))("a drop by %s is logged and counted once", async (_, drop) => {
   const given = await inLastDelivery();
   const { queue } = given;
