@@ -484,7 +484,9 @@ _NOT_A_HANDLER = "the handler must be a function that is not async: it runs in a
 
 def _give_back(delivery: Delivery, branch: str | None, error: Exception) -> None:
     """Returns the message to its queue, with a growing delay. Otherwise the end of its lease, or the relay, does."""
-    retry = {"delaySeconds": min(2 ** (delivery["deliveryCount"] - 1), 300), "reason": ascii(error)[:1024]}
+    seconds = min(2 ** (delivery["deliveryCount"] - 1), 300)
+    # Up to a quarter less, so that the jobs of an outage don't all return together.
+    retry = {"delaySeconds": seconds - secrets.randbelow(seconds // 4 + 1), "reason": ascii(error)[:1024]}
     if branch is not None:
         try:
             _post_until_answered(f"{branch}/rollback", retry)

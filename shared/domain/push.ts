@@ -63,6 +63,8 @@ export interface PushOutcome {
   readonly reason?: string;
   /** The message waits at least so long. */
   readonly retryAfterSeconds?: number;
+  /** How long a blocked message waits, before its jitter. */
+  readonly backOffSeconds?: number;
   /** The whole subscription waits so long. */
   readonly pauseSeconds?: number;
   /** The target may still be working for so long. A message of a group must not overlap with its repeat. */
@@ -70,9 +72,16 @@ export interface PushOutcome {
 }
 
 /** A webhook's owner may need hours to repair it. Other targets get the back-off of the client's consumers. */
-export const retrySeconds = (target: Target, deliveries: number, retryAfterSeconds = 0): number => {
-  const seconds = "url" in target ? 5 * 3 ** (deliveries - 1) : Math.min(2 ** (deliveries - 1), 300);
-  return Math.min(Math.max(seconds, retryAfterSeconds), DELAY_SECONDS_MAX);
+export const retrySeconds = (target: Target, deliveries: number): number =>
+  "url" in target ? Math.min(5 * 3 ** (deliveries - 1), DELAY_SECONDS_MAX) : Math.min(2 ** (deliveries - 1), 300);
+
+/**
+ * Shortens a default delay by up to a quarter, in whole seconds as the client does, so that the messages of an outage don't all return
+ * together. `random` returns a number from 0 to below 1.
+ */
+export const withJitter = (seconds: number, random: () => number): number => {
+  const most = Math.floor(seconds / 4);
+  return most === 0 ? seconds : seconds - Math.floor(random() * (most + 1));
 };
 
 /** No call has succeeded since `sinceMs`. `reason` is that of the last call. */

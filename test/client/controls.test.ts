@@ -1,6 +1,7 @@
 // tags: nightly-on-mariadb nightly-on-mysql
 /** `handlerTimeoutSeconds`, `retryDelaySeconds`, `RetryLater`, and the reason of a failure, in each kind of consumer. */
-import { describe, expect, it, vi } from "vitest";
+import { describe, expect, it, onTestFinished, vi } from "vitest";
+import { Controls } from "../../client/src/consuming/controls.ts";
 import { Failures, type Item } from "../../client/src/consuming/failures.ts";
 import { HandlerTimeoutError, type Message, RetryLater } from "../../client/src/index.ts";
 import { type Bench, databaseKinds, handlerKinds, hang, some, useBenches } from "./benches.ts";
@@ -22,6 +23,11 @@ function watchReturns() {
   });
   return ({ service }: Bench, wanted = "release") =>
     calls.filter(({ origin, verb }) => origin === service.url && verb === wanted).map(({ body }) => body);
+}
+
+function drawAlways(random: number): void {
+  const spy = vi.spyOn(Math, "random").mockReturnValue(random);
+  onTestFinished(() => spy.mockRestore());
 }
 
 describe("handlerTimeoutSeconds", () => {
@@ -95,6 +101,23 @@ describe("retryDelaySeconds", () => {
         .poll(() => returnsOf(bench, "rollback"), patiently)
         .toEqual([{ delaySeconds: 700, reason: expect.stringMatching(/no commit|^TransactionCanceledException/) }]);
     });
+  });
+
+  it.for([
+    [0, [1, 2, 4, 64, 300]],
+    [0.5, [1, 2, 3, 56, 262]],
+    [0.999, [1, 2, 3, 48, 225]],
+  ] as const)("is used exactly, and only the default has jitter: %s", ([random, defaults]) => {
+    drawAlways(random);
+    const delaysOf = (controls: Controls<unknown>) =>
+      [1, 2, 3, 7, 5_000].map((deliveryCount) => controls.delaySeconds({ deliveryCount } as Message, "no", () => {}));
+
+    for (const retryDelaySeconds of [undefined, () => undefined]) {
+      expect(delaysOf(new Controls({ retryDelaySeconds }))).toEqual(defaults);
+    }
+    for (const retryDelaySeconds of [100, () => 100]) {
+      expect(delaysOf(new Controls({ retryDelaySeconds }))).toEqual(Array(5).fill(100));
+    }
   });
 
   const mistake = [expect.stringContaining("retryDelaySeconds has failed")];
@@ -210,19 +233,26 @@ describe("a message that causes the errors of an outage", () => {
     await expectOneDelivery(bench, () => work.mock.calls.length);
   });
 
-  it("pays for each eighth time that it takes the database down, and runs alone then", async () => {
-    const health = { blame: () => "unknown" as const, probe: down };
-    const failures = new Failures({}, { health, coordinator: undefined as never });
-    const item = { leased: { form: { sequence: "1" } }, message: { deliveryCount: 1 } } as Item<unknown>;
-    const fail = async (hasStarted: boolean) => {
-      const isAlone = failures.mustRunAlone(item.leased);
-      const failure = { items: [item], error: new Error("gone"), hasStarted, isInterrupted: false };
-      const { delaySeconds, countDelivery = true } = (await failures.judge(failure, () => {})).redelivery;
-      return `${delaySeconds}${isAlone ? " alone" : ""}${countDelivery ? " counted" : ""}`;
-    };
-    const results = [];
-    for (const hasStarted of [...Array(10).fill(false), ...Array(9).fill(true)]) results.push(await fail(hasStarted));
+  it.for([
+    [0, ["4", "8", "16", "30", "30"]],
+    [0.999, ["3", "6", "12", "23", "23"]],
+  ] as const)(
+    "pays for each eighth outage that it causes, and runs alone then: jitter %s",
+    async ([random, delays]) => {
+      drawAlways(random);
+      const health = { blame: () => "unknown" as const, probe: down };
+      const failures = new Failures({}, { health, coordinator: undefined as never });
+      const item = { leased: { form: { sequence: "1" } }, message: { deliveryCount: 1 } } as Item<unknown>;
+      const fail = async (hasStarted: boolean) => {
+        const isAlone = failures.mustRunAlone(item.leased);
+        const failure = { items: [item], error: new Error("gone"), hasStarted, isInterrupted: false };
+        const { delaySeconds, countDelivery = true } = (await failures.judge(failure, () => {})).redelivery;
+        return `${delaySeconds}${isAlone ? " alone" : ""}${countDelivery ? " counted" : ""}`;
+      };
+      const results = [];
+      for (const hasStarted of [...Array(10).fill(false), ...Array(9).fill(true)]) results.push(await fail(hasStarted));
 
-    expect(results).toEqual([...Array(10).fill("0"), "1", "2", "4", "8", "16", "30", "30", "1 alone counted", "1"]);
-  });
+      expect(results).toEqual([...Array(10).fill("0"), "1", "2", ...delays, "1 alone counted", "1"]);
+    },
+  );
 });

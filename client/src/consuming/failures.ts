@@ -1,5 +1,5 @@
 import { isUnavailable, Reject, RetryLater } from "../errors.ts";
-import type { Message, Redelivery } from "../message.ts";
+import { type Message, type Redelivery, withJitter } from "../message.ts";
 import { reasonOf } from "../reason.ts";
 import { Controls, type HandlerControls } from "./controls.ts";
 import type { Leased } from "./leases.ts";
@@ -101,7 +101,7 @@ export class Failures<T> {
     const counts = excuse === "blocked" ? leased.countsIfBlocked : undefined;
     if (excuse !== undefined && !(counts ?? excuses === EXCUSES_PER_DELIVERY - 1)) {
       if (counts === undefined) this.#remember(leased, excuses + 1);
-      return uncounted(Math.min(2 ** excuses, LONGEST_EXCUSED_SECONDS));
+      return uncounted(withJitter(Math.min(2 ** excuses, LONGEST_EXCUSED_SECONDS)));
     }
     this.forget(leased);
     if (error instanceof Reject) return { redelivery: { reason } };

@@ -1,7 +1,7 @@
 import type { Delivered } from "../../domain/delivery.ts";
 import type { PushOutcome } from "../../domain/push.ts";
 
-/** So many blocked calls in a row make one delivery. With their back-off, they take a minute and a half. */
+/** So many blocked calls in a row make one delivery. With their back-off, they take up to a minute and a half. */
 const BLOCKS_PER_DELIVERY = 8;
 /** Less than a tick, so that the dispatcher stays, and keeps its counts. */
 const LONGEST_BACK_OFF_SECONDS = 30;
@@ -28,6 +28,6 @@ export class BlockedMessages {
     }
     const times = this.#times.get(message.sequence) ?? 0;
     this.#times.set(message.sequence, times + 1);
-    return { ...outcome, retryAfterSeconds: Math.min(2 ** times, LONGEST_BACK_OFF_SECONDS) };
+    return { ...outcome, backOffSeconds: Math.min(2 ** times, LONGEST_BACK_OFF_SECONDS) };
   }
 }
