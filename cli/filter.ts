@@ -12,7 +12,10 @@ const filters = {
   since: new Option("--since <TIME>", "from so long ago, such as 12h, or from a date with its time and zone"),
   until: new Option("--until <TIME>", "before such a time"),
   error: new Option("--error <ERROR>", "with this error, as `cairn failures` names it"),
-  text: new Option("--text <TEXT>", "with this text in the error, the body or a field, ignoring case"),
+  text: new Option(
+    "--text <TEXT>",
+    "with this text in the error, the body or a field other than the source, ignoring case",
+  ),
   tenant: new Option("--tenant <TENANT>", "of this tenant"),
   source: new Option("--source <QUEUE>", "dead letters that came from this queue"),
   messageId: new Option("--id <ID>", "with this message id"),

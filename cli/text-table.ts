@@ -2,7 +2,7 @@
 export const textTable = (rows: readonly (readonly string[])[]): string => {
   const [head = [], ...body] = rows;
   const columns = head.map((_, column) => {
-    const isNumber = body.every((row) => /^(\d+(\.\d+)?|-)$/.test(row[column] ?? ""));
+    const isNumber = body.every((row) => /^((at least )?\d+(\.\d+)?|-)$/.test(row[column] ?? ""));
     return { width: Math.max(...rows.map((row) => row[column]?.length ?? 0)), isNumber };
   });
   const lines = rows.map((row) =>

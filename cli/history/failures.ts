@@ -7,7 +7,7 @@ import { mapConcurrently } from "../../shared/broker/core/lists.ts";
 import { listQueues, sourcesOf } from "../../shared/diagnosis/diagnosis.ts";
 import { queuePath } from "../../shared/diagnosis/paths.ts";
 import type { ListedQueue } from "../../shared/diagnosis/problems.ts";
-import { age, counted, oneLine } from "../../shared/diagnosis/words.ts";
+import { age, atLeast, counted, newestAndLargest, oneLine } from "../../shared/diagnosis/words.ts";
 import { flagsOf } from "../filter.ts";
 import { paragraphs, type Report, type Steps } from "../service/report.ts";
 import type { Service } from "../service/service.ts";
@@ -38,7 +38,10 @@ export const showFailures = async (
   const { entries: queues } = await listQueues(service);
   const places = queues.flatMap((listed) => placesIn(listed, queues, name));
   const found = await mapConcurrently(places, (place) => ifExists(failuresIn(service, place, where)));
-  const groups = found.flatMap((one) => one?.groups ?? []).toSorted((a, b) => b.lastAt.localeCompare(a.lastAt));
+  const groups = newestAndLargest(
+    found.flatMap((one) => one?.groups ?? []),
+    ROWS,
+  );
   const count = total(found);
   const shown = isAll ? groups : groups.slice(0, ROWS);
   const all = typed("failures", name === undefined ? [] : [name], { ...flagsOf(where), all: true });
@@ -97,8 +100,8 @@ const failuresIn = async (
 const tableOf = (groups: readonly Group[], nowMs: number): string =>
   textTable([
     ["messages", "queue", "now", "first", "last", "error"],
-    ...groups.map(({ count, queue, source = queue, state, firstAt, lastAt, error }) => [
-      String(count),
+    ...groups.map(({ count, exact, queue, source = queue, state, firstAt, lastAt, error }) => [
+      `${atLeast({ exact })}${count}`,
       source,
       state === "dead" ? `in ${queue}` : state,
       `${age(firstAt, nowMs)} ago`,
@@ -107,7 +110,7 @@ const tableOf = (groups: readonly Group[], nowMs: number): string =>
     ]),
   ]);
 
-const stepsFor = ({ queue, state, source, error, count, at }: Group, where: Query, isFirst: boolean): Steps => {
+const stepsFor = ({ queue, state, source, error, count, exact, at }: Group, where: Query, isFirst: boolean): Steps => {
   const flags = { source, ...flagsOf({ ...where, error }) };
   if (state === "dropped")
     return [{ command: typed("runs", [queue], { ...flags, outcome: state }), does: "see which were dropped" }];
@@ -121,7 +124,7 @@ const stepsFor = ({ queue, state, source, error, count, at }: Group, where: Quer
       },
     {
       command: typed(state === "dead" ? "redrive" : "run-now", [queue], { ...flags, until }),
-      does: `retry ${counted(count, "message")}`,
+      does: `retry ${atLeast({ exact })}${counted(count, "message")}`,
     },
   ];
 };

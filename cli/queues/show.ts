@@ -1,5 +1,6 @@
 import type { EndedLeases, Queue } from "../../client/src/api.ts";
 import { ifExists } from "../../client/src/errors.ts";
+import { actOnListed } from "../../client/src/queues/matching.ts";
 import type { QueueSettings } from "../../client/src/queues/queue.ts";
 import { inUnit, millisecondsIn } from "../../local/time-as-typed.ts";
 import { changeBody } from "../../shared/api/requests/queues.ts";
@@ -185,10 +186,13 @@ export const endLeases = async (
   sequences: readonly string[],
   session?: string,
 ): Promise<Report> => {
+  const path = `${queuePath(name)}/leases/end`;
   let ended = 0;
-  for await (const some of sequences.length > 0 ? [sequences] : leasedPages(service, name, session)) {
-    const answer: EndedLeases = await service.call("POST", `${queuePath(name)}/leases/end`, { sequences: some });
-    ended += answer.ended;
+  if (sequences.length > 0) ended = (await service.call<EndedLeases>("POST", path, { sequences })).ended;
+  else {
+    for await (const leases of leasedPages(service, name, session)) {
+      ended += (await actOnListed<EndedLeases>(service, path, leases)).ended;
+    }
   }
   const others = sequences.length - ended;
   return {

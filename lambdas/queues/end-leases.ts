@@ -6,7 +6,7 @@ import { route } from "../../shared/route.ts";
 
 export const handler = route(messageRoutes["queues/end-leases"], (context, call) =>
   unlessAnswered(context, idempotencyOf(call), async () => {
-    const ended = await endLeases(context, call.name("queue"), call.body.sequences);
+    const ended = await endLeases(context, call.name("queue"), call.body.sequences, call.body.deliveryCounts);
     return isRefusal(ended) ? ended : { ended };
   }),
 );

@@ -4,9 +4,9 @@ import { purge } from "../../shared/broker/queues/settle/purge.ts";
 import { route } from "../../shared/route.ts";
 
 export const handler = route(queueRoutes["queues/purge"], (context, call) => {
-  const { sequences, state = "available", cursor } = call.body;
+  const { sequences, deliveryCounts, state = "available", cursor } = call.body;
   const idempotency = idempotencyOf(call);
   return unlessAnswered(context, idempotency, () =>
-    purge(context, call.name("queue"), sequences, [state], { cursor, idempotency }),
+    purge(context, call.name("queue"), sequences, [state], { cursor, idempotency }, deliveryCounts),
   );
 });

@@ -87,13 +87,11 @@ export const bySession = (
 ): readonly (readonly [session: string | undefined, readonly Lease[]])[] =>
   [...Map.groupBy(leases, ({ session }) => session)].toSorted(([, a], [, b]) => b.length - a.length);
 
-export async function* leasedPages(service: Api, name: string, session?: string): AsyncGenerator<readonly string[]> {
+export async function* leasedPages(service: Api, name: string, session?: string): AsyncGenerator<readonly Lease[]> {
   // All are listed first. Consumers replace the leases that the caller ends, and a later page would have those.
   const { entries } = await allOf(service, `${queuePath(name)}/leases?limit=${PAGE}`, (page: LeasePage) => page.leases);
-  const sequences = entries.flatMap((lease) =>
-    session === undefined || lease.session === session ? lease.sequence : [],
-  );
-  for (let at = 0; at < sequences.length; at += PAGE) yield sequences.slice(at, at + PAGE);
+  const leases = entries.filter((lease) => session === undefined || lease.session === session);
+  for (let at = 0; at < leases.length; at += PAGE) yield leases.slice(at, at + PAGE);
 }
 
 /** Those with the most work first. */

@@ -23,6 +23,24 @@ export const left = (time: string, nowMs: number): string => {
 export const counted = (count: number | string, one: string, many = `${one}s`): string =>
   `${count} ${String(count) === "1" ? one : many}`;
 
+/** Goes before the count of a summary's group, which may be only a lower bound. */
+export const atLeast = ({ exact }: { readonly exact?: boolean | undefined }): string =>
+  exact === false ? "at least " : "";
+
+/** The largest groups of errors are shown even if many smaller ones are newer. */
+const LARGEST_SHOWN = 5;
+
+/** Sorts groups with the newest first, but moves the largest up to the end of the first `rows`, if they would be behind those. */
+export const newestAndLargest = <Group extends { readonly count: number; readonly lastAt: string }>(
+  groups: readonly Group[],
+  rows: number,
+): readonly Group[] => {
+  const newest = groups.toSorted((a, b) => b.lastAt.localeCompare(a.lastAt));
+  const largest = newest.toSorted((a, b) => b.count - a.count).slice(0, LARGEST_SHOWN);
+  const first = new Set([...new Set([...largest, ...newest])].slice(0, rows));
+  return [...newest.filter((group) => first.has(group)), ...newest.filter((group) => !first.has(group))];
+};
+
 const NAMED = 3;
 
 /** "a, b, c and 298 other queues". */

@@ -1,9 +1,17 @@
 /** Filters, summaries, and the actions on all messages that match. */
 import { expect, it, vi } from "vitest";
-import type { Summary } from "../../client/src/api.ts";
-import { Cairn, type MessageFilter, type Queue } from "../../client/src/index.ts";
-import { type Caller, purgeMatching, redriveMatching, wholeSummary } from "../../client/src/queues/matching.ts";
+import type { LeasePage, Summary } from "../../client/src/api.ts";
+import { Cairn, CairnError, type MessageFilter, type Queue } from "../../client/src/index.ts";
+import {
+  actOnListed,
+  type Caller,
+  purgeMatching,
+  redriveMatching,
+  runMatchingNow,
+  wholeSummary,
+} from "../../client/src/queues/matching.ts";
 import { filteringCaller } from "../../client/src/queues/where.ts";
+import { GROUPS_PER_SUMMARY } from "../../shared/domain/filter.ts";
 import { useHttpApi } from "../support/http-api.ts";
 import { unique } from "../support/names.ts";
 import { take } from "../support/steps/moves.ts";
@@ -113,6 +121,66 @@ it("runs and purges the retrying messages with one error", async () => {
 });
 
 it.each([
+  ["purge", "available", 0, purgeMatching],
+  ["purge", "retrying", 600, purgeMatching],
+  ["runNow", "retrying", 600, runMatchingNow],
+  [
+    "redrive",
+    "available",
+    0,
+    async (...[from, path, query]: Parameters<typeof purgeMatching>): Promise<number> => {
+      const other = cairn.queue(unique());
+      await other.create();
+      return (await redriveMatching(from, path, query, { to: other.name })).redriven;
+    },
+  ],
+] as const)("%s spares a listed %s message that has failed with another error", async (_, state, delaySeconds, act) => {
+  const { mails } = await sharedLetters();
+  const [first] = await mails.sendAll([1, 2, 3].map((body) => ({ body })));
+  await c.release(idsOf(await take(c, mails.name, 3)), { delaySeconds, reason: "duplicate" });
+  const racing: Caller = {
+    async call<T>(...call: Parameters<Caller["call"]>): Promise<T> {
+      if (call[0] === "POST") {
+        await mails.runNow([first?.sequence ?? ""]);
+        await c.release(idsOf(await take(c, mails.name, 1)), { delaySeconds, reason: "lock timeout" });
+      }
+      return caller.call<T>(...call);
+    },
+  };
+  expect(await act(racing, `/queues/${mails.name}`, { state, error: "duplicate" })).toBe(2);
+  expect(await Array.fromAsync(mails.messages({ state }))).toMatchObject([
+    { body: 1, lastFailure: { reason: "lock timeout" } },
+  ]);
+});
+
+it("the end of listed leases spares one that another consumer has got since", async () => {
+  const { mails } = await sharedLetters();
+  const path = `/queues/${mails.name}/leases`;
+  await mails.sendAll([1, 2].map((body) => ({ body })));
+  const deliveries = await take(c, mails.name, 2);
+  const { leases } = await caller.call<LeasePage>("GET", path);
+  await c.release(idsOf(deliveries.slice(0, 1)));
+  await take(c, mails.name, 1);
+  expect(await actOnListed(caller, `${path}/end`, leases)).toEqual({ ended: 1 });
+  expect(await Array.fromAsync(mails.messages({ state: "leased" }))).toMatchObject([{ body: 1 }]);
+});
+
+it("an action leaves out the delivery counts only if the service refuses them", async () => {
+  const listed = [{ sequence: "7", deliveryCount: 2 }];
+  const refusal = (path: string): CairnError =>
+    new CairnError({ code: "invalid-argument", detail: path, errors: [{ path, message: "is not a known field" }] });
+  const call = vi.fn().mockRejectedValueOnce(refusal("deliveryCounts")).mockRejectedValueOnce(refusal("to"));
+  await expect(actOnListed({ call }, "/redrive", listed)).rejects.toThrow("to");
+  call.mockRejectedValueOnce(refusal("state"));
+  await expect(actOnListed({ call }, "/purge", listed)).rejects.toThrow("state");
+  expect(call.mock.calls).toEqual([
+    ["POST", "/redrive", { sequences: ["7"], deliveryCounts: [2] }],
+    ["POST", "/redrive", { sequences: ["7"] }],
+    ["POST", "/purge", { sequences: ["7"], deliveryCounts: [2] }],
+  ]);
+});
+
+it.each([
   [{ tenant: undefined, text: "full" }, "tenant is undefined"],
   [{ tenant: null }, "tenant is null"],
   [{ error: "" }, "error is empty"],
@@ -193,4 +261,29 @@ it("a summary adds up its pages, which all end at the time of the first", async 
     page(8, group("b", 6, 1, 5), group("a", 3, 1, 1)),
   );
   expect(call).toHaveBeenLastCalledWith("GET", `/sum?tenant=t&until=${encodeURIComponent(day(8))}&cursor=17`);
+});
+
+it("a summary marks each count that one of its pages may have left out or counted too low", async () => {
+  const at = "2030-01-01T00:00:00.000Z";
+  const group = (error: string, count: number): Summary["groups"][number] => ({
+    error,
+    example: error,
+    count,
+    firstAt: at,
+    lastAt: at,
+  });
+  const first = [group("in both", 10), group("too low", 6), group("left out", 3)];
+  const rare = Array.from({ length: GROUPS_PER_SUMMARY - 3 }, (_, i) => group(`rare ${i}`, 1));
+  const second = [group("outage", 900), group("in both", 2), { ...group("too low", 2), exact: false }, ...rare];
+  const call = vi
+    .fn()
+    .mockResolvedValueOnce({ at, count: 25, groups: first, cursor: "17" })
+    .mockResolvedValueOnce({ at, count: 2_000, groups: second });
+  const { groups } = await wholeSummary({ call }, "/sum", {});
+  expect(groups.slice(0, 4).map(({ error, count, exact }) => [error, count, exact])).toEqual([
+    ["outage", 900, undefined],
+    ["in both", 12, undefined],
+    ["too low", 8, false],
+    ["left out", 3, false],
+  ]);
 });

@@ -29,7 +29,7 @@ export interface RunFilter extends Pick<MessageFilter, "messageId" | "key" | "te
   readonly consumer?: string;
   /** The key of the timer that sent the message. */
   readonly timer?: string;
-  /** A part of the reason, the id, the key, the tenant, the timer, the consumer's name or the kept body, ignoring case. */
+  /** A part of the reason without its stack frames, the id, the key, the tenant, the timer, the consumer's name or the kept body, ignoring case. */
   readonly text?: string;
   /** It ended at this time or later. */
   readonly since?: Date | string | number;

@@ -32,8 +32,8 @@ export const filters: readonly Bug[] = [
     name: "matching-counts-first-page",
     rule: "A summary counts all its pages.",
     file: matching,
-    find: "count: sum.count + page.count",
-    replace: "count: sum.count",
+    find: "count: total(pages)",
+    replace: "count: first.count",
   },
   {
     name: "matching-overtakes",

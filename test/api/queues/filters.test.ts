@@ -54,7 +54,9 @@ it("each filter selects its dead letters, and several must all match", async () 
     [{ text: "ACME" }, "m1,m2"],
     [{ text: "öL" }, "m3"],
     [{ text: "welsh" }, "m1"],
-    [{ text: "at send" }, "m1"],
+    [{ text: "17 is" }, "m1"],
+    [{ text: "at send" }, ""],
+    [{ text: mails }, ""],
     [{ text: "call-9" }, "m2"],
     [{ text: "shop" }, "m4"],
     [{ text: ".*" }, ""],
@@ -92,6 +94,32 @@ it("a retrying message matches by the reason and the time of its last failure", 
   expect(await matching(mails, { state, since: at })).toBe("m2");
   expect(await matching(mails, { until: at })).toBe("m3");
 });
+
+it("the time of a summary leaves out the messages whose delay or lease has run out since then", async () => {
+  const { mails } = await sharedLetters();
+  await c.enqueue(
+    mails,
+    ["retrying", "leased", "ready"].map((messageId) => ({ body: "", messageId })),
+  );
+  await c.enqueue(mails, [{ body: "", messageId: "delayed", delaySeconds: 600 }]);
+  await c.release(idsOf(await take(c, mails, 1)), { delaySeconds: 600, reason: "HTTP 503" });
+  await take(c, mails, 1, 600);
+  const { at, count } = (await c.summary(mails)).body;
+  api.wait(HOUR_MS);
+  expect([count, await matching(mails, { until: at })]).toEqual([1, "ready"]);
+  const later = (await c.summary(mails)).body.at;
+  expect(await matching(mails, { until: later })).toBe("retrying,leased,ready,delayed");
+});
+
+it.each(["purge", "redrive", "delays/end", "leases/end"])(
+  "%s needs a delivery count for each sequence",
+  async (verb) => {
+    const { mails } = await sharedLetters();
+    for (const body of [{ sequences: ["0", "1"], deliveryCounts: [0] }, { deliveryCounts: [0] }]) {
+      expect((await c.call("POST", `/queues/${mails}/${verb}`, { body })).status).toBe(400);
+    }
+  },
+);
 
 it("a page continues behind its last message, even if the earlier ones have left", async () => {
   const { mails } = await sharedLetters();

@@ -1,6 +1,9 @@
 // tags: slow
 /** What failed, retrying it, and what ran: each in one command. */
-import { expect, it } from "vitest";
+import { expect, it, vi } from "vitest";
+import { showFailures } from "../../../cli/history/failures.ts";
+import { connect } from "../../../cli/service/service.ts";
+import type { Summary } from "../../../client/src/api.ts";
 import { Cairn } from "../../../client/src/index.ts";
 import { useHttpApi } from "../../support/http-api.ts";
 import { unique } from "../../support/names.ts";
@@ -54,6 +57,22 @@ it("groups failures by their error, and suggests a retry that is safe to repeat"
   expect(await out(...words)).toContain("Moved 118 messages");
   await c.reject(idsOf(await take(c, mails, 118)), "mailbox 9 is full");
   expect(await out(...words)).toContain("Moved 0 messages");
+});
+
+it("shows the largest group among many newer ones, and says that its count is a lower bound", async () => {
+  const { mails } = await lastNight();
+  const service = await connect({ url: baseUrl });
+  const { connection } = service.cairn;
+  const call = connection.call.bind(connection);
+  vi.spyOn(connection, "call").mockImplementation(async (method, path, options) => {
+    if (!path.includes("/messages/summary")) return call(method, path, options);
+    const summary = await call<Summary>(method, path, options);
+    const [largest] = summary.groups;
+    const newer = Array.from({ length: 30 }, (_, i) => ({ ...largest, error: `e${i}`, count: 1, lastAt: summary.at }));
+    return { ...summary, groups: [{ ...largest, exact: false }, ...newer] };
+  });
+  const { text } = await showFailures(service, mails, {}, false);
+  expect(text).toMatch(/ e18\n *at least 118 .* mailbox … is full\n\n11 more groups/);
 });
 
 it("a search names all that match, and not only those of its first page", async () => {

@@ -7,6 +7,7 @@ import { type Facts, type Filter, matches, matchesFields } from "../../../domain
 import { MESSAGES_PER_BATCH } from "../../../domain/limits.ts";
 import type { Message } from "../../../domain/message.ts";
 import {
+  availableSinceMs,
   type EffectiveState,
   isInState,
   type MessageBatch,
@@ -105,10 +106,16 @@ const searchBatch = async (
 const applyFilter = async (
   context: Context,
   batch: MessageBatch,
-  all: readonly FoundMessage[],
+  inState: readonly FoundMessage[],
   filter: Filter,
 ): Promise<readonly FoundMessage[]> => {
-  if (all.length === 0 || batch.createdAtMs >= (filter.until ?? Number.POSITIVE_INFINITY)) return [];
+  const { until = Number.POSITIVE_INFINITY } = filter;
+  // A summary has not counted the messages that became available after its time.
+  const all = inState.filter(
+    ({ index, state }) =>
+      state !== "available" || availableSinceMs(messageStateAt(batch, index), context.now()) < until,
+  );
+  if (all.length === 0 || batch.createdAtMs >= until) return [];
   const indexes = all.map(({ index }) => index);
   const messages = await loadMessages(context, batch.payload, indexes);
   const candidates = all.flatMap((found) => {

@@ -10,19 +10,20 @@ import { mapConcurrently } from "../../core/lists.ts";
 import { announceReturned } from "../../core/returned.ts";
 import { statesNow } from "../../core/sessions.ts";
 import { writeSettled } from "../../core/write-batch.ts";
-import { type Selected, selectMessages } from "./select-messages.ts";
+import { indexesAsListed, type Selected, selectMessages } from "./select-messages.ts";
 
 /** Makes delayed messages available at once, and returns how many. Each still waits for the earlier messages of its group. */
 export const endDelays = async (
   context: Context,
   name: string,
   sequences: readonly string[],
+  deliveryCounts?: readonly number[],
 ): Promise<number | Refusal> => {
   const queue = await context.queues.findCurrent(context, name);
   if (queue === undefined) return missingQueue(name);
   const sharing = sharingDelayIndex(context);
   let ended = 0;
-  for await (const selected of selectMessages(context, queue, sequences)) {
+  for await (const selected of selectMessages(context, queue, sequences, deliveryCounts)) {
     const counts = await mapConcurrently(selected, (one) => endInBatch(sharing, queue, one));
     ended += counts.reduce((sum, count) => sum + count, 0);
     await announceReturned(
@@ -33,11 +34,11 @@ export const endDelays = async (
   return ended;
 };
 
-const endInBatch = (context: Context, queue: Queue, { batch: first, indexes }: Selected): Promise<number> => {
-  let batch: MessageBatch = first;
+const endInBatch = (context: Context, queue: Queue, selected: Selected): Promise<number> => {
+  let batch: MessageBatch = selected.batch;
   return retryOnConflict({ ...context, maxWaitMs: MAX_BATCH_WAIT_MS }, async () => {
     const states = await statesNow(context, queue, batch);
-    const delayed = indexes.filter((index) => states[index] === "delayed");
+    const delayed = indexesAsListed(selected, batch).filter((index) => states[index] === "delayed");
     if (delayed.length === 0) return 0;
     const extraWrites = [emptyDelayIndex(context, batch.key)];
     const result = await writeSettled(context, queue, batch, endDelay(batch, delayed), { extraWrites });

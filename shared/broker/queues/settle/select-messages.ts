@@ -1,7 +1,7 @@
 import type { Extent, PositionRange } from "../../../domain/extent.ts";
 import { MESSAGES_PER_BATCH } from "../../../domain/limits.ts";
-import type { MessageBatch } from "../../../domain/message-batch.ts";
-import { partitionsOf, placeOf, type Queue } from "../../../domain/queue.ts";
+import { deliveriesOf, type MessageBatch, messageStateAt } from "../../../domain/message-batch.ts";
+import { partitionsOf, placeOf, type Queue, wireSequence } from "../../../domain/queue.ts";
 import { type Refusal, refuse } from "../../../domain/refusal.ts";
 import { counterKey } from "../../../records/keys.ts";
 import { readPartitionCounter } from "../../../records/queue.ts";
@@ -13,7 +13,18 @@ import { refreshedBatchesOf } from "../../transactions/resolve.ts";
 export interface Selected {
   readonly batch: MessageBatch;
   readonly indexes: readonly number[];
+  /** By index: the deliveries that each message had when the caller listed it. */
+  readonly deliveryCounts?: readonly (number | undefined)[] | undefined;
 }
+
+/**
+ * The selected messages that have had no delivery since the caller listed them: the others may have failed with another error. Ask
+ * again for each version of the batch, so that the condition of its write also guards this check.
+ */
+export const indexesAsListed = ({ indexes, deliveryCounts }: Selected, current: MessageBatch): readonly number[] =>
+  indexes.filter(
+    (index) => deliveryCounts === undefined || deliveryCounts[index] === deliveriesOf(messageStateAt(current, index)),
+  );
 
 /** How a call belongs to a purge or a redrive that has begun before it. */
 export interface Continuation {
@@ -50,14 +61,15 @@ const rangesOf = async ({ store }: Context, queue: Queue): Promise<readonly Posi
 
 /**
  * The messages with these sequences, or all in this extent. Reads one page of a partition at a time. Sequences of other messages
- * are ignored: they may have been settled.
+ * are ignored: they may have been settled. `deliveryCounts` has one number for each sequence: see `indexesAsListed`.
  */
 export const selectMessages = (
   context: Context,
   queue: Queue,
   wanted: readonly string[] | Extent,
+  deliveryCounts?: readonly number[],
 ): AsyncGenerator<readonly Selected[]> =>
-  "ranges" in wanted ? selectAll(context, queue, wanted) : selectChosen(context, queue, wanted);
+  "ranges" in wanted ? selectAll(context, queue, wanted) : selectChosen(context, queue, wanted, deliveryCounts);
 
 async function* selectAll(context: Context, queue: Queue, { ranges }: Extent): AsyncGenerator<readonly Selected[]> {
   const { name, generation } = queue;
@@ -78,7 +90,9 @@ async function* selectChosen(
   context: Context,
   queue: Queue,
   sequences: readonly string[],
+  counts: readonly number[] | undefined,
 ): AsyncGenerator<readonly Selected[]> {
+  const listed = counts && new Map(sequences.map((sequence, i) => [sequence, counts[i]]));
   const inOrder = [...new Set(sequences)].toSorted((a, b) => (BigInt(a) < BigInt(b) ? -1 : 1));
   const places = inOrder.flatMap((sequence) => placeOf(queue, sequence) ?? []);
   // Partitions take turns in the order of sequences.
@@ -94,7 +108,8 @@ async function* selectChosen(
     for await (const page of refreshedBatchesOf(context, queue, first, limits)) {
       yield page.flatMap(({ batch, states }) => {
         const indexes = positions.map((position) => position - batch.key.position).filter((i) => i in states);
-        return indexes.length === 0 ? [] : [{ batch, indexes }];
+        const deliveryCounts = listed && states.map((_, index) => listed.get(wireSequence(queue, batch.key, index)));
+        return indexes.length === 0 ? [] : [{ batch, indexes, deliveryCounts }];
       });
     }
   }
