@@ -5,7 +5,7 @@ import { route } from "../../shared/route.ts";
 
 export const handler = route(
   messageRoutes["queues/message-summary"],
-  (context, { name, query: { state, cursor, ...filter } }) =>
-    summarizeMessages(context, name("queue"), { after: cursor, states: state && [state], filter }),
+  (context, { name, query: { state, cursor, quick, ...filter } }) =>
+    summarizeMessages(context, name("queue"), { after: cursor, states: state && [state], filter }, quick),
   ({ summary, atMs, next }) => ({ ...summaryResponse(summary, atMs), cursor: next }),
 );

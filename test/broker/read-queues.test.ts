@@ -5,9 +5,10 @@ import { sweepQueue } from "../../shared/broker/core/sweep.ts";
 import { browse } from "../../shared/broker/queues/inspect/browse.ts";
 import { listQueues } from "../../shared/broker/queues/inspect/list.ts";
 import { getQueue } from "../../shared/broker/queues/inspect/statistics.ts";
+import { summarizeMessages } from "../../shared/broker/queues/inspect/summary.ts";
 import { deleteQueue } from "../../shared/broker/queues/queues.ts";
 import { attachSession, detachSession } from "../../shared/broker/sessions/sessions.ts";
-import { ANSWER_BYTES } from "../../shared/domain/limits.ts";
+import { ANSWER_BYTES, QUICK_SUMMARY } from "../../shared/domain/limits.ts";
 import { releaseMessages } from "../../shared/domain/message-batch.ts";
 import type { Queue } from "../../shared/domain/queue.ts";
 import { isRefusal } from "../../shared/domain/refusal.ts";
@@ -284,4 +285,22 @@ describe("listing queues", () => {
     expect((await listQueues(table.call(), { prefix: "zzz", limit: 10, after: "a" })).queues).toEqual([]);
     expect((await listQueues(table.call(), { prefix: "a", limit: 10, after: "zzz" })).queues).toEqual([]);
   });
+});
+
+it("a quick summary ends when its time is over, but not before its first records", async () => {
+  const call = table.call();
+  const queue = await declared(call);
+  const { leastBatches, ms } = QUICK_SUMMARY;
+  for (let i = 0; i < leastBatches + 2; i++) await put(call, queue, ["a"]);
+  const count = async (msPerLook: number): Promise<number> => {
+    let nowMs = call.now() + 1;
+    const now = (): number => {
+      nowMs += msPerLook;
+      return nowMs;
+    };
+    const got = await summarizeMessages({ ...call, now, stopAtMs: Number.POSITIVE_INFINITY }, queue.name, {}, true);
+    if (isRefusal(got)) throw new Error(got.detail);
+    return got.summary.count;
+  };
+  expect([await count(0), await count(ms)]).toEqual([leastBatches + 2, leastBatches]);
 });

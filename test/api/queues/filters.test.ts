@@ -121,6 +121,19 @@ it.each(["purge", "redrive", "delays/end", "leases/end"])(
   },
 );
 
+it("a quick summary reads only the first of many large messages, and its cursor leads to the others", async () => {
+  const { mails } = await sharedLetters();
+  const large = Array.from({ length: 15 }, () => ({ body: "x".repeat(100_000) }));
+  for (let i = 0; i < 8; i++) await c.enqueue(mails, large);
+  const quick = await c.summary(mails, { quick: "true" });
+  const rest = await c.summary(mails, { cursor: quick.body.cursor ?? "" });
+  expect([quick.body.count, rest.body.count]).toEqual([45, 75]);
+  const whole = await c.summary(mails);
+  const units = ({ headers }: typeof whole): number =>
+    Number(/rru=([\d.]+)/.exec(headers.get("consumed-capacity") ?? "")?.[1]);
+  expect(units(quick)).toBeLessThan(0.6 * units(whole));
+});
+
 it("a page continues behind its last message, even if the earlier ones have left", async () => {
   const { mails } = await sharedLetters();
   await c.enqueue(

@@ -44,6 +44,15 @@ it("each queue is diagnosed by its own dead letters in a shared dead-letter queu
   expect(await out("queue", healthy)).toContain("has no problem");
 });
 
+it("the overview counts only the first of many large dead letters, and says so", async () => {
+  const [mails, failed] = [unique(), unique()];
+  await c.declare(failed);
+  await c.declare(mails, { deadLetterQueue: failed });
+  for (let i = 0; i < 3; i++) await c.reject(await running(mails, 25, { body: "x".repeat(100_000) }), "HTTP 503");
+  expect(await out("queues", "--all")).toContain(`at least 50 failed messages in ${failed}`);
+  expect(await out("failures", mails)).toContain("Found 75 failed messages.");
+});
+
 it("groups failures by their error, and suggests a retry that is safe to repeat", async () => {
   const { mails, healthy, failed } = await lastNight();
   expect(await out("failures", healthy)).toBe("Found no failed message.\n");

@@ -4,7 +4,7 @@
  * that have passed the one before: first the state, then the fields, and then the failure.
  */
 import { type Facts, type Filter, matches, matchesFields } from "../../../domain/filter.ts";
-import { MESSAGES_PER_BATCH } from "../../../domain/limits.ts";
+import { MESSAGES_PER_BATCH, SEARCHED_BYTES_AT_ONCE } from "../../../domain/limits.ts";
 import type { Message } from "../../../domain/message.ts";
 import {
   availableSinceMs,
@@ -13,6 +13,7 @@ import {
   type MessageBatch,
   messageIdOf,
   messageStateAt,
+  sizeOf,
   type WantedState,
 } from "../../../domain/message-batch.ts";
 import { type PartitionRef, partitionsOf, positionAt, type Queue, wireSequence } from "../../../domain/queue.ts";
@@ -43,6 +44,8 @@ export interface FoundMessage {
 interface Searched {
   readonly sequence: bigint;
   readonly found?: FoundMessage;
+  /** At the end of a batch: the size of its bodies in the wanted states, which a filter reads. */
+  readonly bodyBytes?: number;
 }
 
 /** The batches that a search for few messages reads at once, over all partitions. */
@@ -78,12 +81,21 @@ async function* searchPartition(
   // The next message may be anywhere in a batch that starts at a lower position.
   const from = Math.max(0, positionAt(queue, partition.partition, after) - MESSAGES_PER_BATCH);
   if (!Number.isSafeInteger(from)) return;
+  const fits = (some: readonly BatchWithStates[], next: BatchWithStates): boolean =>
+    some.length < FILTERED_AT_ONCE / partitions && bodyBytesOf([...some, next]) <= SEARCHED_BYTES_AT_ONCE / partitions;
   for await (const page of refreshedBatchesOf(context, queue, partition, { from, limit })) {
-    for (const some of splitWhile(page, ({ length }) => length < FILTERED_AT_ONCE / partitions)) {
+    for (const some of splitWhile(page, fits)) {
       yield* (await mapConcurrently(some, (one) => searchBatch(context, queue, one, after, search))).flat();
     }
   }
 }
+
+const bodyBytesOf = (all: readonly BatchWithStates[]): number =>
+  all.reduce((sum, { batch, states }) => sum + bytesToRead(batch, [...states.keys()]), 0);
+
+/** A body is stored with its message's other fields, such as headers. */
+const bytesToRead = (batch: MessageBatch, indexes: readonly number[]): number =>
+  sizeOf(batch, indexes) + indexes.length * batch.overheadBytes;
 
 const searchBatch = async (
   context: Context,
@@ -100,7 +112,11 @@ const searchBatch = async (
     return isWanted && sequenceOf(index) > after ? { batch, index, state } : [];
   });
   const matching = filter === undefined ? inState : await applyFilter(context, batch, inState, filter);
-  return [...matching.map((found) => ({ sequence: sequenceOf(found.index), found })), { sequence: end }];
+  const bodyBytes = bytesToRead(
+    batch,
+    inState.map(({ index }) => index),
+  );
+  return [...matching.map((found) => ({ sequence: sequenceOf(found.index), found })), { sequence: end, bodyBytes }];
 };
 
 const applyFilter = async (
