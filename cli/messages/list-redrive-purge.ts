@@ -1,5 +1,6 @@
 import type { Message, MessagePage, Purged, QueueWithStats } from "../../client/src/api.ts";
 import { ifExists } from "../../client/src/errors.ts";
+import { withQuery } from "../../client/src/query.ts";
 import { redriveToEnd } from "../../client/src/queues/continued.ts";
 import { type Query, wholeSummary } from "../../client/src/queues/matching.ts";
 import { filteringCaller } from "../../client/src/queues/where.ts";
@@ -31,8 +32,7 @@ export const showMessages = async (service: Service, queue: string, wanted: Want
   const summary =
     where &&
     (await wholeSummary(filteringCaller(service.cairn.connection), `${queuePath(queue)}/messages/summary`, filter));
-  const query = new URLSearchParams({ limit, ...filter, ...(after !== undefined && { after }) });
-  const path = `${queuePath(queue)}/messages?${query}`;
+  const path = withQuery(`${queuePath(queue)}/messages`, { limit, ...filter, after });
   const page = await firstPage<MessagePage>(service, path, (one) => one.messages);
   const report =
     page.messages.length === 0

@@ -1,4 +1,5 @@
 import type { Accepted, Deliveries, Delivery, Enqueued, MessagePage } from "../../client/src/api.ts";
+import { withQuery } from "../../client/src/query.ts";
 import { oneLine } from "../../shared/diagnosis/words.ts";
 import { Failure } from "../failure.ts";
 import type { Calls } from "./calls.ts";
@@ -65,7 +66,10 @@ export class CheckedQueue {
 
   /** An acquire can't tell a message that is gone from one that is leased or held. */
   async find(rule: string, id: string, state: "available" | "held" | "gone"): Promise<void> {
-    const { messages } = await this.#calls.call<MessagePage>("GET", `/queues/${this.name}/messages?messageId=${id}`);
+    const { messages } = await this.#calls.call<MessagePage>(
+      "GET",
+      withQuery(`/queues/${this.name}/messages`, { messageId: id }),
+    );
     check(rule, messages.length === 0 ? "gone" : messages.map((found) => found.state).join(), state);
   }
 }

@@ -1,5 +1,7 @@
 /** Steps for the features that a queue or a message asks for. Each has queues of its own. */
+
 import type { Enqueued, JobOutcome, KeyedMessages, Removed } from "../../client/src/api.ts";
+import { withQuery } from "../../client/src/query.ts";
 import { RATE_SECONDS_MAX } from "../../shared/domain/limits.ts";
 import { Failure } from "../failure.ts";
 import type { Calls } from "./calls.ts";
@@ -46,13 +48,13 @@ export async function exchange(calls: Calls, own: Resources): Promise<void> {
   await publish("other", "other");
   await publish("routed", KEY);
   await queue.receive("an exchange must route a message by its key", ["routed"]);
-  await calls.call("DELETE", `${path}/bindings?${new URLSearchParams(binding)}`);
+  await calls.call("DELETE", withQuery(`${path}/bindings`, binding));
   const { bindings } = await calls.call<{ bindings: unknown }>("GET", `${path}/bindings`);
   check("a deleted binding must be gone", bindings, []);
 }
 
 export async function keys(calls: Calls, own: Resources): Promise<void> {
-  const query = `keys?${new URLSearchParams({ key: KEY })}`;
+  const query = withQuery("keys", { key: KEY });
   const first = calls.call("GET", `/queues/${own.queue("plain")}/${query}`);
   await ifOffered(first, notesOnNewRoute("keys", "0.3", { method: "GET", path: "/queues/{queue}/keys" }, "receive"));
   const queue = await newQueue(calls, own, "keys");
@@ -76,7 +78,7 @@ export async function keys(calls: Calls, own: Resources): Promise<void> {
 
 export async function results(calls: Calls, own: Resources): Promise<void> {
   const outcomeIn = (queue: string): Promise<JobOutcome> =>
-    calls.call("GET", `/queues/${queue}/outcomes?${new URLSearchParams({ key: KEY })}`);
+    calls.call("GET", withQuery(`/queues/${queue}/outcomes`, { key: KEY }));
   const route = { method: "GET", path: "/queues/{queue}/outcomes" } as const;
   await ifOffered(outcomeIn(own.queue("plain")), notesOnNewRoute("results", "0.4", route, "receive"));
   const queue = await newQueue(calls, own, "results");

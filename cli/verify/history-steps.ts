@@ -1,6 +1,8 @@
 /** Steps for what an operator uses after a failure. */
+
 import { setTimeout as sleep } from "node:timers/promises";
 import type { Chart, MessagePage, RunPage } from "../../client/src/api.ts";
+import { withQuery } from "../../client/src/query.ts";
 import { wholeSummary } from "../../client/src/queues/matching.ts";
 import { type Calls, FailedCall } from "./calls.ts";
 import { check, KEY, message } from "./checked-queue.ts";
@@ -29,10 +31,7 @@ export async function filters(calls: Calls, own: Resources): Promise<void> {
   const error = `${KEY} …`;
   const { count, at } = await wholeSummary(calls, `${path}/messages/summary`, { error });
   check("a summary must count the messages with one error", count, 1);
-  const { messages } = await calls.call<MessagePage>(
-    "GET",
-    `${path}/messages?${new URLSearchParams({ error, until: at })}`,
-  );
+  const { messages } = await calls.call<MessagePage>("GET", withQuery(`${path}/messages`, { error, until: at }));
   check(
     "a filter must find what its summary has counted",
     messages.map(({ messageId }) => messageId).join(),

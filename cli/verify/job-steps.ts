@@ -1,5 +1,7 @@
 /** Steps for what a caller can do with a running job: cancel it, read its progress, and join it. */
+
 import type { Accepted, Enqueued, KeyedMessages, Removed } from "../../client/src/api.ts";
+import { withQuery } from "../../client/src/query.ts";
 import type { Calls } from "./calls.ts";
 import { type CheckedQueue, check, KEY, message } from "./checked-queue.ts";
 import { newQueue } from "./feature-steps.ts";
@@ -56,5 +58,5 @@ async function startJob(calls: Calls, own: Resources, feature: string): Promise<
   needFeature(calls, feature);
   await queue.send([message("job", { key: KEY })]);
   const deliveryIds = await queue.receive("a message with a key must arrive", ["job"]);
-  return { queue, deliveryIds, keyPath: `/queues/${queue.name}/keys?${new URLSearchParams({ key: KEY })}` };
+  return { queue, deliveryIds, keyPath: withQuery(`/queues/${queue.name}/keys`, { key: KEY }) };
 }

@@ -1,5 +1,6 @@
 import { randomBytes } from "node:crypto";
 import type { Attached, PreparedPage } from "../../client/src/api.ts";
+import { withQuery } from "../../client/src/query.ts";
 import { RANDOM_DIGITS, withByte, xidOf } from "../../client/src/xid-format.ts";
 import { allOf } from "../../shared/diagnosis/pages.ts";
 import { partXids } from "../../shared/domain/pack.ts";
@@ -117,7 +118,7 @@ export class Resources {
   /** The xids of this run that the service lists as prepared. With a pack, those of its parts. */
   async prepared(calls: Calls, pack?: Pack): Promise<readonly string[]> {
     const api = { call: calls.call.bind(calls), nowMs: Date.now };
-    const path = `/dtx?state=prepared&xidPrefix=${pack?.xid.slice(0, -1) ?? this.#xidPrefix}`;
+    const path = withQuery("/dtx", { state: "prepared", xidPrefix: pack?.xid.slice(0, -1) ?? this.#xidPrefix });
     const { entries } = await allOf(api, path, (page: PreparedPage) => page.branches);
     return entries.map(({ xid }) => xid).toSorted();
   }

@@ -1,5 +1,7 @@
 /** In AWS, the job that fires timers runs once a minute. So an early step sets a timer, and the last one waits for its message. */
+
 import type { Cancelled, Timer } from "../../client/src/api.ts";
+import { withQuery } from "../../client/src/query.ts";
 import { KEY_IN_QUERY } from "../../shared/domain/timer.ts";
 import { Failure } from "../failure.ts";
 import { type Calls, refusalOf } from "./calls.ts";
@@ -25,7 +27,7 @@ export async function timers(calls: Calls, own: Resources): Promise<void> {
 
 /** A key that is not a name travels in the query, which a gateway or a proxy may decode. */
 export function timerKeys(calls: Calls, own: Resources): Promise<void> {
-  const path = `/queues/${own.queue("timers")}/timers/${KEY_IN_QUERY}?${new URLSearchParams({ key: KEY })}`;
+  const path = withQuery(`/queues/${own.queue("timers")}/timers/${KEY_IN_QUERY}`, { key: KEY });
   return setAndCancel(calls, path, KEY, { inSeconds: LONG_SECONDS });
 }
 

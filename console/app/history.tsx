@@ -2,13 +2,15 @@
  * Reads runs. A queue may have millions, and a search for a rare one would read them all. So a view reads one page of each of its lists,
  * and more only when the operator asks. Several lists are merged by time.
  */
+
 import type { ComponentChildren, VNode } from "preact";
 import { useContext, useMemo, useState } from "preact/hooks";
 import type { RunPage } from "../../client/src/api.ts";
+import { withQuery } from "../../client/src/query.ts";
 import { queuePath } from "../../shared/diagnosis/paths.ts";
 import { someQueues } from "../../shared/diagnosis/words.ts";
 import { isoTime } from "./format.tsx";
-import { linkTo, type Query, searchOf } from "./links.ts";
+import { linkTo, type Query, withoutEmpty } from "./links.ts";
 import { forEachQueue, type Loaded, Revision, useLoad } from "./load.ts";
 import { Empty } from "./parts.tsx";
 
@@ -71,8 +73,8 @@ export function useRuns(lists: readonly RunList[]): LoadedRuns {
     await forEachQueue(read, async (list) => {
       const cursor = list.pages.at(-1)?.cursor;
       if (list.pages.length > 0 && (cursor === undefined || (reachOf(list) ?? horizon) < horizon)) return;
-      const search = searchOf({ ...list.filter, limit: String(RUNS_PER_PAGE), cursor });
-      list.pages.push(await api.call("GET", `${queuePath(list.queue)}/runs?${search}`));
+      const search = { ...withoutEmpty(list.filter), limit: RUNS_PER_PAGE, cursor };
+      list.pages.push(await api.call("GET", withQuery(`${queuePath(list.queue)}/runs`, search)));
     });
     return merged(read);
   }, round);

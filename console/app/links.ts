@@ -1,14 +1,14 @@
 /** A view's URL is in the fragment, such as `#/queues/orders?text=coffee`. */
 
+import { withQuery } from "../../client/src/query.ts";
+
 export type Query = Readonly<Record<string, string | undefined>>;
 
-/** Leaves out the empty values. */
-export const searchOf = (query: Query): URLSearchParams =>
-  new URLSearchParams(Object.entries(query).flatMap(([name, value]) => (value ? [[name, value]] : [])));
+export const withoutEmpty = (query: Query): Query =>
+  Object.fromEntries(Object.entries(query).filter(([, value]) => value));
 
 export function linkTo(path: readonly string[], query: Query = {}): string {
-  const search = searchOf(query);
-  return `#/${path.map(encodeURIComponent).join("/")}${search.size > 0 ? `?${search}` : ""}`;
+  return withQuery(`#/${path.map(encodeURIComponent).join("/")}`, withoutEmpty(query));
 }
 
 /** Names, xids and sequences need no decoding. */

@@ -1,4 +1,5 @@
 import type { ActivePage, PreparedPage } from "../../client/src/api.ts";
+import { withQuery } from "../../client/src/query.ts";
 
 /** The HTTP API of a local or deployed service. */
 export interface Api {
@@ -15,11 +16,11 @@ interface Page {
   readonly unreadable?: readonly { readonly key: string }[];
 }
 
-/** All pages of a list. `path` has a query. */
+/** All pages of a list. */
 export async function* pagesOf<T extends Page>(service: Api, path: string): AsyncGenerator<T> {
   let cursor: string | undefined;
   do {
-    const page: T = await service.call("GET", cursor === undefined ? path : `${path}&cursor=${cursor}`);
+    const page: T = await service.call("GET", withQuery(path, { cursor }));
     yield page;
     cursor = page.cursor;
   } while (cursor !== undefined);
@@ -33,7 +34,7 @@ export const firstPage = async <T extends Page>(
 ): Promise<T> => {
   let page = await service.call<T>("GET", path);
   while (entriesOf(page).length === 0 && page.cursor !== undefined) {
-    page = await service.call<T>("GET", `${path}&cursor=${page.cursor}`);
+    page = await service.call<T>("GET", withQuery(path, { cursor: page.cursor }));
   }
   return page;
 };

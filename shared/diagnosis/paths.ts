@@ -1,3 +1,4 @@
+import { withQuery } from "../../client/src/query.ts";
 import { TEXT_LENGTH } from "../domain/limits.ts";
 import { isName, NAME_SHAPE } from "../domain/name.ts";
 import { isTimerKey, KEY_IN_QUERY, shownKey } from "../domain/timer.ts";
@@ -13,7 +14,7 @@ export const timerPath = (queue: string, key: string): string => {
   if (!isTimerKey(key)) {
     throw new InvalidName(`${shownKey(key)} is not the key of a timer: it must have 1 to ${TEXT_LENGTH} characters`);
   }
-  return `${queuePath(queue)}/timers/${isName(key) ? key : `${KEY_IN_QUERY}?key=${encodeURIComponent(key)}`}`;
+  return `${queuePath(queue)}/timers/${isName(key) ? key : withQuery(KEY_IN_QUERY, { key })}`;
 };
 
 export const exchangePath = (name: string): string => `/exchanges/${checkedName("an exchange", name)}`;

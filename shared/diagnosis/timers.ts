@@ -1,5 +1,7 @@
 /** Reads and describes timers, for the command and the console. It also runs in a browser. */
+
 import type { Timer, TimerPage } from "../../client/src/api.ts";
+import { withQuery } from "../../client/src/query.ts";
 import { type Api, PAGE, pagesOf } from "./pages.ts";
 import { queuePath } from "./paths.ts";
 import { age, left } from "./words.ts";
@@ -13,10 +15,10 @@ interface Listed {
 
 /** The first timers whose keys begin with `prefix`. */
 export const listTimers = async (service: Api, queue: string, prefix: string, most: number): Promise<Listed> => {
-  const query = `prefix=${encodeURIComponent(prefix)}&limit=${Math.min(most, PAGE)}`;
+  const path = withQuery(`${queuePath(queue)}/timers`, { prefix, limit: Math.min(most, PAGE) });
   const timers: Timer[] = [];
   const unreadable: string[] = [];
-  for await (const page of pagesOf<TimerPage>(service, `${queuePath(queue)}/timers?${query}`)) {
+  for await (const page of pagesOf<TimerPage>(service, path)) {
     timers.push(...page.timers);
     unreadable.push(...(page.unreadable ?? []).map(({ key }) => key));
     if (timers.length >= most) {

@@ -1,11 +1,13 @@
 /** Why a job is late, in words, for the command and the console. It also runs in a browser. */
+
 import type { MessageWait } from "../../client/src/api.ts";
+import { withQuery } from "../../client/src/query.ts";
 import type { Api } from "./pages.ts";
 import { queuePath } from "./paths.ts";
 import { counted, duration, oneLine } from "./words.ts";
 
 export const waitOf = (service: Pick<Api, "call">, queue: string, sequence: string): Promise<MessageWait> =>
-  service.call("GET", `${queuePath(queue)}/waits?${new URLSearchParams({ sequence })}`);
+  service.call("GET", withQuery(`${queuePath(queue)}/waits`, { sequence }));
 
 /** One or more sentences. The main reason comes first. */
 export const waitLines = ({ state, reasons, ahead = 0, exact }: MessageWait, nowMs: number): readonly string[] => {

@@ -1,6 +1,7 @@
 import type { PreparedPage } from "../api.ts";
 import { CairnError, ifExists } from "../errors.ts";
 import { isInWorkers } from "../platform.ts";
+import { withQuery } from "../query.ts";
 import { endsWithin } from "../waiting.ts";
 import { xidOf, xidPrefixOf } from "../xid-format.ts";
 import type { Background } from "./background.ts";
@@ -71,17 +72,17 @@ export const isAnyOverdue = async (coordinator: Coordinator): Promise<boolean> =
   (await listInDoubt(coordinator, "")).branches.some(({ ageMs }) => ageMs > RECOVERED_AFTER_MS);
 
 export const listInDoubt = async ({ connection, background }: Coordinator, prefix: string): Promise<InDoubt> => {
-  const query = new URLSearchParams({ xidPrefix: xidPrefixOf(prefix) });
+  const query = { xidPrefix: xidPrefixOf(prefix) };
   const pages: PreparedPage[] = [];
   let nowMs = Date.now();
   const onAnswer = (headers: Pick<Headers, "get">): void => {
     nowMs = Date.parse(headers.get("date") ?? "") || Date.now();
   };
   for (;;) {
-    const page = await connection.call<PreparedPage>("GET", `/dtx?${query}`, { onAnswer, signal: background.signal });
+    const path = withQuery("/dtx", { ...query, cursor: pages.at(-1)?.cursor });
+    const page = await connection.call<PreparedPage>("GET", path, { onAnswer, signal: background.signal });
     pages.push(page);
     if (page.cursor === undefined) break;
-    query.set("cursor", page.cursor);
   }
   return {
     branches: pages

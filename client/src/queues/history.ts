@@ -1,5 +1,6 @@
 import type { RunPage } from "../api.ts";
 import type { Connection } from "../http/connection.ts";
+import { withQuery } from "../query.ts";
 import { FILTER_NAMES, type MessageFilter, queryOf } from "./where.ts";
 
 /**
@@ -40,14 +41,14 @@ export interface RunFilter extends Pick<MessageFilter, "messageId" | "key" | "te
 /** @internal `path` is that of the queue. */
 export async function* listRuns(connection: Connection, path: string, where: RunFilter): AsyncGenerator<Run> {
   const given = Array.isArray(where?.outcome) ? { ...where, outcome: where.outcome.join() } : where;
-  const query = new URLSearchParams(queryOf(given, [...FILTER_NAMES, "outcome", "consumer", "timer"]));
-  for (;;) {
-    const { runs, cursor } = await connection.call<RunPage>("GET", `${path}/runs?${query}`, {
+  const first = withQuery(`${path}/runs`, queryOf(given, [...FILTER_NAMES, "outcome", "consumer", "timer"]));
+  for (let next = first; ; ) {
+    const { runs, cursor } = await connection.call<RunPage>("GET", next, {
       mayLackRoute: true,
       needs: { feature: "history", does: "keep a history", version: "0.5" },
     });
     yield* runs;
     if (cursor === undefined) return;
-    query.set("cursor", cursor);
+    next = withQuery(first, { cursor });
   }
 }

@@ -1,6 +1,8 @@
 /** The charts that the service stores: runs by outcome, and their durations and waits. */
+
 import type { ComponentChildren, VNode } from "preact";
 import type { Chart } from "../../../client/src/api.ts";
+import { withQuery } from "../../../client/src/query.ts";
 import { queuePath } from "../../../shared/diagnosis/paths.ts";
 import { hasFeature } from "../api.ts";
 import { elapsed, isoTime } from "../format.tsx";
@@ -33,10 +35,10 @@ export function useCharts(queues: readonly string[], query: Query): Loaded<Chart
       if (!hasFeature("history") || queues.length > MOST_QUEUES) return null;
       const stepMs = stepMinutes * 60_000;
       const firstMs = (Math.floor(api.nowMs() / stepMs) - steps + 1) * stepMs;
-      const search = `since=${isoTime(firstMs)}&stepMinutes=${stepMinutes}`;
+      const search = { since: isoTime(firstMs), stepMinutes };
       const byQueue = new Map<string, Chart>();
       await forEachQueue(queues, async (queue) => {
-        byQueue.set(queue, await api.call("GET", `${queuePath(queue)}/chart?${search}`));
+        byQueue.set(queue, await api.call("GET", withQuery(`${queuePath(queue)}/chart`, search)));
       });
       return { timesMs: Array.from({ length: steps }, (_, step) => firstMs + step * stepMs), stepMs, byQueue };
     },

@@ -20,8 +20,8 @@ export const client: readonly Bug[] = [
     name: "client-key-unchecked",
     rule: "An absent key removes nothing.",
     file: "client/src/queues/keys.ts",
-    find: "encodeURIComponent(checkKey(key))",
-    replace: "encodeURIComponent(key)",
+    find: "{ key: checkKey(key) }",
+    replace: "{ key: String(key) }",
   },
   {
     name: "client-key-row-set-aside",

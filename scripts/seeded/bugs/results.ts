@@ -34,8 +34,8 @@ export const results: readonly Bug[] = [
     name: "result-job-not-repeated",
     rule: "The client names its job in each later call of a wait.",
     file: "client/src/queues/keys.ts",
-    find: "this.#wait(`",
-    replace: "this.#wait(path || `",
+    find: "this.#wait(withQuery(",
+    replace: "this.#wait(path || withQuery(",
   },
   {
     name: "result-of-stale-lease",
