@@ -1,7 +1,13 @@
 import { exchangeRoutes } from "../../shared/api/routes/exchanges.ts";
 import { submitRequest } from "../../shared/broker/async/requests.ts";
+import { idempotencyOf } from "../../shared/broker/core/idempotency.ts";
 import { submitRoute } from "../../shared/route.ts";
 
 export const handler = submitRoute(exchangeRoutes["exchanges/delete"], (context, call) =>
-  submitRequest(context, { kind: "delete-exchange", exchange: call.name("exchange") }, call.asyncSession),
+  submitRequest(
+    context,
+    { kind: "delete-exchange", exchange: call.name("exchange") },
+    call.asyncSession,
+    idempotencyOf(call),
+  ),
 );

@@ -6,6 +6,12 @@ import { submitRoute } from "../../shared/route.ts";
 
 export const handler = submitRoute(queueRoutes["queues/delete"], async (context, call) => {
   const queue = call.name("queue");
-  const pinned = call.asyncSession === undefined ? await generationToDelete(context, queue, idempotencyOf(call)) : {};
-  return submitRequest(context, { kind: "delete-queue", queue, ...call.query, ...pinned }, call.asyncSession);
+  const idempotency = idempotencyOf(call);
+  const pinned = call.asyncSession === undefined ? await generationToDelete(context, queue, idempotency) : {};
+  return submitRequest(
+    context,
+    { kind: "delete-queue", queue, ...call.query, ...pinned },
+    call.asyncSession,
+    idempotency,
+  );
 });

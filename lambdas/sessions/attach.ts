@@ -1,4 +1,5 @@
 import { sessionRoutes } from "../../shared/api/routes/sessions.ts";
+import { idempotencyOf } from "../../shared/broker/core/idempotency.ts";
 import { attachSession, keepAlive } from "../../shared/broker/sessions/sessions.ts";
 import { isRefusal } from "../../shared/domain/refusal.ts";
 import { recoveryResponse } from "../../shared/edge/http/responses/branches.ts";
@@ -13,7 +14,7 @@ export const handler = route(sessionRoutes["sessions/attach"], async (context, c
     const session = await keepAlive(context, { name, epoch }, timeoutSeconds);
     return isRefusal(session) ? session : sessionResponse(session);
   }
-  const attached = await attachSession(context, name, timeoutSeconds);
+  const attached = await attachSession(context, name, timeoutSeconds, idempotencyOf(call));
   if (isRefusal(attached)) return attached;
   const { session, isResumed: resumed, recovery } = attached;
   const body = { ...sessionResponse(session), resumed, recovery: recoveryResponse(recovery) };

@@ -1,4 +1,4 @@
-import { randomBytes } from "node:crypto";
+import { randomBytes, randomUUID } from "node:crypto";
 import type { Session, StoreStatus } from "../api.ts";
 import { ifExists } from "../errors.ts";
 import type { CallOptions, Connection } from "../http/connection.ts";
@@ -83,10 +83,12 @@ export class Identity {
       this.#remember(found);
       this.refuseCopy();
       if (!(await this.#table.takeTurn(this.id))) return;
-      // Never repeated: that would raise the epoch twice for one turn.
+      // One turn must raise the epoch only once, although a proxy may repeat any PUT. The key ensures that. A service before
+      // version 0.6 ignores the key, so the client doesn't repeat the call.
       await this.#connection.call("PUT", sessionOf(this.id), {
         ...options,
         body: { timeoutSeconds: 1 },
+        headers: { "idempotency-key": randomUUID() },
         retryForMs: 0,
       });
     });

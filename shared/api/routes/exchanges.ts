@@ -30,8 +30,8 @@ export const exchangeRoutes = {
     scopes: ["manage"],
     summary: "Delete an exchange",
     description:
-      "Deletes its bindings too. Refused with 409 `not-allowed` for a standard exchange, and while another exchange uses this one as its alternate.",
-    headers: ["Session", "Prefer"],
+      "Deletes its bindings too. Refused with 409 `not-allowed` for a standard exchange, and while another exchange uses this one as its alternate. With an `Idempotency-Key` and without `Prefer`, a repeated call gets the first answer, and spares a new exchange of that name.",
+    headers: ["Session", "Prefer", "Idempotency-Key"],
     responses: { 204: ["Deleted."] },
     problems: ["not-found", "not-allowed"],
   },
@@ -68,8 +68,9 @@ export const exchangeRoutes = {
     scopes: ["manage"],
     query: unbindQuery,
     summary: "Delete a binding",
-    description: "Messages that it has already routed stay on the queue.",
-    headers: ["Session", "Prefer"],
+    description:
+      "Messages that it has already routed stay on the queue. With an `Idempotency-Key` and without `Prefer`, a repeated call gets the first answer, and spares a new binding.",
+    headers: ["Session", "Prefer", "Idempotency-Key"],
     responses: { 204: ["Deleted."] },
     problems: ["not-found"],
   },

@@ -29,8 +29,9 @@ export const sessionRoutes = {
     description: [
       "Without `Session-Epoch` this attaches a new session, or resumes an existing one: the epoch goes up by one, older epochs are fenced, and recovery handles the branches they left. With the current `Session-Epoch` it is a keep-alive: it renews the expiry.",
       "`timeoutSeconds` defaults to 300 on an attach and stays unchanged on a keep-alive. If a `Session` header names another session than the path does, `Session-Epoch` belongs to that one and is ignored here.",
+      "With an `Idempotency-Key`, a repeated attach returns the epoch of the first one, and doesn't raise it again. A keep-alive ignores that header.",
     ],
-    headers: ["Session-Epoch"],
+    headers: ["Session-Epoch", "Idempotency-Key"],
     responses: { 201: ["Attached a new session.", "attached"], 200: ["Resumed or kept alive.", "attached"] },
     problems: ["not-found", "not-allowed"],
   },

@@ -12,7 +12,7 @@ import {
 import { ANSWER_BYTES } from "../../domain/limits.ts";
 import { isReserved } from "../../domain/name.ts";
 import { missingQueue, queueId } from "../../domain/queue.ts";
-import { type Refusal, refuse, refuseFields } from "../../domain/refusal.ts";
+import { isRefusal, type Refusal, refuse, refuseFields } from "../../domain/refusal.ts";
 import {
   alternatesOf,
   createExchange,
@@ -28,6 +28,7 @@ import { bindingKey, bindingKeyBytes, bindingPrefix, exchangeKey, exchangePk } f
 import { retryOnConflict, Unavailable } from "../../store/port.ts";
 import { bindingItems, bindingsOf, findExchange, forgetBindings } from "../core/bindings.ts";
 import { type Context, extraWritesFor } from "../core/context.ts";
+import { answeredOnce, type Idempotency } from "../core/idempotency.ts";
 import { tryRead } from "../core/paging.ts";
 import { readQueues } from "../queues/inspect/list.ts";
 
@@ -69,29 +70,27 @@ const refuseChange = (exchange: Exchange, settings: ExchangeSettings): Refusal |
 };
 
 /** Deletes the exchange, then its bindings, which have no effect any more. */
-export const deleteExchange = async (context: Context, name: string): Promise<CommandResult> => {
+export const deleteExchange = async (context: Context, name: string, request?: Idempotency): Promise<CommandResult> => {
   if (standardExchanges.has(name)) return refuse("not-allowed", `exchange ${name} is a standard exchange`);
-  return retryOnConflict(context, async () => {
+  const answer = await answeredOnce<Result>(context, request, async (remember) => {
     const item = await context.store.read(exchangeKey(name));
-    if (item === undefined) {
-      // An earlier delete may have been interrupted before all bindings were deleted.
-      await deleteOldBindings(context, name);
-      return missingExchange(name);
-    }
+    if (item === undefined) return missingExchange(name);
     if (alternatesOf(item) > 0) return refuse("not-allowed", `exchange ${name} is an alternate exchange`);
     const exchange = readExchange(name, item);
     const alternate =
       exchange.alternateExchange === null ? undefined : await findExchange(context.store, exchange.alternateExchange);
     const writes = [...deleteExchangeRecords(exchange, alternate), ...extraWritesFor(context, deleted)];
-    if (!(await context.store.commit(writes)).done) return "conflict";
-    await deleteOldBindings(context, name);
-    return deleted;
+    return (await context.store.commit([...writes, ...remember(deleted)])).done ? deleted : "conflict";
   });
+  // An earlier delete may have been interrupted before all bindings were deleted.
+  if (!isRefusal(answer) || answer.refusal === "not-found") await deleteOldBindings(context, name);
+  return answer;
 };
 
 const deleteOldBindings = async (context: Context, name: string): Promise<void> => {
-  const current = await findExchange(context.store, name);
+  // In this order: otherwise the bindings of an exchange that is declared between the two reads would count as old.
   const bindings = await bindingsOf(context.store, name);
+  const current = await findExchange(context.store, name);
   const old = bindings.filter(({ generation }) => generation !== current?.generation);
   if (!(await forgetBindings(context, old))) {
     throw new Unavailable(`exchange ${name} is deleted, but not all of its bindings: delete it again`);
@@ -131,8 +130,12 @@ export const bind = async (context: Context, binding: BindingRef, given: Binding
 };
 
 /** Deletes a binding. Messages that it has routed stay in their queue. */
-export const unbind = async (context: Context, { exchange: name, queue, key }: BindingRef): Promise<CommandResult> =>
-  retryOnConflict(context, async () => {
+export const unbind = async (
+  context: Context,
+  { exchange: name, queue, key }: BindingRef,
+  request?: Idempotency,
+): Promise<CommandResult> =>
+  answeredOnce<Result>(context, request, async (remember) => {
     const [exchange, item] = await Promise.all([
       findExchange(context.store, name),
       Buffer.byteLength(key) > bindingKeyBytes(name, queue)
@@ -144,7 +147,7 @@ export const unbind = async (context: Context, { exchange: name, queue, key }: B
     if (binding === undefined || binding.generation !== exchange.generation) {
       return refuse("not-found", `queue ${queue} is not bound to exchange ${name} by this key`);
     }
-    const writes = [...removeBinding(exchange, binding), ...extraWritesFor(context, deleted)];
+    const writes = [...removeBinding(exchange, binding), ...extraWritesFor(context, deleted), ...remember(deleted)];
     return (await context.store.commit(writes)).done ? deleted : "conflict";
   });
 

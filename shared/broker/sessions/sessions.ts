@@ -1,7 +1,7 @@
 import { SESSION_TIMEOUT_SECONDS_DEFAULT } from "../../domain/limits.ts";
 import { isReserved } from "../../domain/name.ts";
 import type { Recovery } from "../../domain/recovery.ts";
-import { type Refusal, refuse } from "../../domain/refusal.ts";
+import { isRefusal, type Refusal, refuse } from "../../domain/refusal.ts";
 import {
   attach,
   close,
@@ -18,6 +18,7 @@ import { writeSession } from "../../records/session.ts";
 import type { Item } from "../../records/write.ts";
 import { retryOnConflict, Unavailable } from "../../store/port.ts";
 import type { Context } from "../core/context.ts";
+import { answeredOnce, type Idempotency } from "../core/idempotency.ts";
 import { forEachConcurrently } from "../core/lists.ts";
 import { notifyWorker } from "../core/notify-worker.ts";
 import { tryRead } from "../core/paging.ts";
@@ -37,20 +38,22 @@ export const attachSession = async (
   context: Context,
   name: string,
   timeoutSeconds = SESSION_TIMEOUT_SECONDS_DEFAULT,
+  request?: Idempotency,
 ): Promise<Attached | Refusal> => {
   if (isReserved(name)) return refuse("not-allowed", "names beginning with amq. are reserved");
-  return retryOnConflict(context, async () => {
+  const attached = await answeredOnce<Omit<Attached, "recovery">>(context, request, async (remember) => {
     const before = await loadSession(context, name);
-    const session = attach(before, name, timeoutSeconds, context.now());
-    const commit = await context.store.commit(writeSession(before, session));
+    const answer = { session: attach(before, name, timeoutSeconds, context.now()), isResumed: before !== undefined };
+    const commit = await context.store.commit([...writeSession(before, answer.session), ...remember(answer)]);
     // Clients count epochs to notice a copy of their database, so one call must not raise the epoch twice.
-    if (!commit.done && commit.repeated)
+    if (!commit.done && commit.repeated && request === undefined)
       throw new Unavailable(`another call has changed session ${name}, perhaps after this one: repeat the call`);
-    if (!commit.done) return "conflict";
-    const pending = mayHaveOpenCommands(session) ? await firstPending(context, name) : undefined;
-    if (pending !== undefined) await notifyWorker(context, name, pending);
-    return { session, isResumed: before !== undefined, recovery: await recoverSession(context, name) };
+    return commit.done ? answer : "conflict";
   });
+  if (isRefusal(attached)) return attached;
+  const pending = mayHaveOpenCommands(attached.session) ? await firstPending(context, name) : undefined;
+  if (pending !== undefined) await notifyWorker(context, name, pending);
+  return { ...attached, recovery: await recoverSession(context, name) };
 };
 
 /** Extends the life of a session. Without `timeoutSeconds`, its timeout stays the same. */
