@@ -8,6 +8,7 @@ import { pgOptionsOf, tlsAdviceFor } from "../../database-tls.ts";
 import { parseDatabaseUrl } from "../../database-url.ts";
 import { loadDriver } from "../../driver.ts";
 import { oneLine, StartFailure } from "../../start-failure.ts";
+import { mayWaitInPooler, SHARED_POOL } from "./pooler.ts";
 
 export interface DatabasePlace {
   readonly url: string;
@@ -96,6 +97,8 @@ async function checkServer(database: Database, shown: string): Promise<string> {
 
 function adviceFor(outage: Outage, { schema }: Database, role: string | undefined): string {
   if (sqlStateOf(outage) === "0A000") return "The server is a standby: name the primary";
+  if (mayWaitInPooler(outage))
+    return `Check that the server takes writes, and that any pooler before it has a free connection. ${SHARED_POOL}`;
   if (sqlStateOf(outage) !== INSUFFICIENT_PRIVILEGE || role === undefined) {
     return cureFor(outage, schema) ?? "Check the URL, and that the server runs and takes writes";
   }

@@ -15,6 +15,7 @@ import { withinMs } from "../../within.ts";
 import { PostgresQueue } from "./commands.ts";
 import { type Connected, connect, cureFor, type DatabasePlace, INSUFFICIENT_PRIVILEGE, reasonOf } from "./connect.ts";
 import { refuseFsyncOff } from "./durability.ts";
+import { mayWaitInPooler, SHARED_POOL } from "./pooler.ts";
 import { SharedWakeUps } from "./wake-ups.ts";
 import { DatabaseWatch } from "./watch.ts";
 
@@ -74,9 +75,16 @@ function storageOf(
   clock: () => number,
 ): PostgresStorage {
   const { availability } = database;
+  const wakeUps = new SharedWakeUps(database, newClient, () =>
+    log(`the service reaches ${shown} through a pooler. ${SHARED_POOL}`, "warn"),
+  );
+  const adviceFor = (outage: Outage): string | undefined =>
+    wakeUps.isBehindPooler && mayWaitInPooler(outage)
+      ? `The pooler may have no free connection. ${SHARED_POOL}`
+      : cureFor(outage, database.schema);
   availability.onChange = (outage) =>
     outage
-      ? log([`cannot use ${shown}: ${reasonOf(outage)}`, cureFor(outage, database.schema) ?? []].flat().join(". "))
+      ? log([`cannot use ${shown}: ${reasonOf(outage)}`, adviceFor(outage) ?? []].flat().join(". "))
       : log(`${shown} takes writes again`, "info");
   database.pool.onRefusal = (cause) =>
     log(
@@ -85,7 +93,6 @@ function storageOf(
     );
   const table = tableIn(database);
   const commands = new PostgresQueue(database, "commands");
-  const wakeUps = new SharedWakeUps(database, newClient);
   let isClosed = false;
   const expire = async (): Promise<void> => {
     while (!isClosed && (await table.writes.expire(clock()).catch(ignoreUnavailable)));

@@ -16,19 +16,22 @@ const RECONNECT_MS = 1_000;
 
 /** Also wakes the acquires of the other services, and clears their cached settings. Behind a pooler, it does neither. */
 export class SharedWakeUps extends ProcessWakeUps implements Running {
+  /** False until the first connection has been checked. */
+  isBehindPooler = false;
   readonly #id = randomBytes(8).toString("hex");
   readonly #database: Database;
   readonly #newClient: () => Client;
+  readonly #onPooler: () => void;
   readonly #unsent = new Set<string>();
   readonly #reconnecting = repeat(RECONNECT_MS, () => this.#listen());
   #listener: Client | undefined;
-  #isBehindPooler = false;
   #isSending = false;
 
-  constructor(database: Database, newClient: () => Client) {
+  constructor(database: Database, newClient: () => Client, onPooler: () => void) {
     super();
     this.#database = database;
     this.#newClient = newClient;
+    this.#onPooler = onPooler;
     void this.#listen();
   }
 
@@ -61,7 +64,7 @@ export class SharedWakeUps extends ProcessWakeUps implements Running {
   }
 
   async #listen(): Promise<void> {
-    if (this.#listener !== undefined || this.#isBehindPooler) return;
+    if (this.#listener !== undefined || this.isBehindPooler) return;
     const client = this.#newClient();
     this.#listener = client;
     client.on("error", () => this.#drop(client));
@@ -74,8 +77,9 @@ export class SharedWakeUps extends ProcessWakeUps implements Running {
       await client.connect();
       // A pooler makes up the id that it tells its client. LISTEN would stay on a connection that it lends to others.
       const { rows } = await client.query("SELECT pg_backend_pid() AS id");
-      this.#isBehindPooler = Number(rows[0].id) !== (client as { processID?: number }).processID;
-      await (this.#isBehindPooler ? this.#drop(client) : client.query(`LISTEN ${this.#database.schema}`));
+      this.isBehindPooler = Number(rows[0].id) !== (client as { processID?: number }).processID;
+      if (this.isBehindPooler) this.#onPooler();
+      await (this.isBehindPooler ? this.#drop(client) : client.query(`LISTEN ${this.#database.schema}`));
     } catch {
       await this.#drop(client);
     }

@@ -31,6 +31,9 @@ const CLOSE_MS = 1_000;
 const PAUSE_AFTER_REFUSAL_MS = 2_000;
 const REPORT_EVERY_MS = 60_000;
 
+/** A caller has waited in vain for a connection or for an answer. */
+export class Stalled extends Error {}
+
 export type Purpose = "read" | "commit" | "probe";
 
 /** Runs one round trip on the caller's connection, and rejects if it takes too long. */
@@ -107,7 +110,7 @@ export class Pool {
     if (!this.#waiting.has(waiting)) return waiting.promise;
     const timer = setTimeout(() => {
       this.#waiting.delete(waiting);
-      waiting.reject(this.#refusal?.cause ?? new Error(`no connection was free for ${WAIT_MS / 1_000} s`));
+      waiting.reject(this.#refusal?.cause ?? new Stalled(`no connection was free for ${WAIT_MS / 1_000} s`));
     }, WAIT_MS);
     return waiting.promise.finally(() => clearTimeout(timer));
   }
@@ -192,7 +195,7 @@ export class Pool {
     return new Promise((resolve, reject) => {
       const timer = setTimeout(() => {
         this.#enter(connection, "abandoned");
-        reject(new Error(`the server has not answered for ${ANSWER_MS / 1_000} s`));
+        reject(new Stalled(`the server has not answered for ${ANSWER_MS / 1_000} s`));
         this.renew();
         this.#serve();
       }, ANSWER_MS);

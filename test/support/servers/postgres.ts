@@ -83,7 +83,10 @@ export const startStandby = async (
 };
 
 /** Starts PgBouncer in front of a server. It lends a connection for one transaction, and each time another. */
-export async function startPgbouncer({ connection }: PostgresServer): Promise<PostgresServer> {
+export async function startPgbouncer(
+  { connection }: PostgresServer,
+  ...otherRoles: readonly string[]
+): Promise<PostgresServer> {
   const [folder, port] = await Promise.all([newFolder(), freePort()]);
   const settings = `[databases]
 * = host=${connection.host} port=${connection.port}
@@ -99,7 +102,7 @@ log_connections = 0
 log_disconnections = 0
 `;
   await writeFile(join(folder, "pgbouncer.ini"), settings);
-  await writeFile(join(folder, "users"), `"${connection.user}" ""\n`);
+  await writeFile(join(folder, "users"), [connection.user, ...otherRoles].map((role) => `"${role}" ""\n`).join(""));
   const guard = 'pgbouncer pgbouncer.ini </dev/null & exec 2>&-; read -r _; kill $!; wait; rm -rf "$PWD"';
   return { connection: { ...connection, port }, stop: await runGuarded("PgBouncer", folder, [guard], /process up/) };
 }

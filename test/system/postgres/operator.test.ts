@@ -69,6 +69,37 @@ test.concurrent.for([
   expect(isPooled ? database.most.busy : database.most.all).toBeLessThanOrEqual(CONNECTIONS);
 });
 
+test.concurrent("an application's transactions take all connections of their pool in PgBouncer", async (context) => {
+  const { expect, onTestFinished } = context;
+  const database = await startDatabase(context);
+  const asApplication = await startPgbouncer(database.server, "cairn");
+  onTestFinished(asApplication.stop);
+  const start = async (table: string, server: PostgresServer) => {
+    const log: string[] = [];
+    const service = await startCairn({ database: urlOf(server), table, log: (line) => log.push(line) });
+    onTestFinished(service.stop);
+    return { log, health: async () => (await clientAt(service.url).health()).status };
+  };
+  const direct = await start("direct", database.server);
+  const sharing = await start("sharing", asApplication);
+  const ownRole = await start("own", { ...asApplication, connection: { ...asApplication.connection, user: "cairn" } });
+  const warning = expect.stringMatching(/through a pooler.* directly, or give it its own role/);
+  await expect.poll(() => [sharing.log, ownRole.log]).toEqual([[warning], [warning]]);
+  await expect.poll(() => database.sql("SELECT FROM pg_stat_activity WHERE query LIKE 'LISTEN%'")).toHaveLength(1);
+
+  // PgBouncer's default.
+  const clients = Array.from({ length: 20 }, () => new pg.Client(asApplication.connection).on("error", () => {}));
+  await Promise.all(clients.map((client) => client.connect().then(() => client.query("BEGIN"))));
+  const failedStart = start("late", asApplication).catch(({ message }) => message);
+  expect(await Promise.all([direct, ownRole, sharing].map(({ health }) => health()))).toEqual([200, 200, 503]);
+  expect(sharing.log[1]).toMatch(/The pooler may have no free connection.* its own role/);
+  expect(await failedStart).toMatch(/any pooler before it has a free connection.* its own role/);
+  await Promise.all(clients.map((client) => client.end()));
+
+  await expect.poll(sharing.health).toBe(200);
+  expect([direct.log, ownRole.log]).toEqual([[], [warning]]);
+});
+
 test.concurrent("a REINDEX that begins during a write waits for it, without a deadlock", async (context) => {
   const { expect } = context;
   const database = await startDatabase(context);
