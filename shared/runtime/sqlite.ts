@@ -22,7 +22,16 @@ export const onSqlite = (path: string, clock: () => number = Date.now): SqlitePa
   const file = new SqliteFile(path);
   const table = new SqliteTable(file);
   const commands = new SqliteQueue(file, "commands");
-  const expiring = setInterval(() => table.expire(clock()).catch(ignoreUnavailable), EXPIRE_EVERY_MS).unref();
+  let isExpiring = false;
+  const expire = async (): Promise<void> => {
+    if (isExpiring) return;
+    isExpiring = true;
+    await table
+      .expire(clock())
+      .catch(ignoreUnavailable)
+      .finally(() => (isExpiring = false));
+  };
+  const expiring = setInterval(expire, EXPIRE_EVERY_MS).unref();
   return {
     store: () => new SqliteStore(table),
     commandQueue: () => commands,

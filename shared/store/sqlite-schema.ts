@@ -29,7 +29,10 @@ export const openStatements = (connection: DatabaseSync): Statements => {
     ),
     remove: connection.prepare(`DELETE FROM ${table} WHERE pk = ? AND sk = ?`),
     clear: connection.prepare(`DELETE FROM ${table}`),
-    expire: connection.prepare(`DELETE FROM ${table} WHERE ttl <= ?`),
+    // By key, because older files have no rowids.
+    expire: connection.prepare(
+      `DELETE FROM ${table} WHERE (pk, sk) IN (SELECT pk, sk FROM ${table} WHERE ttl <= ? ORDER BY ttl LIMIT ?)`,
+    ),
     // SQLite seeks by one bound on each side, and would only filter by further ones. A blob sorts after all text.
     range: connection.prepare(
       `${columns} WHERE pk = ?1 AND sk BETWEEN max(?2, ?3) AND coalesce(?4, x'') AND sk <> ?3 ORDER BY sk`,

@@ -78,3 +78,32 @@ it("a read finds what the file has, after a rollback and after a write of anothe
   await new SqliteStore(table).commit([put(counter, { n: 3 })]);
   expect(await read()).toBe(3);
 });
+
+/** 2,000 records that expire at second 1, and two that stay. */
+async function withExpired(file: SqliteFile) {
+  const table = new SqliteTable(file);
+  const expired = Array.from({ length: 2_000 }, (_, i) => ({ pk: "old", sk: `${i}`, ttl: 1 }));
+  await table.fill([...expired, { pk: "old", sk: "later", ttl: 2 }, { pk: "other", sk: "0" }]);
+  return { table, keys: () => [...table.scan()].map((record) => record.item().sk) };
+}
+
+it.each(["", "WITHOUT ROWID"])("calls run while expired records are deleted from a table %s", async (form) => {
+  const file = new SqliteFile(":memory:");
+  onTestFinished(() => file.close());
+  file.connection.exec(`CREATE TABLE records (
+    pk TEXT NOT NULL, sk TEXT NOT NULL, item BLOB NOT NULL, bytes INTEGER NOT NULL, ttl INTEGER, PRIMARY KEY (pk, sk)) ${form}`);
+  const { table, keys } = await withExpired(file);
+  const expiring = table.expire(1_000);
+  await new SqliteStore(table).commit([put({ pk: "old", sk: "1999" }, { ttl: 2 })]);
+  expect(keys().length).toBeGreaterThan(1_500);
+
+  await expiring;
+  expect(keys()).toEqual(["1999", "later", "0"]);
+});
+
+it("the deletion of expired records ends when the file is closed", async () => {
+  const file = new SqliteFile(":memory:");
+  const expiring = (await withExpired(file)).table.expire(1_000);
+  file.close();
+  await expect(expiring).resolves.toBeUndefined();
+});
