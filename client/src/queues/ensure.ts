@@ -4,7 +4,7 @@ import { ifExists, isCode } from "../errors.ts";
 import type { Connection } from "../http/connection.ts";
 
 type Settings = Partial<Omit<QueueForm, "queue" | "push" | "rateLimit" | "maxPerTenant" | "history">> & {
-  readonly history?: object | null | undefined;
+  readonly history?: QueueForm["history"] | null | undefined;
   readonly maxPerTenant?: number | null | undefined;
   readonly rateLimit?: object | null | undefined;
   readonly push?: { readonly target?: unknown; readonly paused?: boolean | undefined } | null | undefined;
@@ -23,26 +23,30 @@ export const ensureQueue = async (connection: Connection, name: string, settings
     return unlessItDiffers(call("PUT", body));
   };
 
-  const createDeadLetterQueue = async (): Promise<void> => {
-    if (typeof deadLetterQueue === "string")
-      await unlessItDiffers(call("PUT", {}, encodeURIComponent(deadLetterQueue)));
+  // The runs of dead letters have this queue's keys and tenants, so a new dead-letter queue keeps them no longer than this one does.
+  const createDeadLetterQueue = async (queue?: QueueForm): Promise<void> => {
+    if (typeof deadLetterQueue !== "string") return;
+    const kept = history === undefined ? queue?.history : history;
+    const times = kept ? { doneSeconds: kept.doneSeconds, failedSeconds: kept.failedSeconds } : undefined;
+    await unlessItDiffers(call("PUT", { history: times }, encodeURIComponent(deadLetterQueue)));
   };
   // The service looks for the dead-letter queue after all other checks. So wrong settings create none, and none has to be deleted.
-  const withDeadLetterQueue = <T>(attempt: () => Promise<T>): Promise<T> =>
-    attempt().catch((error) =>
-      isCode(error, "not-found") ? createDeadLetterQueue().then(attempt) : Promise.reject(error),
+  const withDeadLetterQueue = <T>(attempt: () => Promise<T>, readQueue?: () => Promise<QueueForm>): Promise<T> =>
+    attempt().catch(async (error) =>
+      isCode(error, "not-found") ? createDeadLetterQueue(await readQueue?.()).then(attempt) : Promise.reject(error),
     );
-  const change = (more = {}): Promise<QueueForm> => withDeadLetterQueue(() => call("PATCH", { ...changes, ...more }));
+  const read = (): Promise<QueueForm> => call("PATCH", {});
+  const change = (more = {}): Promise<QueueForm> =>
+    withDeadLetterQueue(() => call("PATCH", { ...changes, ...more }), read);
 
   const declared = await withDeadLetterQueue(declare);
   // A declaration of an existing queue doesn't compare these in full.
   const isCompared =
     [paused, push, rateLimit].every((value) => value === undefined) && maxPerTenant !== null && history !== null;
   // Nor does it notice that the dead-letter queue was deleted.
-  if (declared !== undefined && isCompared) return createDeadLetterQueue().then(() => declared);
+  if (declared !== undefined && isCompared) return createDeadLetterQueue(declared).then(() => declared);
 
-  const hasEnough = async (): Promise<boolean> =>
-    partitions === undefined || hasPartitions(await call("PATCH", {}), partitions);
+  const hasEnough = async (): Promise<boolean> => partitions === undefined || hasPartitions(await read(), partitions);
   if (await hasEnough()) return change();
   // A busy queue grows on its own.
   return change({ partitions }).catch(async (error) =>
