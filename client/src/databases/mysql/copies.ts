@@ -7,9 +7,10 @@
  * earlier send, so each set of copies has a mark, and is inserted again if that is lost.
  */
 import { type Held, type HeldRows, lateRowOf } from "../sql/held-rows.ts";
-import { type Guard, isOrdinary } from "./guard.ts";
+import type { Guard } from "./guard.ts";
 import type { Query } from "./pool.ts";
 import type { MysqlSending } from "./sending.ts";
+import { isOrdinary } from "./text.ts";
 
 interface Copied {
   readonly mark: number;

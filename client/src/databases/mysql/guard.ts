@@ -3,6 +3,7 @@ import { endedEarly, hasNumber, isConflict, NO_SUCH_SAVEPOINT } from "./errors.t
 import { Markers } from "./markers.ts";
 import type { MysqlConnection, Query } from "./pool.ts";
 import type { Session } from "./sql.ts";
+import { isOrdinary } from "./text.ts";
 
 /**
  * Notices what a user's function does to its transaction. MySQL ends one silently, after a deadlock or at a statement such as
@@ -158,7 +159,3 @@ export class Guard implements Marks {
     return result;
   }
 }
-
-/** Whether this is a single statement that can neither set a savepoint nor end its transaction, unless it fails. */
-export const isOrdinary = (text: string): boolean =>
-  /^\s*(select|insert|update|delete|replace|with)\b[^;]*(;\s*)?$/i.test(text);

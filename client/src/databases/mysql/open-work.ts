@@ -6,14 +6,12 @@
  * command that mysql2 gets for it, and the connection stays clean until one of them may have begun a transaction.
  */
 import type { MysqlConnection, Result } from "./pool.ts";
+import { isOrdinary } from "./text.ts";
 
 /** The connection with callbacks, inside one with promises. The text is in `query` when a statement is prepared. */
 interface Core {
   addCommand(command: { readonly sql?: unknown; readonly query?: unknown }): unknown;
 }
-
-/** With autocommit, such a statement leaves no transaction open. Triggers and stored functions can't begin one. */
-const ORDINARY = /^\s*(select|insert|update|delete|replace|with)\b[^;]*(;\s*)?$/i;
 
 const clean = new WeakMap<Core, { readonly isAutocommit: boolean }>();
 const tapped = new WeakSet<Core>();
@@ -29,7 +27,7 @@ export const noteStatus = (connection: MysqlConnection, { isInTransaction, isAut
   tapped.add(core);
   const { addCommand } = core;
   core.addCommand = (command) => {
-    if (!(clean.get(core)?.isAutocommit && ORDINARY.test(String(command.sql ?? command.query)))) clean.delete(core);
+    if (!(clean.get(core)?.isAutocommit && isOrdinary(String(command.sql ?? command.query)))) clean.delete(core);
     return addCommand.call(core, command);
   };
 };

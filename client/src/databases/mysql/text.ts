@@ -30,3 +30,10 @@ export const updateByIds = (table: string, ids: readonly string[], change: strin
   const wanted = `(${ids.map((id) => `select ${id} as one`).join(" union all ")}) as wanted`;
   return `update ${wanted} straight_join ${table} force index (primary) set ${change} where id = wanted.one`;
 };
+
+/**
+ * Whether this is a single statement that can't set a savepoint, begin a transaction or end one, unless it fails. Neither can the
+ * triggers and stored functions that it runs.
+ */
+export const isOrdinary = (text: string): boolean =>
+  /^\s*(select|insert|update|delete|replace|with)\b[^;]*(;\s*)?$/i.test(text);
