@@ -120,7 +120,15 @@ const retries: Readonly<Record<string, (on: Stage) => Promise<string>>> = {
     return twice(() => c.declare(name));
   },
   "change of a queue": async ({ c, queue }) => twice(() => c.changeQueue(queue, { leaseSeconds: 7 })),
-  "delete of a queue": async ({ c, queue }) => twice(() => c.deleteQueue(queue)),
+  "deletion of a queue, an exchange or a binding": async ({ c, queue }) => {
+    const exchange = unique();
+    await c.declareExchange(exchange, { type: "fanout" });
+    await c.bind(exchange, { queue });
+    const ofBinding = await twice(() => c.unbind(exchange, { queue }));
+    const ofExchange = await twice(() => c.deleteExchange(exchange));
+    const ofQueue = await twice(() => c.deleteQueue(queue));
+    return [...new Set([ofBinding, ofExchange, ofQueue])].join(" or ");
+  },
   "end of leases": async ({ c, queue, take }) => {
     await take();
     await c.endLeases(queue, ["0"]);
