@@ -47,7 +47,7 @@ export class Copies {
   async #insertUpTo(count: number, query: Query): Promise<void> {
     const { markers } = this.#guard;
     // A rollback removes the newest marks first.
-    for (const { mark } of this.#sets.toReversed()) {
+    for (const { mark } of [...this.#sets].reverse()) {
       if (await markers.has(mark, query)) break;
       this.#sets.pop();
     }
