@@ -52,7 +52,7 @@ const steps: readonly Step[] = [
   { name: "dead code", script: ["node_modules/knip/bin/knip.js", "--no-config-hints"] },
   { name: "generated reference", script: ["scripts/reference.ts", "--check"] },
   { name: "generated OpenAPI document", script: ["scripts/openapi.ts", "--check"] },
-  { name: "seeded bugs", script: ["scripts/seeded.ts", "--check"] },
+  { name: "seeded bugs", script: ["test/seeded/seeded.ts", "--check"] },
 ];
 
 // Runs all steps, two at a time and also after a failure, so that one run shows everything that has to be fixed.

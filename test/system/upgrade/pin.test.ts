@@ -11,7 +11,7 @@ import { fixture, fixturePath, lastRelease } from "./releases.ts";
 const run = (args: readonly string[], env: object = {}) =>
   promisify(execFile)(process.execPath, args, { cwd: today, env: { ...process.env, ...env }, maxBuffer: 2 ** 26 });
 
-const pin = (...args: readonly string[]) => run([join(import.meta.dirname, "../../../scripts/pin.ts"), ...args]);
+const pin = (...args: readonly string[]) => run([join(import.meta.dirname, "../../pin/pin.ts"), ...args]);
 
 /** Inside the repository, where the declarations find the packages that they import. */
 function newFolder(): string {

@@ -3,8 +3,8 @@ import { mkdirSync, mkdtempSync, readFileSync, realpathSync, rmSync, symlinkSync
 import { tmpdir } from "node:os";
 import { dirname, join, resolve } from "node:path";
 import { afterAll, beforeAll, expect, it } from "vitest";
-import { copyTree } from "../../../scripts/seeded/copy.ts";
-import { Search } from "../../../scripts/seeded/search.ts";
+import { copyTree } from "../../seeded/copy.ts";
+import { Search } from "../../seeded/search.ts";
 
 const folder = realpathSync(mkdtempSync(join(tmpdir(), "cairn-seeded-test-")));
 const [root, copy] = [join(folder, "root"), join(folder, "copy")];

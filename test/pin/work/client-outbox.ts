@@ -2,7 +2,7 @@
 import type { MysqlConnection } from "../../../client/src/databases/mysql/pool.ts";
 import type { Transactions as OnMysql } from "../../../client/src/mysql.ts";
 import type { Transactions } from "../../../client/src/postgres.ts";
-import { bodiesOf } from "../../../test/support/steps/moves.ts";
+import { bodiesOf } from "../../support/steps/moves.ts";
 import type { Network } from "../dying-client.ts";
 import { declare, type Stage, until } from "../stage.ts";
 

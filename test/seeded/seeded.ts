@@ -1,44 +1,44 @@
 import { execFileSync } from "node:child_process";
 import { existsSync, mkdtempSync, readFileSync, realpathSync, rmSync, writeFileSync } from "node:fs";
 import { constants, tmpdir } from "node:os";
-import { dirname, join, normalize } from "node:path";
+import { join, normalize } from "node:path";
 import { Command } from "commander";
-import { allFiles, filesWith } from "../test/support/suite/tags.ts";
-import type { Bug } from "./seeded/bug.ts";
-import { client } from "./seeded/bugs/client.ts";
-import { commitAndAcquire } from "./seeded/bugs/commit-and-acquire.ts";
-import { inConsole } from "./seeded/bugs/console.ts";
-import { disk } from "./seeded/bugs/disk.ts";
-import { endedTransactions } from "./seeded/bugs/ended-transactions.ts";
-import { fairness } from "./seeded/bugs/fairness.ts";
-import { filters } from "./seeded/bugs/filters.ts";
-import { handOvers } from "./seeded/bugs/hand-overs.ts";
-import { heldRows } from "./seeded/bugs/held-rows.ts";
-import { history } from "./seeded/bugs/history.ts";
-import { joinsAndWaits } from "./seeded/bugs/joins-and-waits.ts";
-import { keys } from "./seeded/bugs/keys.ts";
-import { messages } from "./seeded/bugs/messages.ts";
-import { packs } from "./seeded/bugs/packs.ts";
-import { packsInClient } from "./seeded/bugs/packs-in-client.ts";
-import { platforms } from "./seeded/bugs/platforms.ts";
-import { postgres } from "./seeded/bugs/postgres.ts";
-import { push } from "./seeded/bugs/push.ts";
-import { quiet } from "./seeded/bugs/quiet.ts";
-import { results } from "./seeded/bugs/results.ts";
-import { retries } from "./seeded/bugs/retries.ts";
-import { runningJobs } from "./seeded/bugs/running-jobs.ts";
-import { tenants } from "./seeded/bugs/tenants.ts";
-import { timers } from "./seeded/bugs/timers.ts";
-import { tokens } from "./seeded/bugs/tokens.ts";
-import { transactions } from "./seeded/bugs/transactions.ts";
-import { transport } from "./seeded/bugs/transport.ts";
-import { waits } from "./seeded/bugs/waits.ts";
-import { copyTree } from "./seeded/copy.ts";
-import { Search } from "./seeded/search.ts";
-import type { Test } from "./seeded/vitest.ts";
+import { allFiles, filesWith } from "../support/suite/tags.ts";
+import type { Bug } from "./bug.ts";
+import { client } from "./bugs/client.ts";
+import { commitAndAcquire } from "./bugs/commit-and-acquire.ts";
+import { inConsole } from "./bugs/console.ts";
+import { disk } from "./bugs/disk.ts";
+import { endedTransactions } from "./bugs/ended-transactions.ts";
+import { fairness } from "./bugs/fairness.ts";
+import { filters } from "./bugs/filters.ts";
+import { handOvers } from "./bugs/hand-overs.ts";
+import { heldRows } from "./bugs/held-rows.ts";
+import { history } from "./bugs/history.ts";
+import { joinsAndWaits } from "./bugs/joins-and-waits.ts";
+import { keys } from "./bugs/keys.ts";
+import { messages } from "./bugs/messages.ts";
+import { packs } from "./bugs/packs.ts";
+import { packsInClient } from "./bugs/packs-in-client.ts";
+import { platforms } from "./bugs/platforms.ts";
+import { postgres } from "./bugs/postgres.ts";
+import { push } from "./bugs/push.ts";
+import { quiet } from "./bugs/quiet.ts";
+import { results } from "./bugs/results.ts";
+import { retries } from "./bugs/retries.ts";
+import { runningJobs } from "./bugs/running-jobs.ts";
+import { tenants } from "./bugs/tenants.ts";
+import { timers } from "./bugs/timers.ts";
+import { tokens } from "./bugs/tokens.ts";
+import { transactions } from "./bugs/transactions.ts";
+import { transport } from "./bugs/transport.ts";
+import { waits } from "./bugs/waits.ts";
+import { copyTree } from "./copy.ts";
+import { Search } from "./search.ts";
+import type { Test } from "./vitest.ts";
 
-const root = dirname(import.meta.dirname);
-const catchersFile = "scripts/seeded/catchers.json";
+const root = join(import.meta.dirname, "../..");
+const catchersFile = "test/seeded/catchers.json";
 const allBugs: readonly Bug[] = [
   ...transactions,
   ...messages,
@@ -151,7 +151,7 @@ function checkBugs(): void {
     const count = readFileSync(join(root, file), "utf8").split(find).length - 1;
     return count === 1 ? [] : `${name}: \`${find}\` must occur once in ${file}, not ${count} times`;
   });
-  if (problems.length > 0) fail(`adapt these bugs in scripts/seeded/bugs/ to the source:\n  ${problems.join("\n  ")}`);
+  if (problems.length > 0) fail(`adapt these bugs in test/seeded/bugs/ to the source:\n  ${problems.join("\n  ")}`);
 }
 
 function bugsMatching(filter: string): readonly Bug[] {

@@ -8,9 +8,9 @@ import type { Storage } from "../../local/service.ts";
 import { awsEnvironment, setEnvironment } from "../../local/storage/credentials.ts";
 import { startTableEngine } from "../../local/storage/table-engine.ts";
 import type { QueuedMessage } from "../../shared/transport/port.ts";
-import { allRecords } from "../../test/support/tables/all-records.ts";
-import { toStored } from "../../test/support/tables/old-table.ts";
-import type { Kind } from "../../test/system/upgrade/releases.ts";
+import { allRecords } from "../support/tables/all-records.ts";
+import { toStored } from "../support/tables/old-table.ts";
+import type { Kind } from "../system/upgrade/releases.ts";
 import type { Code } from "./code.ts";
 import { type Files, gzip, jsonLines } from "./files.ts";
 

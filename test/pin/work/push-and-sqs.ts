@@ -1,6 +1,6 @@
 /** A subscription, and queues that the AWS SDK's client of SQS has made. */
-import { sqsClient } from "../../../test/api/sqs/support.ts";
-import { expectOk } from "../../../test/support/steps/moves.ts";
+import { sqsClient } from "../../api/sqs/support.ts";
+import { expectOk } from "../../support/steps/moves.ts";
 import { declare, send, until, type Work } from "../stage.ts";
 
 /** The subscription is paused after a call that has failed. */

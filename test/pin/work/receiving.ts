@@ -1,6 +1,6 @@
 /** The records that decide which message a consumer gets next. */
 import assert from "node:assert/strict";
-import { drain, expectOk } from "../../../test/support/steps/moves.ts";
+import { drain, expectOk } from "../../support/steps/moves.ts";
 import { declare, HOUR, lease, searchUntil, send, type Work } from "../stage.ts";
 
 export const grownQueue: Work = async ({ c }) => {

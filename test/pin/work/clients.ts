@@ -1,6 +1,6 @@
 /** What the release's client leaves in its tables, and in the store, when its processes die at the worst moments. */
 import assert from "node:assert/strict";
-import { clientTables } from "../../../test/system/upgrade/releases.ts";
+import { clientTables } from "../../system/upgrade/releases.ts";
 import { mysqlDump, postgresDump } from "../client-tables.ts";
 import { type Network, untilKilled } from "../dying-client.ts";
 import { declare, type Stage, until, type Work } from "../stage.ts";

@@ -1,6 +1,6 @@
 /** A running job with progress, and cancelled jobs whose handlers have and have not ended. */
-import { expectOk } from "../../../test/support/steps/moves.ts";
-import { cancelKey, sendProgress } from "../../../test/support/steps/running.ts";
+import { expectOk } from "../../support/steps/moves.ts";
+import { cancelKey, sendProgress } from "../../support/steps/running.ts";
 import { declare, HOUR, send, sendAndLease, type Work } from "../stage.ts";
 
 /** The key `stopping` was sent again after its cancel, so a new job waits for the old handler. */

@@ -1,6 +1,6 @@
 /** Timers that wait, are postponed, or are held by a prepared branch. */
-import { expectOk, expectXa } from "../../../test/support/steps/moves.ts";
-import { cancelling, scheduling, timersOn } from "../../../test/support/steps/timers.ts";
+import { expectOk, expectXa } from "../../support/steps/moves.ts";
+import { cancelling, scheduling, timersOn } from "../../support/steps/timers.ts";
 import { declare, send, type Work } from "../stage.ts";
 
 export const timers: Work = async ({ c, wait, runSchedule }) => {

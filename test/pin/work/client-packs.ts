@@ -3,8 +3,8 @@ import assert from "node:assert/strict";
 import type { PgClient } from "../../../client/src/databases/postgres/adapters/pg.ts";
 import type { Message, SendOptions } from "../../../client/src/index.ts";
 import type { Transaction, Transactions } from "../../../client/src/postgres.ts";
-import { isPart, meetingOf } from "../../../test/client/crowd.ts";
-import { expectXa } from "../../../test/support/steps/moves.ts";
+import { isPart, meetingOf } from "../../client/crowd.ts";
+import { expectXa } from "../../support/steps/moves.ts";
 import type { Network } from "../dying-client.ts";
 import { declare, type Stage, until } from "../stage.ts";
 

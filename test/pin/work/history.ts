@@ -1,8 +1,8 @@
 /** Runs of each outcome, the minutes of a chart, and deliveries whose runs have not ended. */
-import { takeAs } from "../../../test/support/steps/history.ts";
-import { expectOk, expectXa } from "../../../test/support/steps/moves.ts";
-import { cancelKey } from "../../../test/support/steps/running.ts";
-import { timersOn } from "../../../test/support/steps/timers.ts";
+import { takeAs } from "../../support/steps/history.ts";
+import { expectOk, expectXa } from "../../support/steps/moves.ts";
+import { cancelKey } from "../../support/steps/running.ts";
+import { timersOn } from "../../support/steps/timers.ts";
 import { declare, HOUR, START_MS, type Stage, send, type Work } from "../stage.ts";
 
 const setting = { doneSeconds: 2 * HOUR, failedSeconds: 48 * HOUR, bodyBytes: 8 };

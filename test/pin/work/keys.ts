@@ -1,7 +1,7 @@
 /** Messages with keys in each state, and the answers that idempotency keys remember. */
 import { hash } from "node:crypto";
-import { expectOk, expectXa } from "../../../test/support/steps/moves.ts";
-import { timersOn } from "../../../test/support/steps/timers.ts";
+import { expectOk, expectXa } from "../../support/steps/moves.ts";
+import { timersOn } from "../../support/steps/timers.ts";
 import { declare, HOUR, send, sendAndLease, type Work } from "../stage.ts";
 
 export const keys: Work = async ({ c, deliveries }) => {

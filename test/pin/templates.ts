@@ -4,7 +4,7 @@ import { join } from "node:path";
 import { pathToFileURL } from "node:url";
 import type { Stack } from "aws-cdk-lib";
 import { Template } from "aws-cdk-lib/assertions";
-import { FIXED_PROPERTIES, pinnableIn, wiringsOf } from "../../test/system/upgrade/template-parts.ts";
+import { FIXED_PROPERTIES, pinnableIn, wiringsOf } from "../system/upgrade/template-parts.ts";
 import { type Files, jsonLines } from "./files.ts";
 
 const STACKS = "test/system/upgrade/stacks.ts";
@@ -21,7 +21,7 @@ export async function templateFiles(sources: string): Promise<Files> {
   for (const file of [STACKS, "test/system/cdk/synthesized.ts", "cdk.json"]) {
     cpSync(join(import.meta.dirname, "../..", file), join(sources, file));
   }
-  const { apps }: typeof import("../../test/system/upgrade/stacks.ts") = await import(
+  const { apps }: typeof import("../system/upgrade/stacks.ts") = await import(
     pathToFileURL(join(sources, STACKS)).href
   );
   const stacks: Record<string, Stack> = Object.assign({}, ...Object.values(apps).map((make) => make()));

@@ -1,8 +1,8 @@
 /** Packs that calls over HTTP make. Of each two, one is prepared, and the other is unpacked by the rollback of its part 2. */
-import type { Client } from "../../../test/support/http/client.ts";
-import { expectXa } from "../../../test/support/steps/moves.ts";
-import { type PartInput, packBody, packXids } from "../../../test/support/steps/packs.ts";
-import { withValues } from "../../../test/support/steps/results.ts";
+import type { Client } from "../../support/http/client.ts";
+import { expectXa } from "../../support/steps/moves.ts";
+import { type PartInput, packBody, packXids } from "../../support/steps/packs.ts";
+import { withValues } from "../../support/steps/results.ts";
 import { declare, lease, send, sendAndLease, type Work } from "../stage.ts";
 
 export const plainPacks: Work = async ({ c }) => {

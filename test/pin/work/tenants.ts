@@ -1,7 +1,7 @@
 /** Tenants that take turns, and the slots and spans of tenants with a limit. */
-import { expectOk, expectXa } from "../../../test/support/steps/moves.ts";
-import { jobsOf } from "../../../test/support/steps/tenants.ts";
-import { timersOn } from "../../../test/support/steps/timers.ts";
+import { expectOk, expectXa } from "../../support/steps/moves.ts";
+import { jobsOf } from "../../support/steps/tenants.ts";
+import { timersOn } from "../../support/steps/timers.ts";
 import { declare, HOUR, searchUntil, send, sendAndLease, type Work } from "../stage.ts";
 
 /** One tenant floods the queue. The others have a job that waits, a dead letter, a timer and a prepared send. */

@@ -1,6 +1,6 @@
 /** Messages in each state, branches and commands. */
-import { deferred } from "../../../test/support/http/client.ts";
-import { begin, endAndPrepare, expectOk, expectXa } from "../../../test/support/steps/moves.ts";
+import { deferred } from "../../support/http/client.ts";
+import { begin, endAndPrepare, expectOk, expectXa } from "../../support/steps/moves.ts";
 import { declare, HOUR, lease, send, sendAndLease, type Work } from "../stage.ts";
 
 export const bodies: Work = async ({ c }) => {

@@ -1,7 +1,7 @@
 /** Records that only load, a restore or a second process would cause. The release's functions write them directly. */
 import assert from "node:assert/strict";
 import type { Tokens } from "../../../local/access/tokens.ts";
-import { expectOk } from "../../../test/support/steps/moves.ts";
+import { expectOk } from "../../support/steps/moves.ts";
 import { declare, HOUR, START_MS, type Work } from "../stage.ts";
 
 export const restore: Work = async ({ c, code, store }) => {

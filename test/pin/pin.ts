@@ -4,14 +4,14 @@ import { existsSync, mkdirSync, mkdtempSync, readFileSync, rmSync, writeFileSync
 import { tmpdir } from "node:os";
 import { dirname, join, resolve } from "node:path";
 import { Command } from "commander";
-import { releases } from "../test/system/upgrade/releases.ts";
-import { loadCode } from "./pin/code.ts";
-import { dataFiles } from "./pin/data.ts";
-import { declarationFiles } from "./pin/declarations.ts";
-import { type Files, gzip } from "./pin/files.ts";
-import { templateFiles } from "./pin/templates.ts";
+import { releases } from "../system/upgrade/releases.ts";
+import { loadCode } from "./code.ts";
+import { dataFiles } from "./data.ts";
+import { declarationFiles } from "./declarations.ts";
+import { type Files, gzip } from "./files.ts";
+import { templateFiles } from "./templates.ts";
 
-const root = dirname(import.meta.dirname);
+const root = join(import.meta.dirname, "../..");
 const list = "test/system/upgrade/releases.ts";
 
 const git = (...args: readonly string[]): Buffer =>

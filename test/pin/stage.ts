@@ -4,11 +4,11 @@ import { setTimeout as sleep } from "node:timers/promises";
 import type { Pool as MysqlPool } from "mysql2/promise";
 import type { Pool } from "pg";
 import type { ScannableStore } from "../../shared/store/port.ts";
-import type { Client } from "../../test/support/http/client.ts";
-import type { MessageInput } from "../../test/support/http/shapes.ts";
-import { expectOk, take } from "../../test/support/steps/moves.ts";
-import { allRecords } from "../../test/support/tables/all-records.ts";
-import type { Kind } from "../../test/system/upgrade/releases.ts";
+import type { Client } from "../support/http/client.ts";
+import type { MessageInput } from "../support/http/shapes.ts";
+import { expectOk, take } from "../support/steps/moves.ts";
+import { allRecords } from "../support/tables/all-records.ts";
+import type { Kind } from "../system/upgrade/releases.ts";
 import type { Code } from "./code.ts";
 
 /**

@@ -1,6 +1,6 @@
 /** Jobs that have ended in each way, and jobs that have not ended yet. */
-import { expectOk, expectXa } from "../../../test/support/steps/moves.ts";
-import { acceptWith, failWith, withValues } from "../../../test/support/steps/results.ts";
+import { expectOk, expectXa } from "../../support/steps/moves.ts";
+import { acceptWith, failWith, withValues } from "../../support/steps/results.ts";
 import { declare, send, sendAndLease, type Work } from "../stage.ts";
 
 export const results: Work = async ({ c, deliveries, jobs }) => {
