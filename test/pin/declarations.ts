@@ -1,9 +1,9 @@
-/** The declarations that the client's import paths reach. */
+/** The declarations that the client's import paths reach, as one file that maps each path to its text. */
 import { execFileSync } from "node:child_process";
 import { readFileSync } from "node:fs";
 import { join, posix } from "node:path";
 import ts from "typescript";
-import type { Files } from "./files.ts";
+import { type Files, gzip } from "./files.ts";
 
 export function declarationFiles(sources: string, outDir: string): Files {
   const tsc = join(sources, "node_modules/typescript-7/bin/tsc");
@@ -19,12 +19,13 @@ export function declarationFiles(sources: string, outDir: string): Files {
   const files: Record<string, string> = {};
   for (const name of reached) {
     const text = readFileSync(join(outDir, name), "utf8");
-    files[`client/${name}`] = text;
+    files[name] = text;
     for (const { fileName } of ts.preProcessFile(text).importedFiles) {
       if (fileName.startsWith(".")) reached.add(declarationOf(posix.join(posix.dirname(name), fileName)));
     }
   }
-  return files;
+  const sorted = Object.keys(files).toSorted();
+  return { "client.json.gz": gzip(JSON.stringify(files, sorted)) };
 }
 
 const declarationOf = (module: string): string => module.replace(/\.[jt]s$/, ".d.ts");

@@ -1,6 +1,6 @@
 import { gzipSync } from "node:zlib";
 
-/** The contents of fixtures, by their paths in the release's folder. */
+/** The contents of fixtures, by their names in the release's folder. */
 export type Files = Readonly<Record<string, string | Buffer>>;
 
 export const gzip = (content: string | Buffer): Buffer => gzipSync(content, { level: 9 });

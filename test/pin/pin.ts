@@ -2,7 +2,7 @@
 import { execFileSync } from "node:child_process";
 import { existsSync, mkdirSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
-import { dirname, join, resolve } from "node:path";
+import { join, resolve } from "node:path";
 import { Command } from "commander";
 import { releases } from "../system/upgrade/releases.ts";
 import { loadCode } from "./code.ts";
@@ -43,10 +43,8 @@ const files: Files = {
 };
 
 // Only now, so that a run that fails leaves nothing behind.
-for (const [name, content] of Object.entries(files)) {
-  mkdirSync(dirname(join(target, name)), { recursive: true });
-  writeFileSync(join(target, name), content);
-}
+mkdirSync(target, { recursive: true });
+for (const [name, content] of Object.entries(files)) writeFileSync(join(target, name), content);
 if (into === undefined && !releases.some((release) => release === commit)) addToReleases();
 console.log(`wrote ${Object.keys(files).length} files to ${target}`);
 

@@ -4,6 +4,7 @@ import { execFile } from "node:child_process";
 import { globSync, mkdirSync, mkdtempSync, readdirSync, readFileSync, rmSync } from "node:fs";
 import { join } from "node:path";
 import { promisify } from "node:util";
+import { gunzipSync } from "node:zlib";
 import { expect, it, onTestFinished } from "vitest";
 import { today } from "./release-code.ts";
 import { fixture, fixturePath, lastRelease } from "./releases.ts";
@@ -29,6 +30,8 @@ it("makes the last release's fixtures again, and the tests of the data pass with
   const namesIn = (cwd: string) => globSync("**/*.*", { cwd }).toSorted();
   expect(namesIn(made)).toEqual(namesIn(fixturePath(lastRelease, "")));
   expect(String(readFileSync(join(made, "routes.json")))).toBe(String(fixture(lastRelease, "routes.json")));
+  const declarations = String(gunzipSync(readFileSync(join(made, "client.json.gz"))));
+  expect(JSON.parse(declarations)).toEqual(JSON.parse(String(gunzipSync(fixture(lastRelease, "client.json.gz")))));
 
   const tests = ["data", "mysql", "openapi", "resources", "types"].map((name) => `test/system/upgrade/${name}`);
   const flags = ["-t", lastRelease, "--maxWorkers=2", "--testTimeout=900000", `--outputFile=${report}`];

@@ -1,9 +1,10 @@
 // tags: slow
-import { existsSync, readFileSync } from "node:fs";
+import { readFileSync } from "node:fs";
 import { join } from "node:path";
+import { gunzipSync } from "node:zlib";
 import ts from "typescript";
 import { expect, it } from "vitest";
-import { fixturePath, releases } from "./releases.ts";
+import { fixture, fixturePath, releases } from "./releases.ts";
 import { typeBreaks } from "./type-breaks.ts";
 
 type Edit = readonly [title: string, from: string, to: string];
@@ -34,6 +35,15 @@ const released = fixturePath("64775ed", "client");
 const client = join(import.meta.dirname, "../../../client");
 const { exports } = JSON.parse(readFileSync(join(client, "package.json"), "utf8"));
 
+/** The releases' declarations. The compiler sees each `client.json.gz` as a folder `client`, from where it finds our packages. */
+const declarations = new Map(
+  releases.flatMap((release) =>
+    Object.entries<string>(JSON.parse(String(gunzipSync(fixture(release, "client.json.gz"))))).map(
+      ([name, text]) => [fixturePath(release, `client/${name}`), text] as const,
+    ),
+  ),
+);
+
 /** Each import path of a release, with the file of its types, and today's. */
 const pinned = releases.flatMap((release) =>
   Object.keys(exports)
@@ -41,7 +51,7 @@ const pinned = releases.flatMap((release) =>
     .flatMap(({ path, name }) =>
       ["client", "client/adapters", "client/databases/postgres/adapters"]
         .map((folder) => fixturePath(release, `${folder}/${name}.d.ts`))
-        .filter((file) => existsSync(file))
+        .filter((file) => declarations.has(file))
         .map((old) => ({ release, path, old, now: join(client, exports[path]["cairn-source"]) })),
     ),
 );
@@ -58,12 +68,14 @@ const options: ts.CompilerOptions = {
 };
 /** These folders exist only for the compiler. Each has the released files with one edit. */
 const editFolder = /\/edit-(\d+)/;
+const unedited = (path: string): string => path.replace(editFolder, "");
 const host = Object.assign(ts.createCompilerHost(options), {
-  directoryExists: (path: string) => ts.sys.directoryExists(path.replace(editFolder, "")),
-  fileExists: (path: string) => ts.sys.fileExists(path.replace(editFolder, "")),
+  directoryExists: (path: string) =>
+    ts.sys.directoryExists(path) || [...declarations.keys()].some((file) => file.startsWith(join(unedited(path), "/"))),
+  fileExists: (path: string) => declarations.has(unedited(path)) || ts.sys.fileExists(path),
   readFile(path: string) {
     const [, from = "", to = ""] = edits[Number(editFolder.exec(path)?.[1])] ?? [];
-    return ts.sys.readFile(path.replace(editFolder, ""))?.replace(from, to);
+    return declarations.get(unedited(path))?.replace(from, to) ?? ts.sys.readFile(path);
   },
 });
 const roots = [...pinned.flatMap(({ old, now }) => [old, now]), ...edits.flatMap(edited)];
@@ -81,6 +93,11 @@ it("the client keeps each import path of the releases", () => {
   expect(paths("7dbf3cb1")).toEqual(paths("dd45688"));
   expect(paths("a50f4b1d").toSorted()).toEqual([...paths("dd45688"), "./pglite", "./sequelize"].toSorted());
   expect(paths("517399ba")).toEqual(paths("a50f4b1d"));
+});
+
+// An import that the compiler can't find has the type `any`, which would pass each comparison.
+it("the compiler reaches each declaration of the releases", () => {
+  expect([...declarations.keys()].filter((file) => program.getSourceFile(file) === undefined)).toEqual([]);
 });
 
 it.each(pinned)("the client keeps the public types of $path in commit $release", ({ old, now }) => {
