@@ -109,12 +109,17 @@ async function tryBugs(suites: readonly (readonly string[])[]): Promise<void> {
   for (const signal of ["SIGINT", "SIGTERM", "SIGHUP"] as const) {
     process.on(signal, () => process.exit(128 + constants.signals[signal]));
   }
+  const searches = Array.from({ length: Math.min(BUGS_AT_ONCE, bugs.length) }, searchInNewCopy);
+  const [catchers, files] = [readCatchers(), suites.flat()];
+  const noted = bugs.flatMap(({ name }) => catchers[name] ?? []).filter(({ file }) => files.includes(file));
+  // Without a baseline, no limit is shortened. So a test is only noted if it fails with the usual limits.
+  const baseline = options.save ? undefined : await searches[0]?.baselineOf(noted);
   const caught: Test[] = [];
   // The searches share this iterator, so each bug goes to one of them.
   const remaining = bugs.values();
   const work = async (search: Search): Promise<void> => {
     for (const bug of remaining) {
-      const test = await search.catcherOf(bug, suites, readCatchers()[bug.name]);
+      const test = await search.catcherOf(bug, suites, catchers[bug.name], baseline);
       if (test === undefined) {
         console.log(`ESCAPED ${bug.name.padEnd(width)}  no test shows this: ${bug.rule}`);
         process.exitCode = 1;
@@ -124,8 +129,9 @@ async function tryBugs(suites: readonly (readonly string[])[]): Promise<void> {
       caught.push(test);
       if (options.save) saveCatcher(bug, test);
     }
+    search.close();
   };
-  await Promise.all(Array.from({ length: Math.min(BUGS_AT_ONCE, bugs.length) }, searchInNewCopy).map(work));
+  await Promise.all(searches.map(work));
   console.log(`\n${caught.length} of ${bugs.length} bugs caught`);
   for (const [suite, { length }] of Map.groupBy(caught, ({ file }) => file.split("/")[1])) {
     console.log(`  ${length} by test/${suite}`);

@@ -1,7 +1,9 @@
-import { spawn } from "node:child_process";
-import { once } from "node:events";
-import { existsSync, readFileSync, rmSync } from "node:fs";
-import { join, relative } from "node:path";
+/**
+ * Starting vitest costs more than most tests do, so one process stays alive for each copy of the tree. It keeps only the compiled
+ * modules, and must be told which files have changed. Each run has new workers, so no loaded module outlives a run.
+ */
+import { type ChildProcess, fork } from "node:child_process";
+import { join } from "node:path";
 
 /** A test, or without a name all tests of a file. */
 export interface Test {
@@ -9,64 +11,103 @@ export interface Test {
   readonly name?: string;
 }
 
-/** A file that can't be loaded has neither passed nor failed. */
-export interface Results {
-  readonly passed: number;
-  readonly failed: Test | undefined;
+export interface Outcome extends Required<Test> {
+  readonly hasFailed: boolean;
+  readonly durationMs: number;
 }
 
-interface Report {
-  readonly numPassedTests: number;
-  readonly testResults: readonly {
-    readonly name: string;
-    readonly assertionResults: readonly { status: string; title: string; ancestorTitles: readonly string[] }[];
-  }[];
+/** The tests of a file that can't be loaded have neither passed nor failed. */
+export type Results = readonly Outcome[];
+
+export interface RunOptions {
+  /** For each poll. A test gets half as much again. */
+  readonly shortLimitMs?: number;
+  /** Without this, the run ends at the first failure. */
+  readonly pastFailures?: true;
 }
 
-/** Shorter than usual, because a bug often makes a test wait forever. */
-const timeouts = ["--testTimeout=60000", "--hookTimeout=60000"];
+export interface Run extends RunOptions {
+  /** At most one for each file. */
+  readonly tests: readonly Test[];
+  readonly changed: readonly string[];
+}
 
 /** A bug may cause a loop that no test's timeout can interrupt. */
 const LONGEST_RUN_MS = 40 * 60_000;
 
-/** Runs the tests of these files, or the one with this name, until one fails. */
-export const runTests = async (root: string, files: readonly string[], name?: string): Promise<Results> => {
-  const output = join(root, "report.json");
-  rmSync(output, { force: true });
-  const only = name === undefined ? [] : [`--testNamePattern=^${name.replaceAll(/[\\^$.*+?()[\]{}|]/g, "\\$&")}$`];
-  const flags = ["--bail=1", "--fsModuleCache", "--reporter=json", `--outputFile=${output}`, ...timeouts, ...only];
-  const child = spawn(process.execPath, ["node_modules/vitest/vitest.mjs", "run", ...files, ...flags], {
-    cwd: root,
-    stdio: ["ignore", "ignore", "pipe"],
-    detached: true,
-    timeout: LONGEST_RUN_MS,
-    killSignal: "SIGKILL",
-  });
-  let errors = "";
-  child.stderr.on("data", (chunk) => {
-    errors = (errors + chunk).slice(-2_000);
-  });
-  const end = (): void => endGroup(child.pid);
-  process.prependListener("exit", end);
-  await once(child, "exit");
-  process.off("exit", end);
-  end();
-  child.stderr.destroy();
-  if (!existsSync(output)) throw new Error(`vitest has ended without a report\n${errors}`);
-  const { numPassedTests, testResults }: Report = JSON.parse(readFileSync(output, "utf8"));
-  const [failed] = testResults.flatMap((file) =>
-    file.assertionResults
-      .filter(({ status }) => status === "failed")
-      .map((test) => ({ file: relative(root, file.name), name: [...test.ancestorTitles, test.title].join(" > ") })),
-  );
-  return { passed: numPassedTests, failed };
-};
+/** Ending what the tests have left also ends a helper process of vitest, which it then has to start again. */
+const CLEAN_EVERY_MS = 30_000;
 
-/** Ends the workers and servers that an interrupted run has left. */
-const endGroup = (pid: number | undefined): void => {
-  try {
-    if (pid !== undefined) process.kill(-pid, "SIGTERM");
-  } catch (error) {
-    if ((error as NodeJS.ErrnoException).code !== "ESRCH") throw error;
+/** Node keeps compiled code by the hash of its source, so the cache can't hide a bug. */
+export const environmentIn = (root: string): NodeJS.ProcessEnv => ({
+  ...process.env,
+  NODE_COMPILE_CACHE: join(root, "node_modules/.cache/node"),
+});
+
+/** Does one run at a time. */
+export class Vitest {
+  readonly #child: ChildProcess;
+  readonly #ended: Promise<void>;
+  readonly #ready: Promise<unknown>;
+  readonly #changed = new Set<string>();
+  #errors = "";
+  #cleanedAtMs = performance.now();
+
+  constructor(root: string) {
+    this.#child = fork(join(import.meta.dirname, "vitest-process.ts"), {
+      cwd: root,
+      env: environmentIn(root),
+      execArgv: [],
+      stdio: ["ignore", "ignore", "pipe", "ipc"],
+      detached: true,
+    });
+    this.#child.stderr?.on("data", (chunk) => {
+      this.#errors = (this.#errors + chunk).slice(-2_000);
+    });
+    this.#ended = new Promise((resolve) => this.#child.once("exit", () => resolve()));
+    this.#ready = this.#nextMessage();
+    process.prependListener("exit", this.close);
   }
-};
+
+  noteChange(file: string): void {
+    this.#changed.add(file);
+  }
+
+  async run(tests: readonly Test[], options: RunOptions = {}): Promise<Results> {
+    const timer = setTimeout(this.close, LONGEST_RUN_MS);
+    try {
+      await this.#ready;
+      // If the process has ended, the error below says why.
+      this.#child.send({ ...options, tests, changed: [...this.#changed] } satisfies Run, () => {});
+      this.#changed.clear();
+      const results = await this.#nextMessage();
+      if (results === undefined) throw new Error(`vitest has ended without a report\n${this.#errors}`);
+      return results as Results;
+    } finally {
+      clearTimeout(timer);
+      if (performance.now() - this.#cleanedAtMs > CLEAN_EVERY_MS) this.#endLeftovers();
+    }
+  }
+
+  readonly close = (): void => {
+    process.off("exit", this.close);
+    this.#endLeftovers();
+    this.#child.kill("SIGKILL");
+    this.#child.stderr?.destroy();
+  };
+
+  /** Undefined if the process ends first. */
+  #nextMessage(): Promise<unknown> {
+    return Promise.race([new Promise((resolve) => this.#child.once("message", resolve)), this.#ended]);
+  }
+
+  /** Ends the servers that an interrupted run has left. Vitest's own process ignores the signal. */
+  #endLeftovers(): void {
+    this.#cleanedAtMs = performance.now();
+    try {
+      if (this.#child.pid !== undefined) process.kill(-this.#child.pid, "SIGTERM");
+    } catch (error) {
+      if ((error as NodeJS.ErrnoException).code !== "ESRCH") throw error;
+    }
+  }
+}
