@@ -1,5 +1,5 @@
 // tags: long on-mariadb on-mysql
-/** Injects faults at each statement that the real drivers and ORMs send. See "The sweep" in `test/README.md`. */
+/** Injects faults at each statement that the real drivers and ORMs send. See `README.md` in this folder. */
 import { appendFileSync, mkdirSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { beforeAll, it, vi } from "vitest";

@@ -1,4 +1,4 @@
-/** Settings of a run, from the environment. `test/README.md` explains them. */
+/** Settings of a run, from the environment. `README.md` in this folder explains them. */
 import { fnv1a } from "../../../shared/domain/name.ts";
 import { isFull } from "../../support/suite/size.ts";
 
