@@ -51,13 +51,24 @@ async function scene(kind: "function" | "gathering process", body = "small") {
     await call.history.flush();
     return table.items.filter(({ pk }) => String(pk).startsWith("RUNS#")).map((item) => readRuns(item).length);
   };
-  return { call, queue, faults, report, take, end };
+  return { call, queue, table, faults, report, take, end };
 }
 
 const useFakeTimeouts = (): void => {
   vi.useFakeTimers({ toFake: ["setTimeout", "clearTimeout"] });
   onTestFinished(() => void vi.useRealTimers());
 };
+
+it("keeps a failure for its own time, on a queue that keeps no successes", async () => {
+  const { call, queue, table, end } = await scene("function");
+  const failure: Run = { outcome: "failed", messageId: "m", enqueuedAtMs: call.now(), endedAtMs: call.now() };
+  call.history.add({ ...queue, settings: { ...queue.settings, history: historyByMode.failures } }, [failure]);
+  expect(await end()).toEqual([1]);
+
+  const record = table.items.find(({ pk }) => String(pk).startsWith("RUNS#"));
+  const days = (Number(record?.ttl) - call.now() / 1_000) / 86_400;
+  expect(days).toBeCloseTo(7, 1);
+});
 
 describe("a function", () => {
   it.each([

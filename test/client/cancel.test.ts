@@ -83,6 +83,17 @@ it.for(databaseKinds)("%s: a cancel wins until the prepare, and is too late from
   expect([answers, bench.errors]).toEqual([["cancelled", "too-late"], []]);
 });
 
+it("a cancel is too late if one job of the key commits, although it removes the next", async () => {
+  const { queue, quick, open, expectEmpty } = await newShop();
+  const db = await open();
+  const answer = Promise.withResolvers<string>();
+  await queue.send("first", { key: "k" });
+  intercept(({ path, pass }) => path.endsWith("/commit") && queue.cancelJob("k").then(answer.resolve).then(pass));
+  await using _ = db.consume(queue, () => queue.send("next", { key: "k" }), { ...quick, leaseSeconds: 600 });
+  expect(await answer.promise).toBe("too-late");
+  await expectEmpty();
+});
+
 it("when cancels race with transactions, a job has its row if and only if it was not cancelled", () =>
   forEach(databaseKinds, {}, async (bench) => {
     const keys = Array.from({ length: 12 }, (_, i) => `k${i}`);

@@ -120,6 +120,12 @@ it("runs and purges the retrying messages with one error", async () => {
   expect(await mails.counts()).toMatchObject({ available: 2, delayed: 2, retrying: 1 });
 });
 
+it("runs the delayed messages that match, if it is given that state", async () => {
+  const { mails } = await sharedLetters();
+  await mails.sendAll(["tea", "green tea", "coffee"].map((body) => ({ body, delaySeconds: 600 })));
+  expect(await mails.runNow({ where: { text: "tea" }, state: "delayed" })).toBe(2);
+});
+
 it.each([
   ["purge", "available", 0, purgeMatching],
   ["purge", "retrying", 600, purgeMatching],

@@ -2,6 +2,7 @@
 /** A function may be frozen as soon as its last call has returned, so no transaction may then be open, or begin. */
 import { setTimeout as sleep } from "node:timers/promises";
 import { beforeEach, expect, it, onTestFinished, vi } from "vitest";
+import { FreezeGuard } from "../../client/src/coordinator/freeze-guard.ts";
 import { Cairn } from "../../client/src/index.ts";
 import { eventOf } from "./events.ts";
 import { sendAsOther } from "./functions.ts";
@@ -84,6 +85,22 @@ it("a recovery that has outlasted its call continues only in the next one", asyn
   expect(begun()).toBe(before);
 
   await expect.poll(() => sell().then(() => seen.statements.some((text) => text.includes("decided_at <")))).toBe(true);
+});
+
+it("a call that begins while the last one waits for its open transaction keeps its own", async () => {
+  const guard = new FreezeGuard(true);
+  const close = vi.fn();
+  const end = Promise.withResolvers<void>();
+  const untilEnd = () => end.promise;
+  const first = guard.call(async () => void guard.transaction(untilEnd, () => {}));
+  // This timer was set before that of the guard's wait, so it fires first on any machine.
+  await sleep(0);
+  const second = guard.call(() => guard.transaction(untilEnd, close));
+  await first;
+  end.resolve();
+  await second;
+
+  expect(close).not.toHaveBeenCalled();
 });
 
 it("each method works after a call has returned", async () => {

@@ -44,4 +44,11 @@ export const commitAndAcquire: readonly Bug[] = [
     find: "open.size === items.length && ",
     replace: "",
   },
+  {
+    name: "joined-forgets-lease-seconds",
+    rule: "A message that a commit has leased has its consumer's lease.",
+    file: "client/src/consuming/leases.ts",
+    find: "...this.#request, xid:",
+    replace: "xid:",
+  },
 ];

@@ -15,4 +15,11 @@ export const inConsole: readonly Bug[] = [
     find: ", ...(source && { source })",
     replace: "",
   },
+  {
+    name: "console-shows-other-sources",
+    rule: "The failures of one queue have no dead letter of another.",
+    file: "console/app/views/failures.tsx",
+    find: "{ ...filter, source: only }",
+    replace: "filter",
+  },
 ];

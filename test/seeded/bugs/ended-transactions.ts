@@ -82,4 +82,11 @@ export const endedTransactions: readonly Bug[] = [
     find: "unsafe(text, typed as never[])",
     replace: "unsafe(text, values as never[])",
   },
+  {
+    name: "outliving-closes-next-call",
+    rule: "The end of a call doesn't close the transaction of a call that has begun since.",
+    file: guard,
+    find: "if (this.#calls > 0) return;",
+    replace: "",
+  },
 ];

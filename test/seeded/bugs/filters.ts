@@ -147,4 +147,11 @@ export const filters: readonly Bug[] = [
     find: "queueId(queue)",
     replace: "queue.name",
   },
+  {
+    name: "matching-runs-only-retries",
+    rule: "runNow takes the messages in the state that it is given.",
+    file: matching,
+    find: '{ state: "retrying", ...query }',
+    replace: '{ ...query, state: "retrying" }',
+  },
 ];

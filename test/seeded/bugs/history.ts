@@ -144,4 +144,11 @@ export const history: readonly Bug[] = [
     find: "await waitForReplicas();",
     replace: "",
   },
+  {
+    name: "history-failure-expires-early",
+    rule: "A failure is stored for the queue's failedSeconds, and not for its doneSeconds.",
+    file: "shared/broker/core/history-writer.ts",
+    find: "secondsOf(this.#historyOf(queue), kind)",
+    replace: "this.#historyOf(queue).doneSeconds",
+  },
 ];

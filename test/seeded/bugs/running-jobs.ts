@@ -142,4 +142,11 @@ export const runningJobs: readonly Bug[] = [
     find: " || !this.#isSupported()) return [];",
     replace: ") return [];",
   },
+  {
+    name: "cancel-hides-too-late",
+    rule: "A cancel is too late if one job of the key commits, even if it has removed another.",
+    file: "client/src/queues/keys.ts",
+    find: "if (tooLate) return",
+    replace: "if (tooLate && removed === 0) return",
+  },
 ];
