@@ -266,3 +266,13 @@ describe.concurrent.each(ways)("$title, outbox: $outbox", ({ title, connect, out
     });
   }
 });
+
+it.each(Object.entries(orms).filter(([title]) => title !== "pg"))(
+  "%s begins each transaction with the isolationLevel that its adapter is given",
+  async (_, connect) => {
+    const shop = await newShop();
+    const db = await shop.open<unknown>({}, (await connect(shop, "serializable")).database);
+    const { rows } = await db.transaction((tx) => tx.query("select current_setting('transaction_isolation') as level"));
+    expect(rows).toEqual([{ level: "serializable" }]);
+  },
+);

@@ -72,7 +72,8 @@ export async function prismaOnPool({ name, newPool, settings }: Shop) {
   });
 }
 
-export const orms: Record<string, (shop: Shop) => Orm<unknown> | Promise<Orm<unknown>>> = {
+/** `level` goes to each adapter that takes an isolation level, which `pg` doesn't. */
+export const orms: Record<string, (shop: Shop, level?: "serializable") => Orm<unknown> | Promise<Orm<unknown>>> = {
   pg({ newPool, settings }) {
     const pool = newPool(settings);
     return orm({
@@ -86,27 +87,27 @@ export const orms: Record<string, (shop: Shop) => Orm<unknown> | Promise<Orm<unk
         ),
     });
   },
-  async drizzle({ newPool, settings }) {
+  async drizzle({ newPool, settings }, level) {
     const [{ drizzle }, orders] = [await import("drizzle-orm/node-postgres"), await drizzleOrders()];
     return orm({
-      database: fromDrizzle(drizzle(newPool(settings))),
+      database: fromDrizzle(drizzle(newPool(settings)), level && { isolationLevel: level }),
       add: (tx, item) => tx.insert(orders).values({ item }),
       nested: (tx, work) => tx.transaction(work),
     });
   },
-  async "drizzle on postgres.js"(shop) {
+  async "drizzle on postgres.js"(shop, level) {
     const [{ drizzle }, orders] = [await import("drizzle-orm/postgres-js"), await drizzleOrders()];
     return orm({
-      database: fromDrizzle(drizzle(await newPostgresJs(shop)), { isolationLevel: "read committed" }),
+      database: fromDrizzle(drizzle(await newPostgresJs(shop)), { isolationLevel: level ?? "read committed" }),
       add: (tx, item) => tx.insert(orders).values({ item }),
       nested: (tx, work) => tx.transaction(work),
     });
   },
-  async knex({ settings }) {
+  async knex({ settings }, level) {
     const { default: knex } = await import("knex");
     const client = knex({ client: "pg", connection: settings });
     onTestFinished(() => client.destroy());
-    const database = fromKnex(client);
+    const database = fromKnex(client, level && { isolationLevel: level });
     expectTypeOf(database).toEqualTypeOf<Database<Knex.Transaction>>();
     return orm({
       database,
@@ -114,13 +115,13 @@ export const orms: Record<string, (shop: Shop) => Orm<unknown> | Promise<Orm<unk
       nested: (tx, work) => tx.transaction(work),
     });
   },
-  async Kysely({ newPool, settings }) {
+  async Kysely({ newPool, settings }, level) {
     const { CamelCasePlugin, Kysely, PostgresDialect, sql } = await import("kysely");
     type Tables = { orders: { item: string } };
     const pool = newPool(settings);
     const database = fromKysely(
       new Kysely<Tables>({ dialect: new PostgresDialect({ pool }), plugins: [new CamelCasePlugin()] }),
-      { pool },
+      { pool, ...(level && { isolationLevel: level }) },
     );
     expectTypeOf(database).toEqualTypeOf<Database<Transaction<Tables>>>();
     return orm({
@@ -133,8 +134,8 @@ export const orms: Record<string, (shop: Shop) => Orm<unknown> | Promise<Orm<unk
         ),
     });
   },
-  async "postgres.js"(shop) {
-    const database = fromPostgresJs(await newPostgresJs(shop));
+  async "postgres.js"(shop, level) {
+    const database = fromPostgresJs(await newPostgresJs(shop), level && `isolation level ${level}`);
     expectTypeOf(database).toEqualTypeOf<Database<TransactionSql>>();
     return orm({
       database,
@@ -143,23 +144,27 @@ export const orms: Record<string, (shop: Shop) => Orm<unknown> | Promise<Orm<unk
     });
   },
   // Its types exist only after generating: the test of the examples checks them.
-  async Prisma({ name, settings }) {
+  async Prisma({ name, settings }, level) {
     const { PrismaPg } = await import("@prisma/adapter-pg");
     const client = await newPrisma(new PrismaPg(settings, { schema: name }));
     onTestFinished(() => client.$disconnect());
     return orm<typeof client>({
-      database: fromPrisma(client, { timeout: 60_000, maxWait: 60_000 }),
+      database: fromPrisma(client, {
+        timeout: 60_000,
+        maxWait: 60_000,
+        ...(level && { isolationLevel: "Serializable" }),
+      }),
       add: (tx, item) => tx.orders.create({ data: { item } }),
       nested: (tx, work) => tx.$transaction(work),
     });
   },
-  async Sequelize({ settings: { host, port, user: username, database: name, ...dialectOptions } }) {
-    const { DataTypes, Sequelize } = await import("sequelize");
+  async Sequelize({ settings: { host, port, user: username, database: name, ...dialectOptions } }, level) {
+    const { DataTypes, Sequelize, Transaction } = await import("sequelize");
     const place = { host, port, username, database: name, dialectOptions };
     const sequelize = new Sequelize({ dialect: "postgres", logging: false, pool: { max: 10 }, ...place });
     onTestFinished(() => sequelize.close());
     const Order = sequelize.define("order", { item: DataTypes.TEXT }, { timestamps: false });
-    const database = fromSequelize(sequelize);
+    const database = fromSequelize(sequelize, level && { isolationLevel: Transaction.ISOLATION_LEVELS.SERIALIZABLE });
     expectTypeOf(database).toEqualTypeOf<Database<SequelizeTransaction>>();
     return orm({
       database,
@@ -168,7 +173,7 @@ export const orms: Record<string, (shop: Shop) => Orm<unknown> | Promise<Orm<unk
       nested: (tx, work) => sequelize.transaction({ transaction: Object(tx).parent ?? tx }, work),
     });
   },
-  async TypeORM({ settings }) {
+  async TypeORM({ settings }, level) {
     const { DataSource, EntitySchema } = await import("typeorm");
     const entity = new EntitySchema<{ item: string }>({
       name: "orders",
@@ -176,7 +181,7 @@ export const orms: Record<string, (shop: Shop) => Orm<unknown> | Promise<Orm<unk
     });
     const source = await new DataSource({ type: "postgres", extra: settings, entities: [entity] }).initialize();
     onTestFinished(() => source.destroy());
-    const database = fromTypeOrm(source);
+    const database = fromTypeOrm(source, level && "SERIALIZABLE");
     expectTypeOf(database).toEqualTypeOf<Database<EntityManager>>();
     return orm({
       database,

@@ -1,0 +1,229 @@
+// tags: slow
+/** Each setting of a queue, each condition of a filter, and the options of the other calls that need no database. */
+import { describe, expect, it } from "vitest";
+import {
+  Cairn,
+  type ConnectionOptions,
+  type DeleteOptions,
+  type Delivery,
+  type ExchangeSettings,
+  type MessageFilter,
+  type OutcomeOptions,
+  type PublishOptions,
+  type Queue,
+  type QueueOptions,
+  type ReleaseOptions,
+  type RunFilter,
+  type SendOptions,
+  type SomeSettings,
+} from "../../../client/src/index.ts";
+import { unique } from "../../support/names.ts";
+import { useInlineService } from "../inline-service.ts";
+import { checkOtherFiles, type Elsewhere, rowsOf, type Table, type Values } from "./table.ts";
+
+const service = useInlineService({ push: { ship() {} } });
+const cairn = (): Cairn => new Cairn({ url: service.baseUrl });
+
+async function newQueue(settings: SomeSettings = {}): Promise<Queue> {
+  const queue = cairn().queue(unique());
+  await queue.create(settings);
+  return queue;
+}
+
+async function settleNext(queue: Queue, settle: (delivery: Delivery) => Promise<void>, name = "any"): Promise<void> {
+  for await (const delivery of queue.deliveries({ name, leaseSeconds: 600 })) return await settle(delivery);
+}
+
+describe("the setting", () => {
+  const settings: Values<SomeSettings> = {
+    messageDurability: { messageDurability: "always" },
+    strictOrder: { strictOrder: true },
+    leaseSeconds: { leaseSeconds: 77 },
+    maxDeliveries: { maxDeliveries: 3, deadLetterQueue: "dead" },
+    deadLetterQueue: { deadLetterQueue: "dead" },
+    messageTtlSeconds: { messageTtlSeconds: 600 },
+    retentionSeconds: { retentionSeconds: 900 },
+    maxMessages: { maxMessages: 5 },
+    maxBytes: { maxBytes: 5_000 },
+    overflow: { overflow: "ring", maxMessages: 5 },
+    partitions: { partitions: 3 },
+    push: { push: { target: { function: "ship" }, concurrency: 2, batchSize: 3, timeoutSeconds: 4, paused: true } },
+    maxPerGroup: { maxPerGroup: 4 },
+    priorities: { priorities: 3 },
+    tenants: { tenants: true },
+    maxPerTenant: { maxPerTenant: 3, tenants: true },
+    paused: { paused: true },
+    rateLimit: { rateLimit: { messages: 5, seconds: 60 } },
+    history: { history: { doneSeconds: 600, failedSeconds: 1_200, bodyBytes: 100 } },
+  };
+  /** What a queue must have from its start, so that the setting can change. */
+  const before: Readonly<Record<string, SomeSettings>> = {
+    maxMessages: { maxMessages: 9 },
+    maxBytes: { maxBytes: 9_000 },
+    overflow: { maxMessages: 5 },
+    maxPerTenant: { tenants: true },
+  };
+  const onlyForNewQueues = ["priorities", "tenants"];
+
+  it.each(Object.entries(settings))("%s is stored by create, ensure and change", async (name, given) => {
+    await cairn().queue("dead").create();
+    const expectStored = async (queue: Queue, method: "create" | "ensure" | "change"): Promise<void> => {
+      await queue[method](given);
+      expect(await cairn().connection.call("GET", `/queues/${queue.name}`), method).toMatchObject(given);
+    };
+    for (const method of ["create", "ensure"] as const) await expectStored(cairn().queue(unique()), method);
+    if (onlyForNewQueues.includes(name)) return;
+    for (const method of ["ensure", "change"] as const) await expectStored(await newQueue(before[name]), method);
+  });
+});
+
+describe("the condition", () => {
+  const jobs = [
+    { messageId: "m1", key: "k1", tenant: "acme", body: "tea", reason: "no stock", consumer: "billing" },
+    { messageId: "m2", key: "k2", tenant: "initech", body: "coffee", reason: "no address", consumer: "shipping" },
+  ] as const;
+
+  /** Each filter, and how many of the two jobs it selects. */
+  const common = {
+    messageId: [{ messageId: "m1" }, 1],
+    key: [{ key: "k1" }, 1],
+    tenant: [{ tenant: "acme" }, 1],
+    error: [{ error: "no stock" }, 1],
+    text: [{ text: "STOCK" }, 1],
+    since: [{ since: "2999-01-01T00:00:00Z" }, 0],
+    until: [{ until: "2001-01-01T00:00:00Z" }, 0],
+  } as const;
+  const ofMessages: Table<MessageFilter, readonly [MessageFilter, number]> = {
+    ...common,
+    source: [{ source: "billing" }, 1],
+  };
+  const ofRuns: Table<RunFilter, readonly [RunFilter, number]> = {
+    ...common,
+    outcome: [{ outcome: ["done", "lost"] }, 0],
+    consumer: [{ consumer: "billing" }, 1],
+    timer: [{ timer: "nightly" }, 0],
+  };
+
+  /** Has both jobs as dead letters. Each comes from the queue that has the name of its consumer. */
+  async function deadLetters(): Promise<Queue> {
+    const dead = await newQueue();
+    for (const { body, reason, consumer, ...options } of jobs) {
+      const source = cairn().queue(consumer);
+      await source.ensure({ deadLetterQueue: dead.name });
+      await source.purge();
+      await source.send(body, options);
+      await settleNext(source, (delivery) => delivery.reject(reason));
+    }
+    return dead;
+  }
+
+  it.each(Object.entries(ofMessages))("%s selects the messages of each method", async (_, [where, count]) => {
+    const dead = await deadLetters();
+    expect(await Array.fromAsync(dead.messages({ where }))).toHaveLength(count);
+    expect(await dead.summary(where)).toMatchObject({ count });
+    expect(await dead.redrive({ where })).toMatchObject({ redriven: count });
+
+    const retried = await deadLetters();
+    for (const { reason } of jobs) await settleNext(retried, (one) => one.release({ delaySeconds: 600, reason }));
+    expect(await retried.runNow({ where })).toBe(count);
+    expect(await (await deadLetters()).purge({ where })).toBe(count);
+  });
+
+  it.each(Object.entries(ofRuns))("%s selects runs", async (_, [where, count]) => {
+    const queue = await newQueue();
+    for (const { body, reason, consumer, ...options } of jobs) {
+      await queue.send(body, options);
+      await settleNext(queue, (delivery) => delivery.release({ delaySeconds: 600, reason }), consumer);
+    }
+    await expect.poll(() => Array.fromAsync(queue.runs())).toHaveLength(2);
+    expect(await Array.fromAsync(queue.runs(where))).toHaveLength(count);
+  });
+});
+
+type Check = (queue: Queue) => Promise<void>;
+
+const ofRelease: Table<ReleaseOptions, Check> = {
+  async delaySeconds(queue) {
+    const leastMs = Date.now() + 3_600_000;
+    await queue.send("a");
+    await settleNext(queue, (delivery) => delivery.release({ delaySeconds: 3_600 }));
+    const [message] = await Array.fromAsync(queue.messages({ state: "retrying" }));
+    expect(Date.parse(String(message?.availableAt))).toBeGreaterThanOrEqual(leastMs);
+  },
+  async reason(queue) {
+    await queue.send("a");
+    await settleNext(queue, (delivery) => delivery.release({ reason: "no stock" }));
+    expect(await Array.fromAsync(queue.messages())).toMatchObject([{ lastFailure: { reason: "no stock" } }]);
+  },
+};
+
+const ofDelete: Table<DeleteOptions, Check> = {
+  async ifEmpty(queue) {
+    await queue.send("a");
+    await expect(queue.delete({ ifEmpty: true })).rejects.toMatchObject({ code: "precondition-failed" });
+  },
+  async ifUnused(queue) {
+    await cairn().exchange("amq.direct").bind(queue, "k");
+    await expect(queue.delete({ ifUnused: true })).rejects.toMatchObject({ code: "precondition-failed" });
+  },
+  async force(queue) {
+    await newQueue({ deadLetterQueue: queue.name });
+    await expect(queue.delete()).rejects.toThrow();
+    await queue.delete({ force: true });
+    await expect(queue.stats()).rejects.toMatchObject({ code: "not-found" });
+  },
+};
+
+type ExchangeOptions = ExchangeSettings & QueueOptions<unknown> & Omit<PublishOptions, keyof SendOptions>;
+
+const ofExchange: Table<ExchangeOptions, Check | Elsewhere> = {
+  type: "everyday.test.ts",
+  schema: "everyday.test.ts",
+  mandatory: "everyday.test.ts",
+  async alternateExchange(queue) {
+    const [events, others] = [cairn().exchange(unique()), cairn().exchange(unique())];
+    await others.create({ type: "fanout" });
+    await others.bind(queue);
+    await events.create({ alternateExchange: others.name });
+    expect(await events.publish("unbound", "a")).toMatchObject({ queues: [queue.name] });
+  },
+};
+
+describe.each([
+  ["release", ofRelease],
+  ["delete", ofDelete],
+  ["an exchange", ofExchange],
+])("%s", (_, table) => {
+  it.each(rowsOf<Check>(table))("%s", async (_, check) => check(await newQueue()));
+});
+
+checkOtherFiles("an exchange", ofExchange);
+
+checkOtherFiles("new Cairn", {
+  url: "connection.test.ts",
+  retryForMs: "connection.test.ts",
+  token: "connection.test.ts",
+  credentials: "signing.test.ts",
+  region: "signing.test.ts",
+} satisfies Table<ConnectionOptions, Elsewhere>);
+
+/** The options of these methods have no type with a name. */
+type UnnamedOptions = Exclude<
+  Parameters<Queue["messages" | "chart" | "redrive" | "timers" | "runNow" | "purge"]>[0],
+  readonly string[] | undefined
+>;
+
+checkOtherFiles("the backlog and the timers", {
+  state: "filters.test.ts",
+  where: "filters.test.ts",
+  since: "filters.test.ts",
+  stepMinutes: "filters.test.ts",
+  sequences: "backlog.test.ts",
+  to: "backlog.test.ts",
+  prefix: "timers.test.ts",
+} satisfies Table<UnnamedOptions, Elsewhere>);
+
+checkOtherFiles("outcome", {
+  waitSeconds: "results.test.ts",
+  signal: "results.test.ts",
+} satisfies Table<OutcomeOptions, Elsewhere>);

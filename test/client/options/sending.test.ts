@@ -1,0 +1,196 @@
+// tags: slow on-mariadb
+/** Each option of a message and of a timer, on each path that sends one. The tests in `api/` show what a stored field does. */
+import { describe, expect, it } from "vitest";
+import { z } from "zod";
+import type { ListedMessage, Outgoing, Queue, ScheduleOptions, SendOptions } from "../../../client/src/index.ts";
+import { isPack, meetingOf, PARTS } from "../crowd.ts";
+import { intercept, unhurried } from "../shop.ts";
+import { driver, isPostgres } from "../sql/database.ts";
+import { postgresOnly } from "../sql/server.ts";
+import { useStores } from "./stores.ts";
+import type { Table, Values } from "./table.ts";
+
+const { service, cairn, pool, newQueue, open } = useStores();
+
+const fields: Values<SendOptions> = {
+  contentType: { contentType: "text/plain" },
+  messageId: { messageId: "order-7" },
+  correlationId: { correlationId: "request-7" },
+  replyTo: { replyTo: "answers" },
+  headers: { headers: { color: "red", size: 7, isGift: true } },
+  deliveryMode: { deliveryMode: "transient" },
+  ttlSeconds: { ttlSeconds: 7_200 },
+  delaySeconds: { delaySeconds: 3_600 },
+  group: { group: "customer-7" },
+  key: { key: "page-7" },
+  tenant: { tenant: "acme" },
+  maxPerTenant: { tenant: "initech", maxPerTenant: 3 },
+  priority: { priority: 9 },
+  deduplicationId: { deduplicationId: "payment-7" },
+};
+
+type Sample = SendOptions & { readonly body: string };
+
+/** One message for each option, whose name is the body. */
+const samplesWithout = (...left: readonly (keyof SendOptions)[]): Sample[] =>
+  Object.entries(fields).flatMap(([body, options]) => (left.some((name) => name === body) ? [] : { body, ...options }));
+
+async function expectStored(queue: Queue, samples: readonly Sample[]): Promise<void> {
+  const listed = async (): Promise<ListedMessage[]> => [
+    ...(await Array.fromAsync(queue.messages())),
+    ...(await Array.fromAsync(queue.messages({ state: "delayed" }))),
+  ];
+  const byBody = (messages: readonly { readonly body: unknown }[]): object =>
+    Object.fromEntries(messages.map((message) => [message.body, message]));
+  await expect.poll(listed).toHaveLength(samples.length);
+  expect(byBody(await listed())).toMatchObject(byBody(samples));
+}
+
+const dueAfter = (ms: number): unknown => expect.toSatisfy((dueAt: Date) => dueAt.getTime() >= ms);
+
+/** The options of a timer that its message doesn't have, each with the timer that it must set. */
+const times: Table<Omit<ScheduleOptions, keyof SendOptions>, readonly [ScheduleOptions, object]> = {
+  at: [{ at: new Date(Date.now() + 86_400_000) }, { dueAt: dueAfter(Date.now() + 86_399_000) }],
+  inSeconds: [{ inSeconds: 172_800 }, { dueAt: dueAfter(Date.now() + 172_800_000) }],
+  cron: [{ cron: "0 9 29 2 *" }, { dueAt: expect.toSatisfy((at: Date) => at.toISOString().includes("02-29T09:00")) }],
+  timeZone: [
+    { cron: "0 9 29 2 *", timeZone: "Asia/Kolkata" },
+    { dueAt: expect.toSatisfy((at: Date) => at.toISOString().includes("02-29T03:30")) },
+  ],
+};
+
+type Sender = Pick<Outgoing, "send" | "publish" | "schedule">;
+type Path = (work: (sender: Sender) => Promise<void>) => Promise<unknown>;
+
+const withoutTransaction: Path = (work) =>
+  work({
+    send: async (queue, body, options) => void (await (queue as Queue).send(body, options)),
+    publish: async (exchange, key, body, options) =>
+      void (await cairn().exchange(exchange).publish(key, body, options)),
+    schedule: async (queue, key, body, options) => void (await (queue as Queue).schedule(key, body, options)),
+  });
+
+const throughOutbox: Path = async (work) => {
+  const db = await open("SQL", { outbox: true });
+  await db.transaction(work, unhurried);
+  await db.flush();
+};
+
+const withinOwnTransaction: Path = async (work) => {
+  const db = await open("SQL", { outbox: true });
+  const client = await pool()[driver.connect]();
+  try {
+    await client.query("begin");
+    await work(db.within(client) as Sender);
+  } finally {
+    await client.query("commit").finally(() => client.release());
+  }
+  await db.flush();
+};
+
+/** On MySQL, each send uses the outbox, and the paths without an SQL database need no second run. */
+const paths: Readonly<Record<string, Path>> = {
+  ...(isPostgres && {
+    "without a transaction": withoutTransaction,
+    "in cairn.transaction": (work) => cairn().transaction(work),
+    "in two phases": async (work) => (await open("SQL")).transaction(work, unhurried),
+    "with DynamoDB": async (work) => (await open("DynamoDB")).transaction(work, unhurried),
+  }),
+  "with the outbox": throughOutbox,
+  "in db.within": withinOwnTransaction,
+};
+
+describe.each(Object.entries(paths))("%s", (_, run) => {
+  it("send stores each option", async () => {
+    const queue = await newQueue();
+    const samples = samplesWithout();
+    await run(async (sender) => {
+      for (const { body, ...options } of samples) await sender.send(queue, body, options);
+    });
+    await expectStored(queue, samples);
+  });
+
+  it("publish stores each option", async () => {
+    const queue = await newQueue();
+    await cairn().exchange("amq.direct").bind(queue, queue.name);
+    const samples = samplesWithout();
+    await run(async (sender) => {
+      for (const { body, ...options } of samples) await sender.publish("amq.direct", queue.name, body, options);
+    });
+    await expectStored(queue, samples);
+  });
+
+  it("send checks the queue's schema", async () => {
+    const queue = cairn().queue<unknown>((await newQueue()).name, { schema: z.number() });
+    await expect(run((sender) => sender.send(queue, "seven"))).rejects.toThrow("does not fit its schema");
+  });
+
+  if (run === withinOwnTransaction) return;
+
+  it("a timer sends its message with each option", async () => {
+    const queue = await newQueue();
+    const samples = samplesWithout("deliveryMode", "delaySeconds", "deduplicationId");
+    await run(async (sender) => {
+      for (const { body, ...options } of samples)
+        await sender.schedule(queue, body, body, { ...options, inSeconds: 0 });
+    });
+    await service.advanceTime(0);
+    await expectStored(queue, samples);
+  });
+
+  it("a timer is due when its options say", async () => {
+    const queue = await newQueue();
+    await run(async (sender) => {
+      for (const [key, [options]] of Object.entries(times)) await sender.schedule(queue, key, "x", options);
+    });
+    for (const [key, [, timer]] of Object.entries(times)) expect(await queue.timer(key), key).toMatchObject(timer);
+  });
+
+  it("schedule checks the queue's schema", async () => {
+    const queue = cairn().queue<unknown>((await newQueue()).name, { schema: z.number() });
+    const scheduling = run((sender) => sender.schedule(queue, "k", "seven", { inSeconds: 60 }));
+    await expect(scheduling).rejects.toThrow("does not fit its schema");
+  });
+});
+
+postgresOnly.it("sendAll stores each option", async () => {
+  const queue = await newQueue();
+  await queue.sendAll(samplesWithout());
+  await expectStored(queue, samplesWithout());
+});
+
+postgresOnly.it("sendOrJoin stores each option that a message with a key may have", async () => {
+  const queue = await newQueue();
+  const samples = samplesWithout("deliveryMode", "deduplicationId").map((sample) => ({ key: sample.body, ...sample }));
+  for (const { body, ...options } of samples) await queue.sendOrJoin(body, options);
+  await expectStored(queue, samples);
+});
+
+postgresOnly.it("sendAll and sendOrJoin check the queue's schema", async () => {
+  const queue = cairn().queue<unknown>((await newQueue()).name, { schema: z.number() });
+  await expect(queue.sendAll([{ body: 7 }, { body: "seven" }])).rejects.toThrow("does not fit its schema");
+  await expect(queue.sendOrJoin("seven", { key: "k" })).rejects.toThrow("does not fit its schema");
+});
+
+postgresOnly.it("a pack stores each option that it takes", async () => {
+  const samples = samplesWithout("deduplicationId");
+  let packed = 0;
+  intercept(({ path, body }) => {
+    const [, , xid = "", verb] = path.split("/");
+    if (isPack(xid) && verb === "prepare") packed = JSON.parse(body).parts.length;
+    return false;
+  });
+  // On a busy machine, the transactions may be too far apart for one pack.
+  while (packed < PARTS.length) {
+    const queue = await newQueue();
+    const db = await open("SQL");
+    const meet = meetingOf(PARTS.length);
+    const sendPart = async (tx: Outgoing, part: number): Promise<void> => {
+      const own = samples.filter((_, i) => i % PARTS.length === part);
+      for (const { body, ...options } of own) await tx.send(queue, body, options);
+      await meet();
+    };
+    await Promise.all(PARTS.map((_, part) => db.transaction((tx) => sendPart(tx, part), unhurried)));
+    await expectStored(queue, samples);
+  }
+});
