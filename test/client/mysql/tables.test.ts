@@ -12,6 +12,7 @@ import { useMysql } from "../../support/mysql.ts";
 import { flavours } from "../../support/needs/mysql.ts";
 import { useService } from "../../support/service.ts";
 import { startSilentWire } from "../silent-wire.ts";
+import { asMysql, driver } from "../sql/mysql-driver.ts";
 import { insert, newShop } from "./shop.ts";
 
 const service = useService();
@@ -46,6 +47,22 @@ describe.each(flavours)("%s", (flavour) => {
     });
     return cairn;
   };
+
+  it("creates its tables after a deadlock with another process that creates them, but doesn't try for ever", async () => {
+    const shop = await shopOf();
+    let deadlocks = Number.POSITIVE_INFINITY;
+    const pool = driver.around(shop.newPool() as never, async (text, run) => {
+      if (/^create table .*cairn_outbox /.test(text) && deadlocks-- > 0)
+        throw Object.assign(new Error("Deadlock found"), driver.conflict);
+      return run();
+    });
+
+    await expect(shop.open({}, asMysql(pool))).rejects.toThrow("Creating them has failed: Deadlock found");
+    deadlocks = 2;
+    const db = await shop.open({}, asMysql(pool));
+    await db.transaction((tx) => tx.send(shop.queue, "tea"));
+    expect(await shop.both(db)).toEqual([[], ["tea"]]);
+  });
 
   it.each([
     ["innodb_flush_log_at_trx_commit", 2, "set innodb_flush_log_at_trx_commit = 1 (it is 2)"],

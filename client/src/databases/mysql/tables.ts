@@ -1,5 +1,6 @@
 import { inspect } from "node:util";
 import { messageOf } from "../../errors.ts";
+import { isConflict } from "./errors.ts";
 import type { Sql } from "./sql.ts";
 import { literal, quoted } from "./text.ts";
 
@@ -113,7 +114,20 @@ const enginesIn = async (sql: Sql, schema: string): Promise<ReadonlyMap<unknown,
   return new Map(rows.map(({ name, engine }) => [name, engine]));
 };
 
-const create = (sql: Sql, schema: string, kinds: readonly Kind[]): Promise<void> =>
+/** Processes that start together create the same tables, and MySQL may choose one of them as the victim of a deadlock. */
+const CREATE_ATTEMPTS = 10;
+
+const create = async (sql: Sql, schema: string, kinds: readonly Kind[]): Promise<void> => {
+  for (let attempt = 1; ; attempt++) {
+    try {
+      return await createOnce(sql, schema, kinds);
+    } catch (error) {
+      if (!isConflict(error) || attempt === CREATE_ATTEMPTS) throw error;
+    }
+  }
+};
+
+const createOnce = (sql: Sql, schema: string, kinds: readonly Kind[]): Promise<void> =>
   sql.transaction("client", async ({ query }) => {
     const { rows } = await query(`select 1 from information_schema.schemata where schema_name = ${literal(schema)}`);
     if (rows.length === 0) await query(schemaOf(schema));
