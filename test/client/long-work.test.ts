@@ -240,6 +240,17 @@ it("a deletion whose answer is lost spares a new queue of the same name", async 
   expect(await bodiesOf(c, queue)).toEqual(["new"]);
 });
 
+it("a late repetition of a refused deletion spares a new queue of the same name", async () => {
+  const queue = await newQueue(c, ["old"]);
+  const request = () => c.call("DELETE", `/queues/${queue}?ifEmpty=true`, { headers: { "idempotency-key": queue } });
+  expect((await request()).status).toBe(412);
+  await c.deleteQueue(queue);
+  await c.declare(queue);
+
+  expect((await request()).status).toBe(404);
+  expect(await bodiesOf(c, queue)).toEqual([]);
+});
+
 it("the command ends only the leases that a queue had when it began", async () => {
   const queue = await newQueue(c);
   for (const _ of [1, 2]) await enqueueBodies(c, queue, Array(300).fill("a"));
