@@ -126,7 +126,8 @@ test("after both have swept, the tables have only what is alive", async () => {
     return (await allRecords(store())).map(({ pk }) => String(pk).replace(/#.*/, ""));
   };
   await work();
-  expect(await work()).toEqual(["LEVEL", "QUEUE", "STORE", "TAIL"]);
+  // The cursor is that of the last renewal of the queue's old messages.
+  expect(await work()).toEqual(["CURSOR", "LEVEL", "QUEUE", "STORE", "TAIL"]);
   expect([...a.log, ...b.log].filter((line) => !line.includes("DELETE /"))).toEqual([]);
 });
 
