@@ -25,8 +25,6 @@ export class JobCancelledError extends Error {
   }
 }
 
-export const isCancelled = (signal: AbortSignal): boolean => signal.reason instanceof JobCancelledError;
-
 /** The delivery ids that each refusal has named as cancelled. */
 const refused = sharedByCopies("refusedAsCancelled", new WeakMap<object, readonly string[]>());
 

@@ -245,7 +245,7 @@ describe("a message that causes the errors of an outage", () => {
       const item = { leased: { form: { sequence: "1" } }, message: { deliveryCount: 1 } } as Item<unknown>;
       const fail = async (hasStarted: boolean) => {
         const isAlone = failures.mustRunAlone(item.leased);
-        const failure = { items: [item], error: new Error("gone"), hasStarted, isInterrupted: false };
+        const failure = { items: [item], error: new Error("gone"), hasStarted };
         const { delaySeconds, countDelivery = true } = (await failures.judge(failure, () => {})).redelivery;
         return `${delaySeconds}${isAlone ? " alone" : ""}${countDelivery ? " counted" : ""}`;
       };

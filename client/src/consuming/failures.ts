@@ -2,6 +2,7 @@ import { isUnavailable, Reject, RetryLater } from "../errors.ts";
 import { type Message, type Redelivery, withJitter } from "../message.ts";
 import { reasonOf } from "../reason.ts";
 import { Controls, type HandlerControls } from "./controls.ts";
+import { hasLease, INTERRUPTIONS } from "./interruptions.ts";
 import type { Leased } from "./leases.ts";
 import { type Excuse, Outages, type Watched } from "./outages.ts";
 
@@ -20,8 +21,6 @@ export interface Failure<T> {
   readonly error: unknown;
   /** The user's handler has seen the messages. */
   readonly hasStarted: boolean;
-  /** A lease was lost, or the consumer no longer waits for the handler. */
-  readonly isInterrupted: boolean;
 }
 
 export interface Verdict {
@@ -80,12 +79,13 @@ export class Failures<T> {
     );
   }
 
-  async judge({ items, error, hasStarted, isInterrupted }: Failure<T>, report: Report): Promise<Verdict> {
+  async judge({ items, error, hasStarted }: Failure<T>, report: Report): Promise<Verdict> {
     const { leased, message, isLast } = items[0] as Item<T>;
-    if (isInterrupted)
+    if (!items.every((item) => hasLease(item.leased)))
       return { redelivery: leased.countsIfBlocked && items.length === 1 ? {} : { countDelivery: false } };
     const reason = reasonOf(error);
-    const excuse = error instanceof RetryLater ? undefined : await this.outages.excuseFor(error, hasStarted);
+    const blame = leased.interruption && INTERRUPTIONS[leased.interruption].blame;
+    const excuse = error instanceof RetryLater ? undefined : await this.outages.excuseFor(error, hasStarted, blame);
     const uncounted = (delaySeconds: number): Verdict => ({
       excuse,
       redelivery: { delaySeconds, countDelivery: false, reason },

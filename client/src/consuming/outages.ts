@@ -9,10 +9,12 @@ import { HandlerTimeoutError, isRefusal, isUnavailable, Reject } from "../errors
  */
 export type Excuse = "untried" | "blocked";
 
+/** `busy`: the database says that it is overloaded or going down. `unknown`: only a probe can tell. */
+export type Blame = "busy" | "unknown" | "message";
+
 /** What a database can say about its own health. */
 export interface DatabaseHealth {
-  /** `busy`: the database says that it is overloaded or going down. `unknown`: only a probe can tell. */
-  blame(error: unknown): "busy" | "unknown" | "message";
+  blame(error: unknown): Blame;
   /** Resolves if the database works. */
   probe(): Promise<unknown>;
 }
@@ -47,14 +49,18 @@ export class Outages {
     return this.#current?.cause === error;
   }
 
-  /** Undefined if the message has failed. `hasStarted`: the user's handler has seen it. */
-  async excuseFor(error: unknown, hasStarted: boolean): Promise<Excuse | undefined> {
+  get hasDatabase(): boolean {
+    return this.#database !== undefined;
+  }
+
+  /** Undefined if the message has failed. `hasStarted`: the user's handler has seen it. `known` replaces what the error suggests. */
+  async excuseFor(error: unknown, hasStarted: boolean, known?: Blame): Promise<Excuse | undefined> {
     // Such a consumer may have no right to the probe. While Cairn is down, it gets no messages anyway.
     if (this.#database === undefined) return isUnavailable(error) ? "blocked" : undefined;
     const { health, coordinator } = this.#database;
     const probe: Probe = isUnavailable(error) ? () => coordinator.probe() : () => health.probe();
     if (hasStarted) {
-      const blame = blameFor(error, health);
+      const blame = known ?? blameFor(error, health);
       if (blame === "message") return undefined;
       const startMs = Date.now();
       if (await succeeds(probe())) {
@@ -77,7 +83,7 @@ export class Outages {
   }
 }
 
-const blameFor = (error: unknown, health: DatabaseHealth): ReturnType<DatabaseHealth["blame"]> => {
+const blameFor = (error: unknown, health: DatabaseHealth): Blame => {
   if (isUnavailable(error) || error instanceof OutcomeUnknownError) return "busy";
   if (error instanceof Reject || isRefusal(error)) return "message";
   // A handler also hangs when its database is silent.

@@ -111,8 +111,8 @@ export const runningJobs: readonly Bug[] = [
     name: "cancel-released-early",
     rule: "A consumer releases a cancelled job only when its handler has ended.",
     file: "client/src/consuming/handling.ts",
-    find: "handlerCalls.get(leased) ?? []));",
-    replace: "[]));",
+    find: "attempt?.running ?? []);",
+    replace: "[]);",
   },
   {
     name: "cancel-never-released",
