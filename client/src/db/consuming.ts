@@ -16,9 +16,9 @@ export const inTransaction =
     handler: (messages: readonly Message<T>[], tx: Tx) => unknown,
     options?: RunOptions,
   ): Runner<T> =>
-  (messages, { call, redeliveryAfter, refill }) => {
+  (messages, { call, redeliveryAfter, onLost, refill }) => {
     const isBatch = messages.length > 1;
     const signal = isBatch ? AbortSignal.any(messages.map((message) => message.signal)) : messages[0]?.signal;
-    const plan = { ...options, accepted: messages, isBatch, signal, redeliveryAfter, refill };
+    const plan = { ...options, accepted: messages, isBatch, signal, redeliveryAfter, onLost, refill };
     return database.run((tx) => call(() => handler([...messages], tx)), plan);
   };

@@ -1,5 +1,5 @@
 import type { Marks } from "../../queues/collector.ts";
-import { endedEarly, hasNumber, isConflict, NO_SUCH_SAVEPOINT } from "./errors.ts";
+import { endedEarly, hasNumber, isConflict, isServerFault, NO_SUCH_SAVEPOINT } from "./errors.ts";
 import { Markers } from "./markers.ts";
 import type { MysqlConnection, Query } from "./pool.ts";
 import type { Session } from "./sql.ts";
@@ -28,6 +28,8 @@ export class Guard implements Marks {
   #mayHaveSavepoints = false;
   #isClosed = false;
   #lastFailure: unknown;
+  #answeredAtMs = performance.now();
+  #pauseBeforeMs = 0;
 
   /** The marker rows are in `table`, that of the commit records. */
   constructor(session: Session<MysqlConnection>, table: string) {
@@ -37,6 +39,13 @@ export class Guard implements Marks {
 
   async begin(): Promise<void> {
     this.#isAutocommit = (await this.#session.query("start transaction")).isAutocommit;
+  }
+
+  /** How long no statement has run: until now, or before the one that runs or has failed. */
+  get pauseMs(): number {
+    return this.#running > 0
+      ? this.#pauseBeforeMs
+      : Math.max(this.#pauseBeforeMs, performance.now() - this.#answeredAtMs);
   }
 
   /** Runs an ordinary statement of the client. */
@@ -111,15 +120,20 @@ export class Guard implements Marks {
     this.#hasRun = true;
     // This statement would follow a deadlock of the running one before the guard has heard of it.
     if (this.#running > 0) this.#arm();
+    this.#pauseBeforeMs = this.pauseMs;
     this.#running++;
     try {
-      return await send();
+      const result = await send();
+      this.#pauseBeforeMs = 0;
+      return result;
     } catch (error) {
+      if (!isServerFault(error)) this.#pauseBeforeMs = 0;
       if (!isConflict(this.#lastFailure)) this.#lastFailure = error;
       this.#arm();
       throw error;
     } finally {
       this.#running--;
+      this.#answeredAtMs = performance.now();
     }
   }
 

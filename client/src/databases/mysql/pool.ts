@@ -36,7 +36,8 @@ export type Query = (text: string) => Promise<Result>;
 interface Core {
   readonly config: object;
   readonly stream?: { destroy(error: Error): unknown };
-  on(event: "error", listener: () => void): unknown;
+  on(event: "error", listener: (error: Error) => void): unknown;
+  off(event: "error", listener: (error: Error) => void): unknown;
   promise(): MysqlConnection & { end(): Promise<void> };
 }
 
@@ -91,6 +92,13 @@ export const takenFrom = (connection: MysqlConnection): TakenConnection => ({
     connection.destroy();
   },
 });
+
+/** Calls back if the server or the network ends the connection. Returns a function that stops listening. */
+export const onLossOf = (connection: MysqlConnection, listener: (error: Error) => void): (() => void) => {
+  const core = coreOf(connection);
+  core?.on("error", listener);
+  return () => void core?.off("error", listener);
+};
 
 /** Shows the watchdog what the server's threads do. `model` returns any connection that the pool has made. */
 export const serverOf = (model: () => MysqlConnection | undefined): Server => ({

@@ -1,13 +1,24 @@
 import type { Background } from "../../coordinator/background.ts";
+import { NEARLY } from "../sql/losses.ts";
 import { type Watch, Watchdog } from "../sql/watchdog.ts";
 import { hasNumber, isReadOnly, TRANSACTION_IN_PROGRESS } from "./errors.ts";
 import { isClean, noteStatus } from "./open-work.ts";
-import { type MysqlConnection, type MysqlPool, type Query, queryOn, type Result, serverOf, takenFrom } from "./pool.ts";
+import {
+  type MysqlConnection,
+  type MysqlPool,
+  onLossOf,
+  type Query,
+  queryOn,
+  type Result,
+  serverOf,
+  takenFrom,
+} from "./pool.ts";
 
 /** A connection that is taken from the pool for one transaction. */
 export interface Session<Connection> {
   readonly connection: Connection;
   readonly query: Query;
+  readonly watch: Watch;
   /** Makes a statement restore the connection's settings before it returns to the pool. */
   restoreWith(text: string): void;
   /** Rolls back by closing the connection, which the pool then replaces. */
@@ -23,6 +34,14 @@ const OWN_SETTINGS: Settings = {
   sql_safe_updates: 0,
 };
 
+/** The settings at which a server closes an idle connection. Only MariaDB has all but the first. */
+const IDLE_TIMEOUTS = [
+  "wait_timeout",
+  "idle_transaction_timeout",
+  "idle_readonly_transaction_timeout",
+  "idle_write_transaction_timeout",
+];
+
 /** For a transaction that had better fail than wait for another. */
 export const IMPATIENT: Settings = { innodb_lock_wait_timeout: 2 };
 
@@ -33,6 +52,8 @@ export class Sql<Connection extends MysqlConnection = MysqlConnection> {
   readonly #background: Background;
   #latest: Connection | undefined;
   #version = "";
+  /** Those that are in effect, the longest first. */
+  #idleTimeouts: readonly { readonly name: string; readonly ms: number }[] = [];
 
   constructor(pool: MysqlPool<Connection>, timeoutMs: number | undefined, background: Background) {
     this.#pool = pool;
@@ -44,10 +65,22 @@ export class Sql<Connection extends MysqlConnection = MysqlConnection> {
     this.#background = background;
   }
 
-  /** Finds out which server this is. */
-  async start(): Promise<void> {
-    const { rows } = await this.transaction("client", ({ query }) => query("select version() as version"));
-    this.#version = String(rows[0]?.version);
+  /** Finds out which server this is, and when it closes idle connections. */
+  start(): Promise<void> {
+    return this.transaction("client", async ({ query }) => {
+      this.#version = String((await query("select version() as version")).rows[0]?.version);
+      const names = this.isMariadb ? IDLE_TIMEOUTS : IDLE_TIMEOUTS.slice(0, 1);
+      const { rows } = await query(`select ${names.map((name) => `@@session.${name} as ${name}`).join(", ")}`);
+      this.#idleTimeouts = names
+        .map((name) => ({ name, ms: Number(rows[0]?.[name]) * 1_000 }))
+        .filter(({ ms }) => ms > 0)
+        .sort((a, b) => b.ms - a.ms);
+    });
+  }
+
+  /** The setting that explains why a connection was closed after this pause. MariaDB gives no reason. */
+  idleTimeoutAt(pauseMs: number): string | undefined {
+    return this.#idleTimeouts.find(({ ms }) => pauseMs >= ms * NEARLY)?.name;
   }
 
   get isMariadb(): boolean {
@@ -182,10 +215,12 @@ export class Sql<Connection extends MysqlConnection = MysqlConnection> {
       restoring.push(text);
     };
     watch.onConnect({ ...taken, close });
+    const stopListening = onLossOf(connection, (error) => isGone || watch.noteLoss(error));
     return {
-      session: { connection, query, restoreWith, close },
+      session: { connection, query, watch, restoreWith, close },
       async end(): Promise<void> {
         for (const text of restoring) await query(text).catch(close);
+        stopListening();
         if (!isGone && last !== undefined) noteStatus(connection, last);
         if (!isGone) connection.release();
         isGone = true;

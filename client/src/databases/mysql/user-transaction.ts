@@ -5,9 +5,10 @@ import { Collector, type Outgoing } from "../../queues/collector.ts";
 import { endsWithin, unlessAborted } from "../../waiting.ts";
 import { type Done, runAttempts } from "../sql/attempts.ts";
 import { HeldRows } from "../sql/held-rows.ts";
+import { reportingLoss } from "../sql/losses.ts";
 import type { MysqlRecords } from "./commit-records.ts";
 import { Copies } from "./copies.ts";
-import { isConflict, wasRefused } from "./errors.ts";
+import { isConflict, isServerFault, wasRefused } from "./errors.ts";
 import { Guard } from "./guard.ts";
 import { type MysqlConnection, type Query, withLateStack } from "./pool.ts";
 import type { MysqlSending } from "./sending.ts";
@@ -60,13 +61,17 @@ export const runTransaction = <Connection extends MysqlConnection, R>(
       const guard = new Guard(session, records.table);
       await guard.begin();
       plan.signal?.throwIfAborted();
-      const calling = callUser(session.connection, guard, sendingOn(guard.query), userFunction, plan);
+      const timeoutOf = (error: unknown): string | undefined =>
+        session.watch.isLost || isServerFault(error) ? sql.idleTimeoutAt(guard.pauseMs) : undefined;
+      const calling = reportingLoss(session.watch, plan, timeoutOf, () =>
+        callUser(session.connection, guard, sendingOn(guard.query), userFunction, plan),
+      );
       const done = await calling
         .catch(async (error) => {
           if (!plan.signal?.aborted) throw error;
           session.close();
           // The server notices the closed connection only after a running statement, and keeps its locks until then.
-          await endsWithin(KILL_MS, sql.kill(session.connection.threadId)).catch(() => {});
+          if (!session.watch.isLost) await endsWithin(KILL_MS, sql.kill(session.connection.threadId)).catch(() => {});
           throw error;
         })
         .finally(() => guard.close());

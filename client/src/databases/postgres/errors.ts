@@ -23,9 +23,26 @@ const isFromBeforeCommit = (error: unknown): boolean =>
 /** A serialization failure or a deadlock. The last two are Prisma's names for both. */
 export const isConflict = (error: unknown): boolean => hasCode(error, /^(40001|40P01|P2034|TransactionWriteConflict)$/);
 
-/** The server has lost the connection, lacks resources, is shutting down, or has become a standby. */
+/** The server has lost or ended the connection, lacks resources, is shutting down, or has become a standby. */
 export const isServerFault = (error: unknown): boolean =>
-  error instanceof DatabaseTimeoutError || isReadOnly(error) || hasCode(error, /^(08...|53...|57P0[123])$/);
+  error instanceof DatabaseTimeoutError || isReadOnly(error) || hasCode(error, /^(08...|25P0[34]|53...|57P0[123])$/);
+
+/** `pg` has no code for a connection that has broken. The last two are the words of postgres.js and of TypeORM. */
+const DISCONNECTED =
+  /Connection terminated unexpectedly|connection error and is not queryable|CONNECTION_CLOSED|Query runner already released/;
+
+export const isDisconnected = (error: unknown): boolean =>
+  [error, Object(error).cause].some((one) => DISCONNECTED.test(Object(one).message));
+
+export const IDLE_TIMEOUT = "idle_in_transaction_session_timeout";
+
+/** The setting of PostgreSQL or of PgBouncer at which the transaction was ended, if the error names one. */
+export const timeoutNamedBy = (error: unknown): string | undefined => {
+  if (hasCode(error, /^25P03$/)) return IDLE_TIMEOUT;
+  if (hasCode(error, /^25P04$/)) return "transaction_timeout";
+  const ofPooler = unwrapped(error).find(({ message }) => /^(idle )?transaction timeout$/.test(String(message)));
+  return ofPooler && `${String(ofPooler.message).replaceAll(" ", "_")} of PgBouncer`;
+};
 
 /**
  * Rethrows an error, unless an earlier statement has failed. Only a rollback to an earlier savepoint lets such a transaction go

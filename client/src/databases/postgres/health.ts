@@ -1,22 +1,15 @@
 import type { DatabaseHealth } from "../../consuming/outages.ts";
 import { newGtrid } from "../../coordinator/branch.ts";
 import type { Identity } from "../../coordinator/identity.ts";
-import { isServerFault, withGrants } from "./errors.ts";
+import { isDisconnected, isServerFault, withGrants } from "./errors.ts";
 import type { Sql } from "./sql.ts";
 import type { Tables } from "./tables.ts";
 
 const ROLL_BACK = new Error("the probe has written its row");
 
-/** `pg` has no code for a connection that has broken. The last two are the words of postgres.js and of TypeORM. */
-const DISCONNECTED =
-  /Connection terminated unexpectedly|connection error and is not queryable|CONNECTION_CLOSED|Query runner already released/;
-
-/** The server may be back before the handler notices, so a probe would blame the message. */
-const isDisconnected = (error: unknown): boolean =>
-  [error, Object(error).cause].some((one) => DISCONNECTED.test(Object(one).message));
-
 /** A database works if it takes a commit record. One that is read-only or full still answers other statements. */
 export const healthOf = <Tx>(sql: Sql<Tx>, { schema, transactions }: Tables, identity: Identity): DatabaseHealth => ({
+  // The server may be back before the handler notices, so a probe would blame the message.
   blame: (error) => (isServerFault(error) || isDisconnected(error) ? "busy" : "unknown"),
   async probe(): Promise<void> {
     identity.refuseCopy();

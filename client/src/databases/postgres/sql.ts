@@ -4,12 +4,20 @@ import { type Watch, Watchdog } from "../sql/watchdog.ts";
 import { serverOf } from "./activity.ts";
 import { fromKnex } from "./adapters/knex.ts";
 import type { Database } from "./database.ts";
-import { foundOpen, isReadOnly, leftOpen, savepointTimedOut, standbySkipped } from "./errors.ts";
+import {
+  foundOpen,
+  IDLE_TIMEOUT,
+  isDisconnected,
+  isReadOnly,
+  leftOpen,
+  savepointTimedOut,
+  standbySkipped,
+} from "./errors.ts";
 import { warnOfHiddenConnections, warnOfQueryTimeout } from "./hidden-connections.ts";
 import { endedByOthers, IS_INSIDE, type Query, TransactionMarks } from "./marks.ts";
 import { inOrder } from "./placeholders.ts";
 import { DURABLE, LIMITED_LOCK_WAITS, MAY_DO, setLocal } from "./settings.ts";
-import { checkTimeouts, STATEMENT_TIMEOUT_SECONDS, warnOfOpenTransaction } from "./timeouts.ts";
+import { checkTimeouts, secondsOf, warnOfOpenTransaction } from "./timeouts.ts";
 
 /** How many transactions of other code one call rolls back. After a long lock, each connection of the pool may have one. */
 const MOST_ROLLBACKS = 100;
@@ -52,6 +60,8 @@ export class Sql<Tx> {
   isDirect = false;
   /** The role may run a DO block. */
   mayDo = false;
+  /** The server ends a transaction that is idle for so long. */
+  idleTimeoutMs = Number.POSITIVE_INFINITY;
 
   constructor(database: Database<Tx>, { isPool, timeoutMs, background }: SqlOptions) {
     this.#watchdog = new Watchdog(serverOf(database), background.guard, timeoutMs);
@@ -66,7 +76,8 @@ export class Sql<Tx> {
     const taken = await this.transaction(({ marks, watch }) => marks.watch().then(() => watch.connection), "client");
     if (!taken && !this.database.isEmbedded) warnOfHiddenConnections(this.database, this.#background.freezes);
     const text = `select $2::text || $1::text as bound, ${IS_INSIDE} as inside, ${MAY_DO} as blocks,
-                         host(inet_client_addr()) || ' ' || inet_client_port() as peer, ${STATEMENT_TIMEOUT_SECONDS} as seconds`;
+                         host(inet_client_addr()) || ' ' || inet_client_port() as peer, ${secondsOf("statement_timeout")} as seconds,
+                         ${secondsOf(IDLE_TIMEOUT)} as idle`;
     let address: string | undefined;
     const { rows } = await this.#watchdog.statement(async (watch) => {
       const result = await this.database
@@ -84,6 +95,7 @@ export class Sql<Tx> {
     this.#bindsByNumber = rows[0].bound === "21";
     this.isDirect = address !== undefined && rows[0].peer === address;
     this.mayDo = rows[0].blocks === true;
+    this.idleTimeoutMs = Number(rows[0].idle) * 1_000 || Number.POSITIVE_INFINITY;
     checkTimeouts(taken?.queryTimeoutMs ?? 0, Math.round(Number(rows[0].seconds) * 1_000));
   }
 
@@ -178,6 +190,8 @@ export class Sql<Tx> {
         };
         await this.database.transaction(begun, onConnect).catch((error) => {
           if (watch.connection === undefined) warnOfQueryTimeout(error);
+          // postgres.js says so at once, while the work still runs.
+          if (isDisconnected(error)) watch.noteLoss(error);
           throw error;
         });
         if (watch.connection?.wasLeftOpen) throw leftOpen();

@@ -2,7 +2,8 @@
 import { warnOnce } from "../../warn.ts";
 
 /** An SQL expression: the limit that is in effect, whether the connection, the role or the database has set it. 0 is none. */
-export const STATEMENT_TIMEOUT_SECONDS = "extract(epoch from current_setting('statement_timeout')::interval)::text";
+export const secondsOf = (setting: string): string =>
+  `extract(epoch from current_setting('${setting}')::interval)::text`;
 
 /** If the server ends a slow statement first, the ROLLBACK never has to wait behind it. */
 export const checkTimeouts = (queryTimeoutMs: number, statementTimeoutMs: number): void => {

@@ -16,6 +16,8 @@ export interface TakenConnection {
   readonly isReturned?: boolean;
   /** @internal The call awaits no answer on it. If it takes long, it is waiting for a hook of the ORM. */
   readonly isIdle?: boolean;
+  /** @internal Set this to learn that the server or the network has ended the connection. */
+  onLost?: ((error: unknown) => void) | undefined;
   /** @internal Called when the ORM says that the transaction has begun. */
   noteBegin?(): void;
   /** @internal Other code had left a transaction open on it, so the BEGIN has not begun one. */

@@ -173,6 +173,9 @@ export class Watch {
   failure: Error | undefined;
   /** It was COMMIT or ROLLBACK that had no answer. */
   hasFailedAtEnd = false;
+  /** The server or the network has ended the connection. After a restart, its process id may be another's. */
+  isLost = false;
+  onLost: ((error: unknown) => void) | undefined;
   #phase: "beginning" | "working" | "ending" = "beginning";
   readonly #waiting = new Set<(error: Error) => void>();
   /** The transaction has begun between these two times. */
@@ -188,9 +191,15 @@ export class Watch {
     if (this.failure !== undefined) return connection.close();
     if (this.connection !== undefined) return;
     this.connection = connection;
+    connection.onLost = this.noteLoss;
     this.pid = connection.pid;
     this.restart();
     if (this.#phase === "beginning") this.#fromMs = this.#byMs = this.#waitingSinceMs;
+  };
+
+  readonly noteLoss = (error: unknown): void => {
+    this.isLost = true;
+    this.onLost?.(error);
   };
 
   /** Runs the function of a transaction that has begun. Rejects if it must not commit. */

@@ -10,7 +10,7 @@
  *
  * A loan is `lent`, and then either `returned`, or `closing` and `closed`. It is closing while its statement is being cancelled.
  */
-import { type EventEmitter, once } from "node:events";
+import { type EventEmitter, errorMonitor, once } from "node:events";
 import type { Socket } from "node:net";
 import { endsWithin } from "../../../waiting.ts";
 import type { OnConnect, TakenConnection } from "../../sql/connection.ts";
@@ -42,6 +42,8 @@ interface Heard {
   awaitsStatus?: boolean;
   /** A commit's wait for the standby was cancelled. The server only warns of that, and without a code of its own. */
   hasSkippedStandby?: boolean;
+  lastError?: unknown;
+  onLost?(error: unknown): void;
 }
 
 const BEGIN = /^(BEGIN|START TRANSACTION)$/;
@@ -72,9 +74,10 @@ export class Loan implements TakenConnection {
   readonly pid: number | undefined;
   readonly localAddress: string | undefined;
   wasLeftOpen = false;
+  onLost: TakenConnection["onLost"];
   readonly #client: Client;
   readonly #release: (isClosed: boolean) => void;
-  readonly #heard: Heard = {};
+  readonly #heard: Heard = { onLost: (error) => this.isLent && this.onLost?.(error) };
   #state: "lent" | "returned" | "closing" | "closed" = "lent";
   #ownsTransaction = false;
   #hasJoined: boolean | undefined;
@@ -208,6 +211,8 @@ const listenTo = (client: Client, notes: Heard): void => {
   client.on?.("notice", ({ routine }) => {
     if (routine === "SyncRepWaitForLSN") heard().hasSkippedStandby = true;
   });
+  // Unlike a listener for `error`, this doesn't handle the error. If no status has followed the server's last one, that says why it left.
+  client.on?.(errorMonitor, (error) => heard().onLost?.(heard().awaitsStatus ? heard().lastError : error));
   if (client.connection !== undefined) {
     onSavepointTimeout(client, () => {
       heard().hasSavepointTimedOut = true;
@@ -224,9 +229,10 @@ const listenTo = (client: Client, notes: Heard): void => {
     .prependListener("notice", ({ code }) => {
       if (code === ALREADY_IN_TRANSACTION) heard().hasFoundTransaction = true;
     })
-    .prependListener("errorMessage", ({ code }) => {
+    .prependListener("errorMessage", (error) => {
       heard().awaitsStatus = true;
-      if (code === IN_FAILED_TRANSACTION) heard().hasFoundTransaction = true;
+      heard().lastError = error;
+      if (error.code === IN_FAILED_TRANSACTION) heard().hasFoundTransaction = true;
     })
     .prependListener("readyForQuery", ({ status }) => {
       heard().awaitsStatus = false;

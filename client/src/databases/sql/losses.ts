@@ -1,0 +1,55 @@
+/**
+ * Tells a consumer that its transaction's connection has ended while the handler runs. To a driver, a server that restarts and one that
+ * ends an idle transaction look alike. But the first is an outage, and the second would happen again at each attempt.
+ *
+ * Only the time of the handler is watched. After that the transaction waits for Cairn, so an idle timeout is not the job's fault.
+ */
+import type { RunOptions } from "../../coordinator/coordinator.ts";
+import { nextTurn } from "../../waiting.ts";
+import type { Watch } from "./watchdog.ts";
+
+/** A pause of this part of a timeout counts as all of it, because the server's pause begins before the client's. */
+export const NEARLY = 0.75;
+
+/** A shorter handler can't have blocked the thread for as long as any sensible timeout. */
+const MAY_HAVE_BLOCKED_MS = 100;
+
+/** `settingOf` names the server's timeout that has caused an error, if one has. */
+export const reportingLoss = async <R>(
+  watch: Watch,
+  { onLost, signal }: RunOptions,
+  settingOf: (error: unknown) => string | undefined,
+  runHandler: () => Promise<R>,
+): Promise<R> => {
+  if (onLost === undefined) return runHandler();
+  const startMs = performance.now();
+  let loss = undefined as { readonly cause: unknown } | undefined;
+  watch.onLost = (cause) => {
+    // After an abort, the client itself closes the connection.
+    if (loss !== undefined || signal?.aborted) return;
+    loss = { cause };
+    const setting = settingOf(cause);
+    if (setting === undefined) onLost("lost connection", cause);
+    else onLost("idle timeout", idleTooLong(setting, cause));
+  };
+  try {
+    const result = await runHandler();
+    // What the server has said while the thread was blocked is still unread. The first turn may end without reading.
+    if (performance.now() - startMs > MAY_HAVE_BLOCKED_MS) await nextTurn().then(nextTurn);
+    if (loss !== undefined) throw loss.cause;
+    return result;
+  } catch (error) {
+    // A statement may hear of it first, and some adapters hide their connections.
+    if (settingOf(error) !== undefined) watch.onLost(error);
+    throw error;
+  } finally {
+    watch.onLost = undefined;
+  }
+};
+
+const idleTooLong = (setting: string, cause: unknown): Error =>
+  new Error(
+    `the job has outlasted the database's ${setting}, so its transaction was rolled back: ` +
+      "do slow work before the transaction, with db.consumeLong or db.longHandler",
+    { cause },
+  );
