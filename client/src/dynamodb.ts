@@ -12,6 +12,7 @@ import { warnOfUnknownOptions } from "./unknown-options.ts";
 
 export { TransactionAbortedError } from "./coordinator/aborted.ts";
 export { OutcomeUnknownError } from "./coordinator/outcome-unknown.ts";
+export type { LongHandler } from "./db/long-jobs.ts";
 export type { BatchHandlerOptions, HandlerOptions, PushHandler } from "./db/pushed.ts";
 export type { TransactionOptions } from "./db/transactions.ts";
 export type { DynamoTransaction };

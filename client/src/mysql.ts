@@ -12,6 +12,7 @@ export type { MysqlOptions } from "./databases/mysql/participant.ts";
 export { tables } from "./databases/mysql/tables.ts";
 export type { Transaction } from "./databases/mysql/user-transaction.ts";
 export { DatabaseTimeoutError } from "./databases/sql/errors.ts";
+export type { LongHandler } from "./db/long-jobs.ts";
 export type { BatchHandlerOptions, HandlerOptions, PushHandler } from "./db/pushed.ts";
 export type { TransactionOptions } from "./db/transactions.ts";
 export type { OutboxStatus } from "./outbox/port.ts";

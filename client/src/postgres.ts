@@ -13,6 +13,7 @@ export type { PostgresOptions } from "./databases/postgres/participant.ts";
 export { tables } from "./databases/postgres/tables.ts";
 export type { Transaction } from "./databases/postgres/user-transaction.ts";
 export { DatabaseTimeoutError } from "./databases/sql/errors.ts";
+export type { LongHandler } from "./db/long-jobs.ts";
 export type { BatchHandlerOptions, HandlerOptions, PushHandler } from "./db/pushed.ts";
 export type { TransactionOptions } from "./db/transactions.ts";
 export type { OutboxStatus } from "./outbox/port.ts";

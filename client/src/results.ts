@@ -28,6 +28,13 @@ export const keepResult = (signal: AbortSignal, deliveryId: string): void => {
 
 /** Notes what a batch handler has returned for those of its messages whose results are kept. */
 export const noteValues = (messages: readonly Message[], returned: unknown): void => {
+  const values: unknown[] = returned instanceof Map ? [...returned.values()] : [returned];
+  if (values.some((value) => typeof value === "function")) {
+    warnOnce(
+      "CAIRN_STEP_NOT_RUN",
+      "a handler has returned a function, which is never called: for a job with a last step, use db.consumeLong() or db.longHandler()",
+    );
+  }
   for (const message of messages) {
     const { signal, deliveryId } = message;
     if (kept.has(signal)) kept.set(signal, { deliveryId, ...encode(message, returned) });

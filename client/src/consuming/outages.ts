@@ -1,6 +1,6 @@
 import type { Coordinator } from "../coordinator/coordinator.ts";
 import { OutcomeUnknownError } from "../coordinator/outcome-unknown.ts";
-import { HandlerTimeoutError, isRefusal, isUnavailable, Reject } from "../errors.ts";
+import { HandlerTimeoutError, isRefusal, isUnavailable, Reject, RetryLater } from "../errors.ts";
 
 /**
  * Why a failure is not the fault of its message.
@@ -33,7 +33,7 @@ const STALLED_MS = 2_000;
 /** Tells outages of Cairn and of the database from the failures of messages, and knows whether one still lasts. */
 export class Outages {
   readonly #database: Watched | undefined;
-  #current: { readonly cause: unknown; readonly probe: Probe } | undefined;
+  #current: { readonly cause: unknown; readonly probe: Probe; isReported?: true } | undefined;
 
   constructor(database: Watched | undefined) {
     this.#database = database;
@@ -44,9 +44,11 @@ export class Outages {
     return this.#current !== undefined;
   }
 
-  /** Whether the current outage was first noticed by this error. */
-  beganWith(error: unknown): boolean {
-    return this.#current?.cause === error;
+  /** Whether the current outage was first noticed by this error. It says so once, so that each outage is reported once. */
+  isNew(error: unknown): boolean {
+    if (this.#current === undefined || this.#current.cause !== error || this.#current.isReported) return false;
+    this.#current.isReported = true;
+    return true;
   }
 
   get hasDatabase(): boolean {
@@ -85,7 +87,7 @@ export class Outages {
 
 const blameFor = (error: unknown, health: DatabaseHealth): Blame => {
   if (isUnavailable(error) || error instanceof OutcomeUnknownError) return "busy";
-  if (error instanceof Reject || isRefusal(error)) return "message";
+  if (error instanceof Reject || error instanceof RetryLater || isRefusal(error)) return "message";
   // A handler also hangs when its database is silent.
   return error instanceof HandlerTimeoutError ? "unknown" : health.blame(error);
 };

@@ -6,16 +6,21 @@ import type { Message } from "../message.ts";
 /** What a consumer needs of its database. */
 export interface ConsumerDatabase<Tx> extends Watched {
   /** Runs the work in a transaction that removes the `accepted` messages. */
-  run(work: (tx: Tx) => Promise<void>, plan: RunOptions & { readonly accepted: readonly Message[] }): Promise<void>;
+  run(work: (tx: Tx) => Promise<void>, plan: ConsumerPlan): Promise<void>;
 }
+
+interface ConsumerPlan extends RunOptions {
+  readonly accepted: readonly Message[];
+  readonly retries?: number;
+}
+
+/** A handler, together with the place of its transaction. */
+export type Transacting<T, Tx> = (database: ConsumerDatabase<Tx>, options: RunOptions) => Runner<T>;
 
 /** Runs a handler in a transaction that removes its messages. It is rolled back when one of their signals aborts. */
 export const inTransaction =
-  <T, Tx>(
-    database: ConsumerDatabase<Tx>,
-    handler: (messages: readonly Message<T>[], tx: Tx) => unknown,
-    options?: RunOptions,
-  ): Runner<T> =>
+  <T, Tx>(handler: (messages: readonly Message<T>[], tx: Tx) => unknown): Transacting<T, Tx> =>
+  (database, options) =>
   (messages, { call, redeliveryAfter, onLost, refill }) => {
     const isBatch = messages.length > 1;
     const signal = isBatch ? AbortSignal.any(messages.map((message) => message.signal)) : messages[0]?.signal;

@@ -1,0 +1,83 @@
+/**
+ * A long job has two functions. The handler does the slow work, without a connection, and returns the last step. That runs in the
+ * transaction which removes the job.
+ *
+ * The slow work may have been expensive, so if the database fails the step, only the step runs again. That is safe until the prepare.
+ * From then on the job is committed, or has returned to its queue, where only a new delivery can take it.
+ */
+import { OUTAGE_PAUSE_MS } from "../consuming/leases.ts";
+import type { RunOptions } from "../coordinator/coordinator.ts";
+import { CairnError } from "../errors.ts";
+import { endedLeases, type Message } from "../message.ts";
+import { pause } from "../waiting.ts";
+import type { Transacting } from "./consuming.ts";
+
+/**
+ * Does a job's slow work, and returns its last step: the function for its transaction.
+ *
+ * @example
+ * import { Cairn } from "cairn-client";
+ * import { type LongHandler, type Transaction, withPostgres } from "cairn-client/postgres";
+ * import pg from "pg";
+ *
+ * const forward: LongHandler<unknown, Transaction<pg.PoolClient>> = ({ body }) => (tx) => tx.send("payments", body);
+ * (await withPostgres(new Cairn(), new pg.Pool(), { schema: "cairn" })).consumeLong("orders", forward);
+ */
+export type LongHandler<T, Tx, Result = unknown> = (
+  message: Message<T>,
+) => LastStep<Tx, Result> | PromiseLike<LastStep<Tx, Result>>;
+
+type LastStep<Tx, Result> = (tx: Tx) => Result | PromiseLike<Result>;
+
+/** How often the last step runs again after a deadlock or a serialization failure. */
+const CONFLICT_RETRIES = 3;
+
+/** Runs a handler, and then its last step in a transaction that removes the message. */
+export const beforeTransaction =
+  <T, Tx>(handler: LongHandler<T, Tx>): Transacting<T, Tx> =>
+  (database, options) =>
+  async (messages, { call, isOutage, onLost, redeliveryAfter, refill }) => {
+    const message = messages[0] as Message<T>;
+    const { signal } = message;
+    let step: LastStep<Tx, unknown>;
+    await call(async () => {
+      step = asStep(await handler(message));
+    });
+    const plan = { ...options, accepted: messages, signal, redeliveryAfter, refill, retries: CONFLICT_RETRIES };
+    let untilMs: number | undefined;
+    for (;;) {
+      let running = undefined as Promise<void> | undefined;
+      let isLost = false;
+      const work = (tx: Tx): Promise<void> => {
+        running = call(async () => new Map([[message, await step(tx)]]));
+        return running;
+      };
+      // The signal must survive a lost connection, because it belongs to the whole job.
+      const noteLoss: RunOptions["onLost"] = (why, error) => {
+        if (why === "idle timeout") onLost(why, error);
+        else isLost = true;
+      };
+      try {
+        signal.throwIfAborted();
+        return await database.run(work, { ...plan, onLost: noteLoss });
+      } catch (error) {
+        if (signal.aborted || endedLeases.has(message) || error instanceof CairnError) throw error;
+        if (!(await isOutage(error, running !== undefined, isLost))) throw error;
+        untilMs ??= performance.now() + database.coordinator.connection.retryForMs;
+        if (performance.now() >= untilMs) {
+          onLost("lost connection", error);
+          throw error;
+        }
+        // A transaction whose connection is silent ends before its function does.
+        await Promise.allSettled([running, pause(OUTAGE_PAUSE_MS, signal)]);
+      }
+    }
+  };
+
+const asStep = <Step>(value: Step): Step => {
+  if (typeof value === "function") return value;
+  throw new TypeError(
+    `the handler of a long job has returned ${value === null ? "null" : typeof value} instead of its last step, so nothing was committed: ` +
+      "end it with return (tx) => …, or with return () => {} if there is nothing to write",
+  );
+};
