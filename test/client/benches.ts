@@ -1,3 +1,4 @@
+import type pg from "pg";
 import type { Delivery } from "../../client/src/api.ts";
 import type { PostgresOptions } from "../../client/src/databases/postgres/participant.ts";
 import { type PushHandler, withDynamo } from "../../client/src/dynamodb.ts";
@@ -22,6 +23,9 @@ export const onlyOnce = (...kinds: string[]) => (isPostgres ? kinds : []);
 export const plainKinds = onlyOnce("queue: consume", "queue: consumeBatch");
 export const databaseKinds = [...sqlKinds, ...onlyOnce(...kindsOn("DynamoDB"))];
 export const handlerKinds = [...plainKinds, ...databaseKinds];
+export const longKinds = ["SQL", ...onlyOnce("DynamoDB")].flatMap((store) =>
+  ["consumeLong", "longHandler", "lastStep"].map((method) => `${store}: ${method}`),
+);
 export const ormKinds = Object.keys(allAdapters).flatMap((name) => (name === plainAdapter ? [] : `${name}: consume`));
 
 /** CI tries each `every`-th kind, and one of the four on MySQL. Tests with another `turn` try the others. */
@@ -38,6 +42,8 @@ interface Setup {
   readonly maxDeliveries?: number;
   readonly retryForMs?: number;
   readonly postgres?: PostgresOptions;
+  /** On MySQL, each connection begins with this statement. */
+  readonly onConnect?: string;
   /** The function of a subscription, instead of one in this process. */
   readonly module?: URL;
 }
@@ -46,7 +52,8 @@ interface Setup {
 export function useBenches() {
   const newShop = useShops(useInlineService());
   const dynamo = useDynamo();
-  const newBench = async (kind: string, { maxDeliveries = 1, retryForMs = 30_000, postgres, module }: Setup = {}) => {
+  const newBench = async (kind: string, setup: Setup = {}) => {
+    const { maxDeliveries = 1, retryForMs = 30_000, postgres, onConnect, module } = setup;
     const [store = "", method = ""] = kind.split(": ");
     const isPushed = /handler/i.test(method);
     const shop = await newShop();
@@ -72,6 +79,7 @@ export function useBenches() {
         const user = await shop.createUser();
         const orm = await connect({ ...shop, settings: { ...shop.settings, user, port: wire.port } });
         onTestFinished(() => wire.cut());
+        if (onConnect && !isPostgres) Object(orm.pool).pool.on("connection", (one: pg.Client) => one.query(onConnect));
         return shop.open<unknown>(postgres, orm.pool ?? orm.database, cairn);
       }
       if (store !== "DynamoDB") return undefined;
@@ -100,6 +108,7 @@ export function useBenches() {
         const running = run(method, queue, db, work, { ...quick, leaseSeconds: 600, ...options });
         started.resolve(running);
         onTestFinished(async () => void (await running.stop()));
+        return running;
       },
       /** Waits until the queue is empty. Each healthy message must have its row, once. */
       async expectEnd(healthy: Iterable<string>, dead: Iterable<string> = []) {

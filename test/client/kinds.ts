@@ -8,7 +8,7 @@ import { insert } from "./sql/statements.ts";
 export type Work = (message: Message<string>, tx: { write(): unknown; outgoing: Outgoing | undefined }) => unknown;
 
 export type Database = Transactions<unknown> | DynamoTransactions;
-export type Running = { stop(): Promise<unknown>; handler?: PushHandler };
+export type Running = { stop(withinMs?: number): Promise<unknown>; handler?: PushHandler };
 
 type Tx = Transaction<unknown> | DynamoTransaction | undefined;
 
@@ -20,7 +20,10 @@ const write = (tx: Tx, item: string) => {
 /** A handler that awaits nothing can't time out on a busy machine. Its transaction waits for the write. */
 export const withoutWaiting = (write: () => unknown) => void Promise.resolve(write()).catch(() => {});
 
-/** `method` is the name of a method of the database, or else of the queue. */
+/**
+ * `method` is the name of a method of the database, or else of the queue. In a long job, the work is the slow part, and its writes wait
+ * for the last step. With `lastStep`, the work is that step.
+ */
 export function run(
   method: string,
   queue: Queue<string>,
@@ -35,10 +38,21 @@ export function run(
     for (const message of messages) values.set(message, await one(message, tx));
     return values;
   };
+  const long = async (message: Message<string>) => {
+    if (method === "lastStep") return (tx: Tx) => one(message, tx);
+    let hasWritten = false;
+    const value = await work(message, { write: () => (hasWritten = true), outgoing: undefined });
+    return async (tx: Tx) => {
+      if (hasWritten) await write(tx, message.body);
+      return value;
+    };
+  };
   const typed = db as Transactions<unknown> | undefined;
   if (/handler/i.test(method)) {
     const { concurrency = 1, handlerTimeoutSeconds, retryDelaySeconds, maxDeliveries, keepResults } = options;
     const own = { concurrency, handlerTimeoutSeconds, retryDelaySeconds, maxDeliveries, keepResults };
+    if (method === "longHandler")
+      return { handler: typed?.longHandler(long, own) as PushHandler, stop: async () => {} };
     const handler = method === "handler" ? typed?.handler(one, own) : typed?.batchHandler(all, own);
     return { handler: handler as PushHandler, stop: async () => {} };
   }
@@ -55,6 +69,8 @@ export function run(
   const consumer =
     method === "consume"
       ? (typed?.consume(queue, one, options) ?? queue.consume(one, options))
-      : (typed?.consumeBatch(queue, all, options) ?? queue.consumeBatch(all, options));
-  return { stop: () => consumer.stop({ withinMs: 0 }) };
+      : method === "consumeBatch"
+        ? (typed?.consumeBatch(queue, all, options) ?? queue.consumeBatch(all, options))
+        : (typed as Transactions<unknown>).consumeLong(queue, long, options);
+  return { stop: (withinMs = 0) => consumer.stop({ withinMs }) };
 }

@@ -1,7 +1,7 @@
 /** Statements that several tests need, in the dialect of the database under test. */
 import { setTimeout as sleep } from "node:timers/promises";
 import type { Transaction } from "../../../client/src/postgres.ts";
-import { byDialect, isPostgres } from "./database.ts";
+import { byDialect, databaseName, isPostgres } from "./database.ts";
 
 const placeholder = (number: number) => (isPostgres ? `$${number}` : "?");
 
@@ -53,3 +53,9 @@ export const refuseCommits = (condition = "true") =>
 
 /** Pauses before a transaction. A flush that waits for a frozen process would try 50 times a second. */
 export const slowDown = async (text: string) => /^(begin|start transaction)/i.test(text) && sleep(200);
+
+/** Makes the server end an idle transaction soon. On MySQL, it must be the first statement of each connection. */
+export const endWhenIdle = byDialect({
+  postgres: "set local idle_in_transaction_session_timeout = 500",
+  mysql: `set session ${databaseName === "mariadb" ? "idle_write_transaction_timeout" : "wait_timeout"} = 3`,
+});

@@ -85,7 +85,7 @@ export const startStandby = async (
 /** Starts PgBouncer in front of a server. It lends a connection for one transaction, and each time another. */
 export async function startPgbouncer(
   { connection }: PostgresServer,
-  ...otherRoles: readonly string[]
+  { otherRoles = [] as readonly string[], setting = "" } = {},
 ): Promise<PostgresServer> {
   const [folder, port] = await Promise.all([newFolder(), freePort()]);
   const settings = `[databases]
@@ -100,6 +100,7 @@ pool_mode = transaction
 server_round_robin = 1
 log_connections = 0
 log_disconnections = 0
+${setting}
 `;
   await writeFile(join(folder, "pgbouncer.ini"), settings);
   await writeFile(join(folder, "users"), [connection.user, ...otherRoles].map((role) => `"${role}" ""\n`).join(""));

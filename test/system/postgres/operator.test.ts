@@ -72,7 +72,7 @@ test.concurrent.for([
 test.concurrent("an application's transactions take all connections of their pool in PgBouncer", async (context) => {
   const { expect, onTestFinished } = context;
   const database = await startDatabase(context);
-  const asApplication = await startPgbouncer(database.server, "cairn");
+  const asApplication = await startPgbouncer(database.server, { otherRoles: ["cairn"] });
   onTestFinished(asApplication.stop);
   const start = async (table: string, server: PostgresServer) => {
     const log: string[] = [];

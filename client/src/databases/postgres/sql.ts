@@ -191,7 +191,7 @@ export class Sql<Tx> {
         await this.database.transaction(begun, onConnect).catch((error) => {
           if (watch.connection === undefined) warnOfQueryTimeout(error);
           // postgres.js says so at once, while the work still runs.
-          if (isDisconnected(error)) watch.noteLoss(error);
+          if (isDisconnected(error) || Object(error).severity === "FATAL") watch.noteLoss(error);
           throw error;
         });
         if (watch.connection?.wasLeftOpen) throw leftOpen();

@@ -41,7 +41,7 @@ export const reportingLoss = async <R>(
   } catch (error) {
     // A statement may hear of it first, and some adapters hide their connections.
     if (settingOf(error) !== undefined) watch.onLost(error);
-    throw error;
+    throw loss === undefined ? error : loss.cause;
   } finally {
     watch.onLost = undefined;
   }
