@@ -21,6 +21,16 @@ it("creates a queue with its dead-letter queue, and then changes only what is gi
   expect(await queue.stats()).toMatchObject({ available: 1 });
 });
 
+it.for(["ensure", "create", "change"] as const)("%s takes a queue in place of its name", async (method) => {
+  const [queue, letters] = [queueOf(), queueOf()];
+  if (method !== "ensure") await letters.create();
+  if (method === "change") await queue.create();
+  await queue[method]({ deadLetterQueue: letters });
+
+  expect(await queue.change({})).toMatchObject({ deadLetterQueue: letters.name });
+  await expect(queue[method]({ deadLetterQueue: {} as never })).rejects.toThrow("deadLetterQueue needs a name");
+});
+
 it("creates a deleted dead-letter queue again, and leaves the settings of an existing one", async () => {
   const [queue, letters] = [queueOf(), queueOf()];
   await letters.create({ retentionSeconds: 60 });

@@ -5,13 +5,14 @@ import { setTimeout as sleep } from "node:timers/promises";
 import type pg from "pg";
 import { expect, it, onTestFinished } from "vitest";
 import { fromPool } from "../../client/src/databases/postgres/adapters/pg.ts";
+import type { Message } from "../../client/src/index.ts";
 import type { Database, Transaction } from "../../client/src/postgres.ts";
 import { advisedTimeouts } from "../support/advised-timeouts.ts";
 import { startPgbouncer } from "../support/servers/postgres.ts";
 import { useInlineService } from "./inline-service.ts";
 import { insert, intercept, type Shop, useShops } from "./shop.ts";
 import { allAdapters } from "./sql/adapters.ts";
-import { databaseName, isPostgres } from "./sql/database.ts";
+import { databaseName, driver, isPostgres } from "./sql/database.ts";
 import { postgresOnly } from "./sql/server.ts";
 
 const newShop = useShops(useInlineService());
@@ -115,6 +116,22 @@ postgresOnly.it("so does the transaction_timeout of PostgreSQL 17, even during a
     await tx.query("set local transaction_timeout = 500");
     await tx.query("select pg_sleep(600)");
   });
+});
+
+it("the client ends no statement by the id of a lost connection, which may be another's after a restart", async () => {
+  const shop = await newShop();
+  const statements: string[] = [];
+  const pool = driver.around(shop.newPool(), (text, run) => {
+    statements.push(text);
+    return run();
+  });
+  const db = await shop.open({}, pool);
+  await shop.queue.send("a", { key: "a" });
+  let runs = 0;
+  const handle = ({ signal }: Message) => runs++ === 0 && shop.endConnections().then(() => untilAborted(signal));
+  await using _ = db.consume(shop.queue, handle, { ...shop.quick, keepResults: true });
+  expect(await shop.queue.outcome("a", { waitSeconds: 100 })).toMatchObject({ state: "done" });
+  expect(statements.filter((text) => /^kill|pg_cancel_backend/.test(text))).toEqual([]);
 });
 
 it("a timeout while the client waits for Cairn doesn't count", async () => {

@@ -103,7 +103,7 @@ it("the last change of a key wins, also if the earlier ones are slow, fail or ar
     queue.schedule("a", new Blob(["slow"]), inAnHour),
     queue.cancel("a"),
     queue.schedule("b", 1, { cron: "wrong" }).catch(() => "refused"),
-    queue.cancel("b"),
+    queue.cancelTimer("b"),
     queue.schedule("b", 2, inAnHour),
   ];
 

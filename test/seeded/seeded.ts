@@ -13,6 +13,7 @@ import { endedTransactions } from "./bugs/ended-transactions.ts";
 import { fairness } from "./bugs/fairness.ts";
 import { filters } from "./bugs/filters.ts";
 import { handOvers } from "./bugs/hand-overs.ts";
+import { handlers } from "./bugs/handlers.ts";
 import { heldRows } from "./bugs/held-rows.ts";
 import { history } from "./bugs/history.ts";
 import { joinsAndWaits } from "./bugs/joins-and-waits.ts";
@@ -48,6 +49,7 @@ const allBugs: readonly Bug[] = [
   ...results,
   ...history,
   ...runningJobs,
+  ...handlers,
   ...tenants,
   ...fairness,
   ...waits,

@@ -17,12 +17,18 @@ const run = (lines: readonly string[] = []) => {
 };
 
 it("the examples of transactions.md, orms.md and outbox.md run in their order on an empty database, and end on their own", async () => {
-  const [first, output, ...others] = ["transactions", "orms", "outbox"].flatMap((name) =>
+  const [first, output, worker, printed, ...others] = ["transactions", "orms", "outbox"].flatMap((name) =>
     blocks(page(`docs/guides/${name}.md`)),
   );
 
   expect(await run(first?.lines)).toEqual({ stdout: `${output?.lines.join("\n")}\n`, stderr: "" });
   expect((await postgres.pool.query("select state from orders")).rows).toEqual([{ state: "paid" }]);
+
+  // The worker gets SIGTERM during its slow work, and finishes the job.
+  const working = run(worker?.lines);
+  working.child.stdout?.once("data", () => working.child.kill("SIGTERM"));
+  expect(await working).toEqual({ stdout: `${printed?.lines.join("\n")}\n`, stderr: "" });
+  expect((await postgres.pool.query("select state from orders")).rows).toEqual([{ state: "shipped" }]);
 
   for (const { lines } of others.filter(({ language }) => language === "js")) {
     expect(await run(lines)).toEqual({ stdout: "", stderr: "" });
@@ -31,6 +37,12 @@ it("the examples of transactions.md, orms.md and outbox.md run in their order on
     const { body } = await service.client.acquire("payments", { maxMessages: 2, settle: "none" });
     expect(body).toMatchObject({ deliveries: [{ body: JSON.stringify(rows[0]) }] });
   }
+});
+
+it("the example of long-jobs.md prints its result, and ends on its own", async () => {
+  const [example, output] = blocks(page("docs/guides/long-jobs.md"));
+
+  expect(await run(example?.lines)).toEqual({ stdout: `${output?.lines.join("\n")}\n`, stderr: "" });
 });
 
 it("stop() reports nothing if it meets the first recovery, and a hand-over takes longer than outboxWaitMs", async () => {
