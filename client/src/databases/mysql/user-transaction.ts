@@ -5,7 +5,7 @@ import { Collector, type Outgoing } from "../../queues/collector.ts";
 import { endsWithin, unlessAborted } from "../../waiting.ts";
 import { type Done, runAttempts } from "../sql/attempts.ts";
 import { HeldRows } from "../sql/held-rows.ts";
-import { reportingLoss } from "../sql/losses.ts";
+import { reportingLoss, type Timeouts } from "../sql/losses.ts";
 import type { MysqlRecords } from "./commit-records.ts";
 import { Copies } from "./copies.ts";
 import { isConflict, isServerFault, wasRefused } from "./errors.ts";
@@ -61,9 +61,12 @@ export const runTransaction = <Connection extends MysqlConnection, R>(
       const guard = new Guard(session, records.table);
       await guard.begin();
       plan.signal?.throwIfAborted();
-      const timeoutOf = (error: unknown): string | undefined =>
-        session.watch.isLost || isServerFault(error) ? sql.idleTimeoutAt(guard.pauseMs) : undefined;
-      const calling = reportingLoss(session.watch, plan, timeoutOf, () =>
+      const passed = (): string | undefined => sql.idleTimeoutAt(guard.pauseMs);
+      const timeouts: Timeouts = {
+        settingOf: (error) => (session.watch.isLost || isServerFault(error) ? passed() : undefined),
+        mayHavePassed: () => passed() !== undefined,
+      };
+      const calling = reportingLoss(session.watch, plan, timeouts, () =>
         callUser(session.connection, guard, sendingOn(guard.query), userFunction, plan),
       );
       const done = await calling

@@ -11,18 +11,21 @@ import type { Watch } from "./watchdog.ts";
 /** A pause of this part of a timeout counts as all of it, because the server's pause begins before the client's. */
 export const NEARLY = 0.75;
 
-/** A shorter handler can't have blocked the thread for as long as any sensible timeout. */
-const MAY_HAVE_BLOCKED_MS = 100;
+/** What is known of the server's timeouts while one handler runs. */
+export interface Timeouts {
+  /** The setting that has caused this error, if one has. */
+  settingOf(error: unknown): string | undefined;
+  /** The handler has taken long enough for one of them. */
+  mayHavePassed(): boolean;
+}
 
-/** `settingOf` names the server's timeout that has caused an error, if one has. */
 export const reportingLoss = async <R>(
   watch: Watch,
   { onLost, signal }: RunOptions,
-  settingOf: (error: unknown) => string | undefined,
+  { settingOf, mayHavePassed }: Timeouts,
   runHandler: () => Promise<R>,
 ): Promise<R> => {
   if (onLost === undefined) return runHandler();
-  const startMs = performance.now();
   let loss = undefined as { readonly cause: unknown } | undefined;
   watch.onLost = (cause) => {
     // After an abort, the client itself closes the connection.
@@ -35,7 +38,7 @@ export const reportingLoss = async <R>(
   try {
     const result = await runHandler();
     // What the server has said while the thread was blocked is still unread. The first turn may end without reading.
-    if (performance.now() - startMs > MAY_HAVE_BLOCKED_MS) await nextTurn().then(nextTurn);
+    if (mayHavePassed()) await nextTurn().then(nextTurn);
     if (loss !== undefined) throw loss.cause;
     return result;
   } catch (error) {
