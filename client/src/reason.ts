@@ -1,48 +1,84 @@
-import { messageOf } from "./errors.ts";
+/**
+ * Describes a failure for an operator, within 1 KB: the error's name and message, a line for each cause, and the application's frames.
+ * The service groups failures by the first line and the last `caused by` line. Saved filters select by the first line, so its form
+ * must never change.
+ */
+import { chainOf, headlineOf, lineOf, membersOf } from "./causes.ts";
 import { REASON_LENGTH } from "./sending/limits.ts";
 
 const CAUSES = 3;
 const CAUSE_BYTES = 150;
+const INNERMOST_BYTES = 240;
 const FRAMES = 5;
 /** The error's own message gets at least so many bytes. */
 const HEADLINE_BYTES = 400;
+/** The service may cut the reason of a retrying job after so many bytes, so the cause must end before. */
+const SURVIVING_BYTES = 760;
 
-/** Describes a failure for an operator: the error's name and message, its causes, and its first frames, within 1 KB. */
-export const reasonOf = (error: unknown): string => {
+const FOREIGN_FRAME = /[\\/]node_modules[\\/]|[ (]node:|\((?:<anonymous>|native|index \d+)\)$|at <anonymous>$/;
+/** Prisma's messages begin with an empty line, and end with the cause. So does the output of a program. */
+const ENDS_WITH_CAUSE = /^(?:\w+: )?[ \r]*\n|^.*\bCommand (?:failed|timed out|was killed)/;
+
+export const reasonOf = (error: unknown): string => described(error, headlineOf);
+
+/** Programs compare the note of a `Reject`, and show it to their users. So it has the bare message, and only a cause adds to that. */
+export const noteOf = (reject: Error): string =>
+  (reject.cause ?? undefined) === undefined || !/\S/.test(reject.message)
+    ? reject.message
+    : described(reject, () => reject.message);
+
+/** For a caller that may show the reason to its users, who must not see the paths of a server's files. */
+export const withoutFrames = (reason: string): string => reason.replace(/\n +at .*/g, "");
+
+const described = (error: unknown, headlineFor: (error: unknown) => string): string => {
   try {
-    const rest = cut([...causesOf(error), ...framesOf(error)].join(""), REASON_LENGTH - HEADLINE_BYTES);
-    return cut(headlineOf(error), REASON_LENGTH - Buffer.byteLength(rest)) + rest;
+    const [headline, chain] = [headlineFor(error), chainOf(error)];
+    const causes = causesOf(chain, SURVIVING_BYTES - Math.min(bytesOf(headline), HEADLINE_BYTES));
+    const rest = cut(causes + framesOf(chain).join(""), REASON_LENGTH - HEADLINE_BYTES);
+    const endMatters = ENDS_WITH_CAUSE.test(headline);
+    const surviving = causes !== "" || endMatters ? SURVIVING_BYTES - bytesOf(causes) : REASON_LENGTH;
+    const room = Math.min(surviving, REASON_LENGTH - bytesOf(rest));
+    if (!endMatters || bytesOf(headline) <= room) return cut(headline, room) + rest;
+    return cut(withoutMiddle(headline, surviving) + rest, REASON_LENGTH);
   } catch {
     // Reading a property can throw, too.
     return "an error that can't be described";
   }
 };
 
-/** For a caller that may show the reason to its users, who must not see the paths of a server's files. */
-export const withoutFrames = (reason: string): string => reason.replace(/\n +at .*/g, "");
-
-const headlineOf = (error: unknown): string => {
-  const name = nameOf(error);
-  return name === undefined ? messageOf(error) : `${name}: ${messageOf(error)}`;
+/** The innermost causes and, if there is room, further errors of a list. */
+const causesOf = (chain: readonly unknown[], bytes: number): string => {
+  const causes = chain.slice(1).slice(-CAUSES);
+  if (causes.length === 0) return "";
+  const innermost = cut(`\ncaused by ${lineOf(causes.pop())}`, INNERMOST_BYTES);
+  const siblings = chain.flatMap((error) => membersOf(error).filter((member) => !chain.includes(member)));
+  const further = siblings.slice(0, CAUSES - 1 - causes.length);
+  const share = Math.min(CAUSE_BYTES, Math.floor((bytes - bytesOf(innermost)) / (causes.length + further.length)));
+  const linesOf = (label: string, errors: readonly unknown[]): string =>
+    errors.map((error) => cut(`\n${label} ${lineOf(error)}`, share)).join("");
+  return linesOf("caused by", causes) + innermost + linesOf("also", further);
 };
 
-/** Many subclasses keep the name `Error`, and `pg` calls its errors `error`. */
-export const nameOf = (error: unknown): string | undefined => {
-  const { name, constructor: type } = Object(error);
-  if (typeof name !== "string") return undefined;
-  return /^error$/i.test(name) && type?.name.endsWith("Error") ? type.name : name;
+/** Those of the application, from the first error of the chain that has any. Failing that, those of libraries. */
+const framesOf = (chain: readonly unknown[]): readonly string[] => {
+  const stacks = chain.map((error) => String(Object(error).stack).match(/\n +at .+/g) ?? []);
+  const own = stacks.map((frames) => frames.filter((frame) => !FOREIGN_FRAME.test(frame)));
+  return [...own, ...stacks].find((frames) => frames.length > 0)?.slice(0, FRAMES) ?? [];
 };
 
-const causesOf = (error: unknown, left = CAUSES): readonly string[] => {
-  const { cause } = Object(error);
-  if (cause === undefined || left === 0) return [];
-  return [`\ncaused by ${cut(headlineOf(cause), CAUSE_BYTES)}`, ...causesOf(cause, left - 1)];
+/** The first line with text, and the last lines that fit. Indented ones are left out, because they have source code or arguments. */
+const withoutMiddle = (headline: string, bytes: number): string => {
+  const [first = ""] = /^(?:\w+: )?\s*.*/.exec(headline) ?? [];
+  const start = cut(first, HEADLINE_BYTES);
+  let end = "";
+  for (const line of (headline.slice(first.length).match(/\n[^\s+?].*/g) ?? []).reverse()) {
+    if (end !== "" && bytesOf(start + line + end) > bytes) break;
+    end = line + end;
+  }
+  return cut(start + end, bytes);
 };
 
-const framesOf = (error: unknown): readonly string[] =>
-  String(Object(error).stack)
-    .match(/\n +at .+/g)
-    ?.slice(0, FRAMES) ?? [];
+const bytesOf = (text: string): number => Buffer.byteLength(text);
 
 /** Never splits a character. */
 const cut = (text: string, bytes: number): string => {

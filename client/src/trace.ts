@@ -1,6 +1,6 @@
+import { nameOf } from "./causes.ts";
 import { messageOf, RetryLater } from "./errors.ts";
 import type { Message, SendOptions } from "./message.ts";
-import { nameOf } from "./reason.ts";
 
 /** Version 1 of OpenTelemetry's API registers itself under this name, for all packages of the process. */
 const TELEMETRY = Symbol.for("opentelemetry.js.api.1");
