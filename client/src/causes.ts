@@ -1,6 +1,7 @@
 /** Finds the causes of an error, wherever libraries keep them, and says each in one line that has no statement, parameter or secret. */
-import { inspect, stripVTControlCharacters } from "node:util";
+import { inspect, isDeepStrictEqual } from "node:util";
 import { messageOf } from "./errors.ts";
+import { gistOf, splitAtStatement } from "./message-parts.ts";
 
 /** Ends a chain of causes that never repeats itself, such as one that a getter makes. */
 const DEPTH = 20;
@@ -21,15 +22,15 @@ export const chainOf = (error: unknown): readonly unknown[] => {
     if (chain.push(next) === DEPTH) break;
   }
   // The database's message follows the statement, where a cut would remove it.
-  const complaint = chain.length === 1 ? splitAtStatement(messageOf(error))?.complaint : undefined;
+  const complaint = chain.length === 1 ? splitAtStatement(messageOf(error))?.cause : undefined;
   return complaint === undefined ? chain : [error, complaint];
 };
 
-/** The `cause` of a VError is a method, and its message has the cause. */
-const causeOf = (error: unknown): unknown => {
-  const { cause } = fieldsOf(error);
-  return (typeof cause === "function" ? undefined : cause) ?? membersOf(error)[0] ?? undefined;
-};
+/** The `cause` of a VError is a method, and that of got's errors is an empty object. */
+const causeOf = (error: unknown): unknown =>
+  [fieldsOf(error).cause, membersOf(error)[0]].find(
+    (cause) => cause !== undefined && cause !== null && typeof cause !== "function" && !isDeepStrictEqual(cause, {}),
+  );
 
 /** The errors of an `AggregateError` or of Sequelize, the issues of a validation, or a thrown list. */
 export const membersOf = (error: unknown): readonly unknown[] => {
@@ -72,6 +73,7 @@ const withoutSecrets = (text: string): string =>
 export const lineOf = (cause: unknown): string =>
   withoutSecrets(withName(cause, placeOf(cause) + gistOf(textOf(cause))).slice(0, SEARCHED_LENGTH))
     .replace(/(?<=:\/\/)(?:[^\s/]*@)?([^\s/?#"']*)(?:[^\s"]*[^\s"'.,:;)])?|\?[^\s=]+=[^\s"']*/g, "$1")
+    .replace(/(?<=parse URL from )\/.*/, "…")
     .replace(/\s+/g, " ")
     .trim();
 
@@ -90,33 +92,4 @@ const placeOf = (issue: unknown): string => {
   const steps = typeof instancePath === "string" ? instancePath.split("/").slice(1) : path;
   if (!Array.isArray(steps) || steps.length === 0) return "";
   return `${steps.map((step) => String(typeof step === "object" ? fieldsOf(step).key : step)).join(".")}: `;
-};
-
-const COMMAND = /^.*?\bCommand (?:failed|timed out|was killed)[^:]*: \S+/;
-/** A line of text, and not one with source code, a place in it, or parameters. */
-const PROSE = /^(?: ?[-*] )?(?!(?:params|parameters|sql|query|values):|.*:\d+:\d+$|.* invocation(?::| in)$)\p{L}/iu;
-
-/** The first line, unless that only announces the next ones. A command loses its arguments, and gains the end of its output. */
-const gistOf = (message: string): string => {
-  const statement = splitAtStatement(message);
-  if (statement !== undefined) return `${statement.before} ${statement.complaint ?? ""}`.replace(/:\s*$/, "");
-  const [first = "", ...later] = stripVTControlCharacters(message).trimEnd().split(/\r?\n/);
-  const [command] = COMMAND.exec(first) ?? [];
-  if (command !== undefined)
-    return [command, ...later.filter((line) => /^(?!Node\.js v)[^\s}]/.test(line)).slice(-2)].join(" ");
-  return /(?:^|:)\s*$/.test(first) ? [first, ...later.filter((line) => PROSE.test(line)).slice(-2)].join(" ") : first;
-};
-
-/** The beginning of an SQL statement. A sentence such as "update failed" or "delete from cart failed" is none. */
-const STATEMENT =
-  /(?<=^|: )\s*(?:insert\s+into\s+\S+\s+(?:\(|values|select|set|default)|update\s+\S+\s+set\s|delete\s+from\s+\S+(?:\s+(?:where|using|returning|-)\s|$)|with\s+(?:recursive\s+)?\S+\s+as\s+\(|select\s+(?:distinct\s+)?(?:["`*$\d]|\w+(?:[,(.]|\s+from\s)))/i;
-
-/** Drizzle puts a phrase in front of the statement. Knex puts the database's message behind it, after a dash outside of quotes. */
-const splitAtStatement = (message: string): { before: string; complaint: string | undefined } | undefined => {
-  const start = message.slice(0, SEARCHED_LENGTH).search(STATEMENT);
-  if (start === -1 || message.slice(0, start).includes("\n")) return undefined;
-  const tokens = [...message.slice(start).matchAll(/'(?:\\.|[^'\\])*'|"[^"]*"|`[^`]*`|\nparams:.*| - (?![\d$?"`(])/gs)];
-  const dash = tokens.filter(([token]) => token === " - ").at(-1);
-  const complaint = dash && message.slice(start + dash.index + " - ".length).split("\n", 1)[0];
-  return { before: message.slice(0, start), complaint };
 };

@@ -16,8 +16,8 @@ const HEADLINE_BYTES = 400;
 const SURVIVING_BYTES = 760;
 
 const FOREIGN_FRAME = /[\\/]node_modules[\\/]|[ (]node:|\((?:<anonymous>|native|index \d+)\)$|at <anonymous>$/;
-/** Prisma's messages begin with an empty line, and end with the cause. So does the output of a program. */
-const ENDS_WITH_CAUSE = /^(?:\w+: )?[ \r]*\n|^.*\bCommand (?:failed|timed out|was killed)/;
+/** Prisma's messages begin with an empty line, and end with the cause. So do those of Joi's `assert`, and of a program. */
+const ENDS_WITH_CAUSE = /^(?:\w+: )?[ \r]*\n|^ValidationError: \{\n|^.*\bCommand (?:failed|timed out|was killed)/;
 
 export const reasonOf = (error: unknown): string => described(error, headlineOf);
 

@@ -68,7 +68,9 @@ const VALUES: readonly Mask[] = [
     pattern("", raw`(?<=(?:for (?:type|enum) [\w ."]{1,40}|out of range|literal|in tsquery): |\btime zone )`, QUOTED),
     "<value>",
   ],
+  [/(?<== )'[^']*'(?=.* - [A-Z])/g, "<value>"],
   // What validators and parsers quote
+  [/(?<=but received ).+(?= of type \w)|(?<=\[DecimalError\] Invalid argument: ).+/g, "<value>"],
   [
     pattern("i", raw`(?<=(?:\b(?:value(?: is| was)?|received(?: type \w+)?):? \(?|\(was |\bPath \S+ \())`, QUOTED),
     "<value>",
