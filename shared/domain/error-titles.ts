@@ -19,7 +19,18 @@ const TITLE_LENGTH = 255;
 /** A long cause leaves so much to the first line. */
 const HEADLINE_LENGTH = 90;
 
+/** The failures of an outage often have the same reason, and a title needs many searches of its text. */
+const knownTitles = new Map<string, string>();
+const TITLES_REMEMBERED = 1_000;
+
 export const titleOf = (reason: string): string => {
+  const title = knownTitles.get(reason) ?? newTitleOf(reason);
+  if (knownTitles.size === TITLES_REMEMBERED) knownTitles.clear();
+  knownTitles.set(reason, title);
+  return title;
+};
+
+const newTitleOf = (reason: string): string => {
   const parts = partsOf(reason.trim());
   const [headline, cause] = [masked(parts.headline), masked(parts.cause ?? "")];
   if (cause === "") return shortened(headline || NO_REASON, TITLE_LENGTH - NO_CAUSE.length) + NO_CAUSE;
@@ -30,8 +41,8 @@ export const titleOf = (reason: string): string => {
 
 /** As the client, Java, Elasticsearch and Node's `inspect` write it. */
 const CAUSED_BY = /\n[ \t]*(?:caused by:?|root causes:|\[cause\]:)\s+/i;
-/** A frame, or the client's line for a further error of a list. */
-const NO_PART_OF_MESSAGE = /\n(?:[ \t]+at (?!least |most )|also ).*/g;
+/** A frame, even one that was cut, or the client's line for a further error of a list. */
+const NO_PART_OF_MESSAGE = /\n(?:[ \t]+(?:at (?!least |most )|(?:at?)?…?$)|also ).*/g;
 
 /** The errors of got have an empty object as their cause. */
 const SAYS_NOTHING = /^(?:\{\}|null|undefined)?\s*$/;

@@ -1,6 +1,10 @@
 import fc from "fast-check";
 import { expect, it } from "vitest";
-import { reasonOf } from "../../client/src/reason.ts";
+import * as z from "zod";
+import { Reject } from "../../client/src/index.ts";
+import { noteOf, reasonOf, withoutFrames } from "../../client/src/reason.ts";
+import { errorOf } from "../../shared/domain/error-names.ts";
+import { titleOf } from "../../shared/domain/error-titles.ts";
 
 it("a reason has the error's class, message, causes and first frames", () => {
   class PaymentError extends Error {}
@@ -28,4 +32,90 @@ it("anything that can be thrown has a reason within 1 KB", () => {
   for (const thrown of [circle, proxy, Object.create(null), Symbol("x"), "x".repeat(5_000)]) check(thrown);
   fc.assert(fc.property(fc.anything(), (thrown) => void check(thrown)));
   expect([reasonOf("text"), reasonOf(undefined), reasonOf({ code: 7 })]).toEqual(["text", "undefined", "{ code: 7 }"]);
+});
+
+const causesOf = (cause: unknown): string => withoutFrames(reasonOf(new Error("x", { cause }))).replace("Error: x", "");
+
+it.each<[unknown, string]>([
+  [new AggregateError(["a", "b", "c"], "all"), "\ncaused by AggregateError: all\ncaused by a\nalso b"],
+  [
+    new Error("1", { cause: new Error("2", { cause: new Error("3", { cause: 4 }) }) }),
+    "\ncaused by Error: 2\ncaused by Error: 3\ncaused by 4",
+  ],
+  [{ instancePath: "/items/0", message: "must be object" }, "\ncaused by items.0: must be object"],
+  [{ path: [{ key: "email", input: "secret" }], message: "Invalid" }, "\ncaused by email: Invalid"],
+  [{ target: "secret", constraints: { isEmail: "no" } }, "\ncaused by { isEmail: 'no' }"],
+  [{ status: 401, headers: { cookie: "secret" } }, "\ncaused by { status: 401, headers: { cookie: '…' } }"],
+  [new Error("Failed query: select $1\nparams: secret"), "\ncaused by Error: Failed query"],
+  [new Error("insert into `t` values ('secret') - Too long"), "\ncaused by Error: insert into `t`: Too long"],
+  [
+    new Error("POST https://u:secret@a.example/secret?secret failed"),
+    "\ncaused by Error: POST https://a.example failed",
+  ],
+  [new Error("Failed to parse URL from /hooks/secret"), "\ncaused by Error: Failed to parse URL from …"],
+  [
+    new Error("Command failed: git secret\nfatal: no branch\n"),
+    "\ncaused by Error: Command failed: git: fatal: no branch",
+  ],
+  [new Error('\nInvalid `db.a.create()` invocation:\n\n{\n  b: "secret"\n}\n\nNo `c`.'), "\ncaused by Error: No `c`."],
+  [{}, ""],
+  [null, ""],
+])("the cause %o adds the lines %j", (cause, lines) => {
+  expect(causesOf(cause)).toBe(lines);
+});
+
+it("a title has the first issue of a validation, and the complaint of a wrapped command", () => {
+  const { error } = z.object({ items: z.array(z.object({ price: z.number() })) }).safeParse({ items: [{}] });
+  const cause = new Error("Command failed: git push\nfatal: no branch");
+
+  expect(titleOf(reasonOf(error))).toMatch(/^ZodError {2}← items\.…\.price: Invalid input/);
+  expect(titleOf(reasonOf(new Error("x", { cause })))).toBe("Error: x  ← Error: Command failed: git: fatal: no branch");
+});
+
+it("the innermost cause survives a long message, even if the service cuts the reason", () => {
+  const long = "word ".repeat(400);
+  const deep = [1, 2, 3, 4].reduce((cause) => new Error(long, { cause }), new Error("the root"));
+  const withoutStack = Object.assign(new Error(long, { cause: "the root" }), { stack: "" });
+  const knex = new Error(`insert into "t" (${"c, ".repeat(900)}) - the root`);
+  const prisma = new Error(`\nInvalid \`db.a.create()\` invocation:\n\n{\n${"  a: 1,\n".repeat(300)}}\n\nthe root`);
+  const command = new Error(`Command failed: convert ${long}\n${"working\n".repeat(300)}the root`);
+
+  for (const error of [deep, withoutStack, knex, prisma, command]) {
+    expect(titleOf(reasonOf(error).slice(0, 760))).toMatch(/←.* the root$/);
+  }
+});
+
+it("a reason has the application's frames, and those of libraries only if there are no others", () => {
+  const library = "\n    at run (/app/node_modules/kysely/a.js:1:1)\n    at tick (node:internal/queues:1:1)".repeat(3);
+  const own = "\n    at ship (/app/ship.js:3:1)";
+  const withStack = (stack: string, cause?: Error): Error => Object.assign(new Error("x", { cause }), { stack });
+
+  expect(reasonOf(withStack(library + own))).toBe(`Error: x${own}`);
+  expect(reasonOf(withStack(library, withStack(own)))).toBe(`Error: x\ncaused by Error: x${own}`);
+  expect(reasonOf(withStack(library)).match(/kysely|node:/g)).toHaveLength(5);
+});
+
+it("the note of a Reject is its bare message, and only a cause adds to it", () => {
+  expect(noteOf(new Reject("no stock"))).toBe("no stock");
+  expect(noteOf(new Reject("no stock", { cause: new RangeError("-1") }))).toMatch(
+    /^no stock\ncaused by RangeError: -1\n +at .*reason\.test\.ts/,
+  );
+});
+
+it("a thrown object is stored without its secrets", () => {
+  const config = { url: "https://u:secret@a.example/?token=secret", headers: { Authorization: "Bearer secret" } };
+  const reason = reasonOf({ status: 401, config, password: "it's secret", api_key: "secret" });
+
+  expect(reason).toContain("status: 401");
+  expect(reason).not.toContain("secret");
+});
+
+it.each<[unknown, string]>([
+  [new TypeError("fetch failed", { cause: new Error("reset") }), "TypeError: fetch failed"],
+  [new AggregateError([new Error("a")], "all 3 failed"), "AggregateError: all … failed"],
+  [new Error("\nInvalid invocation:\nno row"), "Error:"],
+  [new Error("delete from `t` where `a` = 'b' - locked"), "Error: delete from `t` where `a` = 'b' - locked"],
+  [{ code: "expired", token: "Bearer a1b2" }, "{ code: 'expired', token: 'Bearer …' }"],
+])("a filter that was saved with version 0.5.0 still selects %o", (thrown, saved) => {
+  expect(errorOf(reasonOf(thrown))).toBe(saved);
 });

@@ -10,6 +10,7 @@ import { commitAndAcquire } from "./bugs/commit-and-acquire.ts";
 import { inConsole } from "./bugs/console.ts";
 import { disk } from "./bugs/disk.ts";
 import { endedTransactions } from "./bugs/ended-transactions.ts";
+import { errors } from "./bugs/errors.ts";
 import { fairness } from "./bugs/fairness.ts";
 import { filters } from "./bugs/filters.ts";
 import { handOvers } from "./bugs/hand-overs.ts";
@@ -54,6 +55,7 @@ const allBugs: readonly Bug[] = [
   ...fairness,
   ...waits,
   ...filters,
+  ...errors,
   ...quiet,
   ...timers,
   ...packs,

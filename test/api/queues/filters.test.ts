@@ -134,6 +134,25 @@ it("a quick summary reads only the first of many large messages, and its cursor 
   expect(units(quick)).toBeLessThan(0.6 * units(whole));
 });
 
+it("each group selects what it has counted, even if another page has its first line with a cause", async () => {
+  const { mails, failed } = await sharedLetters();
+  const caused = "import failed\ncaused by Error: no stock";
+  await fail(mails, { messageId: "caused" }, caused);
+  await fail(mails, { messageId: "first" }, "export failed");
+  const large = Array.from({ length: 15 }, () => ({ body: "x".repeat(100_000) }));
+  for (let i = 0; i < 3; i++) await c.enqueue(failed, large);
+  await fail(mails, { messageId: "plain" }, "import failed");
+  await fail(mails, { messageId: "last" }, "export failed\ncaused by Error: no disk");
+
+  const first = (await c.summary(failed, { quick: "true" })).body;
+  const second = (await c.summary(failed, { cursor: first.cursor ?? "" })).body;
+  const selected = [...first.groups, ...second.groups].map(({ error }) => matching(failed, { error }));
+  expect(await Promise.all(selected)).toEqual(["caused", "first", "plain", "last"]);
+  const error = "import failed  (no cause)";
+  expect((await c.summary(failed, { error })).body.groups).toMatchObject([{ error, count: 1 }]);
+  expect(await matching(failed, { error: "import failed" })).toBe("caused,plain");
+});
+
 it("a page continues behind its last message, even if the earlier ones have left", async () => {
   const { mails } = await sharedLetters();
   await c.enqueue(

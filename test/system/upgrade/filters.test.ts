@@ -1,5 +1,6 @@
 // tags: slow
-/** Filters with the service of version 0.4, which has none, and on its data. */
+/** Filters with the service of version 0.4, which has none, and with that of version 0.5, which has no titles. */
+import { join } from "node:path";
 import { expect, it } from "vitest";
 import { Cairn } from "../../../client/src/index.ts";
 import { take } from "../../support/steps/moves.ts";
@@ -42,4 +43,27 @@ it("version 0.4 is refused before anything is deleted, and each version handles 
   const { c } = await serviceOn(dataDir, { root });
   await c.redrive("failed");
   expect(await take(c, "mails", 2)).toMatchObject([{ body: "coffee" }, { body: "tea" }]);
+});
+
+it("version 0.5 finds nothing for a title, and its client can act on one", async () => {
+  const [dataDir, root] = [newFolder(), useRelease("517399ba")];
+  const released: { Cairn: typeof Cairn } = await import(join(root, "client/src/index.ts"));
+  const newer = await serviceOn(dataDir);
+  await newer.c.declare("failed");
+  await newer.c.declare("mails", { deadLetterQueue: "failed" });
+  const headers = { traceparent: "00-4bf92f3577b34da6a3ce929d0e0e4736-00f067aa0ba902b7-01" };
+  for (const reason of ["import failed", "import failed\ncaused by no stock", "import failed\ncaused by no price"]) {
+    await newer.c.enqueue("mails", [{ body: "", headers }]);
+    await newer.c.reject(idsOf(await take(newer.c, "mails", 1)), reason);
+  }
+  const ofOlderClient = new released.Cairn({ url: newer.baseUrl }).queue("failed");
+  const titles = (await ofOlderClient.summary()).groups.map(({ error }) => error);
+  expect(titles).toEqual(["import failed  (no cause)", "import failed  ← no stock", "import failed  ← no price"]);
+  expect(await ofOlderClient.purge({ where: { error: "import failed  ← no price" } })).toBe(1);
+  await newer.stop();
+
+  const cairn = new Cairn({ url: (await serviceOn(dataDir, { root })).baseUrl });
+  for (const error of titles) expect(await cairn.queue("failed").purge({ where: { error } })).toBe(0);
+  expect((await cairn.queue("failed").summary()).groups).toMatchObject([{ error: "import failed", count: 2 }]);
+  expect(await Array.fromAsync(cairn.queue("mails").runs())).toHaveLength(3);
 });
