@@ -22,6 +22,7 @@ import secrets
 import sys
 import threading
 import time
+import traceback
 import urllib.request
 import uuid
 from contextlib import contextmanager, nullcontext
@@ -482,11 +483,35 @@ class _Consumer:
 _NOT_A_HANDLER = "the handler must be a function that is not async: it runs in a transaction of this thread"
 
 
+def _reason_of(error: BaseException) -> str:
+    """The error, its innermost cause, and the application's frames. Saved filters select by the first line, so that must stay."""
+    chain = [error]
+    while chain[-1].__cause__ is not None and chain[-1].__cause__ not in chain:
+        chain.append(chain[-1].__cause__)
+    cause = f"\ncaused by {_line_of(chain[-1])}" if len(chain) > 1 else ""
+    frames = traceback.extract_tb(error.__traceback__)[::-1]
+    own = [frame for frame in frames if frame.filename != __file__ and "-packages" not in frame.filename]
+    stack = "".join(f"\n    at {frame.name} ({frame.filename}:{frame.lineno})" for frame in (own or frames)[:5])
+    # The service may cut a reason after 760 bytes, so the cause must end before.
+    reason = ascii(error)[: 760 - len(cause) if cause else 1024] + cause + _as_ascii(stack)
+    return reason[:1024]
+
+
+def _line_of(cause: BaseException) -> str:
+    """Only the first line, because the next ones may have a statement. Of a URL only the host, because the rest may be a secret."""
+    line = "".join(traceback.format_exception_only(type(cause), cause)).partition("\n")[0]
+    return _as_ascii(re.sub(r"(?<=://)(?:[^\s/]*@)?([^\s/?#]*)\S*|(?<=url: )/\S*", r"\1", line))[:230]
+
+
+def _as_ascii(text: str) -> str:
+    return text.encode("ascii", "backslashreplace").decode()
+
+
 def _give_back(delivery: Delivery, branch: str | None, error: Exception) -> None:
     """Returns the message to its queue, with a growing delay. Otherwise the end of its lease, or the relay, does."""
     seconds = min(2 ** (delivery["deliveryCount"] - 1), 300)
     # Up to a quarter less, so that the jobs of an outage don't all return together.
-    retry = {"delaySeconds": seconds - secrets.randbelow(seconds // 4 + 1), "reason": ascii(error)[:1024]}
+    retry = {"delaySeconds": seconds - secrets.randbelow(seconds // 4 + 1), "reason": _reason_of(error)}
     if branch is not None:
         try:
             _post_until_answered(f"{branch}/rollback", retry)

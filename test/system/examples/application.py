@@ -81,7 +81,7 @@ def handler(body, delivery, session=None):
     if delivery["deliveryCount"] > 1:
         return
     if body == "raise":
-        raise ValueError("no paper")
+        raise ValueError("no paper") from OSError("https://u:secret@printer.example/secret is empty\nsecret")
     if body == "wait":
         print("waiting", flush=True)
         go_on.wait()

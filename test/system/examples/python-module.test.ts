@@ -123,6 +123,11 @@ describe.each(["postgres", ...flavours.slice(0, 1)] as const)("on %s", (kind) =>
 
     await expectHandled("tea", "savepoint", ...failing);
     expect(consumer.output().match(/^handling message/gm)).toHaveLength(failing.length);
+    const reason =
+      /^ValueError\('no paper'\)\ncaused by OSError: https:\/\/printer\.example is empty\n +at .*application\.py:\d+/;
+    await expect
+      .poll(() => Array.fromAsync(orders.runs({ text: "no paper" })))
+      .toMatchObject([{ reason: expect.stringMatching(reason) }]);
   });
 });
 
