@@ -84,7 +84,7 @@ export const inProcessSpan = (
     "messaging.operation.name": "process",
     "messaging.operation.type": "process",
     "messaging.destination.name": first.queue,
-    ...(isSingle ? idsOf(first) : { "messaging.batch.message_count": messages.length }),
+    ...(isSingle ? { ...idsOf(first), ...jobOf(first) } : { "messaging.batch.message_count": messages.length }),
   };
   const isInvoked = isPushed && context.active().getValue(SPAN) !== undefined;
   const parent = isInvoked ? context.active() : ((isSingle ? senders[0] : undefined) ?? root);
@@ -110,6 +110,11 @@ const headerGetter = {
 const idsOf = ({ messageId, correlationId }: Message): object => ({
   "messaging.message.id": messageId,
   ...(correlationId !== undefined && { "messaging.message.conversation_id": correlationId }),
+});
+
+const jobOf = ({ key, deliveryCount }: Message): object => ({
+  "cairn.attempt": deliveryCount,
+  ...(key !== undefined && { "cairn.key": key }),
 });
 
 const recordFailure = (span: Span, error: unknown): void => {

@@ -69,7 +69,7 @@ type RunTuple = readonly [
 
 const tupleOf = (run: Run): RunTuple => {
   const { endedAtMs, startedAtMs } = run;
-  const texts = [run.consumer, run.reason, run.key, run.tenant, run.timer, run.body];
+  const texts = [run.consumer, run.reason, run.key, run.tenant, run.timer, run.body, run.traceId];
   return [
     endedAtMs % 1000,
     outcomes.indexOf(run.outcome),
@@ -85,7 +85,7 @@ const tupleOf = (run: Run): RunTuple => {
 
 const runOf = (secondMs: number, tuple: RunTuple): Run | undefined => {
   const [ms, code, messageId, enqueuedAgoMs, attempt, startedAgoMs, durationMs, waitMs, ...texts] = tuple;
-  const [consumer, reason, key, tenant, timer, body] = texts.map((one) => one ?? undefined);
+  const [consumer, reason, key, tenant, timer, body, traceId] = texts.map((one) => one ?? undefined);
   const [outcome, endedAtMs] = [outcomes[code], secondMs + ms];
   if (outcome === undefined) return undefined;
   return {
@@ -103,5 +103,6 @@ const runOf = (secondMs: number, tuple: RunTuple): Run | undefined => {
     tenant,
     timer,
     body,
+    traceId,
   };
 };

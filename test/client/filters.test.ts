@@ -1,7 +1,7 @@
 /** Filters, summaries, and the actions on all messages that match. */
 import { expect, it, vi } from "vitest";
 import type { LeasePage, Summary } from "../../client/src/api.ts";
-import { Cairn, CairnError, type MessageFilter, type Queue } from "../../client/src/index.ts";
+import { Cairn, CairnError, type MessageFilter, type Queue, Reject } from "../../client/src/index.ts";
 import {
   actOnListed,
   type Caller,
@@ -292,4 +292,36 @@ it("a summary marks each count that one of its pages may have left out or counte
     ["too low", 8, false],
     ["left out", 3, false],
   ]);
+});
+
+it("a summary marks its counts if services of versions 0.5 and 0.6 have answered its pages", async () => {
+  const at = "2030-01-01T00:00:00.000Z";
+  const page = (error: string): Summary => ({
+    at,
+    count: 1,
+    groups: [{ error, example: "", count: 1, firstAt: at, lastAt: at }],
+  });
+  const exactnessOf = async (first: string, second: string): Promise<unknown> => {
+    const call = vi
+      .fn()
+      .mockResolvedValueOnce({ ...page(first), cursor: "17" })
+      .mockResolvedValueOnce(page(second));
+    return (await wholeSummary({ call }, "/sum", {})).groups.map(({ exact }) => exact);
+  };
+  expect(await exactnessOf("full", "full  (no cause)")).toEqual([false, false]);
+  expect(await exactnessOf("full  ← quota", "full  (no cause)")).toEqual([undefined, undefined]);
+});
+
+it("a dead letter has the cause of its Reject, and the default onError names the job", async () => {
+  const { mails, failed } = await sharedLetters();
+  using logged = vi.spyOn(console, "error").mockReturnValue();
+  const error = new Reject("no template", { cause: new RangeError("no such language") });
+  await mails.send(1, { messageId: "m1", key: "user\n%s" });
+  const consumer = mails.consume(() => Promise.reject(error));
+  await expect.poll(() => available(failed)).toBe(1);
+  await consumer.stop();
+
+  expect((await failed.summary()).groups).toMatchObject([{ error: "no template  ← RangeError: no such language" }]);
+  const job = JSON.stringify({ queue: mails.name, messageId: "m1", key: "user\n%s", attempt: 1 });
+  expect(logged.mock.calls).toEqual([["Error in the job %s:", job, error]]);
 });

@@ -34,7 +34,9 @@ const tracesOut = async ({ messagesOn }: Bench) => (await messagesOn("out")).map
 
 async function expectOneTrace(bench: Bench, send?: (tx: unknown) => Promise<unknown>) {
   const { kind, queue, cairn } = bench;
-  const { traceId, spanId } = await inSpan(() => queue.send("a", { messageId: kind, correlationId: "order-1" }));
+  const { traceId, spanId } = await inSpan(() =>
+    queue.send("a", { messageId: kind, correlationId: "order-1", key: kind }),
+  );
   // The span in which a consumer starts is not that of its messages.
   await inSpan(() =>
     bench.start((_, { outgoing }) => send?.(outgoing) ?? outgoing?.send("out", 1) ?? cairn.queue("out").send(1)),
@@ -52,6 +54,8 @@ async function expectOneTrace(bench: Bench, send?: (tx: unknown) => Promise<unkn
     "messaging.operation.name": "process",
     "messaging.operation.type": "process",
     "messaging.destination.name": "work",
+    "cairn.attempt": 1,
+    "cairn.key": kind,
     "messaging.message.id": kind,
     "messaging.message.conversation_id": "order-1",
   });

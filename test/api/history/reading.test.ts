@@ -56,15 +56,24 @@ describe("pages", () => {
     const queue = await withBothKinds();
     const [pk, nowMs] = [await donePkOf(queue), service.now()];
     const writes = Array.from({ length: HISTORY.searchedRuns / 50 + 10 }, (_, i) => {
-      const run: Run = { outcome: "done", messageId: "other", enqueuedAtMs: nowMs, endedAtMs: nowMs + (i + 1) * 1000 };
+      const run: Run = {
+        outcome: "done",
+        messageId: "other",
+        reason: "late",
+        enqueuedAtMs: nowMs,
+        endedAtMs: nowMs + (i + 1) * 1000,
+      };
       return putRuns(pk, [run, ...Array<Run>(49).fill(run)], 86_400);
     });
     while (writes.length > 0) await service.store().commit(writes.splice(0, 100));
     expect(expectOk(await c.runs(queue, { messageId: "a" }))).toMatchObject({ runs: [], cursor: expect.any(String) });
     expect(idsIn(await runsOf(c, queue, { messageId: "a" }))).toEqual(["a"]);
     expect(idsIn(expectOk(await c.runs(queue, { outcome: "failed,dead" })).runs)).toEqual(["b"]);
-    const { count, cursor = "" } = expectOk(await c.runSummary(queue));
-    expect([count, expectOk(await c.runSummary(queue, { cursor })).count]).toEqual([HISTORY.searchedRuns, 502]);
+    const first = expectOk(await c.runSummary(queue));
+    const second = expectOk(await c.runSummary(queue, { cursor: first.cursor ?? "" }));
+    expect([first.count, second.count]).toEqual([HISTORY.searchedRuns, 502]);
+    // Neither page knows whether the other has this first line with a cause.
+    expect([...first.groups, ...second.groups]).toMatchObject(Array(2).fill({ error: "late  (no cause)" }));
   });
 
   it("name a record that can't be read, and have the others", async () => {
@@ -72,6 +81,24 @@ describe("pages", () => {
     await service.store().commit([put({ pk: await donePkOf(queue), sk }, { j: "{" })]);
     expect(expectOk(await c.runs(queue))).toMatchObject({ runs: [{}, {}], unreadable: [{ key: sk }] });
   });
+});
+
+it("a run has the id of its sender's trace, if that is sampled", async () => {
+  const traceId = "4bf92f3577b34da6a3ce929d0e0e4736";
+  const parents = {
+    sampled: `00-${traceId}-00f067aa0ba902b7-01`,
+    other: `00-${traceId}-00f067aa0ba902b7-00`,
+    wrong: "x",
+  };
+  const messages = Object.entries(parents).map(([messageId, traceparent]) => ({
+    body: "",
+    messageId,
+    headers: { traceparent },
+  }));
+  const queue = await queueWithHistory(c, messages);
+  await c.release(await takeAs(c, "w", queue));
+  const traces = Object.fromEntries((await runsOf(c, queue)).map((run) => [run.messageId, run.traceId]));
+  expect(traces).toStrictEqual({ sampled: traceId, other: undefined, wrong: undefined });
 });
 
 describe("filters", () => {
