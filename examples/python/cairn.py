@@ -484,7 +484,7 @@ _NOT_A_HANDLER = "the handler must be a function that is not async: it runs in a
 
 
 def _reason_of(error: BaseException) -> str:
-    """The error, its innermost cause, and the application's frames. Saved filters select by the first line, so that must stay."""
+    """The error, its innermost cause, and the application's frames. Saved filters select by the first line."""
     chain = [error]
     while chain[-1].__cause__ is not None and chain[-1].__cause__ not in chain:
         chain.append(chain[-1].__cause__)
@@ -498,7 +498,7 @@ def _reason_of(error: BaseException) -> str:
 
 
 def _line_of(cause: BaseException) -> str:
-    """Only the first line, because the next ones may have a statement. Of a URL only the host, because the rest may be a secret."""
+    """Later lines may have a statement, and a URL may have a secret. So only the first line and the host stay."""
     line = "".join(traceback.format_exception_only(type(cause), cause)).partition("\n")[0]
     return _as_ascii(re.sub(r"(?<=://)(?:[^\s/]*@)?([^\s/?#]*)\S*|(?<=url: )/\S*", r"\1", line))[:230]
 
