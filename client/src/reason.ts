@@ -15,7 +15,9 @@ const HEADLINE_BYTES = 400;
 /** The service may cut the reason of a retrying job after so many bytes, so the cause must end before. */
 const SURVIVING_BYTES = 760;
 
-const FOREIGN_FRAME = /[\\/]node_modules[\\/]|[ (]node:|\((?:<anonymous>|native|index \d+)\)$|at <anonymous>$/;
+/** Prisma may generate its runtime outside `node_modules`. */
+const FOREIGN_FRAME =
+  /[\\/]node_modules[\\/]|[\\/]runtime[\\/](?:client|library)\.js:|[ (]node:|\((?:<anonymous>|native|index \d+)\)$|at <anonymous>$/;
 /** Prisma's messages begin with an empty line, and end with the cause. So do those of Joi's `assert`, and of a program. */
 const ENDS_WITH_CAUSE = /^(?:\w+: )?[ \r]*\n|^ValidationError: \{\n|^.*\bCommand (?:failed|timed out|was killed)/;
 

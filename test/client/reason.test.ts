@@ -91,6 +91,7 @@ it("a reason has the application's frames, and those of libraries only if there 
   const withStack = (stack: string, cause?: Error): Error => Object.assign(new Error("x", { cause }), { stack });
 
   expect(reasonOf(withStack(library + own))).toBe(`Error: x${own}`);
+  expect(reasonOf(withStack(`\n    at Fr (/app/generated/runtime/client.js:14:1)${own}`))).toBe(`Error: x${own}`);
   expect(reasonOf(withStack(library, withStack(own)))).toBe(`Error: x\ncaused by Error: x${own}`);
   expect(reasonOf(withStack(library)).match(/kysely|node:/g)).toHaveLength(5);
 });
