@@ -163,6 +163,21 @@ describe("progress", () => {
     expect(await outcome(queue)).toMatchObject({ state: "pending", progress: '{"ü":2}' });
   });
 
+  it("has the time of its last change, which a repetition of the value keeps", async () => {
+    const { queue, id } = await running();
+    const timeAfter = async (value: string): Promise<number> => {
+      service.wait(60_000);
+      expectOk(await sendProgress(c, id, value, 3_600));
+      return Date.parse((await found(queue))[0]?.progressAt ?? "");
+    };
+    const firstMs = await timeAfter("1");
+    expect(await timeAfter("1")).toBe(firstMs);
+    expect(await timeAfter("2")).toBeGreaterThanOrEqual(firstMs + 120_000);
+    await c.release([id]);
+    await next(queue);
+    expect((await found(queue))[0]).not.toHaveProperty("progressAt");
+  });
+
   it("ends with its delivery, and a stale lease writes none", async () => {
     const { queue, id } = await running();
     const shown = async () => [(await found(queue))[0]?.progress, (await outcome(queue)).progress];

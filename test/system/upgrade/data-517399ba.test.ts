@@ -75,6 +75,7 @@ describe.each(copiesSince("517399ba"))("a %s that commit %s wrote", (kind, relea
     const find = async () => expectOk(await c.findKey("running", "halfway")).messages;
     expect(await find()).toMatchObject(old.answers.halfway);
     expect(expectOk(await c.outcome("running", "halfway"))).toMatchObject({ state: "pending", progress: '{"page":5}' });
+    expect((await find())[0]).not.toHaveProperty("progressAt");
     expectOk(await sendProgress(c, old.deliveries.halfway, "6"));
     expect(await find()).toMatchObject([{ progress: "6", leasedAt: old.answers.halfway[0].leasedAt }]);
 
