@@ -6,6 +6,7 @@ import { type CairnCommand, repeated, secondsOf } from "./command.ts";
 import { misuse } from "./failure.ts";
 import { COMMON_FILTERS, filterOf, withFilters } from "./filter.ts";
 import { showFailures } from "./history/failures.ts";
+import { retryFailures } from "./history/retry.ts";
 import { addRunsCommand } from "./history/runs.ts";
 import { cancelKey, purgeKey, showKey, showOutcome } from "./messages/by-key.ts";
 import { purge, redrive, runNow, showMessages, type Wanted } from "./messages/list-redrive-purge.ts";
@@ -20,6 +21,7 @@ import { decide, forget, showBranch, showInDoubt } from "./transactions/in-doubt
 
 interface Options {
   readonly all?: boolean;
+  readonly sort?: "newest" | "largest";
   readonly old?: number;
   readonly set?: readonly string[];
   readonly endLeases?: boolean;
@@ -49,16 +51,26 @@ export function addOperatorCommands(program: CairnCommand): void {
 
   const failures = serviceCommand(program, "failures [QUEUE]")
     .explain(
-      "Groups the messages that have failed by their error, newest first.",
+      "Groups the messages that have failed by their error.",
       "It counts the dead letters, the retrying messages and the dropped ones of all queues, or of one.",
     )
     .option("--all", "show more than the first 20 groups")
+    .addOption(new Option("--sort <ORDER>", "which groups come first; default: newest").choices(["newest", "largest"]))
     .action(
       onService((service, queue: string | undefined, options: Options) =>
-        showFailures(service, queue, filterOf(service, options) ?? {}, options.all === true),
+        showFailures(service, queue, filterOf(service, options) ?? {}, options),
       ),
     );
   withFilters(failures, "messageId", "key");
+
+  const retrying = serviceCommand(program, "retry [QUEUE]")
+    .explain(
+      "Retries all the failed messages that match, in all queues or in one.",
+      "It redrives the dead letters that `cairn failures` finds with the same filters, and ends the waits of the retrying messages.",
+    )
+    .option("--all", "retry all of them, without a filter")
+    .action(onService(onRetry));
+  withFilters(retrying, "messageId", "key");
 
   addRunsCommand(program);
 
@@ -188,6 +200,12 @@ function onWhy(
   if (sequence !== undefined && messageKey === undefined && /^\d+$/.test(sequence))
     return showWait(service, queue, sequence);
   throw misuse("say which job: either a sequence that `cairn messages` shows, or --message-key");
+}
+
+function onRetry(service: Service, queue: string | undefined, options: Options): Promise<Report> {
+  const where = filterOf(service, options);
+  if (where === undefined && !options.all) throw misuse("say which failures: a filter such as --since 12h, or --all");
+  return retryFailures(service, queue, where ?? {});
 }
 
 function onRunNow(service: Service, queue: string, sequences: string[], options: Options): Promise<Report> {

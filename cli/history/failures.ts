@@ -7,9 +7,9 @@ import { mapConcurrently } from "../../shared/broker/core/lists.ts";
 import { listQueues, sourcesOf } from "../../shared/diagnosis/diagnosis.ts";
 import { queuePath } from "../../shared/diagnosis/paths.ts";
 import type { ListedQueue } from "../../shared/diagnosis/problems.ts";
-import { age, atLeast, counted, newestAndLargest, oneLine } from "../../shared/diagnosis/words.ts";
+import { age, atLeast, counted, largestFirst, newestAndLargest, oneLine } from "../../shared/diagnosis/words.ts";
 import { flagsOf } from "../filter.ts";
-import { paragraphs, type Report, type Steps } from "../service/report.ts";
+import { type Next, paragraphs, type Report, type Steps } from "../service/report.ts";
 import type { Service } from "../service/service.ts";
 import { typed } from "../service/typed.ts";
 import { textTable } from "../text-table.ts";
@@ -27,24 +27,29 @@ type Group = Place & Summary["groups"][number] & Pick<Summary, "at">;
 const ROWS = 20;
 const GROUPS_WITH_STEPS = 3;
 
+/** What a summary has counted in one place. */
+export interface Failures extends Place, Pick<Summary, "at" | "count"> {
+  readonly groups: readonly Group[];
+}
+
+interface Listing {
+  readonly all?: boolean;
+  readonly sort?: "newest" | "largest";
+}
+
 export const showFailures = async (
   service: Service,
   name: string | undefined,
   where: Query,
-  isAll: boolean,
+  { all: isAll, sort }: Listing,
 ): Promise<Report> => {
-  // This call refuses an unknown queue.
-  if (name !== undefined) await service.call("GET", `${queuePath(name)}/messages?limit=1`);
-  const { entries: queues } = await listQueues(service);
-  const places = queues.flatMap((listed) => placesIn(listed, queues, name));
-  const found = await mapConcurrently(places, (place) => ifExists(failuresIn(service, place, where)));
-  const groups = newestAndLargest(
-    found.flatMap((one) => one?.groups ?? []),
-    ROWS,
-  );
+  const found = await countFailures(service, name, where, ["dead", "retrying", "dropped"]);
+  const unsorted = found.flatMap((one) => one.groups);
+  const groups = sort === "largest" ? largestFirst(unsorted) : newestAndLargest(unsorted, ROWS);
   const count = total(found);
   const shown = isAll ? groups : groups.slice(0, ROWS);
-  const all = typed("failures", name === undefined ? [] : [name], { ...flagsOf(where), all: true });
+  const operands = name === undefined ? [] : [name];
+  const all = typed("failures", operands, { ...flagsOf(where), sort, all: true });
   return {
     data: { count, groups },
     text: paragraphs(
@@ -54,27 +59,66 @@ export const showFailures = async (
       count > total(groups) &&
         `${counted(count - total(groups), "message has", "messages have")} no reason, or one of too many different errors.`,
     ),
-    next: shown.slice(0, GROUPS_WITH_STEPS).flatMap((group, i) => stepsFor(group, where, i === 0)),
+    next: [
+      ...shown.slice(0, GROUPS_WITH_STEPS).flatMap((group, i) => stepsFor(group, where, i === 0)),
+      stepForAll(found, operands, where),
+      groups.some((group, i) => group.count > (groups[i - 1] ?? group).count) && {
+        command: typed("failures", operands, { ...flagsOf(where), sort: "largest" }),
+        does: "see the largest groups first",
+      },
+    ],
   };
 };
 
-const total = (parts: readonly ({ readonly count: number } | undefined)[]): number =>
-  parts.reduce((sum, part) => sum + (part?.count ?? 0), 0);
+/** Counts the failures of the queue `name`, or of all queues, that are in one of the `states`. */
+export const countFailures = async (
+  service: Service,
+  name: string | undefined,
+  where: Query,
+  states: readonly Place["state"][],
+): Promise<readonly Failures[]> => {
+  // This call refuses an unknown queue.
+  if (name !== undefined) await service.call("GET", `${queuePath(name)}/messages?limit=1`);
+  const { entries: queues } = await listQueues(service);
+  const places = queues
+    .flatMap((listed) => placesIn(listed, queues, name))
+    .filter(({ state }) => states.includes(state));
+  const found = await mapConcurrently(places, (place) => ifExists(failuresIn(service, place, where)));
+  return found.flatMap((one) => one ?? []);
+};
+
+/** With the time of a summary as `--until`, a command spares later failures, and is safe to repeat. */
+export const untilOf = ({ until }: Query, times: readonly string[]): string =>
+  String([...times, ...(until === undefined ? [] : [until])].toSorted()[0]);
+
+const stepForAll = (found: readonly Failures[], operands: readonly string[], where: Query): Next | false => {
+  const waiting = found.filter(({ state }) => state !== "dropped");
+  const count = total(waiting);
+  // The step of a group may already take them all.
+  if (count === 0 || waiting.some(({ groups }) => groups.some((group) => group.count === count))) return false;
+  const until = untilOf(
+    where,
+    waiting.map(({ at }) => at),
+  );
+  return {
+    command: typed("retry", operands, flagsOf({ ...where, until })),
+    does: `retry all that match: ${counted(count, "message")}`,
+  };
+};
+
+const total = (parts: readonly { readonly count: number }[]): number =>
+  parts.reduce((sum, { count }) => sum + count, 0);
 
 /** The places in one queue that may have failures of the queue `name`, or of any queue. */
 const placesIn = (listed: ListedQueue, all: readonly ListedQueue[], name = listed.queue): readonly Place[] => {
   const { queue, depth } = listed;
-  const sources = depth === "0" ? [] : sourcesOf(listed, all);
+  const sources = sourcesOf(listed, all);
   if (queue !== name) return sources.includes(name) ? [{ queue, state: "dead", source: name }] : [];
   const states = [sources.length > 0 && "dead", depth !== "0" && "retrying", "dropped"] as const;
   return states.flatMap((state) => (state ? { queue, state } : []));
 };
 
-const failuresIn = async (
-  service: Service,
-  place: Place,
-  where: Query,
-): Promise<{ readonly count: number; readonly groups: readonly Group[] }> => {
+const failuresIn = async (service: Service, place: Place, where: Query): Promise<Failures> => {
   const { queue, state, source } = place;
   const own = {
     dead: { state: "available", ...(source && { source }) },
@@ -90,6 +134,8 @@ const failuresIn = async (
   } = await wholeSummary(filteringCaller(service.cairn.connection), path, { ...where, ...own });
   // A dead-letter queue may also have ordinary messages.
   return {
+    ...place,
+    at,
     count: state === "dead" ? total(sources) : count,
     groups: groups.flatMap((group) =>
       state === "dead" && group.source === undefined ? [] : { ...place, ...group, at },
@@ -114,13 +160,12 @@ const stepsFor = ({ queue, state, source, error, count, exact, at }: Group, wher
   const flags = { source, ...flagsOf({ ...where, error }) };
   if (state === "dropped")
     return [{ command: typed("runs", [queue], { ...flags, outcome: state }), does: "see which were dropped" }];
-  // With this time, the command is safe to repeat.
-  const until = [where.until ?? at, at].toSorted()[0];
+  const until = untilOf(where, [at]);
   return [
     isFirst &&
       where.key === undefined && {
         command: typed("messages", [queue], { ...flags, ...(state === "retrying" && { state }) }),
-        does: "see the newest group",
+        does: "see the first group",
       },
     {
       command: typed(state === "dead" ? "redrive" : "run-now", [queue], { ...flags, until }),

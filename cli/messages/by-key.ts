@@ -19,7 +19,7 @@ export const showKey = async (service: Service, queue: string, key: string): Pro
     message.sequence,
     oneLine(message.messageId, 40),
     age(message.enqueuedAt, nowMs),
-    withProgress(keyedState(message, nowMs), message),
+    withProgress(keyedState(message, nowMs), message, nowMs),
     bodyLine(message),
   ]);
   return {

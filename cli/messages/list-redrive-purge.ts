@@ -4,10 +4,11 @@ import { withQuery } from "../../client/src/query.ts";
 import { redriveToEnd } from "../../client/src/queues/continued.ts";
 import { type Query, wholeSummary } from "../../client/src/queues/matching.ts";
 import { filteringCaller } from "../../client/src/queues/where.ts";
-import { countsLine, messageState, progressText, whyDead } from "../../shared/diagnosis/descriptions.ts";
+import { countsLine, messageState, whyDead } from "../../shared/diagnosis/descriptions.ts";
 import { failureLine, findDeadLetters } from "../../shared/diagnosis/failing.ts";
 import { firstPage } from "../../shared/diagnosis/pages.ts";
 import { queuePath } from "../../shared/diagnosis/paths.ts";
+import { progressLine } from "../../shared/diagnosis/progress.ts";
 import { age, counted, oneLine } from "../../shared/diagnosis/words.ts";
 import { flagsOf } from "../filter.ts";
 import { paragraphs, type Report, type Steps } from "../service/report.ts";
@@ -106,8 +107,15 @@ const notOnQueue = async (service: Service, queue: string, data: MessagePage, id
 /** A body has what is left of a wide terminal. */
 const BODY_WIDTH = 60;
 
-export const withProgress = (state: string, message: Pick<Message, "progress">): string =>
-  message.progress === undefined ? state : `${state}, progress ${progressText(message)}`;
+export const withProgress = (
+  state: string,
+  { progress, progressAt }: Pick<Message, "progress" | "progressAt">,
+  nowMs: number,
+): string => {
+  if (progress === undefined) return state;
+  const changed = progressAt === undefined ? "" : `, changed ${age(progressAt, nowMs)} ago`;
+  return `${state}, progress ${progressLine(progress)}${changed}`;
+};
 
 export const bodyLine = ({ body, bodyEncoding }: Pick<Message, "body" | "bodyEncoding">): string =>
   `${bodyEncoding === "utf8" ? "" : "(binary) "}${oneLine(body, BODY_WIDTH)}`;
@@ -140,7 +148,7 @@ const rowsOf = (messages: readonly Message[], nowMs: number): readonly (readonly
       ...(hasKey ? [oneLine(message.key ?? "-", 40)] : []),
       ...(hasTenant ? [oneLine(message.tenant ?? "-", 40)] : []),
       ...(hasPriority ? [String(message.priority ?? "-")] : []),
-      ...(hasState ? [withProgress(messageState(message, nowMs), message)] : []),
+      ...(hasState ? [withProgress(messageState(message, nowMs), message, nowMs)] : []),
       ...(isDead ? whyDead(message) : []),
       ...(hasFailed ? [message.lastFailure === undefined ? "-" : failureLine(message, 40)] : []),
       bodyLine(message),

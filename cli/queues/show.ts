@@ -62,7 +62,7 @@ export const showQueue = async (service: Service, name: string): Promise<Report>
     data: { ...listed, ...found, heldBy, moreTransactions, problems, notes: notesOf(listed, service.nowMs()) },
     text: paragraphs(
       problems.length === 0
-        ? `${name} has no problem.`
+        ? `${name} has no ${found.stats.floods ? "stuck messages, but a tenant floods it" : "problem"}.`
         : [`${name}:`, ...linesOf(problems).map((line) => `  ${line}`)].join("\n"),
       onlyWaits(problems) && `Nothing to fix in Cairn: start the program that consumes ${name}, or read its logs.`,
       ...noteLines(listed, service.nowMs()),

@@ -87,10 +87,6 @@ const runningState = ({ leasedAt, cancelled }: Pick<Message, "leasedAt" | "cance
   return leasedAt === undefined ? "running" : `running for ${age(leasedAt, nowMs)}`;
 };
 
-/** The JSON that a running job has reported last. */
-export const progressText = ({ progress }: Pick<Message, "progress">): string | undefined =>
-  progress && oneLine(progress, 80);
-
 /** For a message that was found by its key. */
 export const keyedState = ({ state, ...message }: KeyedMessages["messages"][number], nowMs: number): string => {
   if (state === "dead") return `dead, ${whyDead(message)[1]}`;

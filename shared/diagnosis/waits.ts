@@ -1,27 +1,72 @@
 /** Why a job is late, in words, for the command and the console. It also runs in a browser. */
 
-import type { MessageWait } from "../../client/src/api.ts";
+import type { Message, MessagePage, MessageWait } from "../../client/src/api.ts";
 import { withQuery } from "../../client/src/query.ts";
 import type { Api } from "./pages.ts";
 import { queuePath } from "./paths.ts";
-import { counted, duration, oneLine } from "./words.ts";
+import { age, counted, duration, oneLine } from "./words.ts";
 
-export const waitOf = (service: Pick<Api, "call">, queue: string, sequence: string): Promise<MessageWait> =>
-  service.call("GET", withQuery(`${queuePath(queue)}/waits`, { sequence }));
+/** The running jobs that take up the consumers, or the tenant's slots, for which a job waits. */
+interface Occupied {
+  readonly count: number;
+  /** If false, more jobs may be running, and for longer. */
+  readonly isComplete: boolean;
+  readonly longest?: Pick<Message, "sequence" | "messageId" | "key" | "consumer" | "leasedAt">;
+}
+
+export interface Wait extends MessageWait {
+  readonly running?: Occupied;
+}
+
+/** Each running job comes with its body, so only one page is read. */
+const RUNNING_READ = 100;
+
+export async function waitOf(service: Pick<Api, "call">, queue: string, sequence: string): Promise<Wait> {
+  const wait = await service.call<MessageWait>("GET", withQuery(`${queuePath(queue)}/waits`, { sequence }));
+  const tenant = wait.reasons.find(({ reason }) => reason === "tenant-limit")?.name;
+  if (wait.state !== "waiting" || (wait.reasons.length > 0 && tenant === undefined)) return wait;
+  const path = withQuery(`${queuePath(queue)}/messages`, { state: "leased", tenant, limit: RUNNING_READ });
+  const { messages, cursor } = await service.call<MessagePage>("GET", path);
+  const [longest] = messages.toSorted((a, b) => (a.leasedAt ?? "").localeCompare(b.leasedAt ?? ""));
+  const running = { count: messages.length, isComplete: cursor === undefined };
+  return { ...wait, running: { ...running, ...(longest && { longest: namesOf(longest) }) } };
+}
+
+const namesOf = ({ sequence, messageId, key, consumer, leasedAt }: Message): NonNullable<Occupied["longest"]> => ({
+  sequence,
+  messageId,
+  ...(key !== undefined && { key }),
+  ...(consumer !== undefined && { consumer }),
+  ...(leasedAt !== undefined && { leasedAt }),
+});
 
 /** One or more sentences. The main reason comes first. */
-export const waitLines = ({ state, reasons, ahead = 0, exact }: MessageWait, nowMs: number): readonly string[] => {
+export const waitLines = ({ state, reasons, ahead = 0, exact, running }: Wait, nowMs: number): readonly string[] => {
   if (state === "running") return ["It is running: a consumer or a transaction has it."];
   if (state === "gone") return ["It is not on this queue: it has ended, expired or moved, or never existed."];
   const lines = reasons.map((reason) => sentenceOf(reason, nowMs));
   if (lines.length === 0) {
     lines.push(
       exact !== false
-        ? "It waits only for a free consumer."
-        : "It seems to wait only for a free consumer, but the queue is too long to be sure.",
+        ? "It waits for a free consumer."
+        : "It seems to wait for a free consumer, but the queue is too long to be sure.",
     );
+    if (running?.count === 0 && running.isComplete)
+      lines.push("No consumer has a job of this queue, so check that one is running.");
   }
+  if (running?.longest) lines.push(occupantSentence(running.longest, running, nowMs));
   return ahead === 0 ? lines : [...lines, `About ${counted(ahead, "job is", "jobs are")} ahead of it.`];
+};
+
+const occupantSentence = (
+  { messageId, key = messageId, consumer, leasedAt }: NonNullable<Occupied["longest"]>,
+  { count, isComplete }: Occupied,
+  nowMs: number,
+): string => {
+  const whom = consumer === undefined ? "a consumer" : `the consumer ${oneLine(consumer)}`;
+  const does = leasedAt === undefined ? `occupies ${whom}` : `has occupied ${whom} for ${age(leasedAt, nowMs)}`;
+  const among = count === 1 ? "" : `, the longest of ${isComplete ? "" : "the first "}${count} running jobs`;
+  return `The job ${oneLine(key)} ${does}${among}.`;
 };
 
 const sentenceOf = (

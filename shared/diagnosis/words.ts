@@ -30,13 +30,19 @@ export const atLeast = ({ exact }: { readonly exact?: boolean | undefined }): st
 /** The largest groups of errors are shown even if many smaller ones are newer. */
 const LARGEST_SHOWN = 5;
 
+interface Counted {
+  readonly count: number;
+  readonly lastAt: string;
+}
+
+/** Sorts groups with the largest first. Of two with the same count, the newer one is first. */
+export const largestFirst = <Group extends Counted>(groups: readonly Group[]): readonly Group[] =>
+  groups.toSorted((a, b) => b.count - a.count || b.lastAt.localeCompare(a.lastAt));
+
 /** Sorts groups with the newest first, but moves the largest up to the end of the first `rows`, if they would be behind those. */
-export const newestAndLargest = <Group extends { readonly count: number; readonly lastAt: string }>(
-  groups: readonly Group[],
-  rows: number,
-): readonly Group[] => {
+export const newestAndLargest = <Group extends Counted>(groups: readonly Group[], rows: number): readonly Group[] => {
   const newest = groups.toSorted((a, b) => b.lastAt.localeCompare(a.lastAt));
-  const largest = newest.toSorted((a, b) => b.count - a.count).slice(0, LARGEST_SHOWN);
+  const largest = largestFirst(groups).slice(0, LARGEST_SHOWN);
   const first = new Set([...new Set([...largest, ...newest])].slice(0, rows));
   return [...newest.filter((group) => first.has(group)), ...newest.filter((group) => !first.has(group))];
 };

@@ -25,7 +25,9 @@ it("shows how long a job has run and how far it is, and promises no end", async 
   const progress = [{ deliveryId: deliveryIds[0], value: '{"part":"7\u009b"}' }];
   expectOk(await c.call("POST", "/deliveries/extend", { body: { deliveryIds, leaseSeconds: 600, progress } }));
   for (const choice of [flag, "--state=leased"]) {
-    expect((await cairn("messages", queue, choice)).out).toMatch(/running for \d+ \w+, progress {"part":"7 "}/);
+    expect((await cairn("messages", queue, choice)).out).toMatch(
+      /running for \d+ \w+, progress part: 7, changed \d+ \w+ ago/,
+    );
   }
   expect((await cairn("outcome", queue, key)).out).toMatch(/^progress +{"part":"7/m);
   const { out } = await cairn("queue", queue);
@@ -70,6 +72,24 @@ it("says in one line why a job waits, and what to do next", async () => {
   expect((await cairn("why", queue, "9")).out).toContain("It is not on this queue");
 });
 
+it("names the job that has occupied a consumer for the longest time, or says that none runs", async () => {
+  const { queue, deliveryIds } = await withRunning();
+  for (const id of ["second", "third"]) await cairn("send", queue, "2", `--id=${id}`);
+  const second = idsOf(await take(c, queue, 1, 600));
+  const { out } = await cairn("why", queue, "2");
+  expect(out).toMatch(
+    /free consumer. The job export 1 \[2J has occupied a consumer for \d+ \w+, the longest of 2 running/,
+  );
+  expect(out).toContain(`messages ${queue} --message-key `);
+  expect(JSON.parse((await cairn("why", queue, "2", "--json")).out)).toMatchObject({
+    state: "waiting",
+    reasons: [],
+    running: { count: 2, longest: { sequence: "0", messageId: "first", key } },
+  });
+  await c.accept([...deliveryIds, ...second]);
+  expect((await cairn("why", queue, "2")).out).toContain("No consumer has a job of this queue");
+});
+
 it("names the tenants that are at their limit", async () => {
   const queue = await newQueue(c, [], withTenants({ maxPerTenant: 1 }));
   const { messages } = expectOk(await c.enqueue(queue, jobsOf("acme", 4)), 201);
@@ -78,8 +98,8 @@ it("names the tenants that are at their limit", async () => {
   const { out } = await cairn("queue", queue);
   expect(out).toContain("3 messages waiting for their tenant's limit (acme), and 1 for a consumer");
   expect(out).toMatch(/^at their limit +acme \(limit 1, 3 waiting\)$/m);
-  expect((await cairn("why", queue, String(messages[3]?.queues[0]?.sequence))).out).toContain(
-    "Its tenant acme is at its limit of 1 running job. About 3 jobs are ahead of it.",
+  expect((await cairn("why", queue, String(messages[3]?.queues[0]?.sequence))).out).toMatch(
+    /Its tenant acme is at its limit of 1 running job. The job \S+ has occupied a consumer for \d+ \w+. About 3 jobs are ahead/,
   );
 });
 

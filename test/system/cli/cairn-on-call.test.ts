@@ -68,6 +68,39 @@ it("groups failures by their error, and suggests a retry that is safe to repeat"
   expect(await out(...words)).toContain("Moved 0 messages");
 });
 
+it("lists the largest groups first on request", async () => {
+  const { failed } = await lastNight();
+  const countsOf = async (...args: string[]): Promise<number[]> =>
+    JSON.parse(await out("failures", failed, "--json", ...args)).groups.map(({ count }: { count: number }) => count);
+  expect([await countsOf(), await countsOf("--sort=largest")]).toEqual([
+    [118, 4, 300],
+    [300, 118, 4],
+  ]);
+  expect(await out("failures", failed)).toContain(`failures ${failed} --sort largest`);
+});
+
+it("retries all that it has counted with one command, and no other queue or later failure", async () => {
+  const { mails, failed } = await lastNight();
+  await c.release(await running(mails, 2), { delaySeconds: 600, reason: "HTTP 503" });
+  const [, command = ""] =
+    /(retry \S+ --since .*?) +retry all that match: 124 messages/.exec(await out("failures", mails, "--since=12h")) ??
+    [];
+  await c.reject(await running(mails, 1), "no template");
+  await c.release(await running(mails, 1), { delaySeconds: 600, reason: "HTTP 503" });
+  expect(await cairn("retry", mails)).toMatchObject({ code: 1, err: expect.stringContaining("or --all") });
+
+  expect(await out(...command.split(" "))).toBe(
+    "Retried 124 messages: moved 122 dead letters back, and ended 2 delays.\n",
+  );
+  expect([await c.stats(mails), await c.stats(failed)]).toMatchObject([
+    { available: "124", retrying: "1" },
+    { available: "301" },
+  ]);
+  await c.reject(idsOf(await take(c, mails, 124)), "no template");
+  expect(await out(...command.split(" "))).toContain("Retried 0 messages");
+  expect(JSON.parse(await out("retry", mails, "--all", "--json"))).toEqual({ redriven: 125, ended: 1, left: 0 });
+});
+
 it("shows the largest group among many newer ones, and says that its count is a lower bound", async () => {
   const { mails } = await lastNight();
   const service = await connect({ url: baseUrl });
@@ -80,7 +113,7 @@ it("shows the largest group among many newer ones, and says that its count is a 
     const newer = Array.from({ length: 30 }, (_, i) => ({ ...largest, error: `e${i}`, count: 1, lastAt: summary.at }));
     return { ...summary, groups: [{ ...largest, exact: false }, ...newer] };
   });
-  const { text } = await showFailures(service, mails, {}, false);
+  const { text } = await showFailures(service, mails, {}, {});
   expect(text).toMatch(/ e18\n *at least 118 .* mailbox … is full\n\n11 more groups/);
 });
 
