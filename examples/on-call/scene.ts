@@ -2,6 +2,7 @@ import { runService } from "../../local/service.ts";
 import { fileSources } from "../../local/triggers/file-source.ts";
 import { raiseLevel } from "../../shared/broker/core/level.ts";
 import { onSqlite } from "../../shared/runtime/sqlite.ts";
+import { startFaults } from "./faults.ts";
 import { DAY_MINUTES, playYesterday, type Stage, type Unfinished } from "./yesterday.ts";
 
 export interface Scene extends Unfinished {
@@ -11,6 +12,7 @@ export interface Scene extends Unfinished {
 
 /** Starts a service in memory, on a free port, that has the shop's last day behind it. No worker runs yet. */
 export async function startScene({ isBrief = false } = {}): Promise<Scene> {
+  const faults = await startFaults();
   // `startCairn()` would do, except that its clock can't begin in the past.
   let behindMs = DAY_MINUTES * 60_000;
   const now = (): number => Date.now() - behindMs;
@@ -23,6 +25,7 @@ export async function startScene({ isBrief = false } = {}): Promise<Scene> {
   const stop = (): Promise<void> => service.stop().finally(memory.close);
   const stage: Stage = {
     url: service.url,
+    handlers: faults.handlers,
     pass(ms) {
       behindMs = Math.max(0, behindMs - Math.round(ms));
     },
@@ -36,5 +39,7 @@ export async function startScene({ isBrief = false } = {}): Promise<Scene> {
   } catch (error) {
     await stop();
     throw error;
+  } finally {
+    await faults.close();
   }
 }

@@ -1,6 +1,7 @@
 /** The queues and jobs of an invented shop. */
 import type { MessageInput } from "../../client/src/api.ts";
 import { randomFrom } from "../lines/random.ts";
+import type { FaultName } from "./faults.ts";
 
 const retried = { deadLetterQueue: "dead-letters", maxDeliveries: 3 };
 
@@ -50,35 +51,17 @@ export interface Incident {
   readonly jobs: number;
   /** The handler rejected them, so they had no retry. */
   readonly isRejected?: true;
-  reason(number: number): string;
+  readonly fault: FaultName;
 }
 
-const stack = (name: string, file: string): string =>
-  `\n    at ${name} (file:///srv/shop/${file}.js:48:11)\n    at async handle (file:///srv/shop/worker.js:112:5)`;
-
 export const INCIDENTS: readonly Incident[] = [
-  {
-    queue: "payments",
-    hoursAgo: 13,
-    jobs: 118,
-    reason: (number) => `GatewayError: the bank answered HTTP 503 to request req_${number}${stack("charge", "bank")}`,
-  },
-  {
-    queue: "emails",
-    hoursAgo: 10,
-    jobs: 64,
-    reason: (number) => `Error: SMTP 452 the mailbox of customer${number}@example.com is full${stack("send", "mail")}`,
-  },
-  {
-    queue: "payments",
-    hoursAgo: 8,
-    jobs: 4,
-    isRejected: true,
-    reason: () => `TypeError: Cannot read properties of undefined (reading 'currency')${stack("total", "prices")}`,
-  },
+  { queue: "payments", hoursAgo: 13, jobs: 118, fault: "chargeCard" },
+  { queue: "orders", hoursAgo: 11, jobs: 22, fault: "storeOrder" },
+  { queue: "emails", hoursAgo: 10, jobs: 64, fault: "readAnswer" },
+  { queue: "orders", hoursAgo: 9, jobs: 6, fault: "applyDiscount" },
+  { queue: "payments", hoursAgo: 8, jobs: 4, isRejected: true, fault: "readCharge" },
+  { queue: "emails", hoursAgo: 7, jobs: 2, fault: "renderReceipt" },
 ];
-
-export const WEBHOOK_TIMEOUT = `TimeoutError: the endpoint did not answer in time${stack("post", "webhooks")}`;
 
 export const random: () => number = randomFrom(7);
 

@@ -3,6 +3,8 @@
  * ordinary calls of the HTTP API. So the service records the runs and the charts itself, as it would have on that day.
  */
 import type { Deliveries } from "../../client/src/api.ts";
+import { reasonOf } from "../../client/src/reason.ts";
+import type { FaultName, Faults } from "./faults.ts";
 import {
   EARLIER_WORK,
   INCIDENTS,
@@ -12,7 +14,6 @@ import {
   QUEUES,
   type QueueName,
   random,
-  WEBHOOK_TIMEOUT,
   WORK,
   type Work,
 } from "./shop.ts";
@@ -22,6 +23,7 @@ export const DAY_MINUTES = 1_440;
 /** A service whose clock is behind. */
 export interface Stage {
   readonly url: string;
+  readonly handlers: Faults["handlers"];
   /** Moves the clock forward, but never past the present. */
   pass(ms: number): void;
   skipTo(minutesAgo: number): void;
@@ -89,7 +91,7 @@ async function complete(stage: Stage, queue: QueueName, typicalMs: number): Prom
 /** Half of the jobs fail when the incident begins, and the others half an hour later. */
 async function suffer(
   stage: Stage,
-  { queue, hoursAgo, jobs, isRejected, reason }: Incident,
+  { queue, hoursAgo, jobs, isRejected, fault }: Incident,
   ago: number,
 ): Promise<void> {
   if (![0, 30].includes(hoursAgo * 60 - ago)) return;
@@ -99,13 +101,24 @@ async function suffer(
     queue,
     Array.from({ length: jobs / 2 }, () => newJob(noun)),
   );
+  const reason = await provoke(stage, fault, 48_000 - ago);
   for (let attempt = 1; attempt <= (isRejected ? 1 : 3); attempt++) {
     const deliveryIds = await take(stage, queue);
     stage.pass(2_000 + 1_000 * random());
     const verb = isRejected ? "reject" : "release";
-    await call(stage, "POST", `/deliveries/${verb}`, { deliveryIds, reason: reason(7 * ago) });
+    await call(stage, "POST", `/deliveries/${verb}`, { deliveryIds, reason });
     stage.pass(attempt * 20_000);
   }
+}
+
+/** Runs a handler that fails, and describes its error as a consumer does. */
+async function provoke({ handlers }: Stage, fault: FaultName, order: number): Promise<string> {
+  try {
+    await handlers[fault](order);
+  } catch (error) {
+    return reasonOf(error);
+  }
+  throw new Error(`the demo's handler ${fault} must fail, but it has succeeded`);
 }
 
 async function hang(stage: Stage): Promise<readonly string[]> {
@@ -139,7 +152,8 @@ async function timeOut(stage: Stage): Promise<void> {
   );
   const deliveryIds = await take(stage, "webhooks");
   stage.pass(5_000);
-  await call(stage, "POST", "/deliveries/release", { deliveryIds, reason: WEBHOOK_TIMEOUT, delaySeconds: 7_200 });
+  const reason = await provoke(stage, "postEvent", 48_000);
+  await call(stage, "POST", "/deliveries/release", { deliveryIds, reason, delaySeconds: 7_200 });
 }
 
 const encoded = (job: Job): object => ({ ...job, body: JSON.stringify(job.body), contentType: "application/json" });
