@@ -5,6 +5,7 @@ import { queuePath } from "../../shared/diagnosis/paths.ts";
 import { atLeast, counted } from "../../shared/diagnosis/words.ts";
 import type { Action, Progress } from "./dialog.tsx";
 import { conditionsOf, type Filter } from "./filters.tsx";
+import { localTime } from "./format.tsx";
 import { Facts, number } from "./parts.tsx";
 
 /** What a summary has counted. */
@@ -41,8 +42,12 @@ export const countText = ({ count, exact }: Matches): string => `${number(count)
 const inWords = (matches: Matches, unit: string): string =>
   `${atLeast(matches)}${counted(number(matches.count), unit)}`;
 
+const isSingle = (matches: Matches): boolean => countText(matches) === "1";
+
+const retryVerb = (matches: Matches): string => (isSingle(matches) ? "Retry 1" : `Retry all ${countText(matches)}`);
+
 export const retryAll = (matches: Matches): Action => ({
-  verb: `Retry all ${countText(matches)}`,
+  verb: retryVerb(matches),
   question: `Retry ${inWords(matches, "dead letter")}?`,
   details: detailsOf(
     matches,
@@ -59,14 +64,82 @@ export const retryAll = (matches: Matches): Action => ({
 });
 
 export const runAllNow = (matches: Matches): Action => ({
-  verb: `Retry all ${countText(matches)}`,
+  verb: retryVerb(matches),
   question: `Retry ${inWords(matches, "message")} of ${matches.queue} now?`,
   details: detailsOf(matches, "Their delays end at once. If a message fails again, that uses up a delivery."),
   run: counting(matches, runMatchingNow, (done) => `Ended ${counted(done, "delay")}.`),
 });
 
+/** The dead letters of one queue, or its jobs that wait for a retry. */
+export interface Place extends Matches {
+  /** Those of `count` that the page has in none of its groups. */
+  readonly ungrouped: number;
+}
+
+const isRetrying = ({ filter }: Matches): boolean => filter.state === "retrying";
+
+const sum = (counts: readonly number[]): number => counts.reduce((total, count) => total + count, 0);
+
+/**
+ * Retries everything that a page has counted. It repeats the page's own searches, each up to the time of its summary. So it reads a queue
+ * once for all its groups, keeps the order of its messages, and spares a job that fails again while it runs.
+ */
+export function retryAllThatMatch(places: readonly Place[], conditions: Filter): Action {
+  const count = sum(places.map((place) => place.count));
+  const ungrouped = sum(places.map((place) => place.ungrouped));
+  const countedAt = String(places.map(({ at }) => at).toSorted()[0]);
+  const partOf = (place: Place): string =>
+    isRetrying(place)
+      ? `${counted(number(place.count), "job")} of ${place.queue} will not wait any longer for a retry.`
+      : `${counted(number(place.count), "dead letter")} in ${place.queue} will return to ${place.filter.source ?? (place.count === 1 ? "its queue" : "their queues")}.`;
+  return {
+    verb: `Retry all that match (${number(count)})`,
+    question: `Retry ${counted(number(count), "failed job")}?`,
+    details: (
+      <>
+        <Facts rows={conditionsOf(conditions)} />
+        <ul>
+          {places
+            .map(partOf)
+            .toSorted()
+            .map((part) => (
+              <li key={part}>{part}</li>
+            ))}
+        </ul>
+        <p>
+          This takes only the jobs that this page counted on {localTime(countedAt, "second")}, and none that has failed
+          since then.
+          {ungrouped > 0 && ` That includes ${number(ungrouped)} in no group.`} Fix the causes first, or the jobs will
+          fail again.
+        </p>
+      </>
+    ),
+    async *run(api, _, report) {
+      let [retried, left] = [0, 0];
+      const textOf = (done: number): string => `Retried ${number(done)} of ${counted(number(count), "job")}.`;
+      const onProgress = (done: number): void =>
+        report({ text: textOf(retried + done), fraction: (retried + done) / count });
+      for (const place of places) {
+        onProgress(0);
+        const [path, filter] = [queuePath(place.queue), countedOnly(place)];
+        const part = isRetrying(place)
+          ? { redriven: await runMatchingNow(api, path, filter, onProgress), left: 0 }
+          : await redriveMatching(api, path, filter, { onProgress });
+        retried += part.redriven;
+        left += part.left;
+      }
+      const gone = count - retried - left;
+      const notes = [
+        left > 0 && `${number(left)} not moved: their queue is full or deleted.`,
+        gone > 0 && `${number(gone)} had been retried or deleted since the count.`,
+      ];
+      yield { text: [textOf(retried), ...notes].filter(Boolean).join(" ") };
+    },
+  };
+}
+
 export const deleteAll = (matches: Matches): Action => ({
-  verb: "Delete all",
+  verb: isSingle(matches) ? "Delete 1" : "Delete all",
   question: `Delete ${inWords(matches, "message")} of ${matches.queue}?`,
   details: detailsOf(matches, "This can't be undone."),
   isDestructive: true,

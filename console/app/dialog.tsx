@@ -28,14 +28,21 @@ export const Ask = createContext<((action: Action) => void) | undefined>(undefin
 export function ActionButton({
   action,
   disabled = false,
+  isPrimary,
 }: {
   readonly action: Action;
   readonly disabled?: boolean;
+  readonly isPrimary?: true;
 }): ComponentChildren {
   const ask = useContext(Ask);
   return (
     ask && (
-      <button type="button" class={action.isDestructive && "danger"} disabled={disabled} onClick={() => ask(action)}>
+      <button
+        type="button"
+        class={action.isDestructive ? "danger" : isPrimary && "primary"}
+        disabled={disabled}
+        onClick={() => ask(action)}
+      >
         {action.verb}
       </button>
     )

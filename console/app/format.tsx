@@ -1,8 +1,9 @@
 /** Times, durations and users' texts, as all views show them. */
 import type { ComponentChildren, VNode } from "preact";
 import type { Message } from "../../client/src/api.ts";
-import { parsed } from "../../client/src/http/proofs.ts";
-import { oneLine } from "../../shared/diagnosis/words.ts";
+import { readProgress } from "../../shared/diagnosis/progress.ts";
+import { age, oneLine } from "../../shared/diagnosis/words.ts";
+import { nowMs } from "./api.ts";
 
 const day = { month: "short", day: "numeric" } as const;
 const clock = { hour: "2-digit", minute: "2-digit", hourCycle: "h23" } as const;
@@ -53,17 +54,16 @@ export function Reason({ text, isOpen = false }: { readonly text: string; readon
   );
 }
 
-/** Progress is any JSON. A value with `done` and `total`, or with `percent`, also gets a bar. */
-export function JobProgress({ json }: { readonly json: string | undefined }): ComponentChildren {
-  if (json === undefined) return "–";
-  const { percent, done, total } = Object(parsed(json));
-  const [value, max] = percent === undefined ? [done, total] : [percent, 100];
+export function JobProgress({ progress, progressAt }: Pick<Message, "progress" | "progressAt">): ComponentChildren {
+  if (progress === undefined) return "–";
+  const { fraction, text } = readProgress(progress);
   return (
     <span class="job-progress">
-      {Number.isFinite(value) && Number.isFinite(max) && max > 0 && (
-        <progress aria-label="Progress of the job" max={max} value={value} />
-      )}
-      <code>{json}</code>
+      {fraction !== undefined && <progress aria-label="Progress of the job" value={fraction} />}
+      <span>
+        {text}
+        {progressAt && <span class="hint"> · changed {age(progressAt, nowMs())} ago</span>}
+      </span>
     </span>
   );
 }

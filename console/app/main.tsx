@@ -2,6 +2,7 @@ import { render, type VNode } from "preact";
 import { useLayoutEffect, useState } from "preact/hooks";
 import { loadSettings, urlOf } from "./api.ts";
 import { type Action, Ask, Dialog } from "./dialog.tsx";
+import { keepFocusInView } from "./focus.ts";
 import { currentPlace, type Query } from "./links.ts";
 import { Revision, useLoad } from "./load.ts";
 import { Empty, shown, View } from "./parts.tsx";
@@ -113,4 +114,5 @@ function viewOf([section = "queues", name, sequence]: readonly string[], query: 
 }
 
 escapeControlsInAllText();
+keepFocusInView();
 render(<Console />, document.body);

@@ -51,11 +51,12 @@ const BARS = [
   { name: "Done", color: "green", outcomes: ["done"] },
   { name: "Failed", color: "amber", outcomes: ["failed", "lost"] },
   { name: "Failed for good", color: "red", outcomes: ["dead", "dropped"] },
+  { name: "Cancelled or returned", color: "gray", outcomes: ["cancelled", "returned"] },
 ] as const;
 
 export const keepsSuccesses = ({ history }: Chart): boolean => history.doneSeconds > 0;
 
-/** The runs of these charts together, by outcome. */
+/** The runs of these charts together, by outcome. The last series is rare, so it is left out if it is empty. */
 export function outcomeSeries({ timesMs }: Charts, charts: readonly Chart[]): readonly Series[] {
   const byTime = Map.groupBy(
     charts.flatMap(({ steps }) => steps),
@@ -66,7 +67,7 @@ export function outcomeSeries({ timesMs }: Charts, charts: readonly Chart[]): re
       sum((byTime.get(atMs) ?? []).flatMap(({ counts }) => outcomes.map((outcome) => counts[outcome] ?? 0))),
     );
     return { name, color, values, total: sum(values) };
-  });
+  }).filter(({ color, total }) => color !== "gray" || total > 0);
 }
 
 const sum = (values: readonly number[]): number => values.reduce((total, value) => total + value, 0);
@@ -117,12 +118,13 @@ function Plots({ charts, queue, onlyFailures }: Props & { readonly charts: Chart
   const single = onlyFailures ? undefined : byQueue.get(queue ?? "");
   const linkAt = (atMs: number): string =>
     linkTo([onlyFailures ? "failures" : "runs"], { queue, since: isoTime(atMs), until: isoTime(atMs + stepMs) });
-  const series = outcomeSeries(charts, all).slice(onlyFailures || !all.some(keepsSuccesses) ? 1 : 0);
+  const hasSuccesses = !onlyFailures && all.some(keepsSuccesses);
+  const series = outcomeSeries(charts, all).slice(hasSuccesses ? 0 : 1, onlyFailures && 3);
   const gaps = <Gaps byQueue={byQueue} onlyFailures={onlyFailures} />;
   if (series.every(({ total }) => total === 0)) {
     return (
       <>
-        <p class="strip">The history has no {onlyFailures ? "failures" : "runs"} from this time.</p>
+        <p class="strip">The history has no {hasSuccesses ? "runs" : "failures"} from this time.</p>
         {gaps}
       </>
     );

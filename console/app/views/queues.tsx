@@ -130,17 +130,19 @@ function Overview({ queues, oldSeconds, query }: OverviewProps): VNode {
   const ages = ordinary.flatMap(({ listed }) => listed.oldestAgeSeconds ?? []);
   return (
     <>
-      <Facts
-        large
-        rows={[
-          ["Queues", number(queues.length)],
-          ["With problems", number(checked.filter(({ problems }) => problems.length > 0).length)],
-          ["Messages", <Depth key="depth" queue={ALL_QUEUES} depth={depthOf(queues)} />],
-          dead.length > 0 && ["Dead letters", number(depthOf(dead.map(({ listed }) => listed)))],
-          ["Oldest job", oldest(ages.length === 0 ? null : Math.max(...ages))],
-        ]}
-      />
-      <ChartCard loaded={charts} query={query} />
+      <div class="secondary">
+        <Facts
+          large
+          rows={[
+            ["Queues", number(queues.length)],
+            ["With problems", number(checked.filter(({ problems }) => problems.length > 0).length)],
+            ["Messages", <Depth key="depth" queue={ALL_QUEUES} depth={depthOf(queues)} />],
+            dead.length > 0 && ["Dead letters", number(depthOf(dead.map(({ listed }) => listed)))],
+            ["Oldest job", oldest(ages.length === 0 ? null : Math.max(...ages))],
+          ]}
+        />
+        <ChartCard loaded={charts} query={query} />
+      </div>
       <Failed error={counts.error} />
       <Card
         title="Problems first"
@@ -166,7 +168,11 @@ function Overview({ queues, oldSeconds, query }: OverviewProps): VNode {
                 "Diagnosis",
                 (row) => (
                   <>
-                    <Diagnosis {...row} isCounting={counts.isLoading} />
+                    <Diagnosis
+                      {...row}
+                      isCounting={counts.isLoading}
+                      hasRemarks={row.floods !== undefined || notesOf(row.listed, nowMs()).length > 0}
+                    />
                     {row.floods?.map(({ tenant, messages }, rank) => (
                       <span key={rank} class="badge info">
                         {oneLine(tenant, 40)} floods it with {number(messages)}
@@ -219,7 +225,8 @@ function Diagnosis({
   problems,
   isCounted,
   isCounting,
-}: CheckedQueue & Record<"isCounted" | "isCounting", boolean>): VNode {
+  hasRemarks,
+}: CheckedQueue & Record<"isCounted" | "isCounting" | "hasRemarks", boolean>): ComponentChildren {
   if (problems.length > 0)
     return (
       <>
@@ -230,7 +237,7 @@ function Diagnosis({
         ))}
       </>
     );
-  if (isCounted) return <span class="badge good">no problem</span>;
+  if (isCounted) return !hasRemarks && <span class="badge good">no problem</span>;
   return <span class="badge warn">{isCounting ? "counting…" : "changed since the count: refresh to check it"}</span>;
 }
 

@@ -51,7 +51,12 @@ export function Timeline({ queue, job, period, children }: Props): VNode {
             <ol class="timeline">
               {runs.length === 0 && period?.since && <Step at={period.since}>Sent to {queue}</Step>}
               {runs.toReversed().map((run, index, all) => (
-                <Attempt key={index} run={run} isFirst={run.enqueuedAt !== all[index - 1]?.enqueuedAt} />
+                <Attempt
+                  key={index}
+                  run={run}
+                  isFirst={run.enqueuedAt !== all[index - 1]?.enqueuedAt}
+                  isOpen={!children && run.reason !== all[index + 1]?.reason}
+                />
               ))}
               {children && <Step tone="info">{children}</Step>}
             </ol>
@@ -63,7 +68,14 @@ export function Timeline({ queue, job, period, children }: Props): VNode {
   );
 }
 
-function Attempt({ run, isFirst }: { readonly run: Run; readonly isFirst: boolean }): VNode {
+interface AttemptProps {
+  readonly run: Run;
+  readonly isFirst: boolean;
+  /** Unfolds its stack. The page of a message has the last one above its timeline. */
+  readonly isOpen: boolean;
+}
+
+function Attempt({ run, isFirst, isOpen }: AttemptProps): VNode {
   const { queue, outcome, attempt, durationMs, waitMs, consumer, reason, tenant, body } = run;
   const facts = [
     waitMs !== undefined && `waited ${elapsed(waitMs)}`,
@@ -82,7 +94,7 @@ function Attempt({ run, isFirst }: { readonly run: Run; readonly isFirst: boolea
       <Step at={run.startedAt ?? run.endedAt} tone={OUTCOMES[outcome]?.[0]}>
         {attempt !== undefined && <b>Attempt {attempt} </b>}
         <Outcome outcome={outcome} /> <span class="hint">{facts.filter(Boolean).join(" · ")}</span>
-        {reason && <Reason text={reason} />}
+        {reason && <Reason text={reason} isOpen={isOpen} />}
       </Step>
     </>
   );

@@ -62,7 +62,7 @@ it("finds a failing message, reads its error, and runs it now", async () => {
   await follow("See the failing message");
   await see(/Last error.*the <b>bank<\/b> is down\s+at charge \(file/s);
   await inspect("failing-message");
-  await act("Run now");
+  await act("Retry now");
   await see("Ended 1 delay.");
   expect(await bodiesOf(c, "charges")).toEqual([order("tea")]);
 
@@ -72,7 +72,7 @@ it("finds a failing message, reads its error, and runs it now", async () => {
   await see("Deleted 1 message.");
   await expect.poll(() => card("Messages").locator("tbody tr").count()).toBe(1);
   await page.getByLabel("Select this page").check();
-  await act("Run now");
+  await act("Retry now");
   await see("No message is retrying");
   expect(await bodiesOf(c, "charges")).toEqual(["tea", "rice"].map(order));
 
@@ -127,7 +127,7 @@ it("sends with a key, shows it as text, and finds its messages", async () => {
   expect([await found.count(), await page.locator("main img").count()]).toEqual([2, 0]);
   await inspect("key");
   await found.last().getByRole("link").click();
-  await see(/first.*Dead letter.*key\s+<img src=x/s);
+  await see(/first.*Dead letter.*Key\s+<img src=x/s);
 
   await open(url, "queues/orders?key=none");
   await see("No message has this key");
@@ -175,7 +175,10 @@ it("shows the tenants that flood, and sends for a tenant", async () => {
   const { c, url } = await emptyService();
   await c.declare("runs", withTenants());
   await c.enqueue("runs", jobsOf("<b>acme</b>", 120));
-  await open(url, "queues/runs");
+  await open(url);
+  await see(/floods it with 120.*were counted/s);
+  expect(await page.getByText("no problem").count()).toBe(0);
+  await follow("runs");
   await see(/Tenants that flood.*<b>acme<\/b>\s+120/s);
   await inspect("tenants");
   await act("Send a message", { Body: "1", Tenant: "quiet" });
@@ -245,7 +248,7 @@ it("finds and fixes the four stuck situations through `cairn console`, in views 
   await see("rejected: no such item");
   await rows().filter({ hasText: "tea" }).getByRole("checkbox").check();
   await inspect("dead-letters");
-  await act("Redrive");
+  await act("Retry");
   await see("Moved 1 message back.");
   await rows().filter({ hasText: "junk" }).getByRole("link").click();
   await see('"item": "junk"');
@@ -440,13 +443,13 @@ itInFull("a long redrive shows its progress, and can be stopped and finished", a
   expectOk(await c.reject((await take(c, "orders", 248)).map(({ deliveryId = "" }) => deliveryId)));
   const { held, release } = await holdAfter(1, /redrive$/);
   await open(url, "queues/letters");
-  await act("Redrive all");
+  await act("Retry all");
   await see("Moved 100 messages back.");
   await held;
   await button("Stop").click();
   release();
   await see("Stopped. Moved 200 messages back.");
-  await act("Redrive all");
+  await act("Retry all");
   await see("Moved 50 messages back.");
   expect(await countsOf(c, "orders")).toMatchObject({ available: 250 });
 });
@@ -467,7 +470,7 @@ itInFull("a redrive of all dead letters moves each once, although they fail agai
     await route.fulfill({ response });
   });
   await open(url, "queues/letters");
-  await act("Redrive all");
+  await act("Retry all");
   await see("Moved 150 messages back.");
   expect(await c.stats("orders")).toMatchObject({ enqueued: "300" });
 });

@@ -7,7 +7,7 @@ import type { Loopback } from "../../../cli/loopback.ts";
 import { type Scene, startScene } from "../../../examples/on-call/scene.ts";
 import { client } from "../../support/http/client.ts";
 import { countsOf } from "../../support/steps/moves.ts";
-import { act, card, follow, inspect, open, page, rows, see, useBrowser } from "./page.ts";
+import { act, button, card, follow, inspect, open, page, rows, see, useBrowser } from "./page.ts";
 
 let scene: Scene;
 let served: Loopback;
@@ -40,12 +40,12 @@ it("counts each queue's own dead letters, although the queues share one dead-let
     rows()
       .filter({ has: page.getByRole("link", { name: queue }) })
       .locator('[data-title="Dead letters"]');
-  expect(await Promise.all(["payments", "emails", "orders"].map((queue) => cells(queue).textContent()))).toEqual([
+  expect(await Promise.all(["payments", "emails", "thumbnails"].map((queue) => cells(queue).textContent()))).toEqual([
     "122",
-    "64",
+    "66",
     "0",
   ]);
-  await see(/Failed for good 186.*orders\s+no problem/s);
+  await see(/Failed for good 216.*thumbnails\s+no problem/s);
   await inspect("on-call");
 });
 
@@ -79,34 +79,61 @@ it("what became of a job that has ended?", async () => {
 it("what failed last night?", async () => {
   await follow("Failures");
   await see(
-    /Failed jobs.*TimeoutError.*retrying.*TypeError.*payments\s+dead\s+7 h ago\s+4\s.*SMTP 452.*emails\s+dead\s+9 h ago\s+64\s.*HTTP 503.*payments\s+dead\s+12 h ago\s+118\s.*Failed attempts.*HTTP 503.*354/s,
+    /Failed jobs.*fetch failed.*payments\s+dead\s+12 h ago\s+118\s.*SyntaxError.*emails\s+dead\s+9 h ago\s+64\s.*TimeoutError.*retrying.*ENOENT.*Failed attempts.*fetch failed.*354/s,
   );
   expect(await clicks()).toBe(1);
   await inspect("failures");
+  await follow("Newest");
+  await see(/Failed jobs.*TimeoutError.*ENOENT.*SyntaxError.*fetch failed.*Failed attempts/s);
   await page.getByLabel("Period").selectOption("Last 12 hours");
-  await see(/^(?!.*HTTP 503).*Retry all 64.*Failed attempts.*192/s);
+  await see(/^(?!.*fetch failed).*Retry all 64.*Failed attempts.*192/s);
+});
+
+it.each([
+  ["queues", "Problems first"],
+  ["failures", "Failed jobs"],
+])("on a phone, the first screen of %s has the first problem", async (view, title) => {
+  await page.setViewportSize({ width: 375, height: 667 });
+  await open(served.baseUrl, view);
+  await see(view === "queues" ? /Failed for good.*were counted/s : /Failed for good.*Retry all that match/s);
+  const box = await card(title).locator("tbody :is(.badge, .error)").first().boundingBox();
+  expect(Number(box?.y) + Number(box?.height)).toBeLessThan(667);
+});
+
+it.each(["Failed jobs", "Failed attempts"])("where in the code did one of the %s fail?", async (title) => {
+  await follow("Failures");
+  await card(title).getByRole("link", { name: "SyntaxError" }).click();
+  await page.locator("a.id").first().click();
+  await see(/at (async )?\S*readAnswer \(.*faults\.ts:\d+/);
+  // One click leads to the group, and two from there to the stack.
+  expect(await clicks()).toBe(3);
+  await inspect(`stack-of-${title.slice(7)}`);
 });
 
 it("what happened to one of those jobs?", async () => {
-  await follow("emails");
-  await card("Failed jobs").getByRole("link", { name: "SMTP 452" }).click();
-  await see("64 found, 25 on this page");
+  await follow("orders");
+  await card("Failed jobs").locator("a.error").first().click();
+  await see(/found/);
+  await inspect("group");
   await rows().first().getByRole("link").click();
   await see(
-    /Timeline.*Sent to emails.*Attempt 1\s+failed.*took [\d.]+ s · on worker-\d\s+Error: SMTP 452.*Attempt 2\s+failed.*Attempt 3\s+dead.*Now\s+dead letter in dead-letters/s,
+    /Last error.*duplicate key value.*Timeline.*Sent to orders.*Attempt 1\s+failed.*took [\d.]+ s · on worker-\d\s+DrizzleQueryError.*Attempt 2\s+failed.*Attempt 3\s+dead.*Now\s+dead letter in dead-letters/s,
   );
+  expect(await page.evaluate("document.body.innerText")).not.toMatch(/\dT\d\d:|[a-z](At|Id|Count)\b|Redrive/);
   await inspect("timeline");
 });
 
-it("retry those", async () => {
+it("retry all of last night's failures", async () => {
   await follow("Failures");
-  await act("Retry all 118");
-  await see(/^(?!.*Retry all 118).*Moved 118 messages back/s);
+  await button("Retry all that match (223)").click();
+  await see(/Retry 223 failed jobs\?\s+216 dead letters in dead-letters.*7 jobs of webhooks/s);
+  await inspect("retry-all");
+  await button("Retry all that match (223)", page.getByRole("dialog")).click();
+  await see(/No failed job is waiting.*Retried 223 of 223 jobs/s);
   expect(await clicks()).toBe(3);
-  expect([await countsOf(c, "payments"), await countsOf(c, "dead-letters")]).toMatchObject([
-    { available: 118 },
-    { available: 68 },
-  ]);
+  const queues = ["payments", "emails", "orders", "webhooks", "dead-letters"];
+  const counts = await Promise.all(queues.map((queue) => countsOf(c, queue)));
+  expect(counts.map(({ available }) => available)).toEqual([122, 66, 28, 7, 0]);
 });
 
 it("what ran, and how long did it take?", async () => {
@@ -129,7 +156,8 @@ it("did the hourly report run?", async () => {
 it("which job hangs? Cancel it", async () => {
   await follow("exports");
   await see(/ledger\/tea-house\s+worker-\d\s+1\s+[23] h/);
-  expect(await page.getByLabel("Progress of the job").getAttribute("value")).toBe("74");
+  expect(await page.getByLabel("Progress of the job").getAttribute("value")).toBe("0.37");
+  await see(/74 of 200 · changed [23] h ago/);
   expect(await page.locator("main").textContent()).not.toMatch(/for another|up to \d+ \w+ more/);
   await inspect("running");
   await act("Cancel job");
