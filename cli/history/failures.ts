@@ -7,7 +7,7 @@ import { mapConcurrently } from "../../shared/broker/core/lists.ts";
 import { listQueues, sourcesOf } from "../../shared/diagnosis/diagnosis.ts";
 import { queuePath } from "../../shared/diagnosis/paths.ts";
 import type { ListedQueue } from "../../shared/diagnosis/problems.ts";
-import { age, atLeast, counted, largestFirst, newestAndLargest, oneLine } from "../../shared/diagnosis/words.ts";
+import { age, atLeast, counted, largestFirst, newestAndLargest } from "../../shared/diagnosis/words.ts";
 import { flagsOf } from "../filter.ts";
 import { type Next, paragraphs, type Report, type Steps } from "../service/report.ts";
 import type { Service } from "../service/service.ts";
@@ -152,7 +152,8 @@ const tableOf = (groups: readonly Group[], nowMs: number): string =>
       state === "dead" ? `in ${queue}` : state,
       `${age(firstAt, nowMs)} ago`,
       `${age(lastAt, nowMs)} ago`,
-      oneLine(error, error.length),
+      // Unchanged, because an operator copies it into --error.
+      error,
     ]),
   ]);
 

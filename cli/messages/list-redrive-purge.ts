@@ -5,7 +5,7 @@ import { redriveToEnd } from "../../client/src/queues/continued.ts";
 import { type Query, wholeSummary } from "../../client/src/queues/matching.ts";
 import { filteringCaller } from "../../client/src/queues/where.ts";
 import { countsLine, messageState, whyDead } from "../../shared/diagnosis/descriptions.ts";
-import { failureLine, findDeadLetters } from "../../shared/diagnosis/failing.ts";
+import { failureLine, findDeadLetters, lastErrorOf } from "../../shared/diagnosis/failing.ts";
 import { firstPage } from "../../shared/diagnosis/pages.ts";
 import { queuePath } from "../../shared/diagnosis/paths.ts";
 import { progressLine } from "../../shared/diagnosis/progress.ts";
@@ -60,9 +60,11 @@ const reportOf = (service: Service, queue: string, page: MessagePage, wanted: Wa
 
 /** Of the first message that has one. Its lines are marked, so that none can pass for the command's own. */
 export const wholeError = (messages: readonly Omit<Message, "state">[], nowMs: number): string => {
-  const { sequence, lastFailure } = messages.find((message) => message.lastFailure !== undefined) ?? {};
-  if (lastFailure === undefined) return "";
-  const { reason, deliveryCount, failedAt } = lastFailure;
+  const message = messages.find((one) => lastErrorOf(one) !== undefined);
+  const failure = message && lastErrorOf(message);
+  if (message === undefined || failure === undefined) return "";
+  const { sequence } = message;
+  const { reason, deliveryCount, failedAt } = failure;
   const lines = reason.split(/\r?\n/).map((line) => `  | ${line}`);
   return [`Delivery ${deliveryCount} of message ${sequence} failed ${age(failedAt, nowMs)} ago:`, ...lines].join("\n");
 };
@@ -150,7 +152,7 @@ const rowsOf = (messages: readonly Message[], nowMs: number): readonly (readonly
       ...(hasPriority ? [String(message.priority ?? "-")] : []),
       ...(hasState ? [withProgress(messageState(message, nowMs), message, nowMs)] : []),
       ...(isDead ? whyDead(message) : []),
-      ...(hasFailed ? [message.lastFailure === undefined ? "-" : failureLine(message, 40)] : []),
+      ...(hasFailed ? [message.lastFailure === undefined ? "-" : failureLine(message, 60)] : []),
       bodyLine(message),
     ]),
   ];

@@ -3,7 +3,7 @@ import type { ComponentChildren, VNode } from "preact";
 import { useState } from "preact/hooks";
 import { oneLine } from "../../shared/diagnosis/words.ts";
 import { nowMs } from "./api.ts";
-import { isoTime, localTime } from "./format.tsx";
+import { isoTime, localTime, titleText } from "./format.tsx";
 import { linkWith, type Query } from "./links.ts";
 
 const TITLES = {
@@ -14,7 +14,7 @@ const TITLES = {
   consumer: "Consumer",
   timer: "Timer",
   source: "From",
-  error: "Reason",
+  error: "Error",
   since: "Since",
   until: "Until",
 };
@@ -37,7 +37,8 @@ export const filterOf = (query: Query, names: readonly FilterName[]): Filter => 
 export const conditionsOf = (filter: Query): readonly (readonly [string, string])[] =>
   (Object.keys(TITLES) as FilterName[]).flatMap((name) => {
     const value = filter[name];
-    return value ? [[TITLES[name], isTime(name) ? localTime(value) : value] as const] : [];
+    if (!value) return [];
+    return [[TITLES[name], isTime(name) ? localTime(value) : name === "error" ? titleText(value) : value] as const];
   });
 
 interface ChoiceProps {
@@ -134,7 +135,7 @@ export const Chips = ({ query, names }: Props): ComponentChildren =>
             href={linkWith({ [name]: undefined, after: undefined })}
             title="Remove this filter"
           >
-            {title}: {oneLine(text, 80)} ×
+            {title}: {oneLine(text, 255)} ×
           </a>
         )),
       )}

@@ -2,6 +2,7 @@
 import type { ComponentChildren, VNode } from "preact";
 import type { Message } from "../../client/src/api.ts";
 import { readProgress } from "../../shared/diagnosis/progress.ts";
+import { partsOfTitle, reasonLine } from "../../shared/diagnosis/reasons.ts";
 import { age, oneLine } from "../../shared/diagnosis/words.ts";
 import { nowMs } from "./api.ts";
 
@@ -42,16 +43,25 @@ export function elapsed(ms: number | undefined): string {
 export const bodyLine = ({ body, bodyEncoding }: Pick<Message, "body" | "bodyEncoding">): string =>
   `${bodyEncoding === "utf8" ? "" : "(binary) "}${oneLine(body.slice(0, 1_000), 80)}`;
 
-/** An error's message. Its stack unfolds below it. */
+/** An error in one line, with its innermost cause. The rest of the reason, such as its stack, unfolds below it. */
 export function Reason({ text, isOpen = false }: { readonly text: string; readonly isOpen?: boolean }): VNode {
-  const [message, ...stack] = text.trim().split("\n");
-  if (stack.length === 0) return <p class="reason">{message}</p>;
+  const [first, ...rest] = text.trim().split("\n");
+  if (rest.length === 0) return <p class="reason">{first}</p>;
+  const line = reasonLine(text, text.length);
   return (
     <details class="reason" open={isOpen}>
-      <summary>{message}</summary>
-      <pre>{stack.join("\n")}</pre>
+      <summary>{line}</summary>
+      <pre>{line === first ? rest.join("\n") : text.trim()}</pre>
     </details>
   );
+}
+
+/** A group's title. That it has no cause goes without saying, unless one of the `others` differs only in its cause. */
+export function titleText(title: string, others: readonly string[] = []): string {
+  const { headline, cause } = partsOfTitle(title);
+  const isNeeded =
+    cause !== undefined || others.map(partsOfTitle).some((other) => other.cause && other.headline === headline);
+  return isNeeded ? title : headline;
 }
 
 export function JobProgress({ progress, progressAt }: Pick<Message, "progress" | "progressAt">): ComponentChildren {

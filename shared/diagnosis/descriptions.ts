@@ -2,6 +2,7 @@
 import type { Branch, KeyedMessages, Message, QueueWithStats, Session } from "../../client/src/api.ts";
 import { FORMAT_ID } from "../../client/src/xid-format.ts";
 import { type QueueState, rateText } from "./problems.ts";
+import { reasonLine } from "./reasons.ts";
 import { age, counted, duration, type Fact, left, oneLine, someQueues } from "./words.ts";
 
 /** A branch that still exists. */
@@ -111,7 +112,7 @@ export const countsLine = ({
   return `${available} available${behind}, ${waiting}, ${held} held by transactions`;
 };
 
-export const whyDead = ({ deadLetter }: Message): readonly [string, string] => {
+export const whyDead = ({ deadLetter }: Message, width = 60): readonly [string, string] => {
   if (deadLetter === undefined) return ["-", "-"];
   const { queue, reason, note, deliveryCount } = deadLetter;
   const why = {
@@ -120,7 +121,7 @@ export const whyDead = ({ deadLetter }: Message): readonly [string, string] => {
     expired: "expired",
     "queue-deleted": "its queue was deleted",
   }[reason];
-  return [queue, note === undefined ? why : `${why}: ${oneLine(note, 40)}`];
+  return [queue, note === undefined ? why : `${why}: ${reasonLine(note, width)}`];
 };
 
 export const sessionState = ({ state, expiresAt }: Pick<Session, "state" | "expiresAt">, nowMs: number): string =>

@@ -19,6 +19,7 @@ const DEATHS: Readonly<Record<DeadLetter["reason"], string>> = {
 export const DeadLetterFacts = ({
   queue,
   reason,
+  note,
   deliveryCount,
   deadLetteredAt,
   firstEnqueuedAt,
@@ -28,6 +29,8 @@ export const DeadLetterFacts = ({
       rows={[
         ["From", <Link key="queue" to={["queues", queue]} />],
         ["Why", DEATHS[reason] ?? reason],
+        // After a delivery, the note is an error, which has a card of its own.
+        deliveryCount === 0 && ["Note", note],
         ["Attempts", deliveryCount],
         ["First sent", time(firstEnqueuedAt)],
         ["Failed for good", time(deadLetteredAt)],

@@ -76,7 +76,7 @@ interface AttemptProps {
 }
 
 function Attempt({ run, isFirst, isOpen }: AttemptProps): VNode {
-  const { queue, outcome, attempt, durationMs, waitMs, consumer, reason, tenant, body } = run;
+  const { queue, outcome, attempt, durationMs, waitMs, consumer, reason, tenant, body, traceId } = run;
   const facts = [
     waitMs !== undefined && `waited ${elapsed(waitMs)}`,
     durationMs !== undefined && `took ${elapsed(durationMs)}`,
@@ -88,6 +88,11 @@ function Attempt({ run, isFirst, isOpen }: AttemptProps): VNode {
         <Step at={run.enqueuedAt}>
           Sent to {queue}
           {tenant && ` for ${tenant}`}
+          {traceId && (
+            <p class="hint">
+              Trace <code>{traceId}</code>
+            </p>
+          )}
           {body && <pre>{body}</pre>}
         </Step>
       )}

@@ -68,6 +68,24 @@ it("groups failures by their error, and suggests a retry that is safe to repeat"
   expect(await out(...words)).toContain("Moved 0 messages");
 });
 
+it("prints a title that works as a filter, a dead letter's cause and stack, and the trace of its run", async () => {
+  const [queue, failed, traceId] = [unique(), unique(), "4bf92f3577b34da6a3ce929d0e0e4736"];
+  await c.declare(failed);
+  await c.declare(queue, { deadLetterQueue: failed });
+  await c.reject(await running(queue, 1), "import failed");
+  const headers = { traceparent: `00-${traceId}-00f067aa0ba902b7-01` };
+  await c.reject(
+    await running(queue, 2, { headers }),
+    "import failed\ncaused by disk is full\n    at save (app.js:3:1)",
+  );
+  const [plain, wrapped] = (await out("failures", queue)).match(/(?<= ago +)import failed.*/g)?.toSorted() ?? [];
+  expect(await out("messages", failed, `--error=${plain}`)).toMatch(/^1 message matches/);
+  expect(await out("messages", failed, `--error=${wrapped}`)).toMatch(
+    /^2 messages match.*rejected: import failed ← disk is full.*\| +at save \(app.js/s,
+  );
+  expect(await out("runs", queue)).toContain(`${traceId}  import failed ← disk is full\n`);
+});
+
 it("lists the largest groups first on request", async () => {
   const { failed } = await lastNight();
   const countsOf = async (...args: string[]): Promise<number[]> =>

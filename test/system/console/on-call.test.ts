@@ -82,6 +82,10 @@ it("what failed last night?", async () => {
     /Failed jobs.*fetch failed.*payments\s+dead\s+12 h ago\s+118\s.*SyntaxError.*emails\s+dead\s+9 h ago\s+64\s.*TimeoutError.*retrying.*ENOENT.*Failed attempts.*fetch failed.*354/s,
   );
   expect(await clicks()).toBe(1);
+  await see(
+    /Failed query +← duplicate key value violates unique constraint "orders_pkey"[^←]*\s22\s.*orders_cents_check[^←]*\s6\s/s,
+  );
+  expect(await page.getByText("no cause").count()).toBe(0);
   await inspect("failures");
   await follow("Newest");
   await see(/Failed jobs.*TimeoutError.*ENOENT.*SyntaxError.*fetch failed.*Failed attempts/s);
@@ -113,7 +117,7 @@ it.each(["Failed jobs", "Failed attempts"])("where in the code did one of the %s
 it("what happened to one of those jobs?", async () => {
   await follow("orders");
   await card("Failed jobs").locator("a.error").first().click();
-  await see(/found/);
+  await see(/22 found.*failed 3 times: DrizzleQueryError.*← duplicate key value/s);
   await inspect("group");
   await rows().first().getByRole("link").click();
   await see(
