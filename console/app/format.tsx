@@ -72,7 +72,8 @@ export function JobProgress({ progress, progressAt }: Pick<Message, "progress" |
       {fraction !== undefined && <progress aria-label="Progress of the job" value={fraction} />}
       <span>
         {text}
-        {progressAt && <span class="hint"> · changed {age(progressAt, nowMs())} ago</span>}
+        {progressAt && " · "}
+        {progressAt && <span class="hint unbroken">changed {age(progressAt, nowMs())} ago</span>}
       </span>
     </span>
   );

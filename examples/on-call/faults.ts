@@ -1,14 +1,14 @@
 /**
  * The shop's handlers, each in the situation in which it fails. They really run, so the errors, their causes and their stacks are those
- * of the libraries. The database is PGlite in memory, and the bank and the webhooks are a server of this process.
+ * of the libraries. The database is SQLite in memory, and the bank and the webhooks are a server of this process.
  */
 import { once } from "node:events";
 import { readFile } from "node:fs/promises";
 import { createServer } from "node:http";
 import type { AddressInfo } from "node:net";
-import { PGlite } from "@electric-sql/pglite";
-import { integer, pgTable } from "drizzle-orm/pg-core";
-import { drizzle } from "drizzle-orm/pglite";
+import { DatabaseSync } from "node:sqlite";
+import { integer, sqliteTable } from "drizzle-orm/sqlite-core";
+import { drizzle } from "drizzle-orm/sqlite-proxy";
 import { z } from "zod";
 
 export type FaultName =
@@ -23,16 +23,16 @@ export type FaultName =
 export interface Faults {
   /** Each rejects, for any order. */
   readonly handlers: Readonly<Record<FaultName, (order: number) => Promise<void>>>;
-  close(): Promise<void>;
+  close(): void;
 }
 
-const orders = pgTable("orders", { id: integer(), cents: integer() });
+const orders = sqliteTable("orders", { id: integer(), cents: integer() });
 const Charge = z.object({ order: z.number(), currency: z.string() });
 
 export async function startFaults(): Promise<Faults> {
-  const postgres = await PGlite.create();
-  await postgres.exec("create table orders (id int primary key, cents int check (cents >= 0))");
-  const db = drizzle(postgres);
+  const sqlite = new DatabaseSync(":memory:");
+  sqlite.exec("create table orders (id int primary key, cents int constraint cents_not_negative check (cents >= 0))");
+  const db = drizzle(async (statement, values) => ({ rows: sqlite.prepare(statement).all(...values) }));
   // The bank closes each connection, a proxy answers for the mail provider, and the webhooks never answer.
   const server = createServer(({ url = "", socket }, response) => {
     if (url.startsWith("/bank")) socket.destroy();
@@ -66,9 +66,9 @@ export async function startFaults(): Promise<Faults> {
         await fetch(`${url}/hooks/${order}`, { method: "POST", signal: AbortSignal.timeout(20) });
       },
     },
-    async close() {
+    close() {
       server.close().closeAllConnections();
-      await postgres.close();
+      sqlite.close();
     },
   };
 }

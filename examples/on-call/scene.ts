@@ -40,6 +40,6 @@ export async function startScene({ isBrief = false } = {}): Promise<Scene> {
     await stop();
     throw error;
   } finally {
-    await faults.close();
+    faults.close();
   }
 }

@@ -82,9 +82,7 @@ it("what failed last night?", async () => {
     /Failed jobs.*fetch failed.*payments\s+dead\s+12 h ago\s+118\s.*SyntaxError.*emails\s+dead\s+9 h ago\s+64\s.*TimeoutError.*retrying.*ENOENT.*Failed attempts.*fetch failed.*354/s,
   );
   expect(await clicks()).toBe(1);
-  await see(
-    /Failed query +← duplicate key value violates unique constraint "orders_pkey"[^←]*\s22\s.*orders_cents_check[^←]*\s6\s/s,
-  );
+  await see(/Failed query +← .*UNIQUE constraint failed: orders.id[^←]*\s22\s.*cents_not_negative[^←]*\s6\s/s);
   expect(await page.getByText("no cause").count()).toBe(0);
   await inspect("failures");
   await follow("Newest");
@@ -117,11 +115,11 @@ it.each(["Failed jobs", "Failed attempts"])("where in the code did one of the %s
 it("what happened to one of those jobs?", async () => {
   await follow("orders");
   await card("Failed jobs").locator("a.error").first().click();
-  await see(/22 found.*failed 3 times: DrizzleQueryError.*← duplicate key value/s);
+  await see(/22 found.*failed 3 times: DrizzleQueryError.*← .*UNIQUE/s);
   await inspect("group");
   await rows().first().getByRole("link").click();
   await see(
-    /Last error.*duplicate key value.*Timeline.*Sent to orders.*Attempt 1\s+failed.*took [\d.]+ s · on worker-\d\s+DrizzleQueryError.*Attempt 2\s+failed.*Attempt 3\s+dead.*Now\s+dead letter in dead-letters/s,
+    /Last error.*UNIQUE constraint.*Timeline.*Sent to orders.*Attempt 1\s+failed.*took [\d.]+ s · on worker-\d\s+DrizzleQueryError.*Attempt 2\s+failed.*Attempt 3\s+dead.*Now\s+dead letter in dead-letters/s,
   );
   expect(await page.evaluate("document.body.innerText")).not.toMatch(/\dT\d\d:|[a-z](At|Id|Count)\b|Redrive/);
   await inspect("timeline");
