@@ -14,7 +14,7 @@ const TITLES = {
   consumer: "Consumer",
   timer: "Timer",
   source: "From",
-  error: "Error",
+  error: "Reason",
   since: "Since",
   until: "Until",
 };
