@@ -147,7 +147,7 @@ describe("the last step", () => {
 
   it("is given up after retryForMs, which uses up no delivery", async () => {
     const { start, outcome, log, items } = await withJob({ retryForMs: 500 });
-    start((tx) => log.lastIndexOf("work") === 0 && tx.query(endOwnConnection));
+    start((tx, runs) => runs < 5 && log.lastIndexOf("work") === 0 && tx.query(endOwnConnection));
     expect(await outcome()).toMatchObject({ state: "done" });
     expect([log, await items()]).toEqual([["work", "step", "step", "work", "step"], ["a"]]);
   });
