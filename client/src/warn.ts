@@ -1,10 +1,11 @@
-const given = new Set<string>();
+/** The texts that this process has warned of. */
+export const givenWarnings: Set<string> = new Set();
 
 /**
  * Tells the developer of a mistake that stops nothing, once for each text in a process. Node prints it, unless it was started with
  * `--disable-warning=<code>`.
  */
 export const warnOnce = (code: `CAIRN_${string}`, message: string): void => {
-  if (!given.has(message)) process.emitWarning(message, { type: "CairnWarning", code });
-  given.add(message);
+  if (!givenWarnings.has(message)) process.emitWarning(message, { type: "CairnWarning", code });
+  givenWarnings.add(message);
 };

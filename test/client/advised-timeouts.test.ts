@@ -1,7 +1,7 @@
 // tags: slow needs-pgbouncer
 /** The manual's timeouts work through PgBouncer, and the client warns of a pool that has only the driver's. */
 import { beforeEach, expect, it, onTestFinished, vi } from "vitest";
-import * as warn from "../../client/src/warn.ts";
+import { givenWarnings } from "../../client/src/warn.ts";
 import { advisedSqlFor, advisedTimeouts } from "../support/advised-timeouts.ts";
 import { startPgbouncer } from "../support/servers/postgres.ts";
 import { useInlineService } from "./inline-service.ts";
@@ -15,8 +15,10 @@ const { query_timeout, ...ofServer } = advisedTimeouts();
 let codes: string[] = [];
 beforeEach(() => {
   codes = [];
-  const spy = vi.spyOn(warn, "warnOnce").mockImplementation((code) => void codes.push(code));
-  return () => spy.mockRestore();
+  // A process gives each text only once, but here each occasion counts.
+  vi.spyOn(givenWarnings, "has").mockReturnValue(false);
+  vi.spyOn(process, "emitWarning").mockImplementation((_, about) => void codes.push(Object(about).code));
+  return () => vi.restoreAllMocks();
 });
 
 const warnings = (): number => codes.filter((code) => code === "CAIRN_QUERY_TIMEOUT").length;

@@ -6,7 +6,8 @@ import { describe, it, vi } from "vitest";
 import { fromKysely } from "../../client/src/databases/postgres/adapters/kysely.ts";
 import { fromPrisma } from "../../client/src/databases/postgres/adapters/prisma.ts";
 import { fromSequelize } from "../../client/src/databases/postgres/adapters/sequelize.ts";
-import type { Database, Transaction } from "../../client/src/postgres.ts";
+import { type Database, type Transaction, withPostgres } from "../../client/src/postgres.ts";
+import { givenWarnings } from "../../client/src/warn.ts";
 import { useInlineService } from "./inline-service.ts";
 import { loadOrms } from "./orms.ts";
 import { insert, type Shop, useShops } from "./shop.ts";
@@ -196,13 +197,12 @@ describe("an adapter that can't close its connections gets a warning", () => {
   const listen = () => {
     const warn = vi.spyOn(process, "emitWarning").mockImplementation(() => {});
     onTestFinished(() => warn.mockRestore());
-    // Each text is given once in a process, so the module is loaded again.
-    vi.resetModules();
+    // Each text is given once in a process.
+    givenWarnings.clear();
     return () =>
       warn.mock.calls.filter(([, about]) => Object(about).code === "CAIRN_HIDDEN_CONNECTIONS").map(([text]) => text);
   };
   const open = async ({ cairn, name }: Shop, database: Database<unknown>) => {
-    const { withPostgres } = await import("../../client/src/postgres.ts");
     const db = await withPostgres(cairn, database, { schema: name, recoverEverySeconds: 0 });
     onTestFinished(() => db.stop());
     return db;
