@@ -1,3 +1,4 @@
+// tags: slow
 import { afterAll, describe, expect, it } from "vitest";
 import * as responses from "../../../shared/api/responses.ts";
 import { routes } from "../../../shared/api/routes.ts";

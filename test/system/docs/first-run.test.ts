@@ -1,4 +1,4 @@
-// tags: needs-time
+// tags: slow needs-time
 /** The main job, on any machine: this file needs no PostgreSQL. */
 import { execFile } from "node:child_process";
 import { promisify } from "node:util";

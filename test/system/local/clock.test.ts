@@ -1,3 +1,4 @@
+// tags: slow
 /** The machine's clock was ahead, and is corrected. */
 import { expect, it, onTestFinished, vi } from "vitest";
 import { startTimers } from "../../../local/triggers/timers.ts";

@@ -1,3 +1,4 @@
+// tags: slow
 /** Repeated `kill -9` of a local service under load. `KILLS` sets how often; the default is 3. */
 import { mkdtemp, rm } from "node:fs/promises";
 import { tmpdir } from "node:os";

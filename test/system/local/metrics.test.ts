@@ -1,3 +1,4 @@
+// tags: slow
 import { expect, onTestFinished, test } from "vitest";
 import { Family } from "../../../local/metrics/exposition.ts";
 import { QueueTotals } from "../../../local/metrics/queue-totals.ts";
