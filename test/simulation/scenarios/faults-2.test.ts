@@ -1,4 +1,4 @@
-// tags: long
+// tags: slow needs-time
 import { testScenarios } from "./suite.ts";
 
 testScenarios("faults", 2, 2);

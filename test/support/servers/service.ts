@@ -4,7 +4,6 @@ import { mkdtemp, rm } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { join, resolve } from "node:path";
 import { fileURLToPath } from "node:url";
-import { isFull } from "../suite/size.ts";
 import { bundleOf } from "./bundle.ts";
 
 export interface ServiceWanted {
@@ -43,14 +42,14 @@ export interface SharedEngines extends Running {
 }
 
 /**
- * Starts the service and waits until it listens. Rejects with the service's output if that fails. A benchmark or a full run starts
- * its sources, like `npm start`. Other tests start a bundle, like the package.
+ * Starts the service and waits until it listens. Rejects with the service's output if that fails. A benchmark starts its sources,
+ * like `npm start`. Tests start a bundle, like the package.
  */
 export async function startService(wanted: ServiceWanted = {}): Promise<Service> {
   const env = { PORT: String(wanted.port ?? 0), ...wanted.env };
   const script = join(wanted.root ?? join(import.meta.dirname, "../../.."), "local/start.ts");
   const [running, said] = await launch(
-    process.env.VITEST && !isFull ? await bundleOf(script) : script,
+    process.env.VITEST ? await bundleOf(script) : script,
     wanted.dataDir,
     env,
     /^Cairn listens on (?<baseUrl>\S+)$/m,

@@ -1,27 +1,60 @@
-/** Keeps a run short: long files begin first, and the report names the slowest. */
-import { relative } from "node:path";
+/** Lets vitest order and divide the files by their recorded durations, and measures those again. */
+import { hash } from "node:crypto";
+import { existsSync, mkdirSync, readFileSync, renameSync, writeFileSync } from "node:fs";
+import { dirname, join, relative } from "node:path";
 import { BaseSequencer, type Reporter, type TestSpecification } from "vitest/node";
-import { filesWith } from "./tags.ts";
+import { type Durations, type FileRun, longestFirst, nameOf, partsOf, recorded, renewed } from "./durations.ts";
+import { isFull } from "./size.ts";
+import { allFiles, root } from "./tags.ts";
 
-export class LongestFirst extends BaseSequencer {
+const size = isFull ? "full" : "sample";
+
+export class ByDuration extends BaseSequencer {
+  override async shard(files: TestSpecification[]): Promise<TestSpecification[]> {
+    const { index, count } = this.ctx.config.shard ?? { index: 1, count: 1 };
+    return (partsOf(files.map(runOf), count, size)[index - 1] ?? []).map(({ specification }) => specification);
+  }
+
+  /** A full run shuffles the short files, to show that none needs another before it. */
   override async sort(files: TestSpecification[]): Promise<TestSpecification[]> {
-    const long = filesWith("long");
-    const isLong = ({ moduleId }: TestSpecification): number =>
-      Number(long.includes(relative(this.ctx.config.root, moduleId)));
-    return (await super.sort(files)).toSorted((a, b) => isLong(b) - isLong(a));
+    const runs = (await super.sort(files)).map(runOf);
+    if (isFull) runs.sort((a, b) => rankOf(a) - rankOf(b));
+    return longestFirst(runs, size).map(({ specification }) => specification);
   }
 }
 
-export const slowestFiles: Reporter = {
+const runOf = (specification: TestSpecification): FileRun & { readonly specification: TestSpecification } => ({
+  file: relative(root, specification.moduleId),
+  project: specification.project.name,
+  specification,
+});
+
+const rankOf = (run: FileRun): number =>
+  hash("sha1", `${process.env.SEED ?? 1} ${nameOf(run)}`, "buffer").readUInt32BE();
+
+/** Each run adds to it. It is not the record itself, which must stay the same for all parts of a run. */
+const report = join(root, "reports/durations.json");
+
+/** Notes the durations of the files that ran whole. After a long run, it also names the slowest. */
+export const durationsReporter: Reporter = {
   onTestRunEnd(modules) {
-    const lines = modules
-      .map((module) => ({ module, ms: module.diagnostic().collectDuration + module.diagnostic().duration }))
-      .sort((a, b) => b.ms - a.ms)
-      .slice(0, 10)
-      .map(
-        ({ module, ms }) =>
-          `${(ms / 1_000).toFixed(0).padStart(6)} s  ${module.relativeModuleId} (${module.project.name})`,
-      );
+    const measured = modules
+      .filter((module) => module.state() === "passed" && !module.project.config.testNamePattern)
+      .map((module) => ({
+        file: module.relativeModuleId,
+        project: module.project.name,
+        seconds: (module.diagnostic().collectDuration + module.diagnostic().duration) / 1_000,
+      }))
+      .sort((a, b) => b.seconds - a.seconds);
+    const old: Durations = existsSync(report) ? JSON.parse(readFileSync(report, "utf8")) : recorded;
+    const text = JSON.stringify({ ...old, [size]: renewed(old[size], measured, allFiles) }, null, 2);
+    mkdirSync(dirname(report), { recursive: true });
+    // Another run may be reading it.
+    writeFileSync(`${report}.${process.pid}`, `${text}\n`);
+    renameSync(`${report}.${process.pid}`, report);
+
+    if (!isFull && process.env.SUITE !== "slow") return;
+    const lines = measured.slice(0, 10).map((run) => `${run.seconds.toFixed(0).padStart(6)} s  ${nameOf(run)}`);
     console.log(`The ten slowest files:\n${lines.join("\n")}`);
   },
 };

@@ -9,7 +9,6 @@ export type Repeat = (typeof repeats)[number];
 const known = [
   ...([
     "slow",
-    "long",
     "nightly",
     "needs-caddy",
     "needs-chromium",

@@ -9,7 +9,7 @@ export const LONG_LIMIT_MS = 900_000;
 
 const longFolders =
   /^test\/(api\/fuzz|simulation|system\/(bench|cdk|console|examples|packages|rehearsal|replicas|upgrade))\//;
-const longTags: readonly Tag[] = ["needs-time", "long", "nightly"];
+const longTags: readonly Tag[] = ["needs-time", "nightly"];
 
 export const needsTime = (file: string, tags: readonly Tag[]): boolean =>
   longFolders.test(file) || tags.some((tag) => longTags.includes(tag));

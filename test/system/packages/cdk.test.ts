@@ -1,4 +1,4 @@
-// tags: long
+// tags: slow needs-time
 /** `cairn-cdk` in an empty project, from its tarball. */
 import { globSync, readFileSync } from "node:fs";
 import { join } from "node:path";

@@ -1,4 +1,4 @@
-// tags: long
+// tags: slow needs-time
 /** `cairn-server` in empty projects, installed as its users do it. */
 
 import { type ChildProcess, spawn } from "node:child_process";

@@ -1,4 +1,4 @@
-// tags: long needs-pgbouncer
+// tags: slow needs-time needs-pgbouncer
 /** What an operator does to the database while traffic runs. The tests mostly wait for timeouts, so they run side by side. */
 import { spawn } from "node:child_process";
 import { once } from "node:events";

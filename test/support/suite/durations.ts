@@ -1,0 +1,65 @@
+/**
+ * How many seconds a test file takes. `durations.json` has the long ones: under `sample` as CI runs them, and under `full` where
+ * `npm run test:all` takes another time. The figures decide only when a file begins, and to which part of a run it belongs.
+ */
+import record from "./durations.json" with { type: "json" };
+
+/** A test file in one project of `vitest.config.ts`. */
+export interface FileRun {
+  readonly file: string;
+  readonly project: string;
+}
+
+export type Durations = Readonly<Record<"sample" | "full", Readonly<Record<string, number>>>>;
+
+export type Size = keyof Durations;
+
+export const recorded: Durations = record;
+
+export const nameOf = ({ file, project }: FileRun): string => `${file} (${project})`;
+
+/** For a file that is short or new. */
+const usualSeconds = ({ project }: FileRun): number => (project === "quick" ? 2 : 10);
+
+export const secondsOf = (run: FileRun, size: Size): number =>
+  recorded[size][nameOf(run)] ?? recorded.sample[nameOf(run)] ?? usualSeconds(run);
+
+/** Replaces the figures of the measured files, and keeps only those of long files that still exist. */
+export function renewed(
+  old: Durations[Size],
+  measured: readonly (FileRun & { readonly seconds: number })[],
+  existing: readonly string[],
+): Durations[Size] {
+  const figures = new Map(Object.entries(old).filter(([name]) => existing.some((file) => name.startsWith(`${file} `))));
+  for (const run of measured) {
+    if (run.seconds >= 3 * usualSeconds(run)) figures.set(nameOf(run), Math.round(run.seconds));
+    else figures.delete(nameOf(run));
+  }
+  return Object.fromEntries([...figures].sort(([a], [b]) => (a < b ? -1 : 1)));
+}
+
+/**
+ * Divides the files into parts of about the same duration, whatever order they are given in. A part has neighbouring files of few
+ * projects, because each project starts its own processes.
+ */
+export function partsOf<T extends FileRun>(runs: readonly T[], count: number, size: Size): readonly (readonly T[])[] {
+  const keyOf = ({ project, file }: T): string => `${project}/${file}`;
+  const total = runs.reduce((sum, run) => sum + secondsOf(run, size), 0);
+  const parts = Array.from({ length: count }, (): T[] => []);
+  let before = 0;
+  for (const run of runs.toSorted((a, b) => (keyOf(a) < keyOf(b) ? -1 : 1))) {
+    const seconds = secondsOf(run, size);
+    parts[Math.floor(((before + seconds / 2) / total) * count)]?.push(run);
+    before += seconds;
+  }
+  return parts;
+}
+
+/**
+ * Long files begin first, so that none runs alone at the end. The files of a project stay together, because vitest ends a process
+ * when the next file belongs to another project. Files of equal duration keep their order.
+ */
+export function longestFirst<T extends FileRun>(runs: readonly T[], size: Size): readonly T[] {
+  const sorted = runs.toSorted((a, b) => secondsOf(b, size) - secondsOf(a, size));
+  return [...Map.groupBy(sorted, ({ project }) => project).values()].flat();
+}
