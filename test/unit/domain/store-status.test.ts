@@ -147,8 +147,8 @@ describe("rule 5: never in a cluster", () => {
   });
 
   it("wins if there is no other", () => {
-    for (const of of [status(), status({ state: "empty" }), member(5n, 0n, 1n), shutDown("S", status())]) {
-      expect(choose({ a: of })).toEqual({ outcome: "best", best: "a", verdicts: ["best"] });
+    for (const only of [status(), status({ state: "empty" }), member(5n, 0n, 1n), shutDown("S", status())]) {
+      expect(choose({ a: only })).toEqual({ outcome: "best", best: "a", verdicts: ["best"] });
     }
   });
 
