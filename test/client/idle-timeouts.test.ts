@@ -68,7 +68,7 @@ async function expectOneRun(
   expect([shop.errors.at(-1), await shop.items()]).toEqual([reason, []]);
 }
 
-const untilAborted = (signal: AbortSignal) => signal.aborted || once(signal, "abort");
+const untilAborted = async (signal: AbortSignal) => void (signal.aborted || (await once(signal, "abort")));
 const blockThread = () => void Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, SECONDS * 1_000 + 1_000);
 
 it.for(Object.keys(allAdapters).flatMap((title) => settings.map((setting) => [title, setting] as const)))(

@@ -30,7 +30,11 @@ async function withJob({ retryForMs = 30_000, pool = {} as pg.PoolConfig, postgr
   return {
     ...{ ...shop, db, connections, log },
     outcome: () => shop.queue.outcome("a", patiently),
-    start(step: (tx: Tx, runs: number) => unknown, work = (_: Message): unknown => {}, options: ConsumeOptions = {}) {
+    start(
+      step: (tx: Tx, runs: number) => unknown,
+      work = (_: Message): unknown => undefined,
+      options: ConsumeOptions = {},
+    ) {
       const handler: LongHandler<unknown, Tx> = async (message) => {
         log.push("work");
         await work(message);
