@@ -2,7 +2,7 @@
 import { describe, it } from "vitest";
 import { withDynamo } from "../../client/src/dynamodb.ts";
 import { useDynamo } from "./dynamo.ts";
-import { backlogOf, faults, packsOf, type Store, sqlOf, useKills } from "./kills.ts";
+import { backlogOf, faults, longJobsOf, packsOf, type Store, sqlOf, useKills } from "./kills.ts";
 import type { Shop } from "./shop.ts";
 import { databaseName } from "./sql/database.ts";
 import { postgresOnly } from "./sql/server.ts";
@@ -16,7 +16,7 @@ async function dynamoOf({ cairn, quick: { onError } }: Shop): Promise<Store> {
   return {
     on: "dynamodb",
     // prepare, the writes with the record, the commit at the service, and the record's TTL.
-    steps: { send: 4, consume: 4, backlog: 4 },
+    steps: { send: 4, consume: 4, backlog: 4, long: 4 },
     env: dynamo.env,
     recover: async () => (await withDynamo(cairn, dynamo.client(), options)).recover(),
     items: async () => (await dynamo.scan("items")).map(({ id }) => id),
@@ -27,6 +27,10 @@ describe("row and message agree if the process, service or database fails at any
   it(`on ${databaseName}`, () => expectAgreement(sqlOf, faults));
 
   it("in a consumer with a backlog", () => expectAgreement(backlogOf, faults));
+
+  it("in a long job", () => expectAgreement(longJobsOf, faults));
+
+  postgresOnly.it("in a long job with the outbox", () => expectAgreement((shop) => longJobsOf(shop, true), faults));
 
   postgresOnly.it("in a pack", () => expectAgreement(packsOf, faults));
 

@@ -5,8 +5,9 @@ import { freePort } from "../../local/storage/free-port.ts";
 import { useService } from "../support/service.ts";
 import { isFull } from "../support/suite/size.ts";
 import { isPart, PARTS } from "./crowd.ts";
+import { isInOrder } from "./long-trace.ts";
 import { aMinuteLater, intercept, type Shop, useShops } from "./shop.ts";
-import { byDialect } from "./sql/database.ts";
+import { byDialect, isPostgres } from "./sql/database.ts";
 import type { Reached, Scenario } from "./victim.ts";
 
 export const faults = [
@@ -52,6 +53,21 @@ export const backlogOf = (shop: Shop): Store => ({
   steps: { backlog: byDialect({ postgres: 4, mysql: 9 }) },
 });
 
+/** From the end of the slow work to the commit that also acquires. On MySQL, each send uses the outbox. */
+export const longJobsOf = (shop: Shop, outbox = !isPostgres): Store => ({
+  ...sqlOf(shop),
+  ...(outbox && isPostgres && { on: "outbox" }),
+  steps: { long: byDialect({ postgres: outbox ? 7 : 5, mysql: 14 }) },
+  async recover() {
+    const db = await shop.open({ outbox });
+    await db.recover();
+    if (outbox) await db.flush();
+  },
+});
+
+/** If one of these strikes a long job before its prepare, only its last step may run again. */
+const OF_DATABASE: readonly Scenario["fault"][] = ["connection killed", "refused"];
+
 /** One for the handler, one for an answer that is lost, and one that shows that the consumer goes on. */
 const BACKLOG = [1, 2, 3];
 
@@ -64,11 +80,15 @@ export const scenariosOf = (
     const one = { on, does, fault, step, item: `${name}-${does}-${fault.replace(" ", "-")}-${step}` };
     // What a fault begins, a kill may end.
     const killed = { ...one, killedAfter: step + 1, item: `${one.item}-then-killed` };
+    if (does === "long" && !isFull) return fault === "killed after" || OF_DATABASE.includes(fault) ? one : [];
     // CI tries both for a lost answer, and otherwise lets them take turns.
     const both =
       fault === "answer lost" || isFull ? [one, killed] : [(step + Number(does === "send")) % 2 === 0 ? one : killed];
     return fault.startsWith("killed") ? [one] : both;
   });
+
+const hasBacklog = (does: Scenario["does"]) => does === "backlog" || does === "long";
+const sendsOn = (does: Scenario["does"]) => does === "pack" || does === "long";
 
 const shareOf = (rows: number) => (rows === 0 ? "none" : rows < PARTS.length ? "some" : "all");
 
@@ -91,10 +111,9 @@ export const useKills = async (serviceEnv: Record<string, string> = {}) => {
         if (race !== undefined) continue;
         await shop.cairn.queue(item).create();
         if (does === "consume") await shop.cairn.queue(item).send(item);
-        if (does === "backlog") await shop.cairn.queue(item).sendAll(BACKLOG.map((body) => ({ body })));
-        if (does !== "pack") continue;
-        await shop.cairn.queue(`${item}-out`).create();
-        await shop.cairn.queue(item).sendAll(PARTS.map((part) => ({ body: `${item}/${part}` })));
+        if (hasBacklog(does)) await shop.cairn.queue(item).sendAll(BACKLOG.map((body) => ({ body })));
+        if (sendsOn(does)) await shop.cairn.queue(`${item}-out`).create();
+        if (does === "pack") await shop.cairn.queue(item).sendAll(PARTS.map((part) => ({ body: `${item}/${part}` })));
       }
     });
     const env = { ...process.env, ...store.env, SQL_SETTINGS: JSON.stringify(shop.settings), CAIRN_URL: shop.url };
@@ -109,7 +128,7 @@ export const useKills = async (serviceEnv: Record<string, string> = {}) => {
     expect(await new Promise((ended) => child.once("close", (_, signal) => ended(signal)))).toBe("SIGKILL");
     // How many calls end the parts of a pack depends on the machine.
     for (const [at, { step, does }] of scenarios.entries())
-      if (step === -1 && does === "backlog")
+      if (step === -1 && hasBacklog(does))
         expect(reached[at]?.joinedAt, "the faults reach the commit that acquires").toBeLessThan(
           Number(store.steps[does]),
         );
@@ -136,10 +155,15 @@ export const useKills = async (serviceEnv: Record<string, string> = {}) => {
       }),
     );
     const waiting = [...calm, ...struck];
+    const reached = new Map<Scenario, Reached | undefined>();
     // In a full run, each scenario has a process of its own, and a restart of the service also strikes those beside it.
     await Promise.all(
       Array.from({ length: isFull ? 4 : 1 }, async () => {
-        while (waiting.length > 0) await run(shop, store, waiting.splice(0, isFull ? 1 : 70));
+        while (waiting.length > 0) {
+          const some = waiting.splice(0, isFull ? 1 : 70);
+          const reports = await run(shop, store, some);
+          for (const [at, one] of some.entries()) reached.set(one, reports[at]);
+        }
       }),
     );
     await Promise.all([turns, shop.waitForLocks()]);
@@ -161,10 +185,24 @@ export const useKills = async (serviceEnv: Record<string, string> = {}) => {
         consume: 1 - rowsOf(one),
         pack: PARTS.length - rowsOf(one),
         backlog: BACKLOG.length - rowsOf(one),
+        long: BACKLOG.length - rowsOf(one),
       };
       expect.soft(available + leased + held, one.item).toBe(left[one.does]);
-      if (one.does === "pack")
+      if (sendsOn(one.does))
         expect.soft((await shop.bodiesOn(`${one.item}-out`)).sort(), one.item).toEqual(itemsOf(one).sort());
+      const { trace = [], isStruckEarly } = reached.get(one) ?? {};
+      expect.soft(trace, one.item).toSatisfy(isInOrder);
+      // Only the first delivery writes, so the row shows that the slow work was not lost.
+      if (isStruckEarly && OF_DATABASE.includes(one.fault) && one.killedAfter === undefined)
+        expect.soft(rowsOf(one), `${one.item}: ${trace}`).toBe(1);
+    }
+    // DynamoDB gets its first request after the prepare.
+    if (kinds.includes("long") && store.on !== "dynamodb") {
+      const repeated = struck.filter((one) => reached.get(one)?.trace.join().includes("step,step,prepare"));
+      expect(
+        repeated.map(({ fault }) => fault),
+        "the faults that have repeated a last step",
+      ).toEqual(expect.arrayContaining([...OF_DATABASE]));
     }
     expect(await inDoubt(), "in doubt after the recovery").toEqual([]);
     for (const does of kinds) {

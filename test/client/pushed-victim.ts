@@ -1,4 +1,5 @@
 /** A handler for `cairn start --push`. A message can make it kill the process, and with it the dispatcher, at its first delivery. */
+import type { DatabaseTransactions } from "../../client/src/db/transactions.ts";
 import { Cairn, type Message, type Outgoing } from "../../client/src/index.ts";
 import { driver } from "./sql/database.ts";
 import { insert } from "./sql/statements.ts";
@@ -36,7 +37,7 @@ const onSql = async () => {
     await tx.query(insert, [message.body]);
     await answer(message, tx);
   };
-  return { single: db.handler(handle), batch: db.batchHandler(forEach(handle)) };
+  return handlersOf(db, handle);
 };
 
 const onDynamo = async () => {
@@ -47,16 +48,20 @@ const onDynamo = async () => {
     tx.put({ Item: { id: crypto.randomUUID(), item: message.body } });
     return answer(message, tx);
   };
-  return { single: db.handler(handle), batch: db.batchHandler(forEach(handle)) };
+  return handlersOf(db, handle);
 };
 
-const forEach =
-  <Tx>(handle: (message: Message, tx: Tx) => unknown) =>
-  async (messages: readonly Message[], tx: Tx): Promise<void> => {
+const handlersOf = <Tx>(db: DatabaseTransactions<Tx>, handle: (message: Message, tx: Tx) => unknown) => ({
+  single: db.handler(handle),
+  long: db.longHandler((message) => (tx) => handle(message, tx)),
+  batch: db.batchHandler(async (messages, tx) => {
     for (const message of messages) await handle(message, tx);
-  };
+  }),
+});
 
-const { single, batch } = await (process.env.DATABASE === "dynamodb" ? onDynamo() : onSql());
+const { single, long, batch } = await (process.env.DATABASE === "dynamodb" ? onDynamo() : onSql());
 
-export const handler: typeof single = (event, context) =>
-  (JSON.stringify(event).includes("in a batch") ? batch : single)(event, context);
+export const handler: typeof single = (event, context) => {
+  const text = JSON.stringify(event);
+  return (text.includes("in a batch") ? batch : text.includes("a long job") ? long : single)(event, context);
+};

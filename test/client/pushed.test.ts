@@ -7,14 +7,14 @@ import { withDynamo } from "../../client/src/dynamodb.ts";
 import { Cairn } from "../../client/src/index.ts";
 import { freePort } from "../../local/storage/free-port.ts";
 import { startService } from "../support/servers/service.ts";
-import { sampleOf } from "../support/suite/size.ts";
+import { isFull, sampleOf } from "../support/suite/size.ts";
 import { useDynamo } from "./dynamo.ts";
 import { databaseName, driver, isPostgres } from "./sql/database.ts";
 import { useSqlServer } from "./sql/server.ts";
 
 const sql = useSqlServer();
 const dynamo = useDynamo();
-const args = ["work", "batches"].flatMap((queue) => [
+const args = ["work", "batches", "long"].flatMap((queue) => [
   "--push",
   `${queue}=${new URL("./pushed-victim.ts", import.meta.url)}`,
 ]);
@@ -24,6 +24,7 @@ const steps = ["before prepare", "after prepare", "before commit", "after commit
 const stepsOfBatches = ["after prepare", "before commit"];
 const bodiesOf = (step: string) => [1, 2, 3].map((n) => `${step} ${n}`);
 const batchOf = (step: string) => bodiesOf(`in a batch, ${step}`);
+const longJobsOf = (step: string) => bodiesOf(`a long job, ${step}`);
 
 /** The lease of a killed dispatcher lasts a minute. */
 const aMinuteAhead = { NODE_OPTIONS: "--import=data:text/javascript,Date.now=(now=>()=>now()+60000)(Date.now)" };
@@ -47,7 +48,7 @@ const databases = [
 ].filter(({ name }) => isPostgres || name === databaseName);
 
 it.concurrent.for(databases)(
-  "db.handler and db.batchHandler write each row once unless its job is cancelled, and keep the order of a group, while the dispatcher is killed: $name",
+  "db.handler, db.batchHandler and db.longHandler write each row once unless its job is cancelled, and keep the order of a group, while the dispatcher is killed: $name",
   async (database, { expect, onTestFinished }) => {
     await database.create();
     const dataDir = mkdtempSync(join(tmpdir(), "cairn-pushed-"));
@@ -60,7 +61,7 @@ it.concurrent.for(databases)(
     let service = await startService(wanted);
     onTestFinished(() => service.stop().then(() => rmSync(dataDir, { recursive: true })));
     const cairn = new Cairn({ url: service.baseUrl, retryForMs: 120_000 });
-    for (const name of ["work", "batches", "answers", "cancels"]) await cairn.queue(name).create();
+    for (const name of ["work", "batches", "long", "answers", "cancels"]) await cairn.queue(name).create();
     const bodiesOn = async (queue: string) => {
       const { messages } = await cairn.connection.call<{ messages: { body: string }[] }>(
         "GET",
@@ -74,6 +75,11 @@ it.concurrent.for(databases)(
         ...steps.map((step) => ({ queue: "work", step, sent: bodiesOf(step).map((body) => ({ body, group: step })) })),
         // Without a group, the messages of one send share an event.
         ...stepsOfBatches.map((step) => ({ queue: "batches", step, sent: batchOf(step).map((body) => ({ body })) })),
+        ...(isFull ? steps : ["before commit"]).map((step) => ({
+          queue: "long",
+          step,
+          sent: longJobsOf(step).map((body) => ({ body })),
+        })),
       ],
       database.every,
     );
@@ -100,7 +106,7 @@ it.concurrent.for(databases)(
       .poll(() => db.recoveryHandler().then(() => bodiesOn("answers")), { interval: 1_000, timeout: 180_000 })
       .toHaveLength(all.length);
 
-    expect([await bodiesOn("work"), await bodiesOn("batches")]).toEqual([[], []]);
+    expect(await Promise.all(["work", "batches", "long"].map(bodiesOn))).toEqual([[], [], []]);
     expect((await database.rows()).flatMap(({ item }) => item ?? []).sort()).toEqual(all);
     expect(await cairn.queue("work").outcome("cancel before prepare")).toMatchObject({ cancelled: true });
     const answers = await bodiesOn("answers");

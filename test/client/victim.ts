@@ -5,10 +5,13 @@
 import { AsyncLocalStorage } from "node:async_hooks";
 import { once } from "node:events";
 import { flushCompileCache } from "node:module";
+import type { DynamoTransaction } from "../../client/src/dynamodb.ts";
 import { Cairn, type Message, type Outgoing } from "../../client/src/index.ts";
+import type { Transaction } from "../../client/src/postgres.ts";
 import { meetingOf, PARTS } from "./crowd.ts";
 import { eventOf } from "./events.ts";
 import { run as runKind, type Work } from "./kinds.ts";
+import { type Trace, traced } from "./long-trace.ts";
 import { driver } from "./sql/database.ts";
 import { insert } from "./sql/statements.ts";
 
@@ -18,8 +21,9 @@ export interface Scenario {
   /**
    * `pack`: the transactions of a pack each accept a message, and send its body to the queue `<item>-out`.
    * `backlog`: a consumer handles the first of several messages, so its commit also acquires the next.
+   * `long`: the same with `consumeLong`. Its last step also sends the item to the queue `<item>-out`.
    */
-  readonly does: "send" | "consume" | "pack" | "backlog";
+  readonly does: "send" | "consume" | "pack" | "backlog" | "long";
   /** From 0. */
   readonly step: number;
   readonly fault: "killed before" | "killed after" | "answer lost" | "service killed" | "connection killed" | "refused";
@@ -35,7 +39,7 @@ export interface Race {
 }
 
 /** What the process reports of each scenario before it ends. */
-export type Reached = Pick<Victim, "steps" | "joinedAt" | "cancelAnswer">;
+export type Reached = Pick<Victim, "steps" | "joinedAt" | "cancelAnswer" | "trace" | "isStruckEarly">;
 
 /** The faults that only a database has. */
 interface Faults {
@@ -43,7 +47,7 @@ interface Faults {
   readonly refusal: object;
 }
 
-/** With the outbox, only these are steps. `outbox-kill-matrix.test.ts` has the others of a hand-over. */
+/** In a send with the outbox, only these are steps. `outbox-kill-matrix.test.ts` has the others of a hand-over. */
 const OUTBOX_STEPS = [/^commit$/, /\/prepare$/, /^commit$/, /\/commit$/];
 
 const options = { recoverEverySeconds: 0, onError: () => {} };
@@ -58,6 +62,10 @@ class Victim {
   /** The step at which a commit has also acquired. */
   joinedAt: number | undefined;
   cancelAnswer: string | undefined;
+  /** Of a long job's first delivery. */
+  readonly trace: Trace = [];
+  /** The fault has come at a statement before that job's prepare. */
+  isStruckEarly = false;
   #cancelling: Promise<void> | undefined;
   readonly #scenario: Scenario;
   /** Restarts for other processes can follow each other for a long time. */
@@ -70,6 +78,7 @@ class Victim {
   async run(): Promise<void> {
     const { does, race } = this.#scenario;
     if (race !== undefined) await this.#inRace(race);
+    else if (does === "long") await this.#asLongJob();
     else await (does === "pack" ? this.#inPack() : does === "backlog" ? this.#withBacklog() : this.#alone());
     await this.#die();
   }
@@ -99,6 +108,32 @@ class Victim {
     await second.promise;
   }
 
+  /** The steps begin when the slow work returns. It resolves when the slow work starts again, for this message or the next. */
+  async #asLongJob(): Promise<void> {
+    const { on, item } = this.#scenario;
+    const second = Promise.withResolvers<void>();
+    const handler = <Tx extends Outgoing>(write: (tx: Tx) => unknown) => {
+      const first = traced(this.trace, async (_, tx: Tx) => {
+        await write(tx);
+        await tx.send(`${item}-out`, item);
+      });
+      return (message: Message) => {
+        if (this.steps >= 0) return new Promise<never>(() => second.resolve());
+        this.steps = 0;
+        return first(message);
+      };
+    };
+    const settings = { leaseSeconds: 300, onError: options.onError };
+    if (on === "dynamodb") {
+      const put = handler((tx: DynamoTransaction) => tx.put({ Item: { id: item } }));
+      (await this.#openDynamo()).consumeLong(item, put, settings);
+    } else {
+      const add = handler((tx: Transaction<unknown>) => tx.query(insert, [item]));
+      (await this.#openSql()).consumeLong(item, add, settings);
+    }
+    await second.promise;
+  }
+
   /** As with a backlog, it resolves when the next transaction starts, or when the function has answered its event. */
   async #inRace({ method }: Race): Promise<unknown> {
     const { on, item } = this.#scenario;
@@ -120,6 +155,7 @@ class Victim {
   /** A call of the service. */
   call(url: string, send: () => Promise<Response>): Promise<Response> {
     const moment = this.#scenario.race?.cancel;
+    if (this.trace.length > 0 && url.endsWith("/prepare")) this.trace.push("prepare");
     if (moment === undefined || !url.endsWith("/prepare")) return this.step(url, send);
     this.steps = Math.max(this.steps, 0);
     return this.step(url, async () => {
@@ -161,14 +197,16 @@ class Victim {
 
   /** Runs one step with what is to happen there. */
   async step<T>(text: string, run: () => Promise<T>, faults?: Faults): Promise<T> {
-    const { on, step, fault, killedAfter } = this.#scenario;
+    const { on, does, step, fault, killedAfter } = this.#scenario;
     if (this.state === "dead") return this.#die();
     // How often a lease is renewed depends on the machine.
-    const isStep = on === "outbox" ? OUTBOX_STEPS[this.steps]?.test(text) : !text.endsWith("/extend");
+    const isStep =
+      on === "outbox" && does === "send" ? OUTBOX_STEPS[this.steps]?.test(text) : !text.endsWith("/extend");
     if (this.steps === -1 || !isStep) return run();
     const number = this.steps++;
     if (text.includes("/consumers/")) this.joinedAt ??= number;
     const isHere = number === step;
+    if (isHere) this.isStruckEarly = faults !== undefined && this.trace.length > 0 && !this.trace.includes("prepare");
     if (isHere && fault === "killed before") return this.#die();
     if (isHere && fault === "service killed") await this.#waitForRestart();
     if (isHere && fault === "connection killed") await faults?.killConnection();
@@ -192,13 +230,13 @@ class Victim {
   }
 
   #openSql() {
-    const { on, item } = this.#scenario;
+    const { on, does, item } = this.#scenario;
     const pool = driver.newPool({ ...JSON.parse(process.env.SQL_SETTINGS ?? ""), max: 5 }).on("error", () => {});
     driver.around(pool, (text, run, { id }) =>
       this.step(text, run, { killConnection: () => pool.query(driver.kill(id)), refusal: driver.conflict }),
     );
-    // A hand-over that stands still would keep the others from the same outbox.
-    const own = on === "outbox" && { outbox: true, schema: item };
+    // A hand-over that stands still would keep the others from the same outbox. Only a send waits for its own.
+    const own = on === "outbox" && { outbox: true, ...(does === "send" && { schema: item }) };
     return driver.open(this.#cairn, pool, { ...options, ...own });
   }
 
@@ -251,7 +289,7 @@ function goOn(): void {
   if (victims.every(({ state }) => state === "dead")) {
     // A process that is killed doesn't save its compiled code for the next one.
     flushCompileCache();
-    const reached = victims.map(({ steps, joinedAt, cancelAnswer }): Reached => ({ steps, joinedAt, cancelAnswer }));
+    const reached = victims.map((victim): Reached => ({ ...victim }));
     process.send?.(reached, () => process.kill(process.pid, "SIGKILL"));
   } else if (!hasAsked && victims.every(({ state }) => state !== "running")) {
     hasAsked = true;
