@@ -3,6 +3,7 @@ import { setTimeout as sleep } from "node:timers/promises";
 import { OutcomeUnknownError } from "../../../client/src/coordinator/outcome-unknown.ts";
 import { Cairn, type Message } from "../../../client/src/index.ts";
 import type { PushHandler, Transaction } from "../../../client/src/postgres.ts";
+import { type Trace, traced } from "../long-trace.ts";
 import { byDialect, isPostgres } from "../sql/database.ts";
 import type { Settings } from "../sql/server.ts";
 import { type Opened, openAdapter } from "./adapters.ts";
@@ -23,11 +24,14 @@ export interface Report {
   readonly item: string;
   readonly outcome: "committed" | "rolled back" | "unknown";
   readonly error?: string;
+  readonly trace?: Trace;
 }
 
 export type Event = Parameters<PushHandler>[0];
 
-let current: Case & Place & Opened & Pick<Flow, "call" | "outbox" | "nests" | "isFunction">;
+let current: Case & Place & Opened & Pick<Flow, "call" | "outbox" | "nests" | "isFunction" | "isLong">;
+/** Of the case's long job. */
+let trace: Trace = [];
 
 const ignore = (): void => {};
 const textOf = (error: unknown): string => String(error).replaceAll(/\s+/g, " ").slice(0, 200);
@@ -62,7 +66,7 @@ const reportOf = (item: string, calling: Promise<unknown>, isCertain = true): Pr
   );
 
 async function call(item: string, event: Event): Promise<Report> {
-  const { db, timeout, schema, queue, within, nests } = current;
+  const { db, timeout, schema, queue, within, nests, isLong } = current;
   const getRemainingTimeInMillis = (): number =>
     FUNCTION_MS - (clock.phase === "before the fault" ? 0 : performance.now() - clock.faultAtMs);
   const context = timeout === "remaining time" ? { getRemainingTimeInMillis } : undefined;
@@ -72,6 +76,7 @@ async function call(item: string, event: Event): Promise<Report> {
     ...atOnce,
     ...(timeout === "handlerTimeoutSeconds" && { handlerTimeoutSeconds: TIMEOUT_MS / 1_000 }),
   };
+  const long = traced(trace, handle);
   const calls: Record<Flow["call"], () => Promise<unknown>> = {
     async transaction() {
       const failureOfPart = await db.transaction<unknown>((tx) => (nests ? sellInParts(tx, item) : sell(tx, item)), {
@@ -88,13 +93,19 @@ async function call(item: string, event: Event): Promise<Report> {
         resolve();
         return handle(...given);
       };
-      const consumer = db.consume(schema, first, { ...controls, waitSeconds: 1, onError: ignore });
+      const work: typeof long = (message) => {
+        resolve();
+        return long(message);
+      };
+      const options = { ...controls, waitSeconds: 1, onError: ignore };
+      const consumer = isLong ? db.consumeLong(schema, work, options) : db.consume(schema, first, options);
       await promise;
       await consumer.stop();
       throw new Error("a consumer reports nothing");
     },
     async handler() {
-      const { batchItemFailures } = await db.handler(handle, controls)(event, context);
+      const handler = isLong ? db.longHandler(long, controls) : db.handler(handle, controls);
+      const { batchItemFailures } = await handler(event, context);
       if (batchItemFailures.length > 0) throw new Error("the handler has reported a failure");
     },
   };
@@ -102,7 +113,7 @@ async function call(item: string, event: Event): Promise<Report> {
   const report = await reportOf(item, calls[current.call](), current.call === "transaction");
   clock.phase = "outside the call";
   clearTimeout(timer);
-  return report;
+  return { ...report, trace };
 }
 
 /** On a busy machine, a short timeout also fires without a fault. A call that fails sooner than that has another cause. */
@@ -112,6 +123,14 @@ async function despiteTimeouts(attempt: (count: number) => Promise<boolean>, { t
     if (await attempt(count)) return true;
     if (!(timeout && timeouts[timeout].isShared) || performance.now() - startMs < TIMEOUT_MS - 5) return false;
   }
+}
+
+function tracePrepares({ connection }: Cairn): void {
+  const ordinary = connection.call.bind(connection);
+  connection.call = (method, path, options) => {
+    if (path.endsWith("/prepare")) trace.push("prepare");
+    return ordinary(method, path, options);
+  };
 }
 
 const functions = {
@@ -126,10 +145,12 @@ const functions = {
       onError: ignore,
       ...(timeout === "databaseTimeoutMs" && { databaseTimeoutMs: TIMEOUT_MS }),
     };
+    trace = [];
     let failure: unknown;
     const attempt = async (): Promise<boolean> => {
       try {
         const cairn = new Cairn({ url: place.url });
+        if (flow.isLong) tracePrepares(cairn);
         const opened = await openAdapter(adapter, [place.settings, timeout, place.schema], cairn, options);
         current = { ...flow, ...one, ...place, ...opened };
         return true;

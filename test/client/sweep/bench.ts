@@ -8,6 +8,7 @@
 import { setTimeout as sleep } from "node:timers/promises";
 import { xidPrefixOf } from "../../../client/src/xid-format.ts";
 import { eventOf } from "../events.ts";
+import { isInOrder } from "../long-trace.ts";
 import type { Shop } from "../shop.ts";
 import { byDialect, driver, isPostgres } from "../sql/database.ts";
 import { insert, insertInOutbox } from "../sql/statements.ts";
@@ -23,6 +24,8 @@ export type Violation =
   | "committed twice"
   | "sent twice"
   | "wrong report"
+  | "wrong last step"
+  | "slow work lost"
   | "other caller failed"
   | "transaction left in the pool"
   | "frozen with a transaction or lock"
@@ -115,6 +118,11 @@ export class Bench {
     await faults.end();
     if (flow.call === "flush" && report.outcome === "committed" && !(await messages()).includes(ITEM))
       violations.set("wrong report", "flush() has succeeded before the message was in its queue");
+    const { trace = [] } = report;
+    if (!isInOrder(trace)) violations.set("wrong last step", trace.join());
+    // With this timeout, each fault is an outage. So the job must repeat its last step until it gets to the prepare.
+    if (flow.isLong && (one.timeout ?? "databaseTimeoutMs") === "databaseTimeoutMs" && !trace.includes("prepare"))
+      violations.set("slow work lost", trace.join());
     if (flow.isFunction) {
       this.#step = "the check of the frozen function";
       faults.endLateCancels();

@@ -77,6 +77,8 @@ export interface Flow {
   readonly nests?: true;
   /** The process is frozen when the call returns, and its database is behind a pooler. */
   readonly isFunction?: true;
+  /** The handler is that of a long job, and sells in its last step. */
+  readonly isLong?: true;
   /** A recovery is due, which a function runs after its commit. */
   readonly recovers?: true;
 }
@@ -87,11 +89,18 @@ const allFlows = {
   savepoints: { call: "transaction", timeouts: ["databaseTimeoutMs"], nests: true },
   "hand-over": { call: "flush", timeouts: ["databaseTimeoutMs"], outbox: true },
   consumer: { call: "consume", timeouts: ["databaseTimeoutMs", "handlerTimeoutSeconds"] },
+  "long job": { call: "consume", timeouts: ["databaseTimeoutMs", "handlerTimeoutSeconds"], isLong: true },
   within: { call: "within", timeouts: ["databaseTimeoutMs"], outbox: true },
   "function with two phases": { call: "transaction", timeouts: ["databaseTimeoutMs", "signal"], isFunction: true },
   "function with outbox": { call: "transaction", timeouts: ["outboxWaitMs of 1 s"], outbox: true, isFunction: true },
   "function with recovery": { call: "transaction", timeouts: ["remaining time"], isFunction: true, recovers: true },
   "pushed function": { call: "handler", timeouts: ["remaining time", "handlerTimeoutSeconds"], isFunction: true },
+  "pushed long job": {
+    call: "handler",
+    timeouts: ["databaseTimeoutMs", "remaining time"],
+    isFunction: true,
+    isLong: true,
+  },
 } satisfies Record<string, Flow>;
 
 export type FlowName = keyof typeof allFlows;
@@ -134,10 +143,12 @@ export const flowsOf = (adapter: AdapterName): readonly FlowName[] => {
   return adapter === "mysql2" ? all.filter((flow) => flow !== "within") : ["within"];
 };
 
-/** A function's recovery has the statements of the hand-over's first check, so it needs no second sweep with the adapter's timeouts. */
+/** These have the statements of the hand-over's first check and of a long job, so they need no second sweep with the adapter's timeouts. */
+const REPEATING: readonly FlowName[] = ["function with recovery", "pushed long job"];
+
 export const timeoutsIn = (adapter: AdapterName, flow: FlowName): readonly Timeout[] => [
   ...flows[flow].timeouts,
-  ...(flows[flow].recovers ? [] : timeoutsOf[adapter]),
+  ...(REPEATING.includes(flow) ? [] : timeoutsOf[adapter]),
 ];
 
 /** A statement of a run. */

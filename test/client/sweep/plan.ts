@@ -78,10 +78,15 @@ export function secondFaults(handled: readonly Handled[]): readonly Case[] {
   ]);
 }
 
-/** CI tries one case of each flow, and a stall or a lock that outlasts each timeout. */
+/** CI tries one case of each flow, and a stall or a lock that outlasts each timeout. A long job's case must repeat its last step. */
 export const sampleOfFirsts = (all: readonly Case[]): readonly Case[] => {
   const outlasting = all.filter(({ faults: [first] }) => /^(stalled|lock)/.test(String(first?.kind)));
-  return [...new Set([...oneOfEach(all, ({ flow }) => [flow]), ...oneOfEach(outlasting, ({ timeout }) => [timeout])])];
+  const telling = all.filter(
+    ({ flow, faults: [first] }) => !flows[flow].isLong || /^reset.* orders/.test(`${first?.kind} ${first?.label}`),
+  );
+  return [
+    ...new Set([...oneOfEach(telling, ({ flow }) => [flow]), ...oneOfEach(outlasting, ({ timeout }) => [timeout])]),
+  ];
 };
 
 export const sampleOfSeconds = (all: readonly Case[]): readonly Case[] =>
