@@ -7,6 +7,7 @@ import pg from "pg";
 import { fromKysely } from "../../../client/src/databases/postgres/adapters/kysely.ts";
 import { Cairn, CairnError, type Consumer, type Message } from "../../../client/src/index.ts";
 import {
+  type LongHandler,
   OutcomeUnknownError,
   type PushHandler,
   type Transaction,
@@ -17,6 +18,7 @@ import { meetingOf } from "../../client/crowd.ts";
 import type { Chance } from "../history/random.ts";
 import { anyKey, anyPriority, type JobFields, MAX_BYTES, ofAnySize } from "../mixed-work.ts";
 import type { Happening, Send, Situation } from "./history.ts";
+import { asLongJob } from "./long-jobs.ts";
 
 /** No key of `effects` is unique: a second effect must show, and not fail. Two equal `claims` make a COMMIT fail. */
 export const TABLES = `
@@ -46,6 +48,8 @@ export interface Surroundings {
   readonly isMixed: boolean;
   /** Then most messages of `orders` and `pushed` have a key of their own, and are cancelled at about the end of their handler. */
   readonly hasCancels: boolean;
+  /** Its consumers with a database, and its pushed function, run long jobs. */
+  readonly hasLongJobs: boolean;
   /** It believes that it runs in Lambda, so it shares hand-overs, and starts no timer for recovery. */
   readonly isFunction: boolean;
   /** After one such row, no flush succeeds. */
@@ -81,6 +85,8 @@ interface Meeting {
 const BURST = 4;
 /** The client packs only transactions with up to 20 messages, so a second batch takes many of them. */
 const BULK = { senders: 9, messages: [16, 20] } as const;
+
+const CONFLICT = "do $$ begin raise serialization_failure; end $$";
 
 export class Application {
   readonly #at: Surroundings;
@@ -311,8 +317,9 @@ export class Application {
     const concurrency = isMixed ? 4 : chance.whole(1, 3);
     const options = { name, concurrency, leaseSeconds: chance.of([3, 3, 30]), onError: this.report };
     // A transaction that accepts several messages is never packed.
-    const consumer =
-      isMixed || chance.isOneIn(2)
+    const consumer = this.#at.hasLongJobs
+      ? db.consumeLong<string>(queue, this.#longHandler(), options)
+      : isMixed || chance.isOneIn(2)
         ? db.consume<string>(queue, (message, tx) => this.#handle([message], tx), options)
         : db.consumeBatch<string>(queue, (messages, tx) => this.#handle(messages, tx), { ...options, batchSize: 5 });
     consumer.done.catch(this.#noteBug);
@@ -340,10 +347,23 @@ export class Application {
 
   #pushHandler(db: Transactions<unknown>): PushHandler {
     const options = { concurrency: this.#chance.whole(1, 2) };
+    if (this.#at.hasLongJobs) return db.longHandler<string>(this.#longHandler(), options);
     if (this.#chance.isOneIn(4)) return db.handler<string>((message, tx) => this.#handle([message], tx), options);
     const handle = (messages: readonly Message<string>[], tx: Tx): Promise<void> =>
       this.#handle(messages, tx, "a pushed batch");
     return db.batchHandler(handle, { ...options, batchSize: this.#chance.of([3, 100]) });
+  }
+
+  #longHandler(): LongHandler<string, Tx> {
+    const { chance, hasCancels, isOver } = this.#at;
+    const cancel = (message: Message<string>): void => {
+      if (hasCancels && chance.isOneIn(3)) cancelSoon(this.#at, message, false).catch(this.report);
+    };
+    return asLongJob(this.#at, cancel, async (message, tx: Tx) => {
+      await this.#handle([message], tx);
+      // This statement meets more faults than others, and it comes last, so that a repetition has rows and sends to undo.
+      await tx.query(!isOver() && chance.isOneIn(8) ? CONFLICT : "select 'last step'");
+    });
   }
 
   async #handle(

@@ -1,6 +1,6 @@
 import { describe, expect, it } from "vitest";
 import { type Anomaly, check, promises } from "./checker.ts";
-import type { Happening, Send } from "./history.ts";
+import type { Happening, LongJob, Send } from "./history.ts";
 
 type Line = Happening & { readonly who?: string };
 
@@ -42,6 +42,17 @@ const cancel = (answer?: "cancelled" | "too-late" | "none", ...during: readonly 
 ];
 const failedCancel: Line = { what: "call", line: "DELETE /queues/q/keys  → 503" };
 const cancelled = each("shown cancelled")("a");
+/** One delivery of a job that commits in the end. */
+const longJob = (...parts: readonly (LongJob["part"] | "prepare" | "release")[]): readonly Line[] => [
+  send("a"),
+  ...parts.map((part): Line => {
+    if (part === "prepare") return { what: "prepare", deliveries: ["d"] };
+    if (part === "release") return { what: "call", line: 'POST /deliveries/release {"deliveryIds":["d"]} → 200' };
+    return { what: "long job", message: "a", delivery: "d", part };
+  }),
+  ...rows("a"),
+  ...effects("a"),
+];
 
 describe("a correct history of clients", () => {
   it.each<[string, readonly Line[]]>([
@@ -56,6 +67,8 @@ describe("a correct history of clients", () => {
     ["failed and aborted calls", [send("a"), told("a", "aborted"), fault, send("b"), told("b", "failed")]],
     ["a send that a savepoint has undone", [send("a", { fate: "undone" }), told("a")]],
     ["a send that is absorbed", [send("a", key), send("b", key), handled("a"), ...rows("a", "b"), ...effects("a")]],
+    ["a last step that is repeated", longJob("work", "step", "database fault", "step", "prepare", "prepare")],
+    ["a long job that gives up", longJob("work", "step", "database fault", "abort", "release")],
     ["a cancel without an answer", [...cancel(), ...cancelled]],
     ["a repeated cancel that finds no job", [...cancel("none", failedCancel), ...cancelled]],
     ["concurrent transactions in any order", [send("a"), send("b"), told("a"), told("b"), ...swapped]],
@@ -123,6 +136,10 @@ describe("an incorrect history of clients", () => {
     ["wrong cancel", "a cancel that is too late takes the job", [...cancel("too-late"), ...cancelled]],
     ["wrong cancel", "a first attempt finds no job, but takes it", [failedCancel, ...cancel("none"), ...cancelled]],
     ["lost", "after a cancel that is too late", cancel("too-late")],
+    ["wrong last step", "after an abort", longJob("work", "abort", "step")],
+    ["wrong last step", "after the prepare", longJob("work", "step", "prepare", "step")],
+    ["wrong last step", "with the slow work", longJob("work", "step", "database fault", "work", "step")],
+    ["wrong last step", "not repeated", longJob("work", "step", "database fault", "release")],
     ["wrong result", "success without a row", [send("a"), told("a")]],
     ["wrong result", "a failure with a row", [fault, send("a"), told("a", "failed"), ...rows("a"), ...effects("a")]],
     [

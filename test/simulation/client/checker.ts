@@ -8,6 +8,8 @@ export const promises = {
   duplicated: "guarantees 1 and 2: a message is sent once, and only one run of a handler commits",
   reordered: "guarantee 3: the messages of a group arrive in the order of their transactions",
   "wrong cancel": "guarantee 43: a job never commits after a cancel has succeeded, and its outcome agrees",
+  "wrong last step":
+    "client/src/db/long-jobs.ts: a fault of the database repeats only the last step, and none begins after an abort or a prepare",
   "wrong result":
     "docs/guides/transactions.md: a call that succeeds has committed, and one that rejects has not, or says so",
   "failed without a cause": "docs/guides/transactions.md: recovery finishes only what dead processes have left",
@@ -65,6 +67,7 @@ export const check = (events: readonly Event[]): readonly Anomaly[] => {
     ...all(events, "flush").flatMap((flush) => flushed(flush, traces)),
     ...setAside(events, traces),
     ...failedWithoutCause(events),
+    ...lastSteps(events),
     ...all(events, "abort")
       .filter(({ ageMs }) => ageMs < YOUNG_MS)
       .map((event) =>
@@ -218,6 +221,28 @@ const setAside = (events: readonly Event[], traces: readonly Trace[]): readonly 
         event,
       ]),
     );
+};
+
+const lastSteps = (events: readonly Event[]): readonly Anomaly[] => {
+  const prepares = all(events, "prepare");
+  const releases = all(events, "call").filter(({ line }) => line.startsWith("POST /deliveries/release "));
+  return [...Map.groupBy(all(events, "long job"), ({ delivery }) => delivery)].flatMap(([delivery, parts]) => {
+    const own = [
+      ...parts,
+      ...prepares.filter(({ deliveries }) => deliveries.includes(delivery)),
+      ...releases.filter(({ line }) => line.includes(`"${delivery}"`)),
+    ].toSorted((a, b) => a.n - b.n);
+    const order = own.map((one) => ("part" in one ? one.part : one.what === "call" ? "release" : one.what)).join();
+    const breaches = [
+      [/work.*work/, "its slow work has run twice"],
+      [/abort.*step/, "a last step has begun after its signal had aborted"],
+      [/prepare.*step/, "a last step has begun after its prepare"],
+      [/^work,step,database fault,release/, "it was released although only the database had failed its last step"],
+    ] as const;
+    return breaches.flatMap(([pattern, says]) =>
+      pattern.test(order) ? anomaly("wrong last step", `in the delivery ${delivery}, ${says}`, own) : [],
+    );
+  });
 };
 
 /** The crash of one process is no reason for a transaction of another to fail. */

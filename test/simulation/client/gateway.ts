@@ -47,6 +47,8 @@ export class Gateway {
     if (overlooked !== undefined) this.#note(call.who, { what: "overlooked", xid: overlooked });
     const prepared = preparedBy(pathname, request);
     const pack = prepared.find(isPack);
+    const deliveries = prepared.length > 0 ? acceptedBy(call.body) : [];
+    if (deliveries.length > 0) this.#note(call.who, { what: "prepare", deliveries });
     const send = async (): Promise<Response> => {
       // A refused acquire would end its consumer, as it should.
       if (kind === "a call for a branch" && remedy === "a repeated call" && this.#refuses(host, pack))
@@ -136,6 +138,10 @@ export class Gateway {
     this.#note(who, { what: "abort", xid, ageMs: Date.now() - prepared.atMs });
   }
 }
+
+/** A shared call has a list for each of its prepares. */
+const acceptedBy = (body: string): readonly string[] =>
+  [...body.matchAll(/"accept":(\[.*?\])/g)].flatMap(([, list]) => JSON.parse(String(list)));
 
 const preparedBy = (path: string, { method, body }: RequestInit): readonly string[] => {
   if (method !== "POST" || path !== "/dtx") return /(?<=^\/dtx\/).+(?=\/prepare$)/.exec(path) ?? [];

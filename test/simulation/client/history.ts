@@ -28,11 +28,20 @@ export const situationsOfCancels = (["a job", "a batch", "a pushed job", "a push
   (work) => [`a cancel in ${work}: cancelled`, `a cancel in ${work}: too-late`] as const,
 );
 
+/** And for these, in the runs with long jobs. */
+export const situationsOfLongJobs = [
+  "a last step repeated after a lost connection",
+  "a last step repeated after a conflict",
+  "a long job aborted during its slow work",
+  "a long job rolled back after its prepare",
+] as const;
+
 /** Rare situations. A search that never reaches one of them proves nothing about it. */
 export const situations = [
   ...situationsOfPacks,
   ...situationsOfFunctions,
   ...situationsOfCancels,
+  ...situationsOfLongJobs,
   "prepares shared a call",
   "commits shared a call",
   "a prepare refused in a shared call",
@@ -77,7 +86,18 @@ export interface Send {
   readonly fate?: "undone" | "invalid";
 }
 
+/** The slow work or the last step of one delivery begins, the database fails that step, or the signal aborts. */
+export interface LongJob {
+  readonly what: "long job";
+  readonly message: string;
+  readonly delivery: string;
+  readonly part: "work" | "step" | "database fault" | "abort";
+}
+
 export type Happening =
+  | LongJob
+  /** A process sends a prepare that accepts these deliveries. It may arrive much later, or never. */
+  | { readonly what: "prepare"; readonly deliveries: readonly string[] }
   /** The transaction has written the message's row, and is about to send it. */
   | Send
   /** The function of a `db.transaction` returns. Only now do its messages get their place. */

@@ -11,6 +11,7 @@ const requests = {
   "a call": { server: "Cairn", rarity: 4 },
   "a call for a branch": { server: "Cairn", rarity: 1 },
   "a statement": { server: "the database", rarity: 16 },
+  "a statement of a last step": { server: "the database", rarity: 0.5 },
   "a COMMIT": { server: "the database", rarity: 1 },
 } as const;
 

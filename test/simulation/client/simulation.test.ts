@@ -5,10 +5,10 @@ import { sumOf, type Tally } from "../history/reached.ts";
 import { isMixed } from "../mixed-work.ts";
 import { isAboutSecondFaults, stillRare } from "../second-faults.ts";
 import { report } from "./checker.ts";
-import { situationsOfCancels, situationsOfFunctions, situationsOfPacks } from "./history.ts";
+import { situationsOfCancels, situationsOfFunctions, situationsOfLongJobs, situationsOfPacks } from "./history.ts";
 import { secondFaults } from "./network.ts";
 import { onPostgres } from "./setup.ts";
-import { hasCancels, isInLambda, simulateClients } from "./simulation.ts";
+import { hasCancels, hasLongJobs, isInLambda, simulateClients } from "./simulation.ts";
 import { startVirtualPostgres } from "./virtual-postgres.ts";
 
 const FIXED_SEEDS = Array.from({ length: 200 }, (_, i) => i + 1);
@@ -53,6 +53,10 @@ it(
   "fixed seeds with cancels have no anomaly, and get both answers in each kind of handler",
   { timeout: 1_800_000 },
   () => searchUntil(situationsOfCancels, hasCancels),
+);
+
+it("fixed seeds with long jobs have no anomaly, and repeat last steps", { timeout: 1_800_000 }, () =>
+  searchUntil(situationsOfLongJobs, hasLongJobs),
 );
 
 it("fixed seeds with second faults have no anomaly, and reach each of those often", async () => {

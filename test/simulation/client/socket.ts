@@ -60,7 +60,8 @@ export class SimulatedSocket extends Duplex {
     const request = Buffer.concat(this.#unsent.splice(0));
     if (this.destroyed) return;
     const text = request.toString("latin1");
-    const kind = /^Q.{4}(.*; )?commit\b/is.test(text) ? "a COMMIT" : "a statement";
+    const statement = text.includes("'last step'") ? "a statement of a last step" : "a statement";
+    const kind = /^Q.{4}(.*; )?commit\b/is.test(text) ? "a COMMIT" : statement;
     const send = async (): Promise<Buffer | undefined> => {
       const error = kind === "a COMMIT" ? this.#network.errorOfCommit(this.#host) : undefined;
       const answer = await this.#session.send(error?.commits === false ? ROLLBACK : request);

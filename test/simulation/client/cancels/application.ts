@@ -6,6 +6,7 @@ import { Cairn, type Consumer, type Message } from "../../../../client/src/index
 import { OutcomeUnknownError } from "../../../../client/src/mysql.ts";
 import type { Outgoing } from "../../../../client/src/queues/collector.ts";
 import { CAIRN_URL, cancelSoon, isBug, type Surroundings, textOf } from "../application.ts";
+import { asLongJob } from "../long-jobs.ts";
 import type { TableName } from "../setup.ts";
 
 /** How the application uses its database. */
@@ -34,17 +35,27 @@ export class CancellingApplication<Tx extends Outgoing> {
 
   /** Rejects if a server is down. */
   async start(): Promise<void> {
-    const { chance, name, serve } = this.#at;
+    const { chance, hasLongJobs, name, serve } = this.#at;
     const cairn = new Cairn({ url: CAIRN_URL, retryForMs: chance.of([30_000, 30_000, 3_000]) });
     const db = await this.#access.open(cairn, { recoverEverySeconds: chance.of([5, 10]), onError: this.report });
     this.#db = db;
     const handleOne = (message: Message<string>, tx: Tx): Promise<void> => this.#handle([message], tx);
     const options = { name, leaseSeconds: chance.of([3, 3, 30]), onError: this.report };
-    this.#consumer = chance.isOneIn(2)
-      ? db.consume("orders", handleOne, { ...options, concurrency: 4 })
-      : db.consumeBatch("orders", this.#handle, { ...options, batchSize: 3 });
+    const cancel = (message: Message<string>): void => {
+      if (chance.isOneIn(3)) cancelSoon(this.#at, message, false).catch(this.report);
+    };
+    const long = asLongJob(this.#at, cancel, handleOne);
+    this.#consumer = hasLongJobs
+      ? db.consumeLong("orders", long, { ...options, concurrency: 4 })
+      : chance.isOneIn(2)
+        ? db.consume("orders", handleOne, { ...options, concurrency: 4 })
+        : db.consumeBatch("orders", this.#handle, { ...options, batchSize: 3 });
     this.#consumer.done.catch(this.#noteBug);
-    const pushed = chance.isOneIn(2) ? db.handler(handleOne) : db.batchHandler(this.#handle, { batchSize: 3 });
+    const pushed = hasLongJobs
+      ? db.longHandler(long)
+      : chance.isOneIn(2)
+        ? db.handler(handleOne)
+        : db.batchHandler(this.#handle, { batchSize: 3 });
     serve(pushed, () => !this.#isStopping).catch(this.#noteBug);
     this.#produce(db).catch(this.#noteBug);
   }

@@ -14,6 +14,7 @@ const LAST_SPARE = SEED === undefined ? 100 : LAST;
 
 const WANTED: readonly Situation[] = [
   ...situationsOfCancels,
+  "a long job aborted during its slow work",
   "a branch committed by another process",
   "a branch rolled back by another process",
 ];
