@@ -12,13 +12,13 @@ type Client = { query(text: string, values: unknown[]): Promise<unknown> };
 /** Between two fetches of pg-boss that find nothing. Its own workers would pause for half a second at best. */
 const POLL_MS = 10;
 
-const insert = (client: Client, numbers: readonly number[]): Promise<unknown> =>
+export const insert = (client: Client, numbers: readonly number[]): Promise<unknown> =>
   numbers.length === 1
     ? client.query("insert into orders (item, n) values ($1, $2)", [order.item, numbers[0]])
     : client.query("insert into orders (item, n) select $1, unnest($2::int[])", [order.item, numbers]);
 
 /** Makes pg-boss use the caller's transaction. */
-const inside = (client: pg.PoolClient) => ({
+export const inside = (client: pg.PoolClient) => ({
   db: { executeSql: (text: string, values?: unknown[]) => client.query(text, values) },
 });
 
@@ -30,12 +30,22 @@ const newBossQueue = async ({ boss }: Stage, policy: "standard" | "stately" = "s
   return name;
 };
 
-const waitingJobs = async ({ pool }: Stage, name: string): Promise<readonly number[]> => {
+export const filledBossQueue = async (stage: Stage, count: number): Promise<string> => {
+  const name = await newBossQueue(stage);
+  await stage.boss.insert(
+    name,
+    upTo(count).map((n) => ({ data: { ...order, n } })),
+  );
+  await stage.pool.query("analyze pgboss.job");
+  return name;
+};
+
+export const waitingJobs = async ({ pool }: Stage, name: string): Promise<readonly number[]> => {
   const text = "select (data ->> 'n')::int as n from pgboss.job where name = $1 and state <> 'completed'";
   return (await pool.query<Numbered>(text, [name])).rows.map(({ n }) => n);
 };
 
-const openDb = ({ cairn, withPostgres, schema, pool }: Stage, outbox = false) =>
+export const openDb = ({ cairn, withPostgres, schema, pool }: Stage, outbox = false) =>
   withPostgres(cairn, pool, { outbox, recoverEverySeconds: 0, ...(schema && { schema }) });
 
 export const sending = (callers: number, messages: number): Contest => {
@@ -107,12 +117,8 @@ export const consuming = (batchSize: number, concurrency: number, messages: numb
   unit: "a second",
   ways: {
     async "pg-boss"(stage) {
-      const [name, count] = [await newBossQueue(stage), scaled(stage, messages)];
-      await stage.boss.insert(
-        name,
-        upTo(count).map((n) => ({ data: { ...order, n } })),
-      );
-      await stage.pool.query("analyze pgboss.job");
+      const count = scaled(stage, messages);
+      const name = await filledBossQueue(stage, count);
       const figure = await timed(stage, count, () =>
         workOnJobs(stage, name, { count, batchSize, concurrency }, insert),
       );
