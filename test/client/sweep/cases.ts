@@ -90,6 +90,7 @@ const allFlows = {
   "hand-over": { call: "flush", timeouts: ["databaseTimeoutMs"], outbox: true },
   consumer: { call: "consume", timeouts: ["databaseTimeoutMs", "handlerTimeoutSeconds"] },
   "long job": { call: "consume", timeouts: ["databaseTimeoutMs", "handlerTimeoutSeconds"], isLong: true },
+  "long job with outbox": { call: "consume", timeouts: ["databaseTimeoutMs"], outbox: true, isLong: true },
   within: { call: "within", timeouts: ["databaseTimeoutMs"], outbox: true },
   "function with two phases": { call: "transaction", timeouts: ["databaseTimeoutMs", "signal"], isFunction: true },
   "function with outbox": { call: "transaction", timeouts: ["outboxWaitMs of 1 s"], outbox: true, isFunction: true },
@@ -143,8 +144,8 @@ export const flowsOf = (adapter: AdapterName): readonly FlowName[] => {
   return adapter === "mysql2" ? all.filter((flow) => flow !== "within") : ["within"];
 };
 
-/** These have the statements of the hand-over's first check and of a long job, so they need no second sweep with the adapter's timeouts. */
-const REPEATING: readonly FlowName[] = ["function with recovery", "pushed long job"];
+/** These have the statements of other flows, so they need no second sweep with the adapter's timeouts. */
+const REPEATING: readonly FlowName[] = ["function with recovery", "long job with outbox", "pushed long job"];
 
 export const timeoutsIn = (adapter: AdapterName, flow: FlowName): readonly Timeout[] => [
   ...flows[flow].timeouts,

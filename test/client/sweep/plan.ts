@@ -39,10 +39,10 @@ function sweptIn(name: Case["flow"], all: readonly Seen[]): readonly Seen[] {
   const { call, outbox, isFunction } = flows[name];
   if (call === "within") return all.slice(0, endOfFirst(all)).filter(({ text }) => SWEPT_WITHIN.test(text));
   // A server's hand-over has a flow of its own. It may or may not begin before the call returns.
-  return call === "transaction" && outbox && !isFunction ? all.slice(0, endOfFirst(all)) : all;
+  return call !== "flush" && outbox && !isFunction ? all.slice(0, endOfFirst(all)) : all;
 }
 
-const endOfFirst = (all: readonly Seen[]): number => all.findIndex(({ label }) => label === "commit") + 1;
+const endOfFirst = (all: readonly Seen[]): number => all.findIndex(({ text }) => /\bcommit;?$/i.test(text)) + 1;
 
 /** A case that has run, with the statements that have followed its fault. */
 export interface Handled {
@@ -81,13 +81,15 @@ export function secondFaults(handled: readonly Handled[]): readonly Case[] {
 /** CI tries one case of each flow, and a stall or a lock that outlasts each timeout. A long job's case must repeat its last step. */
 export const sampleOfFirsts = (all: readonly Case[]): readonly Case[] => {
   const outlasting = all.filter(({ faults: [first] }) => /^(stalled|lock)/.test(String(first?.kind)));
-  const telling = all.filter(
-    ({ flow, faults: [first] }) => !flows[flow].isLong || /^reset.* orders/.test(`${first?.kind} ${first?.label}`),
-  );
+  const telling = all.filter((one) => !flows[one.flow].isLong || resetsLastWrite(one));
   return [
     ...new Set([...oneOfEach(telling, ({ flow }) => [flow]), ...oneOfEach(outlasting, ({ timeout }) => [timeout])]),
   ];
 };
+
+const resetsLastWrite = ({ flow, faults: [first] }: Case): boolean =>
+  /^reset/.test(String(first?.kind)) &&
+  String(first?.label).includes(flows[flow].outbox ? "into cairn_outbox" : "orders");
 
 export const sampleOfSeconds = (all: readonly Case[]): readonly Case[] =>
   oneOfEach(all, ({ faults: [, second] }) => [second?.kind]);

@@ -34,6 +34,10 @@ const DISCONNECTED =
 export const isDisconnected = (error: unknown): boolean =>
   [error, Object(error).cause].some((one) => DISCONNECTED.test(Object(one).message));
 
+/** Node's codes for a socket that has broken. They don't say whose socket it was. */
+export const isBrokenSocket = (error: unknown): boolean =>
+  hasCode(error, /^E(CONNRESET|CONNABORTED|PIPE|TIMEDOUT|HOSTUNREACH|NETUNREACH)$/);
+
 export const IDLE_TIMEOUT = "idle_in_transaction_session_timeout";
 
 /** The setting of PostgreSQL or of PgBouncer at which the transaction was ended, if the error names one. */
