@@ -59,7 +59,7 @@ async function expectOneRun(
     },
     { ...shop.quick, leaseSeconds: 600, keepResults: true },
   );
-  const reason = expect.stringMatching(new RegExp(`the database's ${setting}, .*db.consumeLong`));
+  const reason = expect.stringMatching(new RegExp(`the database's ${setting}: .*db.consumeLong`));
   await expect
     .poll(() => signals.length > 1 || shop.queue.outcome("a", { waitSeconds: 1 }))
     .not.toMatchObject({ state: "pending" });

@@ -51,8 +51,6 @@ export const reportingLoss = async <R>(
 };
 
 const idleTooLong = (setting: string, cause: unknown): Error =>
-  new Error(
-    `the job has outlasted the database's ${setting}, so its transaction was rolled back: ` +
-      "do slow work before the transaction, with db.consumeLong or db.longHandler",
-    { cause },
-  );
+  new Error(`the job has outlasted the database's ${setting}: do slow work with db.consumeLong or db.longHandler`, {
+    cause,
+  });
