@@ -18,7 +18,10 @@ const server = await startVirtualPostgres();
 afterAll(server.stop);
 
 const usual = sampleOf(FIXED_SEEDS.slice(0, USUAL_RUNS), 6);
-const seeds = [...usual, ...FIXED_SEEDS.slice(USUAL_RUNS).filter((seed) => isFull || isMixed(seed))];
+/** These reached the rarest situations when they were last chosen. If they no longer do, the search only takes longer. */
+const LIKELY_SEEDS = [31, 161, 171, 151];
+const further = FIXED_SEEDS.slice(USUAL_RUNS).filter((seed) => isFull || isMixed(seed));
+const seeds = [...new Set([...usual, ...LIKELY_SEEDS, ...further])];
 
 it("fixed seeds of the clients have no anomaly, and a full run reaches each fault and each rare situation", async () => {
   let reached: Tally = {};
