@@ -119,6 +119,10 @@ export const rows: Record<string, Row> = {
     () => queue.schedule("key", 1, { inSeconds: 3_600 }),
     async () => expect(await shop.queue.timer("key")).toBeDefined(),
   ],
+  "queue.cancelTimer": withTimer(({ queue }) => [
+    () => queue.cancelTimer("key"),
+    (result) => expect(result).toBe(true),
+  ]),
   "queue.cancel": withTimer(({ queue }) => [() => queue.cancel("key"), (result) => expect(result).toBe(true)]),
   "queue.timer": withTimer(({ queue }) => [() => queue.timer("key"), returns({ key: "key" })]),
   "queue.timers": withTimer(({ queue }) => [() => Array.fromAsync(queue.timers()), returns([{ key: "key" }])]),

@@ -45,7 +45,7 @@ export interface Schema {
 
 export const { useSqlServer } = await (isPostgres ? import("./postgres-server.ts") : import("./mysql-server.ts"));
 
-const nothing = Object.assign(() => {}, { each: () => () => {} });
+const nothing = Object.assign(() => {}, { each: () => () => {}, for: () => () => {} });
 
 /** For tests of what only PostgreSQL has, and for tests without an SQL database, which need only one run. */
 export const postgresOnly: { it: typeof it; describe: typeof describe } = isPostgres
