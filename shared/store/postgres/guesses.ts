@@ -3,8 +3,9 @@
  * each guess, so nothing here can change a result.
  *
  * The guess is what this process has last read or written. Where several processes share a store, that is usually right for a record
- * that a call has just read, and usually wrong for one on which they take turns, such as a queue's counter. So a wrong guess pauses
- * only the guesses of its record. If the wrong guesses outnumber the right ones even so, all guesses pause.
+ * that a call has just read, and usually wrong for one on which they take turns, such as a queue's counter. So a guess is not sent if
+ * one of its records was guessed wrong lately, or if most of the other guesses were wrong. It is still compared with what its
+ * transaction reads, so finding out that guesses are right again costs no round trip.
  */
 import type { KeyAndRow } from "./functions.ts";
 import { nameOf, type RecordRow, type RowKey } from "./rows.ts";
@@ -13,20 +14,26 @@ export interface Guessable extends RowKey {
   readonly isLikelyNew: boolean;
 }
 
+export interface Guess {
+  readonly rows: readonly KeyAndRow[];
+  /** Whether it is likely enough to be sent. */
+  readonly isTrusted: boolean;
+}
+
 interface Known {
   /** Undefined if the record is missing or large. */
   readonly row: RecordRow | undefined;
   /** The number of the read or write that it comes from. */
   readonly source: number;
-  /** So many further transactions with this record don't guess. */
-  toSkip: number;
+  /** So many guesses of this record must be right in a row before one is sent again. */
+  doubts: number;
 }
 
 const ROWS = 1_000;
 /** A guess is sent with its write. */
 const DIGITS_PER_ROW = 4_096;
-const SKIPPED_AFTER_MISS = 20;
-/** Right guesses make up for at most so many later wrong ones. */
+const DOUBTS_AFTER_MISS = 4;
+/** Right guesses make up for at most so many later wrong ones, and the other way round. */
 const MOST_CREDIT = 4;
 
 export class Guesses {
@@ -34,33 +41,28 @@ export class Guesses {
   readonly #known = new Map<string, Known>();
   #sources = 0;
   #credit = 0;
-  #toSkip = 0;
 
-  /** Undefined if a guess is unlikely to be right. */
-  of(keys: readonly Guessable[]): readonly KeyAndRow[] | undefined {
-    if (this.#toSkip > 0) return void this.#toSkip--;
-    const known = keys.map((key) => this.#known.get(nameOf(key)));
-    const paused = known.filter((one): one is Known => one !== undefined && one.toSkip > 0);
-    for (const one of paused) one.toSkip--;
-    if (paused.length > 0) return undefined;
-    const rows = keys.map((key, i) => [key, known[i]?.row] as const);
-    return rows.every(([key, row]) => row !== undefined || key.isLikelyNew) ? rows : undefined;
+  /** Undefined if one of the records is unknown. */
+  of(keys: readonly Guessable[]): Guess | undefined {
+    const rows = keys.map((key) => [key, this.#known.get(nameOf(key))?.row] as const);
+    if (rows.some(([key, row]) => row === undefined && !key.isLikelyNew)) return undefined;
+    return { rows, isTrusted: this.#credit >= 0 && !this.#isDoubted(rows) };
   }
 
-  hit(): void {
-    this.#credit = Math.min(this.#credit + 1, MOST_CREDIT);
-  }
-
-  /** `found` has what the database held instead, in the same order. */
-  missed(guessed: readonly KeyAndRow[], found: readonly KeyAndRow[]): void {
-    if (this.#credit === 0) this.#toSkip = SKIPPED_AFTER_MISS;
-    else this.#credit--;
-    for (const [i, [key, row]] of guessed.entries()) {
+  /** `found` has what the database held, in the same order. */
+  compare({ rows, isTrusted }: Guess, found: readonly KeyAndRow[]): void {
+    const isDoubted = this.#isDoubted(rows);
+    let isRight = true;
+    for (const [i, [key, row]] of rows.entries()) {
       const item = found[i]?.[1]?.item;
-      // Null is an item that was not read.
-      const isWrong = item === null ? row === undefined : item !== row?.item;
-      if (isWrong) this.#known.set(nameOf(key), { row: undefined, source: 0, toSkip: SKIPPED_AFTER_MISS });
+      const known = this.#known.get(nameOf(key));
+      // Null is an item that was not read. A transaction reads after a trusted guess only if the database has refused that.
+      if (item === null ? row === undefined || isTrusted : item !== row?.item) {
+        isRight = false;
+        this.#known.set(nameOf(key), { row: undefined, source: 0, doubts: DOUBTS_AFTER_MISS });
+      } else if (known !== undefined && known.doubts > 0) known.doubts--;
     }
+    if (!isDoubted) this.#credit = Math.max(-MOST_CREDIT, Math.min(this.#credit + (isRight ? 1 : -1), MOST_CREDIT));
   }
 
   /** Call after a transaction. */
@@ -74,15 +76,19 @@ export class Guesses {
     return (rows) => this.#learn(rows, source);
   }
 
+  #isDoubted(rows: readonly KeyAndRow[]): boolean {
+    return rows.some(([key]) => (this.#known.get(nameOf(key))?.doubts ?? 0) > 0);
+  }
+
   #learn(rows: Iterable<KeyAndRow>, source: number): void {
     for (const [key, given] of rows) {
       const name = nameOf(key);
       const old = this.#known.get(name);
       if (old !== undefined && old.source > source) continue;
       const row = given?.item && given.item.length <= DIGITS_PER_ROW ? given : undefined;
-      const toSkip = old?.toSkip ?? 0;
+      const doubts = old?.doubts ?? 0;
       this.#known.delete(name);
-      if (row !== undefined || toSkip > 0) this.#known.set(name, { row, source, toSkip });
+      if (row !== undefined || doubts > 0) this.#known.set(name, { row, source, doubts });
     }
     for (const name of this.#known.keys()) {
       if (this.#known.size <= ROWS) return;

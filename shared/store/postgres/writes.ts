@@ -98,15 +98,15 @@ export class Writes {
       if (!distinct.get(nameOf(key))?.needsItem) distinct.set(nameOf(key), key);
     }
     const keys = [...distinct.values()];
-    const guessed = this.guesses.of(keys);
+    const guess = this.guesses.of(keys);
     const { before, changed, results } =
-      (guessed && (await this.#writeIfGuessed(keys, changes, guessed))) ??
+      (guess?.isTrusted ? await this.#writeIfGuessed(keys, changes, guess.rows) : undefined) ??
       (await this.#database.transaction(async (send, commit) => {
         const outcome = outcomeOf(changes, await this.#lockAndRead(keys, send));
-        if (guessed !== undefined) this.guesses.missed(guessed, outcome.before);
         await commit(`SELECT ${writeRecords(this.#database.schema, outcome.changed)}`);
         return outcome;
       }));
+    if (guess !== undefined) this.guesses.compare(guess, before);
     this.guesses.learn([...before, ...changed]);
     return results;
   }
@@ -122,9 +122,7 @@ export class Writes {
     const done = await this.#database.callToWrite(
       `SELECT ${writeRecords(schema, outcome.changed)} WHERE ${lockRecords(schema, keys, guessed)}`,
     );
-    if (done.length === 0) return undefined;
-    this.guesses.hit();
-    return outcome;
+    return done.length === 0 ? undefined : outcome;
   }
 
   async #lockAndRead(keys: readonly Wanted[], send: Send): Promise<readonly KeyAndRow[]> {
