@@ -111,21 +111,26 @@ it("a transaction that outlasts the deadline keeps its row and its message toget
   expect([await shop.items(), await shop.sentInTwoPhases()]).toEqual([[], []]);
 });
 
-it("ends a loop that waits, after the body of one that works, and can be awaited in that body", async () => {
-  const { shop, cairn, queue } = await open();
-  await queue.send("job");
-  const seen = [];
-  for await (const delivery of queue.deliveries()) {
-    const waiting = Array.fromAsync(queue.deliveries({ waitSeconds: 20 }));
-    const stopped = cairn.stop({ withinMs: 600_000 });
-    expect(await waiting).toEqual([]);
-    await delivery.accept();
-    await stopped;
-    seen.push(delivery.body);
-  }
-  expect(seen).toEqual(["job"]);
-  await shop.expectEmpty();
-});
+it.each(["accept()", "a transaction", "a transaction with a database"])(
+  "ends a loop that waits, after the body of one that works, and can be awaited in that body after %s",
+  async (way) => {
+    const { shop, cairn, queue, db } = await open();
+    await queue.send("job");
+    const seen = [];
+    for await (const delivery of queue.deliveries()) {
+      const waiting = Array.fromAsync(queue.deliveries({ waitSeconds: 20 }));
+      const stopped = cairn.stop({ withinMs: 600_000 });
+      expect(await waiting).toEqual([]);
+      if (way === "accept()") await delivery.accept();
+      else if (way === "a transaction") await cairn.transaction((tx) => tx.accept(delivery));
+      else await db.transaction(async (tx) => tx.accept(delivery));
+      await stopped;
+      seen.push(delivery.body);
+    }
+    expect(seen).toEqual(["job"]);
+    await shop.expectEmpty();
+  },
+);
 
 it("afterwards, calls fail at once, consumers take nothing, and another stop does nothing", async () => {
   const { shop, cairn, queue, db } = await open();
