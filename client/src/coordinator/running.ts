@@ -10,7 +10,8 @@
  * With an embedded service, two transactions already wait for each other: several processes share the work, each runs only a few, and
  * each call costs the application's database several round trips. If one of so few has waited in vain for any other, they are out of
  * step, and the next 8 calls don't wait. If no other is even left in the process, they have met by chance, as those of web requests do,
- * and that number grows as it does for a late one.
+ * and that number grows as it does for a late one. They also wait as long as a call has lately taken, if that is longer than usual: the
+ * call and the transactions use the same process and database, so whatever slows the one down makes the others late.
  */
 
 /** Fewer transactions don't wait for each other. */
@@ -18,6 +19,10 @@ const FEWEST = 4;
 /** The transactions of a pushed event begin together, and each call that they save costs money. */
 const FEWEST_IN_FUNCTIONS = 2;
 const FEWEST_IF_EMBEDDED = 2;
+const NEXT_PART_MS = 10;
+const LONGEST_NEXT_PART_MS = 50;
+/** The share of the latest call in the average duration. */
+const WEIGHT_OF_CALL = 0.25;
 const MOST_SKIPPED = 256;
 const BACK_OFF_FACTOR = 8;
 
@@ -33,6 +38,7 @@ export class RunningTransactions {
   #peak = 0;
   #backOff = 1;
   #callsToSkip = 0;
+  #callMs = 0;
 
   constructor({ isFunction = false, isEmbedded = false } = {}) {
     this.#isEmbedded = isEmbedded;
@@ -74,6 +80,15 @@ export class RunningTransactions {
 
   noteCall(): void {
     this.#callsToSkip--;
+  }
+
+  noteDuration(callMs: number): void {
+    this.#callMs += (Math.min(callMs, LONGEST_NEXT_PART_MS) - this.#callMs) * WEIGHT_OF_CALL;
+  }
+
+  /** How long the parts of a pack wait for the next one. */
+  get nextPartMs(): number {
+    return this.#isEmbedded ? Math.max(NEXT_PART_MS, Math.round(this.#callMs)) : NEXT_PART_MS;
   }
 
   noteSuccess(): void {
