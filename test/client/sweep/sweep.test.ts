@@ -3,7 +3,7 @@
 import { appendFileSync, mkdirSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { beforeAll, it, vi } from "vitest";
-import { isFull } from "../../support/suite/size.ts";
+import { isFull, SWEEP_PIECES } from "../../support/suite/size.ts";
 import { root } from "../../support/suite/tags.ts";
 import { LONG_LIMIT_MS } from "../../support/suite/time-limit.ts";
 import { generatedPrisma } from "../prisma.ts";
@@ -16,14 +16,16 @@ import { isKnownLimit } from "./limits.ts";
 import { firstFaults, type Handled, sampleOfFirsts, sampleOfSeconds, secondFaults } from "./plan.ts";
 
 /** The name of a case, or its beginning. */
-const { CASE = "" } = process.env;
+const { CASE = "", SWEEP_PIECE } = process.env;
 const isWhole = isFull || CASE !== "";
-const adapters = adapterNames.filter((adapter) => isChosen(`${adapter} / `));
+const adapters = adapterNames
+  .filter((_, i) => SWEEP_PIECE === undefined || (i % SWEEP_PIECES) + 1 === Number(SWEEP_PIECE))
+  .filter((adapter) => isChosen(`${adapter} / `));
 /** For each adapter. Cases mostly wait. */
-const BENCHES = byDialect({ postgres: isWhole ? 3 : 1, mysql: isWhole ? 8 : 2 });
+const BENCHES = byDialect({ postgres: SWEEP_PIECE ? 7 : isWhole ? 3 : 1, mysql: isWhole ? 8 : 2 });
 /** The whole sweep has thousands of cases, and each has its own limit. */
 const limit = isWhole ? { timeout: 8 * LONG_LIMIT_MS } : {};
-const report = join(root, `reports/sweep-${databaseName}.jsonl`);
+const report = join(root, `reports/sweep-${databaseName}${SWEEP_PIECE ? `-${SWEEP_PIECE}` : ""}.jsonl`);
 
 useSideBySide();
 vi.setConfig({ maxConcurrency: adapterNames.length });

@@ -1,10 +1,11 @@
 import { expect, it } from "vitest";
-import { type FileRun, longestFirst, nameOf, partsOf, renewed, secondsOf } from "./durations.ts";
+import { costOf, type FileRun, longestFirst, nameOf, partsOf, renewed, secondsOf } from "./durations.ts";
 import { allFiles } from "./tags.ts";
 
-const runs = ["slow", "mariadb", "slow sweep"].flatMap((project) => allFiles.map((file) => ({ file, project })));
+const runs = ["slow", "mariadb", "sweep 1"].flatMap((project) => allFiles.map((file) => ({ file, project })));
 const seconds = (run: FileRun): number => secondsOf(run, "full");
-const sumOf = (part: readonly FileRun[]): number => part.reduce((sum, run) => sum + seconds(run), 0);
+const cost = (run: FileRun): number => costOf(run, "full");
+const sumOf = (part: readonly FileRun[]): number => part.reduce((sum, run) => sum + cost(run), 0);
 
 it.each([1, 2, 8, 5_000])("%i parts have each file once, whatever order vitest finds the files in", (count) => {
   const parts = partsOf(runs, count, "full");
@@ -15,7 +16,7 @@ it.each([1, 2, 8, 5_000])("%i parts have each file once, whatever order vitest f
 
 it("a part exceeds its share by less than its longest file", () => {
   for (const part of partsOf(runs, 8, "full"))
-    expect(sumOf(part) - sumOf(runs) / 8).toBeLessThan(Math.max(0, ...part.map(seconds)));
+    expect(sumOf(part) - sumOf(runs) / 8).toBeLessThan(Math.max(0, ...part.map(cost)));
 });
 
 it("the longest file begins first, and the files of a project stay together", () => {

@@ -24,6 +24,10 @@ const usualSeconds = ({ project }: FileRun): number => (project === "quick" ? 2 
 export const secondsOf = (run: FileRun, size: Size): number =>
   recorded[size][nameOf(run)] ?? recorded.sample[nameOf(run)] ?? usualSeconds(run);
 
+/** A piece of the sweep runs alone, in place of six files. The sweeps on MariaDB and MySQL run together. */
+export const costOf = (run: FileRun, size: Size): number =>
+  secondsOf(run, size) * (run.project.startsWith("sweep on ") ? 3 : run.project.startsWith("sweep ") ? 6 : 1);
+
 /** Replaces the figures of the measured files, and keeps only those of long files that still exist. */
 export function renewed(
   old: Durations[Size],
@@ -44,11 +48,11 @@ export function renewed(
  */
 export function partsOf<T extends FileRun>(runs: readonly T[], count: number, size: Size): readonly (readonly T[])[] {
   const keyOf = ({ project, file }: T): string => `${project}/${file}`;
-  const total = runs.reduce((sum, run) => sum + secondsOf(run, size), 0);
+  const total = runs.reduce((sum, run) => sum + costOf(run, size), 0);
   const parts = Array.from({ length: count }, (): T[] => []);
   let before = 0;
   for (const run of runs.toSorted((a, b) => (keyOf(a) < keyOf(b) ? -1 : 1))) {
-    const seconds = secondsOf(run, size);
+    const seconds = costOf(run, size);
     parts[Math.floor(((before + seconds / 2) / total) * count)]?.push(run);
     before += seconds;
   }

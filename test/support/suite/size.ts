@@ -3,6 +3,9 @@
 /** `npm run test:all` tries all cases. CI, and `npm test` with the name of a file, try a sample. */
 export const isFull: boolean = process.env.SUITE === "all";
 
+/** A full run divides the adapters of the sweep on PostgreSQL into so many pieces. */
+export const SWEEP_PIECES = 3;
+
 /** Each `every`-th case, or all in a full run. Another `SEED` takes other ones. */
 export const sampleOf = <T>(cases: readonly T[], every: number): readonly T[] =>
   cases.filter((_, i) => isFull || (i + Number(process.env.SEED ?? 1)) % every === 1 % every);
