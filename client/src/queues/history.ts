@@ -13,7 +13,12 @@ import { FILTER_NAMES, type MessageFilter, queryOf } from "./where.ts";
  * for await (const run of new Cairn().queue("orders").runs()) console.log(line(run));
  */
 export type Run = {
-  /** How the run ended. `failed`, `lost`, `dead` and `dropped` count as failures. */
+  /**
+   * How the run ended. `failed`, `lost`, `dead` and `dropped` count as failures. `done` means that the consumer accepted the job, and
+   * `returned` that it gave the job back without counting the attempt, as with `RetryLater`. `cancelled` means that `cancelJob` took the
+   * job, and `moved` that a redrive moved it to another queue. A `removed` job was purged or removed by its key, or an operator
+   * committed its transaction.
+   */
   readonly outcome: RunPage["runs"][number]["outcome"];
   /** The id of the job. */
   readonly messageId: string;

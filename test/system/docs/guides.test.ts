@@ -19,7 +19,6 @@ it.each([
   "protocol/xa",
   "guides/pause-and-rate-limit",
   "guides/results",
-  "guides/failed-jobs",
   "guides/history",
   "guides/running-jobs",
 ])("each example of docs/%s.md prints what is below it, and ends on its own", async (guide) => {

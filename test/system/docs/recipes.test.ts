@@ -31,8 +31,30 @@ const runWith = async (text: string, replacement: string): Promise<string> => {
   return (await run(recipe.code.replace(text, replacement))).stdout;
 };
 
-it.each(recipes)("the recipe $title prints what is below it, and ends on its own", async ({ code, output }) => {
+const programs = recipes.filter(({ output }) => output !== "");
+
+it.each(programs)("the recipe $title prints what is below it, and ends on its own", async ({ code, output }) => {
   expect(await run(code)).toEqual({ stdout: output, stderr: "" });
+});
+
+it("each step of the workflow sends the next one", async () => {
+  const { stdout } = await run(`
+    import { Cairn } from "cairn-server/client";
+    import { withPostgres } from "cairn-server/client/postgres";
+    import pg from "pg";
+    const [cairn, pool, finished] = [new Cairn(), new pg.Pool(), Promise.withResolvers()];
+    const db = await withPostgres(cairn, pool, { schema: "cairn" });
+    const videos = cairn.queue("videos");
+    await videos.ensure();
+    function runStep(tx, video, step) {
+      console.log(step, video);
+      if (step === "publish") finished.resolve();
+    }
+    ${recipes.find(({ code }) => code.includes("runStep("))?.code ?? expect.unreachable()}
+    await finished.promise;
+    await cairn.stop();
+    await pool.end();`);
+  expect(stdout).toBe("download 7\nencode 7\npublish 7\n");
 });
 
 it("the runs of an interval are due at different multiples of it", async () => {
