@@ -49,5 +49,19 @@ describe.each(flavours.slice(-1))("%s", (flavour) => {
 
       expect(output).toEqual({ stdout: `${all[i + 1]?.lines.join("\n")}\n`, stderr: "" });
     }
+
+    const program = `
+      import { Cairn } from "cairn-server/client";
+      import { withMysql } from "cairn-server/client/mysql";
+      import knex from "knex";
+      import mysql from "mysql2/promise";
+      const [cairn, pool] = [new Cairn(), mysql.createPool(process.env.MYSQL_URL)];
+      const orm = knex({ client: "mysql2", connection: process.env.MYSQL_URL });
+      const db = await withMysql(cairn, pool);
+      ${all.map(({ lines }) => lines.join("\n")).find((code) => code.includes("db.within(trx)"))}
+      await cairn.stop();
+      await Promise.all([pool.end(), orm.destroy()]);`;
+    await promisify(execFile)(process.execPath, ["--conditions=cairn-source", "--input-type=module", "--eval", program]);
+    expect(await new Cairn().queue("sales").stats()).toMatchObject({ available: 1 });
   });
 });
