@@ -23,6 +23,7 @@ export interface Application extends Pick<Stage, "pool" | "scale"> {
 export interface Layout {
   readonly senders: readonly number[];
   readonly handlers: readonly number[];
+  /** For the senders. As the guide advises, a process that only runs handlers doesn't use it. */
   readonly outbox?: boolean;
 }
 
@@ -137,10 +138,10 @@ const inRound = async <T>(
   const senders = await Promise.all(layout.senders.map(instance));
   const handlers = await Promise.all(layout.handlers.map(instance));
   const all = [...new Set([...senders, ...handlers])];
-  const setup = { way, outbox, payments: newName(), receipts: newName() };
+  const setup = { way, payments: newName(), receipts: newName() };
   // The jobs of earlier rounds would slow pg-boss down.
   await pool.query("truncate pgboss.job");
-  await Promise.all(all.map((one) => one("open", setup)));
+  await Promise.all(all.map((one) => one("open", { ...setup, outbox: outbox && senders.includes(one) })));
   const result = await work({ senders, handlers, all });
   await Promise.all(all.map((one) => one("finish")));
   const left = async (queue: string): Promise<readonly number[]> => (await all[0]?.("left", queue)) ?? [];

@@ -61,7 +61,12 @@ describe.each(flavours.slice(-1))("%s", (flavour) => {
       ${all.map(({ lines }) => lines.join("\n")).find((code) => code.includes("db.within(trx)"))}
       await cairn.stop();
       await Promise.all([pool.end(), orm.destroy()]);`;
-    await promisify(execFile)(process.execPath, ["--conditions=cairn-source", "--input-type=module", "--eval", program]);
+    await promisify(execFile)(process.execPath, [
+      "--conditions=cairn-source",
+      "--input-type=module",
+      "--eval",
+      program,
+    ]);
     expect(await new Cairn().queue("sales").stats()).toMatchObject({ available: 1 });
   });
 });
