@@ -1,11 +1,14 @@
 /**
- * Runs cases, one after the other, with one application, one wire and one schema. Each case opens a new pool and a new client.
+ * Runs cases, one after the other, with one application, one wire, one schema and one queue for the orders' messages. Each case opens a
+ * new pool and a new client. A queue for each case would make the sweep's time grow with the square of its cases: the service keeps the
+ * counters of a deleted queue for a while, and reads all counters for each new client.
  *
  * The application makes its call, and meets the faults. When the call has returned, all stalls end, and a function is checked while
  * it is frozen. Then other callers commit, the application catches up with what is left, and the rows are held against the messages.
  * No check depends on where a timeout has fired, so a slow machine only makes a case take another path.
  */
 import { setTimeout as sleep } from "node:timers/promises";
+import type { Queue } from "../../../client/src/queues/queue.ts";
 import { xidPrefixOf } from "../../../client/src/xid-format.ts";
 import { eventOf } from "../events.ts";
 import { isInOrder } from "../long-trace.ts";
@@ -45,19 +48,22 @@ const ITEM = "order";
 
 export class Bench {
   readonly #shop: Shop;
+  readonly #queue: Queue<string>;
   readonly #wire: Wire;
   readonly #application: Application = startApplication();
-  #cases = 0;
   #step = "";
   #isClosed = false;
 
   static async open(shop: Shop): Promise<Bench> {
     await shop.admin.query(driver.tables);
-    return new Bench(shop, await startWire(shop.settings.port));
+    const queue = shop.cairn.queue<string>(`${shop.name}-sent`);
+    await queue.create();
+    return new Bench(shop, queue, await startWire(shop.settings.port));
   }
 
-  private constructor(shop: Shop, wire: Wire) {
+  private constructor(shop: Shop, queue: Queue<string>, wire: Wire) {
     this.#shop = shop;
+    this.#queue = queue;
     this.#wire = wire;
   }
 
@@ -90,16 +96,14 @@ export class Bench {
   }
 
   async #run(one: Case, faults: Faults, violations: Map<Violation, string>): Promise<undefined> {
-    const [shop, wire, application] = [this.#shop, this.#wire, this.#application];
+    const [shop, queue, wire, application] = [this.#shop, this.#queue, this.#wire, this.#application];
     const flow = flows[one.flow];
-    const queue = shop.cairn.queue<string>(`${shop.name}-${this.#cases++}`);
     const messages = async (): Promise<string[]> =>
       isPostgres || flow.outbox
         ? shop.bodiesOn(queue.name)
         : (await Array.fromAsync(queue.timers())).map(({ message }) => String(message.body));
 
     this.#step = "the start";
-    await queue.create();
     wire.isPooler = flow.isFunction === true;
     wire.onStatement = () => {};
     const settings = { ...shop.settings, port: wire.port };
@@ -154,7 +158,8 @@ export class Bench {
     this.#step = "the end";
     await application.ask("end");
     wire.cut();
-    await Promise.all([queue.delete(), shop.admin.query("delete from orders")]);
+    await Promise.all([queue.purge(), shop.admin.query("delete from orders")]);
+    if (!isPostgres) for (const { key } of await Array.fromAsync(queue.timers())) await queue.cancelTimer(key);
     return undefined;
   }
 
