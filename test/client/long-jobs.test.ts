@@ -13,6 +13,7 @@ import { allAdapters, plainAdapter } from "./sql/adapters.ts";
 import { driver } from "./sql/database.ts";
 import { postgresOnly } from "./sql/server.ts";
 import { endOwnConnection, refuseCommits } from "./sql/statements.ts";
+import { startWire } from "./sweep/wire.ts";
 
 const { newShop, newBench } = useBenches();
 const patiently = { waitSeconds: 100 };
@@ -87,6 +88,45 @@ describe.each([false, true])("with outbox: %s", (outbox) => {
     },
   );
 });
+
+// Each ORM has its own words for a reset socket. Before a group's message enters the outbox, the client checks deferred constraints.
+postgresOnly.it.for(Object.keys(allAdapters))(
+  "%s: a reset between the step and the commit repeats only the step",
+  async (title) => {
+    const shop = await newShop({ maxDeliveries: 1 });
+    await shop.refuseDuplicatesAtCommit();
+    const wire = await startWire(shop.settings.port);
+    onTestFinished(() => wire.close());
+    const settings = { ...shop.settings, port: wire.port };
+    const orm = await (allAdapters[title] as (typeof allAdapters)[string])({ ...shop, settings });
+    const db = await shop.open<unknown>({ outbox: true }, orm.pool ?? orm.database);
+    const next = shop.cairn.queue(`${shop.name}-next`);
+    await next.create();
+    await shop.queue.send("a", { key: "a" });
+    const log: string[] = [];
+    wire.onStatement = (text, link) => {
+      if (!text.includes("set constraints all immediate") || log.includes("reset")) return;
+      log.push("reset");
+      link.resetAtAnswer();
+    };
+    await using _ = db.consumeLong(
+      shop.queue,
+      ({ body }) => {
+        log.push("work");
+        return async (tx) => {
+          log.push("step");
+          await orm.add(tx.client, String(body));
+          await tx.send(next, body, { group: "orders" });
+        };
+      },
+      { ...shop.quick, keepResults: true },
+    );
+
+    expect(await shop.queue.outcome("a", patiently)).toMatchObject({ state: "done" });
+    await expect.poll(() => shop.bodiesOn(next.name)).toEqual(["a"]);
+    expect([log, await shop.items()]).toEqual([["work", "step", "reset", "step"], ["a"]]);
+  },
+);
 
 it("more jobs work at once than the pool has connections, and none of them has one", async () => {
   const { queue, start, connections, log, items } = await withJob({ pool: { max: 1 } });

@@ -34,9 +34,9 @@ const DISCONNECTED =
 export const isDisconnected = (error: unknown): boolean =>
   [error, Object(error).cause].some((one) => DISCONNECTED.test(Object(one).message));
 
-/** Node's codes for a socket that has broken. They don't say whose socket it was. */
+/** Node's codes for a socket that has broken, and the two that Prisma puts in their place. They don't say whose socket it was. */
 export const isBrokenSocket = (error: unknown): boolean =>
-  hasCode(error, /^E(CONNRESET|CONNABORTED|PIPE|TIMEDOUT|HOSTUNREACH|NETUNREACH)$/);
+  hasCode(error, /^(E(CONNRESET|CONNABORTED|PIPE|TIMEDOUT|HOSTUNREACH|NETUNREACH)|ConnectionClosed|SocketTimeout)$/);
 
 export const IDLE_TIMEOUT = "idle_in_transaction_session_timeout";
 
