@@ -104,6 +104,31 @@ describe.concurrent.each(ways)("$title, outbox: $outbox", ({ title, connect, out
     });
   }
 
+  it.each([1, 2])(
+    "commits no row without its message if a nested transaction can't begin, at depth %i",
+    async (depth) => {
+      const { db, database, sell, nested, expectSold } = await start();
+      const ignore = () => {};
+      const failAndNest = async (tx: Transaction<unknown>, client: unknown) => {
+        await database.query(client, "select 1 / 0", []).catch(ignore);
+        await nested(client, (inner) => sell(tx, "never begun", inner));
+      };
+      const isCommitted = await db
+        .transaction(async (tx) => {
+          await sell(tx, "before");
+          await (depth === 1 ? failAndNest(tx, tx.client) : nested(tx.client, (inner) => failAndNest(tx, inner))).catch(
+            ignore,
+          );
+          await sell(tx, "after");
+        })
+        .then(() => true, ignore);
+
+      // TypeORM has then lost count of its savepoints, so the client rolls everything back.
+      expect(isCommitted === true).toBe(depth === 2 && title !== "TypeORM");
+      await expectSold(...(isCommitted ? ["before", "after"] : []));
+    },
+  );
+
   it.each([
     ["rollback", /rows may be committed without their messages/],
     ["select 1 / 0", /a statement of the transaction had failed/],

@@ -53,7 +53,8 @@ export const fromTypeOrm = <Tx extends Manager>(source: DataSource<Tx>, isolatio
     transaction: (work, onConnect) =>
       withRunner(onConnect, (runner) => {
         const manager: Pick<DataSource<Tx>, "transaction"> = Object(runner).manager ?? source;
-        return isolation ? manager.transaction(isolation, work) : manager.transaction(work);
+        const guarded: typeof work = (tx) => keepingOpen(runner, () => work(tx));
+        return isolation ? manager.transaction(isolation, guarded) : manager.transaction(guarded);
       }),
     async query(tx, text, values, onConnect) {
       // A manager's `query` returns rows in another form after an update or a delete.
@@ -64,3 +65,29 @@ export const fromTypeOrm = <Tx extends Manager>(source: DataSource<Tx>, isolatio
     },
   };
 };
+
+/**
+ * If the SAVEPOINT of a nested transaction fails, TypeORM rolls back the level around it, and so loses count. It would end the whole
+ * transaction while the work goes on, and later rows would commit without their messages. So that end is refused, with all that follows it.
+ */
+const keepingOpen = async <R>(runner: QueryRunner, work: () => Promise<R>): Promise<R> => {
+  const { query } = runner;
+  let refusal = undefined as Error | undefined;
+  runner.query = (text, ...rest) => {
+    if (text === "COMMIT" || text === "ROLLBACK") refusal ??= endedTooEarly(text);
+    return refusal === undefined ? query.call(runner, text, ...rest) : Promise.reject(refusal);
+  };
+  try {
+    const result = await work();
+    if (refusal !== undefined) throw refusal;
+    return result;
+  } finally {
+    runner.query = query;
+  }
+};
+
+const endedTooEarly = (statement: string): Error =>
+  new Error(
+    `nothing was committed: TypeORM was about to run ${statement} before the transaction's function had ended, as it does after a nested ` +
+      "transaction has failed to begin. Don't go on after a failed statement, and run nested transactions one after the other",
+  );
