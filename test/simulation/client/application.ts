@@ -376,14 +376,18 @@ export class Application {
     if (messages.length > 1) this.#reach(`${batch} handled`);
     const hasRun = messages.filter(({ group }) => group === "g").length > 1;
     for (const { body: message, signal } of messages) {
-      const { rows } = await tx.query<{ seen: boolean }>(
-        "insert into app.effects (message) values ($1) returning exists (select from app.rows where message = $1) as seen",
-        [message],
-      );
-      note({ what: "handle", message, isRowVisible: rows[0]?.seen === true });
-      if (chance.isOneIn(3)) await tx.send("archive", await this.#write(tx, { transaction, queue: "archive" }));
-      if (!isOver() && chance.isOneIn(this.#at.isMixed ? 30 : 6)) await sleep(chance.whole(0, 5_000));
-      if (signal.aborted && !this.#isStopping) this.#reach("a lease lost during its handler");
+      try {
+        const { rows } = await tx.query<{ seen: boolean }>(
+          "insert into app.effects (message) values ($1) returning exists (select from app.rows where message = $1) as seen",
+          [message],
+        );
+        note({ what: "handle", message, isRowVisible: rows[0]?.seen === true });
+        if (chance.isOneIn(3)) await tx.send("archive", await this.#write(tx, { transaction, queue: "archive" }));
+        if (!isOver() && chance.isOneIn(this.#at.isMixed ? 30 : 6)) await sleep(chance.whole(0, 5_000));
+      } finally {
+        // A lost lease rolls the transaction back, so a statement above may have thrown.
+        if (signal.reason?.code === "delivery-lost") this.#reach("a lease lost during its handler");
+      }
     }
     if (!isOver() && this.#at.isMixed && messages.length === 1) await this.#joinSenders(tx, transaction);
     if (!isOver() && this.#at.hasCancels)

@@ -19,13 +19,16 @@ afterAll(server.stop);
 
 const usual = sampleOf(FIXED_SEEDS.slice(0, USUAL_RUNS), 6);
 /** These reached the rarest situations when they were last chosen. If they no longer do, the search only takes longer. */
-const LIKELY_SEEDS = [31, 161, 171, 151];
+const LIKELY_SEEDS = [31, 161, 171, 151, 35, 68];
 const further = FIXED_SEEDS.slice(USUAL_RUNS).filter((seed) => isFull || isMixed(seed));
 const seeds = [...new Set([...usual, ...LIKELY_SEEDS, ...further])];
+/** The tests below search for these among the few seeds that can reach them. */
+const searchedApart: readonly string[] = [...situationsOfFunctions, ...situationsOfCancels, ...situationsOfLongJobs];
 
 it("fixed seeds of the clients have no anomaly, and a full run reaches each fault and each rare situation", async () => {
   let reached: Tally = {};
-  const missing = () => (isFull ? Object.keys(reached) : situationsOfPacks).filter((name) => reached[name] === 0);
+  const wanted = () => (isFull ? Object.keys(reached) : situationsOfPacks);
+  const missing = () => wanted().filter((name) => reached[name] === 0 && !searchedApart.includes(name));
   for (const [i, seed] of seeds.entries()) {
     // Any change of the client changes the runs. More seeds keep that from failing this test by chance.
     if (i >= usual.length && missing().length === 0) break;
