@@ -1,7 +1,8 @@
 import type { Work } from "../stage.ts";
+import { causes } from "./causes.ts";
 import { clientOnMysql, clientOnPostgres } from "./clients.ts";
 import { deflatedRuns, history, namedConsumers } from "./history.ts";
-import { keys, largeAnswer, rememberedAnswers, rememberedDeletion } from "./keys.ts";
+import { displacedJobs, keys, largeAnswer, rememberedAnswers, rememberedDeletion } from "./keys.ts";
 import { bodies, delays, failures, groups, limits, pendingCommands, preparedBranches } from "./messages.ts";
 import { cursorAndCollisions, restore, sharedToken } from "./operations.ts";
 import { packsWithKeys, plainPacks } from "./packs.ts";
@@ -43,6 +44,8 @@ export const allWork: readonly Work[] = [
   runningJobs,
   deflatedRuns,
   namedConsumers,
+  causes,
+  displacedJobs,
   clientOnPostgres,
   clientOnMysql,
   cursorAndCollisions,

@@ -56,3 +56,12 @@ export const rememberedDeletion: Work = async ({ c }) => {
   await declare(c, { replaced: {} });
   await send(c, "replaced", "of the new queue");
 };
+
+/** A key has more retrying jobs than its record has pointers, so the first ones have records of their own. */
+export const displacedJobs: Work = async ({ c }) => {
+  await declare(c, { displaced: {} });
+  for (const group of "abcdef") {
+    const delivery = await sendAndLease(c, "displaced", { body: group, key: "k", group });
+    expectOk(await c.release([delivery], { delaySeconds: HOUR }));
+  }
+};

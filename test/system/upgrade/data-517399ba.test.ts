@@ -75,7 +75,7 @@ describe.each(copiesSince("517399ba"))("a %s that commit %s wrote", (kind, relea
     const find = async () => expectOk(await c.findKey("running", "halfway")).messages;
     expect(await find()).toMatchObject(old.answers.halfway);
     expect(expectOk(await c.outcome("running", "halfway"))).toMatchObject({ state: "pending", progress: '{"page":5}' });
-    expect((await find())[0]).not.toHaveProperty("progressAt");
+    expect((await find())[0]?.progressAt).toBe(old.answers.halfway[0].progressAt);
     expectOk(await sendProgress(c, old.deliveries.halfway, "6"));
     expect(await find()).toMatchObject([{ progress: "6", leasedAt: old.answers.halfway[0].leasedAt }]);
 
@@ -117,7 +117,10 @@ describe.each(copiesSince("517399ba"))("a %s that commit %s wrote", (kind, relea
   it("doesn't let a repeated deletion take the new queue of that name", async () => {
     const { c } = await open();
     const headers = { "idempotency-key": "deletion" };
-    expectRefused(await c.call("DELETE", "/queues/replaced", { headers }), "not-found");
+    const repeated = await c.call("DELETE", "/queues/replaced", { headers });
+    // Later releases also store the answer.
+    if (release === "517399ba") expectRefused(repeated, "not-found");
+    else expectOk(repeated, 204);
     expect(await bodiesOf(c, "replaced")).toEqual(["of the new queue"]);
   });
 

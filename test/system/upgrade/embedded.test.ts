@@ -1,5 +1,5 @@
 // tags: slow needs-time
-/** An application moves from the last release's `cairn start --database` to `embedCairn`, without a stop. */
+/** An application moves from the last release's `cairn start --database` or `embedCairn` to today's `embedCairn`, without a stop. */
 import { mkdtempSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
@@ -83,3 +83,17 @@ it.each(sampleOf(["embedCairn", "the release"], 2))(
       expect(output).not.toMatch(/Unreadable|internal-error|invalid-argument|not-found|TypeError/);
   },
 );
+
+it("an instance takes over the store that the release has embedded, and the work that its kill has left", async () => {
+  const application = await openApplication(postgres.pool);
+  const released = await application.start(old);
+  await application.goesOn(released);
+  const current = await application.start();
+  await application.goesOn(released, current);
+  released.signal("SIGKILL");
+  await released.ended;
+  await application.goesOn(current);
+
+  await application.expectAgreement(current);
+  for (const { errors } of [released, current]) expect(errors()).not.toMatch(/Unreadable|internal-error|TypeError/);
+});

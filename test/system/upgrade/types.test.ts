@@ -93,6 +93,7 @@ it("the client keeps each import path of the releases", () => {
   expect(paths("7dbf3cb1")).toEqual(paths("dd45688"));
   expect(paths("a50f4b1d").toSorted()).toEqual([...paths("dd45688"), "./pglite", "./sequelize"].toSorted());
   expect(paths("517399ba")).toEqual(paths("a50f4b1d"));
+  expect(paths("83ad294a")).toEqual(paths("a50f4b1d"));
 });
 
 // An import that the compiler can't find has the type `any`, which would pass each comparison.
