@@ -21,11 +21,13 @@ interface Line {
 }
 
 let written = "";
+let startedAtMs = 0;
 vi.spyOn(process.stdout, "write").mockImplementation((text) => {
   written += text;
   return true;
 });
 beforeEach(() => {
+  startedAtMs = performance.now();
   written = "";
 });
 afterAll(() => {
@@ -44,6 +46,12 @@ const metrics = () =>
       return Object.fromEntries(names.filter((name) => name !== "Table").map((name) => [name, line[name]]));
     });
   });
+
+/** An age also has the time that the test's calls have really taken, which may be seconds on a slow table. */
+const aged = (seconds: number) => {
+  const most = seconds + Math.ceil((performance.now() - startedAtMs) / 1_000);
+  return expect.toSatisfy((age: number) => age >= seconds && age <= most, `from ${seconds} to ${most}`);
+};
 
 /** Starts the process as Lambda would. */
 const inLambda = async () => {
@@ -89,10 +97,10 @@ describe("the metrics", () => {
 
     const reported = metrics().filter((line) => "OldestMessageSeconds" in line);
     expect(reported).toEqual([
-      { OldestMessageSeconds: 30, DeadLetters: 1 },
-      { Queue: letters, Depth: 1, OldestMessageSeconds: 80 },
-      { Queue: old, Depth: 2, OldestMessageSeconds: 30 },
-      { Queue: young, Depth: 1, OldestMessageSeconds: 10 },
+      { OldestMessageSeconds: aged(30), DeadLetters: 1 },
+      { Queue: letters, Depth: 1, OldestMessageSeconds: aged(80) },
+      { Queue: old, Depth: 2, OldestMessageSeconds: aged(30) },
+      { Queue: young, Depth: 1, OldestMessageSeconds: aged(10) },
       { Queue: empty, Depth: 0, OldestMessageSeconds: 0 },
     ]);
   });
@@ -135,7 +143,9 @@ describe("the metrics", () => {
     written = "";
     await one.runSchedule();
 
-    expect(metrics().filter((line) => "Queue" in line)).toEqual([{ Queue: filled, Depth: 1, OldestMessageSeconds: 5 }]);
+    expect(metrics().filter((line) => "Queue" in line)).toEqual([
+      { Queue: filled, Depth: 1, OldestMessageSeconds: aged(5) },
+    ]);
   });
 
   test("count the stored commands without a result, and say how long the first of them has waited", async () => {
@@ -148,7 +158,7 @@ describe("the metrics", () => {
     }
     written = "";
     await one.runSchedule();
-    expect(metrics()).toContainEqual({ OpenCommands: 4, OldestCommandSeconds: 60 });
+    expect(metrics()).toContainEqual({ OpenCommands: 4, OldestCommandSeconds: aged(60) });
 
     await one.runWorker();
     await one.runSchedule();
@@ -167,7 +177,7 @@ describe("the metrics", () => {
 
     expect(metrics()).toContainEqual({
       InDoubtBranches: 2,
-      InDoubtSeconds: expect.closeTo(3600, -1),
+      InDoubtSeconds: aged(3600),
       UnrecoveredRecords: 0,
     });
   });
