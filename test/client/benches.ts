@@ -4,8 +4,10 @@ import type { PostgresOptions } from "../../client/src/databases/postgres/partic
 import { type PushHandler, withDynamo } from "../../client/src/dynamodb.ts";
 import { type BatchOptions, Cairn } from "../../client/src/index.ts";
 import { startCairn } from "../../local/index.ts";
+import { urlOf } from "../support/servers/postgres.ts";
 import { sampleOf } from "../support/suite/size.ts";
 import { useDynamo } from "./dynamo.ts";
+import { embed, isEmbedded } from "./embedded.ts";
 import { useInlineService } from "./inline-service.ts";
 import { type Database, type Running, run, type Work } from "./kinds.ts";
 import { useShops } from "./shop.ts";
@@ -63,12 +65,16 @@ export function useBenches() {
     const env = { ...dynamo.env, KIND: kind, NAME: name, SQL_SETTINGS: JSON.stringify(shop.settings) };
     if (store === "DynamoDB") await dynamo.createTable(name);
     if (module !== undefined) Object.assign(process.env, env);
-    const service = await startCairn(isPushed ? { push: { work: module ?? pushed } } : {});
+    // An embedded service pushes nothing, so this one shares its store.
+    const shared = isEmbedded && { database: urlOf({ connection: shop.settings }), table: name, allowFsyncOff: true };
+    const service = await startCairn({ ...shared, ...(isPushed && { push: { work: module ?? pushed } }) });
     onTestFinished(() => service.stop());
-    const cairn = new Cairn({ url: service.url, retryForMs });
+    const overHttp = new Cairn({ url: service.url, retryForMs });
+    const cairn = isEmbedded ? await embed(shop.admin, { table: name, retryForMs }) : overHttp;
     const queue = cairn.queue<string>("work");
     for (const other of ["dead", "out"]) await cairn.queue(other).create();
-    await queue.create({ deadLetterQueue: "dead", maxDeliveries });
+    // The service that creates a queue subscribes its function.
+    await overHttp.queue("work").create({ deadLetterQueue: "dead", maxDeliveries });
     if (isPushed) await queue.change({ push: { timeoutSeconds: 600 } });
 
     const wire = await startSilentWire(shop.settings.port);

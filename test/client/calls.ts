@@ -1,5 +1,6 @@
 /** Faults in the client's calls to Cairn. */
 import { type MockInstance, vi } from "vitest";
+import type { exchange } from "../../client/src/http/transport.ts";
 import { onTestFinished, runningTest } from "./side-by-side.ts";
 
 type Rule = (call: {
@@ -30,6 +31,20 @@ export function intercept(rule: Rule): () => void {
   onTestFinished(end);
   return end;
 }
+
+/** An embedded client doesn't use `fetch`, so its calls need this wrapper to meet the rules. */
+export const interceptable =
+  (send: typeof exchange): typeof exchange =>
+  async (url, request) => {
+    const pass = async () => {
+      const { status, headers, text } = await send(url, request);
+      return Object.defineProperty(new Response(text || null, { status }), "headers", { value: headers });
+    };
+    const { origin, pathname: path } = new URL(url);
+    const response = await rules.get(runningTest())?.({ origin, path, body: request.body ?? "", pass });
+    if (!response) return send(url, request);
+    return { status: response.status, headers: response.headers, text: await response.text() };
+  };
 
 export const down = (): Promise<never> => Promise.reject(new TypeError("fetch failed"));
 

@@ -1,10 +1,10 @@
-// tags: slow on-mariadb on-mysql
+// tags: slow on-mariadb on-mysql on-embedded
 /** What is special to `db.consumeLong` and `db.longHandler`: the last step, and when it runs again. `life-cycle.test.ts` has the interruptions. */
 import { once } from "node:events";
 import { setTimeout as sleep } from "node:timers/promises";
 import type pg from "pg";
 import { describe, expect, expectTypeOf, it, onTestFinished, vi } from "vitest";
-import { Cairn, type ConsumeOptions, type Message, Reject, RetryLater } from "../../client/src/index.ts";
+import { type ConsumeOptions, type Message, Reject, RetryLater } from "../../client/src/index.ts";
 import type { LongHandler, PostgresOptions, Transaction } from "../../client/src/postgres.ts";
 import { useBenches } from "./benches.ts";
 import { answer, eventOf } from "./events.ts";
@@ -25,7 +25,7 @@ const conflict = () => Object.assign(new Error("a conflict"), driver.conflict);
 async function withJob({ retryForMs = 30_000, pool = {} as pg.PoolConfig, postgres = {} as PostgresOptions } = {}) {
   const shop = await newShop({ maxDeliveries: 1 });
   const connections = shop.newPool({ user: await shop.createUser(), ...pool });
-  const db = await shop.open(postgres, connections, new Cairn({ url: shop.url, retryForMs }));
+  const db = await shop.open(postgres, connections, await shop.newCairn({ retryForMs }));
   const log: string[] = [];
   await shop.queue.send("a", { key: "a" });
   return {

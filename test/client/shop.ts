@@ -6,6 +6,7 @@ import { Cairn, type Outgoing } from "../../client/src/index.ts";
 import type { Database } from "../../client/src/postgres.ts";
 import type { QueueSettings } from "../../client/src/queues/queue.ts";
 import { useService } from "../support/service.ts";
+import { embed, isEmbedded } from "./embedded.ts";
 import { expect, onTestFinished } from "./side-by-side.ts";
 import { driver, isPostgres } from "./sql/database.ts";
 import { useSqlServer } from "./sql/server.ts";
@@ -17,7 +18,9 @@ export { insert } from "./sql/statements.ts";
 export function useShops(service: { readonly baseUrl: string } = useService(), server = useSqlServer()) {
   return async (queueSettings: Partial<QueueSettings> = {}) => {
     const name = `t${randomUUID().replaceAll("-", "")}`;
-    const cairn = new Cairn({ url: service.baseUrl });
+    const newCairn = async (options: { readonly retryForMs?: number } = {}): Promise<Cairn> =>
+      isEmbedded ? embed(server.pool, options) : new Cairn({ url: service.baseUrl, ...options });
+    const cairn = await newCairn();
     const queue = cairn.queue(name);
     await queue.create(queueSettings);
     const schema = await server.newSchema(name);
@@ -34,7 +37,8 @@ export function useShops(service: { readonly baseUrl: string } = useService(), s
     const bodies = () => bodiesOn(name);
     return {
       ...schema,
-      ...{ name, cairn, queue, errors, call, column, items, bodiesOn, bodies },
+      ...{ name, cairn, newCairn, queue, errors, call, column, items, bodiesOn, bodies },
+      /** An embedded service has no URL, so a file with the tag `on-embedded` uses `newCairn`. */
       url: service.baseUrl,
       /** For consumers. */
       quick: { waitSeconds: 1, onError },
