@@ -134,7 +134,8 @@ export async function startDynamodbProxy(upstream: string, aws = awsTableOf()): 
     for (const wake of waiting.splice(0)) wake();
   };
 
-  const server = createServer((request, response) => {
+  // By default, Node closes an idle connection after a few seconds, which resets a call that the SDK sends at that moment.
+  const server = createServer({ keepAliveTimeout: 0 }, (request, response) => {
     accept(request, response).catch(() => response.destroy());
   });
   const url = await listen(server);
