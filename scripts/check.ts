@@ -52,6 +52,7 @@ const steps: readonly Step[] = [
   { name: "dead code", script: ["node_modules/knip/bin/knip.js", "--no-config-hints"] },
   { name: "generated reference", script: ["scripts/reference.ts", "--check"] },
   { name: "generated OpenAPI document", script: ["scripts/openapi.ts", "--check"] },
+  { name: "gate", script: ["test/support/suite/gate.ts"] },
   { name: "seeded bugs", script: ["test/seeded/seeded.ts", "--check"] },
 ];
 

@@ -29,9 +29,22 @@ jobs:
     strategy:
       fail-fast: false
       matrix:
-        script: ["test:all", "test:seeded"]
+        script:
+          - test:seeded
+          - test:all -- --shard=1/12
+          - test:all -- --shard=2/12
+          - test:all -- --shard=3/12
+          - test:all -- --shard=4/12
+          - test:all -- --shard=5/12
+          - test:all -- --shard=6/12
+          - test:all -- --shard=7/12
+          - test:all -- --shard=8/12
+          - test:all -- --shard=9/12
+          - test:all -- --shard=10/12
+          - test:all -- --shard=11/12
+          - test:all -- --shard=12/12
     runs-on: ubuntu-24.04
-    timeout-minutes: 150
+    timeout-minutes: 90
     # The same machine and programs as in ci.yml.
     container:
       image: node:24-bookworm

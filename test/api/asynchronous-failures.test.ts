@@ -1,3 +1,4 @@
+// tags: on-dynamodb
 import { describe, expect, test } from "vitest";
 import { type Item, mustExist } from "../../shared/records/write.ts";
 import { type Client, deferred } from "../support/http/client.ts";

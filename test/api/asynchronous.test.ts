@@ -1,3 +1,4 @@
+// tags: on-dynamodb
 import { setTimeout as sleep } from "node:timers/promises";
 import { describe, expect, test } from "vitest";
 import { type Client, deferred } from "../support/http/client.ts";

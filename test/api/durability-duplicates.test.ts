@@ -1,3 +1,4 @@
+// tags: on-dynamodb
 import { describe, expect, test } from "vitest";
 import type { Enqueued, MessageInput, QueueSettings } from "../support/http/shapes.ts";
 import { type InProcess, useInProcessService } from "../support/in-process.ts";

@@ -1,4 +1,4 @@
-// tags: slow not-on-postgres-store needs-time
+// tags: nightly not-on-postgres-store
 import { describe, expect, it } from "vitest";
 import { deferred } from "../support/http/client.ts";
 import type { Answer } from "../support/http/http.ts";

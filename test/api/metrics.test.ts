@@ -1,4 +1,4 @@
-// tags: not-on-postgres-store
+// tags: not-on-postgres-store on-dynamodb
 import { afterAll, beforeEach, describe, expect, test, vi } from "vitest";
 import { raiseLevel } from "../../shared/broker/core/level.ts";
 import { repair } from "../../shared/broker/restore/repair.ts";

@@ -1,3 +1,4 @@
+// tags: on-dynamodb
 import { beforeAll, beforeEach, describe, expect, it } from "vitest";
 import { storeKey } from "../../shared/records/keys.ts";
 import type { Client } from "../support/http/client.ts";

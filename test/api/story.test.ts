@@ -1,3 +1,4 @@
+// tags: on-dynamodb
 import { expect, it } from "vitest";
 import { newXid, unique } from "../support/names.ts";
 import { useService } from "../support/service.ts";

@@ -1,4 +1,4 @@
-// tags: on-dynamodb on-postgres-store
+// tags: nightly-on-postgres-store nightly-on-dynamodb
 /** Each key and id may have 255 code points, whatever their width, beside names of the greatest length. */
 import { describe, expect, it } from "vitest";
 import { checkMessage } from "../../client/src/outbox/check.ts";

@@ -1,4 +1,4 @@
-// tags: on-postgres-store
+// tags: nightly-on-postgres-store
 /** The records of idle keys, idle groups and abandoned sessions go, and nothing that is still needed goes with them. */
 
 import { beforeEach, describe, expect, it } from "vitest";

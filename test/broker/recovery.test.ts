@@ -1,3 +1,4 @@
+// tags: on-dynamodb
 import { describe, expect, it } from "vitest";
 import { submitMessages } from "../../shared/broker/async/submit.ts";
 import { loadSession } from "../../shared/broker/core/sessions.ts";

@@ -1,3 +1,4 @@
+// tags: on-dynamodb
 import { describe, expect, it } from "vitest";
 import { closeExpired, loadSession } from "../../shared/broker/core/sessions.ts";
 import { attachSession, detachSession, getSession, keepAlive } from "../../shared/broker/sessions/sessions.ts";

@@ -1,3 +1,4 @@
+// tags: nightly-on-dynamodb
 import { describe, expect, it } from "vitest";
 import { ensureStoreId, readStoreStatus, storeStatus } from "../../shared/broker/cluster/status.ts";
 import { findDeletedQueue } from "../../shared/broker/core/context.ts";

@@ -1,3 +1,4 @@
+// tags: nightly-on-dynamodb
 import { beforeEach, describe, expect, test } from "vitest";
 import { type Client, deferred } from "../support/http/client.ts";
 import { type InProcess, useInProcessService } from "../support/in-process.ts";

@@ -1,4 +1,4 @@
-// tags: on-dynamodb on-postgres-store
+// tags: nightly-on-dynamodb nightly-on-postgres-store
 /** Where the messages of tenants are stored, and in which order consumers get them. */
 import { beforeAll, describe, expect, it } from "vitest";
 import { raiseLevel } from "../../shared/broker/core/level.ts";

@@ -1,4 +1,4 @@
-// tags: slow
+// tags: nightly
 /** A receive gets a job whenever one may run, behind any backlog of tenants at their limit. And the jobs of a key keep their order. */
 import { afterEach, beforeAll, expect, it } from "vitest";
 import { KEY_RECHECK_MS } from "../../shared/domain/limits.ts";

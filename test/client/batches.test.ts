@@ -1,4 +1,4 @@
-// tags: on-mariadb nightly-on-mysql nightly-on-newest-postgres
+// tags: nightly-on-mysql nightly-on-newest-postgres nightly-on-mariadb
 import { expect, it } from "vitest";
 import { useInlineService } from "./inline-service.ts";
 import { useShops } from "./shop.ts";

@@ -1,4 +1,4 @@
-// tags: slow nightly-on-mariadb
+// tags: nightly nightly-on-mariadb
 /** Handlers that block the thread, deliveries that must run alone, and answers with the status 500. */
 import { describe, expect, it, onTestFinished, vi } from "vitest";
 import type { Queue } from "../../client/src/index.ts";

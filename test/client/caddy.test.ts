@@ -1,4 +1,4 @@
-// tags: slow needs-caddy on-mariadb
+// tags: nightly needs-caddy nightly-on-mariadb
 import { spawn } from "node:child_process";
 import { once } from "node:events";
 import { mkdtempSync, rmSync, writeFileSync } from "node:fs";

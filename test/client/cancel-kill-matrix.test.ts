@@ -1,4 +1,4 @@
-// tags: slow on-mariadb on-mysql needs-time
+// tags: slow needs-time nightly-on-mariadb nightly-on-mysql
 /**
  * A cancel races with the transaction of its job, which also meets a fault at one of its steps. Its process is then killed. When all
  * leases have ended, another process recovers, and handles what is left.

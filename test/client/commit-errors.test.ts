@@ -1,4 +1,4 @@
-// tags: slow on-mariadb on-mysql nightly-on-newest-postgres
+// tags: slow nightly-on-newest-postgres nightly-on-mariadb nightly-on-mysql
 /**
  * An error is no outcome. Each test answers one COMMIT with an error, once after a real commit and once after a rollback. The rows
  * and the messages must agree, and a call that rejects must have committed nothing, or say that its outcome is unknown.

@@ -1,4 +1,4 @@
-// tags: slow on-mariadb nightly-on-mysql nightly-on-newest-postgres
+// tags: nightly nightly-on-mysql nightly-on-newest-postgres nightly-on-mariadb
 /** Errors say what has happened, and callers tell them apart by class or code. */
 import { describe, expect, it, onTestFinished } from "vitest";
 import { withDynamo } from "../../client/src/dynamodb.ts";

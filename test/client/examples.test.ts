@@ -1,4 +1,4 @@
-// tags: slow nightly-on-newest-postgres needs-time
+// tags: nightly nightly-on-newest-postgres
 import { symlinkSync } from "node:fs";
 import { join } from "node:path";
 import pg from "pg";

@@ -1,4 +1,4 @@
-// tags: slow nightly-on-mariadb needs-time
+// tags: nightly nightly-on-mariadb
 /** Many messages at once, and other ordinary input. */
 import { describe, expect, it, onTestFinished } from "vitest";
 import { withDynamo } from "../../client/src/dynamodb.ts";

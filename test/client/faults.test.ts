@@ -1,4 +1,4 @@
-// tags: slow needs-time on-mariadb nightly-on-mysql
+// tags: nightly nightly-on-mysql nightly-on-mariadb
 /** Each fault strikes each kind of consumer, and no healthy message becomes a dead letter. */
 import { spawn } from "node:child_process";
 import { once } from "node:events";

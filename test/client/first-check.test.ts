@@ -1,4 +1,4 @@
-// tags: slow on-mariadb on-mysql
+// tags: slow nightly-on-mariadb nightly-on-mysql
 /** Nothing commits before the client knows that its database and its store are the ones that belong together. */
 import { afterEach, describe, expect, it, onTestFinished, vi } from "vitest";
 import { Cairn } from "../../client/src/index.ts";

@@ -1,4 +1,4 @@
-// tags: slow
+// tags: nightly
 /** Each call of the client meets each answer that isn't Cairn's. None reports a success that didn't happen. */
 import { expect, it } from "vitest";
 import { Cairn } from "../../client/src/index.ts";

@@ -1,4 +1,4 @@
-// tags: slow on-mariadb on-mysql on-newest-postgres needs-pgbouncer
+// tags: nightly needs-pgbouncer nightly-on-mariadb nightly-on-mysql nightly-on-newest-postgres
 /** A handler of `db.consume` that outlasts a timeout of its database, with each driver. */
 import { once } from "node:events";
 import { setTimeout as sleep } from "node:timers/promises";

@@ -1,4 +1,4 @@
-// tags: slow on-mariadb on-mysql needs-time
+// tags: slow on-mariadb needs-time nightly-on-mysql
 import { describe, it } from "vitest";
 import { withDynamo } from "../../client/src/dynamodb.ts";
 import { useDynamo } from "./dynamo.ts";

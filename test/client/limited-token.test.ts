@@ -1,4 +1,4 @@
-// tags: slow on-mariadb needs-time
+// tags: slow needs-time nightly-on-mariadb
 import { mkdtempSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";

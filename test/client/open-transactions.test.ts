@@ -1,4 +1,4 @@
-// tags: slow on-mariadb on-mysql
+// tags: nightly nightly-on-mariadb nightly-on-mysql
 /** The client commits only work that it has begun, and that has not failed. */
 import pg from "pg";
 import { describe, it, vi } from "vitest";

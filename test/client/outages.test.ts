@@ -1,4 +1,4 @@
-// tags: slow on-mariadb nightly-on-mysql nightly-on-newest-postgres
+// tags: slow nightly-on-mysql nightly-on-newest-postgres nightly-on-mariadb
 import { getEventListeners } from "node:events";
 import { setTimeout as sleep } from "node:timers/promises";
 import { describe, expect, it, onTestFinished, vi } from "vitest";

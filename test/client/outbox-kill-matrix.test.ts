@@ -1,4 +1,4 @@
-// tags: slow on-mariadb on-mysql needs-time
+// tags: slow needs-time nightly-on-mariadb nightly-on-mysql
 import { fork } from "node:child_process";
 import { once } from "node:events";
 import { setTimeout as sleep } from "node:timers/promises";

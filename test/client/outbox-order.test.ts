@@ -1,4 +1,4 @@
-// tags: slow on-mariadb on-mysql nightly-on-newest-postgres
+// tags: slow nightly-on-newest-postgres nightly-on-mariadb nightly-on-mysql
 /** With the outbox, the messages of a group get their place when their transaction's function has returned. */
 import { setTimeout as sleep } from "node:timers/promises";
 import { describe, expect, it, onTestFinished, vi } from "vitest";

@@ -1,4 +1,4 @@
-// tags: slow nightly-on-mariadb on-mysql on-newest-postgres needs-time
+// tags: nightly nightly-on-mariadb nightly-on-mysql nightly-on-newest-postgres
 /** The client's own statements check what they did, and their work doesn't grow with its tables. */
 import { describe, expect, it, vi } from "vitest";
 import { fromPool } from "../../client/src/databases/postgres/adapters/pg.ts";

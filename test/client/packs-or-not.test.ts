@@ -1,4 +1,4 @@
-// tags: slow
+// tags: nightly
 /**
  * Each fault strikes the same mixed work with packs and without. No transaction may fail, or end otherwise, because it shared a pack.
  * The same holds if a second fault strikes the call that handles the first.

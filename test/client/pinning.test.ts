@@ -1,4 +1,4 @@
-// tags: slow on-mariadb nightly-on-mysql on-newest-postgres
+// tags: slow nightly-on-mysql nightly-on-mariadb nightly-on-newest-postgres
 /**
  * Lists the client's statements at which RDS Proxy would pin a connection. The rules are those of "Avoiding pinning an RDS Proxy" in
  * AWS's user guide. No RDS Proxy takes part.

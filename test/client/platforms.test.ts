@@ -1,4 +1,4 @@
-// tags: slow on-mariadb
+// tags: slow nightly-on-mariadb
 /** Functions on other platforms than Lambda: how the client recognizes them, `waitUntil`, and the requests of Cloudflare Workers. */
 import { AsyncLocalStorage } from "node:async_hooks";
 import { afterEach, describe, expect, it, onTestFinished, vi } from "vitest";

@@ -1,4 +1,4 @@
-// tags: slow on-newest-postgres
+// tags: slow nightly-on-newest-postgres
 /** On a pool of `pg`, the commit record and the COMMIT are one request, unless other code has had the connection, or a proxy is in between. */
 import type pg from "pg";
 import { describe, expect, it } from "vitest";

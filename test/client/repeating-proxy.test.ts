@@ -1,4 +1,4 @@
-// tags: slow
+// tags: nightly
 /** A proxy sends each GET, PUT and DELETE twice. Each call has the result and the effect that it has without that proxy. */
 import { describe, expect, it } from "vitest";
 import { Cairn } from "../../client/src/index.ts";

@@ -1,4 +1,4 @@
-// tags: on-mariadb on-mysql
+// tags: nightly-on-mariadb nightly-on-mysql
 /** `keepResults` and `queue.outcome`, in each kind of consumer. */
 import { expect, it } from "vitest";
 import { Cairn, Reject } from "../../client/src/index.ts";

@@ -1,4 +1,4 @@
-// tags: slow
+// tags: nightly
 /** `sendAll` with more messages than a plain call takes. */
 import { randomBytes } from "node:crypto";
 import { expect, it, onTestFinished, vi } from "vitest";

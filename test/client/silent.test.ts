@@ -1,4 +1,4 @@
-// tags: slow on-mariadb nightly-on-mysql
+// tags: nightly nightly-on-mysql nightly-on-mariadb
 /** Connections that give no answer, or take no writes. */
 import type pg from "pg";
 import { describe, it, vi } from "vitest";

@@ -1,4 +1,4 @@
-// tags: slow on-newest-postgres
+// tags: slow nightly-on-newest-postgres
 /**
  * A real primary with a synchronous standby. A commit whose wait for the standby is interrupted is visible on the primary, and a
  * failover would lose it. So Cairn must learn of it only when the standby has it.

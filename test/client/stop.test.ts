@@ -1,4 +1,4 @@
-// tags: slow on-mariadb
+// tags: slow nightly-on-mariadb
 /** `cairn.stop()`. `stopping.test.ts` shows that the process ends afterwards. */
 import { setImmediate } from "node:timers/promises";
 import { expect, it, vi } from "vitest";

@@ -1,4 +1,4 @@
-// tags: slow
+// tags: nightly
 /** After each way of stopping, a program ends on its own. Tests in a shared process can't show that: `leftovers.ts` stops their timers. */
 import { spawn } from "node:child_process";
 import { once } from "node:events";

@@ -1,4 +1,4 @@
-// tags: slow on-mariadb on-mysql nightly-on-newest-postgres
+// tags: slow nightly-on-newest-postgres nightly-on-mariadb nightly-on-mysql
 /** An order is paid and its reminder is cancelled, or neither. */
 import { describe, expect, it, onTestFinished } from "vitest";
 import { type DynamoTransaction, withDynamo } from "../../client/src/dynamodb.ts";

@@ -1,4 +1,4 @@
-// tags: slow nightly-on-mariadb
+// tags: nightly nightly-on-mariadb
 /** With OpenTelemetry's own API and SDK. */
 import { context, propagation, type Span, SpanKind, SpanStatusCode, trace } from "@opentelemetry/api";
 import { InMemorySpanExporter, NodeTracerProvider, SimpleSpanProcessor } from "@opentelemetry/sdk-trace-node";

@@ -1,4 +1,4 @@
-// tags: on-mariadb on-mysql on-newest-postgres on-embedded
+// tags: on-mariadb on-embedded nightly-on-mysql nightly-on-newest-postgres
 import { setTimeout as sleep } from "node:timers/promises";
 import { describe, expect, it } from "vitest";
 import { xidOf } from "../../client/src/xid-format.ts";

@@ -1,4 +1,4 @@
-// tags: on-mariadb on-mysql nightly-on-newest-postgres
+// tags: nightly-on-newest-postgres nightly-on-mariadb nightly-on-mysql
 import { setTimeout as sleep } from "node:timers/promises";
 import { describe, expect, it, onTestFinished } from "vitest";
 import { useInlineService } from "./inline-service.ts";

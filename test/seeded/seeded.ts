@@ -76,13 +76,14 @@ const allBugs: readonly Bug[] = [
 
 /** The cheapest first. The other folders of `system` compile the code, so they would fail for a bug's types. */
 const usualSuites =
-  "unit,broker,api,client,simulation,system/replicas,system/restore,system/postgres,system/disk,system/cli,system/local/gateway,system/upgrade/data,system/examples/python-module,system/console/history";
+  "unit,broker,api,client,simulation,system/embedded,system/replicas,system/restore,system/postgres,system/disk,system/cli,system/local/gateway,system/upgrade/data,system/examples/python-module,system/console/history";
 
 /** Each has its own copy of the tree. A bug often makes its test wait for a timeout, which needs no core. */
 const BUGS_AT_ONCE = 3;
 
-/** A bug counts as caught only by a test that CI runs. */
-const filesOfCi = allFiles.filter((file) => !filesWith("nightly").includes(file));
+/** Of all bugs, at least this share must have its noted test in the gate. */
+const SHARE_IN_GATE = 0.95;
+const nightly = filesWith("nightly");
 delete process.env.SUITE;
 
 const command = new Command("npm run test:seeded --")
@@ -94,7 +95,7 @@ const command = new Command("npm run test:seeded --")
   .option("--suites <paths>", "the folders or files of test/ to try, in order", usualSuites)
   .option("--save", `note the tests in ${catchersFile}, so that the next run tries them first`)
   .option("--list", "only list the bugs, each with the rule that it breaks")
-  .option("--check", "only check that each bug still fits the source")
+  .option("--check", "only check that each bug still fits the source, and that the gate has enough of their tests")
   .exitOverride(({ exitCode }) => process.exit(exitCode === 0 ? 0 : 2))
   .parse();
 const options = command.opts<{ suites: string; save?: true; list?: true; check?: true }>();
@@ -106,7 +107,8 @@ if (options.list) {
 } else {
   const suites = options.suites.split(",").map(filesOf);
   checkBugs();
-  if (!options.check) await tryBugs(suites).catch((error: Error) => fail(error.message));
+  if (options.check) checkGate();
+  else await tryBugs(gateFirst(suites)).catch((error: Error) => fail(error.message));
 }
 
 async function tryBugs(suites: readonly (readonly string[])[]): Promise<void> {
@@ -155,13 +157,28 @@ function checkBugs(): void {
   const [catchers, usual] = [readCatchers(), usualSuites.split(",").flatMap(filesOf)];
   const problems = bugs.flatMap(({ name, file, find }) => {
     const test = catchers[name]?.file;
-    if (test !== undefined && !usual.includes(test))
-      return `${name}: its test ${test} is nightly, or in none of the usual suites`;
+    if (test !== undefined && !usual.includes(test)) return `${name}: its test ${test} is in none of the usual suites`;
     if (!existsSync(join(root, file))) return `${name}: ${file} does not exist`;
     const count = readFileSync(join(root, file), "utf8").split(find).length - 1;
     return count === 1 ? [] : `${name}: \`${find}\` must occur once in ${file}, not ${count} times`;
   });
   if (problems.length > 0) fail(`adapt these bugs in test/seeded/bugs/ to the source:\n  ${problems.join("\n  ")}`);
+}
+
+function checkGate(): void {
+  const catchers = readCatchers();
+  const outside = allBugs.filter(({ name }) => catchers[name] === undefined || nightly.includes(catchers[name].file));
+  const inside = allBugs.length - outside.length;
+  console.log(`${inside} of ${allBugs.length} bugs have their noted test in the gate`);
+  if (inside >= SHARE_IN_GATE * allBugs.length) return;
+  const names = outside.map(({ name }) => name).join(" ");
+  fail(`that is less than ${SHARE_IN_GATE * 100} %: write tests that are not nightly, and --save some of ${names}`);
+}
+
+function gateFirst(suites: readonly (readonly string[])[]): readonly (readonly string[])[] {
+  return [false, true]
+    .flatMap((isNightly) => suites.map((files) => files.filter((file) => nightly.includes(file) === isNightly)))
+    .filter((files) => files.length > 0);
 }
 
 function bugsMatching(filter: string): readonly Bug[] {
@@ -171,7 +188,7 @@ function bugsMatching(filter: string): readonly Bug[] {
 
 function filesOf(suite: string): readonly string[] {
   const prefix = `test/${normalize(suite).replace(/^test\//, "")}`;
-  const files = filesOfCi.filter((file) => file.startsWith(prefix));
+  const files = allFiles.filter((file) => file.startsWith(prefix));
   return files.length > 0 ? files : fail(`"${suite}" has no tests: name a folder or file of test/, such as simulation`);
 }
 

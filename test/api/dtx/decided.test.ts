@@ -1,4 +1,4 @@
-// tags: slow needs-time
+// tags: slow needs-time nightly-on-dynamodb
 import { beforeAll, describe, expect, it } from "vitest";
 import type { Client } from "../../support/http/client.ts";
 import { type SdkCall, useInProcessService } from "../../support/in-process.ts";

@@ -1,4 +1,4 @@
-// tags: slow not-on-postgres-store needs-time
+// tags: nightly not-on-postgres-store nightly-on-dynamodb
 import { afterEach, describe, expect, it } from "vitest";
 import { useServiceBehindProxy } from "../../support/service.ts";
 import {

@@ -1,3 +1,4 @@
+// tags: on-postgres-store
 import { describe, expect, it } from "vitest";
 import { useApi } from "../../support/api.ts";
 import { newXid } from "../../support/names.ts";

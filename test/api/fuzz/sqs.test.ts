@@ -1,4 +1,4 @@
-// tags: slow
+// tags: nightly
 /** Sends valid calls of SQS with some parameters replaced, and some of their text damaged. */
 import fc from "fast-check";
 import { expect, test } from "vitest";

@@ -1,4 +1,4 @@
-// tags: slow
+// tags: nightly
 /** The widest and deepest bodies that fit into a request, against a process with a heap of 512 MB. */
 import { beforeAll, expect, test } from "vitest";
 import { routes } from "../../../shared/api/routes.ts";

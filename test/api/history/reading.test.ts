@@ -1,4 +1,4 @@
-// tags: on-dynamodb on-postgres-store
+// tags: nightly-on-postgres-store nightly-on-dynamodb
 import { describe, expect, it } from "vitest";
 import { historyByMode, type Run } from "../../../shared/domain/history.ts";
 import { HISTORY } from "../../../shared/domain/limits.ts";

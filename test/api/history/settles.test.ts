@@ -1,4 +1,4 @@
-// tags: on-dynamodb on-postgres-store
+// tags: nightly-on-postgres-store nightly-on-dynamodb
 import { describe, expect, it } from "vitest";
 import { historyByMode } from "../../../shared/domain/history.ts";
 import { clientOf } from "../../support/http/client.ts";

@@ -1,4 +1,4 @@
-// tags: on-dynamodb on-postgres-store
+// tags: nightly-on-postgres-store nightly-on-dynamodb
 import { expect, it } from "vitest";
 import { useApi } from "../../support/api.ts";
 import { newXid } from "../../support/names.ts";

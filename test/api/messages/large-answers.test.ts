@@ -1,4 +1,4 @@
-// tags: slow
+// tags: nightly
 import { describe, expect, it } from "vitest";
 import { useApi } from "../../support/api.ts";
 import type { MessageInput } from "../../support/http/shapes.ts";

@@ -1,3 +1,4 @@
+// tags: on-postgres-store on-dynamodb
 import { describe, expect, it } from "vitest";
 import { useApi } from "../../support/api.ts";
 import type { Client } from "../../support/http/client.ts";

@@ -1,3 +1,4 @@
+// tags: on-dynamodb on-postgres-store
 import { describe, expect, it } from "vitest";
 import { useApi } from "../../support/api.ts";
 import type { Delivery } from "../../support/http/shapes.ts";

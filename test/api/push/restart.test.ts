@@ -1,4 +1,4 @@
-// tags: slow not-on-postgres-store
+// tags: nightly not-on-postgres-store
 import { mkdtempSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";

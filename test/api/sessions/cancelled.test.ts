@@ -1,3 +1,4 @@
+// tags: not-on-dynamodb
 import { expect, it } from "vitest";
 import { useHttpApi } from "../../support/http-api.ts";
 import { expectOk, newQueue, newSession, take } from "../../support/steps/moves.ts";

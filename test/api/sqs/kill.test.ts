@@ -1,4 +1,4 @@
-// tags: slow on-postgres-store needs-time
+// tags: slow needs-time nightly-on-postgres-store
 import { expect, it, onTestFinished } from "vitest";
 import { startService } from "../../support/servers/service.ts";
 import { startBranch } from "./branch.ts";

@@ -1,4 +1,4 @@
-// tags: slow needs-python needs-time
+// tags: nightly needs-python
 /** Debian's AWS CLI, boto3 and Celery, unmodified. The programs of docs/guides/sqs.md run here. */
 import { execFile, spawn } from "node:child_process";
 import { once } from "node:events";

@@ -1,4 +1,4 @@
-// tags: slow needs-time
+// tags: nightly
 /** The examples for MySQL. `../examples.test.ts` checks the types of those in docstrings. */
 import { execFile } from "node:child_process";
 import { promisify } from "node:util";

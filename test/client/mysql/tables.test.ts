@@ -1,4 +1,4 @@
-// tags: slow
+// tags: nightly
 /** The server's settings, and the client's own statements on its tables. */
 import { readFile } from "node:fs/promises";
 import { createPool as createCallbackPool } from "mysql2";

@@ -1,4 +1,4 @@
-// tags: slow
+// tags: nightly
 import { setImmediate as nextTurn } from "node:timers/promises";
 import { PrismaMariaDb } from "@prisma/adapter-mariadb";
 import { sql } from "drizzle-orm";

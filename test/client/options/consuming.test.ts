@@ -1,4 +1,4 @@
-// tags: slow on-mariadb
+// tags: slow nightly-on-mariadb
 /** Each option of a consumer, in each kind of consumer. */
 import { once } from "node:events";
 import { describe, expect, it, onTestFinished, vi } from "vitest";

@@ -1,4 +1,4 @@
-// tags: slow on-mariadb
+// tags: slow nightly-on-mariadb
 /** Each option of a `db` and of its transactions, with each kind of database. */
 import { setTimeout as sleep } from "node:timers/promises";
 import { describe, expect, it, onTestFinished, vi } from "vitest";

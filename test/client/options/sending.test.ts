@@ -1,4 +1,4 @@
-// tags: slow on-mariadb
+// tags: slow nightly-on-mariadb
 /**
  * Each option of a message and of a timer, on each path that sends or delivers one. The tables `SEND_FIELDS` and `messageFields` say
  * which options a path must keep. The tests in `api/` show what a stored field does.

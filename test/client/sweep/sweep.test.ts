@@ -1,4 +1,4 @@
-// tags: slow needs-time on-mariadb on-mysql
+// tags: slow needs-time nightly-on-mariadb nightly-on-mysql
 /** Injects faults at each statement that the real drivers and ORMs send. See `README.md` in this folder. */
 import { appendFileSync, mkdirSync, writeFileSync } from "node:fs";
 import { join } from "node:path";

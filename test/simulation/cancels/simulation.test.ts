@@ -1,4 +1,4 @@
-// tags: slow
+// tags: nightly
 /**
  * Each job sends its successor with the same key when it commits, so only a cancel ends a chain. Cancels race with all kinds of
  * transactions, while the simulation's faults strike.

@@ -1,4 +1,4 @@
-// tags: slow needs-time
+// tags: nightly
 import { afterAll, expect, it } from "vitest";
 import { isFull, sampleOf } from "../../support/suite/size.ts";
 import { sumOf, type Tally } from "../history/reached.ts";

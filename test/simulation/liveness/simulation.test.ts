@@ -1,4 +1,4 @@
-// tags: slow
+// tags: nightly
 import { describe, expect, it } from "vitest";
 import { withLog } from "../../../shared/telemetry/log.ts";
 import { isFull } from "../../support/suite/size.ts";

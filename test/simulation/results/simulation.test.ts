@@ -1,4 +1,4 @@
-// tags: slow
+// tags: nightly
 /** Senders wait for their jobs, while consumers end them in every way and the simulation's faults strike. */
 import { setTimeout as sleep } from "node:timers/promises";
 import { expect, it } from "vitest";

@@ -1,4 +1,4 @@
-// tags: slow needs-time
+// tags: nightly
 import { testScenarios } from "./suite.ts";
 
 testScenarios("faults", 1, 2);

@@ -1,4 +1,4 @@
-// tags: slow
+// tags: nightly
 import { testScenarios } from "./suite.ts";
 
 testScenarios("orders", 1, 2);

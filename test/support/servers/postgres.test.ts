@@ -1,4 +1,4 @@
-// tags: slow on-newest-postgres
+// tags: slow nightly-on-newest-postgres
 import { execFileSync } from "node:child_process";
 import { join } from "node:path";
 import { expect, it } from "vitest";

@@ -26,7 +26,7 @@ it("the longest file begins first, and the files of a project stay together", ()
   expect(sorted.filter(({ project }, i) => project !== sorted[i - 1]?.project)).toHaveLength(3);
 });
 
-it("a renewed record has the long files that exist, also those that did not run", () => {
+it("a renewed record has the files that exist, even those that did not run", () => {
   const old = { "absent (slow)": 50, "faster (slow)": 50, "slower (slow)": 50, "slower (mysql)": 50 };
   const measured = [
     { file: "faster", project: "slow", seconds: 8 },
@@ -35,6 +35,7 @@ it("a renewed record has the long files that exist, also those that did not run"
   ];
 
   expect(renewed(old, measured, ["faster", "slower", "new"])).toEqual({
+    "faster (slow)": 8,
     "new (quick)": 8,
     "slower (mysql)": 50,
     "slower (slow)": 70,

@@ -1,6 +1,6 @@
 /**
- * How many seconds a test file takes. `durations.json` has the long ones: under `sample` as CI runs them, and under `full` where
- * `npm run test:all` takes another time. The figures decide only when a file begins, and to which part of a run it belongs.
+ * How many seconds a test file takes. `durations.json` has them under `sample` as CI would run them, and under `full` as
+ * `npm run test:all` does. The figures decide when a file begins, to which part of a run it belongs, and whether the gate fits its budget.
  */
 import record from "./durations.json" with { type: "json" };
 
@@ -18,7 +18,7 @@ export const recorded: Durations = record;
 
 export const nameOf = ({ file, project }: FileRun): string => `${file} (${project})`;
 
-/** For a file that is short or new. */
+/** For a file that is new. */
 const usualSeconds = ({ project }: FileRun): number => (project === "quick" ? 2 : 10);
 
 export const secondsOf = (run: FileRun, size: Size): number =>
@@ -28,17 +28,14 @@ export const secondsOf = (run: FileRun, size: Size): number =>
 export const costOf = (run: FileRun, size: Size): number =>
   secondsOf(run, size) * (run.project.startsWith("sweep on ") ? 3 : run.project.startsWith("sweep ") ? 6 : 1);
 
-/** Replaces the figures of the measured files, and keeps only those of long files that still exist. */
+/** Replaces the figures of the measured files, and keeps only those of files that still exist. */
 export function renewed(
   old: Durations[Size],
   measured: readonly (FileRun & { readonly seconds: number })[],
   existing: readonly string[],
 ): Durations[Size] {
   const figures = new Map(Object.entries(old).filter(([name]) => existing.some((file) => name.startsWith(`${file} `))));
-  for (const run of measured) {
-    if (run.seconds >= 3 * usualSeconds(run)) figures.set(nameOf(run), Math.round(run.seconds));
-    else figures.delete(nameOf(run));
-  }
+  for (const run of measured) figures.set(nameOf(run), Math.round(run.seconds));
   return Object.fromEntries([...figures].sort(([a], [b]) => (a < b ? -1 : 1)));
 }
 
@@ -61,9 +58,10 @@ export function partsOf<T extends FileRun>(runs: readonly T[], count: number, si
 
 /**
  * Long files begin first, so that none runs alone at the end. The files of a project stay together, because vitest ends a process
- * when the next file belongs to another project. Files of equal duration keep their order.
+ * when the next file belongs to another project. Short files keep their order.
  */
 export function longestFirst<T extends FileRun>(runs: readonly T[], size: Size): readonly T[] {
-  const sorted = runs.toSorted((a, b) => secondsOf(b, size) - secondsOf(a, size));
+  const rankOf = (run: T): number => Math.max(secondsOf(run, size), 2 * usualSeconds(run));
+  const sorted = runs.toSorted((a, b) => rankOf(b) - rankOf(a));
   return [...Map.groupBy(sorted, ({ project }) => project).values()].flat();
 }

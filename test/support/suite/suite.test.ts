@@ -1,6 +1,8 @@
 // tags: slow
 import { spawnSync } from "node:child_process";
 import { expect, it } from "vitest";
+import { nameOf } from "./durations.ts";
+import { gate } from "./gate.ts";
 import { filesOn } from "./repeats.ts";
 import { allFiles, filesWith, tagsIn } from "./tags.ts";
 
@@ -36,15 +38,27 @@ it("runs each file in `npm test` or in `npm run test:slow`, unless it is nightly
   expect([...listed("quick"), ...listed("slow"), ...filesWith("nightly")].sort()).toEqual(allFiles);
 });
 
-it.each(["dynamodb", "postgres-store"] as const)("CI repeats the core of the API on %s, without a tag", (repeat) => {
-  const core = ["messages/order", "messages/keys", "dtx/recover", "dtx/packs", "queues/redrive", "timer-keys"];
+it("the gate's budget counts the files and repeats that CI runs", () => {
+  const listed = ["quick", "slow"].flatMap((SUITE) => {
+    const { stdout } = list({ CI: "true", NO_COLOR: "1", SECOND_POSTGRES_BIN: "newest", SUITE });
+    return [...stdout.matchAll(/\[(.+)\] +(test\/\S+)/g)].map(([, project, file]) => `${file} (${project})`);
+  });
 
-  expect(filesOn(repeat, false)).toEqual(expect.arrayContaining(core.map((name) => `test/api/${name}.test.ts`)));
-  expect(filesOn(repeat, true)).toEqual(expect.arrayContaining([...filesOn(repeat, false)]));
+  expect(listed.sort()).toEqual(gate.map(nameOf).sort());
 });
 
-it("CI runs the packed construct and AWS's validator", () => {
-  const { stdout } = list({ CI: "true", SUITE: "slow" });
+it.each(["dynamodb", "postgres-store"] as const)(
+  "a full run repeats the core of the API on %s, without a tag",
+  (repeat) => {
+    const core = ["messages/order", "messages/keys", "dtx/recover", "dtx/packs", "queues/redrive", "timer-keys"];
+
+    expect(filesOn(repeat, true)).toEqual(expect.arrayContaining(core.map((name) => `test/api/${name}.test.ts`)));
+    expect(filesOn(repeat, true)).toEqual(expect.arrayContaining([...filesOn(repeat, false)]));
+  },
+);
+
+it("a full run has the packed construct and AWS's validator", () => {
+  const { stdout } = list({ CI: "true" });
 
   expect(stdout).toContain("test/system/packages/cdk.test.ts");
   expect(stdout).toContain("test/system/cdk/validator.test.ts");

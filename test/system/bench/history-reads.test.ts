@@ -1,4 +1,4 @@
-// tags: slow
+// tags: nightly
 import { expect, it } from "vitest";
 import { measureHistoryReads } from "../../../bench/history-reads.ts";
 

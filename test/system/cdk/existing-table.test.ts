@@ -1,4 +1,4 @@
-// tags: slow
+// tags: nightly
 import { Template } from "aws-cdk-lib/assertions";
 import { describe, expect, test } from "vitest";
 import { parseExistingTable } from "../../../cdk/existing-table.ts";

@@ -1,4 +1,4 @@
-// tags: slow
+// tags: nightly
 /** The AWS commands of the operators' pages can't run here, so they are compared with the synthesized templates. */
 import { execFileSync } from "node:child_process";
 import { readFileSync } from "node:fs";

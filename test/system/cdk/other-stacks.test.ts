@@ -1,4 +1,4 @@
-// tags: slow
+// tags: nightly
 /** Cairn's stack is deployed before those of its applications, so it must not depend on what they contain. */
 import { Stack } from "aws-cdk-lib";
 import { Template } from "aws-cdk-lib/assertions";

@@ -1,4 +1,4 @@
-// tags: slow
+// tags: nightly
 import { execFileSync } from "node:child_process";
 import { mkdtempSync, rmSync, symlinkSync } from "node:fs";
 import { tmpdir } from "node:os";

@@ -1,4 +1,4 @@
-// tags: slow
+// tags: nightly
 /** When the account has no execution left, only the routes of functions with a reservation answer. */
 import { Template } from "aws-cdk-lib/assertions";
 import { expect, onTestFinished, test, vi } from "vitest";

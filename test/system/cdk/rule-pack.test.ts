@@ -1,4 +1,4 @@
-// tags: slow
+// tags: nightly
 import { NestedStack, Stack, Validations } from "aws-cdk-lib";
 import { Role, ServicePrincipal } from "aws-cdk-lib/aws-iam";
 import { Queue } from "aws-cdk-lib/aws-sqs";

@@ -1,4 +1,4 @@
-// tags: slow
+// tags: nightly
 /** `CairnSchedule`, from its template to its timer. The test is CloudFormation. */
 import { CfnParameter, Stack } from "aws-cdk-lib";
 import { Template } from "aws-cdk-lib/assertions";

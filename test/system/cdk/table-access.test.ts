@@ -1,4 +1,4 @@
-// tags: slow
+// tags: nightly
 import { fileURLToPath } from "node:url";
 import { build } from "esbuild";
 import { describe, expect, test } from "vitest";

@@ -1,4 +1,4 @@
-// tags: slow
+// tags: nightly
 import { describe, expect, it } from "vitest";
 import { freePort } from "../../../local/storage/free-port.ts";
 import { statusDocument } from "../../../shared/domain/store-status.ts";

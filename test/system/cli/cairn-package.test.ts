@@ -1,4 +1,4 @@
-// tags: slow needs-time
+// tags: nightly
 import { execFileSync, spawn } from "node:child_process";
 import { once } from "node:events";
 import { existsSync, mkdtempSync, rmSync } from "node:fs";

@@ -1,4 +1,4 @@
-// tags: slow needs-time
+// tags: nightly
 
 import { describe, expect, it } from "vitest";
 import { Cairn } from "../../../client/src/index.ts";

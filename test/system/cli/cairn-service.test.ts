@@ -1,4 +1,4 @@
-// tags: slow
+// tags: nightly
 import { once } from "node:events";
 import { type AddressInfo, createServer } from "node:net";
 import { describe, expect, it } from "vitest";

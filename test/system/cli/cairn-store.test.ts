@@ -1,4 +1,4 @@
-// tags: slow
+// tags: nightly
 import { mkdtemp, readFile } from "node:fs/promises";
 import { join } from "node:path";
 import { describe, expect, it } from "vitest";

@@ -1,4 +1,4 @@
-// tags: slow
+// tags: nightly
 import { expect, it } from "vitest";
 import { Cairn } from "../../../client/src/index.ts";
 import { client } from "../../support/http/client.ts";

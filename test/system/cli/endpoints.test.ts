@@ -1,4 +1,4 @@
-// tags: slow
+// tags: nightly
 /** Each connection of the command leads to this test's server, whatever its address. The header `Host` shows where it was meant to go. */
 import { once } from "node:events";
 import { writeFileSync } from "node:fs";

@@ -1,4 +1,4 @@
-// tags: slow needs-time
+// tags: nightly
 import { readdirSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { expect, it, onTestFinished } from "vitest";

@@ -1,4 +1,4 @@
-// tags: slow
+// tags: nightly
 /** The relay and the store check more than psql does with the same URL, so they say why they fail, and their advice works. */
 import { execFileSync } from "node:child_process";
 import { chmodSync, chownSync, mkdtempSync, rmSync, writeFileSync } from "node:fs";

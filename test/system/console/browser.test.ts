@@ -1,4 +1,4 @@
-// tags: slow needs-chromium
+// tags: nightly needs-chromium
 /** The console in Chromium. */
 
 import { writeFileSync } from "node:fs";

@@ -1,4 +1,4 @@
-// tags: slow
+// tags: nightly
 import { spawn } from "node:child_process";
 import { once } from "node:events";
 import { expect, it, onTestFinished } from "vitest";

@@ -1,4 +1,4 @@
-// tags: slow needs-chromium
+// tags: nightly needs-chromium
 /** The questions of an engineer on call, asked of the demo's shop. Each begins on the first page, and may take three clicks. */
 
 import { afterAll, afterEach, beforeAll, beforeEach, expect, it } from "vitest";

@@ -1,4 +1,4 @@
-// tags: slow
+// tags: nightly
 /** An application's database goes on, and Cairn goes back to a backup. */
 import { join } from "node:path";
 import { expect, it } from "vitest";

@@ -1,4 +1,4 @@
-// tags: slow needs-time
+// tags: nightly
 /** A real service whose writes the kernel refuses: see `limitFiles`. */
 import { spawn, spawnSync } from "node:child_process";
 import { randomBytes } from "node:crypto";

@@ -1,4 +1,4 @@
-// tags: slow
+// tags: nightly
 /** Runs the commands of the guide for your own servers with SQLite, in a folder of its own and as this user. It needs neither systemd nor a proxy. */
 import { execFile } from "node:child_process";
 import {

@@ -1,4 +1,4 @@
-// tags: slow
+// tags: nightly
 /** Runs the recipe of `docs/operations/backups.md` through a backup and a restore. */
 import { join } from "node:path";
 import { expect, it } from "vitest";

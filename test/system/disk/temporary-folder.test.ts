@@ -1,4 +1,4 @@
-// tags: slow
+// tags: nightly
 /** In many containers, only the data folder is writable. */
 import { readdirSync, statSync, utimesSync } from "node:fs";
 import { dirname, join } from "node:path";

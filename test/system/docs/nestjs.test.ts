@@ -1,4 +1,4 @@
-// tags: slow needs-time
+// tags: nightly
 import * as nest from "@nestjs/common";
 import { NestFactory } from "@nestjs/core";
 import { transformSync } from "esbuild";

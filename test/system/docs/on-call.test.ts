@@ -1,4 +1,4 @@
-// tags: slow
+// tags: nightly
 import { expect, it, onTestFinished } from "vitest";
 import { page, section } from "../../../scripts/docs/markdown.ts";
 import { useHttpApi } from "../../support/http-api.ts";

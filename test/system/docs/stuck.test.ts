@@ -1,4 +1,4 @@
-// tags: slow
+// tags: nightly
 import { afterAll, beforeAll, expect, it } from "vitest";
 import { page, section } from "../../../scripts/docs/markdown.ts";
 import { useService } from "../../support/service.ts";

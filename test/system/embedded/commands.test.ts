@@ -1,4 +1,4 @@
-// tags: slow
+// tags: nightly
 /** The `cairn` command beside an application that embeds the service. */
 import { once } from "node:events";
 import { createServer, type IncomingMessage, type RequestListener } from "node:http";

@@ -1,4 +1,4 @@
-// tags: slow
+// tags: nightly
 import fc from "fast-check";
 import { describe, expect, test } from "vitest";
 import { batchesOf, messageOf, type Piece, pieceOf, piecesOf, requestsOf } from "../../../examples/lines/lines.ts";

@@ -1,4 +1,4 @@
-// tags: slow
+// tags: nightly
 import { execFile, spawn } from "node:child_process";
 import { once } from "node:events";
 import { globSync, readdirSync, readFileSync } from "node:fs";

@@ -1,4 +1,4 @@
-// tags: slow needs-python
+// tags: nightly needs-python
 /** `examples/python/cairn.py` with Django and with SQLAlchemy. `python.test.ts` has the kills. */
 import { cpSync, mkdtempSync, readdirSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";

@@ -1,4 +1,4 @@
-// tags: slow needs-time
+// tags: nightly
 /** The stack of the example with PostgreSQL, and the bundles that it would deploy. `serverless.test.ts` runs the sources. */
 import { mkdirSync, mkdtempSync, readFileSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";

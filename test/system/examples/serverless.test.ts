@@ -1,4 +1,4 @@
-// tags: slow
+// tags: nightly
 import { execFile } from "node:child_process";
 import { cpSync, mkdtempSync, readFileSync, rmSync, symlinkSync } from "node:fs";
 import { tmpdir } from "node:os";

@@ -1,4 +1,4 @@
-// tags: slow
+// tags: nightly
 import { chmod, mkdir, mkdtemp, readFile, rm, stat, writeFile } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { join } from "node:path";

@@ -1,4 +1,4 @@
-// tags: slow
+// tags: nightly
 import { execFile } from "node:child_process";
 import { mkdtemp, rm } from "node:fs/promises";
 import { tmpdir } from "node:os";

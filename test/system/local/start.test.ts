@@ -1,4 +1,4 @@
-// tags: slow
+// tags: nightly
 import { execFileSync, spawn, spawnSync } from "node:child_process";
 import { mkdir, mkdtemp, readdir, readFile, readlink, rm, stat, writeFile } from "node:fs/promises";
 import { get } from "node:http";

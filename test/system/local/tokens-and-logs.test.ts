@@ -1,4 +1,4 @@
-// tags: slow
+// tags: nightly
 /** The options of a service in a process of its own. */
 import { existsSync } from "node:fs";
 import { dirname, join } from "node:path";

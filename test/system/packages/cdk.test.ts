@@ -1,4 +1,4 @@
-// tags: slow needs-time
+// tags: nightly
 /** `cairn-cdk` in an empty project, from its tarball. */
 import { globSync, readFileSync } from "node:fs";
 import { join } from "node:path";

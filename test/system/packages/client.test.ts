@@ -1,4 +1,4 @@
-// tags: slow needs-time
+// tags: nightly
 /** `cairn-client` in an empty project, from its tarball. */
 import { readdirSync } from "node:fs";
 import { delimiter, join } from "node:path";

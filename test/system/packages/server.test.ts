@@ -1,4 +1,4 @@
-// tags: slow needs-time
+// tags: nightly
 /** `cairn-server` in empty projects, installed as its users do it. */
 
 import { existsSync, readdirSync, renameSync } from "node:fs";

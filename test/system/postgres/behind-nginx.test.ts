@@ -1,4 +1,4 @@
-// tags: slow needs-time needs-nginx
+// tags: nightly needs-nginx
 /** The README's program on the guide's two servers. The tests mostly wait for nginx's timeouts, so they run side by side. */
 import { execFile } from "node:child_process";
 import { promisify } from "node:util";

@@ -1,4 +1,4 @@
-// tags: slow
+// tags: nightly
 /** The start of a service in PostgreSQL, and the commands that work on its store. */
 import { mkdtempSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";

@@ -1,4 +1,4 @@
-// tags: slow
+// tags: nightly
 /** An error of a commit proves no rollback. So the caller is told to repeat its call, and the service undoes nothing. */
 import { DatabaseSync } from "node:sqlite";
 import { describe, expect, onTestFinished, test, vi } from "vitest";

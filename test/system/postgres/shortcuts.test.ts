@@ -1,4 +1,4 @@
-// tags: slow on-newest-postgres
+// tags: slow nightly-on-newest-postgres
 /** While an old snapshot is open, reads skip the deleted batches of a partition, and never one that exists. */
 import { join } from "node:path";
 import fc from "fast-check";

@@ -1,4 +1,4 @@
-// tags: slow needs-time
+// tags: nightly
 /** Services that share a database. `test/api/two-services.test.ts` has their messages, sessions and branches. */
 import { readFileSync, writeFileSync } from "node:fs";
 import { dirname, join } from "node:path";

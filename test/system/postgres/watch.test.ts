@@ -1,4 +1,4 @@
-// tags: slow on-newest-postgres
+// tags: nightly nightly-on-newest-postgres
 /** A wrong clock and an old snapshot fail no call, so the log and the metrics must show them. */
 import pg from "pg";
 import { expect, onTestFinished, test, vi } from "vitest";

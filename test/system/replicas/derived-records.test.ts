@@ -1,4 +1,4 @@
-// tags: slow
+// tags: nightly
 import { expect, it } from "vitest";
 import { queueId } from "../../../shared/domain/queue.ts";
 import { cursorKey, pickListKey, spanGroupsKey } from "../../../shared/records/keys.ts";

@@ -1,4 +1,4 @@
-// tags: slow
+// tags: nightly
 /** Replicas that are evicted, join again, or are promoted without the primary's knowledge. */
 import { expect, it, vi } from "vitest";
 import { join, pushToReplicas, rejoinAll } from "../../../shared/broker/cluster/membership.ts";

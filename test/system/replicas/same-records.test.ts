@@ -1,4 +1,4 @@
-// tags: slow
+// tags: nightly
 /** Runs a load with one replica. Afterwards the replica must have the primary's records and the same change counter. */
 import { expect, it } from "vitest";
 import { raiseLevel } from "../../../shared/broker/core/level.ts";

@@ -1,4 +1,4 @@
-// tags: slow
+// tags: nightly
 /** Cancels and progress, with commit a50f4b1d beside today's code on one table. */
 import { join } from "node:path";
 import { afterAll, beforeAll, expect, it } from "vitest";

@@ -1,4 +1,4 @@
-// tags: slow
+// tags: nightly
 /** What commit 36adadd was the first to store, also as later releases wrote it. `data.test.ts` tests the rest of the data. */
 import { describe, expect, it, onTestFinished } from "vitest";
 import { Cairn } from "../../../client/src/index.ts";

@@ -1,4 +1,4 @@
-// tags: slow
+// tags: nightly
 /** What commit 517399ba was the first to store. The other `data*.test.ts` test the rest of its data. */
 import { describe, expect, it } from "vitest";
 import { outcomes } from "../../../shared/domain/history.ts";

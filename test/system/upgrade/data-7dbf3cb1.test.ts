@@ -1,4 +1,4 @@
-// tags: slow
+// tags: nightly
 /** What commit 7dbf3cb1 was the first to store. The other `data*.test.ts` test the rest of its data. */
 import { hash } from "node:crypto";
 import { describe, expect, it, onTestFinished, vi } from "vitest";

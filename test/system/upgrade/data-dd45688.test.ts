@@ -1,4 +1,4 @@
-// tags: slow
+// tags: nightly
 /** What commit dd45688 was the first to store, also as later releases wrote it. `data.test.ts` and `data-36adadd.test.ts` test the rest. */
 import { describe, expect, it } from "vitest";
 import type { Client } from "../../support/http/client.ts";

@@ -1,4 +1,4 @@
-// tags: slow
+// tags: nightly
 /** Every later version must open the data that a release wrote: `test/support/fixtures/README.md`. */
 import { mkdtempSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";

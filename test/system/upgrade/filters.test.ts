@@ -1,4 +1,4 @@
-// tags: slow
+// tags: nightly
 /** Filters with the service of version 0.4, which has none, and with that of version 0.5, which has no titles. */
 import { join } from "node:path";
 import { expect, it } from "vitest";

@@ -1,4 +1,4 @@
-// tags: slow on-mariadb
+// tags: nightly nightly-on-mariadb
 /** Functions that share hand-overs, beside functions of a release that doesn't, on the same tables. */
 import { createRequire } from "node:module";
 import { expect, it, onTestFinished } from "vitest";

@@ -1,4 +1,4 @@
-// tags: slow
+// tags: nightly
 /** The history, with commit a50f4b1d beside today's code on one table. */
 import { afterAll, beforeAll, expect, it } from "vitest";
 import { Cairn } from "../../../client/src/index.ts";

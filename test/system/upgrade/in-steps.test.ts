@@ -1,4 +1,4 @@
-// tags: slow
+// tags: nightly
 /** Work that needs more than one transaction of the table, beside commit 36adadd. */
 import { mkdtempSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";

@@ -1,4 +1,4 @@
-// tags: slow
+// tags: nightly
 /** Today's client and command, with the service of version 0.4.0. */
 import { expect, it } from "vitest";
 import { Cairn } from "../../../client/src/index.ts";

@@ -1,4 +1,4 @@
-// tags: slow
+// tags: nightly
 /** Version 0.3 has packs, but refuses those with a group, a key or a priority. Neither client may lose its packs by that. */
 import { createRequire } from "node:module";
 import { afterAll, expect, it, onTestFinished, vi } from "vitest";

@@ -1,4 +1,4 @@
-// tags: slow
+// tags: nightly
 /** Messages with a key, with commit dd45688 beside today's code on one table. */
 import { afterAll, beforeAll, expect, it } from "vitest";
 import { client } from "../../support/http/client.ts";

@@ -1,4 +1,4 @@
-// tags: slow
+// tags: nightly
 /** Today's client with the services of the releases. */
 import { mkdtempSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";

@@ -1,4 +1,4 @@
-// tags: slow
+// tags: nightly
 /** Packs beside the code and the data of the releases. */
 import { mkdtempSync, rmSync } from "node:fs";
 import { createRequire } from "node:module";

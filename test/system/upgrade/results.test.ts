@@ -1,4 +1,4 @@
-// tags: slow
+// tags: nightly
 /** Results, with commit 7dbf3cb1 beside today's code on one table. */
 import { afterAll, beforeAll, expect, it, vi } from "vitest";
 import { Reject } from "../../../client/src/index.ts";

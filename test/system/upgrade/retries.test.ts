@@ -1,4 +1,4 @@
-// tags: slow
+// tags: nightly
 /** Failing and delayed messages, with commit 36adadd beside today's code on one table. */
 import { afterAll, beforeAll, expect, it } from "vitest";
 import { Cairn } from "../../../client/src/index.ts";

@@ -1,4 +1,4 @@
-// tags: slow
+// tags: nightly
 /** A consumer that accepts with an acquire, and a service that refuses that. */
 import { expect, it, onTestFinished, vi } from "vitest";
 import { Cairn } from "../../../client/src/index.ts";

@@ -1,4 +1,4 @@
-// tags: slow
+// tags: nightly
 /** Tenants, with commit 7dbf3cb1 beside today's code. */
 import { join } from "node:path";
 import { expect, it, onTestFinished } from "vitest";

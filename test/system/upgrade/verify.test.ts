@@ -1,4 +1,4 @@
-// tags: slow
+// tags: nightly
 /** `cairn verify` on the stores of earlier releases, with their own services and with today's. */
 import { expect, it } from "vitest";
 import type { Result } from "../../../cli/verify/report.ts";

@@ -1,4 +1,4 @@
-// tags: slow needs-time
+// tags: nightly
 import { spawnSync } from "node:child_process";
 import { copyFileSync, mkdirSync, mkdtempSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";

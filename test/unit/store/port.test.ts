@@ -1,4 +1,4 @@
-// tags: on-postgres-store on-pgbouncer
+// tags: on-postgres-store nightly-on-pgbouncer
 /** Makes the same calls on DynamoDB and on a store in SQL. Results and costs must be equal. */
 import { mkdtemp, rm } from "node:fs/promises";
 import { tmpdir } from "node:os";

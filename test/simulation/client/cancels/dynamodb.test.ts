@@ -1,4 +1,4 @@
-// tags: slow
+// tags: nightly
 import { onDynamo } from "./dynamodb.ts";
 import { testCancels } from "./search.ts";
 

@@ -1,4 +1,4 @@
-// tags: slow
+// tags: nightly
 import { afterAll, beforeAll, describe } from "vitest";
 import { flavours } from "../../../support/needs/mysql.ts";
 import type { MysqlServer } from "../../../support/servers/mysql.ts";

@@ -1,4 +1,4 @@
-// tags: slow
+// tags: nightly
 /** The rehearsal itself: what it lets pass proves nothing unless it behaves like AWS. */
 import { CfnOutput, CustomResource, Duration, Stack } from "aws-cdk-lib";
 import { HttpApi, HttpMethod } from "aws-cdk-lib/aws-apigatewayv2";

@@ -1,0 +1,58 @@
+/**
+ * The gate is what `.ci/run` runs before each merge: the quick files, the slow ones that are not nightly, and some repeats. It has a
+ * budget, which `npm run check` compares with the recorded durations. A timed run would fail whenever the machine is busy.
+ */
+import { readFileSync } from "node:fs";
+import { join } from "node:path";
+import { filesThatNeedMysql } from "../needs/mysql.ts";
+import { type FileRun, secondsOf } from "./durations.ts";
+import { filesOn } from "./repeats.ts";
+import { allFiles, filesWith, repeats, root } from "./tags.ts";
+
+const BUDGET_SECONDS = 30 * 60;
+
+/** What `.ci/run` takes apart from its test files: installations, the check, the site, and the list of the full run. */
+const OTHER_SECONDS = 420;
+
+/** How many files run at a time. Slow files often wait for a timeout or a lease, so it takes more of them to keep two cores busy. */
+export const WORKERS = { quick: 3, slow: 4, all: 6 } as const;
+
+const notQuick = new Set([...filesWith("slow", "nightly"), ...filesThatNeedMysql()]);
+const nightly = new Set(filesWith("nightly"));
+
+export const quickFiles: readonly string[] = allFiles.filter((file) => !notQuick.has(file));
+
+export const gate: readonly FileRun[] = [
+  ...allFiles.flatMap((file) => (nightly.has(file) ? [] : { file, project: notQuick.has(file) ? "slow" : "quick" })),
+  ...repeats.flatMap((project) => filesOn(project, false).map((file) => ({ file, project }))),
+];
+
+/** How long `.ci/run` would take with these files. */
+export const secondsOfGate = (runs: readonly FileRun[]): number =>
+  runs.reduce(
+    (sum, run) => sum + secondsOf(run, "sample") / WORKERS[run.project === "quick" ? "quick" : "slow"],
+    OTHER_SECONDS,
+  );
+
+/** Why these files would not do as the gate. */
+export function problemsOf(runs: readonly FileRun[]): readonly string[] {
+  const lines = readFileSync(join(root, "test/guarantees.md"), "utf8").matchAll(/^(\d+)\. (.*)/gm);
+  const problems = [...lines]
+    .filter(([, , links]) => !runs.some(({ file }) => links?.includes(`(${file.slice("test/".length)})`)))
+    .map(([, id]) => `guarantee ${id} has no test in the gate: remove the tag nightly from one in test/guarantees.md`);
+  const seconds = Math.round(secondsOfGate(runs));
+  if (seconds > BUDGET_SECONDS) {
+    problems.push(
+      `the gate takes ${seconds} s by durations.json, but its budget is ${BUDGET_SECONDS} s: move files or repeats to the release run, with the tag nightly or nightly-on-…`,
+    );
+  }
+  return problems;
+}
+
+if (import.meta.main) {
+  console.log(`the gate has ${gate.length} files and repeats, and takes ${Math.round(secondsOfGate(gate))} s`);
+  for (const problem of problemsOf(gate)) {
+    console.error(problem);
+    process.exitCode = 1;
+  }
+}
