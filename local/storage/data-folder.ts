@@ -82,7 +82,8 @@ function makeFolder(path: string): void {
     if (!statSync(path).isDirectory()) throw new Error("it is a file");
     return;
   }
-  makeFolder(dirname(path));
+  // A missing drive of Windows is its own parent.
+  if (dirname(path) !== path) makeFolder(dirname(path));
   try {
     mkdirSync(path);
   } catch (error) {
