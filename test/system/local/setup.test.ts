@@ -194,6 +194,30 @@ test("a service started by npm ends with npm, also after kill -9", async () => {
   await expect.poll(() => isAlive(pid)).toBe(false);
 });
 
+test("an installation ends with npm, too", async () => {
+  await fakeNpm("echo $$ >draft; mv draft pid; exec sleep 600");
+  const npm = spawn("/bin/sh", ["-c", `"$@" & wait`, "sh", process.execPath, "scripts/setup.mjs", "script.mjs"], {
+    cwd: clone,
+    env: { ...environment(), npm_lifecycle_event: "test" },
+  });
+  const readPid = (): Promise<string> => readFile(join(clone, "pid"), "utf8");
+  await expect.poll(readPid).toBeDefined();
+  const pid = Number(await readPid());
+  onTestFinished(() => void (isAlive(pid) && process.kill(pid, "SIGKILL")));
+  npm.kill("SIGTERM");
+  await expect.poll(() => isAlive(pid)).toBe(false);
+});
+
+test("sets the variables before the script's name, and a default only if its variable is empty", async () => {
+  await writeFile(join(clone, "script.mjs"), "const { A, B, C } = process.env; console.log(A, B, C, process.argv[2]);");
+  const args = ["scripts/setup.mjs", "A=--x=y", "B:=default", "C:=default", "script.mjs", "A=argument"];
+  const env = { ...environment(), A: "given", B: "given", C: "" };
+
+  expect((await end(spawn(process.execPath, args, { cwd: clone, env }))).stdout).toBe(
+    "--x=y given default A=argument\n",
+  );
+});
+
 interface Run {
   readonly code: number | null;
   readonly signal: NodeJS.Signals | null;
