@@ -1,5 +1,5 @@
 /** Reads the docstrings of all that the packages `cairn-client`, `cairn-cdk` and `cairn-server` export. */
-import { dirname, join } from "node:path";
+import { dirname, join, posix } from "node:path";
 import {
   Application,
   type Context,
@@ -75,7 +75,7 @@ function entryPoints(): (readonly [module: string, file: string])[] {
     exports: Record<string, { "cairn-source": string }>;
   };
   const ofClient = Object.entries(exports).map(
-    ([path, files]) => [join(name, path), join("client", files["cairn-source"])] as const,
+    ([path, files]) => [posix.join(name, path), join("client", files["cairn-source"])] as const,
   );
   return [...ofClient, ["cairn-cdk", "cdk/index.ts"], ["cairn-server", "local/index.ts"]];
 }

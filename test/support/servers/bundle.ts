@@ -1,9 +1,10 @@
 /** A program as one file with its packages, because finding and loading its modules takes two thirds of a start. */
 import { hash } from "node:crypto";
-import { existsSync, mkdirSync, readFileSync, renameSync, statSync, writeFileSync } from "node:fs";
+import { existsSync, mkdirSync, readFileSync, statSync } from "node:fs";
 import { dirname, join } from "node:path";
 import { pathToFileURL } from "node:url";
 import { build, type Plugin } from "esbuild";
+import { replaceFile } from "../replace-file.ts";
 
 const root = join(import.meta.dirname, "../../..");
 /** Packages are found from there. */
@@ -50,8 +51,8 @@ export async function bundleOf(script: string): Promise<string> {
   });
   const sources = [import.meta.filename, ...Object.keys(metafile.inputs).map((path) => join(root, path))];
   mkdirSync(folder, { recursive: true });
-  replace(file, outputFiles[0]?.text ?? "");
-  replace(stamps, JSON.stringify(sources.map((path) => [path, changedAt(path)])));
+  replaceFile(file, outputFiles[0]?.text ?? "");
+  replaceFile(stamps, JSON.stringify(sources.map((path) => [path, changedAt(path)])));
   return file;
 }
 
@@ -59,9 +60,3 @@ const changedAt = (path: string): number => statSync(path, { throwIfNoEntry: fal
 
 const isUnchanged = (stamps: readonly [string, number][]): boolean =>
   stamps.every(([path, atMs]) => changedAt(path) === atMs);
-
-/** Another test file may be reading or writing it. */
-function replace(file: string, text: string): void {
-  writeFileSync(`${file}.${process.pid}`, text);
-  renameSync(`${file}.${process.pid}`, file);
-}

@@ -1,0 +1,17 @@
+import { expect, it } from "vitest";
+import { filesThatNeedDynoxide } from "./dynoxide.ts";
+
+const always = ["test/unit/store/port.test.ts", "test/client/attempts.test.ts"];
+const byDefault = ["test/broker/contention.test.ts", "test/support/in-process.test.ts"];
+
+it.each([
+  ["", [...always, ...byDefault]],
+  ["http://127.0.0.1:1", always],
+])("with DYNAMODB_ENDPOINT=%s, finds the files that start Dynoxide, directly or through a rig", (endpoint, needing) => {
+  process.env.DYNAMODB_ENDPOINT = endpoint;
+  const found = filesThatNeedDynoxide();
+
+  expect([...always, ...byDefault, "test/client/queue.test.ts"].filter((file) => found.includes(file))).toEqual(
+    needing,
+  );
+});
