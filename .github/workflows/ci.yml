@@ -10,7 +10,7 @@ jobs:
     # A branch of this repository is tested when it is pushed.
     if: github.event_name != 'pull_request' || github.event.pull_request.head.repo.full_name != github.repository
     runs-on: ubuntu-24.04
-    timeout-minutes: 90
+    timeout-minutes: 45
     # The tests use Debian's PostgreSQL, Chromium and clients of SQS.
     container:
       image: node:24-bookworm
@@ -29,3 +29,29 @@ jobs:
       # In a container, the checkout belongs to another user.
       - run: git config --global --add safe.directory "$GITHUB_WORKSPACE"
       - run: .ci/run
+
+  # The first two commands of the README, as a newcomer runs them.
+  laptop:
+    if: github.event_name != 'pull_request' || github.event.pull_request.head.repo.full_name != github.repository
+    strategy:
+      fail-fast: false
+      matrix:
+        os: [windows-2025, macos-15]
+    runs-on: ${{ matrix.os }}
+    timeout-minutes: 30
+    defaults:
+      run:
+        # On Windows, npm still runs its scripts with cmd.exe.
+        shell: bash
+    steps:
+      - uses: actions/checkout@v5
+        with:
+          persist-credentials: false
+      - uses: actions/setup-node@v5
+        with:
+          node-version: 24
+      - run: npm run first
+      # GitHub sets CI. With it, the tests that need a missing program would fail, instead of being left out.
+      - run: |
+          unset CI
+          npm test
