@@ -193,11 +193,14 @@ describe("a module", () => {
     });
     await declare();
     await change({ batchSize: 1, timeoutSeconds: 3 });
-    await send("exit", "crash", "hang");
+    await send("hang");
+    await expect.poll(() => log.join()).toContain("timed out after 3 s");
+    // A slow machine needs longer than that to load the module again.
+    await change({ batchSize: 1, timeoutSeconds: 30 });
+    await send("exit", "crash");
     await emptied();
 
     for (const name of ["exit", "crash", "hang"]) expect(await listed(name)).toBeDefined();
-    expect(log.join()).toContain("timed out after 3 s");
     log.length = 0;
     await stop();
     expect(log).toEqual([]);
