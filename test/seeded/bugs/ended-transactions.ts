@@ -1,6 +1,7 @@
 import type { Bug } from "../bug.ts";
 
 const loan = "client/src/databases/postgres/adapters/pg-loan.ts";
+const fence = "client/src/databases/postgres/fence.ts";
 const guard = "client/src/coordinator/freeze-guard.ts";
 
 /** No transaction outlives the call that began it. */
@@ -87,6 +88,111 @@ export const endedTransactions: readonly Bug[] = [
     rule: "The end of a call doesn't close the transaction of a call that has begun since.",
     file: guard,
     find: "if (this.#calls > 0) return;",
+    replace: "",
+  },
+  {
+    name: "fence-closes-only-on-failure",
+    rule: "A fence also closes when its connection returns to the pool.",
+    file: fence,
+    find: "if (!this.#isForeign) this.close();",
+    replace: "",
+  },
+  {
+    name: "fence-ignores-foreign-rollback",
+    rule: "A ROLLBACK closes the fence while the function still runs, as at Prisma's timeout.",
+    file: fence,
+    find: 'this.#state = "undone";',
+    replace: 'this.#state = "open";',
+  },
+  {
+    name: "fence-open-after-commit",
+    rule: "No statement follows the COMMIT.",
+    file: fence,
+    find: 'if (!this.#isForeign) this.#state = "ended";',
+    replace: 'if (!this.#isForeign && kind === "rollback") this.#state = "ended";',
+  },
+  {
+    name: "fence-passes-early-commit",
+    rule: "Nothing commits while the client's function runs.",
+    file: fence,
+    find: 'kind === "commit" ? this.#earlyEnd : undefined',
+    replace: "undefined",
+  },
+  {
+    name: "fence-passes-commit-after-failure",
+    rule: "No COMMIT follows a failure, even if Prisma has miscounted its savepoints.",
+    file: fence,
+    find: 'failed: ["rollback",',
+    replace: 'failed: ["commit", "rollback",',
+  },
+  {
+    name: "fence-passes-release",
+    rule: "The application can't give an open transaction back to the pool.",
+    file: "client/src/databases/postgres/adapters/pg-handle.ts",
+    find: "if (!mayRelease) return;",
+    replace: "",
+  },
+  {
+    name: "fence-returns-open-transaction",
+    rule: "After its COMMIT was refused, Prisma gives no open transaction back to the pool.",
+    file: "client/src/databases/postgres/adapters/pg-handle.ts",
+    find: " || fence.lacksEnd",
+    replace: "",
+  },
+  {
+    name: "fence-ignores-nested-failure",
+    rule: "A failed nested transaction runs no further statement.",
+    file: fence,
+    find: "scope.hasFailed = true;",
+    replace: "",
+  },
+  {
+    name: "fence-passes-late-nested-send",
+    rule: "A late send of a failed nested transaction fails the whole transaction.",
+    file: "client/src/databases/postgres/user-transaction.ts",
+    find: "fenceOf(client)?.nestedRefusal",
+    replace: "undefined",
+  },
+  {
+    name: "fence-passes-rollback-after-return",
+    rule: "A late ROLLBACK doesn't undo the work of the connection's next user.",
+    file: fence,
+    find: "if (this.#isReturned) return this.refusal;",
+    replace: "",
+  },
+  {
+    name: "fence-refuses-rollback-after-commit",
+    rule: "The ORM's ROLLBACK after a failed COMMIT doesn't hide that error.",
+    file: fence,
+    find: 'ended: ["rollback"],',
+    replace: "ended: [],",
+  },
+  {
+    name: "fence-ends-at-rollback-work-to",
+    rule: "ROLLBACK WORK TO ends no transaction.",
+    file: "client/src/databases/postgres/statement-kinds.ts",
+    find: "work|transaction",
+    replace: "transaction",
+  },
+  {
+    name: "fence-refuses-hooks",
+    rule: "TypeORM's subscribers may use the connection after the end.",
+    file: "client/src/databases/postgres/adapters/typeorm-fence.ts",
+    find: "AT_END.includes(given[0])",
+    replace: "AT_END.includes(given)",
+  },
+  {
+    name: "fence-shares-context-of-tick",
+    rule: "Each of Prisma's statements of one tick is judged by its own caller.",
+    file: "client/src/databases/postgres/adapters/prisma-fence.ts",
+    find: "if (scope === undefined) return requestShared",
+    replace: "if (true) return requestShared",
+  },
+  {
+    name: "fence-tells-driver-of-late-end",
+    rule: "postgres.js sends no ROLLBACK on a connection that it has lost.",
+    file: "client/src/databases/postgres/adapters/postgres-js-handle.ts",
+    find: "if (fence.isReturned) await forever();",
     replace: "",
   },
 ];
