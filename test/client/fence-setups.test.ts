@@ -76,6 +76,28 @@ describe("the handle of pg", () => {
     ]);
   });
 
+  it.each([false, true])("gives pg one statement at a time, in their order (outbox: %s)", async (outbox) => {
+    const { open, newPool, name, both } = await newShop();
+    const overlapping: unknown[] = [];
+    const pool = newPool().on("connect", (client) => {
+      const query = (...given: unknown[]) => {
+        if (!Object(client).readyForQuery) overlapping.push(given[0]);
+        return Reflect.apply(pg.Client.prototype.query, client, given);
+      };
+      Object.assign(client, { query });
+    });
+    const db = await open({ outbox }, pool);
+    const items = ["a", "b", "c"];
+    const reused = { text: insert };
+    const sellAll = ({ client, send }: Transaction<pg.PoolClient>) =>
+      items.flatMap((item) => [client.query(Object.assign(reused, { values: [item] })), send(name, item)]);
+    await reasonOf(db.transaction((tx) => Promise.all([...items.map((item) => tx.query(insert, [item])), fail()])));
+    await db.transaction((tx) => Promise.all(sellAll(tx)));
+
+    await expect.poll(both).toEqual([items, items]);
+    expect(overlapping).toEqual([]);
+  });
+
   it("fails a late callback and a late cursor", async () => {
     const client = await (await (await newShop()).open()).transaction((tx) => tx.client);
 

@@ -3,6 +3,7 @@
 import { setImmediate as nextTurn } from "node:timers/promises";
 import type pg from "pg";
 import { describe, expect, it } from "vitest";
+import { clientBehind } from "../../client/src/databases/postgres/adapters/pg-handle.ts";
 import type { Transaction } from "../../client/src/postgres.ts";
 import { heldBody, textsOn } from "./held-body.ts";
 import { orms } from "./orms.ts";
@@ -127,7 +128,8 @@ describe("code that outlives the function of a transaction", () => {
       return result;
     });
     const selling = (await open({}, pool)).transaction(async (tx: Transaction<pg.PoolClient>) => {
-      kept = tx.client;
+      // The fence would notice a ROLLBACK on the handle.
+      kept = clientBehind(tx.client);
       await tx.query(insert, ["tea"]);
       await tx.send(name, "tea");
     });

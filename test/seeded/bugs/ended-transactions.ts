@@ -189,6 +189,13 @@ export const endedTransactions: readonly Bug[] = [
     replace: "if (true) return requestShared",
   },
   {
+    name: "fence-end-overtakes-statements",
+    rule: "The ROLLBACK follows the statements that wait for their turn.",
+    file: "client/src/databases/postgres/adapters/pg.ts",
+    find: "return loan.isLent && sequence.finished;",
+    replace: "",
+  },
+  {
     name: "fence-tells-driver-of-late-end",
     rule: "postgres.js sends no ROLLBACK on a connection that it has lost.",
     file: "client/src/databases/postgres/adapters/postgres-js-handle.ts",
