@@ -4,8 +4,9 @@ import { PrismaMariaDb } from "@prisma/adapter-mariadb";
 import { sql } from "drizzle-orm";
 import { drizzle } from "drizzle-orm/mysql2";
 import knex from "knex";
-import { describe, expect, it, onTestFinished } from "vitest";
+import { describe, expect, it, onTestFinished, vi } from "vitest";
 import type { Transactions } from "../../../client/src/mysql.ts";
+import { givenWarnings } from "../../../client/src/warn.ts";
 import { useMysql } from "../../support/mysql.ts";
 import { flavours } from "../../support/needs/mysql.ts";
 import { useService } from "../../support/service.ts";
@@ -178,6 +179,48 @@ describe.each(flavours)("%s", (flavour) => {
 
       expect(await arrived()).toEqual(["kept"]);
     });
+  });
+
+  it("a failed transaction of drizzle adds no row and no job to the next one on its connection", async () => {
+    const shop = await newShop(service, mysql);
+    const db = await shop.open();
+    const orm = drizzle(shop.newPool({ connectionLimit: 1 }));
+    type Tx = Parameters<Parameters<typeof orm.transaction>[0]>[0];
+    const sell = (tx: Tx, item: string) =>
+      Promise.allSettled([
+        tx.execute(`insert into orders (item) values ('${item}')`),
+        db.within(tx).send(shop.queue, item),
+      ]);
+    const failed: Tx[] = [];
+    const fail = async (tx: Tx) => {
+      // The later ones meet `within` only after their rollback.
+      if (failed.push(tx) === 1) await sell(tx, "undone");
+      throw new Error("no");
+    };
+    for (const _ of [1, 2]) await expect(orm.transaction(fail)).rejects.toThrow(/^no$/);
+    await orm.transaction((tx) => sell(tx, "dry run").then(() => tx.execute("rollback")));
+    await orm.transaction(async (tx) => {
+      await expect(tx.transaction(fail)).rejects.toThrow(/^no$/);
+      for (const ended of failed) await sell(ended, "late");
+      await sell(tx, "tea");
+    });
+
+    expect(await shop.both(db)).toEqual([["tea"], ["tea"]]);
+  });
+
+  it("warns of an ORM of an unknown shape, and still sends", async () => {
+    const shop = await newShop(service, mysql);
+    const db = await shop.open();
+    const warn = vi.spyOn(process, "emitWarning").mockImplementation(ignore);
+    onTestFinished(() => warn.mockRestore());
+    givenWarnings.clear();
+    await drizzle(shop.newPool()).transaction(async (tx) => {
+      const wrapper = { ...tx, execute: tx.execute.bind(tx), rollback: ignore, transaction: ignore };
+      for (const item of ["tea", "milk"]) await db.within(wrapper).send(shop.queue, item);
+    });
+
+    expect(warn).toHaveBeenCalledExactlyOnceWith(expect.stringContaining("set-up of drizzle"), expect.anything());
+    expect(await shop.both(db)).toEqual([[], ["tea", "milk"]]);
   });
 
   // Through Prisma, MySQL doesn't say whether a transaction is open.

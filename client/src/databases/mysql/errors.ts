@@ -1,3 +1,4 @@
+import { warnOnce } from "../../warn.ts";
 import { DatabaseTimeoutError, unwrapped } from "../sql/errors.ts";
 
 export const DUPLICATE_KEY = 1062;
@@ -51,10 +52,27 @@ export const endedEarly = (cause?: unknown): Error =>
   cause === undefined
     ? new Error(
         "the transaction ended before its function did, so the rest was rolled back. A deadlock rolls back the earlier work too, " +
-          "but COMMIT, BEGIN and statements such as CREATE TABLE or TRUNCATE commit it: let errors pass, and run those statements elsewhere",
+          "but statements such as CREATE TABLE or TRUNCATE commit it: let errors pass, and run those statements elsewhere",
       )
     : new Error(
         "the server has ended the transaction after an error that its function has caught, so the rest was rolled back, too: " +
           "let that error pass, and set retries to run the function again after a deadlock",
         { cause },
       );
+
+export const refusedEnd = (what: string): Error =>
+  new Error(
+    `the transaction is rolled back, because ${what} would have ended it before its function did: let that code use a savepoint`,
+  );
+
+export const rolledBack = (): Error =>
+  new Error(
+    "the transaction has been rolled back: await everything that its function does, even after a failure, as Promise.allSettled does",
+  );
+
+export const warnOfLateStatements = (orm: string): void =>
+  warnOnce(
+    "CAIRN_OUTSIDE_TRANSACTION",
+    `The client doesn't know this version or set-up of ${orm}, so it can't refuse statements that follow a rollback. They would ` +
+      "commit rows without their jobs. Await everything that a transaction's function does, as Promise.allSettled does.",
+  );

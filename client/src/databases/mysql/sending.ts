@@ -2,8 +2,10 @@ import type { Columns } from "../../outbox/rows.ts";
 import type { Sink } from "../../queues/collector.ts";
 import type { LateRow, Sending } from "../sql/held-rows.ts";
 import { orderedSink } from "../sql/sink.ts";
+import { fenceDrizzle } from "./drizzle-fence.ts";
 import { hasNumber, NO_SUCH_SAVEPOINT } from "./errors.ts";
 import { type Query, queryOn, resultOf } from "./pool.ts";
+import { fencePrisma } from "./prisma-fence.ts";
 import type { Names } from "./tables.ts";
 import { deleteByKeys, fromKeys, literal } from "./text.ts";
 
@@ -87,6 +89,7 @@ export const sinkIn = (tx: ForeignTransaction, names: Names, isMariadb: boolean,
   const { $executeRawUnsafe, $connect } = Object(tx);
   // A transaction of Prisma can't connect.
   const isPrisma = typeof $executeRawUnsafe === "function" && $connect === undefined;
+  if (isPrisma) fencePrisma(Object(tx));
   const run = isPrisma ? runWithPrisma(Object(tx)) : runOn(queryIn(tx));
   const insertNow = async ({ into, fields }: Insert): Promise<void> => {
     const insertIf = (condition: string): Promise<number> =>
@@ -141,6 +144,7 @@ const queryIn = (given: ForeignTransaction): Query => {
   const has = (method: string): boolean => typeof tx[method] === "function";
   if (has("raw") && tx.isTransaction) return async (text) => resultOf((await tx.raw(text))[0]);
   if (has("execute") && has("rollback") && has("transaction")) {
+    fenceDrizzle(tx);
     // A query that is already built, so that this file needn't load a second copy of drizzle.
     return async (sql) => resultOf((await tx.execute({ getSQL: () => ({ toQuery: () => ({ sql, params: [] }) }) }))[0]);
   }
