@@ -10,6 +10,8 @@ import { insert, newShop, statementsOf } from "./shop.ts";
 const service = useService();
 const ignore = () => {};
 const ENDED = /ended before its function did/;
+/** The client refuses a COMMIT only at the start of a text. */
+const HIDDEN_COMMIT = "select 1; commit";
 const group = { group: "g" };
 
 describe.each(flavours)("%s", (flavour) => {
@@ -31,18 +33,15 @@ describe.each(flavours)("%s", (flavour) => {
     ...Object.fromEntries(
       [
         "create table other (id int)",
-        "commit",
-        "begin",
         "call commits()",
         "analyze table stock",
         "/* clean up */ truncate stock",
-        "select 1; commit",
+        HIDDEN_COMMIT,
         "execute immediate_commit",
       ].map((text) => [text, (tx: Transaction) => tx.query(text)]),
     ),
     "a call with execute": (tx) => tx.execute("call commits()"),
     "a prepared call": async (tx) => (await Object(tx.client).prepare("call commits()")).execute([]),
-    "client.commit()": (tx) => Object(tx.client).commit(),
   };
 
   it.each(Object.entries(ways))(
@@ -63,6 +62,46 @@ describe.each(flavours)("%s", (flavour) => {
     },
   );
 
+  it("refuses what would plainly end the transaction, and commits nothing even if that error is caught", async () => {
+    const { db, sell, expectSold } = await start();
+    const texts = ["commit", "BEGIN;", "/* a */ start\ntransaction read write", "-- a\n# b\ncommit and chain"];
+    const methods = ["commit", "beginTransaction", "reset", "changeUser"];
+    for (const end of [...texts, ...methods]) {
+      const selling = db.transaction(async (tx) => {
+        await sell(tx, "earlier");
+        await (texts.includes(end) ? tx.query(end) : Object(tx.client)[end]({})).catch(ignore);
+        await sell(tx, "later").catch(ignore);
+        await tx.query("call commits()").catch(ignore);
+      });
+      await expect(selling, end).rejects.toThrow("the transaction is rolled back");
+    }
+
+    await expectSold();
+  });
+
+  it("runs a function again that tries to commit after a caught deadlock", async () => {
+    const { db, sell, expectSold, deadlock } = await start();
+    let runs = 0;
+    const work = async (tx: Transaction) => {
+      await sell(tx, `run ${++runs}`);
+      if (runs === 1) await deadlock((text) => tx.query(text)).catch(() => tx.query("commit"));
+    };
+    await db.transaction(work, { retries: 1 });
+
+    await expectSold("run 2");
+  });
+
+  it("runs statements that only look like an end", async () => {
+    const { db, sell, expectSold } = await start();
+    await db.transaction(async (tx) => {
+      await sell(tx, "tea");
+      await tx.query("-- commit\ndo 1");
+      if (flavour === "mariadb") await tx.query("begin  not atomic do 1; end");
+    });
+
+    await expectSold("tea");
+  });
+
   it("turning autocommit on sends each message once", async () => {
     const { db, sell, expectSold } = await start();
     const selling = db.transaction((tx) => sell(tx, "tea").then(() => tx.query("set autocommit = 1")));
@@ -71,7 +110,7 @@ describe.each(flavours)("%s", (flavour) => {
     await expectSold("tea");
   });
 
-  it.each(["select 1", "commit"])("copies follow savepoints, in a transaction that ends with %s", async (last) => {
+  it.each(["select 1", HIDDEN_COMMIT])("copies follow savepoints, in a transaction that ends with %s", async (last) => {
     const { db, sell, expectSold, column } = await start();
     const selling = db.transaction(async (tx) => {
       await sell(tx, "first");
@@ -86,7 +125,7 @@ describe.each(flavours)("%s", (flavour) => {
       await tx.query(last);
     });
 
-    await (last === "commit" ? expect(selling).rejects.toThrow(ENDED) : selling);
+    await (last === HIDDEN_COMMIT ? expect(selling).rejects.toThrow(ENDED) : selling);
     await expectSold("first", "second", "third");
     expect(await column("select count from stock")).toEqual([2, 2]);
   });
@@ -94,7 +133,7 @@ describe.each(flavours)("%s", (flavour) => {
   it("statements that are not awaited keep their order around a call", async () => {
     const { db, sell, expectSold } = await start();
     const selling = db.transaction((tx) =>
-      Promise.all([sell(tx, "a"), tx.query("call harmless()"), sell(tx, "b"), tx.query("commit"), sell(tx, "c")]),
+      Promise.all([sell(tx, "a"), tx.query("call harmless()"), sell(tx, "b"), tx.query(HIDDEN_COMMIT), sell(tx, "c")]),
     );
 
     await expect(selling).rejects.toThrow(ENDED);
@@ -124,7 +163,7 @@ describe.each(flavours)("%s", (flavour) => {
         await sell(tx, "tea");
         await tx.query(earlier).catch(ignore);
         await deadlock((text) => tx.query(text)).catch(ignore);
-        await tx.query("commit");
+        await tx.query(HIDDEN_COMMIT);
       });
 
       await expect(selling).rejects.toThrow("has caught");
@@ -138,7 +177,7 @@ describe.each(flavours)("%s", (flavour) => {
       await sell(tx, "undone");
       await tx.query("rollback");
       await sell(tx, "later");
-      await tx.query("commit");
+      await tx.query(HIDDEN_COMMIT);
     });
 
     await expect(selling).rejects.toThrow(ENDED);

@@ -186,7 +186,7 @@ describe.each(flavours)("%s", (flavour) => {
       return run();
     });
     const db = await shop.open({}, asMysql(pool));
-    for (const method of ["rollback", "release"] as const) {
+    for (const method of ["rollback", "release", "end"] as const) {
       await db.transaction(async ({ client, schedule }) => {
         await client.query(insert, [method]);
         await schedule(shop.queue, method, method, { inSeconds: 3_600 });
@@ -198,7 +198,7 @@ describe.each(flavours)("%s", (flavour) => {
       });
     }
 
-    expect(await shop.column("select item from orders order by id")).toEqual(["rollback", "release"]);
+    expect(await shop.column("select item from orders order by id")).toEqual(["rollback", "release", "end"]);
   });
 
   it("restores the level of isolation on Vitess, which applies SET TRANSACTION to the session", async () => {

@@ -1,9 +1,9 @@
 import type { Marks } from "../../queues/collector.ts";
-import { endedEarly, hasNumber, isConflict, isServerFault, NO_SUCH_SAVEPOINT } from "./errors.ts";
+import { endedEarly, hasNumber, isConflict, isServerFault, NO_SUCH_SAVEPOINT, refusedEnd } from "./errors.ts";
 import { Markers } from "./markers.ts";
 import type { MysqlConnection, Query } from "./pool.ts";
 import type { Session } from "./sql.ts";
-import { isOrdinary } from "./text.ts";
+import { isCommit, isOrdinary } from "./text.ts";
 
 /**
  * Notices what a user's function does to its transaction. MySQL ends one silently, after a deadlock or at a statement such as
@@ -12,6 +12,8 @@ import { isOrdinary } from "./text.ts";
  * So the guard arms itself: it turns autocommit off, which holds later statements back, and sets a savepoint, which is lost when
  * the transaction ends. That costs four more round trips. They are saved while ordinary statements succeed one after the other,
  * because those can't end a transaction.
+ *
+ * A plain COMMIT or BEGIN never reaches the server. It fails the whole transaction, even if the function catches its error.
  */
 export class Guard implements Marks {
   /** Mark 0 is the time before any savepoint. It has a row only after `setProvable`. */
@@ -27,6 +29,7 @@ export class Guard implements Marks {
   #armed: Promise<void> | undefined;
   #mayHaveSavepoints = false;
   #isClosed = false;
+  #refusal: Error | undefined;
   #lastFailure: unknown;
   #answeredAtMs = performance.now();
   #pauseBeforeMs = 0;
@@ -57,9 +60,17 @@ export class Guard implements Marks {
    * `first` runs before the statement, and all later ones wait for it, so it must use the `query` that it is given.
    */
   run<R>(text: string, send: () => Promise<R>, first?: (query: Query) => Promise<void>): Promise<R> {
+    if (isCommit(text)) return this.refuse("COMMIT or BEGIN");
+    if (this.#refusal !== undefined) return Promise.reject(this.#refusal);
     if (!this.#hasRun && /^\s*set\s+transaction\b[^;]*(;\s*)?$/i.test(text)) return this.#beginAgain(send);
     if (!isOrdinary(text)) this.expectAnything();
     return this.#inTurn(send, first);
+  }
+
+  /** Fails the transaction, instead of letting `what` end it. A deadlock stays the cause, so that `retries` applies. */
+  refuse(what: string): Promise<never> {
+    this.#refusal ??= isConflict(this.#lastFailure) ? endedEarly(this.#lastFailure) : refusedEnd(what);
+    return Promise.reject(this.#refusal);
   }
 
   /** Call it before statements that may set a savepoint, or end the transaction. */
@@ -91,6 +102,7 @@ export class Guard implements Marks {
 
   /** Rejects if the transaction has ended. Call it after the last statement of the user's function. */
   async check(): Promise<void> {
+    if (this.#refusal !== undefined) throw this.#refusal;
     if (this.#armed === undefined) return;
     await this.#armed;
     await this.#releaseSavepoint();

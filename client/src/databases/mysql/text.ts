@@ -37,3 +37,10 @@ export const updateByIds = (table: string, ids: readonly string[], change: strin
  */
 export const isOrdinary = (text: string): boolean =>
   /^\s*(select|insert|update|delete|replace|with)\b[^;]*(;\s*)?$/i.test(text);
+
+/** Space or a comment. The server runs what a comment with an exclamation mark contains. */
+const GAP = String.raw`(?:\s|(?:#|--)[^\n]*\n|/\*(?!M?!)(?:[^*]|\*(?!/))*\*/)`;
+const COMMITS = new RegExp(String.raw`^${GAP}*(?:commit|start${GAP}+transaction|begin(?!${GAP}+not\b))\b`, "i");
+
+/** Whether the text begins with COMMIT, or with a BEGIN, which commits too. MariaDB's BEGIN NOT ATOMIC is only a block. */
+export const isCommit = (text: string): boolean => COMMITS.test(text);

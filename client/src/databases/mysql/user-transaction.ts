@@ -112,8 +112,12 @@ const callUser = async <Connection extends MysqlConnection, R>(
     beginTransaction: async (): Promise<void> => void (await methods.query("start transaction")),
     commit: async (): Promise<void> => void (await methods.query("commit")),
     rollback: async (): Promise<void> => void (await methods.query("rollback")),
+    // These roll back, and turn autocommit on again.
+    reset: (): Promise<void> => guard.refuse("reset()"),
+    changeUser: (): Promise<void> => guard.refuse("changeUser()"),
     // The pool would offer it to other code, while this transaction is still open.
     release(): void {},
+    async end(): Promise<void> {},
   };
   let client: Connection | undefined;
   const tx: Transaction<Connection> = {
