@@ -3,6 +3,7 @@
  * the next one from this list, instead of competing for the oldest. A list only says where to look. Whether a message is still
  * available is decided when it is leased.
  */
+import type { Gaps } from "./gaps.ts";
 import type { Allocated, Quiet } from "./quiet-list.ts";
 
 /** A message, by the position of its batch. */
@@ -25,6 +26,10 @@ export interface PickList {
   readonly groups?: readonly string[];
   /** Instead of `groups`. */
   readonly digests?: StoredDigests;
+  /** Where some of the groups begin, by their digests. */
+  readonly heads: Readonly<Record<string, number>>;
+  /** The positions before `end` that had no batch. */
+  readonly gaps: Gaps;
   /** Batches before `end` with messages that have become available since, or whose group may have: a message of it was settled. */
   readonly returned: readonly number[];
   /** From the first list that might have been quiet on. */

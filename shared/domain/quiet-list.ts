@@ -35,8 +35,11 @@ export const MAX_QUIET_MS = 240_000;
 /** An enqueue is slow if it stores a batch this long after it has asked for its position. */
 export const SLOW_ENQUEUE_MS = 5_000;
 
-/** After this time, only a slow enqueue can fill a position that a search has passed, even if clocks differ by 10 s. */
-export const GAPS_SETTLE_MS = SLOW_ENQUEUE_MS + 10_000;
+/** The clocks of two processes may differ by this much. */
+export const CLOCKS_DIFFER_MS = 10_000;
+
+/** After this time, only a slow enqueue can fill a position that a search has passed. */
+export const GAPS_SETTLE_MS = SLOW_ENQUEUE_MS + CLOCKS_DIFFER_MS;
 
 /** Every acquire reads their positions. */
 const MAX_WATCHED = 100;

@@ -1,8 +1,9 @@
 /** The list of available messages that many consumers share, and the counters from which each takes its turn. */
+import type { Gaps } from "../domain/gaps.ts";
 import type { Pick, PickList } from "../domain/pick-list.ts";
 import type { PartitionRef } from "../domain/queue.ts";
 import type { Quiet } from "../domain/quiet-list.ts";
-import { decodeRanges, encodeRanges, integer, integerOrZero, list, map, text } from "./item-reader.ts";
+import { decodeRanges, encodeRanges, integer, integerOrZero, json, list, map, text } from "./item-reader.ts";
 import { pickListKey, spanGroupsKey, turnKey } from "./keys.ts";
 import {
   attributes,
@@ -51,9 +52,38 @@ const listItem = (list: PickList): Item => ({
   ...(list.returned.length > 0 && { r: [...list.returned] }),
   ...(list.groups !== undefined && { g: [...list.groups] }),
   ...(list.digests !== undefined && { gi: list.digests.id, gh: list.digests.headsEnd }),
+  ...(Object.keys(list.heads).length > 0 && { h: JSON.stringify(list.heads) }),
+  ga: gapsItem(list.gaps),
   ...(list.allocated !== undefined && { ae: list.allocated.end, aa: list.allocated.atMs }),
   ...(list.quiet !== undefined && { q: quietItem(list.quiet) }),
   ttl: ttlAfter(list.readAtMs),
+});
+
+const gapsItem = ({ ranges, readAtMs, omitsSettled, indexId, ends }: Gaps): Item => ({
+  r: ranges.map(({ from, to }) => [from, to]),
+  at: readAtMs,
+  ...(omitsSettled && { o: true }),
+  ...(indexId !== undefined && { i: indexId }),
+  e: ends.map(({ end, atMs }) => [end, atMs]),
+});
+
+type Pairs = readonly (readonly [number, number])[];
+
+const readGaps = (gaps: Item): Gaps => ({
+  ranges: (list(gaps, "r") as Pairs).map(([from, to]) => ({ from, to })),
+  readAtMs: integer(gaps, "at"),
+  omitsSettled: gaps.o === true,
+  indexId: "i" in gaps ? text(gaps, "i") : undefined,
+  ends: (list(gaps, "e") as Pairs).map(([end, atMs]) => ({ end, atMs })),
+});
+
+/** In a list of version 0.6, any position may be a gap. A quiet one doesn't say when they were read. */
+const unknownGaps = (item: Item): Gaps => ({
+  ranges: [{ from: 0, to: integer(item, "e") }],
+  readAtMs: "q" in item ? 0 : integer(item, "at"),
+  omitsSettled: false,
+  indexId: undefined,
+  ends: [],
 });
 
 const quietItem = ({ untilMs, watched, indexId, maxDeliveries }: Quiet): Item => ({
@@ -84,6 +114,8 @@ export const readPickList = (item: Item): PickList => ({
   returned: "r" in item ? list(item, "r").map(Number) : [],
   ...("g" in item && { groups: list(item, "g").map(String) }),
   ...("gi" in item && { digests: { id: text(item, "gi"), headsEnd: integer(item, "gh") } }),
+  heads: "h" in item ? (json(item, "h") as PickList["heads"]) : {},
+  gaps: "ga" in item ? readGaps(map(item, "ga")) : unknownGaps(item),
   ...("aa" in item && { allocated: { end: integer(item, "ae"), atMs: integer(item, "aa") } }),
   ...("q" in item && { quiet: readQuiet(map(item, "q")) }),
 });

@@ -66,6 +66,20 @@ export const groupsBefore = async (context: Context, { groups, digests }: PickLi
   return found && new GroupSet([], [[digests.id, found]]);
 };
 
+/** Every acquire reads them. */
+const MAX_HEADS = 16;
+
+const headName = (group: string): string => groupDigest(group).toString("base64url");
+
+/** The list has seen no message of the group before this position. */
+export const headOf = (list: PickList | undefined, group: string): number => list?.heads[headName(group)] ?? 0;
+
+/** Keeps the positions of the groups that begin last, because those save the most reading. `found` is in the order of positions. */
+export const keepHeads = (found: ReadonlyMap<string, number>, continued: PickList | undefined): PickList["heads"] => {
+  const added = [...found].slice(-MAX_HEADS).map(([group, position]) => [headName(group), position] as const);
+  return Object.fromEntries([...Object.entries(continued?.heads ?? {}), ...added].slice(-MAX_HEADS));
+};
+
 /** Every acquire reads the names. */
 const MAX_NAMES_LENGTH = 600;
 

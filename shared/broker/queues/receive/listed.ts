@@ -1,4 +1,5 @@
 /** Leases the messages that a consumer takes from a pick list. */
+import { gapsBetween } from "../../../domain/gaps.ts";
 import type { MessageBatch } from "../../../domain/message-batch.ts";
 import type { Pick, PickList } from "../../../domain/pick-list.ts";
 import type { PartitionRef } from "../../../domain/queue.ts";
@@ -24,12 +25,13 @@ interface Listed {
 
 /** Leases messages of a list, and of those that replace it, until one is used up. */
 export const leaseListed = async (search: Search, first: PickList): Promise<Listed> => {
-  const { context, progress, partition } = search;
+  const { context, progress, partition, reader } = search;
   for (let usedList = first; ; ) {
     const { messagesLeft } = progress;
     // Each pick may begin a series. If the first series are short, single messages fill the response.
     const wanted = progress.leased.length === 0 ? Math.ceil(messagesLeft / seriesLength(progress)) : messagesLeft;
     const { picks, isLast } = await takePicks(context, usedList, wanted);
+    progress.seen.beginWalk(reader, usedList).relyOn(usedList);
     const isBlocked = (await claimPicks(search, picks)).some(({ wait }) => misleadsLists(wait));
     await returnPicks(search, usedList, picks, isBlocked);
     if (isLast) return { usedList, ending: "last" };
@@ -75,13 +77,16 @@ const returnPicks = async (
  * near the messages that were settled last or, if none are known, at the oldest ones.
  */
 export const leaseNextOfGroups = async (search: Search, front: Front, list: PickList): Promise<void> => {
-  const { context, progress, partition } = search;
+  const { context, progress, partition, reader } = search;
   const groups = await groupsBefore(context, list);
   if (groups === undefined || groups.size === 0) return;
   // The search from the list's end finds the other groups. Here they would seem busy, and it would pass them.
   const listedOf = (batches: readonly MessageBatch[]): readonly MessageBatch[] =>
     batches.filter(({ group, key }) => group !== undefined && (key.position < list.end || groups.has(group)));
-  if (list.returned.length === 0) await leaseGroups(search, listedOf(front.batches), 0);
+  if (list.returned.length === 0) {
+    progress.seen.beginWalk(reader, list).noteFront(front);
+    await leaseGroups(search, listedOf(front.batches), 0);
+  }
   let end = 0;
   for (const from of list.returned.toSorted((a, b) => a - b)) {
     if (from < end || isDone(progress)) continue;
@@ -91,6 +96,10 @@ export const leaseNextOfGroups = async (search: Search, front: Front, list: Pick
       from,
       firstLimit(Math.min(progress.messagesLeft, 2 * groups.size)),
     );
+    const gaps = progress.seen.beginWalk(reader, list);
+    gaps.relyOn(list);
+    gaps.jumpTo(from);
+    gaps.note({ batches: listedOf(batches), gaps: gapsBetween(from, batches) });
     await leaseGroups(search, listedOf(batches), from);
     end = (batches.at(-1)?.key.position ?? from) + 1;
   }

@@ -1,4 +1,5 @@
 /** A series is consecutive messages of one group that a consumer gets at once. This file finds those that follow the first one. */
+import { gapsBetween } from "../../../domain/gaps.ts";
 import { SERIES_SEARCHED_BATCHES } from "../../../domain/limits.ts";
 import { deliveriesOf, effectiveStateOf, type MessageBatch, messageStateAt } from "../../../domain/message-batch.ts";
 import type { PartitionRef, Queue } from "../../../domain/queue.ts";
@@ -6,6 +7,7 @@ import { readBatchOf } from "../../../records/batch.ts";
 import { batchQuery } from "../../core/batches.ts";
 import type { Context } from "../../core/context.ts";
 import type { Claim } from "./groups.ts";
+import type { PassedGaps } from "./passed-gaps.ts";
 import type { Candidate, Seen } from "./seen.ts";
 import { firstWait } from "./waits.ts";
 
@@ -18,6 +20,8 @@ interface Room {
 /** Consecutive batches of a partition, of all groups. */
 interface Window {
   readonly partition: number;
+  /** Of the walk for which it was read. */
+  readonly gaps: PassedGaps | undefined;
   readonly from: number;
   readonly batches: MessageBatch[];
   /** Where to read on. */
@@ -64,6 +68,7 @@ export class SeriesFinder {
         if (batch.group !== head.group) continue;
         // A new message may follow one that a slow enqueue has put where the search had been already.
         if (batch.createdAtMs > this.#beganAtMs) break;
+        if (await this.#seen.gapsIn(head.key)?.hideEarlier(batch, [...taken.keys()])) break;
         const candidate = withStates(batch);
         const wait = await firstWait((rule) => !rule.isForFirstOfSeries, candidate, this.#seen);
         if (wait !== undefined || !takeFrom(candidate, 0)) break;
@@ -81,8 +86,10 @@ export class SeriesFinder {
   /** Includes the delayed batches that a search skips, because they end a series. `fewest`: what the first query reads. */
   async *#batchesAfter(context: Context, { key, states }: MessageBatch, fewest: number): AsyncGenerator<MessageBatch> {
     const from = key.position + states.length;
+    const gaps = this.#seen.gapsIn(key);
+    if (this.#window?.gaps !== gaps) this.forget();
     if (this.#window?.partition !== key.partition || from < this.#window.from || from > this.#window.end) {
-      this.#window = { partition: key.partition, from, batches: [], end: from, hasMore: true };
+      this.#window = { partition: key.partition, gaps, from, batches: [], end: from, hasMore: true };
     }
     const window = this.#window;
     const start = window.batches.findLastIndex((batch) => batch.key.position < from) + 1;
@@ -99,8 +106,9 @@ export class SeriesFinder {
 
 const readOn = async ({ store }: Context, partition: PartitionRef, window: Window, limit: number): Promise<void> => {
   const { items, next } = await store.query(batchQuery(partition, { from: window.end, limit }));
-  for (const item of items) {
-    const batch = readBatchOf(partition, item);
+  const batches = items.map((item) => readBatchOf(partition, item));
+  window.gaps?.noteAhead({ batches, gaps: gapsBetween(window.end, batches) });
+  for (const batch of batches) {
     window.batches.push(batch);
     window.end = batch.key.position + batch.states.length;
   }

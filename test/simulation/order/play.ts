@@ -1,0 +1,118 @@
+/**
+ * One run. Senders await each send to their group, while other messages join the backlog. No call fails, but some are slow. When a
+ * message is delivered, each message of its group whose send was answered before its own began must have been handled.
+ */
+import { setTimeout as sleep } from "node:timers/promises";
+import { enqueueApart } from "../../../bench/load/backlog.ts";
+import { GAPS_SETTLE_MS } from "../../../shared/domain/quiet-list.ts";
+import { delayIndexSk, pickListSk } from "../../../shared/records/keys.ts";
+import { expectOk } from "../../support/steps/moves.ts";
+import type { Chance } from "../history/random.ts";
+import { isWrite } from "../scheduler/faults.ts";
+import { answered, newFleet } from "../scheduler/fleet.ts";
+import { newWorld } from "../scheduler/process.ts";
+import type { Scheduler, Step, Strategy } from "../scheduler/scheduler.ts";
+import type { Backlog } from "./backlogs.ts";
+
+const SENDERS = 6;
+const ROUNDS = 4;
+const DRAIN_SECONDS = 300;
+const noTargets = { check: async () => undefined, call: async () => [] };
+
+export const play = async (backlog: Backlog, scheduler: Scheduler, chance: Chance) => {
+  const world = await newWorld(scheduler);
+  const { any, repeat, c } = newFleet(world, chance, noTargets, 0);
+  /** For each message, those that must go first. */
+  const earlier = new Map<string, readonly string[]>();
+  const stored: { readonly group: string; readonly body: string }[] = [];
+  const handled = new Set<string>();
+  const violations: string[] = [];
+  let hasTakenShortcut = backlog.isShownBy === undefined;
+  let isOver = false;
+
+  const send = async (group: string) => {
+    const body = `message ${earlier.size} of ${group}`;
+    const xid = `1.${(0x1000 + earlier.size).toString(16)}.01`;
+    const messages = [{ body, group }];
+    earlier.set(
+      body,
+      stored.flatMap((one) => (one.group === group ? one.body : [])),
+    );
+    if (chance.isOneIn(4)) expectOk(await c.commit(xid, { onePhase: true, enqueue: [{ queue: "q", messages }] }));
+    else expectOk(await c.enqueue("q", messages), 201);
+    stored.push({ group, body });
+  };
+  const sendRounds = async (sender: number) => {
+    for (let round = 0; round < ROUNDS; round++) {
+      await sleep(chance.whole(0, 2_000));
+      const group = chance.isOneIn(3) ? "a shared group" : `group ${sender}.${round}`;
+      for (let left = chance.whole(2, 3); left > 0; left--) await send(group);
+    }
+  };
+  const joinBacklog = async () => {
+    for (let left = 15; left > 0; left--) {
+      await sleep(chance.whole(0, 2_000));
+      await c.enqueue("q", [{ body: "waits", delaySeconds: 40_000 }]);
+    }
+  };
+  const grow = async () => {
+    await sleep(chance.whole(0, 8_000));
+    if (backlog.settings === undefined && chance.isOneIn(3)) expectOk(await c.changeQueue("q", { partitions: 2 }));
+  };
+  const consume = async () => {
+    const wanted = { maxMessages: chance.of([1, 1, 10]), maxPerGroup: chance.of([1, 5]) };
+    const { deliveries } = await answered(() => c.acquire("q", wanted));
+    // The messages of the backlog stay leased.
+    const own = deliveries.filter(({ body }) => earlier.has(body));
+    for (const { body } of own) {
+      const overtaken = earlier.get(body)?.find((one) => !handled.has(one));
+      if (overtaken !== undefined) violations.push(`${body} has overtaken ${overtaken}`);
+      handled.add(body);
+    }
+    await sleep(chance.whole(0, deliveries.length === 0 ? 2_000 : 300));
+    if (own.length > 0) await answered(() => c.accept(own.map(({ deliveryId }) => deliveryId)));
+    hasTakenShortcut ||= world.table
+      .rows()
+      .some(({ sk, item }) => [pickListSk, delayIndexSk].includes(sk) && backlog.isShownBy?.(item));
+  };
+
+  await any().raiseLevel();
+  expectOk(await c.declare("q", { leaseSeconds: 3_600, maxPerGroup: 5, ...backlog.settings }), 201);
+  await any().run((service) =>
+    enqueueApart(service.openCall(() => 30_000).store, "q", backlog.positions, backlog.propertiesOf),
+  );
+  scheduler.strategy = slowCalls(scheduler, chance);
+  const consumers = Array.from({ length: chance.whole(1, 3) }, (_, i) =>
+    repeat(`consumer ${i}`, 0, () => isOver, consume),
+  );
+  for (let seconds = 0; seconds < DRAIN_SECONDS && !hasTakenShortcut; seconds++) await sleep(1_000);
+  await Promise.all([
+    ...Array.from({ length: SENDERS }, (_, i) => scheduler.spawn("sender", () => sendRounds(i))),
+    scheduler.spawn("backlog", joinBacklog),
+    scheduler.spawn("operator", grow),
+  ]);
+  for (let seconds = 0; seconds < DRAIN_SECONDS && handled.size < earlier.size; seconds++) await sleep(1_000);
+  isOver = true;
+  await Promise.all(consumers);
+  return { violations, left: earlier.size - handled.size, hasTakenShortcut };
+};
+
+/** Some writes of senders take so long that their gaps count as settled. Consumers pause between the pages of a search. */
+const slowCalls = (scheduler: Scheduler, chance: Chance): Strategy => {
+  const dueAtMs = new WeakMap<Step, number>();
+  const longestMs = chance.of([3_000, 3 * GAPS_SETTLE_MS]);
+  const pauseMs = (step: Step): number => {
+    if (step.actor !== "sender")
+      return chance.isOneIn(step.operation === "Query" ? 4 : 20) ? chance.whole(1, 1_000) : 0;
+    return isWrite(step) && chance.isOneIn(4) ? chance.whole(1, chance.of([1_000, 3_000, 3_000, longestMs])) : 0;
+  };
+  return (ready) => {
+    for (const step of ready.filter((one) => !dueAtMs.has(one))) {
+      const ms = pauseMs(step);
+      dueAtMs.set(step, scheduler.nowMs + ms);
+      if (ms > 0) scheduler.after(ms, () => {});
+    }
+    const step = ready.find((one) => (dueAtMs.get(one) ?? 0) <= scheduler.nowMs);
+    return step && { step };
+  };
+};
