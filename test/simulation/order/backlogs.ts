@@ -2,13 +2,13 @@
 import type { PropertiesOf } from "../../../bench/load/backlog.ts";
 import { SPAN_MIN_BATCHES } from "../../../shared/domain/limits.ts";
 import { MANY_PASSED } from "../../../shared/domain/pick-list.ts";
+import type { QueueSettings } from "../../../shared/domain/queue.ts";
 import type { Item } from "../../../shared/records/write.ts";
-import type { QueueSettings } from "../../support/http/shapes.ts";
 
 export interface Backlog {
   readonly positions: number;
   readonly propertiesOf: PropertiesOf;
-  readonly settings?: QueueSettings;
+  readonly settings?: Partial<QueueSettings>;
   /** Whether this pick list or delay index shows that searches take the shortcut. */
   readonly isShownBy?: (item: Item) => boolean;
 }

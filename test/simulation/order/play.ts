@@ -77,7 +77,8 @@ export const play = async (backlog: Backlog, scheduler: Scheduler, chance: Chanc
   };
 
   await any().raiseLevel();
-  expectOk(await c.declare("q", { leaseSeconds: 3_600, maxPerGroup: 5, ...backlog.settings }), 201);
+  const settings = { leaseSeconds: 3_600, maxPerGroup: 5, ...backlog.settings };
+  expectOk(await c.call("PUT", "/queues/q", { body: settings }), 201);
   await any().run((service) =>
     enqueueApart(service.openCall(() => 30_000).store, "q", backlog.positions, backlog.propertiesOf),
   );
