@@ -1,6 +1,7 @@
 import { AsyncLocalStorage, AsyncResource } from "node:async_hooks";
 import { setMaxListeners } from "node:events";
 import { inspect } from "node:util";
+import { unawaited } from "../callbacks.ts";
 import { messageOf } from "../errors.ts";
 import { isInFunction, markRequest } from "../platform.ts";
 import { endsWithin, LONGEST_TIMER_MS } from "../waiting.ts";
@@ -95,13 +96,16 @@ export class Background {
   #keepAlive(): Set<Promise<void>> {
     const [kept, waitUntil] = [new Set<Promise<void>>(), this.#waitUntil];
     void track(kept, Promise.resolve());
-    try {
-      waitUntil?.(this.guard.call(() => idle(kept)));
-    } catch (cause) {
+    const fail = (cause: unknown): void => {
       this.#waitUntil = undefined;
       this.report(
         new Error(`waitUntil has failed, so each call now waits for its work: ${messageOf(cause)}`, { cause }),
       );
+    };
+    try {
+      unawaited(waitUntil?.(this.guard.call(() => idle(kept))), fail);
+    } catch (cause) {
+      fail(cause);
     }
     return kept;
   }
@@ -136,7 +140,7 @@ export class Background {
   report(error: unknown): void {
     this.#reports++;
     try {
-      this.#onError(error);
+      unawaited(this.#onError(error));
     } catch (failure) {
       console.error(failure);
     }

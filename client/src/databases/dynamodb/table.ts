@@ -1,5 +1,6 @@
 import { createHash } from "node:crypto";
 import type { DescribeTableOutput } from "@aws-sdk/client-dynamodb";
+import { unawaited } from "../../callbacks.ts";
 import { messageOf } from "../../errors.ts";
 import { DATABASE_ID } from "../../xid-format.ts";
 import type { Attributes } from "./inputs.ts";
@@ -49,7 +50,7 @@ export const openTable = async (sdk: Sdk, options: TableOptions): Promise<Table>
     keyNames.map((attribute) => {
       const type = AttributeDefinitions.find(({ AttributeName }) => AttributeName === attribute)?.AttributeType ?? "S";
       const usual = type === "N" ? 0 : `cairn#${gtrid}`;
-      const value = key === undefined ? usual : typeof key === "function" && key(gtrid)?.[attribute];
+      const value = key === undefined ? usual : typeof key === "function" && unawaited(key(gtrid))?.[attribute];
       if (typeof value === typeof usual) return [attribute, type, String(value)];
       throw new TypeError(`key must be a function that returns ${attribute} as a ${typeof usual}, for table ${name}`);
     });
