@@ -9,6 +9,7 @@ import { noteValues } from "../results.ts";
 import { LONGEST_TIMER_MS, unlessAborted } from "../waiting.ts";
 import type { Item, Report } from "./failures.ts";
 import { INTERRUPTIONS, type Interruption, interrupt } from "./interruptions.ts";
+import { noteEvidence } from "./outages.ts";
 
 interface Rules {
   readonly timeoutSeconds: number | undefined;
@@ -70,6 +71,9 @@ export class Attempt {
     try {
       this.running = Promise.resolve(handler());
       noteValues(messages, await this.running);
+    } catch (error) {
+      noteEvidence(error, false);
+      throw error;
     } finally {
       this.running = undefined;
       this.#spentMs += performance.now() - startMs;

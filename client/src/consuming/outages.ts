@@ -14,7 +14,8 @@ export type Blame = "busy" | "unknown" | "message";
 
 /** What a database can say about its own health. */
 export interface DatabaseHealth {
-  blame(error: unknown): Blame;
+  /** `isUnproven`: a handler has thrown the error, and nothing shows that it comes from this database. */
+  blame(error: unknown, isUnproven?: boolean): Blame;
   /** Resolves if the database works. */
   probe(): Promise<unknown>;
 }
@@ -24,6 +25,17 @@ export interface Watched {
   readonly health: DatabaseHealth;
   readonly coordinator: Coordinator;
 }
+
+const unproven = new WeakSet<object>();
+
+/**
+ * A handler may use other databases, and its own bugs can have the codes of an outage. So its error excuses nothing, unless its
+ * transaction gives evidence of a fault, or the probe fails.
+ */
+export const noteEvidence = (error: unknown, hasEvidence: boolean): void => {
+  if (hasEvidence) unproven.delete(Object(error));
+  else unproven.add(Object(error));
+};
 
 type Probe = () => Promise<unknown>;
 
@@ -89,7 +101,7 @@ const blameFor = (error: unknown, health: DatabaseHealth): Blame => {
   if (isUnavailable(error) || error instanceof OutcomeUnknownError) return "busy";
   if (error instanceof Reject || error instanceof RetryLater || isRefusal(error)) return "message";
   // A handler also hangs when its database is silent.
-  return error instanceof HandlerTimeoutError ? "unknown" : health.blame(error);
+  return error instanceof HandlerTimeoutError ? "unknown" : health.blame(error, unproven.has(Object(error)));
 };
 
 const succeeds = (probe: Promise<unknown>): Promise<boolean> =>

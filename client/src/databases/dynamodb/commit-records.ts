@@ -82,8 +82,9 @@ export class DynamoRecords implements CommitRecords, DatabaseHealth {
     });
   }
 
-  blame(error: unknown): ReturnType<DatabaseHealth["blame"]> {
+  blame(error: unknown, isUnproven = false): ReturnType<DatabaseHealth["blame"]> {
     if (!isFromSdk(error)) return "message";
+    if (isUnproven && !this.#sdk.isAnswer(error)) return "unknown";
     return isServerFault(error) ? "busy" : "unknown";
   }
 

@@ -13,6 +13,8 @@ export interface Sdk {
     input: object,
     options?: { readonly signal?: AbortSignal; readonly beforeAttempt?: () => void },
   ): Promise<R>;
+  /** Whether DynamoDB has answered with this error. Other services of AWS have errors of the same names. */
+  isAnswer(error: unknown): boolean;
   /** A copy of a write, with its values in DynamoDB's form. */
   marshal<W extends Partial<Record<(typeof VALUES)[number], Attributes | undefined>>>(write: W): W;
 }
@@ -48,6 +50,7 @@ export const openSdk = async (client: DynamoClient): Promise<Sdk> => {
         signal?.removeEventListener("abort", abort);
       }
     },
+    isAnswer: (error) => error instanceof commands.DynamoDBServiceException,
     marshal(write) {
       if (isMarshalled(write.Item ?? write.Key ?? {})) return structuredClone(write);
       if (utilities === undefined) throw new TypeError("plain values need a package: install @aws-sdk/util-dynamodb");

@@ -51,6 +51,16 @@ export class Guard implements Marks {
       : Math.max(this.#pauseBeforeMs, performance.now() - this.#answeredAtMs);
   }
 
+  /** Whether an error that looks like an outage has struck this connection. An ORM's statements may have avoided the guard. */
+  readonly isOwnFault = async (error: unknown): Promise<boolean> => {
+    if (!isServerFault(error)) return false;
+    if (isServerFault(this.#lastFailure)) return true;
+    return this.#session.query("select 1").then(
+      () => false,
+      () => true,
+    );
+  };
+
   /** Runs an ordinary statement of the client. */
   readonly query: Query = (text) => this.#inTurn(() => this.#session.query(text));
 

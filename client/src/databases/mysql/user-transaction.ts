@@ -66,7 +66,7 @@ export const runTransaction = <Connection extends MysqlConnection, R>(
         settingOf: (error) => (session.watch.isLost || isServerFault(error) ? passed() : undefined),
         mayHavePassed: () => passed() !== undefined,
       };
-      const calling = reportingLoss(session.watch, plan, timeouts, () =>
+      const calling = reportingLoss(session.watch, plan, timeouts, guard.isOwnFault, () =>
         callUser(session.connection, guard, sendingOn(guard.query), userFunction, plan),
       );
       const done = await calling

@@ -4,6 +4,7 @@
  *
  * Only the time of the handler is watched. After that the transaction waits for Cairn, so an idle timeout is not the job's fault.
  */
+import { noteEvidence } from "../../consuming/outages.ts";
 import type { RunOptions } from "../../coordinator/coordinator.ts";
 import { nextTurn } from "../../waiting.ts";
 import type { Watch } from "./watchdog.ts";
@@ -19,10 +20,12 @@ export interface Timeouts {
   mayHavePassed(): boolean;
 }
 
+/** `isOwnFault` finds out whether the handler's error is a fault of this transaction's connection or server. It never rejects. */
 export const reportingLoss = async <R>(
   watch: Watch,
   { onLost, signal }: RunOptions,
   { settingOf, mayHavePassed }: Timeouts,
+  isOwnFault: (error: unknown) => Promise<boolean>,
   runHandler: () => Promise<R>,
 ): Promise<R> => {
   if (onLost === undefined) return runHandler();
@@ -44,7 +47,10 @@ export const reportingLoss = async <R>(
   } catch (error) {
     // A statement may hear of it first, and some adapters hide their connections.
     if (settingOf(error) !== undefined) watch.onLost(error);
-    throw loss === undefined ? error : loss.cause;
+    if (loss !== undefined) throw loss.cause;
+    watch.onLost = undefined;
+    if (!signal?.aborted) noteEvidence(error, await isOwnFault(error));
+    throw error;
   } finally {
     watch.onLost = undefined;
   }
