@@ -47,7 +47,7 @@ export const openParticipant = async <Connection extends MysqlConnection>(
     records,
     outbox,
     health: {
-      blame: (error) => (isServerFault(error) ? "busy" : "unknown"),
+      blame: (error, isUnproven) => (isServerFault(error) && !isUnproven ? "busy" : "unknown"),
       async probe(): Promise<void> {
         identity.refuseCopy();
         await records.probe();
