@@ -86,26 +86,6 @@ describe("a delivery that is marked as alone", () => {
         }),
     );
 
-  it("waits for the running handlers, and no other begins until it has ended", async () => {
-    const { queue, quick } = await newShop();
-    const [received, events] = [Promise.withResolvers<void>(), [] as string[]];
-    markAlone("alone", received.resolve);
-    await queue.send("before");
-    await using _ = queue.consume(
-      async ({ body }) => {
-        events.push(`+${body}`);
-        if (body === "before") await queue.send("alone").then(() => received.promise);
-        if (body === "alone") await queue.send("after");
-        for (let calls = 0; calls < 5; calls++) await queue.stats();
-        events.push(`-${body}`);
-      },
-      { ...quick, concurrency: 5 },
-    );
-
-    await expect.poll(() => events).toEqual(["+before", "-before", "+alone", "-alone", "+after", "-after"]);
-    await expectEmpty(queue);
-  });
-
   it("returns uncounted if the consumer stops while it waits", async () => {
     const { queue, quick, call, name } = await newShop({ maxDeliveries: 1 });
     const [received, ended] = [Promise.withResolvers<void>(), Promise.withResolvers<void>()];

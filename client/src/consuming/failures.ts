@@ -57,9 +57,14 @@ export class Failures<T> {
     return form.deliveryCount > 1 || this.#suspects.has(form.sequence);
   }
 
-  /** No other handler may run next to this message: one of them may end the process or the database, and this one would pay. */
+  /** It may have ended a process or the database, and its next failure is decisive. It must run without others that are at risk. */
   mustRunAlone({ form }: Leased): boolean {
     return form.alone === true || this.#suspects.get(form.sequence) === EXCUSES_PER_DELIVERY - 1;
+  }
+
+  /** Another crash would make it a dead letter, or it has had a part in an outage. */
+  isAtRisk({ form }: Leased): boolean {
+    return form.alone === true || form.lastDelivery === true || Boolean(this.#suspects.get(form.sequence));
   }
 
   /** Its batch has failed, and any of the messages may be the cause. So they return one at a time. */
