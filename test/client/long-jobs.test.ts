@@ -274,6 +274,46 @@ describe("a pushed function", () => {
     expect([log, await shop.items()]).toEqual([["work a", "step a", "step a", "work b"], ["a"]]);
   });
 
+  const countsOf = async (shop: Parameters<typeof eventOf>[0]) =>
+    (await eventOf(shop, false, 20)).Records.map((one) => one.messageId + one.attributes.ApproximateReceiveCount);
+
+  it("begins no job that would lack a part of the timeout, and returns it uncounted", async () => {
+    const shop = await withJob();
+    await shop.queue.send("b");
+    let leftMs = 600_000;
+    const handler = shop.db.longHandler(({ body }) => {
+      leftMs -= 60_000;
+      return (tx) => tx.query(insert, [body]);
+    });
+    expect(await handler(await eventOf(shop), { getRemainingTimeInMillis: () => leftMs })).toEqual(answer("b"));
+    expect([await shop.items(), await countsOf(shop)]).toEqual([["a"], ["b1"]]);
+  });
+
+  it("returns the waiting jobs while the first one still runs", async () => {
+    const shop = await withJob();
+    await shop.queue.send("b");
+    const step = Promise.withResolvers<() => void>();
+    const handler = shop.db.longHandler(() => step.promise);
+    const answering = handler(await eventOf(shop), { getRemainingTimeInMillis: () => 30_000 });
+    expect(await countsOf(shop)).toEqual(["b1"]);
+    step.resolve(() => {});
+    await answering;
+  });
+
+  it("doesn't count the timeout of a job that has waited for another", async () => {
+    const shop = await withJob();
+    await shop.queue.send("b");
+    const event = await eventOf(shop);
+    vi.useFakeTimers({ toFake: ["setTimeout", "clearTimeout"], shouldAdvanceTime: true });
+    onTestFinished(() => void vi.useRealTimers());
+    const handler = shop.db.longHandler(async ({ body, signal }) => {
+      if (body === "b") await Promise.all([once(signal, "abort"), vi.advanceTimersByTime(600_000)]);
+      return () => {};
+    });
+    expect(await handler(event, { getRemainingTimeInMillis: () => 600_000 })).toEqual(answer("b"));
+    expect(await countsOf(shop)).toEqual(["b1"]);
+  });
+
   it("aborts the slow work before its own timeout, which counts, and runs no step", async () => {
     const shop = await withJob();
     const step = vi.fn();
