@@ -314,6 +314,23 @@ describe("a pushed function", () => {
     expect(await countsOf(shop)).toEqual(["b1"]);
   });
 
+  it("aborts a cancelled job that reports no progress, and leaves no timer", async () => {
+    const shop = await withJob();
+    const event = await eventOf(shop);
+    vi.useFakeTimers({ toFake: ["setInterval", "clearInterval"] });
+    onTestFinished(() => void vi.useRealTimers());
+    const step = vi.fn();
+    const handler = shop.db.longHandler(async ({ signal }) => {
+      await shop.queue.cancelJob("a");
+      vi.advanceTimersByTime(10_000);
+      await once(signal, "abort");
+      shop.log.push(signal.reason.name);
+      return step;
+    });
+    expect(await handler(event)).toEqual(answer(""));
+    expect([shop.log, step.mock.calls, shop.errors, vi.getTimerCount()]).toEqual([["JobCancelledError"], [], [], 0]);
+  });
+
   it("aborts the slow work before its own timeout, which counts, and runs no step", async () => {
     const shop = await withJob();
     const step = vi.fn();
