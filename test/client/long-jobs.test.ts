@@ -224,6 +224,13 @@ describe("the last step", () => {
     expect([log, errors]).toEqual([["work"], []]);
   });
 
+  it("can't be replaced by a transaction of the handler, whose rows the error doesn't deny", async () => {
+    const { db, queue, quick, errors, items } = await withJob();
+    await using _ = db.consumeLong(queue, () => db.transaction((tx) => tx.query(insert, ["a"])) as never, quick);
+    await expect.poll(() => errors).toEqual([expect.stringContaining("db.transaction(), stays committed")]);
+    expect(await items()).toEqual(["a"]);
+  });
+
   it.for([undefined, "text", { rows: [] }])("must be a function, not %j", async (value) => {
     const { db, queue, quick, outcome } = await withJob();
     expectTypeOf<() => Promise<string>>().not.toExtend<Parameters<typeof db.consumeLong>[1]>();

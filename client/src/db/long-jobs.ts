@@ -75,7 +75,8 @@ export const beforeTransaction =
 const asStep = <Step>(value: Step): Step => {
   if (typeof value === "function") return value;
   throw new TypeError(
-    `the handler of a long job has returned ${value === null ? "null" : typeof value} instead of its last step, so nothing was committed: ` +
-      "end it with return (tx) => …, or with return () => {} if there is nothing to write",
+    `the handler of a long job has returned ${value === null ? "null" : typeof value} instead of its last step, so the attempt has failed. ` +
+      "What it has committed itself, as with db.transaction(), stays committed, and a retry repeats it. " +
+      "End it with return (tx) => …, or with return () => {} if there is nothing to write",
   );
 };
