@@ -3,6 +3,7 @@
 import { expect, it } from "vitest";
 import { Cairn, Reject } from "../../client/src/index.ts";
 import { handlerKinds, useBenches } from "./benches.ts";
+import { eventOf } from "./events.ts";
 import { down, insert, intercept, unhurried } from "./shop.ts";
 import { postgresOnly } from "./sql/server.ts";
 import { refuseCommits } from "./sql/statements.ts";
@@ -80,17 +81,25 @@ it("says why a value is missing if the handler accepts its message itself, or a 
   }
 });
 
-it("a batch with more results than one transaction takes is split", async () => {
-  const { queue, quick, open, errors } = await newShop();
-  const keys = Array.from({ length: 60 }, (_, i) => `k${i}`);
-  await queue.sendAll(keys.map((key) => ({ body: key, key })));
-  await using _ = (await open()).consumeBatch(queue, (all) => new Map(all.map((one) => [one, one.body])), {
-    ...quick,
-    ...keeping,
-  });
-  for (const key of keys) expect(await queue.outcome(key, patiently)).toEqual({ state: "done", value: key });
-  expect(errors).toEqual([]);
-});
+it.for(["consumeBatch", "batchHandler"])(
+  "%s takes only as many jobs as their results fit one transaction",
+  async (method) => {
+    const shop = await newShop();
+    const { queue, quick, open, errors } = shop;
+    const keys = Array.from({ length: 60 }, (_, i) => `k${i}`);
+    await queue.sendAll(keys.map((key) => ({ body: key, key })));
+    const db = await open();
+    const handled: unknown[] = [];
+    const handle = (all: readonly { readonly body: unknown }[]) => {
+      handled.push(...all);
+      return new Map(all.map((one) => [one, one.body]));
+    };
+    await using consumer = method === "consumeBatch" ? db.consumeBatch(queue, handle, { ...quick, ...keeping }) : null;
+    if (consumer === null) await db.batchHandler(handle, { keepResults: true })(await eventOf(shop, false, 0, 100));
+    for (const key of keys) expect(await queue.outcome(key, patiently)).toEqual({ state: "done", value: key });
+    expect([errors, handled.length]).toEqual([[], 60]);
+  },
+);
 
 postgresOnly.it("in a pack, only the parts whose rows have committed are done", async () => {
   const { queue, quick, open, admin, items } = await newShop({ maxDeliveries: 1 });

@@ -16,6 +16,8 @@ export const DEDUPLICATION_IDS_PER_CALL = 90;
 export const BYTES_PER_CALL = 2_000_000;
 export const REASON_LENGTH = 1024;
 export const RESULT_BYTES = 16 * 1024;
+/** About 45 fit. The rest is room for the messages that the handler sends. */
+export const RESULTS_PER_TRANSACTION = 40;
 export const PROGRESS_BYTES = 512;
 /** Of one call. The service takes 5 MiB, and counts a quote in a value four times. */
 export const BYTES_OF_RESULTS = 1_000_000;
