@@ -41,5 +41,5 @@ export class Quarantine {
 export const takesTurns = ({ form }: Leased): Error =>
   new Error(
     `message ${form.messageId} has one attempt left after a crash or a lost lease. It may be the cause, so this consumer runs it and ` +
-      "other jobs on their last attempt one after another. To make that wait rare, give the queue a maxDeliveries of at least 3",
+      "other jobs on their last attempt one after another. To make that wait rare, find the cause, and keep a maxDeliveries of at least 3",
   );

@@ -122,6 +122,20 @@ export const push: readonly Bug[] = [
     replace: '"blocked"',
   },
   {
+    name: "excuse-without-evidence",
+    rule: "The code of a handler's error alone excuses no attempt.",
+    file: "client/src/databases/sql/losses.ts",
+    find: "await isOwnFault(error)",
+    replace: "true",
+  },
+  {
+    name: "suspect-beside-leased-last-attempt",
+    rule: "While a consumer has the suspect of a crash, it leases no other last attempt.",
+    file: "shared/broker/queues/receive/claim.ts",
+    find: "call.skipLastDeliveries === true",
+    replace: "false",
+  },
+  {
     name: "push-rollback-for-free",
     rule: "A rollback counts the delivery of a message that was blocked too often.",
     file: "client/src/consuming/failures.ts",
