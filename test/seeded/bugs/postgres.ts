@@ -191,4 +191,18 @@ export const postgres: readonly Bug[] = [
     find: ", ttl = c.ttl",
     replace: "",
   },
+  {
+    name: "embedded-two-ports-share-a-service",
+    rule: "Pools that lead to different ports get different services.",
+    file: "local/guest/place.ts",
+    find: "[host, port, database,",
+    replace: "[host, database,",
+  },
+  {
+    name: "embedded-mount-ignores-hang-up",
+    rule: "A waiting call through the mount leases nothing after its caller has hung up.",
+    file: "local/http/mount.ts",
+    find: 'response.once("close",',
+    replace: 'response.once("finish",',
+  },
 ];

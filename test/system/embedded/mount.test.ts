@@ -139,6 +139,30 @@ it("a client reaches it with a token that authorize accepts", async () => {
   expect(await Array.fromAsync(cairn.queue("remote").messages())).toMatchObject([{ body: "über" }]);
 });
 
+it("a waiting call leases no job after its caller has hung up", async () => {
+  const queue = cairn.queue("awaited");
+  await queue.create();
+  const server = createServer().listen(0, "127.0.0.1");
+  await once(server, "listening");
+  onTestFinished(() => server.close().closeAllConnections());
+  const caller = new AbortController();
+  fetch(`http://127.0.0.1:${(server.address() as AddressInfo).port}/queues/awaited/deliveries`, {
+    method: "POST",
+    headers: { "content-type": "application/json" },
+    body: '{"waitSeconds":20}',
+    signal: caller.signal,
+  }).catch(() => {});
+  const [request, response] = await once(server, "request");
+  const answered = cairn.console("/", { authorize: () => true })(request, response);
+  await once(request, "end");
+  caller.abort();
+  await once(response, "close");
+
+  await queue.send("for the next caller");
+  await answered;
+  expect(await queue.stats()).toMatchObject({ available: 1, leased: 0 });
+});
+
 it("an error of authorize admits no one: Node gets 500, and a framework of the web gets the error", async () => {
   const init = { headers: { authorization: "Bearer broken" } };
   expect((await fetch(`${await listen()}/admin/cairn/queues`, init)).status).toBe(500);
