@@ -2,6 +2,7 @@
 import { isUtf8 } from "node:buffer";
 import { REQUEST_BYTES } from "../../domain/limits.ts";
 import { type Refusal, refuseFields } from "../../domain/refusal.ts";
+import { excessIn } from "../json-excess.ts";
 import { requestTooLarge } from "./problem.ts";
 
 interface Sent {
@@ -31,10 +32,14 @@ export const readJson = ({ headers, body = "", isBase64Encoded }: Sent): Json | 
   };
   if (bytes !== undefined && !isUtf8(bytes)) return refuse(encodingError(bytes));
   const json = text.replace(/^\ufeff/, "");
+  const excess = excessIn(json);
+  if (excess !== undefined) return refuse(excess);
   try {
-    const value: unknown = JSON.parse(json);
+    let value: unknown = JSON.parse(json);
     const marked = withRoundedAsInfinite(json);
-    return { value: marked === json ? value : JSON.parse(marked), mayHaveNull: json.includes("null") };
+    // The heap must not hold both values.
+    if (marked !== json) value = undefined;
+    return { value: value ?? JSON.parse(marked), mayHaveNull: json.includes("null") };
   } catch (error) {
     if (error instanceof SyntaxError) return refuse(syntaxError(json, error));
     throw error;

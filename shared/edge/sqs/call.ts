@@ -3,6 +3,7 @@ import { isObject } from "../../api/requests/fields.ts";
 import { ENDPOINT_HEADER, scopeOfAction } from "../../api/sqs.ts";
 import { isRefusal, type Refusal, refuse } from "../../domain/refusal.ts";
 import { type HttpEvent, principalOf } from "../http/parsing.ts";
+import { excessIn } from "../json-excess.ts";
 import { invalid } from "./errors.ts";
 import { readForm } from "./form.ts";
 import { readRequest, type SqsRequest } from "./request.ts";
@@ -45,7 +46,9 @@ export function parseSqsCall(event: HttpEvent, functionArn: string | undefined):
   }
   const read = request.protocol === "json" ? { value: jsonIn(request.text || "{}") } : readForm(request.text);
   if (isRefusal(read)) return read;
-  if (!isObject(read.value)) return invalid("the body of the request must be a JSON object");
+  if (!isObject(read.value)) {
+    return invalid(`the body of the request ${excessIn(request.text) ?? "must be a JSON object"}`);
+  }
   const origin = `${headers["x-forwarded-proto"] === "https" ? "https" : "http"}://${headers.host}`;
   const proxy = /^https?:\/\/[!-~]{1,255}$/.exec(headers[ENDPOINT_HEADER] ?? "")?.[0];
   const signedRegion = /\/\d{8}\/([a-z\d-]{1,32})\//.exec(headers.authorization ?? "")?.[1];
