@@ -7,7 +7,9 @@ export async function readBody(request: IncomingMessage, maxBytes: number): Prom
   const chunks: Buffer[] = [];
   let length = 0;
   return new Promise((resolve, reject) => {
-    const collect = (chunk: Buffer): void => {
+    const collect = (data: Buffer | string): void => {
+      // A middleware may have called `setEncoding`.
+      const chunk = typeof data === "string" ? Buffer.from(data, request.readableEncoding ?? "utf8") : data;
       length += chunk.length;
       if (length <= maxBytes) return void chunks.push(chunk);
       chunks.length = 0;
@@ -21,7 +23,10 @@ export async function readBody(request: IncomingMessage, maxBytes: number): Prom
     request
       .on("data", collect)
       .on("end", () => resolve(Buffer.concat(chunks)))
-      .on("close", onClose);
+      // In HTTP/2, the stream of an aborted request ends like a complete one.
+      .on("aborted", onClose)
+      .on("close", onClose)
+      .resume();
   });
 }
 

@@ -7,21 +7,30 @@
 import type { IncomingMessage, ServerResponse } from "node:http";
 import type { Log } from "../../shared/telemetry/log.ts";
 import { oneLine } from "../start-failure.ts";
-import { readBody } from "./body.ts";
 import { consolePage } from "./console-page.ts";
 import type { Call, CallService } from "./in-process.ts";
+import { type Parsed, readNodeBody, readWebBody } from "./mounted-body.ts";
 import { problemReply, type Reply, send } from "./reply.ts";
-import { maxBodyBytes } from "./serve.ts";
+import { PASS_HOST } from "./web-pages.ts";
 
-/** Node's request, or that of Express or Fastify, which may have read the body already. */
-type NodeRequest = IncomingMessage & {
-  readonly originalUrl?: string;
-  readonly body?: unknown;
-  readonly raw?: IncomingMessage;
-};
+/** Node's request, that of Express or Fastify, or Koa's context. */
+type NodeRequest = IncomingMessage &
+  Parsed & {
+    readonly originalUrl?: string;
+    /** Koa keeps Node's request here. */
+    readonly req?: unknown;
+    /** Koa's own request. The `body` of its context is that of the response. */
+    readonly request?: Parsed;
+  };
 
-/** Node's response, or Fastify's reply around it. */
-type NodeResponse = ServerResponse & { readonly raw?: ServerResponse; hijack?(): void };
+interface FastifyReply {
+  readonly raw: ServerResponse;
+  code(status: number): this;
+  headers(values: Reply["headers"]): this;
+  send(body: Buffer | undefined): PromiseLike<void>;
+}
+
+type NodeResponse = (ServerResponse & { readonly raw?: undefined }) | FastifyReply;
 
 export interface Mounted {
   /** Without a slash at its end. */
@@ -56,57 +65,49 @@ async function answerWeb(mounted: Mounted, request: Request): Promise<Response> 
   return new Response(body.length === 0 ? null : new Uint8Array(body), { status, headers });
 }
 
-async function readWebBody({ body, bodyUsed, headers }: Request): Promise<Buffer | undefined> {
-  if (bodyUsed || (body === null && Number(headers.get("content-length")) > 0)) throw lostBody();
-  const chunks: Uint8Array[] = [];
-  let length = 0;
-  for await (const chunk of body ?? []) {
-    length += chunk.length;
-    if (length > maxBodyBytes) return undefined;
-    chunks.push(chunk);
-  }
-  return Buffer.concat(chunks);
-}
-
 /** Never rejects, which would end the process in Node's own server and in Express 4. */
 async function answerNode(mounted: Mounted, request: NodeRequest, given: NodeResponse): Promise<void> {
-  const incoming = request.raw ?? request;
-  const response = given.raw ?? given;
+  const incoming = [request.raw, request.req].find(isStream) ?? request;
+  const parsed = request.req === incoming ? (request.request ?? request) : request;
+  const response = given.raw === undefined ? given : given.raw;
   // Otherwise a waiting call would lease a message for a caller who has gone.
   const hungUp = new AbortController();
   response.once("close", () => hungUp.abort());
-  const wasRead = (): boolean => incoming.readableEnded;
+  if (response.destroyed) hungUp.abort();
+  const report = (error: unknown): void => {
+    if (!hungUp.signal.aborted) mounted.log(`the console has failed: ${oneLine(error)}`);
+  };
   const reply = await answer(mounted, request, {
     method: incoming.method ?? "GET",
     path: request.originalUrl ?? incoming.url ?? "/",
     // A parser has inflated the body.
-    headers: wasRead() ? { ...incoming.headers, "content-encoding": "identity" } : incoming.headers,
+    headers: incoming.readableEnded ? { ...incoming.headers, "content-encoding": "identity" } : incoming.headers,
     signal: hungUp.signal,
-    readBody: async () => (wasRead() ? parsedBody(request, incoming) : readBody(incoming, maxBodyBytes)),
+    readBody: () => readNodeBody(incoming, parsed),
   }).catch((error: unknown) => {
-    if (!hungUp.signal.aborted) mounted.log(`the console has failed: ${oneLine(error)}`);
+    report(error);
     return problemReply({ refusal: "internal-error", detail: "internal error: see the application's log" });
   });
   // `authorize` may have answered.
   if (response.headersSent) return;
-  given.hijack?.();
-  send(response, reply);
-  response.end();
+  await respond(given, reply).catch((error: unknown) => {
+    report(error);
+    response.destroy();
+  });
 }
 
-function parsedBody({ body }: NodeRequest, incoming: IncomingMessage): Buffer {
-  const bytes = Buffer.from(typeof body === "string" || Buffer.isBuffer(body) ? body : (JSON.stringify(body) ?? ""));
-  // Express 4 gives each request an empty object, even if no parser has taken its body.
-  const isEmpty = bytes.length === 0 || (String(bytes) === "{}" && incoming.headers["content-length"] !== "2");
-  if (isEmpty && incoming.readableDidRead) throw lostBody();
-  return bytes;
-}
+const isStream = (given: unknown): given is IncomingMessage => "readableEnded" in Object(given);
 
-/** Without its body, a call that deletes one message would delete all. */
-const lostBody = (): Error =>
-  new Error(
-    "the application has read the request's body, and has not passed it on, so the call did nothing: mount the console before the middleware that reads it",
-  );
+/** Runs the application's hooks for a response, which may add headers, and may throw. */
+async function respond(response: NodeResponse, reply: Reply): Promise<void> {
+  if (response.raw === undefined) {
+    send(response, reply);
+    response.end();
+  } else {
+    const body = reply.body.length === 0 ? undefined : reply.body;
+    await response.code(reply.status).headers(reply.headers).send(body);
+  }
+}
 
 async function answer(mounted: Mounted, request: object, call: Call): Promise<Reply> {
   const role = await mounted.authorize(request);
@@ -133,7 +134,10 @@ async function replyFor({ prefix, call: callService }: Mounted, call: Call, isRe
     const page = await consolePage(path, { isReadOnly, serviceUrl: `${call.headers.host ?? ""}${prefix}` });
     if (page !== undefined) return page;
   }
-  if (isFromOtherSite(call)) return forbidden("a web page of another origin sent this");
+  if (isFromOtherSite(call)) {
+    const advice = call.headers["sec-fetch-site"] === undefined ? `. ${PASS_HOST}` : "";
+    return forbidden(`a web page of another origin sent this${advice}`);
+  }
   if (isReadOnly && !isReading) return forbidden("your role may only read: ask for one that may change queues");
   // Next.js can add a slash to each path.
   return callService({ ...call, path: path.replace(/\/$/, "") + query });

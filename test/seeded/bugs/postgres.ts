@@ -205,4 +205,11 @@ export const postgres: readonly Bug[] = [
     find: 'response.once("close",',
     replace: 'response.once("finish",',
   },
+  {
+    name: "embedded-mount-takes-rest-for-body",
+    rule: "A body of which a middleware has taken a part never counts as an empty one.",
+    file: "local/http/mounted-body.ts",
+    find: "wasBegun && body.length !== sentBytes",
+    replace: "wasBegun && body.length < sentBytes",
+  },
 ];

@@ -51,7 +51,10 @@ it("the web's Request fails if its body was read, or if it is a copy without the
   const read = new Request(url, { ...post, body });
   await Array.fromAsync(read.body ?? []);
   const copy = new Request(url, { ...post, headers: { "content-length": String(body.length) } });
+  const drained = [{ "content-length": String(body.length) }, { "transfer-encoding": "chunked" }].map(
+    (sent) => new Request(url, { ...post, headers: { ...post.headers, ...sent }, body: "" }),
+  );
 
-  for (const request of [read, copy]) await expect(handler(request)).rejects.toThrow(ADVICE);
+  for (const request of [read, copy, ...drained]) await expect(handler(request)).rejects.toThrow(ADVICE);
   expect(await queue.stats()).toMatchObject({ available: 2 });
 });
