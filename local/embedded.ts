@@ -4,6 +4,7 @@ import { Cairn } from "../client/src/cairn.ts";
 import { warnOfUnknownOptions } from "../client/src/unknown-options.ts";
 import { isHistoryMode } from "../shared/domain/history.ts";
 import type { Log } from "../shared/telemetry/log.ts";
+import { guardedLog } from "./guarded-log.ts";
 import { type Place, placeOf } from "./guest/place.ts";
 import { refuseFunctions } from "./guest/platform.ts";
 import { type Guest, startGuest } from "./guest/service.ts";
@@ -22,7 +23,7 @@ export interface EmbedOptions {
   readonly table?: string | undefined;
   /** Which runs a queue keeps if it has no `history` setting. Default: `all`. */
   readonly history?: "all" | "failures" | "off" | undefined;
-  /** Gets each line of the service's log. Default: warnings and errors go to the console. */
+  /** Gets each line of the service's log. Default: warnings, errors and the end of an outage go to the console. */
   readonly log?: ((line: string, level: "info" | "warn" | "error") => unknown) | undefined;
   /** Accepts a server with `fsync=off`, whose crash can lose messages. Neon needs no option. Default: false. */
   readonly allowFsyncOff?: boolean | undefined;
@@ -65,11 +66,13 @@ export async function embedCairn(database: object, options: EmbedOptions = {}): 
   refuseFunctions();
   checkOptions(options);
   const { table = "cairn", history, allowFsyncOff = false, retryForMs } = options;
-  const log = logOf(options);
+  const log = guardedLog(options.log ?? ((line, level) => level === "info" || print(line, level)));
+  // The store's only information is that a trouble has ended.
+  const storeLog = guardedLog(options.log ?? print);
   const place = await placeOf(database);
   const { pool } = place;
   const open = pool
-    ? () => openPostgres({ url: pool, setting: "the pool", table, allowFsyncOff }, log)
+    ? () => openPostgres({ url: pool, setting: "the pool", table, allowFsyncOff }, storeLog)
     : () => inMemory(Date.now);
   const guest = await shareGuest(place.identity, table, () => startGuest(open, { log, history }));
   return new Embedded(guest, place, log, retryForMs) as EmbeddedCairn;
@@ -87,12 +90,7 @@ function checkOptions(options: EmbedOptions): void {
   if (Number.isNaN(Number(retryForMs))) throw wrong("retryForMs must be a number of ms", retryForMs);
 }
 
-/** An error of the application's `log` would end its process, or fail a call of the service. */
-const logOf =
-  ({ log = (line, level) => level === "info" || console[level](`cairn: ${line}`) }: EmbedOptions): Log =>
-  (line, level = "error") => {
-    (async () => log(line, level))().catch((error: unknown) => console.error(`cairn: ${line}`, error));
-  };
+const print: Log = (line, level) => console[level === "error" ? "error" : "warn"](`cairn: ${line}`);
 
 /** A pool has no event for its end. */
 const LOOK_EVERY_MS = 250;

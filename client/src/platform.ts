@@ -16,20 +16,26 @@ import { AsyncLocalStorage } from "node:async_hooks";
 import { warnOnce } from "./warn.ts";
 
 /** A wrong "yes" would cost a server its timers. So only those signs count that builds and servers lack. */
-export const isInFunction = (): boolean => {
+export const hasSignsOfFunction = (): boolean => {
   const { AWS_LAMBDA_FUNCTION_NAME, VERCEL_REGION, K_SERVICE, FUNCTION_TARGET } = process.env;
   // `VERCEL` is also set in builds and in pulled `.env` files. The region `dev1` is a developer's machine.
   const isVercel = Boolean(VERCEL_REGION) && VERCEL_REGION !== "dev1";
   if (AWS_LAMBDA_FUNCTION_NAME !== undefined || isVercel || isInWorkers()) return true;
+  return Boolean(K_SERVICE && FUNCTION_TARGET);
+};
+
+/** The default of the option `serverless`. Asks for that option where the signs don't decide. */
+export const isInFunction = (): boolean => {
+  if (hasSignsOfFunction()) return true;
   // A Cloud Run service has only `K_SERVICE`, whatever its billing is.
-  if (K_SERVICE && !FUNCTION_TARGET) {
+  if (process.env.K_SERVICE) {
     warnOnce(
       "CAIRN_UNKNOWN_PLATFORM",
       "with request-based billing, Cloud Run throttles the client's background work, so messages can wait for a later request: " +
         "give the option serverless: true, or serverless: false if this service always has its CPU",
     );
   }
-  return Boolean(K_SERVICE && FUNCTION_TARGET);
+  return false;
 };
 
 export const isInWorkers = (): boolean => globalThis.navigator?.userAgent === "Cloudflare-Workers";
