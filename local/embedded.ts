@@ -59,8 +59,8 @@ export interface EmbeddedCairn extends Cairn {
  * Runs the service in this process, without a port, and returns its client.
  *
  * `database` is a pool of `pg`, or an adapter on top of one. The service keeps its store in that database, on three connections of its
- * own. With a PGlite in memory, the store is in memory, too. All calls of a process for the same store share one service, which ends
- * with the last `stop()`, or soon after the database's `end()`.
+ * own. With a PGlite in memory, the store is in memory, too. All calls of a process for the same store and credentials share one service,
+ * which ends with the last `stop()`, or soon after the database's `end()`.
  */
 export async function embedCairn(database: object, options: EmbedOptions = {}): Promise<EmbeddedCairn> {
   refuseFunctions();
@@ -71,10 +71,12 @@ export async function embedCairn(database: object, options: EmbedOptions = {}): 
   const storeLog = guardedLog(options.log ?? print);
   const place = await placeOf(database);
   const { pool } = place;
-  const open = pool
-    ? () => openPostgres({ url: pool, setting: "the pool", table, allowFsyncOff }, storeLog)
-    : () => inMemory(Date.now);
-  const guest = await shareGuest(place.identity, table, () => startGuest(open, { log, history }));
+  const guest = await shareGuest(place, table, (current) => {
+    const open = pool
+      ? () => openPostgres({ url: () => current().pool ?? pool, setting: "the pool", table, allowFsyncOff }, storeLog)
+      : () => inMemory(Date.now);
+    return startGuest(open, { log, history });
+  });
   return new Embedded(guest, place, log, retryForMs) as EmbeddedCairn;
 }
 

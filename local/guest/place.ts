@@ -32,13 +32,15 @@ const isPglite = (given: unknown): given is Pglite => typeof Object(given).execP
 
 function inPool(pool: AppPool): Place {
   // A client resolves the URL and the variables. It opens no connection.
-  const { host, port, database, user, connection } = new pool.Client(pool.options);
+  const { host, port, database, user, password, connection } = new pool.Client(pool.options);
   if (connection === undefined) {
     throw new TypeError("embedCairn can't use pg.native: pass a new pg.Pool() with the same settings");
   }
   const { options, stream } = pool.options;
+  // While a password changes, only one of two pools can connect, and nothing says which. So each gets its own service.
+  const settings = JSON.stringify([host, port, database, user, password, options]);
   // With a stream of its own, such as a connector of a cloud makes, the settings don't say where a pool leads.
-  const identity = stream === undefined ? JSON.stringify([host, port, database, user, options]) : pool;
+  const identity = stream === undefined ? settings : pool;
   return { pool, identity, hasEnded: () => pool.ended === true };
 }
 

@@ -13,6 +13,7 @@ export interface GuestOptions {
 
 export interface Guest {
   readonly call: CallService;
+  hasLostStore(): Promise<boolean>;
   /** Also closes the storage. */
   stop(): Promise<void>;
 }
@@ -28,5 +29,9 @@ export const startGuest = (
       await storage.close();
       throw error;
     });
-    return { call: api.call, stop: () => withLog(options.log, () => service.stop().finally(storage.close)) };
+    return {
+      call: api.call,
+      hasLostStore: storage.isLost ?? (async () => false),
+      stop: () => withLog(options.log, () => service.stop().finally(storage.close)),
+    };
   });

@@ -12,8 +12,8 @@ import { type AppPool, clientLike } from "./guest.ts";
 import { mayWaitInPooler, SHARED_POOL } from "./pooler.ts";
 
 export interface DatabasePlace {
-  /** An application's pool stands for its driver, its settings and its hooks. The store uses none of its connections. */
-  readonly url: string | AppPool;
+  /** A function returns an application's current pool, for its driver, its settings and its hooks. The store uses none of its connections. */
+  readonly url: string | (() => AppPool);
   /** Where the URL is from, for errors. */
   readonly setting: string;
   readonly table: string;
@@ -68,8 +68,8 @@ export async function connect<T>(place: DatabasePlace, prepare: (connected: Conn
   }
 }
 
-export const isGuest = (place: DatabasePlace): place is DatabasePlace & { readonly url: AppPool } =>
-  typeof Object(place.url).Client === "function";
+export const isGuest = (place: DatabasePlace): place is DatabasePlace & { readonly url: () => AppPool } =>
+  typeof place.url === "function";
 
 interface Server {
   /** For people. */
@@ -88,8 +88,8 @@ function fromUrl(place: DatabasePlace): Server {
 }
 
 /** Each instance of an application has such a store, so it makes do with one connection for writes and one for reads. */
-function likePool(pool: AppPool): Server {
-  const newClient = (own?: ClientConfig): Client => clientLike(pool, { ...config, ...own });
+function likePool(pool: () => AppPool): Server {
+  const newClient = (own?: ClientConfig): Client => clientLike(pool(), { ...config, ...own });
   const { database, host, port } = newClient();
   return { name: `the database ${database} at ${host}:${port}`, usualConnections: 2, newClient };
 }

@@ -3,10 +3,10 @@ import { NEWEST_LEVEL } from "../../../shared/domain/level.ts";
 import { DiskFull, ignoreUnavailable, Outage } from "../../../shared/domain/refusal.ts";
 import { putLevel } from "../../../shared/records/level.ts";
 import { sqlStateOf } from "../../../shared/store/postgres/availability.ts";
-import type { Database } from "../../../shared/store/postgres/database.ts";
+import type { Database, Send } from "../../../shared/store/postgres/database.ts";
 import { functionsSql, putSql } from "../../../shared/store/postgres/functions.ts";
 import { rowOf } from "../../../shared/store/postgres/rows.ts";
-import { createStore, renewFunctions } from "../../../shared/store/postgres/schema.ts";
+import { createStore, findDropped, readLayout, renewFunctions } from "../../../shared/store/postgres/schema.ts";
 import { PostgresStore, tableIn } from "../../../shared/store/postgres/store.ts";
 import type { Log } from "../../../shared/telemetry/log.ts";
 import type { Storage } from "../../service.ts";
@@ -63,6 +63,11 @@ export const openPostgres = (
 function createAtNewestLevel(database: Database, nowMs: number): Promise<unknown> {
   const { key, item } = putLevel(NEWEST_LEVEL, undefined, nowMs);
   return createStore(database, (send) => send(putSql(database.schema, [rowOf({ ...item, ...key })])));
+}
+
+async function isLost(database: Database): Promise<boolean> {
+  const read: Send = (sql) => database.read(sql);
+  return (await readLayout(database, read)) === undefined || (await findDropped(database, read)).length > 0;
 }
 
 /** The old functions are only slower, so the service starts with them. */
@@ -127,6 +132,7 @@ function storageOf(
       },
     },
     findOutage: () => availability.findOutage(),
+    isLost: async () => (await isLost(database).catch(ignoreUnavailable)) === true,
     readGauges: () => withinMs(SCRAPE_WAITS_MS, watch.check(), () => {}).then(() => watch.gauges),
     expire,
     async close() {

@@ -212,4 +212,11 @@ export const postgres: readonly Bug[] = [
     find: "wasBegun && body.length !== sentBytes",
     replace: "wasBegun && body.length < sentBytes",
   },
+  {
+    name: "embedded-joins-service-without-tables",
+    rule: "A call of embedCairn joins no service whose tables are gone.",
+    file: "local/storage/postgres/open.ts",
+    find: ".catch(ignoreUnavailable)) === true",
+    replace: ".catch(ignoreUnavailable)) === null",
+  },
 ];
