@@ -3,6 +3,7 @@ import type { Client, ClientConfig } from "pg";
 import { Outage } from "../../../shared/domain/refusal.ts";
 import { isStoreMissing, sqlStateOf } from "../../../shared/store/postgres/availability.ts";
 import { Database } from "../../../shared/store/postgres/database.ts";
+import { CONNECT_MS } from "../../../shared/store/postgres/pool.ts";
 import { findDropped, LAYOUT, readLayout, tablesSql } from "../../../shared/store/postgres/schema.ts";
 import { pgOptionsOf, tlsAdviceFor } from "../../database-tls.ts";
 import { parseDatabaseUrl } from "../../database-url.ts";
@@ -34,20 +35,23 @@ export interface Connected {
 
 const config: ClientConfig = {
   fallback_application_name: "cairn",
-  connectionTimeoutMillis: 5_000,
+  connectionTimeoutMillis: CONNECT_MS,
   query_timeout: 10_000,
   keepAlive: true,
   keepAliveInitialDelayMillis: 10_000,
 };
+
+/** A timer that is set to "for ever" would fire at once. */
+const LONGEST_CONNECT_MS = 3_600_000;
 
 export const INSUFFICIENT_PRIVILEGE = "42501";
 
 /** Runs `prepare` on a database that can keep the promises. Throws `StartFailure`, and has then closed the database. */
 export async function connect<T>(place: DatabasePlace, prepare: (connected: Connected) => Promise<T>): Promise<T> {
   const schema = schemaOf(place.table);
-  const { name, newClient, usualConnections } = isGuest(place) ? likePool(place.url) : fromUrl(place);
+  const { name, newClient, usualConnections, connectMs } = isGuest(place) ? likePool(place.url) : fromUrl(place);
   // The pool has a time limit of its own.
-  const database = new Database(() => newClient({ query_timeout: 0 }), schema, usualConnections);
+  const database = new Database(() => newClient({ query_timeout: 0 }), schema, usualConnections, connectMs);
   const shown = `the schema ${schema} of ${name}`;
   let role: string | undefined;
   try {
@@ -75,6 +79,7 @@ interface Server {
   /** For people. */
   readonly name: string;
   readonly usualConnections?: number;
+  readonly connectMs?: number;
   newClient(own?: ClientConfig): Client;
 }
 
@@ -89,9 +94,13 @@ function fromUrl(place: DatabasePlace): Server {
 
 /** Each instance of an application has such a store, so it makes do with one connection for writes and one for reads. */
 function likePool(pool: () => AppPool): Server {
-  const newClient = (own?: ClientConfig): Client => clientLike(pool(), { ...config, ...own });
+  // A paused database needs time to wake up. A short limit is rather meant for the requests that wait for a full pool.
+  const allowedMs = Number(pool().options.connectionTimeoutMillis) || 0;
+  const connectMs = Math.min(Math.max(allowedMs, CONNECT_MS), LONGEST_CONNECT_MS);
+  const newClient = (own?: ClientConfig): Client =>
+    clientLike(pool(), { ...config, connectionTimeoutMillis: connectMs, ...own });
   const { database, host, port } = newClient();
-  return { name: `the database ${database} at ${host}:${port}`, usualConnections: 2, newClient };
+  return { name: `the database ${database} at ${host}:${port}`, usualConnections: 2, connectMs, newClient };
 }
 
 /** What the driver has said. If a host has several addresses, Node's error has only a code. */

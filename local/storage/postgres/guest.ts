@@ -7,7 +7,7 @@ export interface AppPool {
   readonly Client: typeof Client;
   readonly options: ClientConfig & { onConnect?(client: Client): unknown };
   readonly ended?: boolean;
-  listeners(event: "connect"): readonly ((client: Client) => unknown)[];
+  rawListeners(event: "connect"): readonly ((client: Client) => unknown)[];
 }
 
 /** A hook that hangs would keep its place in the store's pool for ever. */
@@ -16,17 +16,17 @@ const HOOKS_MS = 5_000;
 /** `own` replaces settings of the pool. The pool's hooks run, because they may choose the role that owns the tables. */
 export function clientLike(pool: AppPool, own: ClientConfig): Client {
   // A pool hides its password from a spread.
-  const client = new pool.Client({
-    ...pool.options,
-    password: pool.options.password,
-    application_name: "cairn",
-    ...own,
-  });
+  const client = new pool.Client({ ...pool.options, password: pool.options.password, ...own });
+  // The driver prefers what a URL says to its options.
+  const fixed = { application_name: "cairn", query_timeout: own.query_timeout };
+  Object.assign(Reflect.get(client, "connectionParameters") ?? {}, fixed);
   const connect: () => Promise<unknown> = client.connect.bind(client);
   const query = client.query.bind(client) as (...given: unknown[]) => unknown;
   const runHooks = async (): Promise<void> => {
     await pool.options.onConnect?.(client);
-    for (const listener of pool.listeners("connect")) await listener.call(pool, client);
+    // Node wraps a listener of `once`. That one waits for the pool's own first connection.
+    const lasting = pool.rawListeners("connect").filter((one) => !("listener" in one));
+    for (const listener of lasting) await listener.call(pool, client);
   };
   return Object.assign(client, {
     query: (...given: unknown[]) => untraced(() => query(...given)),

@@ -65,8 +65,8 @@ export class Database {
   /** For the functions. Without `pg_temp`, temporary tables would come first. */
   readonly #inSchema: string;
 
-  constructor(newClient: () => Client, schema: string, usualConnections?: number) {
-    this.pool = new Pool(newClient, usualConnections);
+  constructor(newClient: () => Client, schema: string, usualConnections?: number, connectMs?: number) {
+    this.pool = new Pool(newClient, usualConnections, connectMs);
     this.schema = `"${schema.replaceAll('"', '""')}"`;
     this.#inSchema = `SET LOCAL search_path = ${this.schema}, pg_temp;`;
     // The probe takes the lock of a write to the records, so that it fails as those do behind VACUUM FULL or REINDEX.

@@ -26,8 +26,10 @@ const COMMITS = CONNECTIONS - 2;
 const PATIENCE_MS = 500;
 /** Longer than the server lets a statement run. */
 const ANSWER_MS = 10_000;
-/** Longer than the driver tries to connect, so that a caller gets the driver's error. */
-const WAIT_MS = 6_000;
+/** How long the driver usually tries to connect. */
+export const CONNECT_MS = 5_000;
+/** A caller waits this much longer, so that it gets the driver's error. */
+const MARGIN_MS = 1_000;
 const IDLE_MS = 10_000;
 const CLOSE_MS = 1_000;
 const PAUSE_AFTER_REFUSAL_MS = 2_000;
@@ -67,11 +69,14 @@ export class Pool {
   readonly #waiting = new Set<Waiting>();
   /** Of the last attempt to connect, if it has failed. */
   #refusal: { readonly cause: unknown; readonly atMs: number } | undefined;
+  /** Only the start waits longer for a slow connection. Later callers get an error in time, and repeat their calls. */
+  #waitMs: number;
   #reportedAtMs = Number.NEGATIVE_INFINITY;
   #closed: PromiseWithResolvers<void> | undefined;
 
   /** Beyond `usual`, the pool opens a connection only for a caller that has waited long, and doesn't keep it. */
-  constructor(newClient: () => Client, usual = CONNECTIONS) {
+  constructor(newClient: () => Client, usual = CONNECTIONS, connectMs = CONNECT_MS) {
+    this.#waitMs = connectMs + MARGIN_MS;
     this.#usual = usual;
     this.#newClient = newClient;
   }
@@ -104,6 +109,8 @@ export class Pool {
   /** Waits for the callers that have a connection. */
   close(): Promise<void> {
     this.#closed ??= Promise.withResolvers();
+    // A long attempt to connect would keep the process alive.
+    for (const one of this.#in("opening")) one.timer ??= setTimeout(() => this.#close(one), CONNECT_MS);
     this.renew();
     this.#serve();
     return this.#closed.promise;
@@ -116,8 +123,8 @@ export class Pool {
     if (!this.#waiting.has(waiting)) return waiting.promise;
     const timer = setTimeout(() => {
       this.#waiting.delete(waiting);
-      waiting.reject(this.#refusal?.cause ?? new Stalled(`no connection was free for ${WAIT_MS / 1_000} s`));
-    }, WAIT_MS);
+      waiting.reject(this.#refusal?.cause ?? new Stalled(`no connection was free for ${this.#waitMs / 1_000} s`));
+    }, this.#waitMs);
     const patience = setTimeout(() => {
       // If this process was blocked, the answers that free a connection are read first.
       setImmediate(() => {
@@ -183,6 +190,7 @@ export class Pool {
     connection.client.connect().then(
       () => {
         this.#refusal = undefined;
+        this.#waitMs = CONNECT_MS + MARGIN_MS;
         this.#keep(connection);
       },
       (cause) => {

@@ -88,3 +88,18 @@ describe.each([1, 2, 4])("with %i usual connections", (usual) => {
     expect(counts).toEqual({ opened: usual + 1, closed: 0 });
   });
 });
+
+it("only the first caller waits for a slow connection: neither a later one nor the end does", async () => {
+  vi.useFakeTimers();
+  onTestFinished(() => void vi.useRealTimers());
+  const connect = () => new Promise((resolve) => setTimeout(resolve, 25_000));
+  const pool = new Pool(() => Object.assign(newClient(), { connect }), 2, 30_000);
+  const read = () => pool.use("read", async () => "answered", expect.unreachable as () => never).catch(() => "failed");
+  const after = (ms: number, result: Promise<unknown>) =>
+    vi.advanceTimersByTimeAsync(ms).then(() => Promise.race([result, "waits"]));
+
+  expect(await after(25_000, read())).toBe("answered");
+  pool.renew();
+  expect(await after(6_000, read())).toBe("failed");
+  expect(await after(6_000, pool.close())).toBeUndefined();
+});
