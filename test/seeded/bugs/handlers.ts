@@ -71,4 +71,18 @@ export const handlers: readonly Bug[] = [
     find: 'patience: UNTIL_IT_ENDS, blame: "busy"',
     replace: 'patience: 0, blame: "busy"',
   },
+  {
+    name: "timeout-forgets-slow-work",
+    rule: "The slow work of a long job still counts towards its timeout when the last step runs again.",
+    file: "client/src/consuming/attempt.ts",
+    find: "this.#spentMs += ",
+    replace: "this.#spentMs = ",
+  },
+  {
+    name: "stop-gives-each-step-the-whole-time",
+    rule: "Each step of `cairn.stop()` gets only the time that the earlier ones have left.",
+    file: "client/src/parts.ts",
+    find: "{ withinMs: leftMs() }",
+    replace: "{ withinMs }",
+  },
 ];
