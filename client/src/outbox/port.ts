@@ -56,6 +56,8 @@ export interface LastHandOver {
 
 /** The transaction of one hand-over. */
 export interface HeldOutbox extends LastHandOver {
+  /** The outbox has belonged to no store. If this transaction commits, it belongs to the given one. */
+  readonly isNew?: boolean;
   /** The oldest waiting rows, as many bytes as fit one call. `hasMore`: there may be further ones. */
   oldest(most: number, except: readonly string[]): Promise<{ rows: readonly Row[]; hasMore: boolean }>;
   setAside(id: string, reason: string): Promise<void>;

@@ -178,4 +178,11 @@ export const handOvers: readonly Bug[] = [
     find: "{sent}",
     replace: "{1}",
   },
+  {
+    name: "outbox-bound-to-former-store",
+    rule: "An outbox without a store is bound only to the one that the service has now.",
+    file: "client/src/outbox/hand-over.ts",
+    find: "held.isNew && ",
+    replace: "false && ",
+  },
 ];

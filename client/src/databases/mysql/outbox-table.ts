@@ -161,14 +161,14 @@ export class OutboxTable implements Outbox {
   }
 
   /** Takes the lock until the transaction ends. Undefined if another hand-over has it. */
-  async #takeLock(query: Query, storeId: string): Promise<Pick<Progress, "lastGtrid"> | undefined> {
+  async #takeLock(query: Query, storeId: string): Promise<Pick<HeldOutbox, "lastGtrid" | "isNew"> | undefined> {
     const text = `select store_id, last_gtrid from ${this.#lock} where id = 1`;
     const [row] = (await query(`${text} for update skip locked`)).rows;
     if (row?.store_id === storeId) return { lastGtrid: row.last_gtrid ?? undefined };
     if (row !== undefined) throw otherStore(String(row.store_id), storeId);
     if ((await query(text)).rows.length > 0) return undefined;
     return query(`insert into ${this.#lock} (id, store_id) values (1, ${literal(storeId)})`).then(
-      () => ({ lastGtrid: undefined }),
+      () => ({ lastGtrid: undefined, isNew: true }),
       (error) =>
         hasNumber(error, DUPLICATE_KEY, LOCK_WAIT_TIMEOUT) || isConflict(error) ? undefined : Promise.reject(error),
     );

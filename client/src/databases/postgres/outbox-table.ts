@@ -105,14 +105,13 @@ export class OutboxTable<Tx> implements Outbox {
   }
 
   /** Takes the lock until the transaction ends. Undefined if another hand-over has it. */
-  async #takeLock(query: Query, storeId: string): Promise<LastHandOver | undefined> {
+  async #takeLock(query: Query, storeId: string): Promise<(LastHandOver & Pick<HeldOutbox, "isNew">) | undefined> {
     const columns = `store_id as store, last_gtrid as last, ${HAS_STANDBY} as standby`;
     const create = `insert into ${this.#lock} (store_id) select $1::text where not exists (select from ${this.#lock})
                     on conflict do nothing returning ${columns}`;
-    const row =
-      (await query(`select ${columns} from ${this.#lock} for update skip locked`))[0] ??
-      (await query(create, [storeId]))[0];
-    if (row === undefined || row.store === storeId) return row && lastIn(row);
+    const existing = (await query(`select ${columns} from ${this.#lock} for update skip locked`))[0];
+    const row = existing ?? (await query(create, [storeId]))[0];
+    if (row === undefined || row.store === storeId) return row && { ...lastIn(row), isNew: existing === undefined };
     throw otherStore(String(row.store), storeId);
   }
 
