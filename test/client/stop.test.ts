@@ -111,7 +111,7 @@ it("a transaction that outlasts the deadline keeps its row and its message toget
   expect([await shop.items(), await shop.sentInTwoPhases()]).toEqual([[], []]);
 });
 
-it.each(["accept()", "a transaction", "a transaction with a database"])(
+it.each(["accept()", "a transaction", "a transaction with a database", "a transaction with a copy"])(
   "ends a loop that waits, after the body of one that works, and can be awaited in that body after %s",
   async (way) => {
     const { shop, cairn, queue, db } = await open();
@@ -123,6 +123,7 @@ it.each(["accept()", "a transaction", "a transaction with a database"])(
       expect(await waiting).toEqual([]);
       if (way === "accept()") await delivery.accept();
       else if (way === "a transaction") await cairn.transaction((tx) => tx.accept(delivery));
+      else if (way === "a transaction with a copy") await db.transaction(async (tx) => tx.accept({ ...delivery }));
       else await db.transaction(async (tx) => tx.accept(delivery));
       await stopped;
       seen.push(delivery.body);
