@@ -4,6 +4,7 @@ import { unique } from "../support/names.ts";
 import { useService } from "../support/service.ts";
 import { take } from "../support/steps/moves.ts";
 import { idsOf } from "../support/steps/outcomes.ts";
+import { intercept } from "./calls.ts";
 
 const service = useService();
 const c = service.client;
@@ -39,6 +40,18 @@ it("a queue counts and lists its failing messages, also those that can't be read
   expect(await queue.purge(undefined, { state: "retrying" })).toBe(1);
   expect(await all(queue.messages())).toMatchObject([{ body: { item: "tea" } }]);
   expect(await queue.counts()).toMatchObject({ delayed: 1, retrying: 0 });
+});
+
+it("the counts say whether they are estimates", async () => {
+  const queue = await newQueue();
+  const counts = await queue.counts();
+  expect([counts.exact, Object.values(counts)]).toEqual([true, [0, 0, 0, 0, 0]]);
+
+  intercept(async ({ pass }) => {
+    const answer = (await (await pass()).json()) as { stats: object };
+    return Response.json({ ...answer, stats: { ...answer.stats, exact: false } });
+  });
+  expect(await queue.counts()).toEqual({ ...counts, exact: false });
 });
 
 it("lists and runs more messages than fit a call", async () => {
