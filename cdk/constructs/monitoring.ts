@@ -66,12 +66,14 @@ export class Monitoring extends Construct {
     });
     const oldestMessage = own("OldestMessageSeconds", "Maximum");
     const inDoubtSeconds = own("InDoubtSeconds", "Maximum");
+    const dropped = own("DroppedAfterDeliveries", "Sum");
     const throttles = own("Throttles", "Sum");
     const unrecovered = own("UnrecoveredRecords", "Maximum");
 
     const alarms: readonly AlarmWanted[] = [
       { title: "Transaction in doubt", metric: inDoubtSeconds, threshold: HOUR_SECONDS },
       { title: "Message too old", metric: oldestMessage, threshold: HOUR_SECONDS },
+      { title: "Message dropped", metric: dropped, threshold: 1 },
       { title: "Command failed", metric: failedCommands.metricNumberOfMessagesReceived({ period }), threshold: 1 },
       { title: "Push failing", metric: own("FailingSubscriptions", "Maximum"), threshold: 1, periods: 5 },
       // The job reports every minute, unless it fails.
@@ -105,7 +107,7 @@ export class Monitoring extends Construct {
           graph("Transactions in doubt | age in seconds", [own("InDoubtBranches", "Maximum")], [inDoubtSeconds]),
           graph(
             "Dead letters, and drops after the last delivery | failing subscriptions",
-            [own("DeadLetters", "Maximum"), own("DroppedAfterDeliveries", "Sum")],
+            [own("DeadLetters", "Maximum"), dropped],
             [own("FailingSubscriptions", "Maximum")],
           ),
         ],

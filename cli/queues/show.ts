@@ -170,6 +170,8 @@ const stepsFor = (
     }
     case "waiting":
       return [look];
+    case "dropped":
+      return [{ command: typed("runs", [queue], { outcome: "dropped" }), does: "see which were dropped, and why" }];
     case "failed":
       return [seeFailures(queue)];
     case "dead-letters":

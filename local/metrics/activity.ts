@@ -28,7 +28,10 @@ export class Activity implements Metrics {
   readonly #counters = new Map([
     [
       "DroppedAfterDeliveries",
-      counter("dropped_after_deliveries", "Messages that reached maxDeliveries, and that no dead-letter queue took."),
+      counter(
+        "dropped_after_deliveries",
+        "Messages that were rejected or reached maxDeliveries, and that no dead-letter queue took.",
+      ),
     ],
     ["UnrecordedRuns", counter("unrecorded_runs", "Runs that ended, but could not be stored in the history.")],
     ["WriteUnits", counter("table_write_units", "Write capacity that calls and jobs consumed.")],

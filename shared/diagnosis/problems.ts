@@ -27,6 +27,7 @@ const kinds = [
   "full",
   "paused",
   "push",
+  "dropped",
   "failing",
   "held",
   "leased",
@@ -67,15 +68,25 @@ export const linesOf = (problems: readonly Problem[]): readonly string[] => {
 export const onlyWaits = (problems: readonly Problem[]): boolean =>
   problems.length > 0 && problems.every(({ problem }) => problem === "waiting");
 
+/** Nothing brings a dropped message back, so only time ends this problem. */
+const DROPS_PROBLEM_MS = 86_400_000;
 const DROPS_NOTED_MS = 7 * 86_400_000;
 
-/** What an operator should know, although it blocks nothing. A note is no problem, so it changes no exit code. */
-export const notesOf = ({ droppedAfterDeliveries: drops, deadLetterQueue }: ListedQueue, nowMs: number): string[] => {
-  if (drops === undefined || nowMs - Date.parse(drops.lastAt) > DROPS_NOTED_MS) return [];
+/** What an operator should know, although it blocks nothing. A note alone changes no exit code. */
+export const notesOf = (listed: ListedQueue, nowMs: number): string[] => {
+  const note = dropsWithin(DROPS_NOTED_MS, listed, nowMs);
+  return note === undefined ? [] : [note];
+};
+
+/** For people: without the notes that repeat a problem. */
+export const shownNotesOf = (listed: ListedQueue, nowMs: number): string[] =>
+  dropsWithin(DROPS_PROBLEM_MS, listed, nowMs) === undefined ? notesOf(listed, nowMs) : [];
+
+const dropsWithin = (ms: number, listed: ListedQueue, nowMs: number): string | undefined => {
+  const { droppedAfterDeliveries: drops, deadLetterQueue } = listed;
+  if (drops === undefined || nowMs - Date.parse(drops.lastAt) > ms) return undefined;
   const advice = deadLetterQueue === null ? ": set a deadLetterQueue to keep such messages" : "";
-  return [
-    `dropped a message after its last delivery ${age(drops.lastAt, nowMs)} ago, ${drops.messages} in all${advice}`,
-  ];
+  return `dropped a message after its last delivery ${age(drops.lastAt, nowMs)} ago, ${drops.messages} in all${advice}`;
 };
 
 const THROTTLED_MS = 600_000;
@@ -101,6 +112,9 @@ const describe: Readonly<Record<Kind, (state: QueueState, nowMs: number, oldSeco
     if (failure) return `push ${failure}`;
     if (deliverable(stats) === 0 || isHeldBack(state)) return undefined;
     return `${counted(deliverable(stats), "message")} waiting to be pushed, ${counted(push.concurrency, "call")} at a time`;
+  },
+  dropped({ listed }, nowMs) {
+    return dropsWithin(DROPS_PROBLEM_MS, listed, nowMs);
   },
   failing({ stats, failing }) {
     if (failing === undefined) return undefined;

@@ -115,9 +115,22 @@ it("at a consumer's limit, only the messages that a full dead-letter queue doesn
   expect(await take(c, deadLetterQueue)).toMatchObject([{ deadLetter: { reason: "rejected" } }]);
 });
 
-it("an accept and a reject in the last delivery are no such drops", async () => {
+it.each([
+  ["missing", ["a", "b"]],
+  ["full", ["b"]],
+])("a reject is logged and counted if the dead-letter queue is %s", async (how, lost) => {
+  const deadLetterQueue = how === "full" ? await newQueue(c, [], { maxMessages: 1 }) : undefined;
+  const { queue, ids } = await inLastDelivery({ deadLetterQueue, maxDeliveries: 0 });
+  expectOk(await c.reject(ids, "secret"));
+
+  expect(loggedOf(queue)).toMatchObject(lost.map((messageId) => ({ messageId, reason: "rejected" })));
+  expect(JSON.stringify(lines)).not.toContain("secret");
+  expect(await dropsOf(queue)).toMatchObject({ messages: String(lost.length) });
+});
+
+it("an accept in the last delivery, and a reject that keeps its message, are no drops", async () => {
   const { queue, ids } = await inLastDelivery();
   expectOk(await c.accept(ids.slice(0, 1)));
-  expectOk(await c.reject(ids.slice(1)));
+  expectOk(await c.call("POST", "/deliveries/reject", { body: { deliveryIds: ids.slice(1), drop: false } }));
   expect([loggedOf(queue), await dropsOf(queue)]).toEqual([[], undefined]);
 });

@@ -81,16 +81,25 @@ describe("a consumer's maxDeliveries", () => {
 
   it.each([
     ["a dead-letter queue takes the message", { deadLetterQueue: unique() }, new Error("no")],
-    ["the handler rejects the message itself", {}, new Reject("no")],
+    ["a dead-letter queue takes a rejected message", { deadLetterQueue: unique() }, new Reject("no")],
   ])("says nothing if %s", async (_, settings, error) => {
     const { queue, warnings } = await withMessage(settings);
     expect([await dropsAfter(queue, error), warnings()]).toEqual([undefined, []]);
   });
 
-  it("still drops and warns if the service is too old to count that", async () => {
+  it.each(["missing", "full"])("warns of a Reject if the dead-letter queue is %s, and counts it", async (how) => {
+    const full = await withMessage({ maxMessages: 1 });
+    const { queue, warnings } = await withMessage(how === "full" ? { deadLetterQueue: full.queue } : {});
+    expect(await dropsAfter(queue, new Reject("no"))).toBe("1");
+    expect(warnings()).toEqual([expect.stringContaining(`a consumer of queue ${queue.name} has rejected a message`)]);
+  });
+
+  it("still drops and warns if the service is too old for lastDelivery", async () => {
     const { queue, warnings } = await withMessage();
     const problem = { code: "invalid-argument", detail: "lastDelivery is not a known field", retryable: false };
-    intercept(({ body }) => body.includes("lastDelivery") && Promise.resolve(Response.json(problem, { status: 400 })));
-    expect([await dropsAfter(queue, new Error("no")), warnings().length]).toEqual([undefined, 1]);
+    const refuse = vi.fn(async () => Response.json(problem, { status: 400 }));
+    intercept(({ body }) => body.includes("lastDelivery") && refuse());
+    expect([await dropsAfter(queue, new Error("no")), warnings().length]).toEqual(["1", 1]);
+    expect(refuse).toHaveBeenCalledOnce();
   });
 });

@@ -14,7 +14,13 @@ import {
 } from "../../../shared/diagnosis/diagnosis.ts";
 import { ownDeadLetters } from "../../../shared/diagnosis/failing.ts";
 import type { Api } from "../../../shared/diagnosis/pages.ts";
-import { type ListedQueue, linesOf, notesOf, problemsOf, type QueueState } from "../../../shared/diagnosis/problems.ts";
+import {
+  type ListedQueue,
+  linesOf,
+  problemsOf,
+  type QueueState,
+  shownNotesOf,
+} from "../../../shared/diagnosis/problems.ts";
 import { duration, oneLine } from "../../../shared/diagnosis/words.ts";
 import { nowMs } from "../api.ts";
 import { ALL_QUEUES, Depth, Line, ratesOf, record } from "../charts/depth.tsx";
@@ -171,7 +177,7 @@ function Overview({ queues, oldSeconds, query }: OverviewProps): VNode {
                     <Diagnosis
                       {...row}
                       isCounting={counts.isLoading}
-                      hasRemarks={row.floods !== undefined || notesOf(row.listed, nowMs()).length > 0}
+                      hasRemarks={row.floods !== undefined || shownNotesOf(row.listed, nowMs()).length > 0}
                     />
                     {row.floods?.map(({ tenant, messages }, rank) => (
                       <span key={rank} class="badge info">
@@ -242,7 +248,7 @@ function Diagnosis({
 }
 
 const Notes = (listed: ListedQueue): ComponentChildren =>
-  notesOf(listed, nowMs()).map((note) => (
+  shownNotesOf(listed, nowMs()).map((note) => (
     <span key={note} class="badge">
       note: {note}
     </span>

@@ -44,7 +44,7 @@ export const deliveryRoutes = {
     description: [
       "Moves the messages to the dead-letter queue, or drops them if there is none. A dead letter keeps its `messageId`, has a `deadLetter` field, and loses its `ttlSeconds` and `delaySeconds`.",
       "With `drop: false`, a message that no dead-letter queue takes, because there is none or it is full, stays as it is. Its status is `kept`, and its lease goes on.",
-      "`lastDelivery` says that the messages have reached the consumer's own limit of deliveries. If they are dropped, that is logged and counted in `droppedAfterDeliveries`, as for the queue's `maxDeliveries`.",
+      "A dropped message is logged, and counted in `droppedAfterDeliveries`. `lastDelivery` says that the messages have reached the consumer's own limit of deliveries, so the log gives the reason `max-deliveries`.",
       whoSettles,
       outsideBranches,
     ],

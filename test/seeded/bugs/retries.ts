@@ -20,7 +20,7 @@ export const retries: readonly Bug[] = [
     name: "retry-drop-unseen",
     rule: "A message that a full or deleted dead-letter queue doesn't take is logged.",
     file: "shared/broker/core/dead-letters.ts",
-    find: 'if (result !== "conflict" && mayHaveSettled(result, before, dead)) reportDrops(context, queue, lost);',
+    find: 'if (result !== "conflict" && mayHaveSettled(result, before, dead)) reportDrops(context, queue, lost, isRejected);',
     replace: "",
   },
   {
@@ -116,9 +116,16 @@ export const retries: readonly Bug[] = [
   },
   {
     name: "retry-consumers-drop-unseen",
-    rule: "A message that is dropped at its consumer's limit is logged and counted.",
+    rule: "A message that is dropped at its consumer's limit is logged with that reason.",
     file: "client/src/consuming/leases.ts",
-    find: "{ ...fields, lastDelivery: true }",
+    find: "{ ...fields, ...(lastDelivery && { lastDelivery }) }",
     replace: "fields",
+  },
+  {
+    name: "retry-rejected-drop-unseen",
+    rule: "A rejected message that no dead-letter queue takes is logged and counted.",
+    file: "shared/broker/core/dead-letters.ts",
+    find: ' || why?.reason === "rejected"',
+    replace: "",
   },
 ];

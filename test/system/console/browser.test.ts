@@ -153,12 +153,12 @@ itInFull("shows a queue's rates, counts, groups, dead letters and drops", async 
   await take(c, "orders", 1, 3_600);
   await open(url);
   await see(
-    /orders\s+1 failed message in letters\s*note: dropped a message after its last delivery.*, 1 in all.*\s0\/min\s+0\/min\s+1\s/s,
+    /orders\s+dropped a message after its last delivery.*, 1 in all\s*1 failed message in letters.*\s0\/min\s+0\/min\s+1\s/s,
   );
   await inspect("rates");
 
   await follow("orders");
-  await see(/Note: this queue dropped a message.*Behind their group\s+2\s+Dead letters\s+1\s/s);
+  await see(/dropped a message.*Behind their group\s+2\s+Dead letters\s+1\s/s);
   await see(/Available \(2\)\s+Retrying \(0\)\s+Delayed \(1\)\s+Leased \(1\)\s+Held \(0\).*Group.*\sb\s+ada/s);
   expect(await page.evaluate("document.body.innerText")).not.toContain("waiting for a consumer");
   await inspect("groups");
