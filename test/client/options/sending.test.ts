@@ -257,8 +257,8 @@ postgresOnly.it("a function gets each option that is pushed, and db.handler pass
   await sendAllNow(queue);
   await expect.poll(() => received).toHaveLength(SEND_NAMES.length);
   expect(ownValues(records)).toEqual(ownValues(samplesOf(pushedNames)));
-  // The group arrives as an attribute of SQS, and no version pushes the priority.
-  expect(ownValues(received)).toEqual(ownValues(samplesOf(receivedNames.filter((name) => name !== "priority"))));
+  // The group arrives as an attribute of SQS.
+  expect(ownValues(received)).toEqual(ownValues(samplesOf(receivedNames)));
 });
 
 postgresOnly.it("the timer of a CairnSchedule has each option that it takes", () => {
