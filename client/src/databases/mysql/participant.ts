@@ -46,6 +46,7 @@ export const openParticipant = async <Connection extends MysqlConnection>(
     identity,
     records,
     outbox,
+    pool,
     health: {
       blame: (error, isUnproven) => (isServerFault(error) && !isUnproven ? "busy" : "unknown"),
       async probe(): Promise<void> {

@@ -10,6 +10,7 @@ import { OwnRows } from "../../outbox/own-rows.ts";
 import { Relay } from "../../outbox/relay.ts";
 import { joinable } from "../../platform.ts";
 import { endsWithin } from "../../waiting.ts";
+import { watchPoolDuring } from "./full-pool.ts";
 import { recover, type SqlParticipant } from "./participant.ts";
 
 const CLEAN_EVERY_MS = 86_400_000;
@@ -68,7 +69,9 @@ export class SqlDriver<Tx, Foreign> implements Driver<Tx> {
     const onSent = (): void => {
       sent++;
     };
-    const result = await this.#participant.run(work, plan, onSent, keys).catch(async (error) => {
+    // A function starts no timers.
+    const pool = coordinator.background.freezes ? undefined : this.#participant.pool;
+    const result = await watchPoolDuring(pool, this.#participant.run(work, plan, onSent, keys)).catch(async (error) => {
       if (sent > 0 && error instanceof OutcomeUnknownError) await wake();
       throw error;
     });

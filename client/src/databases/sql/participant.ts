@@ -12,6 +12,8 @@ import type { Sink } from "../../queues/collector.ts";
  */
 export interface SqlParticipant<Tx, Foreign> extends Watched {
   readonly identity: Identity;
+  /** The driver's pool, unless an ORM hides it. */
+  readonly pool?: unknown;
   readonly records: {
     /** Undefined if there is no committed record. */
     read(gtrid: string): Promise<Decision | undefined>;
