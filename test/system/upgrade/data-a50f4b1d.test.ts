@@ -188,7 +188,8 @@ function formsIn(release: Release): readonly string[] {
   const { items }: OldTable = JSON.parse(String(fixture(release, "table.json")));
   const forms = items.flatMap(({ pk, sk, w: _, ...attributes }) => {
     const kinds = new Set([pk, sk].flatMap((key) => /^[A-Z]+(?=#|$)/.exec(String(key)) ?? []));
-    return Object.keys(attributes).map((name) => [...kinds, name.replace(/\d+$/, "")].join(" "));
+    // The attribute of a consumer ends with its name, which may have the id of its process.
+    return Object.keys(attributes).map((name) => [...kinds, name.replace(/\d+( .*)?$/, "")].join(" "));
   });
   return [...new Set(forms)];
 }
