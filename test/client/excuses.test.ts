@@ -1,4 +1,4 @@
-// tags: slow on-mariadb
+// tags: slow nightly-on-mariadb
 /** An error with the code of an outage excuses an attempt only if it has struck the job's own transaction. */
 import { ProvisionedThroughputExceededException } from "@aws-sdk/client-dynamodb";
 import { expect, it, onTestFinished } from "vitest";

@@ -1,4 +1,4 @@
-// tags: on-mariadb
+// tags: nightly-on-mariadb
 import { afterEach, expect, it, vi } from "vitest";
 import { givenWarnings } from "../../client/src/warn.ts";
 import { useInlineService } from "./inline-service.ts";

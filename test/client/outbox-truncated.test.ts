@@ -1,4 +1,4 @@
-// tags: on-mariadb
+// tags: nightly-on-mariadb
 /** An application's tests truncate all tables, including those of an embedded store, while its clients keep running. */
 import { expect, it, vi } from "vitest";
 import { useInlineService } from "./inline-service.ts";
