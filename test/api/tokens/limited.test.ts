@@ -230,7 +230,7 @@ test("each request field of these routes is known to the check of rights", () =>
     message.contentType message.correlationId message.deduplicationId message.delaySeconds message.deliveryMode message.group
     message.headers message.key message.maxPerTenant message.messageId message.priority message.replyTo message.tenant message.ttlSeconds messages onePhase reason routingKey settle
     state timeZone timeoutSeconds timers.at timers.cancel timers.cron timers.inSeconds timers.key timers.message timers.timeZone
-    cancel progress progress.deliveryId progress.value
+    cancel progress progress.deliveryId progress.value skipLastDeliveries
     waitSeconds job join lastDelivery results results.deliveryId results.reason results.value`;
   expect([...new Set(fields)].sort()).toEqual(`${checked} ${harmless}`.split(/\s+/).sort());
 });
