@@ -45,7 +45,10 @@ it("a queue counts and lists its failing messages, also those that can't be read
 it("the counts say whether they are estimates", async () => {
   const queue = await newQueue();
   const counts = await queue.counts();
-  expect([counts.exact, Object.values<number>(counts satisfies Record<string, number>)]).toEqual([true, [0, 0, 0, 0, 0]]);
+  expect([counts.exact, Object.values<number>(counts satisfies Record<string, number>)]).toEqual([
+    true,
+    [0, 0, 0, 0, 0],
+  ]);
 
   intercept(async ({ pass }) => {
     const answer = (await (await pass()).json()) as { stats: object };
