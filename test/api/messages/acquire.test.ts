@@ -1,4 +1,4 @@
-// tags: on-postgres-store on-dynamodb
+// tags: on-postgres-store nightly-on-dynamodb
 import { describe, expect, it } from "vitest";
 import { useApi } from "../../support/api.ts";
 import type { Delivery } from "../../support/http/shapes.ts";

@@ -1,4 +1,4 @@
-// tags: slow needs-time on-mariadb nightly-on-newest-postgres nightly-on-mysql
+// tags: nightly nightly-on-newest-postgres nightly-on-mysql nightly-on-mariadb
 /** A send has the fate of an INSERT in its place. In these random programs, each send has such an INSERT, its twin. */
 import { it } from "vitest";
 import { isFull } from "../../support/suite/size.ts";

@@ -1,4 +1,4 @@
-// tags: slow
+// tags: nightly
 import { testHalf } from "./histories.ts";
 
 testHalf(0);

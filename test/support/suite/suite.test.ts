@@ -1,4 +1,4 @@
-// tags: slow
+// tags: nightly
 import { spawnSync } from "node:child_process";
 import { expect, it } from "vitest";
 import { nameOf } from "./durations.ts";

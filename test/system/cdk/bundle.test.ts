@@ -1,4 +1,4 @@
-// tags: slow
+// tags: nightly
 import { execFileSync } from "node:child_process";
 import { mkdtempSync, readFileSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";

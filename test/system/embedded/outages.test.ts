@@ -1,4 +1,4 @@
-// tags: slow needs-time
+// tags: nightly
 /** The outages of `postgres/outages.test.ts` that leave statements hanging. An embedded service begins them with fewer connections. */
 import { expect, it, onTestFinished } from "vitest";
 import { run, untilSaid } from "../cli/relay.ts";

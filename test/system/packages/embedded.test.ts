@@ -8,6 +8,7 @@ import { build } from "esbuild";
 import { beforeAll, beforeEach, describe, expect, it, onTestFinished } from "vitest";
 import manifest from "../../../package.json" with { type: "json" };
 import { startPgbouncer } from "../../support/servers/postgres.ts";
+import { isFull } from "../../support/suite/size.ts";
 import { act, button, page, see, useBrowser } from "../console/page.ts";
 import { useApplications } from "../embedded/rig.ts";
 import { startWire } from "../postgres/rig.ts";
@@ -320,34 +321,36 @@ async function startNext(): Promise<Started> {
   return project.start("env", "NEXT_MANUAL_SIG_HANDLE=true", "node", next, "start", "site", ...address);
 }
 
-it("the recipe for Next.js starts before its database, runs a job, and finishes another after SIGTERM", async () => {
-  const wire = await startWire(app.server);
-  wire.cut();
-  connectThrough(wire.server.connection.port);
-  const server = await startNext();
-  const url = await urlOf(server);
-  const post = async (path: string) =>
-    (await fetch(url + path, { method: "POST", body: '{ "email": "ann@example.com" }' })).status;
-  await waitFor(server, "cannot use the schema cairn_service");
-  expect(await post("/api/sign-up")).toBe(500);
+// The build of Next.js takes more than a minute.
+if (isFull)
+  it("the recipe for Next.js starts before its database, runs a job, and finishes another after SIGTERM", async () => {
+    const wire = await startWire(app.server);
+    wire.cut();
+    connectThrough(wire.server.connection.port);
+    const server = await startNext();
+    const url = await urlOf(server);
+    const post = async (path: string) =>
+      (await fetch(url + path, { method: "POST", body: '{ "email": "ann@example.com" }' })).status;
+    await waitFor(server, "cannot use the schema cairn_service");
+    expect(await post("/api/sign-up")).toBe(500);
 
-  wire.mend();
-  await expect.poll(() => post("/api/sign-up")).toBe(200);
-  await waitFor(server, firstOutput);
-  await expect.poll(async () => (await app.connections()).length).toBeOneOf([2, 3]);
+    wire.mend();
+    await expect.poll(() => post("/api/sign-up")).toBe(200);
+    await waitFor(server, firstOutput);
+    await expect.poll(async () => (await app.connections()).length).toBeOneOf([2, 3]);
 
-  const lock = await app.pool.connect();
-  onTestFinished(() => lock.release());
-  await lock.query("select pg_advisory_lock(1)");
-  expect(await post("/api/long")).toBe(200);
-  await waitFor(server, "job began");
-  server.signal("SIGTERM");
-  await waitFor(server, "stopping");
-  await lock.query("select pg_advisory_unlock(1)");
+    const lock = await app.pool.connect();
+    onTestFinished(() => lock.release());
+    await lock.query("select pg_advisory_lock(1)");
+    expect(await post("/api/long")).toBe(200);
+    await waitFor(server, "job began");
+    server.signal("SIGTERM");
+    await waitFor(server, "stopping");
+    await lock.query("select pg_advisory_unlock(1)");
 
-  expect(await server.ended).toBe(0);
-  expect(await Array.fromAsync((await app.embed()).queue("long").messages())).toMatchObject([{ body: "next" }]);
-});
+    expect(await server.ended).toBe(0);
+    expect(await Array.fromAsync((await app.embed()).queue("long").messages())).toMatchObject([{ body: "next" }]);
+  });
 
 /** Serves an empty page until the test ends, and returns its port. */
 async function startOtherSite(): Promise<number> {
@@ -364,8 +367,8 @@ describe("in Chromium", () => {
   it.each([
     ["Express", "127.0.0.1", () => start(expressApp)],
     ["Fastify", "shop.test", () => start(fastifyApp)],
-    ["Next.js", "127.0.0.1", startNext],
-  ])("the console in %s at %s obeys the login, and no page of another site", async (_, host, startServer) => {
+    ...(isFull ? [["Next.js", "127.0.0.1", startNext] as const] : []),
+  ] as const)("the console in %s at %s obeys the login, and no page of another site", async (_, host, startServer) => {
     const url = `${(await urlOf(await startServer())).replace("127.0.0.1", host)}/admin/cairn`;
     const orders = (await app.embed()).queue("orders");
     await orders.create();
