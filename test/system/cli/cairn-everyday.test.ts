@@ -273,8 +273,8 @@ it("exchanges are created, bound, shown, published to, unbound and deleted", asy
   expectRefused(await c.getExchange("events"), "not-found");
 });
 
-it("the commands of cli/README.md run as printed", async () => {
-  const page = readFileSync(new URL("../../../cli/README.md", import.meta.url), "utf8");
+it("the commands of docs/reference/command.md run as printed", async () => {
+  const page = readFileSync(new URL("../../../docs/reference/command.md", import.meta.url), "utf8");
   expect(await output(/```sh\n(.*?)```/s.exec(page)?.[1] ?? "")).toContain('\n{"item":"coffee"}\n');
   expect(JSON.parse(readFileSync(join(folder, "sales.jsonl"), "utf8"))).toMatchObject({ body: '{"item":"tea"}\n' });
 });

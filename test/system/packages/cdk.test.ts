@@ -57,7 +57,7 @@ it("publint and arethetypeswrong find nothing", async () => {
 });
 
 // The project has neither this repository nor esbuild. It is CommonJS, like the one that `cdk init` creates.
-describe("the apps of docs/operations/deploying.md and cdk/README.md", () => {
+describe("the apps of docs/operations/deploying.md", () => {
   /** Fails if cdk-nag finds anything. */
   const checked = [
     'import { Validations } from "aws-cdk-lib";',
@@ -66,7 +66,7 @@ describe("the apps of docs/operations/deploying.md and cdk/README.md", () => {
   ];
 
   beforeAll(() => {
-    const examples = blocks(page("docs/operations/deploying.md") + page("cdk/README.md")).filter(({ lines }) =>
+    const examples = blocks(page("docs/operations/deploying.md")).filter(({ lines }) =>
       lines.includes("const app = new App();"),
     );
     for (const [i, { lines }] of examples.entries()) project.write(`${i}.ts`, [...lines, ...checked].join("\n"));

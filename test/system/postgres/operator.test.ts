@@ -7,6 +7,7 @@ import pg from "pg";
 import { type TestContext, test } from "vitest";
 import { type CairnService, startCairn } from "../../../local/index.ts";
 import { openPostgres } from "../../../local/storage/postgres/open.ts";
+import { page } from "../../../scripts/docs/markdown.ts";
 import { put } from "../../../shared/records/write.ts";
 import { lockRecords, putSql } from "../../../shared/store/postgres/functions.ts";
 import { Pool } from "../../../shared/store/postgres/pool.ts";
@@ -21,7 +22,6 @@ import {
   urlOf,
 } from "../../support/servers/postgres.ts";
 import { makeSynchronous, startWire } from "./rig.ts";
-import { guide } from "./site.ts";
 import { startTraffic } from "./traffic.ts";
 
 const CONNECTIONS = 7;
@@ -31,7 +31,7 @@ const RECORDS = "cairn_service.records";
 const END_LEASES = "UPDATE cairn_service.commands SET visible_at = now()";
 
 test("the guide names the number of connections", ({ expect }) => {
-  expect(guide).toContain("up to seven connections");
+  expect(page("docs/operations/postgresql.md")).toContain("Keep seven connections");
 });
 
 test.concurrent.for([
