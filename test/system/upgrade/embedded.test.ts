@@ -3,12 +3,9 @@
 import { mkdtempSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
-import pg from "pg";
 import { expect, it, onTestFinished } from "vitest";
-import { embedCairn } from "../../../local/index.ts";
 import { usePostgres } from "../../support/postgres.ts";
 import { startService } from "../../support/servers/service.ts";
-import { sampleOf } from "../../support/suite/size.ts";
 import { openApplication, patiently } from "../embedded/instances.ts";
 import { useRelease } from "./release-code.ts";
 import { lastRelease } from "./releases.ts";
@@ -32,57 +29,53 @@ function newHandler() {
   return { module, pushed };
 }
 
-it.each(sampleOf(["embedCairn", "the release"], 2))(
-  "on a store that %s has created, instances join and leave beside the release, which pushes their messages",
-  async (creator) => {
-    const application = await openApplication(postgres.pool);
-    if (creator === "embedCairn") await (await embedCairn(new pg.Pool({ connectionString: postgres.url }))).stop();
-    const { module, pushed } = newHandler();
-    const serve = async () => {
-      const env = {
-        CAIRN_DATABASE: postgres.url,
-        CAIRN_TABLE: undefined,
-        DYNAMODB_ENDPOINT: undefined,
-        SQS_ENDPOINT: undefined,
-      };
-      const service = await startService({ root: old, env, args: ["--push", `hooks=${module}`] });
-      onTestFinished(async () => void (await service.stop()));
-      return service;
+it("instances join and leave beside the release, which pushes their messages", async () => {
+  const application = await openApplication(postgres.pool);
+  const { module, pushed } = newHandler();
+  const serve = async () => {
+    const env = {
+      CAIRN_DATABASE: postgres.url,
+      CAIRN_TABLE: undefined,
+      DYNAMODB_ENDPOINT: undefined,
+      SQS_ENDPOINT: undefined,
     };
-    const leave = async (instance: typeof oldClient) => {
-      instance.signal("SIGTERM");
-      expect(await instance.ended).toBe(0);
-    };
+    const service = await startService({ root: old, env, args: ["--push", `hooks=${module}`] });
+    onTestFinished(async () => void (await service.stop()));
+    return service;
+  };
+  const leave = async (instance: typeof oldClient) => {
+    instance.signal("SIGTERM");
+    expect(await instance.ended).toBe(0);
+  };
 
-    const service = await serve();
-    const oldClient = await application.start(old, service.baseUrl);
-    await application.goesOn(oldClient);
-    const first = await application.start();
-    await application.goesOn(oldClient, first);
-    await leave(first);
-    await application.goesOn(oldClient);
-    const [second, third] = await Promise.all([application.start(), application.start()]);
-    await application.goesOn(oldClient, second, third);
-    await expect.poll(pushed, patiently).toEqual(expect.arrayContaining(await application.ids("sales")));
-    await leave(oldClient);
-    expect(await service.stop()).toBe(0);
-    await application.goesOn(second, third);
-    await leave(second);
+  const service = await serve();
+  const oldClient = await application.start(old, service.baseUrl);
+  await application.goesOn(oldClient);
+  const first = await application.start();
+  await application.goesOn(oldClient, first);
+  await leave(first);
+  await application.goesOn(oldClient);
+  const [second, third] = await Promise.all([application.start(), application.start()]);
+  await application.goesOn(oldClient, second, third);
+  await expect.poll(pushed, patiently).toEqual(expect.arrayContaining(await application.ids("sales")));
+  await leave(oldClient);
+  expect(await service.stop()).toBe(0);
+  await application.goesOn(second, third);
+  await leave(second);
 
-    const { c, sales } = await application.expectAgreement(third);
-    await expect.poll(() => c.recover(), patiently).toEqual([]);
-    await leave(third);
-    // The messages for the module have waited for a service that can push them.
-    const again = await serve();
-    await expect.poll(pushed, patiently).toEqual(sales);
-    for (const output of [
-      service.output(),
-      again.output(),
-      ...[oldClient, first, second, third].map(({ errors }) => errors()),
-    ])
-      expect(output).not.toMatch(/Unreadable|internal-error|invalid-argument|not-found|TypeError/);
-  },
-);
+  const { c, sales } = await application.expectAgreement(third);
+  await expect.poll(() => c.recover(), patiently).toEqual([]);
+  await leave(third);
+  // The messages for the module have waited for a service that can push them.
+  const again = await serve();
+  await expect.poll(pushed, patiently).toEqual(sales);
+  for (const output of [
+    service.output(),
+    again.output(),
+    ...[oldClient, first, second, third].map(({ errors }) => errors()),
+  ])
+    expect(output).not.toMatch(/Unreadable|internal-error|invalid-argument|not-found|TypeError/);
+});
 
 it("an instance takes over the store that the release has embedded, and the work that its kill has left", async () => {
   const application = await openApplication(postgres.pool);

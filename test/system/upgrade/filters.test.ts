@@ -47,6 +47,8 @@ it("version 0.4 is refused before anything is deleted, and each version handles 
 
 it("version 0.5 finds nothing for a title, and its client can act on one", async () => {
   const [dataDir, root] = [newFolder(), useRelease("517399ba")];
+  // A file that today's version has created would have a level that the release refuses.
+  await (await serviceOn(dataDir, { root })).stop();
   const released: { Cairn: typeof Cairn } = await import(join(root, "client/src/index.ts"));
   const newer = await serviceOn(dataDir);
   await newer.c.declare("failed");

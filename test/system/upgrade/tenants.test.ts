@@ -48,7 +48,7 @@ it("on one store, tenants are refused and their outbox rows wait until an operat
 
   for (const [url, cause] of [
     [older.url, "this service is too old to let tenants take turns: upgrade it"],
-    [newer.url, "needs a store of level 4, and this one has level 3: run `cairn store upgrade`"],
+    [newer.url, "needs a store of level 4, and this one has level 3: run `cairn store upgrade --level 4`"],
   ] as const) {
     proxy.target = url;
     for (const call of [
@@ -70,7 +70,9 @@ it("on one store, tenants are refused and their outbox rows wait until an operat
   }
 
   await older.service.stop();
-  expect((await runCairn(["store", "upgrade"], store)).out).toContain("from level 3 to 4: versions before 0.4.0");
+  expect((await runCairn(["store", "upgrade", "--level=4"], store)).out).toContain(
+    "from level 3 to 4: versions before 0.4.0",
+  );
   await outbox.flush(patiently);
   expect(await browseAll(newer.c, "work")).toMatchObject([{ body: "1", tenant }]);
   await expect(startService({ root: old, env })).rejects.toThrow(unknownLevel);
