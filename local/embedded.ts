@@ -5,7 +5,7 @@ import { warnOfUnknownOptions } from "../client/src/unknown-options.ts";
 import { isHistoryMode } from "../shared/domain/history.ts";
 import type { Log } from "../shared/telemetry/log.ts";
 import { guardedLog } from "./guarded-log.ts";
-import { type Place, placeOf } from "./guest/place.ts";
+import { type Caller, type Place, placeOf } from "./guest/place.ts";
 import { refuseFunctions } from "./guest/platform.ts";
 import { type Guest, startGuest } from "./guest/service.ts";
 import { shareGuest } from "./guest/sharing.ts";
@@ -63,27 +63,41 @@ export interface EmbeddedCairn extends Cairn {
  * which ends with the last `stop()`, or soon after the database's `end()`.
  */
 export async function embedCairn(database: object, options: EmbedOptions = {}): Promise<EmbeddedCairn> {
-  refuseFunctions();
-  checkOptions(options);
+  refuseFunctions("embedCairn", "new Cairn({ url })");
+  warnOfUnknownOptions("embedCairn()", options, EMBED_OPTIONS);
+  return embed("embedCairn", database, options);
+}
+
+/** @internal */
+export const EMBED_OPTIONS = ["table", "history", "log", "allowFsyncOff", "retryForMs"] as const;
+
+/** @internal */
+export async function embed(
+  caller: Caller,
+  database: object,
+  options: EmbedOptions,
+  beforeCreating?: (hasTables: boolean) => void,
+): Promise<EmbeddedCairn> {
+  checkOptions(caller, options);
   const { table = "cairn", history, allowFsyncOff = false, retryForMs } = options;
   const log = guardedLog(options.log ?? ((line, level) => level === "info" || print(line, level)));
   // The store's only information is that a trouble has ended.
   const storeLog = guardedLog(options.log ?? print);
-  const place = await placeOf(database);
+  const place = await placeOf(caller, database);
   const { pool } = place;
+  const store = { setting: "the pool", table, allowFsyncOff, beforeCreating };
   const guest = await shareGuest(place, table, (current) => {
     const open = pool
-      ? () => openPostgres({ url: () => current().pool ?? pool, setting: "the pool", table, allowFsyncOff }, storeLog)
+      ? () => openPostgres({ ...store, url: () => current().pool ?? pool }, storeLog)
       : () => inMemory(Date.now);
     return startGuest(open, { log, history });
   });
   return new Embedded(guest, place, log, retryForMs) as EmbeddedCairn;
 }
 
-function checkOptions(options: EmbedOptions): void {
+function checkOptions(caller: Caller, options: EmbedOptions): void {
   const problem = sqliteNodeProblem();
-  if (problem !== undefined) throw new Error(`embedCairn: ${problem}`);
-  warnOfUnknownOptions("embedCairn()", options, ["table", "history", "log", "allowFsyncOff", "retryForMs"]);
+  if (problem !== undefined) throw new Error(`${caller}: ${problem}`);
   const { history = "all", log = () => {}, allowFsyncOff = false, retryForMs = 0 } = options;
   const wrong = (rule: string, value: unknown): TypeError => new TypeError(`${rule}, not ${inspect(value)}`);
   if (!isHistoryMode(history)) throw wrong('history must be "all", "failures" or "off"', history);

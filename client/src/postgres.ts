@@ -1,7 +1,7 @@
 import type { Cairn } from "./cairn.ts";
 import type { PgClient, PgPool } from "./databases/postgres/adapters/pg.ts";
 import type { Database } from "./databases/postgres/database.ts";
-import { openParticipant, type PostgresOptions } from "./databases/postgres/participant.ts";
+import { openParticipant, POSTGRES_OPTIONS, type PostgresOptions } from "./databases/postgres/participant.ts";
 import type { Transaction } from "./databases/postgres/user-transaction.ts";
 import { SqlTransactions } from "./databases/sql/transactions.ts";
 import { warnOfUnknownOptions } from "./unknown-options.ts";
@@ -37,18 +37,7 @@ export const withPostgres = async <Tx = PgClient>(
   database: Database<Tx> | PgPool<Tx & PgClient>,
   options: PostgresOptions = {},
 ): Promise<Transactions<Tx>> => {
-  warnOfUnknownOptions("withPostgres()", options, [
-    "schema",
-    "outbox",
-    "packs",
-    "createTables",
-    "recoverEverySeconds",
-    "outboxWaitMs",
-    "databaseTimeoutMs",
-    "serverless",
-    "waitUntil",
-    "onError",
-  ]);
+  warnOfUnknownOptions("withPostgres()", options, POSTGRES_OPTIONS);
   const transactions = new Transactions<Tx>(cairn, await openParticipant(cairn.connection, database, options), options);
   await transactions.start();
   return transactions;

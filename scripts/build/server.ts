@@ -1,4 +1,4 @@
-/** Builds the package `cairn-server` into `dist/`: `embedCairn`, `startCairn`, the command, and the client. */
+/** Builds the package `cairn-server` into `dist/`: `openCairn`, `embedCairn`, `startCairn`, the command, and the client. */
 import { execFileSync } from "node:child_process";
 import { mkdirSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import { fileURLToPath } from "node:url";
@@ -30,11 +30,18 @@ await build({
   packages: "external",
 });
 
+/** Points the paths of the client's sources at its built files. */
+const inClient = (text: string, folder: string): string =>
+  text.replaceAll(/(?:\.\.\/)+client\/src(.*)\.ts/g, `${folder}$1.js`).replace("/cairn.js", "/index.js");
+
 /** So that the application and `embedCairn` share one copy of the client, with one `CairnError`. */
 const builtClient: Plugin = {
   name: "built-client",
   setup: ({ onResolve }) =>
-    onResolve({ filter: /client\/src\/cairn\.ts$/ }, () => ({ path: "./client/cjs/index.js", external: true })),
+    onResolve({ filter: /client\/src\/(cairn|postgres|databases\/.*)\.ts$/ }, ({ path }) => ({
+      path: inClient(path, "./client/cjs"),
+      external: true,
+    })),
 };
 
 /**
@@ -72,25 +79,27 @@ writeFileSync(
   code.replaceAll(/\brequire\(("node:[\w/]+")\)/g, "(process.getBuiltinModule?.($1) ?? $&)"),
 );
 const loaders = [...sdkPackages].toSorted().map((name) => `sdkLoaders["${name}"] = () => require("${name}");\n`);
+const withoutSdk = "embedCairn, openCairn, storeTables";
 mkdirSync("dist/with-sdk");
 writeFileSync("dist/with-sdk/package.json", '{ "type": "commonjs", "sideEffects": false }\n');
 writeFileSync(
   "dist/with-sdk/index.cjs",
-  `const { embedCairn, sdkLoaders, startCairn } = require("../service.cjs");\n${loaders.join("")}module.exports = { embedCairn, startCairn };\n`,
+  `const { ${withoutSdk}, sdkLoaders, startCairn } = require("../service.cjs");\n${loaders.join("")}module.exports = { ${withoutSdk}, startCairn };\n`,
 );
 writeFileSync("dist/index.cjs", 'module.exports = require("./with-sdk/index.cjs");\n');
 writeFileSync(
   "dist/index.js",
-  'export { embedCairn } from "./service.cjs";\nexport { startCairn } from "./with-sdk/index.cjs";\n',
+  `export { ${withoutSdk} } from "./service.cjs";\nexport { startCairn } from "./with-sdk/index.cjs";\n`,
 );
 
 // The types of these files name only the client, so tsc need not read their imports.
 const alone = ["--ignoreConfig", "--noResolve", "--noCheck", "--declaration", "--emitDeclarationOnly"];
-const tsc = ["node_modules/typescript-7/bin/tsc", "local/index.ts", "local/embedded.ts", ...alone, "--outDir", "dist"];
-execFileSync(process.execPath, tsc, { stdio: "inherit" });
-const types =
-  readFileSync("dist/embedded.d.ts", "utf8") +
-  readFileSync("dist/index.d.ts", "utf8").replace(/^export .*embedded\.ts";$/m, "");
-rmSync("dist/embedded.d.ts");
-writeFileSync("dist/index.d.ts", types.replace("../client/src/cairn.ts", "./client/index.js"));
-writeFileSync("dist/index.d.cts", types.replace("../client/src/cairn.ts", "./client/cjs/index.js"));
+const names = ["embedded", "open", "index"];
+const tsc = ["node_modules/typescript-7/bin/tsc", ...names.map((name) => `local/${name}.ts`), ...alone];
+execFileSync(process.execPath, [...tsc, "--stripInternal", "--outDir", "dist"], { stdio: "inherit" });
+const joined = names.map((name) => readFileSync(`dist/${name}.d.ts`, "utf8")).join("");
+// The files import each other, and two of them import `Cairn`.
+const types = `import { Cairn } from "../client/src/cairn.ts";\n${joined.replaceAll(/^.* from "(\.\/.*|.*\/cairn)\.ts";\n/gm, "")}`;
+for (const name of names) rmSync(`dist/${name}.d.ts`);
+writeFileSync("dist/index.d.ts", inClient(types, "./client"));
+writeFileSync("dist/index.d.cts", inClient(types, "./client/cjs"));

@@ -22,6 +22,8 @@ export interface DatabasePlace {
   readonly allowFsyncOff?: boolean;
   /** The service leaves expired records to the store's other services. */
   readonly keepsExpired?: boolean;
+  /** Throws to prevent a new store. A migration may have created its tables. */
+  readonly beforeCreating?: ((hasTables: boolean) => void) | undefined;
 }
 
 export interface Connected {
@@ -63,6 +65,10 @@ export async function connect<T>(place: DatabasePlace, prepare: (connected: Conn
     const layout = await readLayout(database, (sql) => database.read(sql));
     if (layout !== undefined && layout !== LAYOUT) {
       throw new StartFailure(`a newer version of Cairn has changed ${shown}: use that version`);
+    }
+    if (layout === undefined && place.beforeCreating !== undefined) {
+      const [[found] = []] = await database.read(`SELECT to_regclass($$${database.schema}.store$$)`);
+      place.beforeCreating(Boolean(found));
     }
     return await prepare({ database, shown, hasStore: layout !== undefined, newClient });
   } catch (error) {
@@ -143,7 +149,7 @@ GRANT EXECUTE ON ALL FUNCTIONS IN SCHEMA ${schema} TO ${role};`;
 }
 
 /** PostgreSQL would cut a name after 63 bytes, so that two tables could share a schema. */
-function schemaOf(table: string): string {
+export function schemaOf(table: string): string {
   if (typeof table === "string" && /^[\w.-]{3,55}$/.test(table)) return `${table}_service`;
   throw new StartFailure(`in PostgreSQL, the table's name must be 3 to 55 of A-Z a-z 0-9 . _ -, not "${table}"`);
 }

@@ -64,8 +64,7 @@ export const openTables = async <Tx>(sql: Sql<Tx>, options: TableOptions): Promi
   const missing: [name: string, definition: string][] = [];
   for (const [name, definition] of Object.entries(definitionsOf(names, outbox))) {
     // Without the right to create tables, even "create table if not exists" fails.
-    const [row] = await sql.outside("select to_regclass($1::text) is null as missing", [name]);
-    if (row?.missing) missing.push([name, definition]);
+    if (await isMissing(sql, name)) missing.push([name, definition]);
   }
   if (missing.length > 0) {
     const call = `tables(${JSON.stringify(schema)}${outbox ? ", { outbox: true }" : ""})`;
@@ -88,6 +87,9 @@ export const openTables = async <Tx>(sql: Sql<Tx>, options: TableOptions): Promi
   };
   return { ...names, needs, schema: quoted(schema), hasIndex: await openIndex(sql, names, createTables) };
 };
+
+export const isMissing = async <Tx>(sql: Sql<Tx>, table: string): Promise<boolean> =>
+  Boolean((await sql.outside("select to_regclass($1::text) is null as missing", [table]))[0]?.missing);
 
 const findSchema = async <Tx>(sql: Sql<Tx>): Promise<string> => {
   const [row] = await sql.outside(
@@ -173,7 +175,7 @@ const indexOf = ({ transactions }: Names): string =>
 
 const quoted = (name: string): string => `"${name.replaceAll('"', '""')}"`;
 
-const namesIn = (schema: string | undefined): Names => {
+export const namesIn = (schema: string | undefined): Names => {
   const prefix = schema === undefined ? "cairn" : `${quoted(schema)}.cairn`;
   return {
     transactions: `${prefix}_transactions`,

@@ -40,12 +40,12 @@ export class SqlDriver<Tx, Foreign> implements Driver<Tx> {
   }
 
   async start(): Promise<void> {
-    const { identity, coordinator } = this.#participant;
+    const { identity, coordinator, bypassesOutbox } = this.#participant;
     const { freezes } = coordinator.background;
     // A function that failed at its cold start would use up the deliveries of its event. Its first transaction asks again.
-    const brief = this.relay === undefined ? freezes && { retryForMs: STARVED_MS } : { retryForMs: 0 };
+    const brief = bypassesOutbox ? freezes && { retryForMs: STARVED_MS } : { retryForMs: 0 };
     await identity.load(brief || undefined).catch((error) => {
-      if (this.relay === undefined ? !(freezes && isUnavailable(error)) : isRefusal(error)) throw error;
+      if (bypassesOutbox ? !(freezes && isUnavailable(error)) : isRefusal(error)) throw error;
       coordinator.background.report(error);
     });
   }
@@ -55,10 +55,10 @@ export class SqlDriver<Tx, Foreign> implements Driver<Tx> {
   }
 
   async run<R>(work: (tx: Tx) => Promise<R> | R, plan: Plan, chores: () => Promise<void>): Promise<R> {
-    const { coordinator, identity } = this.#participant;
+    const { coordinator, identity, bypassesOutbox } = this.#participant;
     const { relay } = this;
     // Before the transaction takes a connection, which may be the pool's only one.
-    if (identity.id === "") await (relay === undefined ? identity.load({ signal: plan.signal }) : this.#loadBriefly());
+    if (identity.id === "") await (bypassesOutbox ? identity.load({ signal: plan.signal }) : this.#loadBriefly());
     let sent = 0;
     const keys: string[] = [];
     const wake = async (): Promise<void> => {

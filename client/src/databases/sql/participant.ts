@@ -22,6 +22,8 @@ export interface SqlParticipant<Tx, Foreign> extends Watched {
   };
   /** With an outbox, sent messages go there. */
   readonly outbox: (Outbox & { sinkIn(tx: Foreign, onSent: () => void): Sink }) | undefined;
+  /** Only `within` and other programs write to the outbox. The transactions of `run` need Cairn. */
+  readonly bypassesOutbox?: boolean;
   /** Rejects if the database may hide rows of the client's tables, which would make the outbox look empty. */
   checkAccess?(): Promise<unknown>;
   /** Runs a user's function in a transaction. `onSent` is called for each row of the outbox, and `keys` gets their keys. */

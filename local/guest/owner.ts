@@ -1,0 +1,42 @@
+/**
+ * A script that forgets `service` would embed a second store, and send its jobs where no worker looks. So `openCairn` first asks the
+ * application's schema which store it belongs to. That is the owner of its outbox, which only `adopt()` changes. Until the outbox has
+ * an owner, it is any store that the schema has been used with.
+ */
+import type { StoreStatus } from "../../client/src/api.ts";
+import type { Cairn } from "../../client/src/cairn.ts";
+import type { Sql } from "../../client/src/databases/postgres/sql.ts";
+import { isMissing, namesIn } from "../../client/src/databases/postgres/tables.ts";
+
+interface Owner {
+  refuseNewStore(): never;
+  /** Rejects unless the schema belongs to the store of this service. */
+  check(cairn: Cairn): Promise<void>;
+}
+
+/** Undefined if the schema belongs to no store yet. */
+export async function readOwner<Tx>(sql: Sql<Tx>, schema: string): Promise<Owner | undefined> {
+  const { outboxLock, databases } = namesIn(schema);
+  const storesIn = async (table: string): Promise<unknown[]> =>
+    (await isMissing(sql, table)) ? [] : (await sql.outside(`select store_id as id from ${table}`)).map(({ id }) => id);
+  const ofOutbox = await storesIn(outboxLock);
+  const owners = ofOutbox.length > 0 ? ofOutbox : await storesIn(databases);
+  if (owners.length === 0) return undefined;
+  const refuseNewStore = (): never => {
+    throw new Error(
+      `the schema "${schema}" belongs to another Cairn store (${owners.join(", ")}), whose workers would never see the jobs of this process. ` +
+        "Pass the same service or table as your other processes do. If that store is gone for good, " +
+        "open once with { service: await embedCairn(pool) }, and call db.adopt()",
+    );
+  };
+  return {
+    refuseNewStore,
+    async check(cairn) {
+      const { storeId } = await cairn.connection.call<StoreStatus>("GET", "/store/status");
+      if (owners.includes(storeId)) return;
+      if (!sql.database.isEmbedded) refuseNewStore();
+      // A PGlite has no other processes, and its former store has ended with `stop`.
+      if (ofOutbox.length > 0) await sql.outside(`delete from ${outboxLock}`);
+    },
+  };
+}

@@ -1,0 +1,145 @@
+// tags: slow
+/** What `openCairn` opens, what it refuses, and what a failed start leaves. */
+import { PGlite } from "@electric-sql/pglite";
+import knex from "knex";
+import type pg from "pg";
+import { describe, expect, expectTypeOf, it, onTestFinished, vi } from "vitest";
+import { fromKnex } from "../../../client/src/databases/postgres/adapters/knex.ts";
+import { fromPglite } from "../../../client/src/databases/postgres/adapters/pglite.ts";
+import { Cairn } from "../../../client/src/index.ts";
+import { type Transactions, tables, withPostgres } from "../../../client/src/postgres.ts";
+import { type EmbeddedCairn, openCairn, storeTables } from "../../../local/index.ts";
+import { open, serviceFor, WAYS } from "./opening.ts";
+import { useApplications } from "./rig.ts";
+
+const newApp = await useApplications();
+
+const schemasIn = async (pool: pg.Pool) =>
+  (await pool.query("select nspname from pg_namespace where nspname ~ '^cairn|_service$' order by 1")).rows.map(
+    ({ nspname }) => nspname,
+  );
+
+describe.each(WAYS)("%s", (way) => {
+  it("db.within always works, and tx.send uses the outbox only if it is told to", async () => {
+    const [{ pool }, service] = await Promise.all([newApp(), serviceFor(way)]);
+    const { db, bodies, errors } = await open(pool, service);
+    await db.transaction((tx) => db.within(tx.client).send("jobs", "within"));
+    await expect.poll(bodies).toEqual(["within"]);
+    await expect(db.transaction((tx) => tx.send("missing", 1))).rejects.toMatchObject({ code: "not-found" });
+    expect(errors).toEqual([]);
+    expect(await schemasIn(pool)).toEqual(way === "embedded" ? ["cairn", "cairn_service"] : ["cairn"]);
+
+    await (await open(pool, { ...service, outbox: true })).db.transaction((tx) => tx.send("missing", 1));
+    expect(await db.outbox()).toMatchObject({ waiting: 1 });
+  });
+
+  it("a failed start stops only what it has created", async () => {
+    const [app, service] = await Promise.all([newApp(), serviceFor(way)]);
+    const fail = (options: object) =>
+      expect(open(app.pool, { ...options, recoverEverySeconds: -1 })).rejects.toThrow("0 or more");
+    await fail(service);
+    await expect.poll(app.connections).toEqual([]);
+
+    const { cairn, db, bodies } = await open(app.pool, service);
+    await fail(service);
+    await fail({ service: cairn });
+    await db.transaction((tx) => tx.send("jobs", 1));
+    await expect.poll(bodies).toEqual([1]);
+  });
+});
+
+it("refuses a service that is missing or in the wrong place, and a function without one", async () => {
+  const { pool } = await newApp();
+  const { service: url = "" } = await serviceFor("over HTTP");
+  for (const options of [
+    { service: undefined },
+    { service: "" },
+    { service: null },
+    { service: { url } },
+    { url },
+    url,
+  ]) {
+    await expect(openCairn(pool, options as never)).rejects.toThrow("openCairn needs { service }");
+  }
+  vi.stubEnv("VERCEL_REGION", "fra1");
+  onTestFinished(() => void vi.unstubAllEnvs());
+  await expect(openCairn(pool)).rejects.toThrow("{ service: url }");
+  expect(await schemasIn(pool)).toEqual([]);
+});
+
+it("creates no store for a schema that has been used with another, until that is given up", async () => {
+  const app = await newApp();
+  const { service: url = "" } = await serviceFor("over HTTP");
+  await (await withPostgres(new Cairn({ url }), app.pool, { schema: "cairn" })).stop();
+
+  await expect(open(app.pool)).rejects.toThrow("belongs to another Cairn store");
+  expect(await schemasIn(app.pool)).toEqual(["cairn"]);
+  await (await open(app.pool, { service: await app.embed() })).db.adopt();
+  await open(app.pool);
+});
+
+it("refuses its former store once the schema has moved, but not after a mere visit of another", async () => {
+  const app = await newApp();
+  const first = await open(app.pool);
+  await expect.poll(async () => (await app.pool.query("select from cairn.cairn_outbox_lock")).rowCount).toBe(1);
+  await first.cairn.stop();
+  const moved = await open(app.pool, await serviceFor("over HTTP"));
+  await expect.poll(() => moved.errors.join()).toContain("call adopt()");
+  await (await open(app.pool)).cairn.stop();
+  await moved.db.adopt();
+
+  await expect(open(app.pool)).rejects.toThrow("belongs to another Cairn store");
+  await expect.poll(app.connections).toEqual([]);
+});
+
+it("opens a PGlite again, whose first store has ended", async () => {
+  const pglite = fromPglite(new PGlite());
+  onTestFinished(() => pglite.end());
+  for (const body of [1, 2]) {
+    const { cairn, db, jobs, bodies, errors } = await open(pglite);
+    await db.transaction((tx) => db.within(tx.client).send("jobs", body));
+    await db.flush();
+    expect(await db.transaction(() => jobs.cancelJob("other"))).toBe("none");
+    expect([await bodies(), errors]).toEqual([[body], []]);
+    await cairn.stop();
+  }
+});
+
+it("an ORM that hides its pool needs direct, which opens no connection itself", async () => {
+  const app = await newApp();
+  const orm = knex({ client: "pg", connection: app.url });
+  onTestFinished(() => orm.destroy());
+  await expect(open(fromKnex(orm))).rejects.toThrow(/^openCairn needs.*\{ direct: new pg.Pool/);
+
+  await open(fromKnex(orm), { direct: app.pool });
+  expect(app.pool.totalCount).toBe(0);
+});
+
+it("starts on the tables of a migration, with the role of direct, and warns of too few connections", async () => {
+  const app = await newApp();
+  const options = { table: "my-jobs", createTables: false };
+  await expect(open(app.pool, options)).rejects.toThrow('storeTables("my-jobs")');
+  await app.pool.query(`${storeTables("my-jobs")} ${tables("cairn", { outbox: true })}
+    create role modest login connection limit 12; grant usage on schema cairn, "my-jobs_service" to modest;
+    grant select, insert, update, delete on all tables in schema cairn, "my-jobs_service" to modest;
+    grant execute on all functions in schema "my-jobs_service" to modest`);
+  const warn = vi.spyOn(process, "emitWarning").mockImplementation(() => {});
+  onTestFinished(() => warn.mockRestore());
+  const modest = app.newPool({ user: "modest" });
+
+  await open(app.pool, { ...options, direct: modest });
+  expect(new Set(await app.connections())).toEqual(new Set(["modest"]));
+  expect(warn.mock.calls).toEqual([]);
+  await open(modest, options);
+  expect(warn.mock.calls).toMatchObject([[expect.any(String), { code: "CAIRN_FEW_CONNECTIONS" }]]);
+});
+
+it("has the types of its database and of its service", () => {
+  expectTypeOf((pool: pg.Pool) => openCairn(pool, { outbox: true })).returns.resolves.toExtend<{
+    cairn: EmbeddedCairn;
+    db: Transactions<pg.PoolClient>;
+  }>();
+  expectTypeOf(
+    async (pool: pg.Pool, service?: string) => (await openCairn(pool, { service })).cairn,
+  ).returns.resolves.toEqualTypeOf<Cairn>();
+});
