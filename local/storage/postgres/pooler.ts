@@ -35,7 +35,7 @@ export async function hasOwnSession(client: Client, database: Database): Promise
     client.on("notification", (notification) => notification.channel === channel && resolve(true));
   });
   await client.query(`LISTEN ${channel}`);
-  await database.callToRead(`SET LOCAL synchronous_commit = off; NOTIFY ${channel}`);
+  await database.notify(channel, [""]);
   await withinMs(ARRIVAL_MS, arrived, () => false);
   // If the network or this process was only slow, the notification comes before this answer.
   await client.query(`UNLISTEN ${channel}`);

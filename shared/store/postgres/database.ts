@@ -1,8 +1,10 @@
 /** The connections to PostgreSQL. Nothing here needs a session, so a pooler may be in between. */
 import type { Client, QueryArrayResult } from "pg";
 import { Availability } from "./availability.ts";
-import { Pool, type Purpose } from "./pool.ts";
-import { REPORT, type Seen, Standbys } from "./standbys.ts";
+import { byteas, hex } from "./literals.ts";
+import { type Ask, Pool, type Purpose } from "./pool.ts";
+import { BY_INDEX, type Settings, setLocal, TO_NOTIFY, TO_READ, TO_TRANSACT, TO_WRITE } from "./settings.ts";
+import { HAS_WRITTEN, SERVER, type Seen, Standbys } from "./standbys.ts";
 
 /** Values are text, as the server sends them. */
 export type Row = readonly (string | null)[];
@@ -10,38 +12,16 @@ export type Row = readonly (string | null)[];
 /** Sends statements in one round trip. Returns the rows of the last one that has columns. */
 export type Send = (sql: string) => Promise<readonly Row[]>;
 
-/**
- * Statistics are outdated as soon as a backlog grows. With them, the planner may read and sort a whole queue for its first record, or
- * spend far longer on compiling a statement than on running it.
- */
-export const BY_INDEX: readonly string[] = ["enable_seqscan = off", "enable_bitmapscan = off", "jit = off"];
-
-export const LOCK_TIMEOUT = "lock_timeout = '6s'";
-
-/** A commit waits for the disk and for synchronous standbys, whatever the database's default is. */
-export const MAKE_DURABLE = `set_config('synchronous_commit',
-    CASE current_setting('synchronous_commit') WHEN 'remote_apply' THEN 'remote_apply' ELSE 'on' END, true)`;
-
-const setLocal = (settings: readonly string[]): string => settings.map((one) => `SET LOCAL ${one};`).join(" ");
-
-/**
- * The server doesn't notice that a client has stopped waiting, so it must end the statement first. A pooler would refuse this as a
- * setting of the connection.
- */
-const TIME_LIMIT = "statement_timeout = '8s'";
-
-/** `query` needs the warnings. */
-const TO_WRITE: readonly string[] = [TIME_LIMIT, "client_min_messages = warning"];
-
-/** A process that freezes or loses its network in a transaction holds up the others for 2 s, or for 4 s if the server is still sending to it. */
-const BEGIN = `BEGIN ISOLATION LEVEL READ COMMITTED;
-  ${setLocal([...BY_INDEX, ...TO_WRITE, LOCK_TIMEOUT, "idle_in_transaction_session_timeout = '2s'", "tcp_user_timeout = '4s'"])}
-  SELECT FROM ${MAKE_DURABLE};`;
+const BEGIN = "BEGIN ISOLATION LEVEL READ COMMITTED;";
 
 /** A standby refuses READ WRITE. After a failover, its outdated records must not pass for current ones. */
-const ON_PRIMARY = `SET TRANSACTION ISOLATION LEVEL READ COMMITTED, READ WRITE; ${setLocal([TIME_LIMIT])}`;
+const ON_PRIMARY = "SET TRANSACTION ISOLATION LEVEL READ COMMITTED, READ WRITE;";
 
-const IF_WRITABLE = `SET TRANSACTION ISOLATION LEVEL READ COMMITTED; ${setLocal(TO_WRITE)}`;
+/** An SQL condition: a read has the same result without `ON_PRIMARY`. */
+const IS_USUAL = "current_setting('default_transaction_isolation') = 'read committed' AND NOT pg_is_in_recovery()";
+
+/** READ WRITE would override a database that was set to read-only. */
+const IF_WRITABLE = "SET TRANSACTION ISOLATION LEVEL READ COMMITTED;";
 
 /** More than the free space that a full table is likely to have. */
 const FILLER = "convert_to(repeat('x', 1000000), 'UTF8')";
@@ -49,11 +29,11 @@ const FILLER = "convert_to(repeat('x', 1000000), 'UTF8')";
 /** The application may have changed the driver's parsers. */
 const asText = { getTypeParser: () => (text: string) => text };
 
-/** `end` is the transaction's last round trip. `last` follows its statements. */
-type Work<T> = (send: Send, end: (sql: string, last?: "COMMIT") => ReturnType<Send>) => Promise<T>;
+/** `end` is the transaction's last round trip. After it, `isUsual` returns the transaction's value of `IS_USUAL`. */
+type Work<T> = (send: Send, end: Send, isUsual: () => boolean) => Promise<T>;
 
 /**
- * Each failure of the database is an `Outage`. No statement is repeated, and no error is taken for a rollback: the server can commit,
+ * Each failure of the database is an `Outage`. No write is repeated, and no error is taken for a rollback: the server can commit,
  * and then answer with an error or not at all.
  */
 export class Database {
@@ -64,54 +44,55 @@ export class Database {
   readonly standbys = new Standbys();
   /** For the functions. Without `pg_temp`, temporary tables would come first. */
   readonly #inSchema: string;
+  /** Whether the last transaction has found `IS_USUAL`. */
+  #wasUsual = false;
 
   constructor(newClient: () => Client, schema: string, usualConnections?: number, connectMs?: number) {
     this.pool = new Pool(newClient, usualConnections, connectMs);
     this.schema = `"${schema.replaceAll('"', '""')}"`;
-    this.#inSchema = `SET LOCAL search_path = ${this.schema}, pg_temp;`;
+    this.#inSchema = setLocal({ search_path: `$$${this.schema}, pg_temp$$` });
     // The probe takes the lock of a write to the records, so that it fails as those do behind VACUUM FULL or REINDEX.
-    const probe = (needsRoom: boolean): string => `${BEGIN} LOCK ${this.schema}.records IN ROW EXCLUSIVE MODE;
+    const probe = (needsRoom: boolean): string => `LOCK ${this.schema}.records IN ROW EXCLUSIVE MODE;
       UPDATE ${this.schema}.store SET probe = ${needsRoom ? FILLER : "NULL"}`;
     this.availability = new Availability((needsRoom) =>
-      this.#connected("probe", (_, end) => end(probe(needsRoom), "COMMIT")),
+      this.#connected("probe", BEGIN, TO_TRANSACT, (_, end) => end(probe(needsRoom))),
     );
   }
 
   read(sql: string): Promise<readonly Row[]> {
-    return this.callToRead(`${setLocal(BY_INDEX)} ${sql}`);
+    return this.#read({ ...TO_READ, ...BY_INDEX }, sql);
   }
 
   /** One round trip for the functions of the schema, which have their own settings. */
   callToRead(sql: string): Promise<readonly Row[]> {
-    return this.#connected("read", (_, end) => end(`${ON_PRIMARY} ${this.#inSchema} ${sql}`));
+    return this.#read(TO_READ, sql);
   }
 
-  /** The same without READ WRITE, which would override a database that was set to read-only. */
-  async callToWrite(sql: string): Promise<readonly Row[]> {
-    await this.availability.beforeWrite();
-    return this.#connected("commit", (_, end) => end(`${IF_WRITABLE} ${this.#inSchema} ${sql}`));
+  /** The same for those that write. */
+  callToWrite(sql: string): Promise<readonly Row[]> {
+    return this.#write(IF_WRITABLE, TO_WRITE, (_, end) => end(sql));
   }
 
   /** A transaction of one round trip. */
   write(sql: string): Promise<readonly Row[]> {
-    return this.transaction((_, commit) => commit(sql));
+    return this.#write(IF_WRITABLE, TO_TRANSACT, (_, end) => end(sql));
   }
 
   /** `work` must end with `commit`, which sends its statements together with COMMIT. If it throws, nothing is committed later. */
-  async transaction<T>(work: (send: Send, commit: Send) => Promise<T>): Promise<T> {
-    await this.availability.beforeWrite();
-    return this.#connected("commit", (send, end) => {
-      let begin = `${BEGIN} ${this.#inSchema}`;
-      const begun = (sql: string): string => {
-        const text = `${begin} ${sql}`;
-        begin = "";
-        return text;
-      };
-      return work(
-        (sql) => send(begun(sql)),
-        (sql) => end(begun(sql), "COMMIT"),
-      );
-    });
+  transaction<T>(work: (send: Send, commit: Send) => Promise<T>): Promise<T> {
+    return this.#write(BEGIN, TO_TRANSACT, work);
+  }
+
+  /**
+   * Notifies a channel, which is named as for LISTEN. With the command NOTIFY, `pg_stat_statements` would keep an entry for each payload,
+   * and evict those of the application.
+   */
+  async notify(channel: string, payloads: readonly string[]): Promise<void> {
+    await this.#read(
+      TO_NOTIFY,
+      `SELECT FROM unnest(${byteas(payloads.map(hex))}) payload,
+        pg_notify((parse_ident($$${channel}$$))[1], convert_from(payload, 'UTF8'))`,
+    );
   }
 
   /** Resolves when no failover to a synchronous standby can undo what was seen. */
@@ -127,28 +108,52 @@ export class Database {
     return this.pool.close();
   }
 
-  #connected<T>(purpose: Purpose, work: Work<T>): Promise<T> {
+  /** Saves the statement `ON_PRIMARY` where it is not needed. Such a read counts only if its own transaction has confirmed that. */
+  async #read(settings: Settings, sql: string): Promise<readonly Row[]> {
+    const ifUsual: Work<readonly Row[] | undefined> = async (_, end, isUsual) => {
+      const rows = await end(sql);
+      return isUsual() ? rows : undefined;
+    };
+    const rows = this.#wasUsual ? await this.#connected("read", "", settings, ifUsual) : undefined;
+    return rows ?? this.#connected("read", ON_PRIMARY, settings, (_, end) => end(sql));
+  }
+
+  async #write<T>(start: string, settings: Settings, work: Work<T>): Promise<T> {
+    await this.availability.beforeWrite();
+    return this.#connected("commit", start, settings, work);
+  }
+
+  /** Runs one transaction. The statement after `start` makes its settings, and reports on the server. */
+  #connected<T>(purpose: Purpose, start: string, settings: Settings, work: Work<T>): Promise<T> {
     const fail = (cause: unknown): never => {
       throw this.availability.note(cause);
     };
-    return this.pool.use(
-      purpose,
-      (ask) => {
-        const tablesOf = (sql: string) => ask((client) => query(client, sql)).catch(fail);
-        return work(
-          async (sql) => (await tablesOf(sql)).at(-1) ?? [],
-          async (sql, last) => {
-            const number = this.standbys.number();
-            const tables = await tablesOf(`${sql}; ${REPORT}; ${last ?? ""}`);
-            const { isOtherServer, hasWritten } = this.standbys.note(number, tables.at(-1)?.[0] ?? []);
-            if (isOtherServer) this.pool.renew();
-            if (hasWritten) this.pool.dropAbandoned();
-            return tables.at(-2) ?? [];
-          },
+    const opening = `${start} SELECT ${IS_USUAL}, ${SERVER}, concat(${setLocal(settings)}, ${this.#inSchema});`;
+    const run = (ask: Ask): Promise<T> => {
+      let report: Row | undefined;
+      const isUsual = (): boolean => report?.[0] === "t";
+      const tablesOf = async (sql: string): Promise<(readonly Row[])[]> => {
+        const text = report === undefined ? `${opening} ${sql}` : sql;
+        const tables = await ask((client) => query(client, text)).catch(fail);
+        report ??= tables.shift()?.[0];
+        return tables;
+      };
+      const end: Send = async (sql) => {
+        const number = this.standbys.number();
+        const mayConfirm = purpose === "probe" || (purpose === "commit" && this.standbys.exist);
+        const tables = await tablesOf(
+          `${sql}${mayConfirm ? `; ${HAS_WRITTEN}` : ""}${start === BEGIN ? "; COMMIT" : ""}`,
         );
-      },
-      fail,
-    );
+        const hasWritten = mayConfirm && tables.pop()?.[0]?.[0] === "t";
+        this.#wasUsual = isUsual();
+        const { isOtherServer } = this.standbys.note(number, report?.slice(1) ?? [], hasWritten);
+        if (isOtherServer) this.pool.renew();
+        if (hasWritten) this.pool.dropAbandoned();
+        return tables.at(-1) ?? [];
+      };
+      return work(async (sql) => (await tablesOf(sql)).at(-1) ?? [], end, isUsual);
+    };
+    return this.pool.use(purpose, run, fail);
   }
 }
 
@@ -156,7 +161,7 @@ export class Database {
  * The rows of each statement that has columns. If an operator cancels a commit that waits for a standby, the server reports success,
  * with a warning. That has no code of its own, and its text depends on the server's language.
  */
-async function query(client: Client, text: string): Promise<readonly (readonly Row[])[]> {
+async function query(client: Client, text: string): Promise<(readonly Row[])[]> {
   let cancelled: Error | undefined;
   const listen = ({ routine, message }: { routine?: string | undefined; message?: string | undefined }): void => {
     if (routine === "SyncRepWaitForLSN") cancelled = new Error(message);

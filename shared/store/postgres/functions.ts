@@ -4,9 +4,9 @@
  */
 import { hash } from "node:crypto";
 import { PAGE_BYTES } from "../like-dynamodb.ts";
-import { BY_INDEX, LOCK_TIMEOUT, MAKE_DURABLE } from "./database.ts";
 import { bigints, byteas, type Hex, hex } from "./literals.ts";
 import { nameOf, type RecordRow, type RowKey } from "./rows.ts";
+import { BY_INDEX, DURABLE, LOCK_TIMEOUT, type Settings, setLocal } from "./settings.ts";
 import { currentSql, rangeSql, shortcutsSql } from "./shortcuts.ts";
 
 /** The sort keys from `sk` on, and below `below`. */
@@ -27,8 +27,10 @@ export const pageSql = (source: string): string => `SELECT * FROM (
 
 const IS_ONE_KEY = "q.below = q.sk || decode('00', 'hex')";
 
-const withSettings = (...more: readonly string[]): string =>
-  `LANGUAGE plpgsql\nSET ${["plan_cache_mode = force_generic_plan", ...BY_INDEX, ...more].join(" SET ")}`;
+const withSettings = (more: Settings): string => {
+  const all = Object.entries({ plan_cache_mode: "force_generic_plan", ...BY_INDEX, ...more });
+  return `LANGUAGE plpgsql\n${all.map(([name, value]) => `SET ${name} = ${value}`).join(" ")}`;
+};
 
 /**
  * - `read_records` has the memory for its largest result, because a full disk must not fail a read.
@@ -41,7 +43,7 @@ const withSettings = (...more: readonly string[]): string =>
 export const functionsSql = (
   schema: string,
 ): string => `CREATE OR REPLACE FUNCTION ${schema}.read_records(pks bytea[], sks bytea[], belows bytea[], limits bigint[])
-RETURNS TABLE (i bigint, start bigint, item bytea, bytes int, ttl bigint) ${withSettings("work_mem = '64MB'")} AS $$
+RETURNS TABLE (i bigint, start bigint, item bytea, bytes int, ttl bigint) ${withSettings({ work_mem: "'64MB'" })} AS $$
 #variable_conflict use_column
 BEGIN
   RETURN QUERY SELECT i, start, item, bytes, ttl
@@ -64,7 +66,7 @@ END $$;
 CREATE OR REPLACE FUNCTION ${schema}.write_records(pks bytea[], sks bytea[], items bytea[], sizes bigint[], ttls bigint[])
 RETURNS void ${withSettings(LOCK_TIMEOUT)} AS $$
 BEGIN
-  PERFORM ${MAKE_DURABLE};
+  PERFORM ${setLocal(DURABLE)};
   WITH changes AS (
     SELECT k.*, (${currentSql("ctid", "k.pk", "k.sk")}) AS place
     FROM unnest(pks, sks, items, sizes, ttls) k (pk, sk, item, bytes, ttl)

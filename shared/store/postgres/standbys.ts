@@ -10,11 +10,15 @@
 import { Outage } from "../../domain/refusal.ts";
 
 /**
- * Ends each transaction, because a pooler can change servers between any two. It tells which server has answered, whether that has
- * synchronous standbys, and whether the commit will wait for them. One that has written nothing doesn't.
+ * Two columns that tell which server has answered, and whether that has synchronous standbys. Each transaction selects them, because a
+ * pooler can change servers between any two.
  */
-export const REPORT = `SELECT extract(epoch FROM pg_postmaster_start_time()), current_setting('synchronous_standby_names') <> '',
-  txid_current_if_assigned() IS NOT NULL AND current_setting('synchronous_commit') IN ('on', 'remote_apply')`;
+export const SERVER =
+  "extract(epoch FROM pg_postmaster_start_time()), current_setting('synchronous_standby_names') <> ''";
+
+/** As a transaction's last statement, it tells whether the commit will wait for the standbys. One that has written nothing doesn't. */
+export const HAS_WRITTEN =
+  "SELECT txid_current_if_assigned() IS NOT NULL AND current_setting('synchronous_commit') IN ('on', 'remote_apply')";
 
 /** When a call has read what its answer depends on. */
 export interface Seen {
@@ -32,22 +36,23 @@ export class Standbys {
   /** The number of the last transaction that has waited for them. */
   #replicated = 0;
 
+  get exist(): boolean {
+    return this.#exist;
+  }
+
   /** Numbers a transaction, just before its commit is sent. */
   number(): number {
     return ++this.#sent;
   }
 
-  /** Takes the row of `REPORT`, when its transaction has ended well. */
-  note(
-    number: number,
-    [server, exist, hasWritten]: readonly unknown[],
-  ): { isOtherServer: boolean; hasWritten: boolean } {
+  /** Takes the results of `SERVER` and `HAS_WRITTEN`, when their transaction has ended well. */
+  note(number: number, [server, exist]: readonly unknown[], hasWritten: boolean): { isOtherServer: boolean } {
     const isOtherServer = this.#server !== undefined && this.#server !== server;
     if (isOtherServer) this.#changes++;
     this.#server = server;
     this.#exist = exist === "t";
-    if (hasWritten === "t") this.#replicated = Math.max(this.#replicated, number);
-    return { isOtherServer, hasWritten: hasWritten === "t" };
+    if (hasWritten) this.#replicated = Math.max(this.#replicated, number);
+    return { isOtherServer };
   }
 
   /** Adds a read that has just been answered. Without synchronous standbys, there is nothing to wait for. */

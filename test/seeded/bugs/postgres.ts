@@ -61,7 +61,7 @@ export const postgres: readonly Bug[] = [
   {
     name: "pgstore-no-flush",
     rule: "A commit is answered when the disk has it.",
-    file: "shared/store/postgres/database.ts",
+    file: "shared/store/postgres/settings.ts",
     find: "ELSE 'on' END",
     replace: "ELSE current_setting('synchronous_commit') END",
   },
@@ -78,6 +78,20 @@ export const postgres: readonly Bug[] = [
     file: "shared/store/postgres/database.ts",
     find: "READ COMMITTED, READ WRITE;",
     replace: "READ COMMITTED;",
+  },
+  {
+    name: "pgstore-trusts-last-server",
+    rule: "A read counts only if its own transaction has found the primary.",
+    file: "shared/store/postgres/database.ts",
+    find: "isUsual() ? rows : undefined",
+    replace: "rows",
+  },
+  {
+    name: "pgstore-settings-outlive-transaction",
+    rule: "No setting of the store reaches the other clients of a pooler.",
+    file: "shared/store/postgres/settings.ts",
+    find: ", true)`",
+    replace: ", false)`",
   },
   {
     name: "pgstore-queries-share-limit",
@@ -138,9 +152,9 @@ export const postgres: readonly Bug[] = [
   {
     name: "pgstore-read-waits-for-ever",
     rule: "The server ends a statement that the service gives up.",
-    file: "shared/store/postgres/database.ts",
-    find: "statement_timeout = '8s'",
-    replace: "statement_timeout = 0",
+    file: "shared/store/postgres/settings.ts",
+    find: "'8s'",
+    replace: "'0'",
   },
   {
     name: "pgstore-forgets-waiting-commit",

@@ -49,7 +49,7 @@ const traps: readonly Trap[] = [
   // The store's transaction stays open, with its locks.
   { isOfStore: true, statement: "^BEGIN(?!.*COMMIT$).*lock_records" },
   { isOfStore: true, statement: "write_records" },
-  { isOfStore: true, statement: "NOTIFY" },
+  { isOfStore: true, statement: "pg_notify" },
   { isOfStore: false, statement: "^commit" },
   { isOfStore: false, statement: "delete from \\S*cairn_outbox" },
   { isOfStore: false, statement: "insert into effects" },

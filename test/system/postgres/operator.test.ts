@@ -50,7 +50,7 @@ test.concurrent.for([
   const isReindex = title === "REINDEX";
   await holder.query(`BEGIN; ${isReindex ? `REINDEX TABLE ${RECORDS}` : `LOCK ${RECORDS} IN ACCESS SHARE MODE`}`);
   const vacuum = isReindex ? undefined : database.sql(`VACUUM FULL ${RECORDS}`);
-  const waitingReads = `SELECT pid, query_start::text ${SESSIONS} AND wait_event = 'relation' AND query LIKE '%READ WRITE%'`;
+  const waitingReads = `SELECT pid, query_start::text ${SESSIONS} AND wait_event = 'relation' AND query LIKE '%SELECT i, start%'`;
   for (const _ of ["first", "repeated"]) {
     await expect.poll(() => database.sql(waitingReads)).not.toEqual([]);
     const [read] = await database.sql(waitingReads);
