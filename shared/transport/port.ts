@@ -31,12 +31,36 @@ export interface CommandQueue {
 
 /** Tells waiting acquires of writes. They poll as well, so a lost wake-up only delays a message. */
 export interface WakeUps {
-  /** Makes one acquire of the queue search again. Call after the write. */
-  wake(queue: string, cause: WakeCause): void;
+  /** Makes one acquire of the queue search again. Call after the write. `messages`: how many it has added, if that is known. */
+  wake(queue: string, cause: WakeCause, messages?: number): void;
   /** Call before the first search, so that no write falls between a search and a wait. After `endOfWait`, no wait lasts. */
   watch(queue: string, endOfWait?: AbortSignal): Waiter;
   /** Called with each queue that is woken for its `settings`, before an acquire searches it again. */
   onSettings?: (queue: string) => void;
+  /** Without them, each acquire polls by itself. */
+  readonly ticks?: Ticks;
+}
+
+/** Lets the idle acquires of a process poll together: see `local/storage/postgres/ticking-wake-ups.ts`. */
+export interface Ticks {
+  /** Whether the wake-ups of other processes arrive. */
+  readonly isNotified: boolean;
+  /** Keeps the rest of an expired call for its consumer's next one, unless the queue is woken in between. */
+  leave(queue: string, rest: Rest): void;
+  takeOver(queue: string): Rest | undefined;
+}
+
+/** No search finds a message before `untilMs`, unless one of these reads has another result. */
+export interface Rest<Reading = unknown> {
+  readonly readings: readonly Reading[];
+  /** The tick that finds a change sets it to 0. */
+  untilMs: number;
+}
+
+/** A pause that a tick ends: the next one or, with a rest, the first at which that has changed, or `mustPoll` is true. */
+export interface Idle {
+  readonly rest: Rest | undefined;
+  mustPoll(): boolean;
 }
 
 /**
@@ -47,7 +71,9 @@ export type WakeCause = "message" | "commit" | "settings";
 
 export interface Waiter {
   /** Resolves with true when it is woken, or else with false after `ms`. */
-  wait(ms: number, isBehindGroup: boolean): Promise<boolean>;
+  wait(ms: number, isBehindGroup: boolean, idle?: Idle): Promise<boolean>;
+  /** Whether its last pause was idle, and was ended by a single message. If it takes that, it leaves none behind. */
+  isWokenForOne?(): boolean;
   /** `mayBeMore`: the acquire may leave available messages behind, so the next one is woken. */
   close(mayBeMore: boolean): void;
 }

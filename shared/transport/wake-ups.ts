@@ -1,9 +1,12 @@
-import type { Waiter, WakeCause, WakeUps } from "./port.ts";
+import type { Idle, Waiter, WakeCause, WakeUps } from "./port.ts";
 
 interface Waiting {
   /** Ends its pause. Undefined while it searches. */
   resume: (() => void) | undefined;
   isBehindGroup: boolean;
+  /** Only during a pause. */
+  idle?: Idle | undefined;
+  isWokenForOne?: boolean;
   /** What has happened since its last search began. */
   cause: WakeCause | undefined;
 }
@@ -14,7 +17,16 @@ export class ProcessWakeUps implements WakeUps {
   readonly #waiting = new Map<string, Set<Waiting>>();
   onSettings?: (queue: string) => void;
 
-  wake(queue: string, given: WakeCause): void {
+  wake(queue: string, cause: WakeCause): void {
+    this.wakeHere(queue, cause);
+  }
+
+  protected *waiting(): Generator<Readonly<Waiting>> {
+    for (const all of this.#waiting.values()) yield* all;
+  }
+
+  /** True if it has woken an idle acquire that can take any message. */
+  protected wakeHere(queue: string, given: WakeCause, messages?: number): boolean {
     if (given === "settings") this.onSettings?.(queue);
     // A queue that was resumed may have messages.
     const cause = given === "settings" ? "message" : given;
@@ -23,9 +35,12 @@ export class ProcessWakeUps implements WakeUps {
       all.find((one) => one.resume !== undefined && concerns(one, cause)) ??
       // A search that is in progress may have missed the write.
       all.find((one) => one.resume === undefined);
-    if (chosen === undefined) return;
+    if (chosen === undefined) return false;
+    const isIdle = chosen.idle !== undefined && !chosen.isBehindGroup;
+    if (cause === "message") chosen.isWokenForOne = isIdle && messages === 1;
     if (chosen.cause !== "message") chosen.cause = cause;
     chosen.resume?.();
+    return isIdle;
   }
 
   watch(queue: string, endOfWait?: AbortSignal): Waiter {
@@ -34,9 +49,11 @@ export class ProcessWakeUps implements WakeUps {
     this.#waiting.set(queue, all);
     endOfWait?.addEventListener("abort", () => own.resume?.());
     return {
-      wait: async (ms, isBehindGroup) => {
+      isWokenForOne: () => own.isWokenForOne === true,
+      wait: async (ms, isBehindGroup, idle) => {
+        own.isWokenForOne = false;
         own.isBehindGroup = isBehindGroup;
-        if (!concerns(own, own.cause) && !endOfWait?.aborted) await pause(own, ms);
+        if (!concerns(own, own.cause) && !endOfWait?.aborted) await pause(own, ms, idle);
         const isWoken = concerns(own, own.cause);
         own.cause = undefined;
         return isWoken;
@@ -54,11 +71,13 @@ export class ProcessWakeUps implements WakeUps {
 const concerns = ({ isBehindGroup }: Waiting, cause: WakeCause | undefined): boolean =>
   cause === "message" || (cause === "commit" && isBehindGroup);
 
-const pause = (waiting: Waiting, ms: number): Promise<void> =>
+const pause = (waiting: Waiting, ms: number, idle: Idle | undefined): Promise<void> =>
   new Promise((resolve) => {
+    waiting.idle = idle;
     waiting.resume = () => {
       clearTimeout(timer);
       waiting.resume = undefined;
+      waiting.idle = undefined;
       resolve();
     };
     const timer = setTimeout(waiting.resume, ms);

@@ -12,23 +12,26 @@ type WaitHeaders = NonNullable<CallOptions["headers"]>;
 /** The pauses double, so a wait of 20 s has at most 11 calls. */
 const FIRST_PAUSE_MS = 10;
 
-/** Runs `acquire`, which must send the headers, and asks the service to end its wait when `stopping` aborts. */
+/** Runs `acquire`, which must send the headers, and asks the service to end its wait when `stopping` aborts, or at `end`. */
 export const longPoll = async <T>(
   connection: Pick<Connection, "call">,
   stopping: AbortSignal,
-  acquire: (headers: WaitHeaders) => Promise<T>,
+  acquire: (headers: WaitHeaders, end: () => void) => Promise<T>,
 ): Promise<T> => {
   const headers = { "wait-id": randomUUID() };
   let ending: AbortController | undefined;
+  let isAnswered = false;
   const end = (): void => {
+    if (isAnswered || ending !== undefined) return;
     ending = new AbortController();
     endWait(connection, headers, ending.signal).catch(() => {});
   };
   if (stopping.aborted) end();
   else stopping.addEventListener("abort", end);
   try {
-    return await acquire(headers);
+    return await acquire(headers, end);
   } finally {
+    isAnswered = true;
     stopping.removeEventListener("abort", end);
     ending?.abort();
   }

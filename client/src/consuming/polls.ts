@@ -8,6 +8,10 @@ const LONGEST_INTERVAL_SECONDS = 3_600;
 /** A message waits for at most this part of the time for which its queue was empty. */
 const SHARE_OF_IDLE_TIME = 1 / 4;
 
+/** In AWS, a consumer that stops must wait for the end of its call. An embedded service ends it at once, and has no proxy. */
+const WAIT_SECONDS = 5;
+const EMBEDDED_WAIT_SECONDS = 20;
+
 type PollOptions = Readonly<Partial<Record<"waitSeconds" | "maxPollIntervalSeconds", number>>>;
 
 /** When a loop asks for messages, and how long its calls wait. */
@@ -17,7 +21,9 @@ export class Polls {
   #idleSinceMs: number | undefined;
   #nextAtMs = 0;
 
-  constructor({ maxPollIntervalSeconds: longest, waitSeconds = longest === undefined ? 5 : 0 }: PollOptions) {
+  constructor(options: PollOptions, isEmbedded = false) {
+    const usualSeconds = isEmbedded ? EMBEDDED_WAIT_SECONDS : WAIT_SECONDS;
+    const { maxPollIntervalSeconds: longest, waitSeconds = longest === undefined ? usualSeconds : 0 } = options;
     refuseNaN({ waitSeconds });
     this.#waitSeconds = waitSeconds;
     this.#longestMs = longest === undefined ? SHORTEST_INTERVAL_MS : Number(secondsIn(longest)) * 1_000;

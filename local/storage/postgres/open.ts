@@ -5,6 +5,7 @@ import { putLevel } from "../../../shared/records/level.ts";
 import { sqlStateOf } from "../../../shared/store/postgres/availability.ts";
 import type { Database, Send } from "../../../shared/store/postgres/database.ts";
 import { functionsSql, putSql } from "../../../shared/store/postgres/functions.ts";
+import { PAGES_PER_STATEMENT } from "../../../shared/store/postgres/reads.ts";
 import { rowOf } from "../../../shared/store/postgres/rows.ts";
 import { createStore, findDropped, readLayout, renewFunctions } from "../../../shared/store/postgres/schema.ts";
 import { PostgresStore, tableIn } from "../../../shared/store/postgres/store.ts";
@@ -123,6 +124,7 @@ function storageOf(
     commandQueue: () => commands,
     sources: { commands, "failed-commands": new PostgresQueue(database, "failed-commands", pollMs) },
     wakeUps,
+    readsAtOnce: PAGES_PER_STATEMENT,
     isShared: true,
     isSorted: true,
     clock,

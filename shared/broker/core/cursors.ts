@@ -73,12 +73,14 @@ async function* itemsFrom(
   { pks, isWanted = () => true, atOnce = 1 }: Round,
   cursor: Cursor,
 ): AsyncGenerator<readonly Item[]> {
+  const wanted: Item[] = [];
   for (const range of rangesFrom(pks, cursor)) {
     for await (const page of queryPages(store, { ...range, from: FIRST_NAME, limit: NAMES_PER_QUERY })) {
-      const wanted = page.filter(isWanted);
-      for (let at = 0; at < wanted.length; at += atOnce) yield wanted.slice(at, at + atOnce);
+      wanted.push(...page.filter(isWanted));
+      while (wanted.length >= atOnce) yield wanted.splice(0, atOnce);
     }
   }
+  if (wanted.length > 0) yield wanted;
 }
 
 const rangesFrom = (pks: readonly string[], cursor: Cursor): readonly Query[] => {

@@ -12,7 +12,7 @@ import type { Item } from "../../records/write.ts";
 import { logWarning } from "../../telemetry/log.ts";
 import type { Context } from "./context.ts";
 import { historyOf } from "./history.ts";
-import { forEachConcurrently } from "./lists.ts";
+import { mapConcurrently } from "./lists.ts";
 import { rotateByTime, tryRead } from "./paging.ts";
 import { historyRecords } from "./read-history.ts";
 
@@ -23,7 +23,7 @@ const LATEST_RUN_MS = 40_000;
 export const closeMinutes = async (context: Context, queues: readonly Queue[]): Promise<void> => {
   const [oldestMs, untilMs] = [stepOf(context.now() - CHART_MS), stepOf(context.now() - LATEST_RUN_MS)];
   await context.history?.storeGathered();
-  await forEachConcurrently(rotateByTime(queues, context.now()), async (queue) => {
+  const close = async (queue: Queue): Promise<void> => {
     const { doneSeconds, failedSeconds } = historyOf(context, queue);
     if (doneSeconds + failedSeconds === 0 || isLate(context)) return;
     try {
@@ -32,7 +32,8 @@ export const closeMinutes = async (context: Context, queues: readonly Queue[]): 
     } catch (error) {
       logWarning("a chart was not updated, and the next job tries again", { queue: queue.name, cause: String(error) });
     }
-  });
+  };
+  await mapConcurrently(rotateByTime(queues, context.now()), close, context.readsAtOnce);
 };
 
 /**

@@ -30,9 +30,10 @@ import { noteUnreadable } from "./sweep.ts";
 /** Continues the round of each queue, or begins it if it is due. Returns false if the time ran out. */
 export const renewRecords = async (context: Context, queues: readonly Queue[], unreadable: Key[]): Promise<boolean> => {
   const old = queues.filter(({ name }) => isOld(context, context.queues.declaredAtMs(name)));
-  await forEachConcurrently(rotateByTime(old, context.now()), async (queue) => {
+  const renew = async (queue: Queue): Promise<void> => {
     if (!isLate(context)) await continueRenewal(context, queue, unreadable);
-  });
+  };
+  await mapConcurrently(rotateByTime(old, context.now()), renew, context.readsAtOnce);
   return old.length === 0 || !isLate(context);
 };
 

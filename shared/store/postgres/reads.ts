@@ -18,6 +18,15 @@ const WEIGHT = { record: 1, page: 3, statement: 120 } as const;
 
 const justAfter = (text: string): Hex => hex(`${text}\0`);
 
+export const PAGES_PER_STATEMENT = WEIGHT.statement / WEIGHT.page;
+
+export function rangeOf({ pk, from = "", after, to, beginsWith, limit = ROWS_PER_PAGE }: Query): Range {
+  const first = hex(beginsWith || from);
+  const sk = after === undefined || hex(after) < first ? first : justAfter(after);
+  const below = to === undefined ? (`${hex(beginsWith ?? "")}${NOT_TEXT}` as Hex) : justAfter(to);
+  return { pk: pkOf(pk), sk, below, limit };
+}
+
 export class Reads {
   readonly #database: Database;
   readonly #batches = new Batches<Range, readonly Content[]>({
@@ -30,12 +39,8 @@ export class Reads {
     this.#database = database;
   }
 
-  range({ pk, from = "", after, to, beginsWith, limit = ROWS_PER_PAGE }: Query): Promise<readonly Content[]> {
-    const first = hex(beginsWith || from);
-    const sk = after === undefined || hex(after) < first ? first : justAfter(after);
-    const below = to === undefined ? (`${hex(beginsWith ?? "")}${NOT_TEXT}` as Hex) : justAfter(to);
-    const range = { pk: pkOf(pk), sk, below, limit };
-    return this.#batches.add(range, limit === 1 ? WEIGHT.record : WEIGHT.page);
+  range(query: Query): Promise<readonly Content[]> {
+    return this.#batches.add(rangeOf(query), query.limit === 1 ? WEIGHT.record : WEIGHT.page);
   }
 
   async scan(after: Key = { pk: "", sk: "" }): Promise<readonly Stored[]> {

@@ -1,0 +1,84 @@
+/**
+ * Wake-ups for a store that several processes share. A notification may be lost there, so waiting acquires must poll. But an
+ * application has many idle queues, and their polls would keep its database busy. So the idle acquires of a process poll together,
+ * at one tick. Most of them *rest*: their last search has shown that nothing can arrive unless one of its reads changes. One call
+ * of the store checks the reads of all of them, and only an acquire whose reads have changed runs any code.
+ *
+ * A consumer asks again as soon as its long poll has expired. That call takes over the rest, and needs no search either.
+ */
+import type { Reading } from "../../../shared/store/port.ts";
+import type { Rest, Ticks, WakeCause } from "../../../shared/transport/port.ts";
+import { ProcessWakeUps } from "../../../shared/transport/wake-ups.ts";
+
+const TICK_MS = 1_000;
+/** Without notifications, only the tick finds the messages of other processes. */
+const UNNOTIFIED_TICK_MS = 250;
+
+/** Returns the rests of which a read would now have another result. */
+type FindChanged = (rests: readonly Rest<Reading>[]) => Promise<readonly Rest[]>;
+
+export abstract class TickingWakeUps extends ProcessWakeUps implements Ticks {
+  readonly ticks: Ticks = this;
+  readonly #findChanged: FindChanged;
+  /** By queue. A rest that no call takes over is dropped at the second tick. */
+  #left = new Map<string, Rest[]>();
+  #leftBefore = new Map<string, Rest[]>();
+  #timer = setTimeout(() => this.#tick(), TICK_MS).unref();
+  #isChecking = false;
+
+  constructor(findChanged: FindChanged) {
+    super();
+    this.#findChanged = findChanged;
+  }
+
+  abstract get isNotified(): boolean;
+
+  /** Makes the other processes call `hear`. */
+  protected abstract notifyOthers(queue: string, cause: WakeCause): void;
+
+  /** If an idle acquire of this process takes a message, the others would only lose the race. It passes on what it can't take. */
+  override wake(queue: string, cause: WakeCause, messages?: number): void {
+    const staysHere = this.hear(queue, cause, messages) && cause === "message";
+    if (!staysHere) this.notifyOthers(queue, cause);
+  }
+
+  /** True if it has woken an idle acquire that can take any message. */
+  protected hear(queue: string, cause: WakeCause, messages?: number): boolean {
+    if (cause !== "commit") for (const left of [this.#left, this.#leftBefore]) left.delete(queue);
+    return this.wakeHere(queue, cause, messages);
+  }
+
+  leave(queue: string, rest: Rest): void {
+    this.#left.set(queue, [...(this.#left.get(queue) ?? []), rest]);
+  }
+
+  takeOver(queue: string): Rest | undefined {
+    return this.#leftBefore.get(queue)?.pop() ?? this.#left.get(queue)?.pop();
+  }
+
+  protected stopTicking(): void {
+    clearTimeout(this.#timer);
+  }
+
+  #tick(): void {
+    this.#timer = setTimeout(() => this.#tick(), this.isNotified ? TICK_MS : UNNOTIFIED_TICK_MS).unref();
+    this.#leftBefore = this.#left;
+    this.#left = new Map();
+    const rests = [...this.#leftBefore.values()].flat();
+    for (const { idle, resume } of this.waiting()) {
+      if (idle?.rest !== undefined && !idle.mustPoll()) rests.push(idle.rest);
+      else if (idle !== undefined) resume?.();
+    }
+    if (rests.length > 0 && !this.#isChecking) void this.#check(rests);
+  }
+
+  async #check(rests: readonly Rest[]): Promise<void> {
+    this.#isChecking = true;
+    // After a failure, each acquire searches, and reports the outage to its caller.
+    const changed = await this.#findChanged(rests as readonly Rest<Reading>[]).catch(() => rests);
+    this.#isChecking = false;
+    if (changed.length === 0) return;
+    for (const rest of changed) rest.untilMs = 0;
+    for (const { idle, resume } of this.waiting()) if (idle?.rest?.untilMs === 0) resume?.();
+  }
+}

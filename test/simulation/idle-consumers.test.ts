@@ -1,0 +1,305 @@
+/** What idle consumers of a shared store cost, and what they must still notice. The processes share a table, in virtual time. */
+import { setTimeout as sleep } from "node:timers/promises";
+import { isDeepStrictEqual } from "node:util";
+import { describe, expect, it } from "vitest";
+import { inMemory } from "../../local/storage/memory.ts";
+import { TickingWakeUps } from "../../local/storage/postgres/ticking-wake-ups.ts";
+import { announceAdded } from "../../shared/broker/core/added.ts";
+import { sweepAll } from "../../shared/broker/core/sweep-job.ts";
+import { changeQueue, deleteQueue } from "../../shared/broker/queues/queues.ts";
+import { acquire } from "../../shared/broker/queues/receive/acquire.ts";
+import type { Acquire } from "../../shared/broker/queues/receive/progress.ts";
+import type { Message } from "../../shared/domain/message.ts";
+import type { Queue } from "../../shared/domain/queue.ts";
+import { isRefusal, Unavailable } from "../../shared/domain/refusal.ts";
+import { createService, type ServiceParts } from "../../shared/runtime/service.ts";
+import type { Reading } from "../../shared/store/port.ts";
+import type { Rest, WakeCause } from "../../shared/transport/port.ts";
+import { declared, messageOf, put } from "../support/steps/messages.ts";
+import { aroundStore } from "../support/tables/around-store.ts";
+import { inSimulatedTime } from "./scheduler/scheduler.ts";
+
+/** Each call of its store takes 1 ms, and those of one moment count as one round trip. */
+class Process extends TickingWakeUps {
+  readonly trips = new Set<number>();
+  readonly notified: WakeCause[] = [];
+  checks = 0;
+  aheadMs = 0;
+  isBehindPooler = false;
+  isDown = false;
+  other: Process | undefined;
+  readonly #parts: ServiceParts;
+  readonly #service;
+
+  constructor(parts: ServiceParts) {
+    super((rests) => this.#findChanged(rests));
+    this.#parts = parts;
+    const counted = aroundStore(parts.store(), async (_, next) => {
+      if (this.isDown) throw new Unavailable("down");
+      this.trips.add(Date.now());
+      await sleep(1);
+      return next();
+    });
+    const store = () => Object.assign(parts.store(), counted);
+    const clock = () => Date.now() + this.aheadMs;
+    this.#service = createService({ ...parts, store, clock, wakeUps: this, readsAtOnce: 40, history: "all" });
+  }
+
+  get isNotified(): boolean {
+    return !this.isBehindPooler;
+  }
+
+  protected notifyOthers(queue: string, cause: WakeCause): void {
+    this.notified.push(cause);
+    if (this.other?.isNotified) this.other.hear(queue, cause);
+  }
+
+  call(remainingMs = () => 30_000) {
+    return this.#service.openCall(remainingMs, new AbortController().signal);
+  }
+
+  async send(queue: Queue, ...messages: readonly (string | Message)[]): Promise<void> {
+    await announceAdded(this.call(), [await put(this.call(), queue, messages)]);
+  }
+
+  ask({ name }: Queue, options: Partial<Acquire> = {}, call = this.call()) {
+    const usual = { maxMessages: 1, waitSeconds: 20, settle: "explicit", session: undefined, xid: undefined } as const;
+    return acquire(call, { queue: name, ...usual, ...options });
+  }
+
+  /** Asks until it gets a message or a refusal. */
+  async consume(queue: Queue, options: Partial<Acquire> = {}): Promise<void> {
+    for (let calls = 0; calls < 20; calls++) {
+      const answer = await this.ask(queue, options);
+      if (isRefusal(answer) || answer.length > 0) return;
+    }
+  }
+
+  async #findChanged(rests: readonly Rest<Reading>[]): Promise<readonly Rest[]> {
+    this.checks++;
+    if (this.isDown) throw new Unavailable("down");
+    const changed: Rest[] = [];
+    for (const rest of rests)
+      for (const { query, items } of rest.readings)
+        if (!isDeepStrictEqual((await this.#parts.store().query(query)).items, items)) changed.push(rest);
+    return changed;
+  }
+}
+
+const simulated = (work: (one: Process, other: Process, queue: Queue) => Promise<void>) => () =>
+  inSimulatedTime(async () => {
+    const parts = await inMemory(() => Date.now());
+    const [one, other] = [new Process(parts), new Process(parts)];
+    one.other = other;
+    other.other = one;
+    await work(one, other, await declared(one.call())).finally(parts.close);
+  });
+
+const msUntil = async (event: Promise<unknown>): Promise<number> => {
+  const startMs = Date.now();
+  await event;
+  return Date.now() - startMs;
+};
+
+/** In a consumer's second call, shortly after a tick. */
+const settle = () => sleep(25_100);
+
+const AT_ONCE_MS = 50;
+const AT_TICK_MS = 1_050;
+
+describe("idle consumers", () => {
+  it(
+    "share one check a second, and read nothing else, even with reminders, a pause, and long polls that expire",
+    simulated(async (one) => {
+      for (let n = 0; n < 12; n++) {
+        const queue = await declared(one.call(), n === 0 ? { paused: true } : {});
+        if (n % 2) await one.send(queue, messageOf("later", { delaySeconds: 3_600, group: "g" }));
+        void one.consume(queue);
+        await sleep(170);
+      }
+      one.trips.clear();
+      one.checks = 0;
+      await sleep(60_000);
+      expect({ checks: one.checks, trips: one.trips.size }).toEqual({ checks: 60, trips: 0 });
+    }),
+  );
+
+  it(
+    "poll together beside running jobs, and get those when their leases end",
+    simulated(async (one, other) => {
+      const consumers: Promise<void>[] = [];
+      for (let n = 0; n < 5; n++) {
+        const queue = await declared(other.call());
+        await other.send(queue, "a");
+        await other.ask(queue, { leaseSeconds: 12 });
+        consumers.push(one.consume(queue));
+        await sleep(170);
+      }
+      one.trips.clear();
+      await sleep(10_000);
+      expect(one.trips.size).toBeLessThanOrEqual(20);
+      expect(await msUntil(Promise.all(consumers))).toBeLessThan(2_000 + AT_TICK_MS);
+    }),
+  );
+
+  for (const [where, mostMs] of [
+    ["with notifications", AT_TICK_MS],
+    ["behind a pooler", 300],
+  ] as const)
+    it(
+      `find a message whose wake-up was lost, ${where}`,
+      simulated(async (one, other, queue) => {
+        one.isBehindPooler = where === "behind a pooler";
+        const consumer = one.consume(queue);
+        await settle();
+        await put(other.call(), queue, ["a"]);
+        expect(await msUntil(consumer)).toBeLessThan(mostMs);
+      }),
+    );
+
+  it(
+    "get a delayed message when it is due, between two ticks",
+    simulated(async (one, other, queue) => {
+      const consumer = one.consume(queue);
+      await settle();
+      await other.send(queue, messageOf("a", { delaySeconds: 30 }));
+      expect(await msUntil(consumer)).toBeLessThan(30_000 + AT_ONCE_MS);
+    }),
+  );
+
+  it(
+    "notice that the clock has stepped past a delay",
+    simulated(async (one, _, queue) => {
+      await one.send(queue, messageOf("a", { delaySeconds: 3_600 }));
+      const consumer = one.consume(queue);
+      await settle();
+      one.aheadMs = 3_600_000;
+      expect(await msUntil(consumer)).toBeLessThan(AT_TICK_MS);
+    }),
+  );
+
+  it(
+    "notice without a notification that their queue was deleted",
+    simulated(async (one, other, queue) => {
+      other.other = undefined;
+      const consumer = one.consume(queue);
+      await settle();
+      await deleteQueue(other.call(), queue.name, { ifEmpty: false });
+      expect(await msUntil(consumer)).toBeLessThan(AT_TICK_MS);
+    }),
+  );
+
+  it(
+    "report an outage",
+    simulated(async (one, _, queue) => {
+      const consumer = one.consume(queue);
+      await settle();
+      one.isDown = true;
+      expect(await msUntil(expect(consumer).rejects.toThrow("down"))).toBeLessThan(AT_TICK_MS);
+    }),
+  );
+
+  it(
+    "get a message at once that was sent between two of their calls",
+    simulated(async (one, other, queue) => {
+      await one.ask(queue);
+      await other.send(queue, "a");
+      expect(await msUntil(one.consume(queue))).toBeLessThan(AT_ONCE_MS);
+    }),
+  );
+
+  it(
+    "leave their rest to no call with a short wait, and to no late one",
+    simulated(async (one, other) => {
+      for (const [pauseMs, waitSeconds] of [
+        [0, 0],
+        [0, 1],
+        [2_000, 20],
+      ] as const) {
+        const queue = await declared(one.call());
+        await one.ask(queue);
+        await sleep(pauseMs);
+        await put(other.call(), queue, ["a"]);
+        expect(await msUntil(one.ask(queue, { waitSeconds }))).toBeLessThan(AT_ONCE_MS);
+      }
+    }),
+  );
+});
+
+describe("a process with an idle consumer", () => {
+  for (const [maxMessages, bodies] of [
+    [1, ["a"]],
+    [3, ["a", "b"]],
+  ] as const)
+    it(
+      `wakes no other for ${bodies.length} of its own messages, if it has room for ${maxMessages}`,
+      simulated(async (one, _, queue) => {
+        const consumer = one.consume(queue, { maxMessages });
+        await settle();
+        await one.send(queue, ...bodies);
+        expect(await msUntil(consumer)).toBeLessThan(AT_ONCE_MS);
+        expect(one.notified).toEqual([]);
+      }),
+    );
+
+  for (const sends of [[["a", "b"]], [["a"], ["b"]]])
+    it(
+      `wakes the others if that consumer is full, with ${sends.length} sends`,
+      simulated(async (one, other, queue) => {
+        const consumers = Promise.all([one.consume(queue), other.consume(queue)]);
+        await settle();
+        await Promise.all(sends.map((bodies) => one.send(queue, ...bodies)));
+        // The loser of a race waits for a pick list.
+        expect(await msUntil(consumers)).toBeLessThan(250);
+      }),
+    );
+
+  it(
+    "wakes the others if that consumer has hung up",
+    simulated(async (one, other, queue) => {
+      let remainingMs = 30_000;
+      void one.ask(
+        queue,
+        {},
+        one.call(() => remainingMs),
+      );
+      const consumer = other.consume(queue);
+      await sleep(1_100);
+      remainingMs = 0;
+      await one.send(queue, "a");
+      expect(await msUntil(consumer)).toBeLessThan(AT_ONCE_MS);
+    }),
+  );
+
+  it(
+    "tells the others of changed settings and of commits, which end no rest",
+    simulated(async (one, other, queue) => {
+      await one.send(queue, messageOf("later", { delaySeconds: 3_600, group: "g" }));
+      void one.consume(queue);
+      void other.consume(queue);
+      await settle();
+      await changeQueue(one.call(), queue.name, { leaseSeconds: 7 });
+      await sleep(100);
+      other.trips.clear();
+      one.wake(queue.name, "commit");
+      await sleep(100);
+      expect([one.notified, other.trips.size]).toEqual([["settings", "commit"], 0]);
+    }),
+  );
+});
+
+it(
+  "the sweep of 80 queues with dead-letter queues shares its round trips",
+  simulated(async (one, other, dead) => {
+    const queues: Queue[] = [];
+    while (queues.length < 80)
+      queues.push(await declared(one.call(), { deadLetterQueue: dead.name, messageTtlSeconds: 1 }));
+    await sweepAll(other.call());
+    expect(other.trips.size).toBeLessThan(45);
+
+    for (const queue of queues) await one.send(queue, "a");
+    await sleep(2_000);
+    await sweepAll(other.call());
+    expect(await one.ask(dead, { maxMessages: 100, waitSeconds: 0 })).toHaveLength(80);
+  }),
+);
