@@ -58,6 +58,7 @@ export abstract class TickingWakeUps extends ProcessWakeUps implements Ticks {
 
   protected stopTicking(): void {
     clearTimeout(this.#timer);
+    for (const { idle, resume } of this.waiting()) if (idle !== undefined) resume?.();
   }
 
   #tick(): void {
