@@ -26,5 +26,9 @@ export class CairnStack extends Stack {
     const cairn = new Cairn(this, "Default", ofCairn);
     new CfnOutput(this, "ApiUrl", { value: cairn.baseUrl, description: "Base URL of the HTTP API" });
     new CfnOutput(this, "TableName", { value: cairn.table.tableName, description: "The table that holds all data" });
+    new CfnOutput(this, "DispatcherRoleArn", {
+      value: cairn.dispatcherRole.roleArn,
+      description: "The role that calls the targets of subscriptions",
+    });
   }
 }

@@ -70,6 +70,6 @@ const refused = (error: unknown): never => {
   const advice =
     reason === "TooManyRequestsException"
       ? "give the function more concurrency, or the subscription less"
-      : "check that the function exists, and admit the dispatcher with a CairnSubscription";
+      : "check that the function exists, and admit the dispatcher with a CairnSubscription or in the function's policy";
   throw new UnusableTarget(`Lambda refused the call with ${reason}: ${advice}`);
 };

@@ -127,6 +127,11 @@ test.each([
     { kind: isCalled ? "accepted" : "refused" },
   ]);
   expect(send).toHaveBeenCalledTimes(Number(isCalled));
+
+  const route = { function: url, secret: name };
+  expect(await targets.check(route)).toEqual(await targets.check(target));
+  await targets.call({ ...defaultPush, target: route }, [delivered(0)]);
+  expect(send).toHaveBeenCalledTimes(2 * Number(isCalled));
 });
 
 test("wrong options of a start are refused", () => {

@@ -45,6 +45,9 @@ function shopApp() {
     queue: "events",
     target: { url: "https://example.com/in", secret: "shop" },
   });
+  // Only the deployment knows this URL.
+  const route = { function: `https://example.com/${ship.functionName}`, secret: "shop" };
+  new CairnSubscription(shop, "ToRoute", { cairn, queue: "payments", target: route });
   return { app, messages, shop, cairn, ship };
 }
 
@@ -103,6 +106,11 @@ test("wrong options fail the synthesis", () => {
   expect(subscribing({ timeoutSeconds: 900 })).toThrow(/timeoutSeconds must be an integer from 1 to 600/);
   expect(subscribing({ target: { functionArn: "arn", timeout: Duration.minutes(15) } })).toThrow(/timeout is 900 s/);
   expect(subscribing({ target: { url: "https://example.com", secret: "other" } })).toThrow(/to webhooks of the Cairn/);
+  const route = { function: "https://example.com/jobs", secret: "shop" };
+  expect(subscribing({ target: { ...route, secret: "other" } })).toThrow(/to webhooks of the Cairn/);
+  expect(subscribing({ target: { function: route.function } })).toThrow(/function: url, secret/);
+  expect(subscribing({ target: route, timeoutSeconds: 300 })).toThrow(/at most 285/);
+  expect(subscribing({ target: { ...route, function: ship.functionName } })).not.toThrow();
   expect(() => new CairnQueue(shop, "Name", { cairn, queueName: "a b" })).toThrow(/Shop\/Name: queue must/);
   expect(() => new Cairn(shop, "Http", { webhooks: { "http://example.com": ["a"] } })).toThrow(/HTTPS origin/);
   expect(() => new Cairn(shop, "Star", { webhooks: { "https://example.com": ["*"] } })).toThrow(/names of secrets/);

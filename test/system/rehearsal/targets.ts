@@ -6,20 +6,22 @@ import { Secret } from "aws-cdk-lib/aws-secretsmanager";
 import { Queue } from "aws-cdk-lib/aws-sqs";
 import type { Construct } from "constructs";
 import { type Cairn, CairnQueue, CairnSubscription } from "../../../cdk/index.ts";
+import { routeHandler } from "../../../client/src/index.ts";
 import { jsonReply } from "./aws/request.ts";
 import type { Rehearsal } from "./rehearsal.ts";
 
 const HOST = "targets.invalid";
+const SECRET = `whsec_${Buffer.alloc(24).toString("base64")}`;
 
 /** For the construct `Cairn`. */
 export const webhooks = { [`https://${HOST}`]: ["signing"] };
 
 /** The names of the queues. */
-export const kinds = ["function", "sqs", "webhook"] as const;
+export const kinds = ["function", "route", "sqs", "webhook"] as const;
 
 /** Without `cairn`, the targets get no queues and subscriptions. */
 export function addTargets(stack: Stack, cairn?: Cairn): void {
-  const secretStringValue = SecretValue.unsafePlainText(`whsec_${Buffer.alloc(24).toString("base64")}`);
+  const secretStringValue = SecretValue.unsafePlainText(SECRET);
   const secret = new Secret(stack, "Secret", { secretName: "signing", secretStringValue });
   const targets = {
     function: inlineFunction(
@@ -29,6 +31,7 @@ export function addTargets(stack: Stack, cairn?: Cairn): void {
     ),
     sqs: new Queue(stack, "Queue", { enforceSSL: true }),
     webhook: { url: `https://${HOST}/webhook`, secret: "signing" },
+    route: { function: `https://${HOST}/route`, secret: "signing" },
   };
   new CfnOutput(stack, "QueueUrl", { value: targets.sqs.queueUrl });
   if (cairn === undefined) return;
@@ -55,7 +58,18 @@ export const inlineFunction = (scope: Construct, id: string, handler: string, pr
 export function watchTargets(rehearsal: Rehearsal, stack: string): () => Promise<readonly string[]> {
   const { sites, sqs } = rehearsal.account;
   const arrived = new Set<string>();
-  sites.set(HOST, ({ url = "", body }) => {
+  const route = routeHandler(
+    async ({ Records }) => {
+      for (const { body } of Records) arrived.add(`route: ${body}`);
+      return { batchItemFailures: [] };
+    },
+    { secret: SECRET },
+  );
+  sites.set(HOST, async ({ url = "", headers, body }) => {
+    if (url === "/route") {
+      const request = { method: "POST", headers: headers as Record<string, string>, body: String(body) };
+      return jsonReply(200, await (await route(new Request(`https://${HOST}${url}`, request))).json());
+    }
     arrived.add(`${url.slice(1)}: ${body}`);
     return jsonReply(200, {});
   });

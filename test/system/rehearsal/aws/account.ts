@@ -29,7 +29,7 @@ export interface Services {
   readonly dynamodb: DynamoDB;
   readonly sqs: SQS;
   /** Hosts outside AWS, such as those of webhooks. */
-  readonly sites: Map<string, (request: Request) => Reply>;
+  readonly sites: Map<string, (request: Request) => Reply | Promise<Reply>>;
 }
 
 export interface Account extends Services {
@@ -93,7 +93,7 @@ async function replyTo(services: Services, incoming: IncomingMessage, requestId:
     if (service !== undefined) return await callAws(services, service, request);
     const site = services.sites.get(host);
     if (site === undefined) throw new Error("the account has no such host");
-    return site(request);
+    return await site(request);
   } catch (error) {
     // A caller may give up while it sends.
     if (incoming.complete) services.state.report(`a call of ${host} failed: ${error}`);
