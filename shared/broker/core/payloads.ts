@@ -83,9 +83,15 @@ export interface WithPayload {
 export const deletePayloads = (context: Context, records: readonly WithPayload[]): Promise<void> =>
   writeChunks(context, records, deleteChunk);
 
-/** The same, but the table deletes them only after a day. It costs as much. */
-export const expirePayloads = (context: Context, records: readonly WithPayload[]): Promise<void> =>
-  writeChunks(context, records, (owner, number) => expireChunk(owner, number, expiryAttributes(context.now()).ttl));
+/** Far longer than a call that may still read them. */
+const READERS_SECONDS = 300;
+
+/** The same, but the table deletes them later: after a day, if a backup may need them. It costs as much. */
+export const expirePayloads = (context: Context, records: readonly WithPayload[]): Promise<void> => {
+  const nowMs = context.now();
+  const ttl = context.hasConsistentBackups ? Math.ceil(nowMs / 1_000) + READERS_SECONDS : expiryAttributes(nowMs).ttl;
+  return writeChunks(context, records, (owner, number) => expireChunk(owner, number, ttl));
+};
 
 const writeChunks = async (
   context: Context,

@@ -79,18 +79,21 @@ const unpack = async (context: Context, pack: Pack): Promise<"conflict" | undefi
     const moves = retries === 0 ? firstMoves : moveHolds(await loadHeld(context, pack));
     const commit = await context.store.commit([
       deletion,
-      putUnpacked(pack, context.now()),
+      putUnpacked(context.hasConsistentBackups ? withoutParts(pack) : pack, context.now()),
       ...parts.map(putNewBranch),
       ...moves,
     ]);
     if (commit.done) return true;
     return commit.failures.some(({ write }) => write === deletion) ? false : "conflict";
   });
-  // A backup that lacks the copies then still has the originals.
+  // A backup that lacks the copies then still has the originals, and so does a recovery that has just read the pack.
   if (isDone) await expirePayloads(context, addsOf(pack.operations));
   else await deletePayloads(context, addsOf(parts.flatMap(({ operations }) => operations)));
   return isDone ? undefined : "conflict";
 };
+
+/** The outcome of such a branch has no copy of it, and so none of its bodies. */
+const withoutParts = ({ parts: _, ...branch }: Pack): Omit<Pack, "parts"> => branch;
 
 /** Throws unless each message of a prepared pack belongs to one of its parts. An unpack would drop any other message. */
 export const assertOwners = ({ xid, operations, parts }: Pack): void => {
