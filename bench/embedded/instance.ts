@@ -4,6 +4,7 @@
  */
 import pg from "pg";
 import { repeat } from "../peers/contest.ts";
+import { nowMs, serveCommands } from "../support/commands.ts";
 import { type Setup, type Shop, shops } from "./shops.ts";
 
 /** Each call of the driver's `query` is one round trip, however many statements it has. */
@@ -23,7 +24,7 @@ const storeClients = new Set<pg.Client>();
 class CountedClient extends pg.Client {
   constructor(config?: pg.ClientConfig) {
     super(config);
-    const isOfStore = config?.application_name === "cairn";
+    const isOfStore = (config?.application_name ?? config?.fallback_application_name) === "cairn";
     this.query = new Proxy(this.query, {
       apply(query, client, given) {
         counts[isOfStore ? "ofStore" : "ofPool"]++;
@@ -37,9 +38,6 @@ class CountedClient extends pg.Client {
     this.once("end", () => storeClients.delete(this));
   }
 }
-
-/** All processes of a machine share this clock. */
-const nowMs = (): number => Number(process.hrtime.bigint()) / 1e6;
 
 const pool = new pg.Pool({
   ...JSON.parse(String(process.argv[2])),
@@ -80,9 +78,4 @@ const commands = {
 
 export type Commands = typeof commands;
 
-// A command that fails ends the process, and with it the benchmark.
-process.on("message", async ({ id, name, given }: { id: number; name: keyof Commands; given: unknown[] }) => {
-  process.send?.({ id, result: await Reflect.apply(commands[name], undefined, given) });
-});
-process.on("disconnect", () => process.exit());
-process.send?.({ id: 0 });
+serveCommands(commands);

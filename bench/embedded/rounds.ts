@@ -1,20 +1,18 @@
 /** The processes of an application, and the rounds of work that the benchmark gives them. Each round checks its ledger. */
-import { fork } from "node:child_process";
-import { once } from "node:events";
 import { join } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
 import { median, scaled } from "../peers/contest.ts";
 import { expectOnce, takeRows, upTo } from "../peers/ledger.ts";
 import { CREATE_ORDERS, type Defer, newName, type Stage, startBoss, startPool } from "../peers/stage.ts";
+import { type Remote, startRemote } from "../support/commands.ts";
+import { loadLastRelease } from "../support/last-release.ts";
 import type { Commands, Counts } from "./instance.ts";
 import type { Setup } from "./shops.ts";
 
-type Instance = <Name extends keyof Commands>(
-  name: Name,
-  ...given: Parameters<Commands[Name]>
-) => Promise<Awaited<ReturnType<Commands[Name]>>>;
+type Instance = Remote<Commands>;
 
 export interface Application extends Pick<Stage, "pool" | "scale"> {
+  readonly releaseRoot: string;
   /** Starts the process with this number at its first use. */
   instance(number: number): Promise<Instance>;
 }
@@ -30,6 +28,8 @@ export interface Layout {
 export interface Load extends Layout {
   /** In all processes together: so many senders, and so many handlers. */
   readonly atOnce: number;
+  /** If there are fewer senders than handlers. */
+  readonly sendersAtOnce?: number;
   readonly orders: number;
   /** The handlers start when all orders are placed. Otherwise they run beside the senders. */
   readonly isBacklog: boolean;
@@ -52,29 +52,15 @@ const IDLE_SECONDS = 60;
 const SETTLE_MS = 2_000;
 
 export const startApplication = async (scale: number, defer: Defer): Promise<Application> => {
-  const pool = await startPool(2, defer);
+  const pool = await startPool(2, defer, "max_connections=500");
   await pool.query(CREATE_ORDERS);
   await (await startBoss(pool)).stop({ graceful: false });
   const { user, host, port, database } = pool.options;
   const instances: Promise<Instance>[] = [];
-  return { pool, scale, instance: (number) => (instances[number] ??= start({ user, host, port, database }, defer)) };
-};
-
-const start = async (connection: object, defer: Defer): Promise<Instance> => {
-  const child = fork(join(import.meta.dirname, "instance.ts"), [JSON.stringify(connection)], { execArgv: [] });
-  const ended = once(child, "exit");
-  defer(() => child.kill("SIGKILL") && ended);
-  const failure = ended.then(([code]) => Promise.reject(new Error(`an instance has ended with exit code ${code}`)));
-  const waiting = new Map<number, (result: never) => void>();
-  child.on("message", ({ id, result }: { id: number; result: never }) => waiting.get(id)?.(result));
-  const answerTo = (id: number): Promise<never> =>
-    Promise.race([new Promise<never>((resolve) => waiting.set(id, resolve)), failure]);
-  await answerTo(0);
-  return (name, ...given) => {
-    const id = waiting.size;
-    child.send({ id, name, given });
-    return answerTo(id);
-  };
+  const start = (): Promise<Instance> =>
+    startRemote<Commands>(join(import.meta.dirname, "instance.ts"), { user, host, port, database }, defer);
+  const { root: releaseRoot } = await loadLastRelease(defer);
+  return { pool, scale, releaseRoot, instance: (number) => (instances[number] ??= start()) };
 };
 
 /** From the start of the first order to the end of the last handler's function. */
@@ -85,7 +71,9 @@ export const rateOf = (application: Application, way: Setup["way"], load: Load):
     const shareOf = (i: number): readonly number[] => upTo(orders).filter((n) => n % senders.length === i);
     await Promise.all(all.map((one) => one("takeCounts")));
     if (!load.isBacklog) await handle();
-    const starts = await Promise.all(senders.map((one, i) => one("place", shareOf(i), load.atOnce / senders.length)));
+    const starts = await Promise.all(
+      senders.map((one, i) => one("place", shareOf(i), (load.sendersAtOnce ?? load.atOnce) / senders.length)),
+    );
     if (load.isBacklog) await handle();
     const endMs = await untilPaid(handlers, orders);
     const counts = await Promise.all(all.map((one) => one("takeCounts")));
@@ -129,7 +117,7 @@ export const idleCountsOf = async (application: Application, number: number, has
 
 /** Runs the work on new queues. Throws unless each order was paid once, and has one receipt. */
 const inRound = async <T>(
-  { pool, instance }: Application,
+  { pool, instance, releaseRoot }: Application,
   way: Setup["way"],
   { outbox = false, ...layout }: Layout,
   orders: number,
@@ -138,7 +126,9 @@ const inRound = async <T>(
   const senders = await Promise.all(layout.senders.map(instance));
   const handlers = await Promise.all(layout.handlers.map(instance));
   const all = [...new Set([...senders, ...handlers])];
-  const setup = { way, payments: newName(), receipts: newName() };
+  // Each version has a store of its own, at its newest level.
+  const table = way.toLowerCase().replaceAll(/\W/g, "");
+  const setup = { way, table, releaseRoot, payments: newName(), receipts: newName() };
   // The jobs of earlier rounds would slow pg-boss down.
   await pool.query("truncate pgboss.job");
   await Promise.all(all.map((one) => one("open", { ...setup, outbox: outbox && senders.includes(one) })));

@@ -4,21 +4,16 @@ import type pg from "pg";
 import { PgBoss, type WorkOptions } from "pg-boss";
 import { fromPool } from "../../client/src/databases/postgres/adapters/pg.ts";
 import type { Consumer } from "../../client/src/index.ts";
-import { withPostgres } from "../../client/src/postgres.ts";
-import { embedCairn } from "../../local/embedded.ts";
 import { repeat } from "../peers/contest.ts";
 import { type Numbered, takeMessages } from "../peers/ledger.ts";
 import { order, startBoss } from "../peers/stage.ts";
 import { insert, inside, POLL_MS, pay, waitingJobs } from "../peers/transactions.ts";
+import { type Program, type ProgramOptions, withEmbedCairn, withLastRelease } from "../support/programs.ts";
 
-export interface Setup {
+export interface Setup extends ProgramOptions {
   readonly way: keyof typeof shops;
   readonly payments: string;
   readonly receipts: string;
-  /** Only for Cairn. */
-  readonly outbox?: boolean;
-  /** The name of Cairn's store, and of the client's schema. */
-  readonly table?: string;
 }
 
 export interface Shop {
@@ -35,32 +30,33 @@ export interface Shop {
 
 type Open = (pool: pg.Pool, setup: Setup) => Promise<Shop>;
 
-const onCairn: Open = async (pool, { payments, receipts, outbox = false, table = "cairn" }) => {
-  const cairn = await embedCairn(pool, { table });
-  const db = await withPostgres(cairn, pool, { schema: table, outbox });
-  for (const name of [payments, receipts]) await cairn.queue(name).ensure();
-  let consumer: Consumer | undefined;
-  return {
-    place: (n) => db.transaction((tx) => insert(tx, [n]).then(() => tx.send(payments, { ...order, n }))),
-    async handle(concurrency, onPaid) {
-      consumer = db.consume<Numbered>(
-        payments,
-        async ({ body }, tx) => {
-          await pay(tx, body.n);
-          await tx.send(receipts, body);
-          onPaid();
-        },
-        { concurrency },
-      );
-    },
-    async finish() {
-      await consumer?.stop();
-      await db.stop();
-    },
-    left: (queue) => takeMessages(cairn, queue),
-    close: () => cairn.stop(),
+const onCairn =
+  (open: Program): Open =>
+  async (pool, { payments, receipts, ...options }) => {
+    const { cairn, db, createQueue } = await open(pool, options);
+    for (const name of [payments, receipts]) await createQueue(name);
+    let consumer: Consumer | undefined;
+    return {
+      place: (n) => db.transaction((tx) => insert(tx, [n]).then(() => tx.send(payments, { ...order, n }))),
+      async handle(concurrency, onPaid) {
+        consumer = db.consume<Numbered>(
+          payments,
+          async ({ body }, tx) => {
+            await pay(tx, body.n);
+            await tx.send(receipts, body);
+            onPaid();
+          },
+          { concurrency },
+        );
+      },
+      async finish() {
+        await consumer?.stop();
+        await db.stop();
+      },
+      left: (queue) => takeMessages(cairn, queue),
+      close: () => cairn.stop(),
+    };
   };
-};
 
 const onBoss = async (
   boss: PgBoss,
@@ -134,7 +130,9 @@ const withWork =
   };
 
 export const shops = {
-  Cairn: onCairn,
+  Cairn: onCairn(withEmbedCairn),
+  embedCairn: onCairn(withEmbedCairn),
+  "the last release": onCairn(withLastRelease),
   "pg-boss": withFetch,
   "work(), defaults": withWork(() => ({}), false),
   // pg-boss ignores `burstWhenBatchFull` for batches of one.

@@ -4,10 +4,12 @@ import { measureEmbedded } from "../../../bench/embedded/embedded.ts";
 
 it("measures a row of each table in real processes, and pays each order once", async () => {
   const lines: string[] = [];
-  const only = "2 processes.*side by side|work.*backlog|Cairn, another|waiting consumer";
+  const only =
+    "^2 processes.*side by side|versions: 1 process, 4.*backlog|work.*backlog|Cairn, another|waiting consumer";
   await measureEmbedded((line) => lines.push(line), { only, scale: 0.02, rounds: 1 });
 
   expect(lines.filter((line) => /\| \d[\d.]* +\|/.test(line))).toEqual([
+    expect.stringMatching(/^\| versions: 1 process.* (\| [\d.]+ +){5}\|/),
     expect.stringMatching(/^\| 2 processes.* (\| [\d.]+ +){7}\|/),
     expect.stringMatching(/^\| work\(\), defaults/),
     expect.stringMatching(/^\| work\(\), tuned.* (\| [\d.]+ +){3}\|/),
