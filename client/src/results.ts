@@ -7,7 +7,7 @@
 import { sharedByCopies } from "./brand.ts";
 import { isCode, messageOf } from "./errors.ts";
 import type { Connection } from "./http/connection.ts";
-import type { Message } from "./message.ts";
+import { isDeclared, type Message } from "./message.ts";
 import { REASON_LENGTH, RESULT_BYTES } from "./sending/limits.ts";
 import { warnOnce } from "./warn.ts";
 
@@ -21,6 +21,16 @@ interface Result {
 /** By the signal of a delivery, which its lease and each copy of its message share. */
 const kept = sharedByCopies("keptResults", new WeakMap<AbortSignal, Result>());
 
+/** The deliveries among those whose value is not kept. It may be a whole row that the handler has returned by accident. */
+const valueless = new WeakSet<AbortSignal>();
+
+/** Keeps only how this delivery ends, unless its result is kept already. */
+export const keepEnd = (signal: AbortSignal, deliveryId: string): void => {
+  if (kept.has(signal)) return;
+  kept.set(signal, { deliveryId });
+  valueless.add(signal);
+};
+
 /** From now on, the end of this delivery is kept. The reason applies only if it is accepted before its handler has returned. */
 export const keepResult = (signal: AbortSignal, deliveryId: string): void => {
   kept.set(signal, { deliveryId, reason: "the handler has accepted its message itself, before it returned a value" });
@@ -30,14 +40,14 @@ export const keepResult = (signal: AbortSignal, deliveryId: string): void => {
 export const noteValues = (messages: readonly Message[], returned: unknown): void => {
   const values: unknown[] = returned instanceof Map ? [...returned.values()] : [returned];
   if (values.some((value) => typeof value === "function")) {
-    warnOnce(
-      "CAIRN_STEP_NOT_RUN",
-      "a handler has returned a function, which is never called: for a job with a last step, use db.consumeLong() or db.longHandler()",
-    );
+    const text =
+      "a handler has returned a function, which is never called: for a job with a last step, use db.consumeLong() or db.longHandler()";
+    if (messages.some(isDeclared)) throw new TypeError(text);
+    warnOnce("CAIRN_STEP_NOT_RUN", text);
   }
   for (const message of messages) {
     const { signal, deliveryId } = message;
-    if (kept.has(signal)) kept.set(signal, { deliveryId, ...encode(message, returned) });
+    if (kept.has(signal) && !valueless.has(signal)) kept.set(signal, { deliveryId, ...encode(message, returned) });
   }
 };
 

@@ -3,10 +3,13 @@
  * in `interruptions.ts` says. A batch without a transaction counts as interrupted only if all its messages are, because the handler
  * can still finish the others.
  */
+
 import { HandlerTimeoutError } from "../errors.ts";
-import { handledMessages } from "../message.ts";
+import { handledMessages, isDeclared } from "../message.ts";
 import { noteValues } from "../results.ts";
 import { LONGEST_TIMER_MS, unlessAborted } from "../waiting.ts";
+import { warnOnce } from "../warn.ts";
+import { type CallKind, DECLARED_TIMEOUT_SECONDS, SLOW_CALLS } from "./declared.ts";
 import type { Item, Report } from "./failures.ts";
 import { INTERRUPTIONS, type Interruption, interrupt } from "./interruptions.ts";
 import { noteEvidence } from "./outages.ts";
@@ -58,11 +61,17 @@ export class Attempt {
   }
 
   /** Calls the user's code, with its timeout. */
-  async call(handler: () => unknown): Promise<void> {
+  async call(handler: () => unknown, kind?: CallKind): Promise<void> {
     const messages = this.#items.map(({ message }) => message);
     for (const { signal } of messages) signal.throwIfAborted();
     this.hasStarted = true;
-    const { timeoutSeconds } = this.#rules;
+    const declared = messages.find(isDeclared);
+    const { timeoutSeconds = declared && kind !== "long" ? DECLARED_TIMEOUT_SECONDS : undefined } = this.#rules;
+    if (declared && (kind === "connected" || (kind === "long" && timeoutSeconds === undefined))) {
+      const { seconds, text } = SLOW_CALLS[kind];
+      const warn = (): void => warnOnce("CAIRN_SLOW_HANDLER", `a handler of queue ${declared.queue} ${text}`);
+      this.#after(seconds * 1_000 - this.#spentMs, warn);
+    }
     if (timeoutSeconds !== undefined) {
       const timeOut = (): void => this.interrupt("timeout", new HandlerTimeoutError(timeoutSeconds));
       this.#after(timeoutSeconds * 1_000 - this.#spentMs, timeOut);

@@ -5,6 +5,8 @@ import type { Message } from "../message.ts";
 
 /** What a consumer needs of its database. */
 export interface ConsumerDatabase<Tx> extends Watched {
+  /** Each transaction keeps a connection. */
+  readonly hasConnections?: boolean | undefined;
   /** Runs the work in a transaction that removes the `accepted` messages. */
   run(work: (tx: Tx) => Promise<void>, plan: ConsumerPlan): Promise<void>;
 }
@@ -25,5 +27,6 @@ export const inTransaction =
     const isBatch = messages.length > 1;
     const signal = isBatch ? AbortSignal.any(messages.map((message) => message.signal)) : messages[0]?.signal;
     const plan = { ...options, accepted: messages, isBatch, signal, redeliveryAfter, onLost, refill };
-    return database.run((tx) => call(() => handler([...messages], tx)), plan);
+    const kind = database.hasConnections ? "connected" : undefined;
+    return database.run((tx) => call(() => handler([...messages], tx), kind), plan);
   };

@@ -40,14 +40,14 @@ export const beforeTransaction =
     let step: (tx: Tx) => unknown;
     await call(async () => {
       step = asStep(await handler(message));
-    });
+    }, "long");
     const plan = { ...options, accepted: messages, signal, redeliveryAfter, refill, retries: CONFLICT_RETRIES };
     let untilMs: number | undefined;
     for (;;) {
       let running = undefined as Promise<void> | undefined;
       let isLost = false;
       const work = (tx: Tx): Promise<void> => {
-        running = call(async () => new Map([[message, await step(tx)]]));
+        running = call(async () => new Map([[message, await step(tx)]]), "long");
         return running;
       };
       // The signal must survive a lost connection, because it belongs to the whole job.

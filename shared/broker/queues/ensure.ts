@@ -3,19 +3,35 @@ import { changedSettings, defaultDeliveries, type QueueSettings, type SettingsCh
 import { isRefusal, type Refusal } from "../../domain/refusal.ts";
 import { changesOf, type Named } from "../../domain/template.ts";
 import type { Context } from "../core/context.ts";
+import { declareWithDefaults } from "./declared.ts";
 import { changeQueue, declareQueue } from "./queues.ts";
 
-/** Declares the queue of a template. In an existing one, it changes only what the template has changed. */
+/** Declares the queue of a template. Without `declared`, it changes in an existing one only what the template has changed. */
 export const ensureQueue = async (
   context: Context,
   name: string,
   wanted: QueueSettings,
   named: Named,
 ): Promise<Refusal | undefined> => {
+  if (wanted.declared) return ensureDeclared(context, name, wanted, named);
   const found = await context.queues.findCurrent(context, name);
   const result = await (found === undefined
     ? declareQueue(context, name, wanted)
     : changeQueue(context, name, queueChanges(wanted, found.settings, named)));
+  return isRefusal(result) ? result : undefined;
+};
+
+const ensureDeclared = async (
+  context: Context,
+  name: string,
+  wanted: QueueSettings,
+  { now, before }: Named,
+): Promise<Refusal | undefined> => {
+  const given = Object.fromEntries(Object.entries(wanted).filter(([setting]) => now[setting] !== undefined));
+  // A template pauses or resumes the queue only when its own value changes.
+  const paused = Boolean(now.paused) === Boolean(before.paused) ? undefined : Boolean(now.paused);
+  const declared = await declareWithDefaults(context, name, { ...given, paused });
+  const result = paused === false && !isRefusal(declared) ? await changeQueue(context, name, { paused }) : declared;
   return isRefusal(result) ? result : undefined;
 };
 

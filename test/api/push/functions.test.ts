@@ -31,6 +31,15 @@ describe("a function", () => {
     expect(flags).toEqual([undefined, true]);
   });
 
+  test("is told that its queue is declared, and its jobs with a key are remembered as done", async () => {
+    const { call, send, emptied, events } = await pushTo();
+    await call("PATCH", "/queues/orders", { declare: true });
+    await send({ body: "a", key: "k" });
+    await emptied();
+    expect(Object(events[0]?.Records[0]).cairn.declared).toEqual({ maxDeliveries: 20 });
+    expect(await call("GET", "/queues/orders/outcomes?key=k")).toMatchObject({ state: "done" });
+  });
+
   test("gets the jobs of all tenants, each with its tenant", async () => {
     const events: SQSEvent[] = [];
     const { declare, send, emptied } = await startOrders({ push: { orders: (event) => events.push(event) } });

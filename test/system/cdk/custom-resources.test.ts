@@ -49,6 +49,30 @@ describe("CairnQueue", () => {
     expect(await settings()).toEqual({ ...defaultSettings, ...existing, leaseSeconds: 5 });
   });
 
+  test("with declared, has the defaults of declare(), and resumes only its own pause", async () => {
+    const { create, update, patch, settings } = await deployed();
+    const first = { declared: true };
+    const paused = { declared: true, deadLetterQueue: null, paused: true };
+    await create(first);
+    await patch({ paused: true, retentionSeconds: 600 });
+    await update(first, { ...first, leaseSeconds: 5 });
+    const safe = {
+      ...defaultSettings,
+      ...first,
+      warnOfGroups: true,
+      maxDeliveries: 20,
+      deadLetterQueue: "orders.dead-letters",
+    };
+    expect(await settings()).toEqual({ ...safe, leaseSeconds: 5, paused: true });
+
+    await update(first, paused);
+    expect(await settings()).toEqual({ ...defaultSettings, ...paused });
+    await update(paused, first);
+    expect(await settings()).toEqual(safe);
+    await update(first, {});
+    expect(await settings()).toEqual({ ...safe, declared: undefined, maxDeliveries: 10 });
+  });
+
   test("does the same if it is changed to name another queue", async () => {
     const { declare, update, settings } = await deployed();
     await declare(existing);

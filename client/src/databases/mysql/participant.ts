@@ -5,6 +5,7 @@ import type { Connection as Service } from "../../http/connection.ts";
 import { refuseHttpDriver } from "../sql/http-drivers.ts";
 import type { SqlOptions } from "../sql/options.ts";
 import type { SqlParticipant } from "../sql/participant.ts";
+import { limitOf } from "../sql/pool-limit.ts";
 import { MysqlRecords } from "./commit-records.ts";
 import { isServerFault } from "./errors.ts";
 import { identityTableOf } from "./identity-table.ts";
@@ -41,6 +42,7 @@ export const openParticipant = async <Connection extends MysqlConnection>(
   const coordinator = new Coordinator(service, records, background);
   const outbox = new OutboxTable(sql, names, records);
   const identity = new Identity(service, identityTableOf(sql, names, outbox), (error) => background.report(error));
+  const limit = limitOf(pool);
   return {
     coordinator,
     identity,
@@ -58,7 +60,7 @@ export const openParticipant = async <Connection extends MysqlConnection>(
     checkAccess: () => checkServer(sql.read),
     run: (work, plan, onSent, keys) =>
       runTransaction(
-        { sql, records, identity, coordinator, sendingOn: (query) => sendingOn(query, names, onSent, keys) },
+        { sql, records, identity, coordinator, limit, sendingOn: (query) => sendingOn(query, names, onSent, keys) },
         work,
         plan,
       ),

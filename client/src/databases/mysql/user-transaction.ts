@@ -6,6 +6,7 @@ import { endsWithin, unlessAborted } from "../../waiting.ts";
 import { type Done, runAttempts } from "../sql/attempts.ts";
 import { HeldRows } from "../sql/held-rows.ts";
 import { reportingLoss, type Timeouts } from "../sql/losses.ts";
+import type { PoolLimit } from "../sql/pool-limit.ts";
 import type { MysqlRecords } from "./commit-records.ts";
 import { Copies } from "./copies.ts";
 import { isConflict, isServerFault, wasRefused } from "./errors.ts";
@@ -46,16 +47,17 @@ interface Participant<Connection extends MysqlConnection> {
   readonly records: MysqlRecords;
   readonly identity: Identity;
   readonly coordinator: Coordinator;
+  readonly limit: PoolLimit | undefined;
   sendingOn(query: Query): MysqlSending;
 }
 
 /** Runs a user's function in a transaction, and again after a conflict. */
 export const runTransaction = <Connection extends MysqlConnection, R>(
-  { sql, records, identity, coordinator, sendingOn }: Participant<Connection>,
+  { sql, records, sendingOn, ...others }: Participant<Connection>,
   userFunction: (tx: Transaction<Connection>) => Promise<R> | R,
   plan: Plan,
 ): Promise<R> =>
-  runAttempts({ identity, coordinator, isConflict, wasRolledBack: wasRefused, hasOutbox: true }, plan, (finish) =>
+  runAttempts({ ...others, isConflict, wasRolledBack: wasRefused, hasOutbox: true }, plan, (finish) =>
     sql.transaction("application", async (session) => {
       const begunAtMs = Date.now();
       const guard = new Guard(session, records.table);

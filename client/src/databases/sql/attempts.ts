@@ -4,8 +4,9 @@ import type { Branch, Coordinator } from "../../coordinator/coordinator.ts";
 import type { Identity } from "../../coordinator/identity.ts";
 import { OutcomeUnknownError } from "../../coordinator/outcome-unknown.ts";
 import type { Plan } from "../../db/transactions.ts";
-import { endedLeases } from "../../message.ts";
+import { endedLeases, isDeclared } from "../../message.ts";
 import { endsWithin } from "../../waiting.ts";
+import type { PoolLimit } from "./pool-limit.ts";
 
 /** What a user's function has returned, and what it does in Cairn. */
 export interface Done<R> {
@@ -23,6 +24,7 @@ interface Participant {
   readonly identity: Identity;
   readonly coordinator: Coordinator;
   readonly hasOutbox: boolean;
+  readonly limit: PoolLimit | undefined;
   isConflict(error: unknown): boolean;
   /** After the COMMIT of a transaction without a commit record has failed: whether it is certain that nothing was committed. */
   wasRolledBack(error: unknown): Promise<boolean> | boolean;
@@ -32,17 +34,19 @@ const LOAD_MS = 5_000;
 
 /** Runs a user's transaction with `transact`, and again after a conflict. */
 export const runAttempts = async <R>(
-  { identity, coordinator, hasOutbox, isConflict, wasRolledBack }: Participant,
+  { identity, coordinator, hasOutbox, limit, isConflict, wasRolledBack }: Participant,
   plan: Plan,
   transact: (finish: Finish<R>) => Promise<void>,
 ): Promise<R> => {
+  const inTurn: typeof transact = (finish) =>
+    limit && plan.accepted?.some(isDeclared) ? limit.during(plan.signal, () => transact(finish)) : transact(finish);
   for (let left = plan.retries ?? 0; ; left--) {
     identity.refuseCopy();
     let done = undefined as Done<R> | undefined;
     try {
       await coordinator.run(
         (branch) =>
-          transact(async (given, prepareAndRecord) => {
+          inTurn(async (given, prepareAndRecord) => {
             done = given;
             if (isEmpty(done.work)) return;
             // With the outbox, a process can start while Cairn is down. The wait is limited, because loading the id needs a

@@ -20,6 +20,7 @@ const BRIEFLY_MS = 500;
 export class SqlDriver<Tx, Foreign> implements Driver<Tx> {
   readonly coordinator: Coordinator;
   readonly health: DatabaseHealth;
+  readonly hasConnections = true;
   readonly relay: Relay | undefined;
   readonly ownRows: OwnRows | undefined;
   readonly #participant: SqlParticipant<Tx, Foreign>;
