@@ -7,6 +7,8 @@ export interface Scope {
   readonly epoch?: number;
   readonly xid?: string;
   readonly idempotencyKey?: string;
+  /** The service stores the request as a command of the session, and answers before it has run. */
+  readonly isAsync?: boolean;
 }
 
 /** No response of Cairn arrived, so it is unknown whether the call was applied. */
@@ -36,6 +38,7 @@ export async function send<Body>(
   for (let attempt = 1; ; attempt += 1) {
     const { status, location, answer } = await exchange(baseUrl + path, method, scope, body);
     if (isSuccess({ method, path, body }, status, answer)) return answer as Body;
+    if (scope.isAsync && status === 202 && Object.hasOwn(answer ?? {}, "commandId")) return answer as Body;
     if (status < 400 || !isProblem(answer)) {
       const redirect = location === null ? "" : `, which redirects to ${location},`;
       throw new Lost(`HTTP ${status} for ${method} ${baseUrl}${path}${redirect} is not Cairn's answer`);
@@ -67,9 +70,10 @@ async function exchange(url: string, method: string, scope: Scope, body: object 
   }
 }
 
-const headersOf = ({ session, epoch, xid, idempotencyKey }: Scope): Record<string, string> => ({
+export const headersOf = ({ session, epoch, xid, idempotencyKey, isAsync }: Scope): Record<string, string> => ({
   ...(session !== undefined && { session }),
   ...(epoch !== undefined && { "session-epoch": String(epoch) }),
   ...(xid !== undefined && { xid }),
   ...(idempotencyKey !== undefined && { "idempotency-key": idempotencyKey }),
+  ...(isAsync && { prefer: "respond-async" }),
 });

@@ -32,6 +32,7 @@ import { runningJobs } from "./bugs/running-jobs.ts";
 import { tenants } from "./bugs/tenants.ts";
 import { timers } from "./bugs/timers.ts";
 import { tokens } from "./bugs/tokens.ts";
+import { tour } from "./bugs/tour.ts";
 import { transactions } from "./bugs/transactions.ts";
 import { transport } from "./bugs/transport.ts";
 import { waits } from "./bugs/waits.ts";
@@ -43,6 +44,7 @@ const root = join(import.meta.dirname, "../..");
 const catchersFile = "test/seeded/catchers.json";
 const allBugs: readonly Bug[] = [
   ...transactions,
+  ...tour,
   ...messages,
   ...retries,
   ...keys,

@@ -1,0 +1,25 @@
+/** Calls that several chapters make. */
+import type { Deliveries } from "../../client/src/api.ts";
+import type { Scope } from "../lines/calls.ts";
+import type { Stage } from "./stage.ts";
+
+export async function attach(stage: Stage, session: string): Promise<Scope> {
+  const { epoch } = await stage.call<{ epoch: number }>("PUT", `/sessions/${session}`);
+  return { session, epoch };
+}
+
+export const enqueue = (stage: Stage, queue: string, bodies: readonly string[], scope?: Scope): Promise<unknown> =>
+  stage.call("POST", `/queues/${queue}/messages`, { messages: bodies.map((body) => ({ body })) }, scope);
+
+/** Leases the queue's first message, and returns the body of a call that settles it. */
+export async function lease(stage: Stage, queue: string, scope: Scope): Promise<object> {
+  const { deliveries } = await stage.call<Deliveries>("POST", `/queues/${queue}/deliveries`, { maxMessages: 1 }, scope);
+  return { deliveryIds: deliveries.map(({ deliveryId }) => deliveryId) };
+}
+
+/** Removes the available messages, and returns their bodies. */
+export async function drain(stage: Stage, queue: string): Promise<readonly unknown[]> {
+  const wanted = { maxMessages: 10, settle: "none" };
+  const { deliveries } = await stage.call<Deliveries>("POST", `/queues/${queue}/deliveries`, wanted);
+  return deliveries.map(({ body }) => body);
+}
