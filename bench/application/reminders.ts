@@ -45,7 +45,7 @@ export const measureReminders = async (
   print(lineOf(WIDTHS));
   for (const { name, queues } of wanted)
     await withStops(async (defer) => {
-      const deployment = await deploy("embedCairn", queues, defer, (pool, names) => fill(pool, names, count));
+      const deployment = await deploy("openCairn", queues, defer, (pool, names) => fill(pool, names, count));
       await sleep(SETTLE_SECONDS * scale * 1_000);
       await Promise.all(deployment.instances.map((one) => one("watchBlocks")));
       const waitMs = await placeOrders(deployment, Math.ceil(ORDERS.count * scale), ORDERS.perSecond);

@@ -5,10 +5,16 @@ import { PgBoss } from "pg-boss";
 import { fromPool } from "../../client/src/databases/postgres/adapters/pg.ts";
 import { silent } from "../peers/stage.ts";
 import { insert, inside, pay } from "../peers/transactions.ts";
-import { type Program, type ProgramOptions, withEmbedCairn, withLastRelease } from "../support/programs.ts";
+import {
+  type Program,
+  type ProgramOptions,
+  withEmbedCairn,
+  withLastRelease,
+  withOpenCairn,
+} from "../support/programs.ts";
 
 export interface Setup extends ProgramOptions {
-  readonly way: "pg-boss" | "graphile-worker" | "embedCairn" | "the last release";
+  readonly way: "pg-boss" | "graphile-worker" | "openCairn" | "embedCairn" | "the last release";
   readonly url: string;
   readonly queues: readonly string[];
   /** The queues that have a cron. */
@@ -91,6 +97,7 @@ const onGraphile: Open = async (pool, { queues, scheduled }, onStart) => {
 export const ways: Readonly<Record<Setup["way"], Open>> = {
   "pg-boss": onBoss,
   "graphile-worker": onGraphile,
+  openCairn: onCairn(withOpenCairn),
   embedCairn: onCairn(withEmbedCairn),
   "the last release": onCairn(withLastRelease),
 };

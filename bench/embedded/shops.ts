@@ -8,7 +8,13 @@ import { repeat } from "../peers/contest.ts";
 import { type Numbered, takeMessages } from "../peers/ledger.ts";
 import { order, startBoss } from "../peers/stage.ts";
 import { insert, inside, POLL_MS, pay, waitingJobs } from "../peers/transactions.ts";
-import { type Program, type ProgramOptions, withEmbedCairn, withLastRelease } from "../support/programs.ts";
+import {
+  type Program,
+  type ProgramOptions,
+  withEmbedCairn,
+  withLastRelease,
+  withOpenCairn,
+} from "../support/programs.ts";
 
 export interface Setup extends ProgramOptions {
   readonly way: keyof typeof shops;
@@ -130,7 +136,7 @@ const withWork =
   };
 
 export const shops = {
-  Cairn: onCairn(withEmbedCairn),
+  Cairn: onCairn(withOpenCairn),
   embedCairn: onCairn(withEmbedCairn),
   "the last release": onCairn(withLastRelease),
   "pg-boss": withFetch,

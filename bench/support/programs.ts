@@ -4,7 +4,7 @@ import { pathToFileURL } from "node:url";
 import type pg from "pg";
 import type { Cairn } from "../../client/src/index.ts";
 import { withPostgres } from "../../client/src/postgres.ts";
-import { embedCairn } from "../../local/embedded.ts";
+import { embedCairn, openCairn } from "../../local/index.ts";
 
 export interface ProgramOptions {
   readonly outbox?: boolean;
@@ -21,6 +21,11 @@ interface Opened {
 }
 
 export type Program = (pool: pg.Pool, options: ProgramOptions) => Promise<Opened>;
+
+export const withOpenCairn: Program = async (pool, { table = "cairn", outbox = false }) => {
+  const { cairn, db } = await openCairn(pool, { table, schema: table, outbox });
+  return { cairn, db, createQueue: (name) => cairn.queue(name).declare() };
+};
 
 export const withEmbedCairn = async (
   pool: pg.Pool,

@@ -3,7 +3,7 @@ import { expect, it } from "vitest";
 import { measureApplication } from "../../../bench/application/application.ts";
 import { measureReminders } from "../../../bench/application/reminders.ts";
 
-it.each(["pg-boss", "graphile-worker", "embedCairn", "the last release"])(
+it.each(["pg-boss", "graphile-worker", "openCairn", "the last release"])(
   "counts what a job costs the application with %s, and pays each order once",
   async (way) => {
     const lines: string[] = [];
