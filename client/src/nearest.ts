@@ -14,10 +14,35 @@ export const nearest = (given: string, names: readonly string[]): string | undef
   return found?.name;
 };
 
-/** The end of an error about an unknown name. Empty if no name is near. */
+/** Options of pg-boss and BullMQ, each with our name, what takes it, and how it differs. */
+const EQUIVALENTS: readonly (readonly [theirs: readonly string[], ours: string, of: string, difference?: string])[] = [
+  [["attempts"], "maxDeliveries", "the queue or its consumer"],
+  [["retryLimit"], "maxDeliveries", "the queue or its consumer", "includes the first attempt"],
+  [["backoff", "retryDelay", "retryBackoff", "retryDelayMax"], "retryDelaySeconds", "a consumer"],
+  [["delay", "startAfter"], "delaySeconds", "a send"],
+  [["jobId", "singletonKey"], "key", "a send"],
+  [["expireInSeconds"], "handlerTimeoutSeconds", "a consumer"],
+  [["lockDuration", "heartbeatSeconds"], "leaseSeconds", "a consumer"],
+  [["localConcurrency"], "concurrency", "a consumer"],
+  [["groupConcurrency"], "maxPerTenant", "the queue"],
+  [["deadLetter"], "deadLetterQueue", "the queue"],
+  [["limiter"], "rateLimit", "the queue"],
+  [["removeOnComplete", "deleteAfterSeconds"], "history", "the queue"],
+];
+
+/** What to write instead of an unknown name. Undefined if it has no equivalent, and none of the `names` is near. */
+export const adviceFor = (given: string, names: readonly string[]): string | undefined => {
+  const [, ours, of, difference] = EQUIVALENTS.find(([theirs]) => theirs.includes(given)) ?? [];
+  const meant = ours ?? nearest(given, names);
+  if (meant === undefined) return undefined;
+  const place = names.includes(meant) ? "" : `, an option of ${of}`;
+  return `did you mean ${meant}${place}${difference ? `, which ${difference}` : ""}?`;
+};
+
+/** The end of an error about an unknown name. It is empty if there is no advice. */
 export const didYouMean = (given: string, names: readonly string[]): string => {
-  const meant = nearest(given, names);
-  return meant === undefined ? "" : `: did you mean ${meant}?`;
+  const advice = adviceFor(given, names);
+  return advice === undefined ? "" : `: ${advice}`;
 };
 
 const editDistance = (from: string, to: string): number => {

@@ -1,5 +1,5 @@
 import { inspect } from "node:util";
-import { nearest } from "./nearest.ts";
+import { adviceFor } from "./nearest.ts";
 import { warnOnce } from "./warn.ts";
 
 /** The compiler refuses a list that lacks one of the options. */
@@ -23,8 +23,7 @@ export const warnOfUnknownOptions = <Options extends object, const Names extends
   if (typeof options !== "object") warn(`an argument of the type ${typeof options}`);
   for (const [name, value] of typeof options === "object" ? Object.entries(options) : []) {
     if (value === undefined || known.includes(name)) continue;
-    const meant = nearest(name, known);
-    const advice = Object.hasOwn(ADVICE, name) ? ADVICE[name] : meant && `did you mean ${meant}?`;
+    const advice = Object.hasOwn(ADVICE, name) ? ADVICE[name] : adviceFor(name, known);
     warn(`the unknown option ${inspect(name)}`, advice);
   }
 };

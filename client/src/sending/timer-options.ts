@@ -2,7 +2,7 @@ import { inspect } from "node:util";
 import { isDate } from "node:util/types";
 import type { MessageInput, TimerInput } from "../api.ts";
 import { SEND_NAMES, type SendOptions } from "../message.ts";
-import { nearest } from "../nearest.ts";
+import { adviceFor } from "../nearest.ts";
 import { epochMsOf, timeZoneWarning } from "../times.ts";
 import { whenReady } from "../waiting.ts";
 import { warnOnce } from "../warn.ts";
@@ -88,8 +88,7 @@ const checkNames = (options: ScheduleOptions): void => {
   }
   for (const [name, value] of Object.entries(options)) {
     if (value === undefined || OPTIONS.includes(name)) continue;
-    const meant = nearest(name, OPTIONS);
-    const advice = ADVICE.get(name) ?? (meant ? `did you mean ${meant}?` : `its options are ${OPTIONS.join(", ")}`);
+    const advice = ADVICE.get(name) ?? adviceFor(name, OPTIONS) ?? `its options are ${OPTIONS.join(", ")}`;
     throw new TypeError(`a timer has no option ${inspect(name)}: ${advice}`);
   }
   const given = WHEN.filter((name) => options[name] !== undefined);
