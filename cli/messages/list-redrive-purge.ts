@@ -2,8 +2,8 @@ import type { Message, MessagePage, Purged, QueueWithStats } from "../../client/
 import { ifExists } from "../../client/src/errors.ts";
 import { withQuery } from "../../client/src/query.ts";
 import { redriveToEnd } from "../../client/src/queues/continued.ts";
-import { type Query, wholeSummary } from "../../client/src/queues/matching.ts";
-import { filteringCaller } from "../../client/src/queues/where.ts";
+import { type Query, redriveMatching, wholeSummary } from "../../client/src/queues/matching.ts";
+import { filteringCaller, queryOfAction } from "../../client/src/queues/where.ts";
 import { countsLine, messageState, whyDead } from "../../shared/diagnosis/descriptions.ts";
 import { failureLine, findDeadLetters, lastErrorOf } from "../../shared/diagnosis/failing.ts";
 import { firstPage } from "../../shared/diagnosis/pages.ts";
@@ -186,7 +186,15 @@ export const redrive = async (
 ): Promise<Report> => {
   const body = { ...(to !== undefined && { to }), ...(sequences.length > 0 && { sequences }) };
   const redriven = where
-    ? { ...(await queueOf(service, queue).redrive({ ...body, where })), more: false }
+    ? {
+        ...(await redriveMatching(
+          filteringCaller(service.cairn.connection),
+          queuePath(queue),
+          queryOfAction("redrive", { ...body, where }, "to"),
+          body,
+        )),
+        more: false,
+      }
     : await redriveToEnd((one) => service.call("POST", `${queuePath(queue)}/redrive`, one), body);
   const isMissing = !redriven.more && redriven.redriven + redriven.left < sequences.length;
   return {
@@ -203,7 +211,7 @@ export const redrive = async (
       redriven.more && goOn,
     ),
     next: [
-      where &&
+      (where !== undefined || redriven.left + sequences.length === 0) &&
         redriven.redriven === 0 && {
           command: typed("failures", [queue]),
           does: "see what has failed, and where it is",

@@ -47,6 +47,16 @@ const withKey =
   async (given) =>
     given.shop.queue.send(1, { key: "key" }).then(() => row(given));
 
+const withFailed =
+  (row: (given: Given) => Awaited<ReturnType<Row>>): Row =>
+  async (given) => {
+    const { queue, name } = given.shop;
+    await queue.ensure({ deadLetterQueue: `${name}-failed` });
+    await queue.send(1, { key: "key" });
+    await (await queue.deliveries().next()).value.reject("no");
+    return row(given);
+  };
+
 const settling =
   (settle: (delivery: Delivery) => Promise<void>, stats: object): Row =>
   async ({ queue, shop }) => {
@@ -113,6 +123,13 @@ export const rows: Record<string, Row> = {
     () => queue.outcome("key", { waitSeconds: 0 }),
     returns({ state: "pending" }),
   ]),
+  "queue.job": withKey(({ queue }) => [() => queue.job("key"), returns({ state: "waiting" })]),
+  "queue.jobs": withKey(({ queue }) => [
+    () => Array.fromAsync(queue.jobs({ state: "waiting" })),
+    returns([{ key: "key" }]),
+  ]),
+  "queue.retryJob": withFailed(({ queue, shop }) => [() => queue.retryJob("key"), statsAre(shop, { available: 1 })]),
+  "queue.retryJobs": withFailed(({ queue }) => [() => queue.retryJobs(), returns({ retried: 1 })]),
   "queue.find": withKey(({ queue }) => [() => queue.find("key"), returns({ state: "waiting" })]),
   "queue.remove": withKey(({ queue }) => [() => queue.remove("key"), (result) => expect(result).toBe(true)]),
   "queue.schedule": async ({ queue, shop }) => [

@@ -158,6 +158,10 @@ it("what the token may not do says which scope it needs", async () => {
 const callsWithScopes: [string, string[], (queue: Queue, key: string) => Promise<unknown>][] = [
   ["find", ["receive", "operate"], (queue, key) => queue.find(key)],
   ["outcome", ["receive", "operate"], (queue, key) => queue.outcome(key, { waitSeconds: 0 })],
+  ["job", ["receive", "operate"], (queue, key) => queue.job(key)],
+  ["jobs", ["operate"], (queue) => Array.fromAsync(queue.jobs())],
+  ["retryJob", ["operate"], (queue, key) => queue.retryJob(key)],
+  ["retryJobs", ["operate"], (queue, key) => queue.retryJobs({ key })],
   ["timer", ["receive", "operate"], (queue, key) => queue.timer(key)],
   ["remove", ["send"], (queue, key) => queue.remove(key)],
   ["cancelJob", ["send"], (queue, key) => queue.cancelJob(key)],

@@ -1,4 +1,5 @@
 /** The service's limits, as far as the client keeps them on its own. */
+import type { MessageInput } from "../api.ts";
 import { wrongOption } from "../errors.ts";
 import { PER_TENANT_MAX } from "../message.ts";
 
@@ -22,6 +23,11 @@ export const PROGRESS_BYTES = 512;
 /** Of one call. The service takes 5 MiB, and counts a quote in a value four times. */
 export const BYTES_OF_RESULTS = 1_000_000;
 export const WAIT_SECONDS_MAX = 20;
+
+export const BODY_BYTES = 1024 * 1024;
+
+export const hasFittingBody = ({ body, bodyEncoding }: MessageInput): boolean =>
+  Buffer.byteLength(body, bodyEncoding) <= BODY_BYTES;
 
 /** Whether this can be a key, a group or an id. Like the service, this counts code points, so an emoji is one character. */
 export const isShortText = (value: unknown): value is string =>

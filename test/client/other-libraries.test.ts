@@ -1,0 +1,53 @@
+// tags: slow
+/** What users meet when they port a program from pg-boss or BullMQ. */
+import { expect, it, vi } from "vitest";
+import { RetryLater } from "../../client/src/index.ts";
+import { insert, useShops } from "./shop.ts";
+
+const newShop = useShops();
+
+it("their options get our names, wherever they are passed", async () => {
+  const { queue, open, quick } = await newShop();
+  const db = await open({ outbox: true });
+  for (const [name, advice] of [
+    ["retryLimit", "maxDeliveries, an option of the queue or its consumer, which includes the first attempt?"],
+    ["retryDelay", "retryDelaySeconds, an option of a consumer?"],
+    ["startAfter", "delaySeconds?"],
+    ["jobId", "key?"],
+  ] as const) {
+    await expect(queue.send(1, { [name]: 1 })).rejects.toThrow(`did you mean ${advice}`);
+    await expect(db.transaction((tx) => tx.send(queue, 1, { [name]: 1 }))).rejects.toThrow(`did you mean ${advice}`);
+  }
+  await expect(queue.ensure({ retryLimit: 2 } as never)).rejects.toThrow("did you mean maxDeliveries, which includes");
+  await expect(queue.schedule("k", 1, { inSeconds: 9, attempts: 2 } as never)).rejects.toThrow("maxDeliveries");
+  const warn = vi.spyOn(process, "emitWarning").mockImplementation(() => {});
+  await queue.consume(() => {}, { ...quick, limiter: {} } as never).stop();
+  expect(warn.mock.calls.join()).toContain("did you mean rateLimit, an option of the queue?");
+});
+
+it("a sendAll that is too large names a way out, which works", async () => {
+  const { queue, open } = await newShop();
+  const body = "x".repeat(900_000);
+  const messages = Array.from({ length: 6 }, () => ({ body }));
+  await expect(queue.sendAll(messages)).rejects.toThrow("in one db.transaction, on a db with { outbox: true }");
+  await expect(queue.sendAll([{ body: body + body }, { body: 1 }])).rejects.toThrow(/after decoding$/);
+  const db = await open({ outbox: true });
+  await db.transaction(async (tx) => {
+    for (const message of messages) await tx.send(queue, message.body);
+  });
+  await db.flush();
+  expect(await queue.counts()).toMatchObject({ available: 6 });
+});
+
+it("RetryLater warns if it shortens its delay", () => {
+  const warn = vi.spyOn(process, "emitWarning").mockImplementation(() => {});
+  warn.mockClear();
+  expect([new RetryLater(43_200).seconds, warn.mock.calls]).toEqual([43_200, []]);
+  expect(new RetryLater(86_400).seconds).toBe(43_200);
+  expect(warn.mock.calls.join()).toContain("returns after 12 hours");
+});
+
+it("tx.query has the rowCount of pg", async () => {
+  const db = await (await newShop()).open();
+  expect((await db.transaction((tx) => tx.query(insert, ["tea"]))).rowCount).toBe(1);
+});
