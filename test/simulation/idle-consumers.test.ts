@@ -5,16 +5,20 @@ import { describe, expect, it } from "vitest";
 import { inMemory } from "../../local/storage/memory.ts";
 import { TickingWakeUps } from "../../local/storage/postgres/ticking-wake-ups.ts";
 import { announceAdded } from "../../shared/broker/core/added.ts";
+import { notifyAllWorkers } from "../../shared/broker/core/notify-worker.ts";
 import { sweepAll } from "../../shared/broker/core/sweep-job.ts";
 import { changeQueue, deleteQueue } from "../../shared/broker/queues/queues.ts";
 import { acquire } from "../../shared/broker/queues/receive/acquire.ts";
 import type { Acquire } from "../../shared/broker/queues/receive/progress.ts";
+import { listBranches } from "../../shared/broker/transactions/list.ts";
+import { recoverAll } from "../../shared/broker/transactions/recovery.ts";
 import type { Message } from "../../shared/domain/message.ts";
 import type { Queue } from "../../shared/domain/queue.ts";
 import { isRefusal, Unavailable } from "../../shared/domain/refusal.ts";
 import { createService, type ServiceParts } from "../../shared/runtime/service.ts";
 import type { Reading } from "../../shared/store/port.ts";
 import type { Rest, WakeCause } from "../../shared/transport/port.ts";
+import { attachedSession, started } from "../support/steps/branches.ts";
 import { declared, messageOf, put } from "../support/steps/messages.ts";
 import { aroundStore } from "../support/tables/around-store.ts";
 import { inSimulatedTime } from "./scheduler/scheduler.ts";
@@ -301,5 +305,18 @@ it(
     await sleep(2_000);
     await sweepAll(other.call());
     expect(await one.ask(dead, { maxMessages: 100, waitSeconds: 0 })).toHaveLength(80);
+  }),
+);
+
+it(
+  "recovery passes all empty shards in one round trip, and reads the others",
+  simulated(async (one, other) => {
+    await recoverAll(other.call());
+    await notifyAllWorkers(other.call());
+    await listBranches(other.call(), "prepared", 10);
+    expect(other.trips.size).toBe(3);
+
+    const xid = await started(one.call(), await attachedSession(one.call()));
+    expect((await listBranches(other.call(), "active", 10)).branches).toMatchObject([{ xid }]);
   }),
 );

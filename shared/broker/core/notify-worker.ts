@@ -7,7 +7,7 @@ import { markIdle } from "../../records/session.ts";
 import { logProblem } from "../../telemetry/log.ts";
 import type { Context } from "./context.ts";
 import { forEachConcurrently } from "./lists.ts";
-import { pagesOfNames, rotateByTime } from "./paging.ts";
+import { pagesOfNames, rotateByTime, withoutEmpty } from "./paging.ts";
 import { firstPending, loadSession } from "./sessions.ts";
 
 /** The message of the command queue that makes the worker run a session's pending commands. */
@@ -39,8 +39,9 @@ export const notifyWorkerOrThrow = async (
 
 /** The scheduled job for lost notifications: notifies the worker of every session that has pending commands. */
 export const notifyAllWorkers = async (context: Context): Promise<void> => {
-  for (const shard of rotateByTime(shards, context.now())) {
-    for await (const page of pagesOfNames(context, commandListPk(shard))) {
+  const pks = rotateByTime(shards, context.now()).map(commandListPk);
+  for (const pk of await withoutEmpty(context, pks, (pk) => ({ pk }))) {
+    for await (const page of pagesOfNames(context, pk)) {
       if (context.now() >= context.stopAtMs) return;
       await forEachConcurrently(page, async (item) => {
         try {

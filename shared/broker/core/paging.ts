@@ -15,6 +15,17 @@ export async function* queryPages(store: Pick<Store, "query">, query: Query): As
   } while (after !== undefined);
 }
 
+/** Leaves out the empty shards, if the store can find them in one round trip. A job would otherwise need one for each. */
+export const withoutEmpty = async <Shard>(
+  { store, readsAtOnce = 1 }: Context,
+  all: readonly Shard[],
+  queryOf: (shard: Shard) => Query,
+): Promise<readonly Shard[]> => {
+  if (readsAtOnce === 1) return all;
+  const pages = await Promise.all(all.map((shard) => store.query({ ...queryOf(shard), limit: 1 })));
+  return all.filter((_, i) => pages[i]?.items.length !== 0);
+};
+
 /** All records of the store. */
 export async function* pagesOf(store: ScannableStore): AsyncGenerator<readonly Item[]> {
   let after: Key | undefined;

@@ -7,7 +7,7 @@ import { text } from "../../records/item-reader.ts";
 import { branchPk, branchPrefix, shards } from "../../records/keys.ts";
 import type { Item } from "../../records/write.ts";
 import type { Context } from "../core/context.ts";
-import { queryPages, tryRead } from "../core/paging.ts";
+import { queryPages, tryRead, withoutEmpty } from "../core/paging.ts";
 
 /** From the key, so that it is known even if the record is unreadable. */
 export const xidIn = (item: Item): string => String(item.sk).slice(branchPrefix.length);
@@ -96,10 +96,13 @@ export async function* branchPages(
   from: ListCursor = { shard: 0 },
   xidPrefix = "",
 ): AsyncGenerator<readonly ListedItem[]> {
-  for (let shard = from.shard; shard < shards.length; shard++) {
+  for (const shard of await shardsToRead(context, [...shards.keys()].slice(from.shard))) {
     yield* shardPages(context, shard, shard === from.shard ? from.after : undefined, xidPrefix);
   }
 }
+
+export const shardsToRead = (context: Context, all: readonly number[]): Promise<readonly number[]> =>
+  withoutEmpty(context, all, (shard) => ({ pk: branchPk(shards[shard] ?? ""), beginsWith: branchPrefix }));
 
 /** A pack is replaced by its parts, each at the position that it will have after an unpack. So an unpack changes no listing. */
 export async function* shardPages(

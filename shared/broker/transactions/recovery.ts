@@ -16,7 +16,7 @@ import { type Context, findDeletedQueue } from "../core/context.ts";
 import { splitWhile } from "../core/lists.ts";
 import { rotateByTime, tryRead } from "../core/paging.ts";
 import { loadMessages } from "../core/payloads.ts";
-import { branchPages, filterBranches, type ListedItem, shardPages, xidIn } from "./list.ts";
+import { branchPages, filterBranches, type ListedItem, shardPages, shardsToRead, xidIn } from "./list.ts";
 import { recoverBranch } from "./resolve.ts";
 import { hasChanged, loadOperations } from "./stored.ts";
 
@@ -72,7 +72,8 @@ export const recoverAll = async (context: Context): Promise<RecoveredAll> => {
 
 /** Each run of the job begins at another shard, so that several runs cover a store that is too large for one. */
 async function* rotatedPages(context: Context): AsyncGenerator<readonly ListedItem[]> {
-  for (const shard of rotateByTime([...shards.keys()], context.now())) yield* shardPages(context, shard);
+  const rotated = rotateByTime([...shards.keys()], context.now());
+  for (const shard of await shardsToRead(context, rotated)) yield* shardPages(context, shard);
 }
 
 /**
