@@ -10,6 +10,7 @@ export { TransactionAbortedError } from "./coordinator/aborted.ts";
 export { OutcomeUnknownError } from "./coordinator/outcome-unknown.ts";
 export type { Database } from "./databases/postgres/database.ts";
 export type { PostgresOptions } from "./databases/postgres/participant.ts";
+export { outboxOf } from "./databases/postgres/sender.ts";
 export { tables } from "./databases/postgres/tables.ts";
 export type { Transaction } from "./databases/postgres/user-transaction.ts";
 export { DatabaseTimeoutError } from "./databases/sql/errors.ts";

@@ -11,6 +11,7 @@ interface Writer {
 
 /** Those that most users need come first. All others follow in the order of their export. */
 const leading = [
+  ...["openCairn", "OpenOptions", "OpenedCairn"],
   ...["Cairn", "CairnProps", "Queue", "Backlog", "Consumer", "Message", "Delivery", "Outgoing", "Exchange"],
   ...["CairnQueue", "CairnQueueProps", "CairnSubscription", "CairnSubscriptionProps"],
   ...["CairnSchedule", "CairnScheduleProps", "CairnRecovery", "CairnRecoveryProps"],

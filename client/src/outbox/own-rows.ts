@@ -15,7 +15,7 @@ const PAUSE_MS = 100;
 /** Limits the memory during an outage. Further keys are noted as `ANY_KEY`. */
 export const MOST_KEYS = 10_000;
 /** No message has this key. */
-const ANY_KEY = "";
+export const ANY_KEY = "";
 
 export class OwnRows {
   readonly #relay: Relay;

@@ -54,6 +54,9 @@ export interface LastHandOver {
   readonly hasStandby?: boolean;
 }
 
+/** Reads the keys of the outbox's rows and its lock row at one moment: on a connection of the pool, or on a new one. */
+export type ReadKeys = (via: "pool" | "beside") => Promise<LastHandOver & { readonly keys: readonly unknown[] }>;
+
 /** The transaction of one hand-over. */
 export interface HeldOutbox extends LastHandOver {
   /** The outbox has belonged to no store. If this transaction commits, it belongs to the given one. */

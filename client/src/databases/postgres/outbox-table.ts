@@ -279,7 +279,7 @@ export class OutboxTable<Tx> implements Outbox {
   }
 }
 
-const lastIn = ({ last, standby }: Readonly<Record<string, unknown>>): LastHandOver => ({
+export const lastIn = ({ last, standby }: Readonly<Record<string, unknown>>): LastHandOver => ({
   lastGtrid: textIn(last),
   hasStandby: standby === true,
 });

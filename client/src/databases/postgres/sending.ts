@@ -61,7 +61,7 @@ export const sendingOn = (
 /** Inserts messages in a transaction, unless its marks show that it has ended. `onInserted` needs the privilege to select. */
 export const sinkOn = (
   query: Query,
-  { outbox, transactions, schema }: Tables,
+  { outbox, transactions, schema }: Pick<Tables, "outbox" | "transactions" | "schema">,
   onSent: () => void,
   marks?: TransactionMarks,
   onInserted?: (id: string) => void,

@@ -173,7 +173,7 @@ const definitionsOf = (names: Names, hasOutbox: boolean): Readonly<Record<string
 const indexOf = ({ transactions }: Names): string =>
   `create index if not exists cairn_transactions_decided_at on ${transactions} (decided_at)`;
 
-const quoted = (name: string): string => `"${name.replaceAll('"', '""')}"`;
+export const quoted = (name: string): string => `"${name.replaceAll('"', '""')}"`;
 
 export const namesIn = (schema: string | undefined): Names => {
   const prefix = schema === undefined ? "cairn" : `${quoted(schema)}.cairn`;

@@ -3,7 +3,7 @@ import type { Decision } from "../../coordinator/endings.ts";
 import type { Identity } from "../../coordinator/identity.ts";
 import { listInDoubt, recoverBranches } from "../../coordinator/recovery.ts";
 import type { Plan } from "../../db/transactions.ts";
-import type { Outbox } from "../../outbox/port.ts";
+import type { Outbox, ReadKeys } from "../../outbox/port.ts";
 import type { Sink } from "../../queues/collector.ts";
 
 /**
@@ -24,6 +24,10 @@ export interface SqlParticipant<Tx, Foreign> extends Watched {
   readonly outbox: (Outbox & { sinkIn(tx: Foreign, onSent: () => void): Sink }) | undefined;
   /** Only `within` and other programs write to the outbox. The transactions of `run` need Cairn. */
   readonly bypassesOutbox?: boolean;
+  /** Set if this process polls the outbox. Clients with the same value and store need only one poll. */
+  readonly polledPlace?: string;
+  /** Set if calls for a key look for the rows of other programs. */
+  readonly readKeys?: ReadKeys;
   /** Rejects if the database may hide rows of the client's tables, which would make the outbox look empty. */
   checkAccess?(): Promise<unknown>;
   /** Runs a user's function in a transaction. `onSent` is called for each row of the outbox, and `keys` gets their keys. */

@@ -2,6 +2,7 @@ import type { Cairn } from "../../cairn.ts";
 import { type DeadlineOptions, deadlineOf } from "../../consuming/consumer.ts";
 import { otherStore } from "../../coordinator/identity.ts";
 import { DatabaseTransactions } from "../../db/transactions.ts";
+import { OthersRows } from "../../outbox/others-rows.ts";
 import type { OwnRows } from "../../outbox/own-rows.ts";
 import type { OutboxStatus, Remainder } from "../../outbox/port.ts";
 import { type Relay, WATCH_MS } from "../../outbox/relay.ts";
@@ -29,6 +30,16 @@ export class SqlTransactions<Tx, Foreign> extends DatabaseTransactions<Tx> {
     this.#participant = participant;
     this.#relay = driver.relay;
     this.#ownRows = driver.ownRows;
+  }
+
+  /** @internal */
+  override async start(): Promise<void> {
+    await super.start();
+    const { polledPlace, readKeys, coordinator, identity } = this.#participant;
+    const relay = this.#relay;
+    const ownRows = this.#ownRows;
+    if (polledPlace !== undefined) relay?.keepPolling(polledPlace);
+    if (readKeys && relay && ownRows) new OthersRows({ readKeys, relay, ownRows, identity, coordinator }).serve();
   }
 
   /**

@@ -46,10 +46,10 @@ export const batchByScope = (prisma: unknown): boolean => {
   });
 };
 
-/** `prototype` is that of the connected driver adapter. */
-export const fenceForeign = (prisma: unknown, prototype: object): boolean =>
-  wrapOnce(prototype, "startTransaction", startWithHandle) &&
-  wrapOnce(fieldsOf<Prisma>(prisma)._originalClient ?? prisma, "$transaction", beginFenced);
+/** `prototype` is that of the connected driver adapter. A transaction may begin before it is known, since `outboxOf` is not awaited. */
+export const fenceForeign = async (prisma: unknown, prototype: object | Promise<object>): Promise<boolean> =>
+  wrapOnce(fieldsOf<Prisma>(prisma)._originalClient ?? prisma, "$transaction", beginFenced) &&
+  wrapOnce(await prototype, "startTransaction", startWithHandle);
 
 const beginFenced = (begin: Method, given: unknown[], self: unknown): unknown => {
   const outer = fenceOf(self);

@@ -1,0 +1,73 @@
+import { type Outgoing, senderTo } from "../../queues/collector.ts";
+import { warnOfUnknownOptions } from "../../unknown-options.ts";
+import { warnOnce } from "../../warn.ts";
+import type { PgClient, PgPool } from "./adapters/pg.ts";
+import type { Database } from "./database.ts";
+import { hasCode } from "./errors.ts";
+import { fenceOf, warnOfMissingFence } from "./fence.ts";
+import type { Query } from "./marks.ts";
+import { sqlOn } from "./participant.ts";
+import { sinkOn } from "./sending.ts";
+import { namesIn, quoted } from "./tables.ts";
+
+type Sender = Pick<Outgoing, "send" | "publish">;
+
+/**
+ * Sends jobs with only the database: each send inserts one row of the outbox, which a worker with `openCairn` hands over. The result
+ * has `send` and `publish`, which commit at once, and `within(tx)`, which has both for your transaction. `schema` is the worker's, and
+ * `cairn` by default.
+ *
+ * With an ORM, call this before you begin a transaction, so that the client can refuse a send that comes after its rollback.
+ *
+ * @example
+ * import { outboxOf, tables } from "cairn-client/postgres";
+ * import pg from "pg";
+ *
+ * const pool = new pg.Pool();
+ * await pool.query(tables("cairn", { outbox: true })); // Usually, your worker has done this.
+ * await outboxOf(pool).send("payments", { item: "coffee" });
+ */
+export const outboxOf = <Tx = PgClient>(
+  database: Database<Tx> | PgPool<Tx & PgClient>,
+  options: { readonly schema?: string } = {},
+): Pick<Outgoing, "send" | "publish"> & { within(tx: Tx): Pick<Outgoing, "send" | "publish"> } => {
+  warnOfUnknownOptions("outboxOf()", options, ["schema"]);
+  const { schema = "cairn" } = options;
+  const sql = sqlOn("outboxOf", database, { serverless: false });
+  const tables = { ...namesIn(schema), schema: quoted(schema) };
+  let isFencing = sql.database.fenceForeign !== undefined;
+  Promise.all([sql.database.fenceForeign?.(), sql.database.start?.()]).then(([isFenced]) => {
+    isFencing = false;
+    if (isFenced === false) warnOfMissingFence();
+  }, warnOfMissingFence);
+  // A sender that created the table would hide a wrong schema, whose rows nobody reads.
+  const explain = (cause: unknown): never => {
+    if (!hasCode(cause, /^(42P01|TableDoesNotExist)$/)) throw cause;
+    const advice = "start your worker first, with openCairn on this database and this schema";
+    throw new Error(`${tables.outbox} is missing: ${advice}`, { cause });
+  };
+  const senderOn = (query: Query): Sender => {
+    const explained: Query = (text, values) => query(text, values).catch(explain);
+    return senderTo(sinkOn(explained, tables, () => {}));
+  };
+  return {
+    ...senderOn(sql.outside),
+    within(tx) {
+      const query = sql.inForeign(tx);
+      if (isFencing && fenceOf(tx) === undefined) warnOnce("CAIRN_OUTSIDE_TRANSACTION", TOO_LATE);
+      return senderOn((text, values) => (isIdle(tx) ? Promise.reject(new Error(NOT_OPEN)) : query(text, values)));
+    },
+  };
+};
+
+/** Whether this is a client of `pg` outside a transaction. A hand-written BEGIN has no fence. */
+const isIdle = (tx: unknown): boolean => {
+  const client: { readyForQuery?: unknown; getTransactionStatus?(): unknown } = Object(tx);
+  return client.readyForQuery === true && client.getTransactionStatus?.() === "I";
+};
+
+const NOT_OPEN =
+  "the transaction has ended, or has not begun: await each send between BEGIN and COMMIT. To send without a transaction, leave out within()";
+
+const TOO_LATE =
+  "outboxOf() was called inside a transaction, so it can't refuse a send that comes after that transaction's rollback: call it once, where you create your ORM";

@@ -1,0 +1,46 @@
+/** The statements by which a process finds the rows that other programs have put into the outbox. */
+import type { ReadKeys } from "../../outbox/port.ts";
+import { warnOnce } from "../../warn.ts";
+import type { OnConnect } from "../sql/connection.ts";
+import { lastIn } from "./outbox-table.ts";
+import { HAS_STANDBY, type Sql } from "./sql.ts";
+import { isMissing, type Tables } from "./tables.ts";
+
+const MOST_ROWS = 1_000;
+const BESIDE_MS = 5_000;
+
+/** PostgreSQL can't read each escape of JSON. So such a row counts as having any key, as the rows beyond the limit do. */
+export const keysReaderOf = <Tx>({ database, outside }: Sql<Tx>, { outbox, outboxLock }: Tables): ReadKeys => {
+  const text = `select case count(*) when ${MOST_ROWS} then '[""]' else
+      json_agg(distinct case strpos(options::text, chr(92) || 'u') when 0 then options ->> 'key' else '' end)::text end as keys,
+      (select last_gtrid from ${outboxLock}) as last, ${HAS_STANDBY} as standby
+    from (select options from ${outbox} order by id limit (select ${MOST_ROWS})) as oldest`;
+  const closeLater: OnConnect = (connection) => void setTimeout(() => connection.close(), BESIDE_MS).unref();
+  return async (via) => {
+    // While a transaction holds a PGlite, nothing else can read it.
+    if (via === "beside" && database.isEmbedded) return { keys: [], lastGtrid: undefined };
+    const [row] = via === "pool" ? await outside(text) : ((await database.queryBeside?.(text, closeLater))?.rows ?? []);
+    if (row === undefined) throw new Error("the adapter hides its pool");
+    return { keys: JSON.parse(String(row.keys ?? "[]")), ...lastIn(row) };
+  };
+};
+
+/** The same for all pools that lead to this outbox, but not for a copy of the database. */
+export const placeOfOutbox = async <Tx>(sql: Sql<Tx>, { outbox }: Tables): Promise<string> => {
+  const [row] = await sql.outside("select current_database() || ' ' || pg_postmaster_start_time()::text as place");
+  return `${row?.place} ${outbox}`;
+};
+
+/** An outbox gets its owner from the first process that serves it. After that, only a row's age shows that none does. */
+export const warnOfUnservedRows = async <Tx>(sql: Sql<Tx>, { outbox, outboxLock }: Tables): Promise<void> => {
+  if (await isMissing(sql, outbox)) return;
+  const [row] = await sql.outside(
+    `select bool_or(set_aside is null and (created_at < now() - interval '1 minute' or not exists (select from ${outboxLock}))) as waits
+     from (select set_aside, created_at from ${outbox} order by id limit (select ${MOST_ROWS})) as oldest`,
+  );
+  if (!row?.waits) return;
+  warnOnce(
+    "CAIRN_UNSERVED_OUTBOX",
+    `Jobs are waiting in ${outbox}, and no process seems to hand them over: use openCairn, or give withPostgres the option outbox: true`,
+  );
+};

@@ -1,0 +1,146 @@
+// tags: slow
+/** How a worker finds the rows that other programs put into its outbox: by its poll, and before a call for a key. */
+import type pg from "pg";
+import { describe, expect, it, onTestFinished, vi } from "vitest";
+import { Cairn } from "../../../client/src/index.ts";
+import { outboxOf, tables, withPostgres } from "../../../client/src/postgres.ts";
+import { open, serviceFor, WAYS } from "./opening.ts";
+import { useApplications } from "./rig.ts";
+
+const newApp = await useApplications();
+
+/** No second recovery finds a row in place of the poll. */
+const onlyPoll = { recoverEverySeconds: 86_400 };
+
+/** Counts the polls on a new pool. So many of the first ones fail. */
+function pollsOn(pool: pg.Pool, failures = 0) {
+  const polls = { pool, count: 0 };
+  pool.on("connect", (client) => {
+    const query = client.query.bind(client) as (...given: unknown[]) => unknown;
+    const counted = (text: unknown, ...others: unknown[]) =>
+      String(text).startsWith("select coalesce(max(id), 0)") && polls.count++ < failures
+        ? query("select 1 / 0")
+        : query(text, ...others);
+    Object.assign(client, { query: counted });
+  });
+  return polls;
+}
+
+describe.each(WAYS)("%s", (way) => {
+  async function withoutPoll(config: pg.PoolConfig = {}) {
+    const [app, service] = await Promise.all([newApp(), serviceFor(way)]);
+    const openOne = () => open(app.newPool(config), { ...service, recoverEverySeconds: 0 });
+    const send = (key: string) => outboxOf(app.pool).send("jobs", "work", { key });
+    return { ...app, ...(await openOne()), openOne, send };
+  }
+
+  it("the poll finds a row, even after it has failed", async () => {
+    const [app, service] = await Promise.all([newApp(), serviceFor(way)]);
+    const polls = pollsOn(app.newPool(), 1);
+    const { bodies, errors } = await open(polls.pool, { ...service, ...onlyPoll });
+    await expect.poll(() => polls.count).toBeGreaterThan(0);
+    await outboxOf(app.pool).send("jobs", 1);
+
+    await expect.poll(bodies).toEqual([1]);
+    expect(errors).toEqual([]);
+  });
+
+  it("each call for a key first hands over that key's row", async () => {
+    const { db, jobs, send } = await withoutPoll();
+    const calls: [(key: string) => Promise<unknown>, unknown][] = [
+      [(key) => jobs.cancelJob(key), "cancelled"],
+      [async (key) => Boolean(await jobs.remove(key)), true],
+      [async (key) => (await jobs.find(key))?.state, "waiting"],
+      [async (key) => (await jobs.outcome(key, { waitSeconds: 0 })).state, "pending"],
+    ];
+    for (const [index, [call, result]] of calls.entries()) {
+      await send(`k${index}`);
+      // Nothing else hands over, and on a slow machine a call may not wait long enough.
+      await expect.poll(() => call(`k${index}`)).toBe(result);
+    }
+    await send("stays");
+    await jobs.find("another");
+    expect(await db.outbox()).toMatchObject({ waiting: 1 });
+    await send("\0");
+    expect(await jobs.cancelJob("\0")).toBe("cancelled");
+  });
+
+  it("a cancel finds a job whose row another process has taken, but not yet committed", async () => {
+    const { jobs, send, openOne } = await withoutPoll();
+    const { cairn, db } = await openOne();
+    const [reached, resumed] = [Promise.withResolvers<void>(), Promise.withResolvers<void>()];
+    const call = cairn.connection.call.bind(cairn.connection);
+    cairn.connection.call = async (method, path, options) => {
+      if (path.endsWith("/commit")) await Promise.all([reached.resolve(), resumed.promise]);
+      return call(method, path, options);
+    };
+    await send("k");
+    const flushing = db.flush();
+    await reached.promise;
+
+    expect(await jobs.cancelJob("k").finally(resumed.resolve)).toBe("cancelled");
+    await flushing;
+  });
+
+  it("a cancel works on a full pool, and never says none without having read the outbox", async () => {
+    const { pool, db, jobs } = await withoutPoll({ max: 1 });
+    expect(await db.transaction(() => jobs.cancelJob("k"))).toBe("none");
+
+    await pool.query("alter table cairn.cairn_outbox rename to hidden");
+    await expect(jobs.cancelJob("k")).rejects.toMatchObject({ retryable: true });
+    await jobs.send("work", { key: "k" });
+    expect(await jobs.cancelJob("k")).toBe("cancelled");
+  });
+
+  it.each([false, true])("a stop without time reports the outbox only if a row waits: %s", async (waits) => {
+    const { pool, db, errors } = await withoutPoll();
+    const send = () => db.transaction((tx) => db.within(tx.client).send("jobs", 1));
+    await send();
+    await db.flush();
+    const locker = await pool.connect();
+    onTestFinished(() => locker.release(true));
+    await locker.query("begin; lock cairn.cairn_outbox_lock");
+    if (waits) await send();
+    await db.stop({ withinMs: 0 });
+
+    expect(errors.join().includes("the outbox was not handed over")).toBe(waits);
+  });
+});
+
+it("a stopped client's poll passes to another, and only workers poll", async () => {
+  const [app, { service = "" }] = await Promise.all([newApp(), serviceFor("over HTTP")]);
+  const [never, first, second] = [pollsOn(app.newPool()), pollsOn(app.newPool()), pollsOn(app.newPool())];
+  await open(never.pool, { service, schema: "off", recoverEverySeconds: 0 });
+  await open(never.pool, { service, schema: "frozen", serverless: true });
+  const older = await withPostgres(new Cairn({ url: service }), never.pool, { schema: "older", outbox: true });
+  onTestFinished(() => older.stop());
+  const { cairn } = await open(first.pool, onlyPoll);
+  await expect.poll(() => first.count).toBeGreaterThan(1);
+  // While the clock stands still, the first client's poll never looks late.
+  const clock = vi.spyOn(performance, "now").mockReturnValue(0);
+  onTestFinished(() => clock.mockRestore());
+  await withPostgres(await app.embed(), second.pool, { schema: "cairn", outbox: true, ...onlyPoll });
+  await expect.poll(() => first.count).toBeGreaterThan(first.count + 1);
+  expect([never.count, second.count]).toEqual([0, 0]);
+
+  clock.mockRestore();
+  await cairn.stop();
+  await expect.poll(() => second.count).toBeGreaterThan(0);
+});
+
+it("an embedded db without the outbox warns of rows that no process hands over", async () => {
+  const { pool, embed } = await newApp();
+  await pool.query(
+    `${tables("cairn", { outbox: true })} insert into cairn.cairn_outbox_lock (store_id) values ('any')`,
+  );
+  const db = await withPostgres(await embed(), pool, { schema: "cairn", recoverEverySeconds: 0 });
+  const warn = vi.spyOn(process, "emitWarning").mockImplementation(() => {});
+  onTestFinished(() => warn.mockRestore());
+  await outboxOf(pool).send("jobs", 1);
+  await db.recover();
+  expect(warn.mock.calls).toEqual([]);
+
+  await pool.query("update cairn.cairn_outbox set created_at = now() - interval '2 minutes'");
+  await db.recover();
+  expect(warn.mock.calls).toMatchObject([[expect.any(String), { code: "CAIRN_UNSERVED_OUTBOX" }]]);
+});
