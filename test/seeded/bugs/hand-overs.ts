@@ -1,6 +1,6 @@
 import type { Bug } from "../bug.ts";
 
-/** Functions that share the outbox's hand-overs. */
+/** Functions that share the outbox's hand-overs, and the outbox that `openCairn` serves. */
 export const handOvers: readonly Bug[] = [
   {
     name: "sharing-collects-in-vain",
@@ -184,5 +184,54 @@ export const handOvers: readonly Bug[] = [
     file: "client/src/outbox/hand-over.ts",
     find: "held.isNew && ",
     replace: "false && ",
+  },
+  {
+    name: "open-embeds-second-store",
+    rule: "openCairn refuses to embed if the schema belongs to another store.",
+    file: "local/open.ts",
+    find: "await owner?.check(cairn);",
+    replace: "",
+  },
+  {
+    name: "open-sends-through-outbox",
+    rule: "tx.send uses a served outbox only if it is told to.",
+    file: "client/src/databases/postgres/participant.ts",
+    find: "...(options.outbox && {",
+    replace: "...(outbox && {",
+  },
+  {
+    name: "open-stops-given-cairn",
+    rule: "A failed start stops no Cairn that was passed in.",
+    file: "local/open.ts",
+    find: "if (cairn !== service) await",
+    replace: "await",
+  },
+  {
+    name: "open-poll-ends-after-error",
+    rule: "The poll of the outbox survives an error.",
+    file: "client/src/outbox/relay.ts",
+    find: "await pollOnce().catch(() => {});",
+    replace: "await pollOnce();",
+  },
+  {
+    name: "open-key-ignores-others-rows",
+    rule: "A call for a key hands over the rows of other processes.",
+    file: "client/src/outbox/others-rows.ts",
+    find: "ownRows.note([key]);",
+    replace: "",
+  },
+  {
+    name: "open-key-ignores-last-hand-over",
+    rule: "A call for a key commits the last hand-over of another process.",
+    file: "client/src/outbox/others-rows.ts",
+    find: "await relay.commit(found);",
+    replace: "",
+  },
+  {
+    name: "open-sender-lacks-fence",
+    rule: "outboxOf fences the ORM's own transactions.",
+    file: "client/src/databases/postgres/sender.ts",
+    find: "sql.database.fenceForeign?.(),",
+    replace: "undefined,",
   },
 ];
