@@ -2,6 +2,7 @@
 import { Cairn } from "../client/src/cairn.ts";
 import type { PgClient, PgPool } from "../client/src/databases/postgres/adapters/pg.ts";
 import { openParticipant, POSTGRES_OPTIONS, sqlOn } from "../client/src/databases/postgres/participant.ts";
+import { doStatementOf } from "../client/src/databases/postgres/tables.ts";
 import { type Database, type PostgresOptions, Transactions } from "../client/src/postgres.ts";
 import { warnOfUnknownOptions } from "../client/src/unknown-options.ts";
 import { tablesSql } from "../shared/store/postgres/schema.ts";
@@ -11,7 +12,7 @@ import { readOwner } from "./guest/owner.ts";
 import { refuseFunctions } from "./guest/platform.ts";
 import { schemaOf } from "./storage/postgres/connect.ts";
 
-/** The options of `openCairn`. With `service`, those for an embedded service have no effect. */
+/** The options of `openCairn`. With `service`, those for an embedded service have no effect, but `retryForMs` also applies to a URL. */
 export interface OpenOptions extends PostgresOptions, EmbedOptions {
   /**
    * The URL of a separate service, or a `Cairn` that you have made with options of your own. `undefined` is an error, so that a missing
@@ -78,10 +79,11 @@ export async function openCairn<Tx>(
   }
 }
 
-/** The SQL that creates the store's schema `<table>_service`, for your own migrations. Run it as one text, because its functions contain semicolons. */
+/** The SQL that creates the store's schema `<table>_service`, for your own migrations. It leaves an existing store alone. */
 export function storeTables(table = "cairn"): string {
   const schema = `"${schemaOf(table)}"`;
-  return `CREATE SCHEMA IF NOT EXISTS ${schema};\n${tablesSql(schema)}`;
+  const creation = `CREATE SCHEMA IF NOT EXISTS ${schema};\n${tablesSql(schema)}`;
+  return `${doStatementOf(`BEGIN IF to_regclass('${schema}.store') IS NULL THEN\n${creation}\nEND IF; END`)};`;
 }
 
 /** A URL that went astray would put this process's jobs into a store that no worker reads. */

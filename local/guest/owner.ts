@@ -25,7 +25,7 @@ export async function readOwner<Tx>(sql: Sql<Tx>, schema: string): Promise<Owner
   const refuseNewStore = (): never => {
     throw new Error(
       `the schema "${schema}" belongs to another Cairn store (${owners.join(", ")}), whose workers would never see the jobs of this process. ` +
-        "Pass the same service or table as your other processes do. If that store is gone for good, " +
+        "Pass the same service or table as your other processes do, or give a second store its own schema. If that store is gone for good, " +
         "open once with { service: await embedCairn(pool) }, and call db.adopt()",
     );
   };

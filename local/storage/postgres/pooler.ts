@@ -13,7 +13,8 @@ import { withinMs } from "../../within.ts";
 export const SHARED_POOL =
   "If your application uses the same pooler and role, its transactions can take all connections while they wait for Cairn, and then none commits. Connect the service directly, or give it its own role";
 
-export const OWN_POOL = "For that, give embedCairn a pool of its own: new pg.Pool({ connectionString: directUrl })";
+export const OWN_POOL =
+  "For that, give embedCairn a pool of its own: new pg.Pool({ connectionString: directUrl }). openCairn takes that pool as its option direct";
 
 /** A statement that waits in a pooler gets no answer, unless PgBouncer's `query_wait_timeout` ends it first. */
 export const mayWaitInPooler = ({ cause }: Pick<Outage, "cause">): boolean =>

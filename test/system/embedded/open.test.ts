@@ -119,6 +119,7 @@ it("starts on the tables of a migration, with the role of direct, and warns of t
   const app = await newApp();
   const options = { table: "my-jobs", createTables: false };
   await expect(open(app.pool, options)).rejects.toThrow('storeTables("my-jobs")');
+  for (const statement of storeTables("my-jobs").split(";")) await app.pool.query(statement);
   await app.pool.query(`${storeTables("my-jobs")} ${tables("cairn", { outbox: true })}
     create role modest login connection limit 12; grant usage on schema cairn, "my-jobs_service" to modest;
     grant select, insert, update, delete on all tables in schema cairn, "my-jobs_service" to modest;

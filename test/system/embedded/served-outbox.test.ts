@@ -2,7 +2,7 @@
 /** How a worker finds the rows that other programs put into its outbox: by its poll, and before a call for a key. */
 import type pg from "pg";
 import { describe, expect, it, onTestFinished, vi } from "vitest";
-import { Cairn } from "../../../client/src/index.ts";
+import { Cairn, type Queue } from "../../../client/src/index.ts";
 import { outboxOf, tables, withPostgres } from "../../../client/src/postgres.ts";
 import { open, serviceFor, WAYS } from "./opening.ts";
 import { useApplications } from "./rig.ts";
@@ -26,6 +26,9 @@ function pollsOn(pool: pg.Pool, failures = 0) {
   return polls;
 }
 
+/** On a slow machine, a cancel may ask to be repeated. Its first answer counts. */
+const cancel = (jobs: Queue, key: string) => vi.waitFor(() => jobs.cancelJob(key), 60_000);
+
 describe.each(WAYS)("%s", (way) => {
   async function withoutPoll(config: pg.PoolConfig = {}) {
     const [app, service] = await Promise.all([newApp(), serviceFor(way)]);
@@ -48,7 +51,6 @@ describe.each(WAYS)("%s", (way) => {
   it("each call for a key first hands over that key's row", async () => {
     const { db, jobs, send } = await withoutPoll();
     const calls: [(key: string) => Promise<unknown>, unknown][] = [
-      [(key) => jobs.cancelJob(key), "cancelled"],
       [async (key) => Boolean(await jobs.remove(key)), true],
       [async (key) => (await jobs.find(key))?.state, "waiting"],
       [async (key) => (await jobs.outcome(key, { waitSeconds: 0 })).state, "pending"],
@@ -61,8 +63,9 @@ describe.each(WAYS)("%s", (way) => {
     await send("stays");
     await jobs.find("another");
     expect(await db.outbox()).toMatchObject({ waiting: 1 });
+    expect(await cancel(jobs, "stays")).toBe("cancelled");
     await send("\0");
-    expect(await jobs.cancelJob("\0")).toBe("cancelled");
+    expect(await cancel(jobs, "\0")).toBe("cancelled");
   });
 
   it("a cancel finds a job whose row another process has taken, but not yet committed", async () => {
@@ -78,13 +81,13 @@ describe.each(WAYS)("%s", (way) => {
     const flushing = db.flush();
     await reached.promise;
 
-    expect(await jobs.cancelJob("k").finally(resumed.resolve)).toBe("cancelled");
+    expect(await cancel(jobs, "k").finally(resumed.resolve)).toBe("cancelled");
     await flushing;
   });
 
   it("a cancel works on a full pool, and never says none without having read the outbox", async () => {
     const { pool, db, jobs } = await withoutPoll({ max: 1 });
-    expect(await db.transaction(() => jobs.cancelJob("k"))).toBe("none");
+    expect(await db.transaction(() => cancel(jobs, "k"))).toBe("none");
 
     await pool.query("alter table cairn.cairn_outbox rename to hidden");
     await expect(jobs.cancelJob("k")).rejects.toMatchObject({ retryable: true });

@@ -133,9 +133,11 @@ const schemaOf = (schema: string): string => {
     `declare before name := current_schema(); begin if not exists (select from pg_namespace where nspname = ${literal(schema)}) then ` +
     `create schema ${quoted(schema)}; if current_schema() is distinct from before then raise using message = ${literal(refusal)}; ` +
     "end if; end if; end";
-  // Migration tools split their SQL at semicolons.
-  return `do ${literal(block).replaceAll(";", "\\x3B")}`;
+  return doStatementOf(block);
 };
+
+/** It has no semicolon, because migration tools split their SQL at those. */
+export const doStatementOf = (block: string): string => `do ${literal(block).replaceAll(";", "\\x3B")}`;
 
 const literal = (text: string): string => `E'${text.replace(/['\\]/g, "$&$&")}'`;
 

@@ -28,6 +28,7 @@ export class SqlDriver<Tx, Foreign> implements Driver<Tx> {
   readonly #alwaysWaits: boolean;
   #cleanAtMs = 0;
   #mayListAll = true;
+  #hasWoken = false;
   #loading: Promise<unknown> | undefined;
 
   constructor(participant: SqlParticipant<Tx, Foreign>, outboxWaitMs: number | undefined) {
@@ -90,7 +91,7 @@ export class SqlDriver<Tx, Foreign> implements Driver<Tx> {
       let waking = undefined as Promise<void> | undefined;
       const wake = (): Promise<void> | undefined => {
         // `stop` hands over itself, and has more time for that.
-        if (!coordinator.background.isStopped) waking ??= relay?.wake();
+        if (!coordinator.background.isStopped) waking ??= this.#lookAtOutbox();
         return waking;
       };
       await recover(this.#participant, wake).finally(wake);
@@ -101,7 +102,15 @@ export class SqlDriver<Tx, Foreign> implements Driver<Tx> {
   }
 
   async drain(withinMs: number): Promise<void> {
-    await this.relay?.drain(withinMs);
+    await this.relay?.finish(withinMs);
+  }
+
+  /** The first hand-over binds the outbox to the store. After that, one read is enough for an outbox that is polled anyway. */
+  #lookAtOutbox(): Promise<void> | undefined {
+    const { polledPlace, bypassesOutbox } = this.#participant;
+    if (this.#hasWoken && bypassesOutbox && polledPlace !== undefined) return this.relay?.poll();
+    this.#hasWoken = true;
+    return this.relay?.wake();
   }
 
   /** A limited token may list only the branches of its database, so it must ask the database for its id each time. */

@@ -47,7 +47,7 @@ export const batchByScope = (prisma: unknown): boolean => {
 };
 
 /** `prototype` is that of the connected driver adapter. A transaction may begin before it is known, since `outboxOf` is not awaited. */
-export const fenceForeign = async (prisma: unknown, prototype: object | Promise<object>): Promise<boolean> =>
+export const fenceForeign = async (prisma: unknown, prototype: Promise<object>): Promise<boolean> =>
   wrapOnce(fieldsOf<Prisma>(prisma)._originalClient ?? prisma, "$transaction", beginFenced) &&
   wrapOnce(await prototype, "startTransaction", startWithHandle);
 
