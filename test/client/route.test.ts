@@ -7,6 +7,7 @@ import { withPostgres } from "../../client/src/postgres.ts";
 import type { StartCairnOptions } from "../../local/index.ts";
 import { secret, startOrders, startReceiver } from "../api/push/support.ts";
 import { usePostgres } from "../support/postgres.ts";
+import { isFull } from "../support/suite/size.ts";
 import { callCairn, compileCache } from "../system/cli/cairn.ts";
 
 const postgres = usePostgres();
@@ -39,7 +40,7 @@ async function openShop(serve: (request: Request) => Promise<Response>, options:
   return { ...service, schema, db, orders, rows, work };
 }
 
-it.each(["handler", "batchHandler", "longHandler"])(
+it.each(["handler", "batchHandler", ...(isFull ? ["longHandler"] : [])])(
   "a route with db.%s commits each job once, although it is frozen after each response, and killed before and after its COMMIT",
   async (kind) => {
     let instance: ChildProcess | undefined;
@@ -116,11 +117,14 @@ it.each([
   await shop.orders.change({ maxDeliveries: 1 });
   await shop.orders.send("a");
   await shop.fails(/./);
+  // Otherwise the back-off would grow while the command starts.
+  await shop.change({ paused: true });
 
   expect((await callCairn(["queues"], { CAIRN_URL: shop.url })).out).toMatch(
     RegExp(`orders .*the route answered ${status}`),
   );
   route = routeHandler(shop.db.handler(shop.work), { secret });
+  await shop.change({ paused: false });
   await shop.emptied();
   expect(await shop.rows()).toEqual(["a"]);
   await shop.fails(/^$/);

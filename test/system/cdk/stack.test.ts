@@ -377,4 +377,5 @@ test("the outputs contain the API's URL and the table's name", () => {
   expect(referenced(outputs.ApiUrl?.Value)).toBe(resourcesOf(template, "AWS::ApiGatewayV2::Api")[0]?.[0]);
   expect(JSON.stringify(outputs.ApiUrl?.Value)).toMatch(/\{"Ref":"AWS::URLSuffix"\}\]\]\}$/);
   expect(outputs.TableName?.Value).toEqual({ Ref: tableId });
+  expect(JSON.stringify(outputs.DispatcherRoleArn?.Value)).toMatch(/PushDispatchRole.*"Arn"/);
 });
