@@ -94,6 +94,13 @@ export const postgres: readonly Bug[] = [
     replace: ", false)`",
   },
   {
+    name: "mark-number-reused-in-outer-transaction",
+    rule: "The number of a transaction's marks is used again only after a proof that its outer transaction has ended.",
+    file: "client/src/databases/postgres/sql.ts",
+    find: "if (isOver) open",
+    replace: "open",
+  },
+  {
     name: "pgstore-queries-share-limit",
     rule: "Two queries share a read only if they have the same limit.",
     file: "shared/store/postgres/reads.ts",

@@ -98,6 +98,7 @@ export class PostgresRecords<Tx> implements CommitRecords {
     if (!isOutermost) await marks.watch();
     const lookUp = async (): Promise<Decision | undefined> => {
       const decision = await (work.timers?.length ? this.#lookUpHolder(gtrid, id) : this.#lookUp(gtrid, id));
+      if (decision !== undefined) open.markNumber.release();
       // The client has not seen the outer transaction's COMMIT succeed.
       return isNested && row.standby && decision === "commit" ? this.decide(gtrid) : decision;
     };

@@ -17,8 +17,6 @@ const SHARED = "current_setting('cairn.marks', true)";
 /** Pgpool-II sends a statement with a volatile function, or with the documented prefix, to the primary, which alone has all marks. */
 const ON_PRIMARY = "random() as cairn_primary";
 
-let transactions = 0;
-
 /**
  * Shows what other code has done to a transaction. A mark is a setting that is local to the transaction, so PostgreSQL undoes it
  * with its savepoint. Mark 0 is set before other code can reach the connection: it is lost only when the transaction ends.
@@ -31,8 +29,8 @@ export class TransactionMarks implements Marks {
   readonly #mayDo: boolean;
   readonly #keepsOrder: boolean;
   /** Tells these marks from those of an earlier part of the same outer transaction. */
-  readonly #number = ++transactions;
-  readonly #value = `'${this.#number}'`;
+  readonly #number: number;
+  readonly #value: string;
   #count = 0;
   /** The number of marks whose sends have stopped waiting for them. */
   #overdue = 0;
@@ -44,7 +42,9 @@ export class TransactionMarks implements Marks {
   transactionId: string | undefined;
 
   /** `keepsOrder`: no later statement can overtake a mark that has not been awaited. */
-  constructor(query: Query, mayDo: boolean, keepsOrder: boolean) {
+  constructor(query: Query, mayDo: boolean, keepsOrder: boolean, number: number) {
+    this.#number = number;
+    this.#value = `'${number}'`;
     this.#keepsOrder = keepsOrder;
     this.#query = query;
     this.#mayDo = mayDo;

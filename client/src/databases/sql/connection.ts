@@ -26,6 +26,8 @@ export interface TakenConnection {
   readonly hasSavepointTimedOut?: boolean;
   /** @internal After this time, the driver gives up a statement without ending it. 0 is never. */
   readonly queryTimeoutMs?: number;
+  /** @internal A transaction has begun on it, and the server has confirmed that none is open any more. */
+  readonly hasEndedTransaction?: boolean;
   /** @internal The ORM has not ended the transaction, so the connection was closed. */
   readonly wasLeftOpen?: boolean;
   /** @internal Whether a COMMIT has succeeded since it was taken, although the wait for a synchronous standby was cancelled. */

@@ -111,6 +111,10 @@ export class Loan implements TakenConnection {
     return this.isReturned || (this.isLent && this.#client.readyForQuery === true && !this.isNative);
   }
 
+  get hasEndedTransaction(): boolean {
+    return this.#heard.hasBegun === true && this.#heard.isInTransaction === false;
+  }
+
   get hasSkippedStandby(): boolean {
     return this.#heard.hasSkippedStandby === true;
   }
