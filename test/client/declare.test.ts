@@ -163,7 +163,14 @@ it("sizes a batch of jobs with keys before its handler runs, and leaves other ba
   const sizesOf = async (hasKeys: boolean) => {
     const sizes: number[] = [];
     await queue.sendAll(Array.from({ length: 60 }, (_, body) => ({ body, ...(hasKeys && { key: `k${body}` }) })));
-    await using _ = db.consumeBatch(queue, (messages) => sizes.push(messages.length), quick);
+    await using _ = db.consumeBatch(
+      queue,
+      async (messages, tx) => {
+        sizes.push(messages.length);
+        for (const { body } of messages) await tx.send(`${queue.name}.dead-letters`, body);
+      },
+      quick,
+    );
     await expectEmpty();
     return sizes;
   };

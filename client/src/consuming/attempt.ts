@@ -69,7 +69,9 @@ export class Attempt {
     const { timeoutSeconds = declared && kind !== "long" ? DECLARED_TIMEOUT_SECONDS : undefined } = this.#rules;
     if (declared && (kind === "connected" || (kind === "long" && timeoutSeconds === undefined))) {
       const { seconds, text } = SLOW_CALLS[kind];
-      const warn = (): void => warnOnce("CAIRN_SLOW_HANDLER", `a handler of queue ${declared.queue} ${text}`);
+      const warn = (): void => {
+        if (!declared.signal.aborted) warnOnce("CAIRN_SLOW_HANDLER", `a handler of queue ${declared.queue} ${text}`);
+      };
       this.#after(seconds * 1_000 - this.#spentMs, warn);
     }
     if (timeoutSeconds !== undefined) {
