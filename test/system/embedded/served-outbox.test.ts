@@ -52,6 +52,8 @@ describe.each(WAYS)("%s", (way) => {
     const { db, jobs, send } = await withoutPoll();
     const calls: [(key: string) => Promise<unknown>, unknown][] = [
       [async (key) => Boolean(await jobs.remove(key)), true],
+      [async (key) => (await jobs.job(key))?.state, "waiting"],
+      [async (key) => (await jobs.retryJob(key)) || (await db.outbox()).waiting, 0],
       [async (key) => (await jobs.find(key))?.state, "waiting"],
       [async (key) => (await jobs.outcome(key, { waitSeconds: 0 })).state, "pending"],
     ];
