@@ -6,10 +6,12 @@
  * unless they were read after the message was sent. A pick list keeps its gaps for the searches that begin at its end.
  *
  * Each consumed message leaves a gap, too, so a backlog may have thousands. A list then leaves out the settled ones, which only a
- * slow enqueue can fill. Such an enqueue gives the delay index a new id before it answers, and then searches read all positions.
+ * slow enqueue can fill. Such an enqueue gives the delay index a new epoch before it answers, and then searches read all positions.
+ * The same holds for the gaps in the index's spans.
  */
+import { type Horizon, settledEndOf } from "./horizon.ts";
 import type { MessageBatch } from "./message-batch.ts";
-import { type Allocated, CLOCKS_DIFFER_MS, GAPS_SETTLE_MS } from "./quiet-list.ts";
+import { CLOCKS_DIFFER_MS } from "./quiet-list.ts";
 import type { Positions } from "./tenant-spans.ts";
 
 export interface Gaps {
@@ -19,10 +21,12 @@ export interface Gaps {
   readonly readAtMs: number;
   /** Whether the ranges leave out settled gaps. */
   readonly omitsSettled: boolean;
-  /** The id that the delay index had before the gaps were read. */
+  /** The epoch that the delay index had before the gaps were read. */
   readonly indexId: string | undefined;
-  /** The ends of earlier lists, which show how old a gap is. The next batch can't show that, because its enqueue may have stalled. */
-  readonly ends: readonly Allocated[];
+  /** The ends of earlier lists. */
+  readonly ends: Horizon;
+  /** They cover the spans with groups that the list has skipped. Such a span may end before the list does. */
+  readonly skipped: readonly Positions[];
 }
 
 /** The gaps up to the last of the batches that a query from `start` has found. */
@@ -46,30 +50,26 @@ const QUERY_POSITIONS = 8;
 
 /** The gaps before `end`, in few ranges. */
 export const compactGaps = (gaps: Gaps, end: number): Gaps => {
-  const clipped = gaps.ranges.filter(({ from }) => from < end).map(({ from, to }) => ({ from, to: Math.min(to, end) }));
-  const all = joinRanges(clipped, 0);
-  const settledEnd = settledEndOf(gaps);
+  const all = joinRanges(clip(gaps.ranges, end), 0);
+  const settledEnd = settledEndOf(gaps.ends, gaps.readAtMs);
   const young = all.filter(({ to }) => to > settledEnd);
   const hasManySettled = all.length - young.length > MAX_SETTLED;
-  let ranges = joinRanges(hasManySettled ? young : all, QUERY_POSITIONS);
+  return {
+    ...gaps,
+    ranges: fewRanges(hasManySettled ? young : all),
+    omitsSettled: gaps.omitsSettled || hasManySettled,
+    skipped: fewRanges(clip(gaps.skipped, end)),
+  };
+};
+
+const clip = (ranges: readonly Positions[], end: number): readonly Positions[] =>
+  ranges.filter(({ from }) => from < end).map(({ from, to }) => ({ from, to: Math.min(to, end) }));
+
+const fewRanges = (all: readonly Positions[]): readonly Positions[] => {
+  let ranges = joinRanges(all, QUERY_POSITIONS);
   for (let distance = QUERY_POSITIONS; ranges.length > MAX_RANGES; distance *= 2) ranges = joinRanges(ranges, distance);
-  return { ...gaps, ranges, omitsSettled: gaps.omitsSettled || hasManySettled };
+  return ranges;
 };
-
-/** Together, these cover the time in which a gap settles. */
-const MAX_ENDS = 6;
-const ENDS_APART_MS = 4_000;
-
-/** Adds the end of a new list, and removes the ends that are no longer needed. */
-export const withEnd = (gaps: Gaps, next: Allocated): Gaps => {
-  const settledEnd = settledEndOf(gaps);
-  const ends = gaps.ends.filter(({ end }) => end >= settledEnd);
-  const isNew = ends.every(({ end, atMs }) => end < next.end && atMs + ENDS_APART_MS <= next.atMs);
-  return { ...gaps, ends: [...ends, ...(isNew ? [next] : [])].slice(0, MAX_ENDS) };
-};
-
-const settledEndOf = ({ ends, readAtMs }: Gaps): number =>
-  Math.max(0, ...ends.filter(({ atMs }) => atMs + GAPS_SETTLE_MS <= readAtMs).map(({ end }) => end));
 
 /** Joins the ranges that are at most this far apart. */
 const joinRanges = (ranges: readonly Positions[], distance: number): readonly Positions[] => {

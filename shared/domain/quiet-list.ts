@@ -15,7 +15,7 @@ export interface Quiet {
   readonly untilMs: number;
   /** The positions of the batches with leased or held messages. */
   readonly watched: readonly number[];
-  /** Of the partition's delay index, if it has one. */
+  /** The epoch of the partition's delay index, if it has one. */
   readonly indexId: string | undefined;
   readonly maxDeliveries: number;
 }

@@ -7,13 +7,12 @@
  * | ----------------------------- | ------------------------------------------------------------------------------------- |
  * | delayed batches of any tenant | it ends when the first is due, or when a call ends a delay of its partition early     |
  * | jobs behind their key's retry | it ends with that retry, or after `KEY_RECHECK_MS`                                    |
- * | old positions without a batch | a slow enqueue cuts its positions out, and the span has an end in case that call dies |
+ * | settled gaps (`horizon.ts`)   | a slow enqueue cuts its positions out, and the span has an end in case that call dies |
  *
  * A span keeps no groups. A tenant's message has none but its key, and the record of that group holds back the key's next job.
  */
 import { KEY_RECHECK_MS, SPAN_MIN_BATCHES } from "./limits.ts";
 import type { MessageBatch } from "./message-batch.ts";
-import { GAPS_SETTLE_MS, MAX_QUIET_MS } from "./quiet-list.ts";
 
 export interface Positions {
   readonly from: number;
@@ -43,10 +42,6 @@ export const parseLimitedName = (name: string): Limited => {
 
 export const spanAt = (spans: readonly TenantSpan[], position: number): TenantSpan | undefined =>
   spans.find(({ from, to }) => from <= position && position < to);
-
-/** Until when a gap before a batch of this age may be skipped. 0 while an ordinary enqueue may still fill it. */
-export const gapUntilMs = (ageMs: number, nowMs: number): number =>
-  ageMs < GAPS_SETTLE_MS ? 0 : nowMs + Math.max(MAX_QUIET_MS, ageMs);
 
 /** Until when a job behind its key's retry may be skipped. Nothing tells the job's partition if an operator ends that retry early. */
 export const keyUntilMs = (retryAtMs: number, nowMs: number): number => Math.min(retryAtMs, nowMs + KEY_RECHECK_MS);

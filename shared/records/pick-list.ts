@@ -59,12 +59,13 @@ const listItem = (list: PickList): Item => ({
   ttl: ttlAfter(list.readAtMs),
 });
 
-const gapsItem = ({ ranges, readAtMs, omitsSettled, indexId, ends }: Gaps): Item => ({
+const gapsItem = ({ ranges, readAtMs, omitsSettled, indexId, ends, skipped }: Gaps): Item => ({
   r: ranges.map(({ from, to }) => [from, to]),
   at: readAtMs,
   ...(omitsSettled && { o: true }),
   ...(indexId !== undefined && { i: indexId }),
   e: ends.map(({ end, atMs }) => [end, atMs]),
+  ...(skipped.length > 0 && { s: skipped.map(({ from, to }) => [from, to]) }),
 });
 
 type Pairs = readonly (readonly [number, number])[];
@@ -75,6 +76,7 @@ const readGaps = (gaps: Item): Gaps => ({
   omitsSettled: gaps.o === true,
   indexId: "i" in gaps ? text(gaps, "i") : undefined,
   ends: (list(gaps, "e") as Pairs).map(([end, atMs]) => ({ end, atMs })),
+  skipped: "s" in gaps ? (list(gaps, "s") as Pairs).map(([from, to]) => ({ from, to })) : [],
 });
 
 /** In a list of version 0.6, any position may be a gap. A quiet one doesn't say when they were read. */
@@ -84,6 +86,7 @@ const unknownGaps = (item: Item): Gaps => ({
   omitsSettled: false,
   indexId: undefined,
   ends: [],
+  skipped: [],
 });
 
 const quietItem = ({ untilMs, watched, indexId, maxDeliveries }: Quiet): Item => ({

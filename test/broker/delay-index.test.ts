@@ -45,6 +45,8 @@ const spansOf = async (queue: Queue) =>
 /** Two of the reads are those of the settings. */
 const expectCheapSearch = async (queue: Queue): Promise<void> => {
   const call = table.call();
+  // A service has read the level before each call.
+  await call.level.recent(table.call());
   expect(await receive(queue, call)).toEqual([]);
   expect(call.store.receipt.rru).toBeLessThanOrEqual(5);
 };

@@ -176,12 +176,15 @@ describe("an empty position amid a flood", () => {
     await flood(queue, "a", 40, partition);
     const late = await lateBatch(queue, properties, partition);
     await flood(queue, "a", 40, partition);
-    table.wait(ms);
+    // An old batch behind the gap proves nothing, because its enqueue may have stalled before the gap was allocated.
+    table.wait(GAPS_SETTLE_MS);
     expect(await bodies(queue)).toEqual(["a"]);
+    table.wait(ms);
+    expect(await bodies(queue)).toEqual([]);
     return { queue, late };
   };
 
-  it("is read while it is young", async () => {
+  it("is read until 15 s after a search has first seen it", async () => {
     const { queue, late } = await overtaken(GAPS_SETTLE_MS - 1);
     await table.call().store.commit([putNewBatch(late)]);
     expect(await bodies(queue)).toEqual(["late"]);

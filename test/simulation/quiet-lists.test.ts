@@ -3,6 +3,7 @@ import { setTimeout as sleep } from "node:timers/promises";
 import { describe, expect, it } from "vitest";
 import { enqueueApart } from "../../bench/load/backlog.ts";
 import { loadLevel, raiseLevel } from "../../shared/broker/core/level.ts";
+import { GAPS_LEVEL } from "../../shared/domain/delay-index.ts";
 import { GAPS_SETTLE_MS, MAX_QUIET_MS } from "../../shared/domain/quiet-list.ts";
 import { pickListSk } from "../../shared/records/keys.ts";
 import type { Store } from "../../shared/store/port.ts";
@@ -25,7 +26,7 @@ const open = async (scheduler: Scheduler, hasLevel: boolean) => {
   const [c, consumer] = [clientOf(own.fetch), clientOf(other.fetch)];
   const withStore = async <T>(work: (store: Store) => Promise<T>) =>
     (await own.run((service) => work(service.openCall(() => 30_000).store)))?.answer;
-  if (hasLevel) await withStore((store) => raiseLevel({ store, now: Date.now }));
+  if (hasLevel) await withStore((store) => raiseLevel({ store, now: Date.now }, GAPS_LEVEL - 1));
   expectOk(await c.declare("q", { leaseSeconds: 3_600 }), 201);
   const stage = {
     c,
@@ -38,7 +39,7 @@ const open = async (scheduler: Scheduler, hasLevel: boolean) => {
     /** Queries that read more than the first few batches. */
     rescans: 0,
     isQuiet: () => world.table.rows().some((row) => row.sk === pickListSk && "q" in row.item),
-    /** Delays that alternate with consumed messages, which the delay index can't skip. */
+    /** Delays that alternate with consumed messages, which the delay index can't skip at this level. */
     fill: (count = BACKLOG) =>
       withStore((store) => enqueueApart(store, "q", 2 * count, (i) => (i % 2 ? "consumed" : { delaySeconds: 40_000 }))),
     async send(body: string, more: Partial<MessageInput> = {}) {
@@ -173,7 +174,6 @@ describe("a message before the end of a quiet list is found within 5 s", () => {
       "a delay in a span of the delay index",
       async ({ withStore, send }) => {
         await send("wanted", { delaySeconds: DUE_SECONDS });
-        // Two spans, because an index without a valid one is replaced, which also ends the quiet.
         await withStore((store) =>
           enqueueApart(store, "q", 50, (i) => (i === 25 ? "consumed" : { delaySeconds: 900 })),
         );

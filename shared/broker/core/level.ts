@@ -1,9 +1,10 @@
-import { LOWEST_LEVEL, levelTooLow, NEWEST_LEVEL, UnknownLevel } from "../../domain/level.ts";
+import { FIRST_VERSIONS, LOWEST_LEVEL, levelTooLow, NEWEST_LEVEL, UnknownLevel } from "../../domain/level.ts";
 import { SETTINGS_CACHE_MS } from "../../domain/limits.ts";
 import type { Refusal } from "../../domain/refusal.ts";
 import { levelKey } from "../../records/keys.ts";
 import { putLevel, readLevel } from "../../records/level.ts";
 import type { Store } from "../../store/port.ts";
+import { logWarning } from "../../telemetry/log.ts";
 
 /** Not taken from `Context`, which has the level. */
 type StoreContext = { readonly store: Store; readonly now: () => number };
@@ -13,10 +14,24 @@ export class StoreLevel {
   readonly #risesWithUse: boolean;
   #level = LOWEST_LEVEL;
   #readAtMs = Number.NEGATIVE_INFINITY;
+  #hasSuggested = false;
 
   /** `risesWithUse`: only this process serves the store, so no older code can be running. */
   constructor(risesWithUse: boolean) {
     this.#risesWithUse = risesWithUse;
+  }
+
+  /** The level that was read last. */
+  get cached(): number {
+    return this.#level;
+  }
+
+  /** Call if an optimization would save much, but is off. A process logs only its first suggestion. */
+  suggest(level: number, problem: string, queue: string): void {
+    if (this.#hasSuggested) return;
+    this.#hasSuggested = true;
+    const remedy = `run \`cairn store upgrade\` once no version before ${FIRST_VERSIONS[level]} uses it`;
+    logWarning(`${problem}, because the store has level ${this.#level} instead of ${level}: ${remedy}`, { queue });
   }
 
   /** The level of at most 30 s ago. An optimization that needs a level asks this, and keeps its old way below it. */

@@ -62,8 +62,8 @@ export const retries: readonly Bug[] = [
     name: "retry-end-keeps-index",
     rule: "A message whose delay was ended is not skipped.",
     file: "shared/broker/queues/settle/end-delays.ts",
-    find: "[emptyDelayIndex(context, batch.key)]",
-    replace: "[emptyDelayIndex(context, batch.key)].slice(1)",
+    find: "[voidSpan(context, batch.key)]",
+    replace: "[voidSpan(context, batch.key)].slice(1)",
   },
   {
     name: "retry-purge-keeps-index",

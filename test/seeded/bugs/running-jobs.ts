@@ -76,7 +76,7 @@ export const runningJobs: readonly Bug[] = [
     name: "cancel-leaves-delay-index",
     rule: "The cancel of a delayed job empties the delay index.",
     file: "shared/broker/queues/settle/cancel.ts",
-    find: "[emptyDelayIndex(context, batch.key)]",
+    find: "[voidSpan(context, batch.key)]",
     replace: "[]",
   },
   {

@@ -12,14 +12,14 @@ export const waits: readonly Bug[] = [
   {
     name: "span-covers-young-gap",
     rule: "A span covers no position that an ordinary enqueue may still fill.",
-    file: "shared/domain/tenant-spans.ts",
-    find: "ageMs < GAPS_SETTLE_MS",
-    replace: "ageMs < 0",
+    file: "shared/broker/core/tenant-index.ts",
+    find: "key.position > settledEnd",
+    replace: "this.#beganAtMs - createdAtMs < 15_000",
   },
   {
     name: "span-covers-gap-for-ever",
     rule: "A span with a gap ends, in case a slow enqueue has died.",
-    file: "shared/domain/tenant-spans.ts",
+    file: "shared/domain/horizon.ts",
     find: "Math.max(MAX_QUIET_MS, ageMs)",
     replace: "Number.POSITIVE_INFINITY",
   },

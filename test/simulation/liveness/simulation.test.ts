@@ -16,12 +16,16 @@ const kinds: Readonly<Record<string, Kind>> = {
   "only priorities": { priorities: 3 },
   "tenants and priorities": { tenants: true, priorities: 2 },
   push: { tenants: true, priorities: 2, isPushed: true },
+  "reminders alone": { priorities: 2, hasReminders: true },
+  "reminders of tenants": { tenants: true, hasReminders: true },
+  "reminders that are pushed": { priorities: 2, isPushed: true, hasReminders: true },
 };
 
 describe("a job that may run starts in time, no job passes its key's retry, and limits hold", () => {
   it.for(Object.entries(kinds))("with %s", async ([name, kind]) => {
     const missing = new Set([
-      ...(kind.tenants ? ["a job could run behind a blocked flood"] : []),
+      ...(kind.hasReminders ? ["a span had gaps"] : []),
+      ...(kind.tenants && !kind.hasReminders ? ["a job could run behind a blocked flood"] : []),
       "a key's next job was in another partition than its retry",
     ]);
     for (let seed = FIRST; seed <= (missing.size > 0 ? LAST_SPARE : LAST); seed++) {

@@ -12,7 +12,8 @@ export const SENDING_MS = 60_000;
 /** A tenant always names the same limit. The others have that of the queue. */
 export const OWN_LIMITS: Readonly<Record<string, number>> = { "flood-0": 1, "flood-1": 2, "owner-0": 1 };
 
-export const planSends = (chance: Chance): readonly Send[] => [floods, bursts, updates].flatMap((plan) => plan(chance));
+export const planSends = (chance: Chance, hasReminders = false): readonly Send[] =>
+  [hasReminders ? reminders : floods, bursts, updates].flatMap((plan) => plan(chance));
 
 const times = <T>(count: number, make: (i: number) => T): T[] => Array.from({ length: count }, (_, i) => make(i));
 
@@ -39,6 +40,16 @@ const floods = (chance: Chance): readonly Send[] =>
       })),
     }));
   }).flat();
+
+/** Delayed jobs with keys. Each has a short job beside it, which leaves a gap. */
+const reminders = (chance: Chance): readonly Send[] =>
+  times(200, (i) => ({
+    atMs: chance.whole(0, SENDING_MS),
+    messages: [
+      { body: "flaky", key: `reminder ${i}`, delaySeconds: chance.whole(40, 400), ...of(`user-${i % 20}`) },
+      { body: "short", ...of(`user-${i % 20}`) },
+    ],
+  }));
 
 /** Many small tenants at once, some of which reach their limits, and a few jobs without a tenant. */
 const bursts = (chance: Chance): readonly Send[] =>

@@ -9,12 +9,16 @@ export interface Backlog {
   readonly positions: number;
   readonly propertiesOf: PropertiesOf;
   readonly settings?: Partial<QueueSettings>;
+  /** Spans grow over the positions of slow sends. Some messages of the groups are delayed, too, and consumers crash. */
+  readonly hasReminders?: true;
   /** Whether this pick list or delay index shows that searches take the shortcut. */
   readonly isShownBy?: (item: Item) => boolean;
 }
 
 const delayed = { delaySeconds: 40_000 };
 const MANY = MANY_PASSED + 10;
+
+const reminder: PropertiesOf = (i) => (i % 2 === 0 ? { ...delayed, group: `reminder ${i}` } : "consumed");
 
 const isLongList = ({ n }: Item): boolean => Number(n) >= MANY_PASSED;
 const hasSpans = ({ s }: Item): boolean => Array.isArray(s) && s.length > 0;
@@ -30,13 +34,20 @@ export const backlogs: Readonly<Record<string, Backlog>> = {
   },
   "a quiet list with many gaps": {
     positions: 2 * MANY,
-    propertiesOf: (i) => (i % 2 === 0 ? delayed : "consumed"),
+    propertiesOf: (i) => (i % 2 === 0 ? { group: "busy" } : "consumed"),
     isShownBy: (item) => "q" in item,
   },
   "spans of delays": {
     positions: 4 * SPAN_MIN_BATCHES,
     propertiesOf: (i) => ({ ...delayed, group: `delayed ${i % 3}` }),
     isShownBy: hasSpans,
+  },
+  "spans with gaps": { positions: 40, propertiesOf: reminder, hasReminders: true, isShownBy: hasSpans },
+  "a list that skips spans with gaps": {
+    positions: 40 + MANY,
+    propertiesOf: (i) => (i < 40 ? reminder(i) : { group: "reminder 0" }),
+    hasReminders: true,
+    isShownBy: (item) => isLongList(item) && hasSpans(item.ga as Item),
   },
   "spans of a tenant": {
     positions: 4 * SPAN_MIN_BATCHES,

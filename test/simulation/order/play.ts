@@ -1,5 +1,5 @@
 /**
- * One run. Senders await each send to their group, while other messages join the backlog. No call fails, but some are slow. When a
+ * One run. Senders await each send to their group, while other messages join the backlog. No send fails, but some calls are slow. When a
  * message is delivered, each message of its group whose send was answered before its own began must have been handled.
  */
 import { setTimeout as sleep } from "node:timers/promises";
@@ -8,7 +8,7 @@ import { GAPS_SETTLE_MS } from "../../../shared/domain/quiet-list.ts";
 import { delayIndexSk, pickListSk } from "../../../shared/records/keys.ts";
 import { expectOk } from "../../support/steps/moves.ts";
 import type { Chance } from "../history/random.ts";
-import { isWrite } from "../scheduler/faults.ts";
+import { faults, isWrite } from "../scheduler/faults.ts";
 import { answered, newFleet } from "../scheduler/fleet.ts";
 import { newWorld } from "../scheduler/process.ts";
 import type { Scheduler, Step, Strategy } from "../scheduler/scheduler.ts";
@@ -33,7 +33,9 @@ export const play = async (backlog: Backlog, scheduler: Scheduler, chance: Chanc
   const send = async (group: string) => {
     const body = `message ${earlier.size} of ${group}`;
     const xid = `1.${(0x1000 + earlier.size).toString(16)}.01`;
-    const messages = [{ body, group }];
+    const messages = [
+      { body, group, ...(backlog.hasReminders && chance.isOneIn(4) && { delaySeconds: chance.whole(1, 40) }) },
+    ];
     earlier.set(
       body,
       stored.flatMap((one) => (one.group === group ? one.body : [])),
@@ -50,8 +52,8 @@ export const play = async (backlog: Backlog, scheduler: Scheduler, chance: Chanc
     }
   };
   const joinBacklog = async () => {
-    for (let left = 15; left > 0; left--) {
-      await sleep(chance.whole(0, 2_000));
+    for (let left = backlog.hasReminders ? 100 : 15; left > 0; left--) {
+      await sleep(chance.whole(0, backlog.hasReminders ? 600 : 2_000));
       await c.enqueue("q", [{ body: "waits", delaySeconds: 40_000 }]);
     }
   };
@@ -77,12 +79,12 @@ export const play = async (backlog: Backlog, scheduler: Scheduler, chance: Chanc
   };
 
   await any().raiseLevel();
-  const settings = { leaseSeconds: 3_600, maxPerGroup: 5, ...backlog.settings };
+  const settings = { leaseSeconds: backlog.hasReminders ? 30 : 3_600, maxPerGroup: 5, ...backlog.settings };
   expectOk(await c.call("PUT", "/queues/q", { body: settings }), 201);
   await any().run((service) =>
     enqueueApart(service.openCall(() => 30_000).store, "q", backlog.positions, backlog.propertiesOf),
   );
-  scheduler.strategy = slowCalls(scheduler, chance);
+  scheduler.strategy = slowCalls(backlog, scheduler, chance);
   const consumers = Array.from({ length: chance.whole(1, 3) }, (_, i) =>
     repeat(`consumer ${i}`, 0, () => isOver, consume),
   );
@@ -99,9 +101,9 @@ export const play = async (backlog: Backlog, scheduler: Scheduler, chance: Chanc
 };
 
 /** Some writes of senders take so long that their gaps count as settled. Consumers pause between the pages of a search. */
-const slowCalls = (scheduler: Scheduler, chance: Chance): Strategy => {
+const slowCalls = ({ hasReminders }: Backlog, scheduler: Scheduler, chance: Chance): Strategy => {
   const dueAtMs = new WeakMap<Step, number>();
-  const longestMs = chance.of([3_000, 3 * GAPS_SETTLE_MS]);
+  const longestMs = hasReminders ? 3 * GAPS_SETTLE_MS : chance.of([3_000, 3 * GAPS_SETTLE_MS]);
   const pauseMs = (step: Step): number => {
     if (step.actor !== "sender")
       return chance.isOneIn(step.operation === "Query" ? 4 : 20) ? chance.whole(1, 1_000) : 0;
@@ -114,6 +116,12 @@ const slowCalls = (scheduler: Scheduler, chance: Chance): Strategy => {
       if (ms > 0) scheduler.after(ms, () => {});
     }
     const step = ready.find((one) => (dueAtMs.get(one) ?? 0) <= scheduler.nowMs);
-    return step && { step };
+    const crashes = hasReminders && step?.actor.startsWith("consumer") && isWrite(step) && chance.isOneIn(40);
+    return (
+      step && {
+        step,
+        fault: crashes ? faults[chance.of(["stopped before it", "stopped after it"] as const)] : undefined,
+      }
+    );
   };
 };

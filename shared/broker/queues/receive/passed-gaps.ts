@@ -1,9 +1,11 @@
 /**
  * The gaps that one walk through a partition has passed, including those of the pick list on which it relies. Before a message of a
  * group is leased or listed, this looks in them for an earlier message of that group. One look serves all batches that the walk had
- * found before it. Rules: `shared/domain/gaps.ts`.
+ * found before it. It also looks where the list has skipped spans that the delay index no longer has.
+ * Rules: `shared/domain/gaps.ts`.
  */
-import { compactGaps, type Gaps, mayHideEarlier, withEnd } from "../../../domain/gaps.ts";
+import { compactGaps, type Gaps, mayHideEarlier } from "../../../domain/gaps.ts";
+import { withEnd } from "../../../domain/horizon.ts";
 import type { MessageBatch } from "../../../domain/message-batch.ts";
 import type { PickList } from "../../../domain/pick-list.ts";
 import type { Allocated } from "../../../domain/quiet-list.ts";
@@ -11,6 +13,18 @@ import type { BatchPage, PartitionReader } from "../../core/partition-reader.ts"
 import { headOf } from "./listed-groups.ts";
 
 type Page = Pick<BatchPage, "batches" | "gaps">;
+
+/** The batches that a look has found, and the reader whose spans it has left out. */
+interface Look {
+  readonly batches: readonly MessageBatch[];
+  readonly reader?: PartitionReader;
+}
+
+/** For gaps that were read in different epochs. No index has it. */
+const MIXED_EPOCHS = "mixed";
+
+/** A walk compacts its ranges when it has so many, because doing that only at the end of a backlog would block the event loop. */
+const MANY_RANGES = 2_000;
 
 export class PassedGaps {
   readonly reader: PartitionReader;
@@ -24,8 +38,9 @@ export class PassedGaps {
   /** All positions before it are known to be allocated. */
   #end = 0;
   /** What the last look has found here and in the earlier partitions. It serves the batches before `#lookedEnd`. */
-  readonly #looks = new Map<PassedGaps, Promise<readonly MessageBatch[]>>();
+  readonly #looks = new Map<PassedGaps, Promise<Look>>();
   #lookedEnd = 0;
+  #skippedLook: Promise<Look> | undefined;
 
   /** `latest`: the partition's list, which knows how old the positions are. */
   constructor(reader: PartitionReader, latest: PickList | undefined, earlier: readonly PassedGaps[], nowMs: number) {
@@ -35,13 +50,19 @@ export class PassedGaps {
     // A quiet list keeps its gaps for minutes, so all of them should count as settled.
     const allocated = latest?.allocated;
     if (allocated !== undefined && !ends.some(({ end }) => end === allocated.end)) ends.push(allocated);
-    this.#gaps = { ranges: [], readAtMs: nowMs, omitsSettled: false, indexId: reader.indexId, ends };
+    this.#gaps = { ranges: [], readAtMs: nowMs, omitsSettled: false, indexId: reader.indexId, ends, skipped: [] };
   }
 
   /** Call if the walk takes the list's picks, or doesn't read all positions before its end. */
   relyOn(list: PickList): void {
-    const readAtMs = Math.min(list.gaps.readAtMs, this.#gaps.readAtMs);
-    this.#gaps = { ...list.gaps, readAtMs, ranges: [...list.gaps.ranges, ...this.#gaps.ranges] };
+    const own = this.#gaps;
+    this.#gaps = {
+      ...list.gaps,
+      ranges: [...list.gaps.ranges, ...own.ranges],
+      readAtMs: Math.min(list.gaps.readAtMs, own.readAtMs),
+      omitsSettled: list.gaps.omitsSettled || own.omitsSettled,
+      indexId: list.gaps.indexId === own.indexId ? own.indexId : MIXED_EPOCHS,
+    };
     this.#list = list;
     this.#end = Math.max(this.#end, list.end);
   }
@@ -51,12 +72,13 @@ export class PassedGaps {
     this.#jumpedTo = position;
   }
 
-  /** For the few oldest batches. They come from one short query, so a look would only repeat it. */
+  /** For the few oldest batches. They come from one short query, so a look would only repeat it, unless that has skipped gaps. */
   noteFront(page: Page): void {
     this.#gaps = { ...this.#gaps, readAtMs: this.reader.beganAtMs };
     this.note(page);
+    if (this.reader.skipsGaps) return;
     this.#lookedEnd = this.#end;
-    this.#looks.set(this, Promise.resolve([]));
+    this.#looks.set(this, Promise.resolve({ batches: [] }));
   }
 
   note(page: Page): void {
@@ -67,6 +89,7 @@ export class PassedGaps {
   /** For a page that only a series has read. */
   noteAhead({ batches, gaps }: Page): void {
     this.#gaps = { ...this.#gaps, ranges: [...this.#gaps.ranges, ...gaps] };
+    if (this.#gaps.ranges.length > MANY_RANGES) this.#gaps = compactGaps(this.#gaps, Number.POSITIVE_INFINITY);
     this.#end = Math.max(this.#end, ...batches.map(({ key }) => key.position + 1));
   }
 
@@ -80,45 +103,69 @@ export class PassedGaps {
       taken.includes(position) || (position < Math.min(...taken) && this.#met.has(position));
     const isMissed = ({ key: { partition, position } }: MessageBatch): boolean =>
       partition !== key.partition || (position < key.position && !isKnown(position));
-    const found = await Promise.all([...this.#looksFor(batch), series.length === 0 ? this.#readJumped(group) : []]);
-    return found.flat().some((one) => one.group === group && isMissed(one));
+    const looks = await Promise.all([
+      ...this.#looksFor(batch),
+      ...(series.length === 0 ? this.#readJumped(group) : []),
+    ]);
+    if (looks.some(({ batches }) => batches.some((one) => one.group === group && isMissed(one)))) return true;
+    // The earlier message may be delayed, and in a span that is newer than the walk.
+    const readers = new Set(looks.flatMap(({ reader }) => reader ?? []));
+    return (await Promise.all([...readers].map((reader) => reader.holdsBack(batch)))).includes(true);
   }
 
   /** The gaps that a new list keeps. */
   forList(allocated: Allocated): Gaps {
-    // The search may have replaced the index, which succeeds only if no slow enqueue has come since the search began.
-    const { indexId } = this.#list === undefined ? this.reader : this.#gaps;
-    return withEnd(compactGaps({ ...this.#gaps, indexId }, allocated.end), allocated);
+    const skipped = [...this.#gaps.skipped, ...this.reader.spansWithGroups];
+    const gaps = compactGaps({ ...this.#withSpans(), skipped }, allocated.end);
+    return { ...gaps, ends: withEnd(gaps.ends, allocated, gaps.readAtMs) };
   }
 
-  #looksFor({ key: { position }, createdAtMs }: MessageBatch): readonly Promise<readonly MessageBatch[]>[] {
+  /** The gaps in spans are settled, and they count as read when the index was. */
+  #withSpans(): Gaps {
+    if (!this.reader.skipsGaps) return this.#gaps;
+    return { ...this.#gaps, omitsSettled: true, readAtMs: Math.min(this.#gaps.readAtMs, this.reader.beganAtMs) };
+  }
+
+  #looksFor({ key: { position }, createdAtMs }: MessageBatch): readonly Promise<Look>[] {
     if (position >= this.#lookedEnd) {
       this.#looks.clear();
       this.#lookedEnd = this.#end;
     }
     // The maker of the list has looked for its picks, but only in this partition.
     const isPick = this.#list?.picks.some((pick) => pick.batch === position) === true;
-    const doubtful = [...this.#earlier, ...(isPick ? [] : [this])].filter((one) =>
-      mayHideEarlier(one.#gaps, createdAtMs),
-    );
-    return doubtful.map((one) => {
+    const passed = [...this.#earlier, ...(isPick ? [] : [this])];
+    const doubtful = passed.filter((one) => mayHideEarlier(one.#withSpans(), createdAtMs));
+    const inGaps = doubtful.map((one) => {
       const look = this.#looks.get(one) ?? one.#readGaps(one === this ? this.#end : Number.MAX_SAFE_INTEGER);
       this.#looks.set(one, look);
       return look;
     });
+    return [...inGaps, ...passed.flatMap((one) => one.#readSkipped())];
   }
 
-  async #readGaps(end: number): Promise<readonly MessageBatch[]> {
-    const { ranges, omitsSettled, indexId } = compactGaps(this.#gaps, end);
-    const [found, currentId] = await Promise.all([
-      this.reader.batchesIn(ranges),
-      omitsSettled ? this.reader.loadIndexId() : indexId,
+  async #readGaps(end: number): Promise<Look> {
+    const { ranges, omitsSettled, indexId } = compactGaps(this.#withSpans(), end);
+    const [found, current] = await Promise.all([
+      lookIn(this.reader, ranges),
+      omitsSettled ? this.reader.reload() : undefined,
     ]);
-    return currentId === indexId ? found : this.reader.batchesIn([{ from: 0, to: end }]);
+    return current === undefined || current.indexId === indexId ? found : lookIn(current, [{ from: 0, to: end }]);
+  }
+
+  /** This reads nothing as long as spans cover those positions. */
+  #readSkipped(): readonly Promise<Look>[] {
+    if (this.#gaps.skipped.length === 0) return [];
+    this.#skippedLook ??= lookIn(this.reader, this.#gaps.skipped);
+    return [this.#skippedLook];
   }
 
   /** A slow enqueue may have stored a message before the one that was delivered last. If the list has seen it, it is in no gap. */
-  #readJumped(group: string): Promise<readonly MessageBatch[]> {
-    return this.reader.batchesIn([{ from: headOf(this.#list, group), to: this.#jumpedTo }]);
+  #readJumped(group: string): readonly Promise<Look>[] {
+    return this.#jumpedTo === 0 ? [] : [lookIn(this.reader, [{ from: headOf(this.#list, group), to: this.#jumpedTo }])];
   }
 }
+
+const lookIn = async (reader: PartitionReader, ranges: Gaps["ranges"]): Promise<Look> => ({
+  batches: await reader.batchesIn(ranges),
+  reader,
+});

@@ -5,7 +5,7 @@ import { readBatch } from "../../../records/batch.ts";
 import { retryOnConflict } from "../../../store/port.ts";
 import { MAX_BATCH_WAIT_MS } from "../../core/batches.ts";
 import type { Context } from "../../core/context.ts";
-import { emptyDelayIndex, sharingDelayIndex } from "../../core/early-delays.ts";
+import { sharingDelayIndex, voidSpan } from "../../core/early-delays.ts";
 import { mapConcurrently } from "../../core/lists.ts";
 import { announceReturned } from "../../core/returned.ts";
 import { statesNow } from "../../core/sessions.ts";
@@ -40,7 +40,7 @@ const endInBatch = (context: Context, queue: Queue, selected: Selected): Promise
     const states = await statesNow(context, queue, batch);
     const delayed = indexesAsListed(selected, batch).filter((index) => states[index] === "delayed");
     if (delayed.length === 0) return 0;
-    const extraWrites = [emptyDelayIndex(context, batch.key)];
+    const extraWrites = [voidSpan(context, batch.key)];
     const result = await writeSettled(context, queue, batch, endDelay(batch, delayed), { extraWrites });
     if (result.done) return delayed.length;
     if (result.found === undefined) return 0;
