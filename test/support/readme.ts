@@ -9,12 +9,13 @@ export function programsOf(
 ): Record<"printed" | "onPostgres" | "whole" | "output" | "setup" | "shop", string> {
   const all = (wanted: string) =>
     blocks(markdown).flatMap(({ language, lines }) => (language === wanted ? [lines] : []));
-  const printed = all("js")[0]?.join("\n") ?? "";
-  const whole = all("diff").reduce(changed, printed);
-  const [imports, start = "", ...steps] = whole.split("\n\n");
-  const isSetup = (line: string): boolean => line.startsWith("await ");
+  const printed = (all("js")[0] ?? all("ts")[0])?.join("\n") ?? "";
+  const whole = all("diff").reduce(changed, printed).replace('"http://127.0.0.1:8080"', "process.env.CAIRN_URL");
+  const asJavaScript = whole.replaceAll(/queue<.*?>/g, "queue");
+  const [imports, start = "", ...steps] = asJavaScript.split("\n\n");
+  const withoutSetup = start.replaceAll(/^await .*|\.declare\(\)/gm, "");
   const closing = [...whole.matchAll(/^await (\w+)\.(?:stop|end)\(\);$/gm)].flatMap(([line, name]) =>
-    start.includes(`const ${name} `) ? [line] : [],
+    new RegExp(`const (\\{ )?${name}\\b`).test(start) ? [line] : [],
   );
 
   return {
@@ -22,13 +23,13 @@ export function programsOf(
     printed,
     /** After the first change, which brings a real PostgreSQL. */
     onPostgres: changed(printed, all("diff")[0] ?? []),
-    /** After all changes: on a real PostgreSQL, and on the service at `CAIRN_URL`. So are `setup` and `shop`. */
+    /** After all changes: on a real PostgreSQL, and on the service at `CAIRN_URL`. So are `setup` and `shop`, which are JavaScript. */
     whole,
     output: `${all("text")[0]?.join("\n")}\n`,
     /** Creates the table and the queues, and ends. */
     setup: [imports, start, ...closing].join("\n\n"),
     /** Places an order, and keeps consuming. It leaves the receipts on their queue. */
-    shop: [imports, ...start.split("\n").filter((line) => !isSetup(line)), ...steps.slice(0, -1)].join("\n"),
+    shop: [imports, withoutSetup, ...steps.slice(0, -1)].join("\n"),
   };
 }
 

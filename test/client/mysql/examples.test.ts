@@ -42,9 +42,9 @@ describe.each(flavours.slice(-1))("%s", (flavour) => {
   it("each example of docs/guides/mysql.md prints what is below it, and ends on its own", async () => {
     expect.hasAssertions();
     const all = blocks(page("docs/guides/mysql.md"));
-    for (const [i, { language, lines }] of all.entries()) {
-      if (language !== "js") continue;
-      const flags = ["--conditions=cairn-source", "--input-type=module", "--eval", lines.join("\n")];
+    for (const [i, { lines }] of all.entries()) {
+      if (!lines[0]?.startsWith("import ")) continue;
+      const flags = ["--conditions=cairn-source", "--input-type=module-typescript", "--eval", lines.join("\n")];
       const output = await promisify(execFile)(process.execPath, flags);
 
       expect(output).toEqual({ stdout: `${all[i + 1]?.lines.join("\n")}\n`, stderr: "" });

@@ -9,7 +9,7 @@ import { readme } from "../../support/readme.ts";
 const run = promisify(execFile);
 
 it("the README prints the program that `npm run first` runs", () => {
-  expect(`${readme.printed}\n`).toBe(page("examples/first.mjs"));
+  expect(`${readme.printed}\n`).toBe(page("examples/first.ts"));
 });
 
 it("`npm run first` prints the README's receipt", async () => {
@@ -20,7 +20,12 @@ it("`npm run first` prints the README's receipt", async () => {
 
 it("the program prints nothing else, and leaves no timer that would delay its end", async () => {
   const timers = 'console.log(process.getActiveResourcesInfo().filter((kind) => kind === "Timeout"));';
-  const args = ["--conditions=cairn-source", "--input-type=module", "--eval", `${readme.printed}\n${timers}`];
+  const args = [
+    "--conditions=cairn-source",
+    "--input-type=module-typescript",
+    "--eval",
+    `${readme.printed}\n${timers}`,
+  ];
 
   expect(await run(process.execPath, args)).toEqual({ stdout: `${readme.output}[]\n`, stderr: "" });
 });

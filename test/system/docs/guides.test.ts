@@ -1,12 +1,12 @@
 // tags: slow needs-time
-import { execFile } from "node:child_process";
-import { promisify } from "node:util";
 import { expect, it } from "vitest";
-import { blocks, page } from "../../../scripts/docs/markdown.ts";
+import { page } from "../../../scripts/docs/markdown.ts";
+import { usePostgres } from "../../support/postgres.ts";
 import { useService } from "../../support/service.ts";
-import { compileCache } from "../cli/cairn.ts";
+import { programsIn, runProgram } from "./programs.ts";
 
 const service = useService();
+const postgres = usePostgres("fsync=on");
 
 it.each([
   "guides/queues",
@@ -23,13 +23,9 @@ it.each([
   "guides/running-jobs",
 ])("each example of docs/%s.md prints what is below it, and ends on its own", async (guide) => {
   expect.hasAssertions();
-  const all = blocks(page(`docs/${guide}.md`));
-  for (const [i, { language, lines }] of all.entries()) {
-    if (language !== "js") continue;
-    const flags = ["--conditions=cairn-source", "--input-type=module", "--eval", lines.join("\n")];
-    const options = { env: { ...compileCache, CAIRN_URL: service.baseUrl, AWS_EC2_METADATA_DISABLED: "true" } };
-    const output = await promisify(execFile)(process.execPath, flags, options);
+  for (const { code, output } of programsIn(page(`docs/${guide}.md`))) {
+    const env = { ...postgres.env, CAIRN_URL: service.baseUrl };
 
-    expect(output).toEqual({ stdout: `${all[i + 1]?.lines.join("\n")}\n`, stderr: "" });
+    expect(await runProgram(code, env)).toEqual({ stdout: output, stderr: "" });
   }
 });

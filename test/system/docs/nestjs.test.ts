@@ -5,8 +5,7 @@ import { transformSync } from "esbuild";
 import pg from "pg";
 import { beforeAll, expect, it, onTestFinished, vi } from "vitest";
 import * as client from "../../../client/src/index.ts";
-import * as clientOfPostgres from "../../../client/src/postgres.ts";
-import { embedCairn, startCairn } from "../../../local/index.ts";
+import { type OpenOptions, openCairn, startCairn } from "../../../local/index.ts";
 import { blocks, page } from "../../../scripts/docs/markdown.ts";
 import { eventually } from "../../support/poll.ts";
 import { usePostgres } from "../../support/postgres.ts";
@@ -29,7 +28,7 @@ it("the module of docs/guides/nestjs.md syncs, reports a failure, cancels a mail
   const syncs = new client.Cairn().queue("syncs");
   const publish = vi.fn<(id: number, text: string) => Promise<void>>();
   const sendMail = vi.fn();
-  const { Jobs, JobsModule } = loadPage({ publish, sendMail }, () => new client.Cairn());
+  const { Jobs, JobsModule } = loadPage({ publish, sendMail }, { service: service.url, schema: "separate" });
   const app = await NestFactory.createApplicationContext(JobsModule, { logger: false, abortOnError: false });
   const jobs = app.get(Jobs);
 
@@ -82,7 +81,7 @@ it("the module embeds Cairn, and starts again after a shutdown, as in a second t
 /** Node can't run decorators, so the page's code is compiled as in a Nest project. `work` stands for the reader's own file. */
 function loadPage(
   work: object,
-  openCairn: object = embedCairn,
+  options: OpenOptions = {},
 ): { readonly Jobs: nest.Type<Jobs>; readonly JobsModule: nest.Type } {
   const { code } = transformSync(blocks(page("docs/guides/nestjs.md"))[0]?.lines.join("\n") ?? "", {
     loader: "ts",
@@ -91,9 +90,7 @@ function loadPage(
   });
   const imports: Record<string, object> = {
     "@nestjs/common": nest,
-    "cairn-server": { embedCairn: openCairn },
-    "cairn-server/client": client,
-    "cairn-server/client/postgres": clientOfPostgres,
+    "cairn-server": { openCairn: (pool: pg.Pool) => openCairn(pool, options) },
     pg,
     "./work.js": work,
   };

@@ -1,43 +1,33 @@
 // tags: slow
 import { spawn } from "node:child_process";
 import { once } from "node:events";
-import { mkdirSync, mkdtempSync, rmSync, symlinkSync, writeFileSync } from "node:fs";
-import { tmpdir } from "node:os";
+import { writeFileSync } from "node:fs";
 import { join } from "node:path";
-import { fileURLToPath } from "node:url";
-import { afterAll, afterEach, beforeAll, expect, it, onTestFinished } from "vitest";
+import pg from "pg";
+import { afterEach, beforeAll, expect, it, onTestFinished } from "vitest";
 import { Cairn } from "../../../client/src/index.ts";
-import { startCairn } from "../../../local/index.ts";
-import { blocks, page } from "../../../scripts/docs/markdown.ts";
+import { embedCairn, startCairn } from "../../../local/index.ts";
+import { page } from "../../../scripts/docs/markdown.ts";
 import { eventually } from "../../support/poll.ts";
 import { usePostgres } from "../../support/postgres.ts";
 import { readme } from "../../support/readme.ts";
+import { startService } from "../../support/servers/service.ts";
 import { countsOf } from "../../support/steps/moves.ts";
 import { tokenFileWith, tokenOf } from "../../support/token-file.ts";
 import { useOwnService } from "./own-service.ts";
+import { programsIn, runProgram, useProject } from "./programs.ts";
 
 const service = useOwnService();
 const postgres = usePostgres("fsync=on");
-
-/** A project with the packages of this repository. */
-const project = mkdtempSync(join(tmpdir(), "cairn-readme-code-"));
-symlinkSync(fileURLToPath(new URL("../../../node_modules", import.meta.url)), join(project, "node_modules"));
-// The repository itself is `cairn-server`.
-const app = join(project, "app");
-mkdirSync(join(app, "node_modules"), { recursive: true });
-symlinkSync(fileURLToPath(new URL("../../../", import.meta.url)), join(app, "node_modules/cairn-server"));
-afterAll(() => rmSync(project, { recursive: true }));
+const app = useProject();
 
 let kill = async (): Promise<unknown> => undefined;
 // A consumer that still waits would get the message of the next test.
 afterEach(() => kill());
 
-const codeOf = (path: string): readonly string[] =>
-  blocks(page(path)).flatMap(({ language, lines }) => (language === "js" ? [lines.join("\n")] : []));
-
 /** Starts the code in a process of its own, whose errors fail the test's next look at the output. */
 function start(code = "", env = {}): { readonly output: () => string; readonly ended: Promise<unknown> } {
-  const file = join(app, "code.mjs");
+  const file = join(app, "code.mts");
   writeFileSync(file, code);
   const child = spawn(process.execPath, ["--conditions=cairn-source", file], {
     env: { ...process.env, ...postgres.env, CAIRN_URL: service.baseUrl, ...env },
@@ -56,13 +46,45 @@ function start(code = "", env = {}): { readonly output: () => string; readonly e
   return { output: () => output, ended };
 }
 
-it("after its change of two lines, the README's program keeps its orders in a real PostgreSQL", async () => {
+it("the README's program runs on PostgreSQL, and then with one changed line against `cairn start --database`", async () => {
   await postgres.pool.query("create database kept");
-  for (const order of [1, 2]) {
-    const { output, ended } = start(readme.onPostgres, { PGDATABASE: "kept" });
+  const env = { ...postgres.env, PGDATABASE: "kept" };
+  expect(await runProgram(readme.onPostgres, env)).toEqual({ stdout: readme.output, stderr: "" });
 
-    expect([await ended, output()]).toEqual([[0, null], `receipt { order: ${order} }\n`]);
-  }
+  const server = await startService({ env: { CAIRN_DATABASE: new URL("/kept", postgres.url).href } });
+  onTestFinished(async () => void (await server.stop()));
+  const printed = await runProgram(readme.whole, { ...env, CAIRN_URL: server.baseUrl });
+
+  expect(printed).toEqual({ stdout: "receipt { order: 2 }\n", stderr: "" });
+  expect(readme.whole.split("\n").filter((line) => !readme.onPostgres.includes(line))).toHaveLength(1);
+});
+
+it("the README's worker keeps the jobs that throw, are rejected or hang, and its second process retries one", async () => {
+  await postgres.pool.query("create database drinks");
+  const pool = new pg.Pool({ ...postgres.pool.options, database: "drinks" });
+  onTestFinished(() => pool.end());
+  await pool.query("create table orders (item text)");
+  const cairn = await embedCairn(pool);
+  onTestFinished(() => cairn.stop());
+  const [, worker = "", second = ""] = programsIn(page("README.md")).map(({ code }) => code);
+  const env = { ...postgres.env, PGDATABASE: "drinks" };
+  const { output } = start(worker.replace("concurrency: 5", "$&, handlerTimeoutSeconds: 2"), env);
+  const drinks = cairn.queue("drinks");
+  const jobs = () => Promise.all(["tea", "latte", "beer", "cocoa"].map((key) => drinks.job(key)));
+  await expect
+    .poll(jobs, { timeout: 100_000, interval: 200 })
+    .toMatchObject([
+      { state: "done" },
+      { state: "retrying", error: "Error: no milk" },
+      { state: "failed" },
+      { state: "retrying", error: expect.stringContaining("handlerTimeoutSeconds") },
+    ]);
+  await kill();
+  expect(output()).toContain("no milk");
+  expect((await pool.query("select item from orders")).rows).toEqual([{ item: "tea" }]);
+
+  expect(await runProgram(second, env)).toEqual({ stdout: `${/\/\/ (.*)/.exec(second)?.[1]}\n`, stderr: "" });
+  expect(await drinks.job("beer")).toMatchObject({ state: "waiting" });
 });
 
 it("after both changes, the README's program runs on an empty database, prints its receipt, and ends", async () => {
@@ -82,7 +104,7 @@ beforeAll(async () => {
 
 /** Runs the first code of a page until it has paid its order, and Cairn has the commit too. Returns the order's id. */
 async function pay(path: string, item: string): Promise<number> {
-  const { output } = start(codeOf(path)[0]);
+  const { output } = start(programsIn(page(path))[0]?.code);
   const paid = async () => {
     const { rows } = await postgres.pool.query("select id from orders where item = $1 and state = 'paid'", [item]);
     expect(rows, output()).toHaveLength(1);
@@ -97,8 +119,10 @@ it("once its queues exist, the README's code needs no more than the manual's lim
   const { url, stop } = await startCairn({ tokenFile: tokenFileWith(tokenOf("root"), `${tokenOf("shop")} ${line}`) });
   onTestFinished(stop);
   const cairn = new Cairn({ url, token: tokenOf("root") });
-  for (const name of ["payments", "receipts"]) await cairn.queue(name).create();
-  const { output } = start(readme.shop, { CAIRN_URL: url, CAIRN_TOKEN: tokenOf("shop") });
+  for (const name of ["payments", "receipts"]) await cairn.queue(name).declare();
+  // A schema belongs to one service.
+  const shop = readme.shop.replace("{ service:", '{ schema: "limited", service:');
+  const { output } = start(shop, { CAIRN_URL: url, CAIRN_TOKEN: tokenOf("shop") });
   const state = async () => [output(), (await cairn.queue("receipts").stats()).available];
   await expect.poll(state, { timeout: 120_000 }).toEqual(["", 1]);
   await postgres.pool.query("delete from orders");

@@ -1,13 +1,10 @@
 // tags: nightly
-import { execFile } from "node:child_process";
-import { promisify } from "node:util";
 import { expect, it } from "vitest";
 import { blocks, page } from "../../../scripts/docs/markdown.ts";
 import { usePostgres } from "../../support/postgres.ts";
-import { useOwnService } from "./own-service.ts";
+import { runProgram } from "./programs.ts";
 
-const service = useOwnService();
-const postgres = usePostgres();
+const postgres = usePostgres("fsync=on");
 
 const recipes = page("docs/guides/recipes.md")
   .split("\n## ")
@@ -17,12 +14,7 @@ const recipes = page("docs/guides/recipes.md")
     return { title: section.slice(0, section.indexOf("\n")), code, output };
   });
 
-const run = (code: string) => {
-  const env = { ...process.env, ...postgres.env, CAIRN_URL: service.baseUrl };
-  return promisify(execFile)(process.execPath, ["--conditions=cairn-source", "--input-type=module", "--eval", code], {
-    env,
-  });
-};
+const run = (code: string) => runProgram(code, postgres.env);
 
 /** Runs the recipe that has this text, with another in its place. */
 const runWith = async (text: string, replacement: string): Promise<string> => {
@@ -39,13 +31,11 @@ it.each(programs)("the recipe $title prints what is below it, and ends on its ow
 
 it("each step of the workflow sends the next one", async () => {
   const { stdout } = await run(`
-    import { Cairn } from "cairn-server/client";
-    import { withPostgres } from "cairn-server/client/postgres";
+    import { openCairn } from "cairn-server";
     import pg from "pg";
-    const [cairn, pool, finished] = [new Cairn(), new pg.Pool(), Promise.withResolvers()];
-    const db = await withPostgres(cairn, pool, { schema: "cairn" });
-    const videos = cairn.queue("videos");
-    await videos.ensure();
+    const [pool, finished] = [new pg.Pool(), Promise.withResolvers()];
+    const { cairn, db } = await openCairn(pool);
+    const videos = await cairn.queue("videos").declare();
     function runStep(tx, video, step) {
       console.log(step, video);
       if (step === "publish") finished.resolve();

@@ -8,7 +8,7 @@ import { usePostgres } from "../../support/postgres.ts";
 import { useOwnService } from "./own-service.ts";
 
 const service = useOwnService();
-const postgres = usePostgres();
+const postgres = usePostgres("fsync=on");
 
 const snippet = (guide: string, text: string): string =>
   blocks(page(`docs/guides/${guide}.md`))
@@ -27,17 +27,17 @@ const run = async (code: string): Promise<string> => {
   return (await promisify(execFile)(process.execPath, flags, { env })).stdout.trim();
 };
 
-it("failed-jobs.md retries the largest group", async () => {
+it.each(["failed.summary(", "retryJobs({ text"])("failed-jobs.md retries a group with %s", async (text) => {
   const printed = await run(`
-    const mails = cairn.queue("mails");
-    await mails.ensure({ deadLetterQueue: "failed" });
+    const mails = await cairn.queue("mails").declare();
     await mails.sendAll(["no template", "mailbox 1 is full", "mailbox 2 is full"].map((body) => ({ body })));
     for await (const mail of mails.deliveries()) {
       await mail.reject(mail.body);
-      if ((await cairn.queue("failed").stats()).available === 3) break;
+      if ((await mails.counts()).failed === 3) break;
     }
-    ${snippet("failed-jobs", "failed.summary(")}
-    console.log((await mails.stats()).available, (await Array.fromAsync(failed.messages())).map(({ body }) => body));`);
+    ${snippet("failed-jobs", text)}
+    console.log((await mails.stats()).available, (await Array.fromAsync(mails.jobs({ state: "failed" }))).map(({ body }) => body));
+    for (const name of ["mails", "mails.dead-letters"]) await cairn.queue(name).purge();`);
   expect(printed).toBe("2 [ 'no template' ]");
 });
 
@@ -104,13 +104,18 @@ it("outbox.md sends in a transaction of Knex", async () => {
   await postgres.pool.query("create table orders (id serial primary key, item text)");
   const printed = await run(`
     import { fromKnex } from "cairn-server/client/knex";
-    import { withPostgres } from "cairn-server/client/postgres";
+    import { openCairn } from "cairn-server";
+    import pg from "pg";
     import knex from "knex";
     const orm = knex({ client: "pg", connection: {} });
-    await cairn.queue("payments").ensure();
-    ${snippet("outbox", "db.within(trx)")}
-    await db.stop();
+    const direct = new pg.Pool();
+    const payments = await (await openCairn(direct)).cairn.queue("payments").declare();
+    {
+      ${snippet("outbox", "db.within(trx)")}
+      await cairn.stop();
+    }
     await orm.destroy();
-    console.log((await Array.fromAsync(cairn.queue("payments").messages())).map(({ body }) => body));`);
+    console.log((await Array.fromAsync(payments.messages())).map(({ body }) => body));
+    await direct.end();`);
   expect(printed).toBe("[ { order: 1 } ]");
 });

@@ -7,7 +7,13 @@ import { blocks, page } from "../../../scripts/docs/markdown.ts";
 const examples = blocks(page("docs/guides/testing.md")).map(({ lines }) => lines.join("\n"));
 
 test.each(examples)("example %$ of docs/guides/testing.md passes, and its process ends", async (program) => {
-  const args = ["--conditions=cairn-source", "--test-reporter=tap", "--input-type=module", "--eval", program];
+  const args = [
+    "--conditions=cairn-source",
+    "--test-reporter=tap",
+    "--input-type=module-typescript",
+    "--eval",
+    program,
+  ];
   const { stdout } = await promisify(execFile)(process.execPath, args, { timeout: 120_000 });
 
   expect(stdout).toContain("# pass 1\n# fail 0");

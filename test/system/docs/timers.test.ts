@@ -6,10 +6,11 @@ import { blocks, page } from "../../../scripts/docs/markdown.ts";
 import { usePostgres } from "../../support/postgres.ts";
 import { useService } from "../../support/service.ts";
 import { bundled } from "../cli/cairn.ts";
+import { programsIn, runProgram } from "./programs.ts";
 
 const script = await bundled();
 const service = useService();
-const postgres = usePostgres();
+const postgres = usePostgres("fsync=on");
 const all = blocks(page("docs/guides/timers.md"));
 
 const run = (program: string, ...args: string[]) => {
@@ -17,12 +18,10 @@ const run = (program: string, ...args: string[]) => {
   return promisify(execFile)(program, args, { env });
 };
 
-it.each([...all.entries()].filter(([, { language }]) => language === "js"))(
+it.each(programsIn(page("docs/guides/timers.md")))(
   "example %# of docs/guides/timers.md prints what is below it, and ends on its own",
-  async (i, { lines }) => {
-    const flags = ["--conditions=cairn-source", "--input-type=module", "--eval", lines.join("\n")];
-
-    expect(await run(process.execPath, ...flags)).toEqual({ stdout: `${all[i + 1]?.lines.join("\n")}\n`, stderr: "" });
+  async ({ code, output }) => {
+    expect(await runProgram(code, postgres.env)).toEqual({ stdout: output, stderr: "" });
   },
 );
 

@@ -60,7 +60,7 @@ test("installs development packages and the CDK only when a script other than th
 
 test("adds PGlite for the first example only, and installs no PostgreSQL for it", async () => {
   for (const folder of ["local", "examples"]) await mkdir(join(clone, folder));
-  for (const script of ["local/start.ts", "examples/first.mjs"]) await writeFile(join(clone, script), "");
+  for (const script of ["local/start.ts", "examples/first.ts"]) await writeFile(join(clone, script), "");
   const lean = { "node_modules/one": { version: "1.0.0" } };
   const first = { ...lean, "node_modules/@electric-sql/pglite": { version: "2.0.0", dev: true } };
   const all = { ...first, "node_modules/tool": { version: "1.0.0", dev: true } };
@@ -76,7 +76,7 @@ test("adds PGlite for the first example only, and installs no PostgreSQL for it"
   await fakeProgram("micromamba", "exit 1");
   const PATH = [join(clone, "bin"), "/usr/bin", "/bin"].join(delimiter);
 
-  for (const script of ["local/start.ts", "examples/first.mjs", "examples/first.mjs", "local/start.ts"]) {
+  for (const script of ["local/start.ts", "examples/first.ts", "examples/first.ts", "local/start.ts"]) {
     expect((await end(launch([script], PATH))).code).toBe(0);
   }
   expect(await npmCalls()).toEqual([

@@ -11,6 +11,7 @@ import { ordersAt } from "../../api/push/support.ts";
 import { usePostgres } from "../../support/postgres.ts";
 import { readme } from "../../support/readme.ts";
 import { isFull } from "../../support/suite/size.ts";
+import { compile } from "./compile.ts";
 import { copyRepository, jest, linters, newestNpm, Project, type Started, useFolder } from "./project.ts";
 
 const folder = useFolder();
@@ -152,30 +153,32 @@ describe.each(isFull ? sources : sources.slice(0, 1))("from $name", ({ database,
   });
 
   it("`npx cairn start` runs the service, and the README's program pays an order without it and with it", async () => {
-    project.write("shop.mjs", readme.onPostgres);
-    expect(await project.run("node", "shop.mjs")).toBe(readme.output);
+    project.write("shop.mts", readme.onPostgres);
+    expect(compile(project, ["shop.mts"], { module: "nodenext", noEmit: true })).toBe("");
+    expect(await project.run("node", "shop.mts")).toBe(readme.output);
 
     project.env.PORT = "0";
-    const url = await urlIn(project.start("sh", "-c", inReadme("npx ")));
+    const command = inReadme("npx ").replace("…", `/${database}`);
+    const url = await urlIn(project.start("sh", "-c", command));
     project.env.CAIRN_URL = url;
-    project.write("shop.mjs", readme.whole);
+    project.write("shop.mts", readme.whole);
 
-    expect(await project.run("node", "shop.mjs")).toBe("receipt { order: 2 }\n");
+    expect(await project.run("node", "shop.mts")).toBe("receipt { order: 2 }\n");
     expect(await project.npx("cairn", "queues")).toContain("receipts");
     expect(await (await fetch(`${url}/console/main.js`)).text()).toContain("Transactions in doubt");
     expect(await project.npx("cairn", "create", "hinted")).toContain("npx --no -- cairn send hinted");
-    expect(existsSync(join(project.folder, ".cairn/.gitignore"))).toBe(true);
   });
 
   it("`npx cairn start --push` calls a module", async () => {
     project.write("handler.mjs", 'export const handler = async ({ Records }) => console.log("got", Records[0].body);');
-    const args = ["--port", "0", "--data", "pushed", "--push", "orders=./handler.mjs"];
+    const args = ["--port", "0", "--push", "orders=./handler.mjs"];
     const service = project.start("npx", "--no", "--", "cairn", "start", ...args);
     const orders = ordersAt(await urlIn(service));
     await orders.declare();
     await orders.send("coffee");
 
     await expect.poll(service.output).toContain("got coffee");
+    expect(existsSync(join(project.folder, ".cairn/.gitignore"))).toBe(true);
   });
 
   it("`npx cairn relay` sends a row with the project's driver, and names a driver that is missing", async () => {

@@ -52,7 +52,7 @@ export async function setUpShop(site: Site, databaseUrl: string, onEnd: OnEnd): 
 export async function startShop(site: Site, databaseUrl: string, onEnd: OnEnd): Promise<Shop> {
   // By default, what a fault leaves behind would wait for 30 s.
   const impatient = replaced(`${program}\n$`, {
-    '{ schema: "cairn" }': '{ schema: "cairn", recoverEverySeconds: 2 }',
+    "{ service:": "{ recoverEverySeconds: 2, service:",
     "});\n$": "}, { concurrency: 4, leaseSeconds: 5 });",
   });
   const { child, ended } = run(impatient + customers, site, databaseUrl, onEnd);
@@ -96,7 +96,8 @@ function run(
 ): { child: ChildProcess; ended: Promise<never> } {
   const { hostname, port, username, pathname } = new URL(databaseUrl);
   const database = { PGHOST: hostname, PGPORT: port, PGUSER: username, PGDATABASE: pathname.slice(1) };
-  const own = replaced(code, { "new Cairn()": `new Cairn(${JSON.stringify({ url: site.url, token: site.token })})` });
+  const service = `new (await import("cairn-server/client")).Cairn(${JSON.stringify({ url: site.url, token: site.token })})`;
+  const own = replaced(code, { "process.env.CAIRN_URL": service });
   const child = spawn(process.execPath, ["--conditions=cairn-source", "--input-type=module", "--eval", own], {
     env: { ...process.env, ...database, NODE_EXTRA_CA_CERTS: site.certificate },
     stdio: ["ignore", "ignore", "pipe", "ipc"],

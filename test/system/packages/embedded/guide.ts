@@ -1,15 +1,18 @@
 /** The applications of docs/guides/embedded.md: its code blocks, with what a user would write around them. */
+import { transformSync } from "esbuild";
 import { blocks, page } from "../../../../scripts/docs/markdown.ts";
 
 const all = blocks(page("docs/guides/embedded.md")).map(({ lines }) => lines.join("\n"));
 
+/** As JavaScript, so that Next.js installs no compiler. `docs/types.test.ts` checks the types. */
 function blockWith(text: string): string {
   const block = all.find((one) => one.includes(text));
   if (block === undefined) throw new Error(`docs/guides/embedded.md has no block with ${text}`);
-  return block;
+  return transformSync(block, { loader: "ts" }).code;
 }
 
-export const [firstExample = "", firstOutput = ""] = all;
+export const firstExample = blockWith("await openCairn(pool);");
+export const firstOutput = all[1] ?? "";
 
 export const embedding = `import { embedCairn } from "cairn-server";
 import pg from "pg";
