@@ -128,7 +128,7 @@ export class Database {
     const fail = (cause: unknown): never => {
       throw this.availability.note(cause);
     };
-    const opening = `${start} SELECT ${IS_USUAL}, ${SERVER}, concat(${setLocal(settings)}, ${this.#inSchema});`;
+    const opening = `${start} SELECT ${IS_USUAL}, ${SERVER}, ARRAY[${setLocal(settings)}, ${this.#inSchema}];`;
     const run = (ask: Ask): Promise<T> => {
       let report: Row | undefined;
       const isUsual = (): boolean => report?.[0] === "t";
