@@ -39,7 +39,7 @@ export function addOperatorCommands(program: CairnCommand): void {
   serviceCommand(program, "queues")
     .explain("Lists queues, those with problems first. Begin here.")
     .option("--old <AGE>", "when a waiting message or transaction is a problem; default: 5m", secondsOf)
-    .option("--all", "show more than the first 20 queues")
+    .option("--all", "show more than 20 queues, and all dead-letter queues")
     .action(onService((service, { old = OLD_SECONDS, all = false }: Options) => showQueues(service, old, all)));
 
   serviceCommand(program, "queue <QUEUE> [SEQUENCE...]")

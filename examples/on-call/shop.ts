@@ -3,7 +3,7 @@ import type { MessageInput } from "../../client/src/api.ts";
 import { randomFrom } from "../lines/random.ts";
 import type { FaultName } from "./faults.ts";
 
-const retried = { deadLetterQueue: "dead-letters", maxDeliveries: 3 };
+const retried = { declared: true, deadLetterQueue: "dead-letters", maxDeliveries: 3 };
 
 /** The settings of each queue. The dead-letter queue must be created first. */
 export const QUEUES = {

@@ -12,7 +12,7 @@ export async function showConsole({ isTimed }: { readonly isTimed: boolean }): P
 }
 
 async function serve(isTimed: boolean): Promise<void> {
-  console.log("Playing the last 24 hours of a shop with nine queues…");
+  console.log("Playing the last 24 hours of a shop with eight queues…");
   const scene = await startScene();
   console.log(`
 You are on call. The console is at ${scene.url}/console

@@ -139,6 +139,7 @@ export const queueFacts = ({
     ["messages", countsLine(stats)],
     ["oldest", listed.oldestAgeSeconds === null ? "-" : duration(listed.oldestAgeSeconds)],
     listed.paused === true && ["state", "paused"],
+    listed.declared === true && ["declared", "yes: its next declare() undoes most changes of settings, but no pause"],
     ["default lease", duration(listed.leaseSeconds)],
     ["deliveries", maxDeliveries === 0 ? "any number" : `${maxDeliveries}, then the message is ${deadLetters}`],
     listed.rateLimit !== undefined && ["rate limit", rateText(listed.rateLimit)],

@@ -46,6 +46,28 @@ export interface CheckedQueue {
   readonly problems: readonly Problem[];
 }
 
+/**
+ * For a list of queues. A declared queue shows its failed jobs as its own. So if a dead-letter queue has only such jobs, they are not
+ * its problem too, and it needs no row unless something else is wrong with it.
+ */
+export const withoutRepeatedFailures = (
+  { listed, problems }: CheckedQueue,
+  all: readonly ListedQueue[],
+  origins?: QueueState["origins"],
+): CheckedQueue & { readonly needsRow: boolean } => {
+  const owners = all.filter(({ deadLetterQueue }) => deadLetterQueue === listed.queue);
+  const hasStrays =
+    origins?.hasOthers || origins?.sources.some(({ source }) => !owners.some(({ queue }) => queue === source));
+  if (owners.length === 0 || hasStrays || !owners.every(({ declared }) => declared))
+    return { listed, problems, needsRow: true };
+  const own = problems.filter(({ problem }) => problem !== "dead-letters");
+  return { listed, problems: own, needsRow: own.length > 0 || listed.declared === true };
+};
+
+/** Leaves out the dead-letter queues of declared queues, unless one is `chosen`. */
+export const workQueues = (all: readonly ListedQueue[], chosen?: string): readonly ListedQueue[] =>
+  all.filter((listed) => listed.queue === chosen || withoutRepeatedFailures({ listed, problems: [] }, all).needsRow);
+
 export const byUrgency = (a: CheckedQueue, b: CheckedQueue): number =>
   urgencyOf(a.problems) - urgencyOf(b.problems) ||
   (b.listed.oldestAgeSeconds ?? -1) - (a.listed.oldestAgeSeconds ?? -1) ||

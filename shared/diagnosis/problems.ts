@@ -161,12 +161,15 @@ const describe: Readonly<Record<Kind, (state: QueueState, nowMs: number, oldSeco
     if (throttledAt === undefined || nowMs - Date.parse(throttledAt) > THROTTLED_MS) return undefined;
     return `throttled by DynamoDB ${age(throttledAt, nowMs)} ago`;
   },
-  failed({ listed: { deadLetterQueue }, deadLetters }) {
+  failed({ listed: { deadLetterQueue, declared }, deadLetters }) {
     if (deadLetters === undefined) return undefined;
     const { count, isComplete } = deadLetters;
     if (count === 0)
       return isComplete ? undefined : `may have dead letters in ${deadLetterQueue}, which has too many to count here`;
-    return `${isComplete ? "" : "at least "}${counted(count, "failed message")} in ${deadLetterQueue}`;
+    const failed = declared
+      ? counted(count, "failed job")
+      : `${counted(count, "failed message")} in ${deadLetterQueue}`;
+    return `${isComplete ? "" : "at least "}${failed}`;
   },
   "dead-letters"({ listed: { depth }, sources, origins }) {
     if (depth === "0" || sources.length === 0) return undefined;

@@ -233,6 +233,26 @@ it("programs can still add up and compare the counts, even without the right to 
   expect([refused, refused.failed]).toEqual([empty, undefined]);
 });
 
+it("another process sees a declared queue's failed job, retries it, and sees it done", async () => {
+  const { queue, name, newCairn, quick } = await newPlainShop();
+  await fail(await queue.declare(), 1, { key: "k" });
+  const elsewhere = (await newCairn()).queue(name);
+  expect({ ...(await elsewhere.counts()) }).toEqual({
+    available: 0,
+    delayed: 0,
+    retrying: 0,
+    leased: 0,
+    held: 0,
+    failed: 1,
+  });
+  const warned = warnings();
+  expect([await queue.redrive(), warned()]).toEqual([{ redriven: 0, left: 0 }, expect.stringContaining("retryJobs")]);
+  expect(await elsewhere.retryJob("k")).toBe(true);
+  const consumer = queue.consume(() => "secret", quick);
+  await expect.poll(() => elsewhere.job("k")).toEqual({ state: "done", key: "k" });
+  await consumer.stop();
+});
+
 it("counts stops in a long dead-letter queue, and says so", async () => {
   const { queue, dead } = await newShop();
   await fail(queue, "first");

@@ -11,6 +11,8 @@ import {
   oldInDoubt,
   onlyFailures,
   sourcesOf,
+  withoutRepeatedFailures,
+  workQueues,
 } from "../../../shared/diagnosis/diagnosis.ts";
 import { ownDeadLetters } from "../../../shared/diagnosis/failing.ts";
 import type { Api } from "../../../shared/diagnosis/pages.ts";
@@ -49,7 +51,7 @@ export function QueuesView({ query }: { readonly query: Query }): VNode {
   const live = useLive(async (api) => {
     const [{ entries, unreadable }, inDoubt] = await Promise.all([listQueues(api), oldInDoubt(api, oldSeconds)]);
     for (const { queue, depth, enqueued } of entries) record(queue, Number(depth), enqueued);
-    record(ALL_QUEUES, depthOf(entries));
+    record(ALL_QUEUES, depthOf(workQueues(entries)));
     return { entries, unreadable, inDoubt };
   }, oldSeconds);
   const tools = (
@@ -96,7 +98,7 @@ interface OverviewProps {
 function Overview({ queues, oldSeconds, query }: OverviewProps): VNode {
   const filter = query.name ?? "";
   const charts = useCharts(
-    queues.map(({ queue }) => queue),
+    workQueues(queues).map(({ queue }) => queue),
     query,
   );
   const byName = new Map<string | null, ListedQueue>(queues.map((listed) => [listed.queue, listed]));
@@ -120,8 +122,7 @@ function Overview({ queues, oldSeconds, query }: OverviewProps): VNode {
         ? found?.wasSuspect === true
         : found !== undefined || listed.depth === "0" || !counts.isLoading;
       return {
-        listed,
-        problems,
+        ...withoutRepeatedFailures({ listed, problems }, queues, found?.origins),
         sources,
         deadLetters,
         floods: found?.stats?.floods,
@@ -129,7 +130,8 @@ function Overview({ queues, oldSeconds, query }: OverviewProps): VNode {
       };
     })
     .toSorted(byUrgency);
-  const matching = checked.filter(({ listed }) => listed.queue.toLowerCase().includes(filter.toLowerCase()));
+  const rows = checked.filter(({ needsRow }) => needsRow);
+  const matching = rows.filter(({ listed }) => listed.queue.toLowerCase().includes(filter.toLowerCase()));
   const { ordinary = [], dead = [] } = Object.groupBy(checked, ({ sources }) =>
     sources.length > 0 ? "dead" : "ordinary",
   );
@@ -140,9 +142,9 @@ function Overview({ queues, oldSeconds, query }: OverviewProps): VNode {
         <Facts
           large
           rows={[
-            ["Queues", number(queues.length)],
+            ["Queues", number(rows.length)],
             ["With problems", number(checked.filter(({ problems }) => problems.length > 0).length)],
-            ["Messages", <Depth key="depth" queue={ALL_QUEUES} depth={depthOf(queues)} />],
+            ["Messages", <Depth key="depth" queue={ALL_QUEUES} depth={depthOf(workQueues(queues))} />],
             dead.length > 0 && ["Dead letters", number(depthOf(dead.map(({ listed }) => listed)))],
             ["Oldest job", oldest(ages.length === 0 ? null : Math.max(...ages))],
           ]}

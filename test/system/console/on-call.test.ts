@@ -35,7 +35,7 @@ afterEach(async () => expect(await clicks()).toBeLessThanOrEqual(3));
 const clicks = (): Promise<number> => page.evaluate("window.clicks");
 
 it("counts each queue's own dead letters, although the queues share one dead-letter queue", async () => {
-  await see(/payments\s+122 failed messages in dead-letters/);
+  await see(/payments\s+122 failed jobs/);
   const cells = (queue: string) =>
     rows()
       .filter({ has: page.getByRole("link", { name: queue }) })

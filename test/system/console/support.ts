@@ -1,4 +1,5 @@
 import { onTestFinished } from "vitest";
+import { Cairn, type Queue } from "../../../client/src/index.ts";
 import { type CairnService, startCairn } from "../../../local/index.ts";
 import { type Client, client } from "../../support/http/client.ts";
 import { begin, consume, endAndPrepare, enqueueBodies, expectOk, take } from "../../support/steps/moves.ts";
@@ -9,6 +10,21 @@ export async function emptyService(): Promise<TestService> {
   const service = await startCairn();
   onTestFinished(() => service.stop());
   return { ...service, c: client(service.url) };
+}
+
+/** Two declared queues: `payments` has two failed jobs, and `receipts` has none. */
+export async function declaredService(): Promise<TestService & { readonly cairn: Cairn }> {
+  const service = await emptyService();
+  const cairn = new Cairn({ url: service.url });
+  await cairn.queue("receipts").declare();
+  const payments = await cairn.queue("payments").declare();
+  for (const id of [7, 8]) await failJob(payments, id);
+  return { ...service, cairn };
+}
+
+export async function failJob(queue: Queue, id: number): Promise<void> {
+  await queue.send({ order: id }, { key: `order:${id}` });
+  for await (const delivery of queue.deliveries()) return delivery.reject("the card was declined");
 }
 
 export const xid = "1.6f7264657273.01";

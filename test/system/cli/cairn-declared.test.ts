@@ -1,0 +1,42 @@
+// tags: slow
+/** The command shows a declared queue's failed jobs with that queue, and hides no other message. */
+import { expect, it } from "vitest";
+import { declaredService, failJob } from "../console/support.ts";
+import { callCairn } from "./cairn.ts";
+
+const newShop = async () => {
+  const shop = await declaredService();
+  const run = (...args: string[]) => callCairn([...args, "--url", shop.url]);
+  return { ...shop, run, out: async (...args: string[]) => (await run(...args)).out };
+};
+
+it("failed jobs are one problem, of their own queue, until they are retried", async () => {
+  const { run, out } = await newShop();
+  const listed = await run("queues", "--old", "0s");
+  expect(listed).toMatchObject({ code: 2, out: expect.stringMatching(/^payments +0 +- +2 failed jobs$/m) });
+  expect(listed.out).not.toMatch(/dead|more queue/);
+  expect(await out("queues", "--all")).toMatch(/^payments.dead-letters +2 .* -$/m);
+  const { queues } = JSON.parse(await out("queues", "--json"));
+  expect(queues.map(({ problems }: { problems: [] }) => problems.length)).toEqual([1, 0, 0, 0]);
+  for (const command of [["queues"], ["queue", "payments"], ["messages", "payments"], ["redrive", "payments"]]) {
+    expect(await out(...command)).toContain("cairn failures payments");
+  }
+  expect(await out("queue", "payments")).toMatch(/declared +yes/);
+  expect(await out("retry", "payments", "--all")).toContain("Retried 2");
+  expect(await run("queues")).toMatchObject({ code: 0 });
+});
+
+it("a dead-letter queue keeps its row if it has anything else to show", async () => {
+  const { cairn, out } = await newShop();
+  const names = ["consumed", "full", "ordinary", "orphans", "undeclared"];
+  await cairn.queue("consumed").declare();
+  await cairn.queue("full").create({ maxMessages: 1 });
+  for (const name of [...names, "hidden"])
+    await failJob(await cairn.queue(`to-${name}`).declare({ deadLetterQueue: name }), 1);
+  await cairn.queue("ordinary").send(1);
+  await cairn.queue("to-undeclared-too").create({ deadLetterQueue: "undeclared" });
+  await cairn.queue("to-orphans-too").declare({ deadLetterQueue: "orphans" });
+  await cairn.queue("to-orphans").delete();
+  const text = await out("queues");
+  expect([...names, "hidden"].filter((name) => text.includes(`\n${name} `))).toEqual(names);
+});
