@@ -8,7 +8,7 @@ import { Cairn, type Message, Reject } from "../../client/src/index.ts";
 import { nextTurn } from "../../client/src/waiting.ts";
 import { handlerKinds, hang, longKinds, some, useBenches } from "./benches.ts";
 import { newPrisma } from "./prisma.ts";
-import { insert, type Shop } from "./shop.ts";
+import { insert, intercept, type Shop } from "./shop.ts";
 import { allAdapters } from "./sql/adapters.ts";
 import { isPostgres } from "./sql/database.ts";
 import { watchWarnings } from "./warnings.ts";
@@ -175,6 +175,29 @@ it("works with a pool of one, whose place a handler loses at its timeout", async
   await using _ = db.consume(queue, handler, { ...quick, concurrency: 2, handlerTimeoutSeconds: 0.05 });
 
   expect(await queue.outcome("good", { waitSeconds: 30 })).toMatchObject({ state: "done" });
+});
+
+it("takes no jobs for an extra round of transactions, unless they are long jobs", async () => {
+  const { queue, open, newPool, quick, expectEmpty } = await newShop();
+  const db = await open({}, newPool({ max: 3 }));
+  await queue.declare();
+  const asked: number[] = [];
+  intercept(({ path, body }) => void (path.endsWith("/deliveries") && asked.push(JSON.parse(body).maxMessages)));
+  await queue.send("job");
+  const consumer = db.consume(queue, () => {}, { ...quick, concurrency: 6 });
+  await expect.poll(() => asked.length).toBeGreaterThan(1);
+  await consumer.stop();
+  expect(asked.slice(0, 2)).toEqual([6, 3]);
+
+  await queue.sendAll([..."123456"].map((body) => ({ body })));
+  const all = Promise.withResolvers<() => void>();
+  let started = 0;
+  const long = () => {
+    if (++started === 6) all.resolve(() => {});
+    return all.promise;
+  };
+  await using _ = db.consumeLong(queue, long, { ...quick, concurrency: 6 });
+  await expectEmpty();
 });
 
 it("gives no place to a job that was interrupted while it waited", async () => {

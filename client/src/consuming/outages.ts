@@ -24,6 +24,8 @@ export interface DatabaseHealth {
 export interface Watched {
   readonly health: DatabaseHealth;
   readonly coordinator: Coordinator;
+  /** Present if the handlers of a declared queue must take turns for a connection. */
+  readonly limit?: { usefulConcurrency(wanted: number): number } | undefined;
 }
 
 const unproven = new WeakSet<object>();

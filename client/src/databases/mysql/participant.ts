@@ -45,6 +45,7 @@ export const openParticipant = async <Connection extends MysqlConnection>(
   const limit = limitOf(pool);
   return {
     coordinator,
+    limit,
     identity,
     records,
     outbox,

@@ -1,5 +1,5 @@
 import { DEADLINE_MS } from "../../consuming/consumer.ts";
-import type { DatabaseHealth } from "../../consuming/outages.ts";
+import type { DatabaseHealth, Watched } from "../../consuming/outages.ts";
 import type { Coordinator } from "../../coordinator/coordinator.ts";
 import { OutcomeUnknownError } from "../../coordinator/outcome-unknown.ts";
 import { isAnyOverdue } from "../../coordinator/recovery.ts";
@@ -21,6 +21,7 @@ export class SqlDriver<Tx, Foreign> implements Driver<Tx> {
   readonly coordinator: Coordinator;
   readonly health: DatabaseHealth;
   readonly hasConnections = true;
+  readonly limit: Watched["limit"];
   readonly relay: Relay | undefined;
   readonly ownRows: OwnRows | undefined;
   readonly #participant: SqlParticipant<Tx, Foreign>;
@@ -35,6 +36,7 @@ export class SqlDriver<Tx, Foreign> implements Driver<Tx> {
     const { outbox } = participant;
     this.coordinator = participant.coordinator;
     this.health = participant.health;
+    this.limit = participant.limit;
     this.relay = outbox && new Relay({ ...participant, outbox }, outboxWaitMs);
     this.ownRows = this.relay && new OwnRows(this.relay, this.coordinator);
     this.#participant = participant;

@@ -13,11 +13,23 @@ const USUAL_SIZE = 10;
 export class PoolLimit {
   readonly #waiting = new Set<() => void>();
   readonly #isGuessed: boolean;
+  readonly #size: number;
+  readonly #places: number;
   #free: number;
 
   constructor(size: number | undefined) {
     this.#isGuessed = size === undefined;
-    this.#free = Math.max((size ?? USUAL_SIZE) - 1, 1);
+    this.#size = size ?? USUAL_SIZE;
+    this.#places = Math.max(this.#size - 1, 1);
+    this.#free = this.#places;
+  }
+
+  /**
+   * Transactions that run together share their calls to Cairn. With a pool of ten, 20 jobs would run in rounds of 9, 9 and 2, and the
+   * last costs almost as much as a full one. So a consumer takes no jobs for a round that it wouldn't need with the whole pool.
+   */
+  usefulConcurrency(wanted: number): number {
+    return Math.min(wanted, Math.ceil(wanted / this.#size) * this.#places);
   }
 
   /** The place is free when the database's transaction has ended, even if its handler never returns. */
@@ -72,7 +84,7 @@ export const limitOf = (poolOrOrm: unknown): PoolLimit | undefined => {
   for (const path of Object.values(SIZES)) {
     // It may be text, as it comes from an environment variable.
     const size = Number(at(path));
-    if (size >= 1) return sharedLimit(at(path.replace(/\.\w+$/, "")), size);
+    if (size >= 1 && Number.isFinite(size)) return sharedLimit(at(path.replace(/\.\w+$/, "")), size);
   }
   const isPrismaPg = at("_engineConfig.adapter.adapterName") === "@prisma/adapter-pg";
   if (isPrismaPg) return sharedLimit(at("_engineConfig.adapter"), USUAL_SIZE);
