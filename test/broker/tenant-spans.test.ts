@@ -162,11 +162,16 @@ describe("a delayed job amid a flood", () => {
   });
 
   it("starts when its delay is ended, and the rest of the flood is not read again", async () => {
-    const { queue, sequence } = await amidFlood();
-    expect(await endDelays(table.call(), queue.name, [sequence])).toBe(1);
-    const call = table.call();
-    expect(await bodies(queue, 1, call)).toEqual(["later"]);
-    expect(call.store.receipt.rru).toBeLessThanOrEqual(CHEAP);
+    // A call that has not read the level writes no mark.
+    for (const knowsLevel of [false, true]) {
+      const { queue, sequence } = await amidFlood();
+      const operator = table.call();
+      if (knowsLevel) await operator.level.recent(operator);
+      expect(await endDelays(operator, queue.name, [sequence])).toBe(1);
+      const call = table.call();
+      expect(await bodies(queue, 1, call)).toEqual(["later"]);
+      expect(call.store.receipt.rru).toBeLessThanOrEqual(CHEAP);
+    }
   });
 });
 
