@@ -23,11 +23,12 @@ import { declared, messageOf, put } from "../support/steps/messages.ts";
 import { aroundStore } from "../support/tables/around-store.ts";
 import { inSimulatedTime } from "./scheduler/scheduler.ts";
 
-/** Each call of its store takes 1 ms, and those of one moment count as one round trip. */
+/** Each call of its store takes `callMs`, and those of one moment count as one round trip. */
 class Process extends TickingWakeUps {
   readonly trips = new Set<number>();
   readonly notified: WakeCause[] = [];
   checks = 0;
+  callMs = 1;
   aheadMs = 0;
   isBehindPooler = false;
   isDown = false;
@@ -41,7 +42,7 @@ class Process extends TickingWakeUps {
     const counted = aroundStore(parts.store(), async (_, next) => {
       if (this.isDown) throw new Unavailable("down");
       this.trips.add(Date.now());
-      await sleep(1);
+      await sleep(this.callMs);
       return next();
     });
     const store = () => Object.assign(parts.store(), counted);
@@ -318,5 +319,16 @@ it(
 
     const xid = await started(one.call(), await attachedSession(one.call()));
     expect((await listBranches(other.call(), "active", 10)).branches).toMatchObject([{ xid }]);
+  }),
+);
+
+it(
+  "a search on a slow store does not read a backlog of waiting messages again and again",
+  simulated(async (one, other, queue) => {
+    for (let n = 0; n < 120; n++) await put(one.call(), queue, ["a"]);
+    await one.ask(queue, { maxMessages: 120, leaseSeconds: 3_600 });
+    other.callMs = 100;
+    expect(await other.ask(queue, { waitSeconds: 0 })).toEqual([]);
+    expect(other.trips.size).toBeLessThan(25);
   }),
 );
