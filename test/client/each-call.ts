@@ -89,6 +89,10 @@ export const rows: Record<string, Row> = {
     () => queue.ensure({ leaseSeconds: 7, deadLetterQueue: `${shop.name}-failed` }),
     returns({ leaseSeconds: 7, deadLetterQueue: `${shop.name}-failed` }),
   ],
+  "queue.declare": async ({ queue, shop }) => [
+    () => queue.declare(),
+    () => shop.call("GET", `/queues/${shop.name}.dead-letters`),
+  ],
   "queue.change": async ({ queue }) => [() => queue.change({ leaseSeconds: 7 }), returns({ leaseSeconds: 7 })],
   "queue.delete": async ({ queue, shop }) => [() => queue.delete(), isMissing(shop, `/queues/${shop.name}`)],
   "queue.send": async ({ queue, shop }) => [() => queue.send(1), statsAre(shop, { available: 1 })],
