@@ -18,7 +18,7 @@ import { hasPassedMany, MANY_PASSED } from "../../shared/domain/pick-list.ts";
 import { GAPS_SETTLE_MS, MAX_QUIET_MS } from "../../shared/domain/quiet-list.ts";
 import { putNewBatch } from "../../shared/records/batch.ts";
 import { readSpans, readValidSpans } from "../../shared/records/delay-index.ts";
-import { delayIndexKey, delayIndexSk, levelKey } from "../../shared/records/keys.ts";
+import { delayIndexKey, delayIndexSk, levelKey, pickListSk } from "../../shared/records/keys.ts";
 import { countEnqueued } from "../../shared/records/queue.ts";
 import { attributes, remove, update } from "../../shared/records/write.ts";
 import { withLog } from "../../shared/telemetry/log.ts";
@@ -322,6 +322,20 @@ describe("a long search", () => {
   it("discards only its last pages if a delay ends early", async () => {
     const q = await interruptedBy(({ runNow }) => runNow(2));
     expect([await q.indexed(), await q.receive()]).toEqual([1_000, "m1"]);
+  });
+
+  it("makes no second list if the first took long, and is of no use", async () => {
+    const q = await open(4);
+    await q.fill(20, "m", false);
+    await q.block();
+    const call = { ...q.call(), stopAtMs: Number.POSITIVE_INFINITY };
+    let lists = 0;
+    const store = aroundStore(call.store, ({ method, args }, next) => {
+      if (method === "query") table.wait(1_000);
+      if (method === "commit" && args[0][0]?.key.sk === pickListSk) lists++;
+      return next();
+    });
+    expect([await q.receive({ ...call, store }), lists]).toEqual(["", 1]);
   });
 
   it("leaves the event loop a turn between its pages and those of others", async () => {
