@@ -2,12 +2,16 @@
  * The jobs of a declared queue get safer defaults in their consumer. Each delivery says whether its queue is declared, so they apply in
  * every process, whichever one has called `declare`.
  */
+import type { Delivery } from "../api.ts";
 import { declaredJobs, type Message } from "../message.ts";
 import { keepEnd } from "../results.ts";
 import { RESULTS_PER_TRANSACTION } from "../sending/limits.ts";
 import { warnOnce } from "../warn.ts";
-import type { Item } from "./failures.ts";
-import type { Leased } from "./leases.ts";
+
+interface Leased {
+  readonly form: Delivery & { readonly deliveryId: string };
+  readonly lost: { readonly signal: AbortSignal };
+}
 
 export const DECLARED_TIMEOUT_SECONDS = 900;
 
@@ -49,7 +53,7 @@ export const warnOfUnreachableLimit = ({ form }: Leased, { queue }: Message, lim
 };
 
 /** The end of each job with a key takes room in its transaction. One that is too large would be refused only after its handler has run. */
-export const fittingParts = <T>(items: readonly Item<T>[]): readonly (readonly Item<T>[])[] => {
+export const fittingParts = <T extends { readonly leased: Leased }>(items: readonly T[]): readonly (readonly T[])[] => {
   const size = RESULTS_PER_TRANSACTION;
   const keepsEnds = items.some(({ leased: { form } }) => form.declared !== undefined && form.key !== undefined);
   return keepsEnds && items.length > size ? [items.slice(0, size), ...fittingParts(items.slice(size))] : [items];
