@@ -1,4 +1,4 @@
-/** The README's example with `embedCairn`, in real processes, beside pg-boss on the same PostgreSQL. */
+/** The README's example with an embedded Cairn, in real processes, beside pg-boss on the same PostgreSQL. */
 import { chosen, median } from "../peers/contest.ts";
 import { upTo } from "../peers/ledger.ts";
 import { run } from "../peers/peers.ts";
