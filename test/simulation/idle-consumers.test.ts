@@ -189,7 +189,7 @@ describe("idle consumers", () => {
       other.other = undefined;
       const consumer = one.consume(queue);
       await settle();
-      await deleteQueue(other.call(), queue.name, { ifEmpty: false });
+      await deleteQueue(other.call(), queue.name, { ifEmpty: false, ifUnused: false });
       expect(await msUntil(consumer)).toBeLessThan(AT_TICK_MS);
     }),
   );

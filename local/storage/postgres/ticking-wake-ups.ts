@@ -6,7 +6,7 @@
  *
  * A consumer asks again as soon as its long poll has expired. That call takes over the rest, and needs no search either.
  */
-import type { Reading } from "../../../shared/store/port.ts";
+import type { WithReadings } from "../../../shared/store/postgres/changes.ts";
 import type { Rest, Ticks, WakeCause } from "../../../shared/transport/port.ts";
 import { ProcessWakeUps } from "../../../shared/transport/wake-ups.ts";
 
@@ -14,8 +14,10 @@ const TICK_MS = 1_000;
 /** Without notifications, only the tick finds the messages of other processes. */
 const UNNOTIFIED_TICK_MS = 250;
 
+type ReadRest = Rest<WithReadings["readings"][number]>;
+
 /** Returns the rests of which a read would now have another result. */
-type FindChanged = (rests: readonly Rest<Reading>[]) => Promise<readonly Rest[]>;
+type FindChanged = (rests: readonly ReadRest[]) => Promise<readonly Rest[]>;
 
 export abstract class TickingWakeUps extends ProcessWakeUps implements Ticks {
   readonly ticks: Ticks = this;
@@ -76,7 +78,7 @@ export abstract class TickingWakeUps extends ProcessWakeUps implements Ticks {
   async #check(rests: readonly Rest[]): Promise<void> {
     this.#isChecking = true;
     // After a failure, each acquire searches, and reports the outage to its caller.
-    const changed = await this.#findChanged(rests as readonly Rest<Reading>[]).catch(() => rests);
+    const changed = await this.#findChanged(rests as readonly ReadRest[]).catch(() => rests);
     this.#isChecking = false;
     if (changed.length === 0) return;
     for (const rest of changed) rest.untilMs = 0;

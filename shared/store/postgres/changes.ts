@@ -7,7 +7,7 @@ import { type Range, readRecords } from "./functions.ts";
 import { byteas, type Hex } from "./literals.ts";
 import { rangeOf } from "./reads.ts";
 
-interface WithReadings {
+export interface WithReadings {
   readonly readings: readonly Reading[];
 }
 
