@@ -17,17 +17,17 @@ const host = `
   import { createServer } from "node:http";
   import { setTimeout as sleep } from "node:timers/promises";
   import { Cairn } from "cairn-server/client";
-  import { jobs } from "./lib/jobs.js";
+  import { jobs } from "./lib/jobs.ts";
   const server = createServer(async (body, response) => {
     const { url, method, headers } = body;
-    const { POST } = await import("./app" + url + "/route.js");
+    const { POST } = await import("./app" + url + "/route.ts");
     const answer = await POST(new Request(process.env.SHOP_URL + url, { method, headers, body, duplex: "half" }));
     response.writeHead(answer.status).end(await answer.text());
   }).listen(0, "127.0.0.1");
   await once(server, "listening");
   process.env.SHOP_URL = "http://127.0.0.1:" + server.address().port;
-  await import("./declare.mjs");
-  await import("./declare.mjs?again");
+  await import("./declare.mts");
+  await import("./declare.mts?again");
   for (const name of ["payments", "recovery"]) {
     await (await jobs()).db.transaction((tx) => tx.send(name, { order: 7 }));
     const isEmpty = ({ available, leased, held }) => available + leased + held === 0;
@@ -40,10 +40,11 @@ it("the files of routes.md handle a job and a recovery, with cairn start", async
   mkdirSync(".cache", { recursive: true });
   const cwd = mkdtempSync(".cache/routes-");
   onTestFinished(() => rmSync(cwd, { recursive: true }));
-  for (const { lines } of blocks(page("docs/guides/routes.md")).filter(({ language }) => language === "js")) {
+  for (const { lines } of blocks(page("docs/guides/routes.md")).filter(({ lines }) => lines[0]?.startsWith("// "))) {
     const file = join(cwd, lines[0]?.split(/[ ,]/)[1] ?? "");
     mkdirSync(dirname(file), { recursive: true });
-    appendFileSync(file, `${lines.join("\n")}\n`);
+    // Unlike Next.js, Node needs the extension.
+    appendFileSync(file, `${lines.join("\n").replace("../lib/jobs", "$&.ts")}\n`);
   }
   await postgres.pool.query("create table payments (order_id int)");
   const service = await startService({ env: { CAIRN_SECRET_SHOP: secret } });
