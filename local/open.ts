@@ -8,7 +8,7 @@ import { warnOfUnknownOptions } from "../client/src/unknown-options.ts";
 import { tablesSql } from "../shared/store/postgres/schema.ts";
 import { EMBED_OPTIONS, type EmbeddedCairn, type EmbedOptions, embed } from "./embedded.ts";
 import { warnOfFewConnections } from "./guest/connections.ts";
-import { readOwner } from "./guest/owner.ts";
+import { readOwner, unknownOwner } from "./guest/owner.ts";
 import { refuseFunctions } from "./guest/platform.ts";
 import { schemaOf } from "./storage/postgres/connect.ts";
 
@@ -56,7 +56,7 @@ export async function openCairn<Tx>(
   checkOptions(options);
   const { service, direct, schema = "cairn", table = "cairn", retryForMs } = options;
   const sql = sqlOn("openCairn", database, options);
-  const owner = service === undefined ? await readOwner(sql, schema) : undefined;
+  const owner = service === undefined ? await readOwner(sql, schema).catch(unknownOwner) : undefined;
   const beforeCreating = (hasTables: boolean): void => {
     owner?.refuseNewStore();
     if (hasTables || options.createTables !== false) return;

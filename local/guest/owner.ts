@@ -40,3 +40,11 @@ export async function readOwner<Tx>(sql: Sql<Tx>, schema: string): Promise<Owner
     },
   };
 }
+
+/** Refuses every store with this error. If the database can't be reached, the store's start fails first, and says why and what to do. */
+export const unknownOwner = (error: unknown): Owner => ({
+  refuseNewStore() {
+    throw error;
+  },
+  check: () => Promise.reject(error),
+});

@@ -2,7 +2,7 @@
 /** What `openCairn` opens, what it refuses, and what a failed start leaves. */
 import { PGlite } from "@electric-sql/pglite";
 import knex from "knex";
-import type pg from "pg";
+import pg from "pg";
 import { describe, expect, expectTypeOf, it, onTestFinished, vi } from "vitest";
 import { fromKnex } from "../../../client/src/databases/postgres/adapters/knex.ts";
 import { fromPglite } from "../../../client/src/databases/postgres/adapters/pglite.ts";
@@ -64,6 +64,17 @@ it("refuses a service that is missing or in the wrong place, and a function with
   vi.stubEnv("VERCEL_REGION", "fra1");
   onTestFinished(() => void vi.unstubAllEnvs());
   await expect(openCairn(pool)).rejects.toThrow("{ service: url }");
+  expect(await schemasIn(pool)).toEqual([]);
+});
+
+it("says which database it can't use, and creates no store while it can't read the schema's owner", async () => {
+  const { pool } = await newApp();
+  const { host, port, user } = new pg.Client(pool.options);
+  const astray = new pg.Pool({ host, port, user, database: "misspelt" });
+  onTestFinished(() => astray.end());
+
+  await expect(openCairn(astray)).rejects.toThrow("cannot use the schema cairn_service of the database misspelt");
+  await expect(openCairn(astray, { direct: pool })).rejects.toThrow('database "misspelt" does not exist');
   expect(await schemasIn(pool)).toEqual([]);
 });
 

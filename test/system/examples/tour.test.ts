@@ -1,4 +1,4 @@
-// tags: slow
+// tags: slow needs-time
 import { execFile } from "node:child_process";
 import { promisify } from "node:util";
 import { expect, it } from "vitest";

@@ -331,7 +331,7 @@ if (isFull)
     const url = await urlOf(server);
     const post = async (path: string) =>
       (await fetch(url + path, { method: "POST", body: '{ "email": "ann@example.com" }' })).status;
-    await waitFor(server, /ECONNRESET|Connection terminated/);
+    await waitFor(server, "cannot use the schema cairn_service");
     expect(await post("/api/sign-up")).toBe(500);
 
     wire.mend();
