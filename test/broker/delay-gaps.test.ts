@@ -22,6 +22,7 @@ import { delayIndexKey, delayIndexSk, levelKey, pickListSk } from "../../shared/
 import { countEnqueued } from "../../shared/records/queue.ts";
 import { attributes, remove, update } from "../../shared/records/write.ts";
 import { withLog } from "../../shared/telemetry/log.ts";
+import { ProcessWakeUps } from "../../shared/transport/wake-ups.ts";
 import { answered } from "../support/steps/branches.ts";
 import { declared, messageOf, put } from "../support/steps/messages.ts";
 import { isFull } from "../support/suite/size.ts";
@@ -401,4 +402,25 @@ it("a consumer gets the oldest message that is due and first in its group, whate
   });
   await fc.assert(property, { numRuns: isFull ? 40 : 8, endOnFailure: true });
   expect(withGaps).toBeGreaterThan(0);
+});
+
+it("a server reads the backlogs of many queues two pages at a time, and only in searches", async () => {
+  const queues = [await open(), await open(), await open(), await open()];
+  for (const q of queues) await q.fill(70);
+  const call = table.call();
+  const pages = { running: 0, most: 0 };
+  const store = aroundStore(call.store, async (_, next) => {
+    pages.most = Math.max(pages.most, ++pages.running);
+    await Promise.resolve();
+    return next().finally(() => pages.running--);
+  });
+  const server = { ...call, store, wakeUps: new ProcessWakeUps() };
+  const readers = [];
+  for (const { front, partition } of queues) {
+    readers.push((await readFront(server, (await front(4)).reader.queue, partition, 4)).reader);
+  }
+
+  await Promise.all(readers.map((reader) => reader.read(0, 500)));
+  expect(await Promise.all(readers.map((reader) => reader.isIdle()))).toEqual([false, false, false, false]);
+  expect(pages.most).toBe(2);
 });

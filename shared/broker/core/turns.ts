@@ -6,7 +6,7 @@ import { setImmediate as nextTurn } from "node:timers/promises";
 import type { Context } from "./context.ts";
 
 /** Smaller pages are those of ordinary searches, which should not wait for the long ones. */
-const LARGE_PAGE = 64;
+export const LARGE_PAGE = 64;
 
 /** By the cache of queues, because each service has one. */
 const lastTurns = new WeakMap<Context["queues"], Promise<void>>();
