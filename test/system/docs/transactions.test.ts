@@ -51,7 +51,8 @@ it("the script of backups.md lets a database without its store start again", asy
   await postgres.pool.query("drop schema cairn_service cascade");
   await expect(openCairn(postgres.pool)).rejects.toThrow("another Cairn store");
 
-  expect(await run(programsIn(page("docs/operations/backups.md"))[0]?.code)).toEqual({ stdout: "", stderr: "" });
+  const script = programsIn(page("docs/operations/backups.md")).find(({ code }) => code.includes("embedCairn"));
+  expect(await run(script?.code)).toEqual({ stdout: "", stderr: "" });
   await (await openCairn(postgres.pool)).cairn.stop();
   const { rows } = await postgres.pool.query(String(blocks(page("docs/operations/retention.md"))[0]?.lines.join(" ")));
   expect(rows).toContainEqual(expect.objectContaining({ relname: "records" }));
