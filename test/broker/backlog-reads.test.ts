@@ -1,7 +1,8 @@
 import { setImmediate as tick } from "node:timers/promises";
 import { expect, it } from "vitest";
-import { areTurnsTaken, NoTurn, readInTurn } from "../../shared/broker/core/backlog-reads.ts";
+import { areTurnsTaken, NoTurn, readInTurn, withLargePagesInTurn } from "../../shared/broker/core/backlog-reads.ts";
 import type { Context } from "../../shared/broker/core/context.ts";
+import type { Query } from "../../shared/store/port.ts";
 
 function newService() {
   const clock = { ms: 0 };
@@ -44,4 +45,23 @@ it("a search gives up after 10 s or when its consumer stops, and takes no turn w
   for (const progress of [5, 6, 7]) read(progress);
   await tick();
   expect(begun).toEqual([1, 2, 5, 6]);
+});
+
+it("a sweep looks into 40 queues at once, but reads only two of their backlogs at a time", async () => {
+  const records = { asked: 0, most: 0 };
+  const query = async ({ pk, limit = 0 }: Query) => {
+    records.asked += limit;
+    records.most = Math.max(records.most, records.asked);
+    await tick();
+    records.asked -= limit;
+    return pk === "empty" ? { items: [] } : { items: Array(limit).fill({}), next: "more" };
+  };
+  const { context } = newService();
+  const store = withLargePagesInTurn({ ...context, store: { ...context.store, query }, readsAtOnce: 40 });
+  const sweep = (pk: string) => Promise.all(Array.from({ length: 40 }, () => store.query({ pk, limit: 1_000 })));
+
+  await sweep("empty");
+  expect(records.most).toBe(40 * 16);
+  expect((await sweep("long")).map(({ items }) => items.length)).toEqual(Array(40).fill(1_000));
+  expect(records.most).toBeLessThan(3_000);
 });

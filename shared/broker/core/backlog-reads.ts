@@ -3,8 +3,9 @@
  * each would run out of time before it had stored anything, and so would the calls that wait behind them. So a service reads only a few
  * such pages at once, and prefers the searches that have come furthest. Those finish, and their index spares all later ones the work.
  */
-import { Unavailable } from "../../store/port.ts";
+import { type Store, Unavailable } from "../../store/port.ts";
 import type { Context } from "./context.ts";
+import { awaitTurn } from "./turns.ts";
 
 const AT_ONCE = 2;
 
@@ -37,6 +38,24 @@ export const readInTurn = async <T>(context: Context, progress: number, read: ()
   else await waitIn(line, context, progress);
   return read().finally(() => passOn(line));
 };
+
+const SHORT_PAGE = 16;
+
+/** For a job that visits many queues at once. If the pages of all their backlogs came in one answer, it would block the event loop. */
+export const withLargePagesInTurn = (context: Context): Pick<Store, "query"> => ({
+  async query(query) {
+    const { store, readsAtOnce = 1 } = context;
+    if (readsAtOnce === 1 || query.limit === undefined || query.limit <= SHORT_PAGE) return store.query(query);
+    const short = await store.query({ ...query, limit: SHORT_PAGE });
+    if (short.next === undefined) return short;
+    const whole = readInTurn(context, Number.POSITIVE_INFINITY, async () => {
+      const page = await store.query(query);
+      await awaitTurn(context, page.items.length);
+      return page;
+    });
+    return whole.catch((error) => (error instanceof NoTurn ? short : Promise.reject(error)));
+  },
+});
 
 /** While this holds, a search should not read a backlog again earlier than it must. */
 export const areTurnsTaken = ({ queues }: Context): boolean => lines.get(queues)?.running === AT_ONCE;
