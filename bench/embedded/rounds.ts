@@ -104,7 +104,7 @@ export const latencyOf = (application: Application, way: Setup["way"], layout: L
 /** The round trips are those of one second. The instance has a store of its own, so that no other one does its scheduled jobs. */
 export const idleCountsOf = async (application: Application, number: number, hasConsumer: boolean): Promise<Counts> => {
   const instance = await application.instance(number);
-  await instance("open", { way: "Cairn", payments: "payments", receipts: "receipts", table: newName() });
+  await instance("open", { way: "embedCairn", payments: "payments", receipts: "receipts", table: newName() });
   if (hasConsumer) await instance("handle", 1);
   await sleep(SETTLE_MS * application.scale);
   await instance("takeCounts");

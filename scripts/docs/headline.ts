@@ -5,7 +5,7 @@ const HEADING = "Speed and price";
 /** The README repeats these figures of the reference. */
 export function* wrongFigures(readme: string): Iterable<readonly [at: string, mistake: string]> {
   const [performance, cost] = [page("docs/reference/performance.md"), page("docs/reference/cost.md")];
-  const measured = tableRows(section(performance, "The README's example")).map(String);
+  const measured = tableRows(performance).map(String);
   for (const row of tableRows(section(readme, HEADING))) {
     if (!measured.includes(String(row))) yield [`## ${HEADING}`, `the reference has no row "${row.join(" | ")}"`];
   }

@@ -62,7 +62,7 @@ test.each([
 });
 
 test.each([
-  ["| 1 process, 4 at once", "| 1 process, 5 at once", "the reference has no row"],
+  ["4 + 4", "5 + 5", "the reference has no row"],
   ["between $", "between $1", "by the reference, this section must say"],
   ["deployment costs $", "deployment costs $1", "by the reference, this section must say"],
 ])("the README's %s must have the reference's figures", (right, wrong, mistake) => {
