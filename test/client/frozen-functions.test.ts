@@ -8,7 +8,7 @@ import { eventOf } from "./events.ts";
 import { sendAsOther } from "./functions.ts";
 import { useInlineService } from "./inline-service.ts";
 import { orms } from "./orms.ts";
-import { insert, intercept, never, useShops } from "./shop.ts";
+import { insert, intercept, useShops } from "./shop.ts";
 import { startSilentWire } from "./silent-wire.ts";
 import { type Around, driver } from "./sql/database.ts";
 import { postgresOnly } from "./sql/server.ts";
@@ -19,19 +19,22 @@ beforeEach(() => {
   return () => vi.unstubAllEnvs();
 });
 
-/** A function whose statements are recorded. Those that match `stallAt` are never sent. */
+/** A function whose statements are recorded. Those that match `stallAt` are not sent during the test. */
 async function start(options = {}) {
   const shop = await newShop();
   const seen = { statements: [] as string[], stallAt: undefined as RegExp | undefined };
+  const ended = Promise.withResolvers<void>();
   const around: Around = (text, run) => {
     seen.statements.push(text);
-    return seen.stallAt?.test(text) ? never() : run();
+    return seen.stallAt?.test(text) ? ended.promise.then(run) : run();
   };
   const db = await shop.open(
     { outbox: true, ...options },
     driver.around(shop.newPool(), around),
     new Cairn({ url: shop.url }),
   );
+  // If the client has not closed the stalled connection, the clean-up would wait for it.
+  onTestFinished(() => ended.resolve());
   const isFree = (table: string) =>
     expect.poll(() => shop.column(`select 1 from ${table} for update skip locked`)).toHaveLength(1);
   return { ...shop, shop, db, seen, isFree };
