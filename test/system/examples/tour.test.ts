@@ -21,9 +21,10 @@ it.runIf(hasDynamodb)("the tour plays the four designs on a DynamoDB API", async
   expect(output.match(/^ {2}ok: /gm)).toHaveLength(17);
 });
 
-it.runIf(isFull || !hasDynamodb)("the tour says what it leaves out on SQLite", async () => {
-  const output = await tour("--sqlite");
+if (isFull || !hasDynamodb)
+  it("the tour says what it leaves out on SQLite", async () => {
+    const output = await tour("--sqlite");
 
-  expect(output).toContain("leaves out the table's items and the comparison of stores");
-  expect(output.match(/^ {2}ok: /gm)).toHaveLength(11);
-});
+    expect(output).toContain("leaves out the table's items and the comparison of stores");
+    expect(output.match(/^ {2}ok: /gm)).toHaveLength(11);
+  });
