@@ -112,14 +112,20 @@ export const countRecords = async ({ waiting, kind, work, level }: DelayCase): P
 
 /** Like a consumer with free handlers, it asks for the next job while one runs. Returns the number of jobs. */
 const handleAll = async (context: Context, queue: string, fails: boolean): Promise<number> => {
-  const nobody = { session: undefined, xid: undefined };
-  const delivered = await acquire(context, { queue, maxMessages: 1, waitSeconds: 0, settle: "explicit", ...nobody });
+  const withoutSession = { session: undefined, xid: undefined };
+  const delivered = await acquire(context, {
+    queue,
+    maxMessages: 1,
+    waitSeconds: 0,
+    settle: "explicit",
+    ...withoutSession,
+  });
   if (isRefusal(delivered)) throw new Error(delivered.detail);
   if (delivered.length === 0) return 0;
   const others = await handleAll(context, queue, fails);
   const deliveries = delivered.map(({ batch, index, lease }) => ({ batch, index, token: lease?.token ?? "" }));
-  if (fails) await release(context, { deliveries, ...nobody }, 3_600, undefined);
-  else await accept(context, { deliveries, ...nobody });
+  if (fails) await release(context, { deliveries, ...withoutSession }, 3_600, undefined);
+  else await accept(context, { deliveries, ...withoutSession });
   return others + 1;
 };
 

@@ -40,7 +40,7 @@ export const outboxOf = <Tx = PgClient>(
     isFencing = false;
     if (isFenced === false) warnOfMissingFence();
   }, warnOfMissingFence);
-  // A sender that created the table would hide a wrong schema, whose rows nobody reads.
+  // A sender that created the table would hide a wrong schema, whose rows no worker reads.
   const explain = (cause: unknown): never => {
     if (!hasCode(cause, /^(42P01|TableDoesNotExist)$/)) throw cause;
     const advice = "start your worker first, with openCairn on this database and this schema";
