@@ -135,9 +135,7 @@ it("a stopped client's poll passes to another, and only workers poll", async () 
 
 it("an embedded db without the outbox warns of rows that no process hands over", async () => {
   const { pool, embed } = await newApp();
-  await pool.query(
-    `${tables("cairn", { outbox: true })} insert into cairn.cairn_outbox_lock (store_id) values ('any')`,
-  );
+  await pool.query(tables("cairn", { outbox: true }));
   const db = await withPostgres(await embed(), pool, { schema: "cairn", recoverEverySeconds: 0 });
   const warn = vi.spyOn(process, "emitWarning").mockImplementation(() => {});
   onTestFinished(() => warn.mockRestore());

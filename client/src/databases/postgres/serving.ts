@@ -31,11 +31,11 @@ export const placeOfOutbox = async <Tx>(sql: Sql<Tx>, { outbox }: Tables): Promi
   return `${row?.place} ${outbox}`;
 };
 
-/** An outbox gets its owner from the first process that serves it. After that, only a row's age shows that none does. */
-export const warnOfUnservedRows = async <Tx>(sql: Sql<Tx>, { outbox, outboxLock }: Tables): Promise<void> => {
+/** Only a row's age shows that no process serves the outbox, because one that does may just be starting. */
+export const warnOfUnservedRows = async <Tx>(sql: Sql<Tx>, { outbox }: Tables): Promise<void> => {
   if (await isMissing(sql, outbox)) return;
   const [row] = await sql.outside(
-    `select bool_or(set_aside is null and (created_at < now() - interval '1 minute' or not exists (select from ${outboxLock}))) as waits
+    `select bool_or(set_aside is null and created_at < now() - interval '1 minute') as waits
      from (select set_aside, created_at from ${outbox} order by id limit (select ${MOST_ROWS})) as oldest`,
   );
   if (!row?.waits) return;
