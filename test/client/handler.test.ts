@@ -38,6 +38,21 @@ it("gives a handler the message's key and tenant", async () => {
   expect(keys).toEqual(["page:7", "acme"]);
 });
 
+it("prints a handler's error with its job, unless it has an onError", async () => {
+  const shop = await newShop();
+  await shop.queue.send("a", { key: "order:7" });
+  using logged = vi.spyOn(console, "error").mockImplementation(() => {});
+  const error = new Error("out of paper");
+  for (const options of [{ onError: undefined }, {}]) {
+    await (await shop.open(options)).handler(() => Promise.reject(error))(await eventOf(shop));
+    await shop.queue.send("b");
+  }
+
+  const job = expect.stringContaining('"key":"order:7","attempt":1');
+  expect(logged.mock.calls).toEqual([["Error in the job %s:", job, error]]);
+  expect(shop.errors[0]).toContain("out of paper");
+});
+
 it("commits each message once, names the others, and dead-letters as a consumer does", async () => {
   const dead = await newShop();
   const shop = await newShop({ deadLetterQueue: dead.name });

@@ -2,7 +2,9 @@ import { AsyncLocalStorage, AsyncResource } from "node:async_hooks";
 import { setMaxListeners } from "node:events";
 import { inspect } from "node:util";
 import { unawaited } from "../callbacks.ts";
+import { printError } from "../consuming/print-error.ts";
 import { messageOf } from "../errors.ts";
+import type { Message } from "../message.ts";
 import { isInFunction, markRequest } from "../platform.ts";
 import { endsWithin, LONGEST_TIMER_MS } from "../waiting.ts";
 import { FreezeGuard } from "./freeze-guard.ts";
@@ -34,7 +36,7 @@ export class Background {
   readonly freezes: boolean;
   readonly guard: FreezeGuard;
   #waitUntil: BackgroundOptions["waitUntil"];
-  readonly #onError: (error: unknown) => void;
+  readonly #onError: BackgroundOptions["onError"];
   readonly #running = new Set<Promise<void>>();
   /** A framework may keep a request's transaction in the asynchronous context. This work must not join it. */
   readonly #scope = new AsyncResource("cairn-client");
@@ -44,7 +46,7 @@ export class Background {
   #isStopped = false;
   #reports = 0;
 
-  constructor({ serverless, waitUntil, onError = (error): void => console.error(error) }: BackgroundOptions = {}) {
+  constructor({ serverless, waitUntil, onError }: BackgroundOptions = {}) {
     if (serverless !== undefined && typeof serverless !== "boolean") {
       throw new TypeError(`serverless must be true or false, not ${inspect(serverless)}`);
     }
@@ -137,10 +139,11 @@ export class Background {
     return result;
   }
 
-  report(error: unknown): void {
+  report(error: unknown, message?: Message): void {
     this.#reports++;
     try {
-      unawaited(this.#onError(error));
+      if (this.#onError === undefined) printError(error, message);
+      else unawaited(this.#onError(error));
     } catch (failure) {
       console.error(failure);
     }
