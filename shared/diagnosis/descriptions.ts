@@ -30,7 +30,7 @@ export const branchState = (
 export const adviceFor = (formatId: number): readonly string[] =>
   formatId === FORMAT_ID
     ? [
-        `Transactions that begin with ${FORMAT_ID} are from withPostgres, withMysql, withDynamo, or cairn relay and its consumers. Start such a program on the same database: it decides them within a minute.`,
+        `Transactions that begin with ${FORMAT_ID} are from openCairn, withPostgres, withMysql, withDynamo, or cairn relay and its consumers. Start such a program on the same database: it decides them within a minute.`,
         "If that is impossible, stop all such programs, and find the commit record of the gtrid, the part between the dots:",
         "- PostgreSQL and MySQL: the row with this gtrid in the table cairn_transactions, in the program's schema, on the primary. Read its outcome.",
         '- DynamoDB: the item with the key "cairn#" and the gtrid, or the key of the option key, in the table of withDynamo. Read its cairnOutcome, with a consistent read.',

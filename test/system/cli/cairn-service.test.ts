@@ -156,7 +156,7 @@ describe("an operator who only hears that messages are stuck finds and fixes", (
     await callBranch(connection, gtrid, "prepare", work);
     const shown = await cairn("in-doubt", xidOf(gtrid));
     expect(shown.out).toMatch(
-      /are from withPostgres, withMysql, withDynamo, or cairn\srelay.*Start\ssuch\sa\sprogram/s,
+      /are from openCairn, withPostgres, withMysql,\swithDynamo,\sor\scairn\srelay.*Start\ssuch\sa\sprogram/s,
     );
     expect(shown.out).toMatch(
       /PostgreSQL and MySQL: .*cairn_transactions.*DynamoDB: .*cairn#.*cairnOutcome.*only if you are\ssure/s,
