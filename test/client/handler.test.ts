@@ -43,7 +43,7 @@ it("prints a handler's error with its job, unless it has an onError", async () =
   await shop.queue.send("a", { key: "order:7" });
   using logged = vi.spyOn(console, "error").mockImplementation(() => {});
   const error = new Error("out of paper");
-  for (const options of [{ onError: undefined }, {}]) {
+  for (const options of [{ onError: undefined as never }, {}]) {
     await (await shop.open(options)).handler(() => Promise.reject(error))(await eventOf(shop));
     await shop.queue.send("b");
   }

@@ -2,10 +2,10 @@ import { AsyncLocalStorage, AsyncResource } from "node:async_hooks";
 import { setMaxListeners } from "node:events";
 import { inspect } from "node:util";
 import { unawaited } from "../callbacks.ts";
-import { printError } from "../consuming/print-error.ts";
 import { messageOf } from "../errors.ts";
 import type { Message } from "../message.ts";
 import { isInFunction, markRequest } from "../platform.ts";
+import { printError } from "../print-error.ts";
 import { endsWithin, LONGEST_TIMER_MS } from "../waiting.ts";
 import { FreezeGuard } from "./freeze-guard.ts";
 

@@ -1,6 +1,6 @@
-import type { Message } from "../message.ts";
+import type { Message } from "./message.ts";
 
-/** The default of a consumer's `onError`. It names the job in JSON, so that a key with a line break can't forge a line of the log. */
+/** The default of `onError`. It names the job in JSON, so that a key with a line break can't forge a line of the log. */
 export const printError = (error: unknown, message?: Message): void => {
   if (message === undefined) console.error(error);
   else console.error("Error in the job %s:", JSON.stringify(fieldsOf(message)), error);
