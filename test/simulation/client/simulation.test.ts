@@ -25,53 +25,75 @@ const seeds = [...new Set([...usual, ...LIKELY_SEEDS, ...further])];
 /** The tests below search for these among the few seeds that can reach them. */
 const searchedApart: readonly string[] = [...situationsOfFunctions, ...situationsOfCancels, ...situationsOfLongJobs];
 
-it("fixed seeds of the clients have no anomaly, and a full run reaches each fault and each rare situation", async () => {
+const runs = new Map<number, Promise<Tally>>();
+
+/** The tests share their runs. Two runs at once would block each other, so this waits for that of a test which has timed out. */
+async function reachedBy(seed: number, signal: AbortSignal): Promise<Tally> {
+  await Promise.allSettled(runs.values());
+  signal.throwIfAborted();
+  const run = runs.get(seed) ?? check(seed);
+  runs.set(seed, run);
+  return run;
+}
+
+async function check(seed: number): Promise<Tally> {
+  const { anomalies, faults, situations } = await simulateClients(seed, onPostgres(server));
+  expect(report(anomalies), `npm run simulate -- --only client --seed ${seed}`).toBe("");
+  return { ...faults, ...situations };
+}
+
+// As tests of their own, these runs don't count towards the time limits of the searches below.
+it.for(usual)("seed %i has no anomaly", (seed, { signal }) => reachedBy(seed, signal));
+
+it("fixed seeds of the clients have no anomaly, and a full run reaches each fault and each rare situation", async ({
+  signal,
+}) => {
   let reached: Tally = {};
   const wanted = () => (isFull ? Object.keys(reached) : situationsOfPacks);
   const missing = () => wanted().filter((name) => reached[name] === 0 && !searchedApart.includes(name));
   for (const [i, seed] of seeds.entries()) {
     // Any change of the client changes the runs. More seeds keep that from failing this test by chance.
     if (i >= usual.length && missing().length === 0) break;
-    const { anomalies, faults, situations } = await simulateClients(seed, onPostgres(server));
-    expect(report(anomalies), `npm run simulate -- --only client --seed ${seed}`).toBe("");
-    reached = sumOf(reached, { ...faults, ...situations });
+    reached = sumOf(reached, await reachedBy(seed, signal));
   }
   expect(missing()).toEqual([]);
 }, 1_800_000);
 
-const searchUntil = async (wanted: readonly string[], isChosen: (seed: number) => boolean): Promise<void> => {
+const searchUntil = async (
+  wanted: readonly string[],
+  isChosen: (seed: number) => boolean,
+  signal: AbortSignal,
+): Promise<void> => {
   let reached: Tally = {};
   const missing = () => wanted.filter((name) => !reached[name]);
   for (const [i, seed] of FIXED_SEEDS.filter(isChosen).entries()) {
     if (i >= 3 && missing().length === 0) break;
-    const { anomalies, situations } = await simulateClients(seed, onPostgres(server));
-    expect(report(anomalies), `npm run simulate -- --only client --seed ${seed}`).toBe("");
-    reached = sumOf(reached, situations);
+    reached = sumOf(reached, await reachedBy(seed, signal));
   }
   expect(missing()).toEqual([]);
 };
 
-it("fixed seeds of functions in Lambda have no anomaly, and share their hand-overs", { timeout: 1_800_000 }, () =>
-  searchUntil(situationsOfFunctions, isInLambda),
+it(
+  "fixed seeds of functions in Lambda have no anomaly, and share their hand-overs",
+  { timeout: 1_800_000 },
+  ({ signal }) => searchUntil(situationsOfFunctions, isInLambda, signal),
 );
 
 it(
   "fixed seeds with cancels have no anomaly, and get both answers in each kind of handler",
   { timeout: 1_800_000 },
-  () => searchUntil(situationsOfCancels, hasCancels),
+  ({ signal }) => searchUntil(situationsOfCancels, hasCancels, signal),
 );
 
-it("fixed seeds with long jobs have no anomaly, and repeat last steps", { timeout: 1_800_000 }, () =>
-  searchUntil(situationsOfLongJobs, hasLongJobs),
+it("fixed seeds with long jobs have no anomaly, and repeat last steps", { timeout: 1_800_000 }, ({ signal }) =>
+  searchUntil(situationsOfLongJobs, hasLongJobs, signal),
 );
 
-it("fixed seeds with second faults have no anomaly, and reach each of those often", async () => {
+it("fixed seeds with second faults have no anomaly, and reach each of those often", async ({ signal }) => {
   let reached: Tally = {};
   for (const [i, seed] of FIXED_SEEDS.filter(isAboutSecondFaults).entries()) {
     if (i >= 6 && stillRare(secondFaults, reached).length === 0) break;
-    const { anomalies, faults } = await simulateClients(seed, onPostgres(server));
-    expect(report(anomalies), `npm run simulate -- --only client --seed ${seed}`).toBe("");
-    reached = sumOf(reached, faults);
+    reached = sumOf(reached, await reachedBy(seed, signal));
   }
   expect(stillRare(secondFaults, reached)).toEqual([]);
 }, 1_800_000);
