@@ -1,5 +1,5 @@
 /** One process of the application. It counts the round trips of all its connections, including those that a queue opens itself. */
-import { monitorEventLoopDelay } from "node:perf_hooks";
+import { monitorEventLoopDelay, PerformanceObserver } from "node:perf_hooks";
 import pg from "pg";
 import { order } from "../peers/stage.ts";
 import { nowMs, serveCommands } from "../support/commands.ts";
@@ -19,8 +19,12 @@ const place = await ways[setup.way](new pg.Pool({ connectionString: setup.url })
   if (sentAtMs !== undefined) waitsMs.push(nowMs() - sentAtMs);
 });
 
-/** It costs CPU time, so it runs only where it is needed. */
+/** These observers cost CPU time, so they run only where they are needed. */
 const blocks = monitorEventLoopDelay({ resolution: 2 });
+let longestPauseMs = 0;
+const pauses = new PerformanceObserver((list) => {
+  longestPauseMs = Math.max(longestPauseMs, ...list.getEntries().map(({ duration }) => duration));
+});
 
 const commands = {
   place: async (queue: string, n: number) => void (await place(queue, { ...order, n, sentAtMs: nowMs() })),
@@ -29,8 +33,12 @@ const commands = {
     return { trips, cpuMs: (user + system) / 1_000 };
   },
   takeWaitsMs: () => waitsMs.splice(0),
-  watchBlocks: () => blocks.enable(),
+  watchBlocks() {
+    blocks.enable();
+    pauses.observe({ type: "gc" });
+  },
   longestBlockMs: () => blocks.max / 1e6,
+  longestPauseMs: () => longestPauseMs,
 };
 
 export type Commands = typeof commands;

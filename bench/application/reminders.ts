@@ -18,7 +18,12 @@ import { lineOf } from "../support/table.ts";
 import type { ApplicationOptions } from "./application.ts";
 import { deploy, placeOrders, urlOfPool } from "./deployment.ts";
 
-const HEAD = ["delayed jobs", "a new job's median wait, ms", "the longest block of an event loop, ms"];
+const HEAD = [
+  "delayed jobs",
+  "a new job's median wait, ms",
+  "the longest block of an event loop, ms",
+  "the longest garbage collection, ms",
+];
 const WIDTHS = [21, ...HEAD.slice(1).map(({ length }) => length)];
 
 const REMINDERS = 200_000;
@@ -50,9 +55,9 @@ export const measureReminders = async (
       await Promise.all(deployment.instances.map((one) => one("watchBlocks")));
       const waitMs = await placeOrders(deployment, Math.ceil(ORDERS.count * scale), ORDERS.perSecond);
       const blocksMs = await Promise.all(deployment.instances.map((one) => one("longestBlockMs")));
-      print(
-        lineOf(WIDTHS, [`${count.toLocaleString("en")} ${name}`, waitMs.toFixed(), Math.max(...blocksMs).toFixed()]),
-      );
+      const pausesMs = await Promise.all(deployment.instances.map((one) => one("longestPauseMs")));
+      const figures = [waitMs, Math.max(...blocksMs), Math.max(...pausesMs)].map((ms) => ms.toFixed());
+      print(lineOf(WIDTHS, [`${count.toLocaleString("en")} ${name}`, ...figures]));
     });
 };
 

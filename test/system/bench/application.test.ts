@@ -17,5 +17,5 @@ it("measures the wait of new jobs behind reminders", async () => {
   const lines: string[] = [];
   await measureReminders((line) => lines.push(line), { only: "one queue", scale: 0.01 });
 
-  expect(lines.slice(2)).toEqual([expect.stringMatching(/^\| 2,000 in one queue +(\| [1-9]\d* +){2}\|$/)]);
+  expect(lines.slice(2)).toEqual([expect.stringMatching(/^\| 2,000 in one queue +(\| [1-9]\d* +){2}\| \d+ +\|$/)]);
 });
