@@ -43,7 +43,9 @@ async function check(seed: number): Promise<Tally> {
 }
 
 // As tests of their own, these runs don't count towards the time limits of the searches below.
-it.for(usual)("seed %i has no anomaly", (seed, { signal }) => reachedBy(seed, signal));
+it.for(usual)("seed %i has no anomaly", async (seed, { signal }) => {
+  await reachedBy(seed, signal);
+});
 
 it("fixed seeds of the clients have no anomaly, and a full run reaches each fault and each rare situation", async ({
   signal,
