@@ -47,7 +47,7 @@ it("a search gives up after 10 s or when its consumer stops, and takes no turn w
   expect(begun).toEqual([1, 2, 5, 6]);
 });
 
-it("a sweep looks into 40 queues at once, but reads only two of their backlogs at a time, in short pages", async () => {
+it("a sweep looks into 40 queues at once, but reads only two of their backlogs at a time", async () => {
   const records = { asked: 0, most: 0 };
   const query = async ({ pk, limit = 0 }: Query) => {
     records.asked += limit;
@@ -62,6 +62,6 @@ it("a sweep looks into 40 queues at once, but reads only two of their backlogs a
 
   await sweep("empty");
   expect(records.most).toBe(40 * 16);
-  expect((await sweep("long")).map(({ items }) => items.length)).toEqual(Array(40).fill(250));
-  expect(records.most).toBeLessThan(1_200);
+  expect((await sweep("long")).map(({ items }) => items.length)).toEqual(Array(40).fill(1_000));
+  expect(records.most).toBeLessThan(3_000);
 });

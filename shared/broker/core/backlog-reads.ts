@@ -39,12 +39,6 @@ export const readInTurn = async <T>(context: Context, progress: number, read: ()
   return read().finally(() => passOn(line));
 };
 
-/** The work on a page blocks the event loop, and the pages of concurrent queries can arrive in one answer. */
-const LONGEST_SHARED_PAGE = 250;
-
-export const pageLimitOf = ({ readsAtOnce = 1 }: Context, wanted: number): number =>
-  readsAtOnce === 1 ? wanted : Math.min(wanted, LONGEST_SHARED_PAGE);
-
 const SHORT_PAGE = 16;
 
 /** For a job that visits many queues at once. If the pages of all their backlogs came in one answer, it would block the event loop. */
@@ -54,9 +48,8 @@ export const withLargePagesInTurn = (context: Context): Pick<Store, "query"> => 
     if (readsAtOnce === 1 || query.limit === undefined || query.limit <= SHORT_PAGE) return store.query(query);
     const short = await store.query({ ...query, limit: SHORT_PAGE });
     if (short.next === undefined) return short;
-    const limit = pageLimitOf(context, query.limit);
     const whole = readInTurn(context, Number.POSITIVE_INFINITY, async () => {
-      const page = await store.query({ ...query, limit });
+      const page = await store.query(query);
       await awaitTurn(context, page.items.length);
       return page;
     });
