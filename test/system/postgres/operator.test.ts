@@ -1,5 +1,6 @@
 // tags: slow needs-time needs-pgbouncer
 /** What an operator does to the database while traffic runs. The tests mostly wait for timeouts, so they run side by side. */
+import assert from "node:assert/strict";
 import { spawn } from "node:child_process";
 import { once } from "node:events";
 import { readFile, writeFile } from "node:fs/promises";
@@ -13,7 +14,7 @@ import { lockRecords, putSql } from "../../../shared/store/postgres/functions.ts
 import { Pool } from "../../../shared/store/postgres/pool.ts";
 import { rowOf } from "../../../shared/store/postgres/rows.ts";
 import { client as clientAt } from "../../support/http/client.ts";
-import { wait } from "../../support/poll.ts";
+import { eventually, wait } from "../../support/poll.ts";
 import {
   type PostgresServer,
   startPgbouncer,
@@ -52,8 +53,7 @@ test.concurrent.for([
   const vacuum = isReindex ? undefined : database.sql(`VACUUM FULL ${RECORDS}`);
   const waitingReads = `SELECT pid, query_start::text ${SESSIONS} AND wait_event = 'relation' AND query LIKE '%SELECT i, start%'`;
   for (const _ of ["first", "repeated"]) {
-    await expect.poll(() => database.sql(waitingReads)).not.toEqual([]);
-    const [read] = await database.sql(waitingReads);
+    const read = await database.waitForRow(waitingReads);
     await expect.poll(() => database.sql(waitingReads)).not.toContainEqual(read);
   }
   expect(await health()).toBe(503);
@@ -127,13 +127,14 @@ test.concurrent("a failover loses nothing, although the old primary returns and 
   await traffic.flows();
 
   link.cut();
-  const waiting = () => primary.sql(`SELECT pid ${SESSIONS} AND wait_event = 'SyncRep'`).catch(() => []);
-  await expect.poll(waiting).not.toEqual([]);
-  const [victim] = await waiting();
+  // Until the primary has noticed the cut, an acknowledgement that is on its way can still end a commit's wait.
+  await expect.poll(() => primary.sql("SELECT FROM pg_stat_replication")).toEqual([]);
+  const waiting = `SELECT pid ${SESSIONS} AND wait_event = 'SyncRep'`;
+  const victim = await primary.waitForRow(waiting);
   // The server takes that for a crash, and restarts. It then shows the commit.
-  process.kill(Number(victim?.pid), "SIGKILL");
+  process.kill(Number(victim.pid), "SIGKILL");
   await standby.sql("SELECT pg_promote()");
-  await expect.poll(async () => (await waiting()).some(({ pid }) => pid !== victim?.pid)).toBe(true);
+  await primary.waitForRow(`${waiting} AND pid <> ${victim.pid}`);
   expect(await health()).toBe(503);
   address.leadTo(standby.server);
 
@@ -316,6 +317,9 @@ async function watch({ onTestFinished }: TestContext, server: PostgresServer) {
     server,
     asService: { ...server, connection: { ...server.connection, user: "cairn" } },
     sql,
+    /** Returns the row that has ended the wait, because a second query might no longer find it. */
+    waitForRow: (text: string) =>
+      eventually(async () => (await sql(text))[0] ?? assert.fail(`no row for ${text}`), { withinMs: 60_000 }),
     most,
     async connect(user = "postgres"): Promise<pg.Client> {
       const client = new pg.Client({ ...server.connection, user }).on("error", () => {});
