@@ -4,6 +4,8 @@
  *
  * The first message is stored before the next one is sent. So before a search leases a message of a group, it reads the gaps again,
  * unless they were read after the message was sent. A pick list keeps its gaps for the searches that begin at its end.
+ * The same applies to the messages that a session sends without a group. Those don't wait for each other, so the search takes the late
+ * one first, and goes on.
  *
  * Each consumed message leaves a gap, too, so a backlog may have thousands. A list then leaves out the settled ones, which only a
  * slow enqueue can fill. Such an enqueue gives the delay index a new epoch before it answers, and then searches read all positions.
@@ -27,7 +29,20 @@ export interface Gaps {
   readonly ends: Horizon;
   /** They cover the spans with groups that the list has skipped. Such a span may end before the list does. */
   readonly skipped: readonly Positions[];
+  /**
+   * For some sessions, the position of a batch that was leased or listed. The gaps were read for that batch, so a session that awaits
+   * each send has no late message before it. This saves much, because the ranges may include thousands of leased batches.
+   */
+  readonly cleared?: readonly Cleared[];
 }
+
+export type Cleared = readonly [senderId: string, position: number];
+
+/** Each takes about 20 bytes of a list, which every acquire reads. */
+const MAX_CLEARED = 16;
+
+export const newestCleared = (all: Iterable<Cleared>): readonly Cleared[] =>
+  [...all].sort(([, a], [, b]) => b - a).slice(0, MAX_CLEARED);
 
 /** The gaps up to the last of the batches that a query from `start` has found. */
 export const gapsBetween = (start: number, batches: readonly MessageBatch[]): readonly Positions[] =>
@@ -41,6 +56,12 @@ export const gapsBetween = (start: number, batches: readonly MessageBatch[]): re
 export const mayHideEarlier = ({ readAtMs }: Gaps, sentAtMs: number): boolean =>
   readAtMs <= sentAtMs + CLOCKS_DIFFER_MS;
 
+/** The messages that are due, if the batch must stay in the order of a session. */
+export const dueOfSession = ({ senderId, states }: MessageBatch, nowMs: number): readonly number[] =>
+  senderId === undefined
+    ? []
+    : states.flatMap((one, index) => (one.state === "available" && one.visibleAtMs <= nowMs ? index : []));
+
 /** Each range costs a query. */
 const MAX_RANGES = 8;
 const MAX_SETTLED = 2;
@@ -48,9 +69,9 @@ const MAX_SETTLED = 2;
 /** A query costs about as much as reading this many positions more. */
 const QUERY_POSITIONS = 8;
 
-/** The gaps before `end`, in few ranges. */
-export const compactGaps = (gaps: Gaps, end: number): Gaps => {
-  const all = joinRanges(clip(gaps.ranges, end), 0);
+/** The gaps between `start` and `end`, in few ranges. */
+export const compactGaps = (gaps: Gaps, end: number, start = 0): Gaps => {
+  const all = joinRanges(clip(gaps.ranges, end, start), 0);
   const settledEnd = settledEndOf(gaps.ends, gaps.readAtMs);
   const young = all.filter(({ to }) => to > settledEnd);
   const hasManySettled = all.length - young.length > MAX_SETTLED;
@@ -62,8 +83,10 @@ export const compactGaps = (gaps: Gaps, end: number): Gaps => {
   };
 };
 
-const clip = (ranges: readonly Positions[], end: number): readonly Positions[] =>
-  ranges.filter(({ from }) => from < end).map(({ from, to }) => ({ from, to: Math.min(to, end) }));
+const clip = (ranges: readonly Positions[], end: number, start = 0): readonly Positions[] =>
+  ranges
+    .filter(({ from, to }) => from < end && to > start)
+    .map(({ from, to }) => ({ from: Math.max(from, start), to: Math.min(to, end) }));
 
 const fewRanges = (all: readonly Positions[]): readonly Positions[] => {
   let ranges = joinRanges(all, QUERY_POSITIONS);

@@ -1,5 +1,5 @@
 /** The list of available messages that many consumers share, and the counters from which each takes its turn. */
-import type { Gaps } from "../domain/gaps.ts";
+import type { Cleared, Gaps } from "../domain/gaps.ts";
 import type { Pick, PickList } from "../domain/pick-list.ts";
 import type { PartitionRef } from "../domain/queue.ts";
 import type { Quiet } from "../domain/quiet-list.ts";
@@ -59,13 +59,14 @@ const listItem = (list: PickList): Item => ({
   ttl: ttlAfter(list.readAtMs),
 });
 
-const gapsItem = ({ ranges, readAtMs, omitsSettled, indexId, ends, skipped }: Gaps): Item => ({
+const gapsItem = ({ ranges, readAtMs, omitsSettled, indexId, ends, skipped, cleared = [] }: Gaps): Item => ({
   r: ranges.map(({ from, to }) => [from, to]),
   at: readAtMs,
   ...(omitsSettled && { o: true }),
   ...(indexId !== undefined && { i: indexId }),
   e: ends.map(({ end, atMs }) => [end, atMs]),
   ...(skipped.length > 0 && { s: skipped.map(({ from, to }) => [from, to]) }),
+  ...(cleared.length > 0 && { c: cleared.map((one) => [...one]) }),
 });
 
 type Pairs = readonly (readonly [number, number])[];
@@ -76,6 +77,7 @@ const readGaps = (gaps: Item): Gaps => ({
   omitsSettled: gaps.o === true,
   indexId: "i" in gaps ? text(gaps, "i") : undefined,
   ends: (list(gaps, "e") as Pairs).map(([end, atMs]) => ({ end, atMs })),
+  ...("c" in gaps && { cleared: list(gaps, "c") as readonly Cleared[] }),
   skipped: "s" in gaps ? (list(gaps, "s") as Pairs).map(([from, to]) => ({ from, to })) : [],
 });
 

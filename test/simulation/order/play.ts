@@ -1,6 +1,7 @@
 /**
  * One run. Senders await each send to their group, while other messages join the backlog. No send fails, but some calls are slow. When a
  * message is delivered, each message of its group whose send was answered before its own began must have been handled.
+ * Sessions send without groups. Their messages don't wait for each other, so only a lone consumer that never crashes can tell their order.
  */
 import { setTimeout as sleep } from "node:timers/promises";
 import { enqueueApart } from "../../../bench/load/backlog.ts";
@@ -19,7 +20,9 @@ const ROUNDS = 4;
 const DRAIN_SECONDS = 300;
 const noTargets = { check: async () => undefined, call: async () => [] };
 
-export const play = async (backlog: Backlog, scheduler: Scheduler, chance: Chance) => {
+type Order = "group" | "session";
+
+export const play = async (order: Order, backlog: Backlog, scheduler: Scheduler, chance: Chance) => {
   const world = await newWorld(scheduler);
   const { any, repeat, c } = newFleet(world, chance, noTargets, 0);
   /** For each message, those that must go first. */
@@ -30,25 +33,33 @@ export const play = async (backlog: Backlog, scheduler: Scheduler, chance: Chanc
   let hasTakenShortcut = backlog.isShownBy === undefined;
   let isOver = false;
 
-  const send = async (group: string) => {
+  const send = async (group: string, sender: typeof c) => {
     const body = `message ${earlier.size} of ${group}`;
     const xid = `1.${(0x1000 + earlier.size).toString(16)}.01`;
-    const messages = [
-      { body, group, ...(backlog.hasReminders && chance.isOneIn(4) && { delaySeconds: chance.whole(1, 40) }) },
-    ];
+    const delay = backlog.hasReminders && chance.isOneIn(4) && { delaySeconds: chance.whole(1, 40) };
+    const messages = [order === "group" ? { body, group, ...delay } : { body }];
     earlier.set(
       body,
       stored.flatMap((one) => (one.group === group ? one.body : [])),
     );
-    if (chance.isOneIn(4)) expectOk(await c.commit(xid, { onePhase: true, enqueue: [{ queue: "q", messages }] }));
-    else expectOk(await c.enqueue("q", messages), 201);
+    if (!chance.isOneIn(4)) expectOk(await sender.enqueue("q", messages), 201);
+    else if (order === "group") expectOk(await c.commit(xid, { onePhase: true, enqueue: [{ queue: "q", messages }] }));
+    else {
+      // The work of one call belongs to no session.
+      expectOk(await sender.start(xid, { timeoutSeconds: 600 }));
+      expectOk(await sender.within(xid).enqueue("q", messages), 201);
+      expectOk(await sender.end(xid));
+      expectOk(await sender.commit(xid, { onePhase: true }));
+    }
     stored.push({ group, body });
   };
   const sendRounds = async (sender: number) => {
+    const session = order === "session" ? await c.attached(`session-${sender}`, 3_600) : undefined;
     for (let round = 0; round < ROUNDS; round++) {
       await sleep(chance.whole(0, 2_000));
       const group = chance.isOneIn(3) ? "a shared group" : `group ${sender}.${round}`;
-      for (let left = chance.whole(2, 3); left > 0; left--) await send(group);
+      for (let left = chance.whole(2, 3); left > 0; left--)
+        await send(session ? `session ${sender}` : group, session ?? c);
     }
   };
   const joinBacklog = async () => {
@@ -68,7 +79,8 @@ export const play = async (backlog: Backlog, scheduler: Scheduler, chance: Chanc
     const own = deliveries.filter(({ body }) => earlier.has(body));
     for (const { body } of own) {
       const overtaken = earlier.get(body)?.find((one) => !handled.has(one));
-      if (overtaken !== undefined) violations.push(`${body} has overtaken ${overtaken}`);
+      if (overtaken !== undefined && (order === "group" || consumers.length === 1))
+        violations.push(`${body} has overtaken ${overtaken}`);
       handled.add(body);
     }
     await sleep(chance.whole(0, deliveries.length === 0 ? 2_000 : 300));
@@ -84,8 +96,8 @@ export const play = async (backlog: Backlog, scheduler: Scheduler, chance: Chanc
   await any().run((service) =>
     enqueueApart(service.openCall(() => 30_000).store, "q", backlog.positions, backlog.propertiesOf),
   );
-  scheduler.strategy = slowCalls(backlog, scheduler, chance);
-  const consumers = Array.from({ length: chance.whole(1, 3) }, (_, i) =>
+  scheduler.strategy = slowCalls(order, backlog, scheduler, chance);
+  const consumers = Array.from({ length: order === "group" ? chance.whole(1, 3) : chance.of([1, 1, 1, 3]) }, (_, i) =>
     repeat(`consumer ${i}`, 0, () => isOver, consume),
   );
   for (let seconds = 0; seconds < DRAIN_SECONDS && !hasTakenShortcut; seconds++) await sleep(1_000);
@@ -101,7 +113,7 @@ export const play = async (backlog: Backlog, scheduler: Scheduler, chance: Chanc
 };
 
 /** Some writes of senders take so long that their gaps count as settled. Consumers pause between the pages of a search. */
-const slowCalls = ({ hasReminders }: Backlog, scheduler: Scheduler, chance: Chance): Strategy => {
+const slowCalls = (order: Order, { hasReminders }: Backlog, scheduler: Scheduler, chance: Chance): Strategy => {
   const dueAtMs = new WeakMap<Step, number>();
   const longestMs = hasReminders ? 3 * GAPS_SETTLE_MS : chance.of([3_000, 3 * GAPS_SETTLE_MS]);
   const pauseMs = (step: Step): number => {
@@ -116,7 +128,8 @@ const slowCalls = ({ hasReminders }: Backlog, scheduler: Scheduler, chance: Chan
       if (ms > 0) scheduler.after(ms, () => {});
     }
     const step = ready.find((one) => (dueAtMs.get(one) ?? 0) <= scheduler.nowMs);
-    const crashes = hasReminders && step?.actor.startsWith("consumer") && isWrite(step) && chance.isOneIn(40);
+    const crashes =
+      order === "group" && hasReminders && step?.actor.startsWith("consumer") && isWrite(step) && chance.isOneIn(40);
     return (
       step && {
         step,

@@ -7,8 +7,9 @@ import { batchPages } from "../../core/batches.ts";
 import type { Context } from "../../core/context.ts";
 import { announceReturned } from "../../core/returned.ts";
 import { type Claimed, claimBatch } from "./claim.ts";
-import { firstLimit, type Search } from "./in-order.ts";
+import { claimElsewhere, firstLimit, type Search } from "./in-order.ts";
 import { groupsBefore } from "./listed-groups.ts";
+import { takeTurns } from "./new-list.ts";
 import { type Front, loadPickList, takePicks } from "./pick-list.ts";
 import { isDone, seriesLength } from "./progress.ts";
 import { leadingSingles, leaseSingles } from "./singles.ts";
@@ -31,8 +32,18 @@ export const leaseListed = async (search: Search, first: PickList): Promise<List
     // Each pick may begin a series. If the first series are short, single messages fill the response.
     const wanted = progress.leased.length === 0 ? Math.ceil(messagesLeft / seriesLength(progress)) : messagesLeft;
     const { picks, isLast } = await takePicks(context, usedList, wanted);
-    progress.seen.beginWalk(reader, usedList).relyOn(usedList);
-    const isBlocked = (await claimPicks(search, picks)).some(({ wait }) => misleadsLists(wait));
+    const gaps = progress.seen.beginWalk(reader, usedList);
+    gaps.relyOn(usedList);
+    const listed = await readListed(context, partition, [...new Set(picks.map(({ batch }) => batch))]);
+    const late = await gaps.takeLate(listed, context.now());
+    if (late.length > 0) {
+      // These go first and may fill the response, so the picks go back on the list.
+      await takeTurns(context, usedList.id, -wanted);
+      await claimElsewhere(search, late);
+      if (isDone(progress)) return { usedList };
+      continue;
+    }
+    const isBlocked = (await claimPicks(search, picks, listed)).some(({ wait }) => misleadsLists(wait));
     await returnPicks(search, usedList, picks, isBlocked);
     if (isLast) return { usedList, ending: "last" };
     if (isDone(progress) || picks.length === 0) return { usedList };
@@ -43,11 +54,11 @@ export const leaseListed = async (search: Search, first: PickList): Promise<List
 };
 
 const claimPicks = async (
-  { context, progress, partition, counter }: Search,
+  { context, progress, counter }: Search,
   picks: readonly Pick[],
+  listed: readonly MessageBatch[],
 ): Promise<readonly Claimed[]> => {
   const byBatch = Map.groupBy(picks, ({ batch }) => batch);
-  const listed = await readListed(context, partition, [...byBatch.keys()]);
   const claims = [...(await leaseSingles(context, progress, leadingSingles(context, progress, listed), counter))];
   for (const batch of listed.slice(claims.length)) {
     const only = byBatch.get(batch.key.position)?.map(({ index }) => index) ?? [];

@@ -1,15 +1,16 @@
 /**
  * The gaps that one walk through a partition has passed, including those of the pick list on which it relies. Before a message of a
- * group is leased or listed, this looks in them for an earlier message of that group. One look serves all batches that the walk had
+ * group or a session is leased or listed, this looks in them for an earlier one. One look serves all batches that the walk had
  * found before it. It also looks where the list has skipped spans that the delay index no longer has.
  * Rules: `shared/domain/gaps.ts`.
  */
-import { compactGaps, type Gaps, mayHideEarlier } from "../../../domain/gaps.ts";
+import { compactGaps, dueOfSession, type Gaps, mayHideEarlier, newestCleared } from "../../../domain/gaps.ts";
 import { withEnd } from "../../../domain/horizon.ts";
 import type { MessageBatch } from "../../../domain/message-batch.ts";
 import type { PickList } from "../../../domain/pick-list.ts";
 import type { Allocated } from "../../../domain/quiet-list.ts";
 import type { BatchPage, PartitionReader } from "../../core/partition-reader.ts";
+import { isOut } from "./groups.ts";
 import { headOf } from "./listed-groups.ts";
 
 type Page = Pick<BatchPage, "batches" | "gaps">;
@@ -35,6 +36,8 @@ export class PassedGaps {
   #jumpedTo = 0;
   /** The positions of the batches that the walk has met, and to which the other rules apply. */
   readonly #met = new Set<number>();
+  /** Like `Gaps.cleared`, for all sessions that the walk knows. */
+  readonly #cleared = new Map<string, number>();
   /** All positions before it are known to be allocated. */
   #end = 0;
   /** What the last look has found here and in the earlier partitions. It serves the batches before `#lookedEnd`. */
@@ -64,6 +67,7 @@ export class PassedGaps {
       indexId: list.gaps.indexId === own.indexId ? own.indexId : MIXED_EPOCHS,
     };
     this.#list = list;
+    for (const [senderId, position] of list.gaps.cleared ?? []) this.#clear(senderId, position);
     this.#end = Math.max(this.#end, list.end);
   }
 
@@ -82,7 +86,10 @@ export class PassedGaps {
   }
 
   note(page: Page): void {
-    for (const { key } of page.batches) this.#met.add(key.position);
+    for (const { key, senderId, states } of page.batches) {
+      this.#met.add(key.position);
+      if (states.some(({ state }) => isOut(state))) this.#clear(senderId, key.position);
+    }
     this.noteAhead(page);
   }
 
@@ -113,11 +120,50 @@ export class PassedGaps {
     return (await Promise.all([...readers].map((reader) => reader.holdsBack(batch)))).includes(true);
   }
 
+  /**
+   * The earlier batches of the same sessions that the walk has missed, in their order. They now count as met, so the caller must lease
+   * or list them before these ones.
+   */
+  async takeLate(batches: readonly MessageBatch[], nowMs: number): Promise<readonly MessageBatch[]> {
+    const isDue = (batch: MessageBatch): boolean => dueOfSession(batch, nowMs).length > 0;
+    const due = batches.filter(isDue);
+    const last = due.at(-1);
+    if (last === undefined) return [];
+    const lastOf = new Map(due.map(({ senderId, key }) => [senderId, key.position]));
+    const from = Math.min(...due.map(({ senderId = "" }) => this.#cleared.get(senderId) ?? 0));
+    const createdAtMs = Math.max(...due.map((batch) => batch.createdAtMs));
+    const looks = await Promise.all(this.#looksFor({ ...last, createdAtMs }, from));
+    for (const [senderId, position] of lastOf) this.#clear(senderId, position);
+    const found = looks.flatMap((look) => look.batches).filter((one) => lastOf.has(one.senderId) && isDue(one));
+    const late: MessageBatch[] = [];
+    for (const passed of [...this.#earlier, this]) {
+      for (const batch of found.toSorted(byPosition)) {
+        const isEarlier = passed !== this || batch.key.position < (lastOf.get(batch.senderId) ?? 0);
+        if (!isEarlier || !passed.#hasMissed(batch)) continue;
+        passed.#met.add(batch.key.position);
+        late.push(batch);
+      }
+    }
+    return late;
+  }
+
+  #clear(senderId: string | undefined, position: number): void {
+    if (senderId !== undefined) this.#cleared.set(senderId, Math.max(position, this.#cleared.get(senderId) ?? 0));
+  }
+
+  #hasMissed({ key: { partition, position } }: MessageBatch): boolean {
+    return partition === this.reader.partition.partition && !this.#met.has(position) && !this.#isPick(position);
+  }
+
+  #isPick(position: number): boolean {
+    return this.#list?.picks.some((pick) => pick.batch === position) === true;
+  }
+
   /** The gaps that a new list keeps. */
   forList(allocated: Allocated): Gaps {
     const skipped = [...this.#gaps.skipped, ...this.reader.spansWithGroups];
     const gaps = compactGaps({ ...this.#withSpans(), skipped }, allocated.end);
-    return { ...gaps, ends: withEnd(gaps.ends, allocated, gaps.readAtMs) };
+    return { ...gaps, cleared: newestCleared(this.#cleared), ends: withEnd(gaps.ends, allocated, gaps.readAtMs) };
   }
 
   /** The gaps in spans are settled, and they count as read when the index was. */
@@ -126,16 +172,18 @@ export class PassedGaps {
     return { ...this.#gaps, omitsSettled: true, readAtMs: Math.min(this.#gaps.readAtMs, this.reader.beganAtMs) };
   }
 
-  #looksFor({ key: { position }, createdAtMs }: MessageBatch): readonly Promise<Look>[] {
+  /** `from`: in this partition, the gaps before it don't matter. Such a look serves no other batch. */
+  #looksFor({ key: { position }, createdAtMs }: MessageBatch, from = 0): readonly Promise<Look>[] {
     if (position >= this.#lookedEnd) {
       this.#looks.clear();
       this.#lookedEnd = this.#end;
     }
     // The maker of the list has looked for its picks, but only in this partition.
-    const isPick = this.#list?.picks.some((pick) => pick.batch === position) === true;
+    const isPick = this.#isPick(position);
     const passed = [...this.#earlier, ...(isPick ? [] : [this])];
     const doubtful = passed.filter((one) => mayHideEarlier(one.#withSpans(), createdAtMs));
     const inGaps = doubtful.map((one) => {
+      if (one === this && from > 0) return this.#looks.get(this) ?? this.#readGaps(this.#end, from);
       const look = this.#looks.get(one) ?? one.#readGaps(one === this ? this.#end : Number.MAX_SAFE_INTEGER);
       this.#looks.set(one, look);
       return look;
@@ -143,13 +191,13 @@ export class PassedGaps {
     return [...inGaps, ...passed.flatMap((one) => one.#readSkipped())];
   }
 
-  async #readGaps(end: number): Promise<Look> {
-    const { ranges, omitsSettled, indexId } = compactGaps(this.#withSpans(), end);
+  async #readGaps(end: number, from = 0): Promise<Look> {
+    const { ranges, omitsSettled, indexId } = compactGaps(this.#withSpans(), end, from);
     const [found, current] = await Promise.all([
       lookIn(this.reader, ranges),
       omitsSettled ? this.reader.reload() : undefined,
     ]);
-    return current === undefined || current.indexId === indexId ? found : lookIn(current, [{ from: 0, to: end }]);
+    return current === undefined || current.indexId === indexId ? found : lookIn(current, [{ from, to: end }]);
   }
 
   /** This reads nothing as long as spans cover those positions. */
@@ -164,6 +212,8 @@ export class PassedGaps {
     return this.#jumpedTo === 0 ? [] : [lookIn(this.reader, [{ from: headOf(this.#list, group), to: this.#jumpedTo }])];
   }
 }
+
+export const byPosition = (a: MessageBatch, b: MessageBatch): number => a.key.position - b.key.position;
 
 const lookIn = async (reader: PartitionReader, ranges: Gaps["ranges"]): Promise<Look> => ({
   batches: await reader.batchesIn(ranges),
