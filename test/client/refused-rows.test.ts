@@ -1,4 +1,4 @@
-/** A queue is created while a hand-over is still working with the knowledge that it is missing. The outbox has one row, in memory. */
+/** Races in the relay, such as a queue that is created while a hand-over still takes it for missing. The outbox has one row, in memory. */
 import { setImmediate as nextTurn } from "node:timers/promises";
 import { expect, it } from "vitest";
 import { CairnError } from "../../client/src/index.ts";
@@ -26,12 +26,19 @@ function relayThatHolds(nth: number) {
     await released.promise;
   }
   const run = (work: () => Promise<void>) => work();
+  const background = {
+    run,
+    report: nothing,
+    runLater: () => nothing,
+    signal: new AbortController().signal,
+    isStopped: false,
+  };
   const relay = new Relay({
     identity: { checkForCopies: nothing, newGtrid: () => "g" },
     coordinator: {
       run,
       endings: { finish: nothing },
-      background: { run, report: nothing, runLater: () => nothing, signal: new AbortController().signal },
+      background,
     },
     outbox: {
       locked: (_: string, work: (held: object) => Promise<void>) => work(held).finally(hold),
@@ -39,7 +46,7 @@ function relayThatHolds(nth: number) {
       progress: async (_: string, except: string[]) => ({ hasWaiting: waiting(except).length > 0 }),
     },
   } as never);
-  return { relay, state, reached: reached.promise, release: released.resolve };
+  return { relay, state, background, reached: reached.promise, release: released.resolve };
 }
 
 it.each([
@@ -58,4 +65,16 @@ it.each([
   release();
   await draining;
   expect([...hadRowWhenReported]).toEqual([false]);
+});
+
+it("a poll that meets a stop leaves the row to it, and so doesn't report a slow hand-over as failed", async () => {
+  const { relay, state, background, release } = relayThatHolds(1);
+  state.hasQueue = true;
+  const polling = relay.poll();
+  background.isStopped = true;
+  await expect(polling).resolves.toBeUndefined();
+
+  release();
+  await relay.finish(100_000);
+  expect(state).toMatchObject({ hasRow: false, handOvers: 1 });
 });
