@@ -1,8 +1,10 @@
 import { bringTimersForward } from "../../shared/broker/timers/clock.ts";
-import { fireTimers } from "../../shared/broker/timers/job.ts";
+import { fireTimers, lookAtCohorts } from "../../shared/broker/timers/job.ts";
+import type { Item } from "../../shared/records/write.ts";
 import type { Service } from "../../shared/runtime/service.ts";
 import { type Log, withLog } from "../../shared/telemetry/log.ts";
 import type { Running } from "../shutdown.ts";
+import { withinMs } from "../within.ts";
 import { repeat } from "./schedule.ts";
 
 const periodMs = 1_000;
@@ -18,13 +20,14 @@ const smallestStepMs = 5_000;
 export function startTimers(service: Service, log: Log): Running {
   const clockStepMs = watchClock(log);
   let cursor: string | undefined = "";
-  return repeat(periodMs, () =>
+  const looks = startLooks(service);
+  const ticks = repeat(periodMs, () =>
     withLog(log, async () => {
       if (clockStepMs() < 0) cursor = "";
       await service.checkLevel();
       const call = service.openCall(() => timeoutMs);
       try {
-        const lateSeconds = await fireTimers(call);
+        const lateSeconds = await fireTimers(call, looks.begin);
         call.metrics?.report({ OverdueTimerSeconds: lateSeconds ?? 0 });
         if (cursor === undefined) return;
         cursor = await bringTimersForward({ ...call, stopAtMs: call.now() + correctingMs }, cursor);
@@ -34,6 +37,27 @@ export function startTimers(service: Service, log: Log): Running {
       // The scheduled job fires them too, and reports a lasting failure once a minute.
     }).catch(() => {}),
   );
+  return { stop: () => ticks.stop().then(looks.stop) };
+}
+
+/** The looks at cohorts run beside the ticks, so that a slow one delays no other timer. Their runs never overlap. */
+function startLooks(service: Service): Running & { begin(pointers: readonly Item[]): void } {
+  let running: Promise<unknown> | undefined;
+  const run = async (pointers: readonly Item[]): Promise<void> => {
+    const call = service.openCall(() => timeoutMs);
+    await lookAtCohorts(call, pointers, periodMs).finally(() => call.drain());
+  };
+  const ended = (): void => {
+    running = undefined;
+  };
+  return {
+    begin: (pointers) => {
+      running ??= run(pointers).then(ended, ended);
+    },
+    stop: async () => {
+      if (running !== undefined) await withinMs(periodMs, running, () => {});
+    },
+  };
 }
 
 /** The result says how far the machine's clock has stepped since its last call, and logs that. */

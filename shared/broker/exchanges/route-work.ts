@@ -13,6 +13,7 @@ import type { SessionRef } from "../../domain/session.ts";
 import type { PlannedTimer, TimerChange } from "../../domain/timer.ts";
 import type { Xid } from "../../domain/xid.ts";
 import { newMessageIdBase } from "../core/batches.ts";
+import { requireCohorts } from "../core/cohort-sends.ts";
 import { splitWhile } from "../core/lists.ts";
 import { fenceCall } from "../core/sessions.ts";
 import { requireTenants } from "../core/tenants.ts";
@@ -46,7 +47,8 @@ export const executeWork = async (
     if (isRefusal(found)) return found;
     routings = found;
     const merged = merge(found);
-    return checkWork(merged, inSteps) ?? (await requireTenants(context, merged.messages)) ?? merged;
+    const refusal = checkWork(merged, inSteps) ?? (await requireCohorts(context, merged));
+    return refusal ?? (await requireTenants(context, merged.messages)) ?? merged;
   };
   const plan = async (): Promise<readonly PlannedTimer[] | Refusal> => {
     const planned = await planTimers(context, timers);

@@ -46,7 +46,8 @@ export const repairDeadLetters = async (context: Context, survey: TableSurvey): 
     for (const partition of partitionsOf(queue)) {
       for await (const batch of batchesOf(context, partition)) {
         const moved = unsettledIndexes(batch).filter((index) => ids.has(messageIdOf(batch.messageIdBase, index)));
-        if (moved.length > 0) await writeSettled(context, queue, batch, settleMessages(batch, moved));
+        if (moved.length > 0)
+          await writeSettled(context, queue, batch, settleMessages(batch, moved), { failed: moved.length });
       }
     }
   }
@@ -61,7 +62,7 @@ export const repairPayloads = async (context: Context, survey: TableSurvey): Pro
     const messages = await loadMessages(context, batch.payload, unsettled);
     const lost = unsettled.filter((index) => !messages.has(index) && batch.states[index]?.state !== "held");
     if (queue === undefined || lost.length === 0) continue;
-    await writeSettled(context, queue, batch, settleMessages(batch, lost));
+    await writeSettled(context, queue, batch, settleMessages(batch, lost), { failed: lost.length });
     const sequences = lost.map((index) => wireSequence(queue, batch.key, index));
     reports.push(
       `queue ${queue.name}: the backup lacks the bodies of messages with the sequence ${sequences.join(", ")}`,

@@ -20,9 +20,10 @@ export class PointerSurvey {
     const key = keyOf(item);
     if (isPointer(key) && !this.missing.delete(keyText(key))) this.stale.set(keyText(key), item);
     const ref = timerAt(key);
-    const wanted = ref && pointerOf(readTimerState(ref, item));
-    if (ref && wanted && !this.stale.delete(keyText(wanted)))
-      this.missing.set(keyText(wanted), putPointer(wanted, ref));
+    const state = ref && readTimerState(ref, item);
+    const wanted = state && pointerOf(state);
+    if (state && wanted && !this.stale.delete(keyText(wanted)))
+      this.missing.set(keyText(wanted), putPointer(wanted, state));
   }
 }
 

@@ -11,6 +11,7 @@ import type { Reopened } from "./after-snapshot.ts";
 import { beginRestore, endRestore } from "./backup-time.ts";
 import { endOpenWork } from "./end-open-work.ts";
 import { BranchRepair } from "./repair-branches.ts";
+import { repairTallies } from "./repair-cohorts.ts";
 import { ExchangeSurvey, repairExchanges } from "./repair-exchanges.ts";
 import { deleteExecutedCommands, repairDeadLetters, repairPayloads } from "./repair-messages.ts";
 import { PackRepair } from "./repair-packs.ts";
@@ -49,6 +50,7 @@ export const repair = async (
   const sessions = new SessionSurvey();
   const pointers = new PointerSurvey();
   const unreadable: string[] = [];
+  const cohortReports: string[] = [];
   for await (const items of pagesOf(store)) {
     for (const item of items) {
       const problem = skipUnreadable(() => {
@@ -56,6 +58,7 @@ export const repair = async (
       });
       if (problem !== undefined) unreadable.push(problem);
     }
+    cohortReports.push(...(await repairTallies(context, items)));
   }
   const begun = await beginRestore(store, survey.newestMs, backupAtMs);
   await leaveCluster(store);
@@ -83,6 +86,7 @@ export const repair = async (
       ...unreadable,
       ...queueReports,
       ...timerReports,
+      ...cohortReports,
       ...packs.reports,
       ...branches.reports,
       ...payloadReports,

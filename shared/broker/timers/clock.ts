@@ -1,5 +1,6 @@
 /** Corrects the timers whose next time was computed by a clock that was ahead. */
-import { CRON_SKEW_MS } from "../../domain/limits.ts";
+import { COHORT_LOOKS, CRON_SKEW_MS } from "../../domain/limits.ts";
+import type { Timer } from "../../domain/timer.ts";
 import { Unreadable } from "../../records/item-reader.ts";
 import { keyOf, keyText, pointerPk, pointerTime, timerKey, timerShards } from "../../records/keys.ts";
 import { readTimerState, timerOfPointer, writeTimer } from "../../records/timer.ts";
@@ -29,6 +30,11 @@ export const bringTimersForward = async (context: Context, cursor: string): Prom
   return undefined;
 };
 
+const withEarlierLook = (timer: Timer, nowMs: number): Timer | undefined =>
+  timer.cohort && timer.cohort.lookAtMs > nowMs + COHORT_LOOKS.longestPauseMs + CRON_SKEW_MS
+    ? { ...timer, cohort: { ...timer.cohort, lookAtMs: nowMs } }
+    : undefined;
+
 const correct = (context: Context, pointers: readonly Item[]): Promise<"done"> =>
   retryOnConflict<"done">(context, async () => {
     // A timer that was moved concurrently may have been found twice.
@@ -38,7 +44,7 @@ const correct = (context: Context, pointers: readonly Item[]): Promise<"done"> =
       try {
         const state = readTimerState(ref, items[i]);
         if (state.timer === undefined || state.hold !== undefined) return [];
-        const timer = broughtForward(state.timer, context.now());
+        const timer = withEarlierLook(state.timer, context.now()) ?? broughtForward(state.timer, context.now());
         return timer === state.timer ? [] : [writeTimer(state, timer)];
       } catch (error) {
         // The job that fires timers reports it.

@@ -75,6 +75,7 @@ const allowed: Readonly<Record<string, readonly (readonly [right: string, Attemp
   "GET /dtx": [],
   "GET /sessions/{session}": [],
   "PUT /sessions/{session}": [],
+  "GET /cohorts": [],
   "GET /store/status": [],
   "POST /waits/end": [],
 };

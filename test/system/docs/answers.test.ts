@@ -107,6 +107,8 @@ describe("responses match docs/openapi.json:", () => {
     documented("dtx/prepare", await c.prepare(xid, { timers: [cancelling(queue, "a")] }));
     documented("dtx/get", await c.getBranch(xid));
     documented("timers/list", await timers.list("?limit=1"));
+    documented("timers/set", await timers.set("c", { afterCohort: queue }));
+    documented("timers/cohort", await c.call("GET", `/cohorts?id=${queue}`));
     documented("timers/get", await timers.get("b"));
     documented("dtx/commit", await c.commit(xid));
     documented("dtx/commit-and-acquire", await c.call("POST", `/consumers/${queue}/commit`, { body: { xid } }));

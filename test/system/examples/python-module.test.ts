@@ -139,11 +139,12 @@ it("refuses before the commit what the relay would set aside after it, and takes
     ...{ delaySeconds: 0, ttlSeconds: 315_360_000, priority: 9, deliveryMode: "persistent", bodyEncoding: "utf8" },
     headers: { a: "é".repeat(8_188) },
   };
-  expect([...Object.keys(most), "body", "key", "tenant", "maxPerTenant"].sort()).toEqual(
+  expect([...Object.keys(most), "body", "key", "tenant", "maxPerTenant", "cohort"].sort()).toEqual(
     Object.keys(messageBody.shape).sort(),
   );
   const wrong = [
     { delay: 5 },
+    { cohort: "c" },
     { delay_seconds: 1, delaySeconds: 1 },
     ...[{ key: "" }, { key: "a", deduplication_id: "b" }, { key: "a", delivery_mode: "transient" }],
     ...[{ tenant: "" }, { tenant: "a", group: "g" }, { max_per_tenant: 1 }, { tenant: "a", max_per_tenant: 1_001 }],

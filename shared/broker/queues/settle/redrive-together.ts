@@ -5,6 +5,8 @@
  * The transaction deletes each batch on the condition of its version, so no message moves twice. It gets one attempt. If that fails,
  * nothing has moved, and `redrive.ts` takes these batches one by one, before any later one.
  */
+
+import { cohortOf } from "../../../domain/cohort.ts";
 import { MESSAGES_PER_BATCH, RECORDS_PER_COMMIT, SEARCHED_BYTES_AT_ONCE } from "../../../domain/limits.ts";
 import type { Message } from "../../../domain/message.ts";
 import { type MessageBatch, settleMessages, sizeOf } from "../../../domain/message-batch.ts";
@@ -19,6 +21,7 @@ import type { Write } from "../../../records/write.ts";
 import { buildBatches, splitIntoBatches } from "../../core/batches.ts";
 import { addedCapacity, findFitting } from "../../core/capacity.ts";
 import type { Context } from "../../core/context.ts";
+import { tallyMoved } from "../../core/dead-letters.ts";
 import { describeRuns, type RecordRuns } from "../../core/history.ts";
 import { mapConcurrently } from "../../core/lists.ts";
 import { keyedBatches } from "../../core/message-keys.ts";
@@ -48,7 +51,8 @@ export const mayMoveTogether = (all: readonly [WholeBatch, ...WholeBatch[]]): bo
   const keys = added.flatMap(([first]) => first?.properties.key ?? []);
   // A transaction can write a key's record only once.
   if (hasRepeats(keys)) return false;
-  return all.length + Math.max(all.length, added.length) + 2 * keys.length <= MOST_RECORDS;
+  const tallies = added.filter(([first]) => cohortOf(first) !== undefined).length;
+  return all.length + Math.max(all.length, added.length) + tallies + 2 * keys.length <= MOST_RECORDS;
 };
 
 /** Returns how many messages it has moved, which is all or none. The batches must be of one partition, and in order. */
@@ -74,6 +78,7 @@ export const moveTogether = async (
   const writes = [
     ...emptied.map(({ before, after }) => writeBatch(before, after)),
     ...ofKeys,
+    ...tallyMoved(first, added),
     ...updateCapacity(queue, freedBy(emptied)),
     ...updateCapacity(target, addedCapacity(messages)),
   ];

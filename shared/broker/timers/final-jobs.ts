@@ -1,0 +1,64 @@
+/** Decides what the timers that wait for cohorts do, and which of them look first. */
+import { type CohortCounts, countsOf, nextLookMs, sumOf } from "../../domain/cohort.ts";
+import { COHORT_LOOKS } from "../../domain/limits.ts";
+import { firedMessage } from "../../domain/timer.ts";
+import { keyOf } from "../../records/keys.ts";
+import { waitingSince } from "../../records/timer.ts";
+import type { Item } from "../../records/write.ts";
+import { countCohort } from "../cohorts/count.ts";
+import { type Look, lookAt, reportFailedLook } from "../cohorts/look.ts";
+import type { Context } from "../core/context.ts";
+import { mapConcurrently } from "../core/lists.ts";
+import type { Firing } from "./fire.ts";
+
+/** A timer that waits for a cohort fires with its counts, or is put back until its next look. Other firings stay as they are. */
+export const afterLooks = async (
+  context: Context,
+  firings: readonly Firing[],
+  untilMs: number,
+): Promise<readonly Firing[]> => {
+  const ids = new Set(firings.flatMap(({ before }) => before.timer.cohort?.id ?? []));
+  if (ids.size === 0) return firings;
+  const looks = await lookAt(context, ids, untilMs);
+  return mapConcurrently(firings, (firing) => afterLook(context, firing, looks));
+};
+
+/** Takes turns between the youngest cohort, which is the most likely to have ended, and the most overdue look, so that none starves. */
+export const inOrderOfLooks = (pointers: readonly Item[]): readonly Item[] => {
+  const youngest = pointers.toSorted((a, b) => (waitingSince(b) ?? 0) - (waitingSince(a) ?? 0));
+  const overdue = pointers.toSorted((a, b) => (keyOf(a).sk < keyOf(b).sk ? -1 : 1));
+  return [...new Set(youngest.flatMap((young, i) => [young, overdue[i] ?? young]))];
+};
+
+const afterLook = async (context: Context, firing: Firing, looks: ReadonlyMap<string, Look>): Promise<Firing> => {
+  const { before } = firing;
+  const { message, cohort, dueAtMs } = before.timer;
+  if (cohort === undefined) return firing;
+  const { id } = cohort;
+  const nowMs = context.now();
+  const look = looks.get(id) ?? "running";
+  const putBack = (lookAtMs: number, endedWith?: number): Firing => ({
+    before,
+    messages: [],
+    after: { message, dueAtMs, cohort: { ...cohort, lookAtMs: Math.floor(lookAtMs), endedWith } },
+  });
+  const fire = (counts: CohortCounts, timedOut: boolean): Firing => {
+    const headers = { ...message.properties.headers, "cairn-cohort": JSON.stringify({ id, ...counts, timedOut }) };
+    const final = { ...message, properties: { ...message.properties, headers } };
+    return { before, messages: [firedMessage(final, before.ref.key, Math.min(nowMs, dueAtMs))], after: undefined };
+  };
+  if (typeof look !== "string") {
+    const isCertain = context.hasSnapshots || cohort.endedWith === look.arrived;
+    return isCertain ? fire(countsOf(look, 0), false) : putBack(nowMs + COHORT_LOOKS.confirmAfterMs, look.arrived);
+  }
+  const later = putBack(look === "folding" ? nowMs : nextLookMs(cohort, dueAtMs, nowMs));
+  if (nowMs < dueAtMs) return later;
+  try {
+    const counts = (await countCohort(context, id)) ?? countsOf(sumOf([]), 0);
+    // A cohort without pending messages may have ended in time, which a later look will tell.
+    return look === "folding" && counts.pending === 0 ? later : fire(counts, true);
+  } catch (error) {
+    reportFailedLook(id, error);
+    return later;
+  }
+};
