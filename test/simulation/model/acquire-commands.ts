@@ -120,7 +120,7 @@ const deliver = (
   by: Ref | undefined,
 ): Delivery => {
   message.deliveries += 1;
-  if (leaseMs === undefined) w.broker.leave(queue, [message]);
+  if (leaseMs === undefined) w.broker.leave(queue, [message], "accepted");
   else Object.assign(message, { state: "leased", lease: { expiresAtMs: w.broker.nowMs + leaseMs, by } });
   return { message, queue, lease: message.lease };
 };

@@ -1,5 +1,6 @@
 /** Building blocks for the steps of a history. */
 import fc from "fast-check";
+import { checkCohorts } from "./cohort-checks.ts";
 import type { Who, World } from "./world.ts";
 
 /** A step. Details such as the delivery or the epoch depend on the state of the run. */
@@ -23,6 +24,7 @@ export class Command implements fc.AsyncCommand<World, World> {
 
   async run(w: World): Promise<void> {
     await this.#step(w);
+    await checkCohorts(w);
   }
 
   toString(): string {

@@ -29,6 +29,7 @@ export const redrive = steps(
     const moved = w.broker.redrive(queue, target, (m, there) =>
       w.message(undefined, there, {
         body: m.body,
+        cohort: m.cohort,
         ...(m.id !== undefined && { id: m.id }),
         ...(m.group !== undefined && { group: m.group }),
       }),

@@ -1,4 +1,5 @@
 /** The API's contract as a broker in memory. It applies expiries immediately, and learns random values from responses. */
+import { Cohorts } from "./cohorts.ts";
 import { matches } from "./routing.ts";
 import { columns, ILLEGAL, OK, ROLLED_BACK, refused, TIMED_OUT, table } from "./state-table.ts";
 import type * as v from "./values.ts";
@@ -9,6 +10,7 @@ const isSame = (a: Ref, b: Ref): boolean => a.name === b.name && a.epoch === b.e
 const bytes = (messages: readonly Message[]): number => messages.reduce((sum, m) => sum + m.body.length, 0);
 const orEver = (limit: number | null): number => limit ?? Number.POSITIVE_INFINITY;
 const isRepeatable: readonly Verb[] = ["commit", "onePhase", "rollback"];
+const withoutDeadLetter: readonly v.End[] = ["accepted", "removed", "moved", "retention"];
 const byQueue = (adds: Branch["adds"]) =>
   new Map([...Map.groupBy(adds, ({ queue }) => queue)].map(([queue, of]) => [queue, of.map(({ message }) => message)]));
 export class Broker {
@@ -21,6 +23,7 @@ export class Broker {
   readonly branches = new Map<string, Branch>();
   readonly outcomes = new Map<string, v.Outcome>();
   readonly exchanges = new Map<string, v.Exchange>();
+  readonly cohorts = new Cohorts();
   due: v.Due[] = [];
   nowMs = 0;
 
@@ -34,12 +37,12 @@ export class Broker {
           by !== undefined && this.fence(by) !== undefined && !this.settling.has(`${by.name}@${by.epoch}`);
         if (m.state === "leased" && (expiresAtMs <= this.nowMs || hasExpired)) this.free(m, 0, true);
       }
-      const end = (isOver: (m: Message) => boolean, reason?: string) => {
+      const end = (isOver: (m: Message) => boolean, reason: v.End) => {
         const expired = queue.messages.filter((m) => m.state === "available" && isOver(m));
         for (const m of expired) m.hasExpired = true;
         this.leave(queue, expired, reason);
       };
-      end((m) => m.dropAtMs <= this.nowMs);
+      end((m) => m.dropAtMs <= this.nowMs, "retention");
       end((m) => m.expiresAtMs <= this.nowMs, "expired");
       end((m) => m.deliveries >= orEver(queue.settings.maxDeliveries || null), "max-deliveries");
       const rest = queue.messages.filter((m) => m.state !== "held");
@@ -68,13 +71,14 @@ export class Broker {
     Object.assign(m, { state: "available", lease: undefined, holder: undefined, visibleAtMs, hasLeaseRunOut });
   }
 
-  /** Removes messages from their queue. With a `reason`, they move to the dead-letter queue, if there is one. */
-  leave(from: Queue, messages: readonly Message[], reason?: string): void {
+  /** Removes messages from their queue. */
+  leave(from: Queue, messages: readonly Message[], reason: v.End): void {
     if (messages.length === 0) return;
     from.messages = from.messages.filter((m) => !messages.includes(m));
     for (const m of messages) m.state = "gone";
+    for (const m of messages) this.cohorts.leave(m, reason);
     const target = from.settings.deadLetterQueue;
-    if (reason !== undefined && target !== null) this.due.push({ target, from, messages, reason });
+    if (!withoutDeadLetter.includes(reason) && target !== null) this.due.push({ target, from, messages, reason });
     else from.settled.push(...messages);
   }
 
@@ -95,6 +99,7 @@ export class Broker {
     const times = { putAtMs: this.nowMs, visibleAtMs, expiresAtMs, dropAtMs };
     queue.messages.push(Object.assign(m, { state: "available", ...times }));
     queue.enqueued += 1;
+    this.cohorts.enter(m);
     if (m.deduplicationId !== undefined)
       queue.deduplicationIds.set(m.deduplicationId, { message: m, untilMs: this.nowMs + DAY_MS });
   }
@@ -158,7 +163,7 @@ export class Broker {
   #evict(entering: Iterable<readonly [Queue, readonly Message[]]>): boolean {
     const evictions = [...entering].map(([queue, messages]) => [queue, this.#evictionFor(queue, messages)] as const);
     if (evictions.some(([, dropped]) => dropped === undefined)) return false;
-    for (const [queue, dropped = []] of evictions) this.leave(queue, dropped);
+    for (const [queue, dropped = []] of evictions) this.leave(queue, dropped, "removed");
     return true;
   }
 
@@ -201,7 +206,7 @@ export class Broker {
       const message = copyOf(m, queue);
       if (this.#evictionFor(queue, [message])?.length !== 0) full.add(queue);
       else {
-        this.leave(from, [m]);
+        this.leave(from, [m], "moved");
         this.#put(queue, message);
         moved.push({ queue, message });
       }
@@ -341,10 +346,12 @@ export class Broker {
 
   #apply(b: Branch, outcome: string): void {
     if (outcome === "rolled-back") this.#abort(b, b.state);
-    for (const { queue, message } of b.removes.splice(0)) this.leave(queue, [message]);
+    for (const { queue, message } of b.removes.splice(0)) this.leave(queue, [message], "accepted");
     for (const [queue, messages] of byQueue(b.adds.splice(0))) {
-      if (queue.deletedAtMs !== undefined) this.leave(queue, messages, "queue-deleted");
-      else for (const m of messages) this.originalOf(queue, m) ? queue.repeats.push(m) : this.#put(queue, m);
+      if (queue.deletedAtMs !== undefined) {
+        for (const m of messages) this.cohorts.enter(m);
+        this.leave(queue, messages, "queue-deleted");
+      } else for (const m of messages) this.originalOf(queue, m) ? queue.repeats.push(m) : this.#put(queue, m);
     }
     this.settle();
   }

@@ -5,6 +5,7 @@ import { expectOk } from "../../support/steps/moves.ts";
 import { acquire, acquireMessages, take, waitInCrowd } from "./acquire-commands.ts";
 import * as backlog from "./backlog-commands.ts";
 import * as branches from "./branch-commands.ts";
+import { beginCohorts, endCohorts } from "./cohort-checks.ts";
 import type { Command } from "./command.ts";
 import { enqueue, enqueueInBranch, enqueueMessages, publish, publishInBranch } from "./enqueue-commands.ts";
 import * as exchanges from "./exchange-commands.ts";
@@ -22,6 +23,7 @@ export const beginnings = fc.record({
   queues: fc.tuple(...[0, 1, 2, 3, 4].map(() => fc.option(choices, { freq: 12 }))),
   exchanges: exchanges.exchangesAtFirst,
   isCrowded: fc.nat(4).map((n) => n === 4),
+  hasCohorts: fc.boolean(),
 });
 
 export const command: fc.Arbitrary<Command> = fc.oneof(
@@ -82,6 +84,7 @@ export const begin = async (w: World, beginning: Beginning): Promise<void> => {
     if (choice !== null) await queues.declareQueue(w, w.queues[i] ?? "", choice, 0);
   }
   if (beginning.isCrowded) await beginCrowded(w);
+  if (beginning.hasCohorts) await beginCohorts(w);
   await exchanges.beginExchanges(w, beginning.exchanges);
   for (const name of w.sessions.slice(0, 2)) await sessions.attachSession(w, name, 600);
 };
@@ -122,6 +125,7 @@ export const drain = async (w: World): Promise<void> => {
     await drainQueue(w, name);
     if (w.queue(name) !== undefined) await queues.checkStats(w, name, 0);
   }
+  await endCohorts(w);
   await exchanges.endExchanges(w);
   for (const name of w.broker.queues.keys()) expectOk(await w.client(0).deleteQueue(name, { force: true }), 204);
   w.advance(DELETED_SECONDS);

@@ -231,13 +231,16 @@ const inputOf = (w: World, p: SendStep, draft: Draft, isCommand: boolean): Messa
           settings.messageDurability !== "never" &&
           (settings.overflow !== "ring" || settings.messageTtlSeconds === null),
       );
+  const { body } = w.message(undefined, undefined, { size });
+  const { cohort } = isTransient ? {} : w.cohortOf(body);
   return {
-    body: w.message(undefined, undefined, { size }).body,
+    body,
+    ...(cohort !== undefined && { cohort }),
     headers,
     ...(isTransient && { deliveryMode: "transient" }),
     ...(hasTime && { ttlSeconds }),
     ...(isDelayed && { delaySeconds }),
-    ...(deduplication > 0 && { deduplicationId: `d${deduplication}` }),
+    ...(deduplication > 0 && { deduplicationId: `${cohort === undefined ? "" : `${cohort}:`}d${deduplication}` }),
     ...(group !== "" && { group }),
   };
 };
@@ -258,6 +261,7 @@ const copiesOf = (w: World, { p, by, messages }: SendCall): readonly Copies[] =>
       body,
       headers: headers as Headers,
       ...times,
+      cohort: input.cohort,
       deduplicationId,
       ...(group !== undefined && { group }),
       isTransient,
@@ -339,6 +343,7 @@ const messageText = (message: MessageInput): string => {
   return [
     shortBody(body),
     deliveryMode ?? "",
+    message.cohort ?? "",
     ttlSeconds === undefined ? "" : `ttl=${ttlSeconds}`,
     delaySeconds === undefined ? "" : `delay=${delaySeconds}`,
     deduplicationId,

@@ -83,7 +83,7 @@ const acceptAll = async (
     (c, ids) => c.accept(ids),
     (done) => {
       for (const { message, queue } of deliveriesOf(done)) {
-        if (activeBranch === undefined) w.broker.leave(queue, [message]);
+        if (activeBranch === undefined) w.broker.leave(queue, [message], "accepted");
         else if (message.state === "leased") {
           Object.assign(message, { state: "held", holder: activeBranch });
           activeBranch.removes.push({ queue, message });

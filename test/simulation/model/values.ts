@@ -18,6 +18,8 @@ export interface Message {
   readonly delayMs: number;
   readonly deduplicationId: string | undefined;
   readonly group?: string;
+  /** A dead letter keeps it, but is no member until it is redriven. */
+  readonly cohort?: string | undefined;
   readonly headers?: Headers;
   /** Its delivery mode. A transient message is only persisted if its queue requires it. */
   readonly isTransient?: boolean;
@@ -39,6 +41,17 @@ export interface Message {
   hasExpired?: boolean;
   hasLeaseRunOut?: boolean;
 }
+
+/** How a message leaves its queue. With any other end than the first four, it moves to the dead-letter queue, if there is one. */
+export type End =
+  | "accepted"
+  | "removed"
+  | "moved"
+  | "retention"
+  | "rejected"
+  | "expired"
+  | "max-deliveries"
+  | "queue-deleted";
 
 export interface Queue {
   readonly name: string;

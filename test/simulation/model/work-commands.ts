@@ -66,7 +66,7 @@ const newCall = (
 const send = async (w: World, at: number, xid: string, call: WorkCall, by: ReturnType<World["ref"]>): Promise<void> => {
   const { verb, queue: name, bodies, given } = call;
   await syncDeadLettersOf(w, [name, ...given.map(({ delivery }) => delivery.queue.name)]);
-  const messages = bodies.map((body) => ({ body, messageId: shortBody(body) }));
+  const messages = bodies.map((body) => ({ body, messageId: shortBody(body), ...w.cohortOf(body) }));
   const work = {
     accept: given.map(({ deliveryId }) => deliveryId),
     enqueue: messages.length === 0 ? [] : [{ queue: name, messages }],
@@ -82,7 +82,9 @@ const send = async (w: World, at: number, xid: string, call: WorkCall, by: Retur
   // A commit with the work of an earlier prepare commits that branch.
   const isRepeated = w.broker.isKnown(xid) && !(verb === "onePhase" && w.broker.branches.has(xid));
   const queue = w.queue(name);
-  const adds = messages.map(({ body, messageId }) => w.message(undefined, queue, { body, id: messageId }));
+  const adds = messages.map(({ body, messageId }) =>
+    w.message(undefined, queue, { body, id: messageId, ...w.cohortOf(body) }),
+  );
   const outcomes = given.map(({ delivery }) => w.broker.allowedOutcomes(delivery, undefined));
   const deliveries = given.map(({ delivery }) => delivery);
   const expected =

@@ -7,6 +7,7 @@ import type { BrowsedMessage } from "../../support/http/shapes.ts";
 import type { InProcess } from "../../support/in-process.ts";
 import { browseAll } from "../../support/steps/moves.ts";
 import { Backlog } from "./backlog.ts";
+import { checkFinalJobs } from "./cohort-checks.ts";
 import { Broker } from "./reference.ts";
 import type { Branch, Delivery, Message, Queue, Ref, Refused } from "./values.ts";
 import type { WorkCall } from "./work-commands.ts";
@@ -54,6 +55,8 @@ export class World {
   readonly prefix: string;
   readonly #processes: readonly InProcess[];
   readonly #clock: Clock;
+  /** Empty in a run without cohorts. */
+  cohorts: readonly string[] = [];
   #bodies = 0;
 
   constructor(processes: readonly InProcess[], clock: Clock, run: number) {
@@ -118,6 +121,12 @@ export class World {
     };
   }
 
+  /** Three messages in a row have the same cohort, or none. So some calls mix them, and some records have several members. */
+  cohortOf(body: string): { readonly cohort?: string } {
+    const cohort = this.cohorts[Math.floor(Number.parseInt(body.slice(1), 10) / 3) % 3];
+    return cohort === undefined ? {} : { cohort };
+  }
+
   isStandard(exchange: string): boolean {
     return exchange === STANDARD;
   }
@@ -159,6 +168,7 @@ export class World {
   async schedule(): Promise<void> {
     await this.#processes[0]?.runSchedule();
     this.forgetTimeouts();
+    await checkFinalJobs(this);
   }
 
   /** Recovery deletes branches that timed out more than a day ago. */
@@ -226,6 +236,7 @@ export class World {
     expect(deadLetter?.deliveryCount).toBe(m?.deliveries);
     return this.message(undefined, undefined, {
       body: found.body,
+      cohort: m?.cohort,
       origin: deadLetter?.queue ?? "",
       ...(m?.group !== undefined && { group: m.group }),
       id: found.messageId,

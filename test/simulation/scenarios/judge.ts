@@ -14,6 +14,8 @@ export interface Outcome {
   /** For each time that the queues were read, the messages of each. */
   readonly messages?: readonly ByName<readonly string[]>[];
   readonly freeCapacity?: ByName<number>;
+  /** What the scenario's audit has read. */
+  readonly observed?: readonly string[] | undefined;
   /** Records that have changed where none should. */
   readonly changes?: readonly string[];
   /** At least those of the reference: a counter may include changes that failed, but never misses one that succeeded. */

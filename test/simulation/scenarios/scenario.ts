@@ -7,7 +7,7 @@ import type { Outcome, Tolerance } from "./judge.ts";
 import type { Scene } from "./stage.ts";
 
 export interface Scenario extends Options {
-  readonly strategy: "faults" | "orders" | "delays";
+  readonly strategy: "faults" | "orders" | "overlaps" | "delays";
   readonly name: string;
   /** Leads from an empty table to the scene. */
   readonly given: readonly Act[];
@@ -36,6 +36,8 @@ export interface Audit {
   beforeDrain?(stage: Stage): Promise<void>;
   /** The outcome has the branches as the actors have left them. Those that were still prepared have been rolled back since. */
   afterDrain?(stage: Stage, outcome: Outcome): Promise<void>;
+  /** Reads what the final state leaves out. The judge compares the result, too. */
+  observe?(stage: Stage): Promise<readonly string[]>;
 }
 
 /** A request, a run of a job, or something that the test does to the world. */
@@ -70,6 +72,10 @@ export const faults = (how: string, given: Acts, request: Act, options?: Options
 /** Each order of the actors' calls ends like some order of whole requests. */
 export const orders = (name: string, given: Acts, actors: readonly Acts[], options?: Options): Scenario =>
   scenario("orders", name, given, actors, options);
+
+/** Wherever the writer interrupts the reader, and however that tears its queries, they end like some order of whole requests. */
+export const overlaps = (name: string, given: Acts, reader: Acts, writer: Acts, options?: Options): Scenario =>
+  scenario("overlaps", name, given, [reader, writer], options);
 
 /** Wherever the request is held until `overtaking` is over, it changes nothing afterwards. */
 export const delays = (how: string, given: Acts, request: Act, overtaking: Acts, options: Options): Scenario =>

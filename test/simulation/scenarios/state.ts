@@ -59,8 +59,15 @@ export const readFinal = async (stage: Stage): Promise<Outcome> => {
   messages.push(await drainAll());
   const left = namesIn(stage, /^(PAYLOAD|TIMER|DUE)#|(?<=^TPL#.*)(XID|OPS)#|(?<= )(M|COMMAND)#/, isKeptForRepair);
   await scene.scenario.audit?.afterDrain?.(stage, { ...state, messages });
+  const observed = await scene.scenario.audit?.observe?.(stage);
   const limited = namesIn(stage, /(?<=^QUEUE#)\w+(?= CAPACITY#)/).filter((queue) => queuesOf(stage).includes(queue));
-  return { ...state, messages, left, freeCapacity: await each(limited, (queue) => freeCapacityOf(client, queue)) };
+  return {
+    ...state,
+    messages,
+    left,
+    observed,
+    freeCapacity: await each(limited, (queue) => freeCapacityOf(client, queue)),
+  };
 };
 
 /** A queue with tenants promises no order. */

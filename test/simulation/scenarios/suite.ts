@@ -8,8 +8,9 @@ import { sceneOf } from "./stage.ts";
 import { tryDelays } from "./strategies/delays.ts";
 import { tryFaults } from "./strategies/faults.ts";
 import { tryOrders } from "./strategies/orders.ts";
+import { tryOverlaps } from "./strategies/overlaps.ts";
 
-const strategies = { faults: tryFaults, orders: tryOrders, delays: tryDelays };
+const strategies = { faults: tryFaults, orders: tryOrders, overlaps: tryOverlaps, delays: tryDelays };
 
 const TIMEOUT_MS = 1_800_000;
 

@@ -16,17 +16,24 @@ import { type Call, pageOf, type Row, type Table } from "./table.ts";
 /** The records of a transaction that queries still see as they were before it. */
 type Hidden = readonly { readonly key: Key; readonly before: Row | undefined }[];
 
+/** Decides which records of a transaction the queries miss, and until when. Undefined if they see all at once. */
+export type Lag = (
+  keys: readonly Key[],
+) => { readonly missed: readonly Key[]; readonly until: Promise<unknown> } | undefined;
+
 const SLOW_TRANSACTIONS = 0.25;
 const LONGEST_TRANSACTION_MS = 1_000;
 
 export class TornReads {
   readonly #table: Table;
   readonly #random: Random;
+  readonly #lag: Lag;
   readonly #hidden = new Set<Hidden>();
 
-  constructor(table: Table, random: Random) {
+  constructor(table: Table, random: Random, lag: Lag = lagAtRandom(random)) {
     this.#table = table;
     this.#random = random;
+    this.#lag = lag;
   }
 
   /** Call when a request is sent. The result answers it. */
@@ -48,15 +55,19 @@ export class TornReads {
       const before = this.#byKeys(keys);
       const response = this.#table.answer(call, nowMs);
       const changes = keys.map((key, i) => ({ key, before: before[i] }));
-      if (keys.length > 1 && this.#random() < SLOW_TRANSACTIONS) await this.#hideSome(changes);
+      const lag = keys.length > 1 ? this.#lag(keys) : undefined;
+      if (lag !== undefined)
+        await this.#hide(
+          changes.filter(({ key }) => lag.missed.includes(key)),
+          lag.until,
+        );
       return response;
     };
   }
 
-  async #hideSome(changes: Hidden): Promise<void> {
-    const hidden = changes.filter(() => this.#random() < 0.5);
+  async #hide(hidden: Hidden, until: Promise<unknown>): Promise<void> {
     this.#hidden.add(hidden);
-    await sleep(this.#random() ** 3 * LONGEST_TRANSACTION_MS);
+    await until;
     this.#hidden.delete(hidden);
   }
 
@@ -89,6 +100,13 @@ export class TornReads {
     return pageOf(inRange(rows), call.input.Limit);
   }
 }
+
+const lagAtRandom =
+  (random: Random): Lag =>
+  (keys) =>
+    random() < SLOW_TRANSACTIONS
+      ? { missed: keys.filter(() => random() < 0.5), until: sleep(random() ** 3 * LONGEST_TRANSACTION_MS) }
+      : undefined;
 
 const without = (rows: readonly Row[], others: readonly Row[]): readonly Row[] => {
   const known = new Set(others);

@@ -1,6 +1,7 @@
 /** Runs the actors concurrently, in each order of their calls. The references are the orders of whole requests. */
 import { randomFrom } from "../../scheduler/random.ts";
 import { oldestFirst, type Step } from "../../scheduler/scheduler.ts";
+import type { TornReads } from "../../scheduler/torn-reads.ts";
 import { judge, type Outcome } from "../judge.ts";
 import { oncePerState } from "../memo.ts";
 import type { Act, Stage } from "../scenario.ts";
@@ -19,14 +20,7 @@ const REPEATS = 50;
 /** Returns the number of orders. */
 export const tryOrders = async (scene: Scene): Promise<number> => {
   const { actors, tolerates, isLarge } = scene.scenario;
-  const references: Outcome[] = [];
-  for (const order of mergesOf(actors.map((acts, actor) => acts.map((act) => ({ actor, act }))))) {
-    references.push(
-      await playActors(scene, async (_, send) => {
-        for (const { actor, act } of order) await send(actor, act);
-      }),
-    );
-  }
+  const references = await referencesOf(scene);
   const run: Run = async (choose) => {
     const taken: Step[] = [];
     const steps = () => taken.map((step) => `${nameOf(step)} ${textOfCall(step)}`).join("\n");
@@ -40,6 +34,20 @@ export const tryOrders = async (scene: Scene): Promise<number> => {
   if (isComplete) return schedules;
   for (let i = 0; i < atMost; i++) await run(atRandom(randomFrom(`${seed} ${i}`)));
   return schedules + atMost;
+};
+
+/** The outcomes of all orders of whole requests. */
+export const referencesOf = async (scene: Scene): Promise<readonly Outcome[]> => {
+  const { actors } = scene.scenario;
+  const references: Outcome[] = [];
+  for (const order of mergesOf(actors.map((acts, actor) => acts.map((act) => ({ actor, act }))))) {
+    references.push(
+      await playActors(scene, async (_, send) => {
+        for (const { actor, act } of order) await send(actor, act);
+      }),
+    );
+  }
+  return references;
 };
 
 const playInTurns = (scene: Scene, choose: Choose, taken: Step[]): Promise<Outcome> =>
@@ -64,12 +72,14 @@ const playInTurns = (scene: Scene, choose: Choose, taken: Step[]): Promise<Outco
   });
 
 /** `script` decides when each actor does each of its acts. A request is repeated while the service asks for that. */
-const playActors = (
+export const playActors = (
   scene: Scene,
   script: (stage: Stage, send: (actor: number, act: Act) => Promise<void>) => Promise<void>,
+  tear?: (stage: Stage) => TornReads | undefined,
 ): Promise<Outcome> =>
   play(scene, async (stage) => {
-    const stages = scene.scenario.actors.map(() => newStage(stage));
+    const torn = tear?.(stage);
+    const stages = scene.scenario.actors.map(() => newStage({ ...stage, torn }));
     if (!scene.scenario.isCold) await Promise.all(stages.map(cacheSettings));
     const responses = stages.map((): string[] => []);
     await script(stage, async (actor, { run }) => {

@@ -1,0 +1,107 @@
+/**
+ * For a reader that draws a conclusion from many reads, and so has too many orders. The reader stops before one of its calls. The
+ * writer then runs to its end, or up to the response of one of its transactions. Then the reader finishes, and at last the writer.
+ *
+ * While that response is missing, the reader's queries are torn: they see the transaction in all partitions but one. The strategy tries
+ * each call of the reader that shares a record with the writer, with each transaction, and each partition that the reader queries.
+ */
+import { randomFrom } from "../../scheduler/random.ts";
+import { oldestFirst, type Step } from "../../scheduler/scheduler.ts";
+import { type Lag, TornReads } from "../../scheduler/torn-reads.ts";
+import { judge, type Outcome } from "../judge.ts";
+import type { Stage } from "../scenario.ts";
+import { seed } from "../settings.ts";
+import { failIn, type Scene } from "../stage.ts";
+import { accessesOf, conflict, footprintOf, textOfCall } from "./footprint.ts";
+import { playActors, referencesOf } from "./orders.ts";
+
+interface Overlap {
+  /** How many calls the reader makes before the writer begins. */
+  readonly calls: number;
+  /** The number of the writer's transaction whose response is missing. Without it, each read is a snapshot. */
+  readonly transaction?: number;
+  /** The partition in which queries miss that transaction. */
+  readonly missed?: string | undefined;
+}
+
+/** Returns the number of cases. */
+export const tryOverlaps = async (scene: Scene): Promise<number> => {
+  const references = await referencesOf(scene);
+  let count = 0;
+  const run = async (overlap: Overlap): Promise<Readonly<Record<"reader" | "writer", readonly Step[]>>> => {
+    const taken: Step[] = [];
+    const steps = () => taken.map((step) => `${step.actor} ${textOfCall(step)}`).join("\n");
+    await playOverlap(scene, overlap, taken)
+      .then((outcome) => judge(outcome, references, scene.scenario.tolerates))
+      .catch(failIn(() => `${JSON.stringify(overlap)}\n${steps()}`));
+    count += 1;
+    return {
+      reader: taken.filter(({ actor }) => actor === "reader"),
+      writer: taken.filter(({ actor }) => actor === "writer"),
+    };
+  };
+  const readerFirst = await run({ calls: Number.POSITIVE_INFINITY });
+  const writerFirst = await run({ calls: 0 });
+  const footprints = [...readerFirst.writer, ...writerFirst.writer].map(footprintOf);
+  const queried = partitionsOf(
+    [...readerFirst.reader, ...writerFirst.reader].filter(({ operation }) => operation === "Query"),
+  );
+  for (const [calls, next] of readerFirst.reader.entries()) {
+    if (calls > 0 && !footprints.some((footprint) => conflict(footprint, footprintOf(next)))) continue;
+    const { writer } = calls === 0 ? writerFirst : await run({ calls });
+    for (const [transaction, call] of writer.filter(isTransaction).entries()) {
+      for (const missed of [undefined, ...partitionsOf([call]).filter((pk) => queried.includes(pk))])
+        await run({ calls, transaction, missed });
+    }
+  }
+  return count;
+};
+
+const isTransaction = ({ operation }: Step): boolean => operation === "TransactWriteItems";
+
+const partitionsOf = (calls: readonly Step[]): readonly string[] => [
+  ...new Set(calls.flatMap(accessesOf).map(({ pk }) => pk)),
+];
+
+const playOverlap = (scene: Scene, overlap: Overlap, taken: Step[]): Promise<Outcome> => {
+  const readerEnd = Promise.withResolvers<void>();
+  let isReaderOver = false;
+  let hasWriterStopped = false;
+  let transactions = 0;
+  const lag: Lag = (keys) => {
+    if (hasWriterStopped || transactions - 1 !== overlap.transaction) return undefined;
+    hasWriterStopped = true;
+    return { missed: keys.filter(({ pk }) => pk === overlap.missed), until: readerEnd.promise };
+  };
+  const tear = ({ table }: Stage): TornReads | undefined =>
+    overlap.transaction === undefined
+      ? undefined
+      : new TornReads(table, randomFrom(`${seed} ${JSON.stringify(overlap)}`), lag);
+  return playActors(
+    scene,
+    async ({ scheduler }, send) => {
+      scheduler.strategy = (ready) => {
+        const isReadersTurn = !isReaderOver && (taken.length < overlap.calls || hasWriterStopped);
+        const step = ready.find(({ actor }) => actor === (isReadersTurn ? "reader" : "writer"));
+        if (step === undefined) return undefined;
+        taken.push(step);
+        if (!isReadersTurn && isTransaction(step)) transactions += 1;
+        return { step, takesMs: 0 };
+      };
+      const [reader = [], writer = []] = scene.scenario.actors;
+      await Promise.all([
+        scheduler.spawn("reader", async () => {
+          for (const act of reader) await send(0, act);
+          isReaderOver = true;
+          readerEnd.resolve();
+        }),
+        scheduler.spawn("writer", async () => {
+          for (const act of writer) await send(1, act);
+          hasWriterStopped = true;
+        }),
+      ]);
+      scheduler.strategy = oldestFirst;
+    },
+    tear,
+  );
+};
