@@ -233,6 +233,7 @@ test("each request field of these routes is known to the check of rights", () =>
     message.headers message.key message.maxPerTenant message.messageId message.priority message.replyTo message.tenant message.ttlSeconds messages onePhase reason routingKey settle
     state timeZone timeoutSeconds timers.at timers.cancel timers.cron timers.inSeconds timers.key timers.message timers.timeZone
     cancel progress progress.deliveryId progress.value skipLastDeliveries
+    id afterCohort message.cohort timers.afterCohort timers.timeoutSeconds
     ahead early startedAfterMs runs runs.startedAfterMs runs.durationMs commit.runs commit.runs.startedAfterMs commit.runs.durationMs
     waitSeconds job join lastDelivery results results.deliveryId results.reason results.value`;
   expect([...new Set(fields)].sort()).toEqual(`${checked} ${harmless}`.split(/\s+/).sort());
