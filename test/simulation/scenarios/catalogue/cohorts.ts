@@ -26,7 +26,18 @@ import {
 } from "../acts.ts";
 import { COHORT, type Ends, FINAL_QUEUE, finalJob } from "../final-job.ts";
 import { type Acts, faults, type Options, overlaps, type Scenario } from "../scenario.ts";
-import { branchAlone, consumed, dead, having, interrupted, leased, messages, queue, workWith } from "../scenes.ts";
+import {
+  branchAlone,
+  consumed,
+  dead,
+  deduplicated,
+  having,
+  interrupted,
+  leased,
+  messages,
+  queue,
+  workWith,
+} from "../scenes.ts";
 import { P, P0, P1, X, Y } from "../state.ts";
 import { atLevel } from "./packs.ts";
 
@@ -81,12 +92,17 @@ const onlyInBlocks = [
   }),
   having(/ OPS#/),
 ];
-/** Its commit has removed the last member, and has sent none yet. */
+/** The first transaction of its commit removes the last member, and only a later one sends the next. */
 const betweenSteps = [
   cohort([1]),
   attach(),
   branchAlone("prepared", {
-    work: [consumed("q"), enqueue("b", [...many("m"), ...many("n").slice(0, 42)]), enqueue("b", few)],
+    work: [
+      consumed("q"),
+      enqueue("b", deduplicated(messages(50, {}, "n"))),
+      enqueue("b", deduplicated(messages(50, {}, "o"))),
+      enqueue("b", few),
+    ],
   }),
 ];
 const packed = [cohort([2]), leased("q", 2), prepare(P, (ids) => packBody(ids.map((id) => ({ accept: id }))))];
@@ -158,7 +174,7 @@ export const ofCohorts: readonly Scenario[] = [
     ends({ done: 5 }),
   ),
   overlaps("cohort: look / commit of blocks", onlyInBlocks, look, commit(), ends({ done: 100 })),
-  overlaps("cohort: look / a member's large commit", betweenSteps, look, commit(), ends({ done: 95 })),
+  overlaps("cohort: look / a member's large commit", betweenSteps, look, commit(), ends({ done: 3 })),
   overlaps(
     "cohort: look / its large first commit",
     [empty, prepare(X, beginsLarge), due],
