@@ -14,6 +14,7 @@ import { addOperatorCommands } from "./operator-commands.ts";
 import { printable } from "./output.ts";
 import { addProxyCommand } from "./proxy/command.ts";
 import { addQueueCommands } from "./queues/create-change-delete.ts";
+import { addDeclareCommand } from "./queues/declare.ts";
 import { addRelayCommand } from "./relay/command.ts";
 import { withoutPasswords } from "./relay/database-url.ts";
 import { addStartCommand } from "./start.ts";
@@ -48,6 +49,7 @@ addBackupCommands(program);
 addRelayCommand(program);
 
 program.commandsGroup("Everyday work:");
+addDeclareCommand(program);
 addQueueCommands(program);
 addSendCommands(program);
 addReceiveCommand(program);

@@ -19,7 +19,10 @@ const SET = "such as leaseSeconds=5m, deadLetterQueue=failed or rateLimit=100/mi
 /** `cairn create`, `cairn change`, `cairn pause`, `cairn resume` and `cairn delete`. */
 export function addQueueCommands(program: CairnCommand): void {
   serviceCommand(program, "create <QUEUE>")
-    .explain("Creates a queue, unless it exists with the same settings.")
+    .explain(
+      "Creates a queue, unless it exists with the same settings.",
+      "For a queue that keeps its failed jobs, use `cairn declare`.",
+    )
     .option("--set <SETTING=VALUE>", SET, repeated)
     .action(onService(createQueue));
 
