@@ -17,6 +17,7 @@ const filters = {
     "with this text in the error, the body or a field other than the source, ignoring case",
   ),
   tenant: new Option("--tenant <TENANT>", "of this tenant"),
+  cohort: new Option("--cohort <ID>", "of this cohort"),
   source: new Option("--source <QUEUE>", "dead letters that came from this queue"),
   messageId: new Option("--id <ID>", "with this message id"),
   key: new Option("--message-key <KEY>", "with this key"),

@@ -61,7 +61,7 @@ export function addOperatorCommands(program: CairnCommand): void {
         showFailures(service, queue, filterOf(service, options) ?? {}, options),
       ),
     );
-  withFilters(failures, "messageId", "key");
+  withFilters(failures, "messageId", "key", "cohort");
 
   const retrying = serviceCommand(program, "retry [QUEUE]")
     .explain(
@@ -70,7 +70,7 @@ export function addOperatorCommands(program: CairnCommand): void {
     )
     .option("--all", "retry all of them, without a filter")
     .action(onService(onRetry));
-  withFilters(retrying, "messageId", "key");
+  withFilters(retrying, "messageId", "key", "cohort");
 
   addRunsCommand(program);
 
@@ -82,7 +82,7 @@ export function addOperatorCommands(program: CairnCommand): void {
     .option("--after <SEQUENCE>", "begin after this message")
     .option("--limit <N>", "at most 500; default: 20")
     .action(onService(onMessages));
-  withFilters(messages, "source");
+  withFilters(messages, "source", "cohort");
 
   serviceCommand(program, "why <QUEUE> [SEQUENCE]")
     .explain("Says what a job waits for, and how many are ahead of it.")
@@ -115,7 +115,7 @@ export function addOperatorCommands(program: CairnCommand): void {
     )
     .option("--all", "all that wait for a retry; those that were sent with a delay stay")
     .action(onService(onRunNow));
-  withFilters(runningNow, "source", "messageId", "key");
+  withFilters(runningNow, "source", "messageId", "key", "cohort");
 
   const redriving = serviceCommand(program, "redrive <QUEUE> [SEQUENCE...]")
     .explain(
@@ -128,7 +128,7 @@ export function addOperatorCommands(program: CairnCommand): void {
         redrive(service, queue, unique(sequences), options.to, filterInstead(service, sequences, options)),
       ),
     );
-  withFilters(redriving, "source", "messageId", "key");
+  withFilters(redriving, "source", "messageId", "key", "cohort");
 
   const purging = serviceCommand(program, "purge <QUEUE> [SEQUENCE...]")
     .explain("Deletes messages.", "Leased and held ones stay.")
@@ -136,7 +136,7 @@ export function addOperatorCommands(program: CairnCommand): void {
     .option("--all", "delete all messages in that state")
     .addOption(keyOption("delete the waiting, delayed and retrying messages with this key", ["state", "all", "id"]))
     .action(onService(onPurge));
-  withFilters(purging, "source", "messageId");
+  withFilters(purging, "source", "messageId", "cohort");
 
   serviceCommand(program, "in-doubt [XID]")
     .explain(
@@ -177,7 +177,9 @@ function onQueue(service: Service, queue: string, sequences: string[], options: 
 }
 
 const keyOption = (does: string, conflicts: string[]): Option =>
-  new Option("--message-key <KEY>", does).conflicts([...conflicts, ...COMMON_FILTERS, "source"]).argParser(keyOf);
+  new Option("--message-key <KEY>", does)
+    .conflicts([...conflicts, ...COMMON_FILTERS, "source", "cohort"])
+    .argParser(keyOf);
 
 const keyOf = (key: string): string => {
   if (isShortText(key)) return key;

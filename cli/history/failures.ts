@@ -43,7 +43,9 @@ export const showFailures = async (
   where: Query,
   { all: isAll, sort }: Listing,
 ): Promise<Report> => {
-  const found = await countFailures(service, name, where, ["dead", "retrying", "dropped"]);
+  // Only the history has the dropped messages, and it doesn't record cohorts.
+  const dropped = where.cohort === undefined ? (["dropped"] as const) : [];
+  const found = await countFailures(service, name, where, ["dead", "retrying", ...dropped]);
   const unsorted = found.flatMap((one) => one.groups);
   const groups = sort === "largest" ? largestFirst(unsorted) : newestAndLargest(unsorted, ROWS);
   const count = total(found);

@@ -56,7 +56,9 @@ export interface Job<T = unknown, Result = unknown> {
   readonly endedAt?: Date;
 }
 
-const LISTED: readonly Job["state"][] = ["delayed", "waiting", "retrying", "running", "failed", "done", "cancelled"];
+/** In these states, a job is a message. In the other listed ones, it is only a run in the history. */
+const STORED: readonly Job["state"][] = ["delayed", "waiting", "retrying", "running", "failed"];
+const LISTED: readonly Job["state"][] = [...STORED, "done", "cancelled"];
 
 /** The lists of a queue in the order in which a job passes them, each with the job's state before its first delivery and after it. */
 const LISTS = [
@@ -68,6 +70,11 @@ const LISTS = [
 
 /** Twelve random characters and an index. A word of that length, as in `subscription-7`, is more likely a key. */
 const GENERATED_ID = /^(?![a-z]{12})[\w-]{12}-\d{1,2}$/;
+
+interface Selection {
+  readonly state?: unknown;
+  readonly cohort?: unknown;
+}
 
 interface Found<Result> extends Outcome<Result> {
   readonly message?: KeyedMessages["messages"][number] | undefined;
@@ -99,19 +106,20 @@ export class QueueJobs<T> {
     return known<Job<T, Result>>({ state: state === "pending" ? "waiting" : state, key, result: value, error: reason });
   }
 
-  async *list(options: { readonly state?: unknown }): AsyncGenerator<Job<T, never>> {
+  async *list(options: Selection): AsyncGenerator<Job<T, never>> {
     const wanted = statesIn(options);
+    const filter = Object.hasOwn(options, "cohort") ? { where: queryOf({ cohort: options.cohort }) } : {};
     const existed = await existingNow(this.#connection, `/queues/${this.#queue}`);
     for (const [state, first, later] of LISTS) {
       if (!wanted.includes(first) && !wanted.includes(later)) continue;
-      for await (const message of new Backlog(this.#connection, this.#queue).messages({ state })) {
+      for await (const message of new Backlog(this.#connection, this.#queue).messages({ state, ...filter })) {
         const own = message.deliveryCount ? later : first;
         // The history has the cancelled ones.
         if (!message.cancelled && wanted.includes(own) && existed(message)) yield this.#jobOf(message, own);
       }
     }
     for (const dead of wanted.includes("failed") ? await this.#deadLetterQueues() : []) {
-      const letters = new Backlog(this.#connection, dead).messages({ where: { source: this.#queue } });
+      const letters = new Backlog(this.#connection, dead).messages({ where: { ...filter.where, source: this.#queue } });
       for await (const message of letters) if (existed(message)) yield this.#jobOf(message, "failed");
     }
     const outcome = wanted.filter((state) => state === "done" || state === "cancelled");
@@ -136,7 +144,7 @@ export class QueueJobs<T> {
   }
 
   async retryFailed(filter: MessageFilter): Promise<{ readonly retried: number; readonly left: number }> {
-    const query: Query = { ...queryOf(filter, FILTER_NAMES), source: this.#queue };
+    const query: Query = { ...queryOf(filter, [...FILTER_NAMES, "cohort"]), source: this.#queue };
     const caller = filteringCaller(this.#connection);
     const blocked = new Set<string>();
     const total = { retried: 0, left: 0 };
@@ -209,10 +217,15 @@ export class QueueJobs<T> {
   }
 }
 
-const statesIn = (options: { readonly state?: unknown }): readonly Job["state"][] => {
-  const { state = LISTED, ...unknown } = options;
+const statesIn = (options: Selection): readonly Job["state"][] => {
+  const { cohort, state = cohort === undefined ? LISTED : STORED, ...unknown } = options;
   const given = new Set([state].flat());
   const states = LISTED.filter((one) => given.has(one));
+  if (cohort !== undefined && states.some((one) => !STORED.includes(one))) {
+    throw new TypeError(
+      "jobs can't list a cohort's done or cancelled jobs, because the history doesn't record cohorts: count them with cairn.cohort(id)",
+    );
+  }
   if (Object.keys(unknown).length === 0 && states.length === given.size) return states;
   throw new TypeError(`jobs needs { state } with any of ${LISTED.join(", ")}, not ${inspect(options)}`);
 };

@@ -17,4 +17,4 @@ export const filterFields = {
   until: timeText.optional(),
 };
 
-export const messageFilterFields = { ...filterFields, source: nameText.optional() };
+export const messageFilterFields = { ...filterFields, source: nameText.optional(), cohort: shortText.optional() };

@@ -147,6 +147,7 @@ describe("the condition", () => {
   const ofMessages: Table<MessageFilter, readonly [MessageFilter, number]> = {
     ...common,
     source: [{ source: "billing" }, 1],
+    cohort: [{ cohort: "import" }, 0],
   };
   const ofRuns: Table<RunFilter, readonly [RunFilter, number]> = {
     ...common,

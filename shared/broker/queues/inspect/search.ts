@@ -139,8 +139,8 @@ const applyFilter = async (
   const candidates = all.flatMap((found) => {
     const message = messages.get(found.index);
     if (message === undefined) return [];
-    const { key, tenant, deadLetter } = message.properties;
-    const fields = { messageId: idOf(batch, found.index, message), key, tenant, source: deadLetter?.queue };
+    const { key, tenant, cohort, deadLetter } = message.properties;
+    const fields = { messageId: idOf(batch, found.index, message), key, tenant, cohort, source: deadLetter?.queue };
     return matchesFields(filter, fields) ? { ...found, message, fields } : [];
   });
   const failures = await loadFailures(context, candidates);
