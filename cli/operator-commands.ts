@@ -5,6 +5,7 @@ import { OLD_SECONDS } from "../shared/diagnosis/diagnosis.ts";
 import { type CairnCommand, repeated, secondsOf } from "./command.ts";
 import { misuse } from "./failure.ts";
 import { COMMON_FILTERS, filterOf, withFilters } from "./filter.ts";
+import { showCohort } from "./history/cohort.ts";
 import { showFailures } from "./history/failures.ts";
 import { retryFailures } from "./history/retry.ts";
 import { addRunsCommand } from "./history/runs.ts";
@@ -71,6 +72,11 @@ export function addOperatorCommands(program: CairnCommand): void {
     .option("--all", "retry all of them, without a filter")
     .action(onService(onRetry));
   withFilters(retrying, "messageId", "key", "cohort");
+
+  serviceCommand(program, "cohort")
+    .explain("Shows the progress of a cohort, and its failed jobs.", "The exit code is 2 unless all its jobs are done.")
+    .argument("<ID>", "its id, which is also the key of its final job's timer", keyOf)
+    .action(onService(showCohort));
 
   addRunsCommand(program);
 

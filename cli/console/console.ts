@@ -48,7 +48,8 @@ async function serve(options: ConsoleOptions, answer: LoopbackAnswer): Promise<L
 
 /** The operator's credentials may allow much more than the console needs. */
 const calls: readonly RegExp[] = [
-  /^GET \/(queues|dtx|sessions|store)(\/[\w.-]+)*$/,
+  /^GET \/(queues|dtx|sessions|store|cohorts)(\/[\w.-]+)*$/,
+  /^GET \/queues\/[\w.-]+\/timers\/~$/,
   /^POST \/queues\/[\w.-]+\/(messages|redrive|purge|(leases|delays)\/end)$/,
   /^POST \/dtx\/[\w.]+\/(heuristic|forget)$/,
   /^(PATCH \/queues|DELETE \/sessions)\/[\w.-]+$/,

@@ -42,7 +42,7 @@ export const showFailures = async (
   name: string | undefined,
   where: Query,
   { all: isAll, sort }: Listing,
-): Promise<Report> => {
+): Promise<Report & { readonly data: { readonly count: number; readonly groups: readonly Group[] } }> => {
   // Only the history has the dropped messages, and it doesn't record cohorts.
   const dropped = where.cohort === undefined ? (["dropped"] as const) : [];
   const found = await countFailures(service, name, where, ["dead", "retrying", ...dropped]);

@@ -48,13 +48,13 @@ const retryVerb = (matches: Matches): string => (isSingle(matches) ? "Retry 1" :
 
 export const retryAll = (matches: Matches): Action => ({
   verb: retryVerb(matches),
-  question: `Retry ${inWords(matches, "dead letter")}?`,
+  question: `Retry ${inWords(matches, "failed job")}?`,
   details: detailsOf(
     matches,
     "Each returns to the queue that it came from. Fix the cause first, or it will fail again.",
   ),
   async *run(api, _, report) {
-    const step = (done: number): Progress => stepOf(matches, done, `Moved ${counted(done, "message")} back.`);
+    const step = (done: number): Progress => stepOf(matches, done, `Moved ${counted(done, "job")} back.`);
     yield step(0);
     const { redriven, left } = await redriveMatching(api, queuePath(matches.queue), countedOnly(matches), {
       onProgress: (done) => report(step(done)),
@@ -65,8 +65,8 @@ export const retryAll = (matches: Matches): Action => ({
 
 export const runAllNow = (matches: Matches): Action => ({
   verb: retryVerb(matches),
-  question: `Retry ${inWords(matches, "message")} of ${matches.queue} now?`,
-  details: detailsOf(matches, "Their delays end at once. If a message fails again, that uses up a delivery."),
+  question: `Retry ${inWords(matches, "job")} of ${matches.queue} now?`,
+  details: detailsOf(matches, "Their delays end at once. If a job fails again, that uses up an attempt."),
   run: counting(matches, runMatchingNow, (done) => `Ended ${counted(done, "delay")}.`),
 });
 
@@ -91,10 +91,10 @@ export function retryAllThatMatch(places: readonly Place[], conditions: Filter):
   const partOf = (place: Place): string =>
     isRetrying(place)
       ? `${counted(number(place.count), "job")} of ${place.queue} will not wait any longer for a retry.`
-      : `${counted(number(place.count), "dead letter")} in ${place.queue} will return to ${place.filter.source ?? (place.count === 1 ? "its queue" : "their queues")}.`;
+      : `${counted(number(place.count), "failed job")} in ${place.queue} will return to ${place.filter.source ?? (place.count === 1 ? "its queue" : "their queues")}.`;
   return {
     verb: `Retry all that match (${number(count)})`,
-    question: `Retry ${counted(number(count), "failed job")}?`,
+    question: `Retry ${counted(number(count), "job")}?`,
     details: (
       <>
         <Facts rows={conditionsOf(conditions)} />
@@ -141,10 +141,10 @@ export function retryAllThatMatch(places: readonly Place[], conditions: Filter):
 
 export const deleteAll = (matches: Matches): Action => ({
   verb: isSingle(matches) ? "Delete 1" : "Delete all",
-  question: `Delete ${inWords(matches, "message")} of ${matches.queue}?`,
+  question: `Delete ${inWords(matches, "job")} of ${matches.queue}?`,
   details: detailsOf(matches, "This can't be undone."),
   isDestructive: true,
-  run: counting(matches, purgeMatching, (done) => `Deleted ${counted(done, "message")}.`),
+  run: counting(matches, purgeMatching, (done) => `Deleted ${counted(done, "job")}.`),
 });
 
 const counting = (matches: Matches, work: typeof purgeMatching, textOf: (done: number) => string): Action["run"] =>

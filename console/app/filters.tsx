@@ -2,7 +2,7 @@
 import type { ComponentChildren, VNode } from "preact";
 import { useState } from "preact/hooks";
 import { oneLine } from "../../shared/diagnosis/words.ts";
-import { nowMs } from "./api.ts";
+import { hasFeature, nowMs } from "./api.ts";
 import { isoTime, localTime, titleText } from "./format.tsx";
 import { linkWith, type Query } from "./links.ts";
 
@@ -11,6 +11,7 @@ const TITLES = {
   messageId: "Id",
   key: "Key",
   tenant: "Tenant",
+  cohort: "Cohort",
   consumer: "Consumer",
   timer: "Timer",
   source: "From",
@@ -104,7 +105,7 @@ export function FilterBar({
           onChange={({ currentTarget }) => setBy(currentTarget.value as FilterName)}
         >
           {names
-            .filter((name) => name !== "error")
+            .filter((name) => name !== "error" && (name !== "cohort" || hasFeature("cohorts")))
             .map((name) => (
               <option key={name} value={name}>
                 {TITLES[name]}

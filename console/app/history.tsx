@@ -20,8 +20,8 @@ export const OUTCOMES: Readonly<Record<Run["outcome"], readonly [tone: string, m
   done: ["good", "Its consumer has accepted it."],
   failed: ["warn", "The attempt has failed, and the job is retried."],
   lost: ["warn", "Its lease has ended before its consumer answered."],
-  dead: ["bad", "It has failed for good, and has become a dead letter."],
-  dropped: ["bad", "It has failed for good, and no dead-letter queue has taken it."],
+  dead: ["bad", "The job has failed, and runs again only if you retry it."],
+  dropped: ["bad", "The job has failed, and no dead-letter queue has kept it."],
   returned: ["", "Its consumer has given it back without a failure."],
   removed: ["", "It was deleted."],
   cancelled: ["", "It was cancelled."],
@@ -32,9 +32,12 @@ export const OUTCOMES: Readonly<Record<Run["outcome"], readonly [tone: string, m
 export const FAILURES = "failed,lost,dead,dropped";
 export const OTHER_OUTCOMES = "done,returned,removed,moved,cancelled";
 
+/** In the API, `failed` is an attempt that is followed by another. In the console, it is only a job that has no attempt left. */
+export const outcomeWord = (outcome: string): string => ({ failed: "retried", dead: "failed" })[outcome] ?? outcome;
+
 export const Outcome = ({ outcome }: Pick<Run, "outcome">): VNode => (
   <span class={`badge dot ${OUTCOMES[outcome]?.[0] ?? ""}`} title={OUTCOMES[outcome]?.[1]}>
-    {outcome}
+    {outcomeWord(outcome)}
   </span>
 );
 

@@ -8,6 +8,8 @@ import { Revision, useLoad } from "./load.ts";
 import { Empty, shown, View } from "./parts.tsx";
 import { Sections } from "./sections.tsx";
 import { changeToken, currentToken, TOKEN_REFUSED } from "./token.ts";
+import { TimersView } from "./views/all-timers.tsx";
+import { CohortView } from "./views/cohort.tsx";
 import { FailuresView } from "./views/failures.tsx";
 import { FindForm, FindView } from "./views/find.tsx";
 import { MessageView } from "./views/message.tsx";
@@ -96,6 +98,10 @@ function viewOf([section = "queues", name, sequence]: readonly string[], query: 
       return <FailuresView query={query} />;
     case "runs":
       return name === undefined ? <RunsView query={query} /> : <JobView queue={name} query={query} />;
+    case "timers":
+      return <TimersView />;
+    case "cohort":
+      return <CohortView key={query.id} id={query.id ?? ""} sort={query.sort} />;
     case "find":
       return <FindView key={query.job} wanted={query.job ?? ""} />;
     case "transactions":

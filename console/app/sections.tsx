@@ -6,6 +6,7 @@ const SECTIONS = [
   { name: "queues", title: "Queues", icon: "M3 7l9-4 9 4-9 4zM3 12l9 4 9-4M3 17l9 4 9-4" },
   { name: "failures", title: "Failures", icon: "M12 3l10 17H2zM12 10v4M12 17v.1" },
   { name: "runs", title: "Runs", icon: "M2 12h4l3-8 6 16 3-8h4" },
+  { name: "timers", title: "Timers", icon: "M12 3a9 9 0 100 18 9 9 0 000-18M12 7v5l3 3" },
   { name: "transactions", title: "Transactions", icon: "M4 8h16l-4-4M20 16H4l4 4" },
   { name: "sessions", title: "Sessions", icon: "M3 5h18v11H3zM8 20h8M12 16v4", isMinor: true },
   {

@@ -3,7 +3,7 @@ import type { Branch, KeyedMessages, Message, QueueWithStats, Session } from "..
 import { FORMAT_ID } from "../../client/src/xid-format.ts";
 import { type QueueState, rateText } from "./problems.ts";
 import { reasonLine } from "./reasons.ts";
-import { age, counted, duration, type Fact, left, oneLine, someQueues } from "./words.ts";
+import { API_TERMS, age, counted, duration, type Fact, left, oneLine, someQueues } from "./words.ts";
 
 /** A branch that still exists. */
 export type Unfinished = Extract<Branch, { readonly associations: unknown }>;
@@ -83,7 +83,10 @@ export const messageState = (message: Message, nowMs: number): string => {
 };
 
 /** It doesn't name the end of the lease, which a consumer moves for as long as its handler runs or hangs. */
-const runningState = ({ leasedAt, cancelled }: Pick<Message, "leasedAt" | "cancelled">, nowMs: number): string => {
+export const runningState = (
+  { leasedAt, cancelled }: Pick<Message, "leasedAt" | "cancelled">,
+  nowMs: number,
+): string => {
   if (cancelled) return "cancelled, but its handler may still run";
   return leasedAt === undefined ? "running" : `running for ${age(leasedAt, nowMs)}`;
 };
@@ -96,20 +99,16 @@ export const keyedState = ({ state, ...message }: KeyedMessages["messages"][numb
 };
 
 /** "1 available, 2 leased, 3 delayed (1 for a retry), 0 held by transactions". An older service counts no delays. */
-export const countsLine = ({
-  available,
-  behindGroup,
-  leased,
-  delayed,
-  retrying,
-  held,
-}: QueueWithStats["stats"]): string => {
+export const countsLine = (
+  { available, behindGroup, leased, delayed, retrying, held }: QueueWithStats["stats"],
+  terms = API_TERMS,
+): string => {
   const waiting =
     delayed === undefined
-      ? `${leased} leased or delayed`
-      : `${Number(leased) - Number(delayed)} leased, ${delayed} delayed${retrying === "0" ? "" : ` (${retrying} for a retry)`}`;
+      ? `${leased} ${terms.leased} or delayed`
+      : `${Number(leased) - Number(delayed)} ${terms.leased}, ${delayed} delayed${retrying === "0" ? "" : ` (${retrying} for a retry)`}`;
   const behind = behindGroup === undefined ? "" : ` (${behindGroup} behind their group)`;
-  return `${available} available${behind}, ${waiting}, ${held} held by transactions`;
+  return `${available} ${terms.available}${behind}, ${waiting}, ${held} held by transactions`;
 };
 
 export const whyDead = ({ deadLetter }: Message, width = 60): readonly [string, string] => {
@@ -127,28 +126,30 @@ export const whyDead = ({ deadLetter }: Message, width = 60): readonly [string, 
 export const sessionState = ({ state, expiresAt }: Pick<Session, "state" | "expiresAt">, nowMs: number): string =>
   state === "attached" ? `attached, ends in ${left(expiresAt, nowMs)} without a keep-alive` : state;
 
-export const queueFacts = ({
-  listed,
-  stats,
-  sources,
-}: Pick<Required<QueueState>, "listed" | "stats" | "sources">): readonly (Fact | false)[] => {
+export const queueFacts = (
+  { listed, stats, sources }: Pick<Required<QueueState>, "listed" | "stats" | "sources">,
+  terms = API_TERMS,
+): readonly (Fact | false)[] => {
   const { maxDeliveries, maxMessages, maxBytes, freeMessages, freeBytes, messageTtlSeconds, retentionSeconds } = listed;
   const deadLetters = listed.deadLetterQueue === null ? "dropped" : `moved to ${listed.deadLetterQueue}`;
   const expiry = Math.min(messageTtlSeconds ?? Number.POSITIVE_INFINITY, retentionSeconds ?? Number.POSITIVE_INFINITY);
   return [
-    ["messages", countsLine(stats)],
+    [`${terms.message}s`, countsLine(stats, terms)],
     ["oldest", listed.oldestAgeSeconds === null ? "-" : duration(listed.oldestAgeSeconds)],
     listed.paused === true && ["state", "paused"],
     listed.declared === true && ["declared", "yes: its next declare() undoes most changes of settings, but no pause"],
     ["default lease", duration(listed.leaseSeconds)],
-    ["deliveries", maxDeliveries === 0 ? "any number" : `${maxDeliveries}, then the message is ${deadLetters}`],
+    [
+      "deliveries",
+      maxDeliveries === 0 ? "any number" : `${maxDeliveries}, then the ${terms.message} is ${deadLetters}`,
+    ],
     listed.rateLimit !== undefined && ["rate limit", rateText(listed.rateLimit)],
-    listed.maxPerGroup !== undefined && ["maxPerGroup", `${listed.maxPerGroup} messages of a group at once`],
+    listed.maxPerGroup !== undefined && ["maxPerGroup", `${listed.maxPerGroup} ${terms.message}s of a group at once`],
     listed.priorities !== undefined && ["priorities", `${listed.priorities} lanes`],
     listed.tenants === true && ["tenants", `take turns, with up to ${counted(listed.partitions - 2, "flood")} at once`],
     listed.maxPerTenant !== undefined && [
       "maxPerTenant",
-      `${counted(listed.maxPerTenant, "message")} of a tenant at once`,
+      `${counted(listed.maxPerTenant, terms.message)} of a tenant at once`,
     ],
     stats.tenantsAtLimit !== undefined && [
       "at their limit",

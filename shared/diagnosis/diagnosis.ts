@@ -13,7 +13,7 @@ import {
 import { type Api, allOf, firstPage, PAGE, preparedBranches } from "./pages.ts";
 import { queuePath } from "./paths.ts";
 import { type Lease, type ListedQueue, type Problem, type QueueState, urgencyOf } from "./problems.ts";
-import { age, counted } from "./words.ts";
+import { API_TERMS, age, counted } from "./words.ts";
 
 /** By default, a message or a prepared branch is a problem once it has waited for so long. */
 export const OLD_SECONDS = 300;
@@ -96,10 +96,10 @@ export const byUrgency = (a: CheckedQueue, b: CheckedQueue): number =>
   (b.listed.oldestAgeSeconds ?? -1) - (a.listed.oldestAgeSeconds ?? -1) ||
   a.listed.queue.localeCompare(b.listed.queue);
 
-export const inDoubtLine = (inDoubt: PreparedPage["branches"], nowMs: number): string => {
+export const inDoubtLine = (inDoubt: PreparedPage["branches"], nowMs: number, terms = API_TERMS): string => {
   const oldest = inDoubt.map(({ preparedAt }) => preparedAt).toSorted()[0];
   if (oldest === undefined) return "";
-  return `${counted(inDoubt.length, "transaction")} in doubt, for up to ${age(oldest, nowMs)}: no consumer gets the messages before a decision.`;
+  return `${counted(inDoubt.length, "transaction")} in doubt, for up to ${age(oldest, nowMs)}: no consumer gets the ${terms.message}s before a decision.`;
 };
 
 export const listQueues = (service: Api) => allOf(service, `/queues?limit=${PAGE}`, (page: QueuePage) => page.queues);

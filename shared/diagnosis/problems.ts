@@ -1,6 +1,6 @@
 import type { LeasePage, Message, QueuePage, QueueWithStats } from "../../client/src/api.ts";
 import { failureLine, type Origins, type OwnDeadLetters } from "./failing.ts";
-import { age, counted, duration, oneLine, someQueues } from "./words.ts";
+import { API_TERMS, age, counted, duration, oneLine, someQueues, type Terms } from "./words.ts";
 
 export type ListedQueue = QueuePage["queues"][number];
 export type Lease = LeasePage["leases"][number];
@@ -51,9 +51,9 @@ export const urgencyOf = ([first]: readonly Problem[]): number =>
   first === undefined ? kinds.length : kinds.indexOf(first.problem);
 
 /** What keeps messages from being enqueued or consumed, the most urgent first. Leases count once one has run for `oldSeconds`. */
-export const problemsOf = (state: QueueState, nowMs: number, oldSeconds = 0): readonly Problem[] =>
+export const problemsOf = (state: QueueState, nowMs: number, oldSeconds = 0, terms = API_TERMS): readonly Problem[] =>
   kinds.flatMap((problem) => {
-    const text = describe[problem](state, nowMs, oldSeconds);
+    const text = describe[problem](state, terms, nowMs, oldSeconds);
     return text === undefined ? [] : [{ problem, text }];
   });
 
@@ -75,37 +75,41 @@ const DROPS_PROBLEM_MS = 86_400_000;
 const DROPS_NOTED_MS = 7 * 86_400_000;
 
 /** What an operator should know, although it blocks nothing. A note alone changes no exit code. */
-export const notesOf = (listed: ListedQueue, nowMs: number): string[] => {
-  const note = dropsWithin(DROPS_NOTED_MS, listed, nowMs);
+export const notesOf = (listed: ListedQueue, nowMs: number, terms = API_TERMS): string[] => {
+  const note = dropsWithin(DROPS_NOTED_MS, listed, nowMs, terms);
   return note === undefined ? [] : [note];
 };
 
 /** For people: without the notes that repeat a problem. */
-export const shownNotesOf = (listed: ListedQueue, nowMs: number): string[] =>
-  dropsWithin(DROPS_PROBLEM_MS, listed, nowMs) === undefined ? notesOf(listed, nowMs) : [];
+export const shownNotesOf = (listed: ListedQueue, nowMs: number, terms = API_TERMS): string[] =>
+  dropsWithin(DROPS_PROBLEM_MS, listed, nowMs, terms) === undefined ? notesOf(listed, nowMs, terms) : [];
 
-const dropsWithin = (ms: number, listed: ListedQueue, nowMs: number): string | undefined => {
+const dropsWithin = (ms: number, listed: ListedQueue, nowMs: number, terms: Terms): string | undefined => {
   const { droppedAfterDeliveries: drops, deadLetterQueue } = listed;
   if (drops === undefined || nowMs - Date.parse(drops.lastAt) > ms) return undefined;
-  const advice = deadLetterQueue === null ? ": set a deadLetterQueue to keep such messages" : "";
-  return `dropped a message after its last delivery ${age(drops.lastAt, nowMs)} ago, ${drops.messages} in all${advice}`;
+  const advice = deadLetterQueue === null ? `: set a deadLetterQueue to keep such ${terms.message}s` : "";
+  return `dropped a ${terms.message} after its last delivery ${age(drops.lastAt, nowMs)} ago, ${drops.messages} in all${advice}`;
 };
 
 const THROTTLED_MS = 600_000;
 
 /** Each returns undefined if the queue does not have this problem. */
-const describe: Readonly<Record<Kind, (state: QueueState, nowMs: number, oldSeconds: number) => string | undefined>> = {
-  full({ listed: { depth, maxMessages, maxBytes, freeMessages, freeBytes, overflow } }) {
-    const used = [...usage(maxMessages, freeMessages, "messages"), ...usage(maxBytes, freeBytes, "bytes")];
+const describe: Readonly<
+  Record<Kind, (state: QueueState, terms: Terms, nowMs: number, oldSeconds: number) => string | undefined>
+> = {
+  full({ listed: { depth, maxMessages, maxBytes, freeMessages, freeBytes, overflow } }, terms) {
+    const used = [...usage(maxMessages, freeMessages, `${terms.message}s`), ...usage(maxBytes, freeBytes, "bytes")];
     if (used.length === 0) return undefined;
     const isReserved = maxMessages !== null && maxMessages - (freeMessages ?? 0) > Number(depth);
     const reserved = isReserved ? ", also by transactions in doubt" : "";
-    return `${used.join(", ")}${reserved}: ${overflow === "ring" ? "new messages replace old ones" : "new messages are refused"}`;
+    return `${used.join(", ")}${reserved}: new ${terms.message}s ${overflow === "ring" ? "replace old ones" : "are refused"}`;
   },
-  paused({ listed: { paused, depth } }) {
-    return paused && depth !== "0" ? "paused: no consumer gets messages until the queue is resumed" : undefined;
+  paused({ listed: { paused, depth } }, terms) {
+    return paused && depth !== "0"
+      ? `paused: no consumer gets ${terms.message}s until the queue is resumed`
+      : undefined;
   },
-  push(state, nowMs) {
+  push(state, terms, nowMs) {
     const { listed, stats } = state;
     const { depth, push, pushFailure } = listed;
     if (push === undefined || depth === "0") return undefined;
@@ -113,85 +117,87 @@ const describe: Readonly<Record<Kind, (state: QueueState, nowMs: number, oldSeco
     if (push.paused) return `push is paused${failure ? `, and ${failure}` : ""}`;
     if (failure) return `push ${failure}`;
     if (deliverable(stats) === 0 || isHeldBack(state)) return undefined;
-    return `${counted(deliverable(stats), "message")} waiting to be pushed, ${counted(push.concurrency, "call")} at a time`;
+    return `${counted(deliverable(stats), terms.message)} waiting to be pushed, ${counted(push.concurrency, "call")} at a time`;
   },
-  dropped({ listed }, nowMs) {
-    return dropsWithin(DROPS_PROBLEM_MS, listed, nowMs);
+  dropped({ listed }, terms, nowMs) {
+    return dropsWithin(DROPS_PROBLEM_MS, listed, nowMs, terms);
   },
-  failing({ stats, failing }) {
+  failing({ stats, failing }, terms) {
     if (failing === undefined) return undefined;
     const retrying = stats?.retrying ?? "0";
     const which =
       retrying === "0"
-        ? `a message keeps failing, delivered ${counted(failing.deliveryCount ?? 0, "time")}`
-        : `${counted(retrying, "message")} waiting for a retry, ${retrying === "1" ? "" : "one "}failed ${counted(failing.deliveryCount ?? 0, "time")}`;
+        ? `a ${terms.message} keeps failing, delivered ${counted(failing.deliveryCount ?? 0, "time")}`
+        : `${counted(retrying, terms.message)} waiting for a retry, ${retrying === "1" ? "" : "one "}failed ${counted(failing.deliveryCount ?? 0, "time")}`;
     return `${which}: ${failureLine(failing, 100)}`;
   },
-  held({ stats, activity, heldBy: [first, ...others] = [] }) {
+  held({ stats, activity, heldBy: [first, ...others] = [] }, terms) {
     if (stats === undefined || stats.held === "0" || activity === "committing") return undefined;
     const more = others.length === 0 ? "" : ` and ${counted(others.length, "other transaction")}`;
-    return `${counted(stats.held, "message")} held by ${first === undefined ? "transactions" : `${first}${more}`}`;
+    return `${counted(stats.held, terms.message)} held by ${first === undefined ? "transactions" : `${first}${more}`}`;
   },
-  leased({ leases = [], moreLeases = false }, nowMs, oldSeconds) {
+  leased({ leases = [], moreLeases = false }, terms, nowMs, oldSeconds) {
     // The console keeps the leases that it has read for a while.
     if (leases.every(({ leaseExpiresAt }) => Date.parse(leaseExpiresAt) <= nowMs)) return undefined;
     const isRecent = ({ leasedAt }: Lease): boolean =>
       leasedAt !== undefined && nowMs - Date.parse(leasedAt) < oldSeconds * 1_000;
     if (oldSeconds > 0 && !moreLeases && leases.every(isRecent)) return undefined;
     const count = moreLeases ? `${leases.length} or more` : leases.length;
-    return `${counted(count, "message")} leased by consumers${longestRun(leases, nowMs)}`;
+    return `${counted(count, terms.message)} ${terms.leasedByConsumers}${longestRun(leases, nowMs)}`;
   },
-  "rate-limit"(state) {
+  "rate-limit"(state, terms) {
     const { rateLimit, paused } = state.listed;
     if (rateLimit === undefined || paused || !isHeldBack(state)) return undefined;
     const available = deliverable(state.stats);
     const seconds = Math.ceil(available / rateLimit.messages) * rateLimit.seconds;
-    return `${counted(available, "message")} waiting: the rate limit of ${rateText(rateLimit)} takes about ${duration(seconds)} for that, if a consumer runs`;
+    return `${counted(available, terms.message)} waiting: the rate limit of ${rateText(rateLimit)} takes about ${duration(seconds)} for that, if a consumer runs`;
   },
-  waiting(state) {
+  waiting(state, terms) {
     const { listed, stats, activity, sources, failing } = state;
     if (listed.push !== undefined || isHeldBack(state)) return undefined;
     // Dead letters wait for an operator.
     if (deliverable(stats) === 0 || sources.length > 0) return undefined;
     // An older service doesn't say whether they only wait for a failing message of their group.
     const hint = failing?.state !== "delayed" ? ": start one" : "";
-    if (stats?.tenantsAtLimit !== undefined) return waitingForLimits(stats);
+    if (stats?.tenantsAtLimit !== undefined) return waitingForLimits(stats, terms);
     // If the consumers hang, their leases are the problem.
     if (activity !== undefined) return undefined;
-    return `${counted(deliverable(stats), "message")} waiting for a consumer${hint}`;
+    return `${counted(deliverable(stats), terms.message)} waiting for a consumer${hint}`;
   },
-  throttled({ listed: { throttledAt } }, nowMs) {
+  throttled({ listed: { throttledAt } }, _, nowMs) {
     if (throttledAt === undefined || nowMs - Date.parse(throttledAt) > THROTTLED_MS) return undefined;
     return `throttled by DynamoDB ${age(throttledAt, nowMs)} ago`;
   },
-  failed({ listed: { declared }, deadLetters }) {
+  failed({ listed: { declared }, deadLetters }, terms) {
     if (deadLetters === undefined) return undefined;
     const { count, isComplete } = deadLetters;
     const deadLetterQueue = deadLetters.queues.join(" and ");
     if (count === 0)
-      return isComplete ? undefined : `may have dead letters in ${deadLetterQueue}, which has too many to count here`;
+      return isComplete
+        ? undefined
+        : `may have ${terms.deadLetter}s in ${deadLetterQueue}, which has too many to count here`;
     const failed = declared
       ? counted(count, "failed job")
-      : `${counted(count, "failed message")} in ${deadLetterQueue}`;
+      : `${counted(count, `failed ${terms.message}`)} in ${deadLetterQueue}`;
     return `${isComplete ? "" : "at least "}${failed}`;
   },
-  "dead-letters"({ listed: { depth }, sources, origins }) {
+  "dead-letters"({ listed: { depth }, sources, origins }, terms) {
     if (depth === "0" || sources.length === 0) return undefined;
     const found = origins?.sources.map(({ source }) => source) ?? [];
     const known = found.length > 0 ? found : sources.length === 1 ? sources : [];
     const mayBeMore = origins?.isComplete === false && sources.some((source) => !known.includes(source));
     const from = known.length === 0 ? "" : `${mayBeMore ? ", the first" : ""} from ${someQueues(known)}`;
-    return `${counted(depth, "dead letter")}${from}`;
+    return `${counted(depth, terms.deadLetter)}${from}`;
   },
 };
 
 /** "3 messages waiting for their tenant's limit (acme), and 1 for a consumer". */
-const waitingForLimits = (stats: QueueWithStats["stats"]): string => {
+const waitingForLimits = (stats: QueueWithStats["stats"], terms: Terms): string => {
   const { tenantsAtLimit: tenants = [], exact } = stats;
   const limited = tenants.reduce((sum, { waiting }) => sum + Number(waiting), 0);
   const names = tenants.slice(0, 3).map(({ tenant }) => oneLine(tenant, 40));
   const hasMore = tenants.length > names.length;
-  const line = `${counted(limited, "message")} waiting for their tenant's limit (${names.join(", ")}${hasMore ? " and others" : ""})`;
+  const line = `${counted(limited, terms.message)} waiting for their tenant's limit (${names.join(", ")}${hasMore ? " and others" : ""})`;
   const others = deliverable(stats) - limited;
   // The service may have left out messages or tenants.
   const cause = exact === false || hasMore ? "a consumer or a limit" : "a consumer";

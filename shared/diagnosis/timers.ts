@@ -1,7 +1,9 @@
-/** Reads and describes timers, for the command and the console. It also runs in a browser. */
+/** Reads, describes and runs timers, for the command and the console. It also runs in a browser. */
 
-import type { Timer, TimerPage } from "../../client/src/api.ts";
+import type { Enqueued, Timer, TimerPage } from "../../client/src/api.ts";
 import { withQuery } from "../../client/src/query.ts";
+import { LIFETIME_SECONDS_MAX } from "../domain/limits.ts";
+import { timerHeaders } from "../domain/timer.ts";
 import { type Api, PAGE, pagesOf } from "./pages.ts";
 import { queuePath } from "./paths.ts";
 import { age, left } from "./words.ts";
@@ -28,11 +30,37 @@ export const listTimers = async (service: Api, queue: string, prefix: string, mo
   return { timers, unreadable, more: false };
 };
 
+type Sent = Enqueued["messages"][number];
+
+/**
+ * Sends the job of a cron as an occurrence at this moment would, and doesn't write the timer. With the timer's headers, the handler gets
+ * its `message.timer`, and the history lists the run under the cron.
+ */
+export const sendCronJob = async (service: Api, queue: string, { key, message }: Timer): Promise<Sent> => {
+  const headers = { ...message.headers, ...timerHeaders(key, service.nowMs()) };
+  const body = { messages: [{ ...message, headers }] };
+  const { messages } = await service.call<Enqueued>("POST", `${queuePath(queue)}/messages`, body);
+  return messages[0] as Sent;
+};
+
+export const sentLine = ({ messageId, duplicate }: Sent): string =>
+  duplicate
+    ? `Not sent: the job ${messageId} has the same key, and still waits.`
+    : `Sent the job ${messageId}. The schedule is unchanged.`;
+
+/** A final job without a timeout is listed as due at the end of a timer's longest life, which would only confuse. */
+export const hasDueTime = ({ dueAt, afterCohort }: Timer, nowMs: number): boolean =>
+  afterCohort === undefined || Date.parse(dueAt) - nowMs < (LIFETIME_SECONDS_MAX * 1_000) / 2;
+
 export const scheduleOf = ({ cron, timeZone }: Timer): string =>
   cron === undefined ? "once" : `${cron} (${timeZone})`;
 
-export const timerState = ({ dueAt, postponedUntil, xid }: Timer, nowMs: number): string => {
+export const timerState = (timer: Timer, nowMs: number): string => {
+  const { dueAt, postponedUntil, xid, afterCohort } = timer;
   if (xid !== undefined) return "held by a transaction";
   if (postponedUntil !== undefined) return "postponed: the queue is full";
+  if (afterCohort !== undefined && Date.parse(dueAt) > nowMs) {
+    return `waits for its cohort${hasDueTime(timer, nowMs) ? `, at most ${left(dueAt, nowMs)}` : ""}`;
+  }
   return Date.parse(dueAt) > nowMs ? `due in ${left(dueAt, nowMs)}` : `due for ${age(dueAt, nowMs)}`;
 };

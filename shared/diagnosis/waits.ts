@@ -4,7 +4,7 @@ import type { Message, MessagePage, MessageWait } from "../../client/src/api.ts"
 import { withQuery } from "../../client/src/query.ts";
 import type { Api } from "./pages.ts";
 import { queuePath } from "./paths.ts";
-import { age, counted, duration, oneLine } from "./words.ts";
+import { API_TERMS, age, counted, duration, oneLine, type Terms } from "./words.ts";
 
 /** The running jobs that take up the consumers, or the tenant's slots, for which a job waits. */
 interface Occupied {
@@ -41,10 +41,14 @@ const namesOf = ({ sequence, messageId, key, consumer, leasedAt }: Message): Non
 });
 
 /** One or more sentences. The main reason comes first. */
-export const waitLines = ({ state, reasons, ahead = 0, exact, running }: Wait, nowMs: number): readonly string[] => {
+export const waitLines = (
+  { state, reasons, ahead = 0, exact, running }: Wait,
+  nowMs: number,
+  terms = API_TERMS,
+): readonly string[] => {
   if (state === "running") return ["It is running: a consumer or a transaction has it."];
   if (state === "gone") return ["It is not on this queue: it has ended, expired or moved, or never existed."];
-  const lines = reasons.map((reason) => sentenceOf(reason, nowMs));
+  const lines = reasons.map((reason) => sentenceOf(reason, nowMs, terms));
   if (lines.length === 0) {
     lines.push(
       exact !== false
@@ -72,6 +76,7 @@ const occupantSentence = (
 const sentenceOf = (
   { reason, until, name = "", sequence, limit = 0 }: MessageWait["reasons"][number],
   nowMs: number,
+  terms: Terms,
 ): string => {
   const rest = until && duration(Math.ceil((Date.parse(until) - nowMs) / 1_000));
   switch (reason) {
@@ -85,7 +90,7 @@ const sentenceOf = (
       return `It waits for its retry, which is due in ${rest}.`;
     case "group":
     case "key":
-      return `It waits for message ${sequence}, which has the same ${reason}, ${oneLine(name, 40)}.`;
+      return `It waits for ${terms.message} ${sequence}, which has the same ${reason}, ${oneLine(name, 40)}.`;
     case "tenant-limit":
       return `Its tenant ${oneLine(name, 40)} is at its limit of ${counted(limit, "running job")}.`;
     case "rate-limit":

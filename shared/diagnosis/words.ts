@@ -1,5 +1,17 @@
 export type Fact = readonly [name: string, value: string];
 
+/** The words in which the command and the console differ. */
+export type Terms = Readonly<Record<"message" | "deadLetter" | "available" | "leased" | "leasedByConsumers", string>>;
+
+/** The command keeps the words of the API, because its flags and its JSON have them. */
+export const API_TERMS: Terms = {
+  message: "message",
+  deadLetter: "dead letter",
+  available: "available",
+  leased: "leased",
+  leasedByConsumers: "leased by consumers",
+};
+
 const units = [
   ["d", 86_400],
   ["h", 3_600],

@@ -7,6 +7,7 @@ import { allFiles, filesWith } from "../support/suite/tags.ts";
 import type { Bug } from "./bug.ts";
 import { cheaperCalls } from "./bugs/cheaper-calls.ts";
 import { client } from "./bugs/client.ts";
+import { cohortsAndCrons } from "./bugs/cohorts-and-crons.ts";
 import { commitAndAcquire } from "./bugs/commit-and-acquire.ts";
 import { inConsole } from "./bugs/console.ts";
 import { disk } from "./bugs/disk.ts";
@@ -88,6 +89,7 @@ const allBugs: readonly Bug[] = [
   ...heldRows,
   ...mixedOrder,
   ...inConsole,
+  ...cohortsAndCrons,
 ];
 
 /** The cheapest first. The other folders of `system` compile the code, so they would fail for a bug's types. */

@@ -55,7 +55,7 @@ export function Line({ queue }: { readonly queue: string }): VNode {
       viewBox="0 0 100 100"
       preserveAspectRatio="none"
       role="img"
-      aria-label={`${queue}: from ${first.depth} to ${last.depth} messages`}
+      aria-label={`${queue}: from ${first.depth} to ${last.depth} jobs`}
     >
       <polygon points={`0,100 ${points} 100,100`} />
       <polyline points={points} />

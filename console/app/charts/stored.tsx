@@ -49,8 +49,8 @@ export function useCharts(queues: readonly string[], query: Query): Loaded<Chart
 
 const BARS = [
   { name: "Done", color: "green", outcomes: ["done"] },
-  { name: "Failed", color: "amber", outcomes: ["failed", "lost"] },
-  { name: "Failed for good", color: "red", outcomes: ["dead", "dropped"] },
+  { name: "Retried", color: "amber", outcomes: ["failed", "lost"] },
+  { name: "Failed", color: "red", outcomes: ["dead", "dropped"] },
   { name: "Cancelled or returned", color: "gray", outcomes: ["cancelled", "returned"] },
 ] as const;
 

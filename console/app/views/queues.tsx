@@ -47,6 +47,7 @@ import {
   Unreadable,
   View,
 } from "../parts.tsx";
+import { JOB_TERMS } from "../words.ts";
 
 export function QueuesView({ query }: { readonly query: Query }): VNode {
   const oldSeconds = /^\d+$/.test(query.old ?? "") ? Number(query.old) : OLD_SECONDS;
@@ -75,12 +76,12 @@ export function QueuesView({ query }: { readonly query: Query }): VNode {
           <Unreadable keys={unreadable} />
           {inDoubt.length > 0 && (
             <p class="notice warn">
-              {inDoubtLine(inDoubt, nowMs())} <a href="#/transactions">Review</a>
+              {inDoubtLine(inDoubt, nowMs(), JOB_TERMS)} <a href="#/transactions">Review</a>
             </p>
           )}
           {entries.length === 0 ? (
             <Empty title="There are no queues yet">
-              Create one with <code>cairn create orders</code>, and it appears here.
+              Create one with <code>cairn declare orders</code>, and it appears here.
             </Empty>
           ) : (
             <Overview queues={entries} oldSeconds={oldSeconds} query={query} />
@@ -119,7 +120,7 @@ function Overview({ queues, oldSeconds, query }: OverviewProps): VNode {
       const sources = sourcesOf(listed, queues, found?.origins);
       // A consumer renews the lease of a job that hangs, so leases are judged at the time of their count.
       const atMs = (found?.leases?.length && counts.data?.atMs) || nowMs();
-      const problems = problemsOf({ listed, sources, deadLetters, ...messages }, atMs, oldSeconds);
+      const problems = problemsOf({ listed, sources, deadLetters, ...messages }, atMs, oldSeconds, JOB_TERMS);
       const isCounted = isOld
         ? found?.wasSuspect === true
         : found !== undefined || listed.depth === "0" || !counts.isLoading;
@@ -146,8 +147,8 @@ function Overview({ queues, oldSeconds, query }: OverviewProps): VNode {
           rows={[
             ["Queues", number(rows.length)],
             ["With problems", number(checked.filter(({ problems }) => problems.length > 0).length)],
-            ["Messages", <Depth key="depth" queue={ALL_QUEUES} depth={depthOf(workQueues(queues))} />],
-            dead.length > 0 && ["Dead letters", number(depthOf(dead.map(({ listed }) => listed)))],
+            ["Jobs", <Depth key="depth" queue={ALL_QUEUES} depth={depthOf(workQueues(queues))} />],
+            dead.length > 0 && ["Failed", number(depthOf(dead.map(({ listed }) => listed)))],
             ["Oldest job", oldest(ages.length === 0 ? null : Math.max(...ages))],
           ]}
         />
@@ -193,12 +194,12 @@ function Overview({ queues, oldSeconds, query }: OverviewProps): VNode {
                 ),
                 "wide text",
               ],
-              ["Messages", ({ listed }) => number(listed.depth), "number"],
+              ["Jobs", ({ listed }) => number(listed.depth), "number"],
               ["Oldest", ({ listed }) => oldest(listed.oldestAgeSeconds), "number"],
               ["In", ({ listed }) => ratesOf(listed.queue).in, "number"],
               ["Out", ({ listed }) => ratesOf(listed.queue).out, "number"],
               queues.some((listed) => deadLetterQueuesOf(listed).length > 0) && [
-                "Dead letters",
+                "Failed",
                 (row) => <DeadLetters {...row} />,
                 "number",
               ],
@@ -207,10 +208,10 @@ function Overview({ queues, oldSeconds, query }: OverviewProps): VNode {
           />
         )}
         <p class="strip">
-          {counts.isLoading && "Counting messages…"}
+          {counts.isLoading && "Counting jobs…"}
           {!counts.isLoading &&
             counts.data &&
-            `Depths and ages are live. Messages were counted by state ${duration((nowMs() - counts.data.atMs) / 1_000)} ago: Refresh counts them again.`}
+            `Depths and ages are live. Jobs were counted by state ${duration((nowMs() - counts.data.atMs) / 1_000)} ago: Refresh counts them again.`}
         </p>
       </Card>
     </>
@@ -252,7 +253,7 @@ function Diagnosis({
 }
 
 const Notes = (listed: ListedQueue): ComponentChildren =>
-  shownNotesOf(listed, nowMs()).map((note) => (
+  shownNotesOf(listed, nowMs(), JOB_TERMS).map((note) => (
     <span key={note} class="badge">
       note: {note}
     </span>

@@ -35,8 +35,8 @@ export function StoreView(): VNode {
                 rows={[
                   ["backup from", backupTimeText(status.restore)],
                   ["restored at", status.restore.restoredAt ?? "an unknown time"],
-                  ["messages sent after the backup", "were lost"],
-                  ["messages handled after the backup", "are delivered again"],
+                  ["jobs sent after the backup", "were lost"],
+                  ["jobs handled after the backup", "are delivered again"],
                 ]}
               />
             </Card>

@@ -14,7 +14,7 @@ export function JobView({
 }): VNode {
   const tools = (
     <a class="button" href={linkTo(["queues", queue], { id })}>
-      Find its message
+      Find it on its queue
     </a>
   );
   return (

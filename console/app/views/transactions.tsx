@@ -132,8 +132,8 @@ const Operations = ({ operations, more }: Unfinished): VNode => (
       keyOf={([i]) => String(i)}
       columns={[
         ["Queue", ([, { queue }]) => <Link to={["queues", queue]} />, "name"],
-        ["Its commit", ([, { kind }]) => (kind === "add" ? "puts messages on it" : "takes messages from it")],
-        ["Messages", ([, { messages }]) => number(messages), "number"],
+        ["Its commit", ([, { kind }]) => (kind === "add" ? "puts jobs on it" : "takes jobs from it")],
+        ["Jobs", ([, { messages }]) => number(messages), "number"],
       ]}
     />
   </Card>

@@ -26,6 +26,37 @@ it("failed jobs are one problem, of their own queue, until they are retried", as
   expect(await run("queues")).toMatchObject({ code: 0 });
 });
 
+it("declare makes the queue that the client's declare makes, and resets what it omits", async () => {
+  const { c, cairn, run } = await newShop();
+  const settings = async () => (await c.getQueue("mails")).body;
+  const flags = `--max-deliveries 3 --dead-letter-queue 7 --lease-seconds 2m --message-ttl-seconds 1h --max-messages 9
+    --max-bytes 9000 --rate-limit 5/min --max-per-group 2 --history off --set overflow=reject`.split(/\s+/);
+  expect(await run("declare", "mails", ...flags)).toMatchObject({ code: 0, err: "" });
+  expect(await settings()).toMatchObject({
+    declared: true,
+    maxDeliveries: 3,
+    deadLetterQueue: "7",
+    leaseSeconds: 120,
+    messageTtlSeconds: 3_600,
+    maxMessages: 9,
+    maxBytes: 9_000,
+    rateLimit: { messages: 5, seconds: 60 },
+    maxPerGroup: 2,
+    history: { doneSeconds: 0, failedSeconds: 0 },
+  });
+  expect(await run("declare", "mails", "--max-messages", "9", "--max-bytes", "9000")).toMatchObject({ code: 0 });
+  expect(await settings()).toMatchObject({ maxDeliveries: 20, deadLetterQueue: "mails.dead-letters" });
+  await failJob(cairn.queue("mails"), 1);
+  expect(await cairn.queue("mails").job("order:1")).toMatchObject({ state: "failed", body: { order: 1 } });
+
+  await run("declare", "fair", "--tenants", "--max-per-tenant", "2");
+  expect((await c.getQueue("fair")).body).toMatchObject({ tenants: true, maxPerTenant: 2 });
+  expect(await run("declare", "mails", "--max-deliveries", "many")).toMatchObject({
+    code: 1,
+    err: expect.stringContaining("maxDeliveries"),
+  });
+});
+
 it("a dead-letter queue keeps its row if it has anything else to show", async () => {
   const { cairn, out } = await newShop();
   const names = ["consumed", "full", "ordinary", "orphans", "undeclared"];

@@ -53,13 +53,13 @@ it("finds a failing message, reads its error, and runs it now", async () => {
     await c.release(idsOf(await take(c, "charges", 3)), { reason, delaySeconds });
   await c.reject(idsOf(await take(c, "charges")), "no such item");
   await open(baseUrl);
-  await see(/charges\s+3 messages waiting for a retry, one failed 3 times: Error: the <b>bank<\/b> is down/);
+  await see(/charges\s+3 jobs waiting for a retry, one failed 3 times: Error: the <b>bank<\/b> is down/);
   await inspect("failing-queues");
 
   await follow("charges", "Retrying (3)");
-  await see(/tea.*failed 3 times, retry in \d+ min\s+Error: the <b>bank/);
+  await see(/tea.*retrying in \d+ min, after 3 attempts\s+Error: the <b>bank/);
   await inspect("retrying");
-  await follow("See the failing message");
+  await follow("See the failing job");
   await see(/Last error.*the <b>bank<\/b> is down\s+at charge \(file/s);
   await inspect("failing-message");
   await act("Retry now");
@@ -67,19 +67,19 @@ it("finds a failing message, reads its error, and runs it now", async () => {
   expect(await bodiesOf(c, "charges")).toEqual([order("tea")]);
 
   await follow("← charges", "Retrying (2)");
-  await page.getByLabel("Select message 1").check();
+  await page.getByLabel("Select job 1").check();
   await act("Delete");
-  await see("Deleted 1 message.");
-  await expect.poll(() => card("Messages").locator("tbody tr").count()).toBe(1);
+  await see("Deleted 1 job.");
+  await expect.poll(() => card("Jobs").locator("tbody tr").count()).toBe(1);
   await page.getByLabel("Select this page").check();
   await act("Retry now");
-  await see("No message is retrying");
+  await see("No job is retrying");
   expect(await bodiesOf(c, "charges")).toEqual(["tea", "rice"].map(order));
 
   await find("Id", "junk");
-  await see(/It is a dead letter in letters\s+rejected: no such item/);
-  await follow("See the dead letter");
-  await see(/junk.*Dead letter/s);
+  await see(/It has failed, and is in letters\s+rejected: no such item/);
+  await follow("See the failed job");
+  await see(/junk.*Failure/s);
 });
 
 it("gives a young queue the same color in the list and on its page, and each message one tab", async () => {
@@ -90,21 +90,21 @@ it("gives a young queue the same color in the list and on its page, and each mes
   await enqueueBodies(c, "mails", ["fresh"]);
   await c.release(idsOf(await take(c, "charges")), { reason: "the bank is down", delaySeconds: 3_600 });
   const texts = (selector: string): Promise<string[]> => page.locator(selector).allInnerTexts();
-  const failure = "1 message waiting for a retry, failed 1 time: the bank is down";
+  const failure = "1 job waiting for a retry, failed 1 time: the bank is down";
   await open(url);
   await see("were counted");
   expect([await texts(".badge.bad"), await texts(".badge.good")]).toEqual([[failure], ["no problem"]]);
   await inspect("young-queues");
 
   await follow("charges", "Delayed (1)");
-  await see(/Available \(1\)\s+Retrying \(1\)\s+Delayed \(1\)\s+Leased \(0\).*later/s);
-  expect([await texts(".notice.bad"), await card("Messages").locator("tbody tr").count()]).toEqual([
+  await see(/Waiting \(1\)\s+Retrying \(1\)\s+Delayed \(1\)\s+Running \(0\).*later/s);
+  expect([await texts(".notice.bad"), await card("Jobs").locator("tbody tr").count()]).toEqual([
     [expect.stringContaining(failure)],
     1,
   ]);
   await inspect("young-delayed");
   await open(url, "queues/mails");
-  await see(/^(?!.*the bank).*1 message waiting for a consumer/s);
+  await see(/^(?!.*the bank).*1 job waiting for a consumer/s);
   expect(await texts(".notice.bad, .notice.warn")).toEqual([]);
   await inspect("young-waiting");
 });
@@ -117,20 +117,20 @@ it("sends with a key, shows it as text, and finds its messages", async () => {
   await c.enqueue("orders", [{ body: "first", key }, { body: "other" }]);
   const running = idsOf(await take(c, "orders", 1, 3_600));
   await open(url, "queues/orders");
-  await act("Send a message", { Body: '"second"', "Key (optional": key });
+  await act("Send a job", { Body: '"second"', "Key (optional": key });
   await see(/Key.*"second"\s+<img src=x/s);
   await c.reject(running, "no such item");
 
   await find("Key", key);
-  await see(/"second"\s+orders\s+waiting.*first\s+letters\s+dead, rejected: no such item/s);
+  await see(/"second"\s+orders\s+waiting.*first\s+letters\s+failed\s+rejected: no such item/s);
   const found = rows();
   expect([await found.count(), await page.locator("main img").count()]).toEqual([2, 0]);
   await inspect("key");
   await found.last().getByRole("link").click();
-  await see(/first.*Dead letter.*Key\s+<img src=x/s);
+  await see(/first.*Failure.*Key\s+<img src=x/s);
 
   await open(url, "queues/orders?key=none");
-  await see("No message has this key");
+  await see("No job has this key");
 
   await c.declare("imports");
   await c.enqueue("imports", [{ body: "file", key: "k" }]);
@@ -153,13 +153,15 @@ itInFull("shows a queue's rates, counts, groups, dead letters and drops", async 
   await take(c, "orders", 1, 3_600);
   await open(url);
   await see(
-    /orders\s+dropped a message after its last delivery.*, 1 in all\s*1 failed message in letters.*\s0\/min\s+0\/min\s+1\s/s,
+    /orders\s+dropped a job after its last delivery.*, 1 in all\s*1 failed job in letters.*\s0\/min\s+0\/min\s+1\s/s,
   );
   await inspect("rates");
 
   await follow("orders");
-  await see(/dropped a message.*Behind their group\s+2\s+Dead letters\s+1\s/s);
-  await see(/Available \(2\)\s+Retrying \(0\)\s+Delayed \(1\)\s+Leased \(1\)\s+Held \(0\).*Group.*\sb\s+ada/s);
+  await see(/dropped a job.*Behind their group\s+2\s+Failed\s+1\s/s);
+  await see(
+    /Waiting \(2\)\s+Retrying \(0\)\s+Delayed \(1\)\s+Running \(1\)\s+In a transaction \(0\).*Group.*\sb\s+ada/s,
+  );
   expect(await page.evaluate("document.body.innerText")).not.toContain("waiting for a consumer");
   await inspect("groups");
   await enqueueBodies(c, "orders", ["d", "e"]);
@@ -167,7 +169,7 @@ itInFull("shows a queue's rates, counts, groups, dead letters and drops", async 
   await c.accept(idsOf(await take(c, "orders", 2)));
   await see(/Out\s+[1-9]\d*\/min/);
   await follow("1");
-  await card("Failed jobs").locator("a.error").click();
+  await card("Failed and retrying jobs").locator("a.error").click();
   await see("failed 1 time");
 });
 
@@ -181,10 +183,10 @@ it("shows the tenants that flood, and sends for a tenant", async () => {
   await follow("runs");
   await see(/Tenants that flood.*<b>acme<\/b>\s+120/s);
   await inspect("tenants");
-  await act("Send a message", { Body: "1", Tenant: "quiet" });
+  await act("Send a job", { Body: "1", Tenant: "quiet" });
   await expect.poll(async () => (await browseAll(c, "runs")).map(({ tenant }) => tenant)).toContain("quiet");
   await act("Change delivery", { "one tenant": "3" });
-  await see("3 messages of a tenant at once");
+  await see("3 jobs of a tenant at once");
   await act("Change delivery", { "one tenant": "" });
   await expect
     .poll(async () => (await c.getQueue("runs")).body, { timeout: WAIT_MS })
@@ -215,7 +217,7 @@ it("finds and fixes the four stuck situations through `cairn console`, in views 
   onTestFinished(close);
   await open(baseUrl);
   await see(
-    /1 transaction in doubt.*stock\s+full with 2 of 2.*payments\s+1 message held.*orders\s+2 messages leased.*letters\s+2 dead letters from orders.*bills\s+no problem/s,
+    /1 transaction in doubt.*stock\s+full with 2 of 2.*payments\s+1 job held.*orders\s+2 jobs running.*letters\s+2 failed jobs from orders.*bills\s+no problem/s,
   );
   await inspect("queues");
 
@@ -223,7 +225,7 @@ it("finds and fixes the four stuck situations through `cairn console`, in views 
   await see("worker-7");
   await inspect("leases");
   await card("Running jobs").getByRole("link").first().click();
-  await see(/milk.*leased by worker-7/s);
+  await see(/milk.*running for .* on worker-7/s);
   await page.goBack();
   await act("End leases");
   await see("Ended 2 leases.");
@@ -232,10 +234,10 @@ it("finds and fixes the four stuck situations through `cairn console`, in views 
   await see(/in doubt for \d+ min\s+takes 1 from payments, puts 1 on bills/);
   await inspect("transactions");
   await follow(xid);
-  await see("takes messages from it");
+  await see("takes jobs from it");
   await inspect("transaction");
   await act("Commit");
-  await see("can lose or double messages");
+  await see("can lose or double jobs");
   await inspect("decision");
   expect(await bodiesOf(c, "bills"), "no decision without a reason").toEqual([]);
   await page.getByLabel("Reason").fill("the database has committed");
@@ -249,12 +251,12 @@ it("finds and fixes the four stuck situations through `cairn console`, in views 
   await rows().filter({ hasText: "tea" }).getByRole("checkbox").check();
   await inspect("dead-letters");
   await act("Retry");
-  await see("Moved 1 message back.");
+  await see("Moved 1 job back.");
   await rows().filter({ hasText: "junk" }).getByRole("link").click();
   await see('"item": "junk"');
   await inspect("message");
   await act("Delete");
-  await see("This message is gone");
+  await see("This job is gone");
 
   await follow("Queues", "stock");
   await act("Change limits", { maxMessages: "100" });
@@ -310,12 +312,12 @@ it("shows markup in bodies, headers and reasons as text", async () => {
   const markup = (name: string): string => `<i>${name}</i><img src=x onerror="throw 1">&amp;#?`;
   const message = { body: `${markup("body")}\né`, headers: { [markup("name")]: markup("value") } };
   await open(url, "queues/orders");
-  await act("Send a message", { Body: message.body, Headers: JSON.stringify(message.headers) });
+  await act("Send a job", { Body: message.body, Headers: JSON.stringify(message.headers) });
   await see("The body is not JSON");
   await inspect("send");
   await page.getByLabel("Format").selectOption("Text");
-  await button("Send a message", page.getByRole("dialog")).click();
-  await see("Sent the message");
+  await button("Send a job", page.getByRole("dialog")).click();
+  await see("Sent the job");
   const [sent] = await take(c, "orders");
   expect(sent).toMatchObject(message);
   expectOk(await c.reject([sent?.deliveryId ?? ""], markup("note")));
@@ -334,8 +336,8 @@ it("shows markup in bodies, headers and reasons as text", async () => {
 itInFull("sends a message with a priority, and shows it", async () => {
   const { c, url } = await stuckService();
   await open(url, "queues/orders");
-  await act("Send a message", { Body: "1", Priority: "0" });
-  await see("Sent the message");
+  await act("Send a job", { Body: "1", Priority: "0" });
+  await see("Sent the job");
   expect(await browseAll(c, "orders")).toMatchObject([{ body: "1", priority: 0 }]);
   await page.getByRole("columnheader", { name: "Priority" }).waitFor();
 });
@@ -385,7 +387,7 @@ it("asks before it deletes, works by keyboard, and offers no change if it is rea
   await press("Escape");
   expect(await bodiesOf(c, "stock")).toEqual(["a", "b"]);
   await press("Enter", "Tab", "Enter");
-  await see("Deleted 1 message.");
+  await see("Deleted 1 job.");
   expect(await bodiesOf(c, "stock")).toEqual(["b"]);
 
   const { baseUrl, close } = await startConsole({ url, port: 0, readOnly: true });
@@ -426,11 +428,11 @@ itInFull("a queue is paused and resumed, and gets a rate limit", async () => {
   await enqueueBodies(c, "mails", ["a", "b"]);
   await open(url, "queues/mails");
   await act("Pause queue");
-  await see("paused: no consumer gets messages");
+  await see("paused: no consumer gets jobs");
   expect(await take(c, "mails")).toEqual([]);
-  await act("Change delivery", { "Rate limit: messages": "1", "Rate limit: seconds": "90", "at once": "4" });
-  await see(/1 in 90 s.*4 messages of a group at once.*3 lanes/s);
-  await act("Change delivery", { "Rate limit: messages": "" });
+  await act("Change delivery", { "Rate limit: jobs": "1", "Rate limit: seconds": "90", "at once": "4" });
+  await see(/1 in 90 s.*4 jobs of a group at once.*3 lanes/s);
+  await act("Change delivery", { "Rate limit: jobs": "" });
   await expect.poll(async () => (await c.getQueue("mails")).body, { timeout: WAIT_MS }).not.toHaveProperty("rateLimit");
   await act("Resume queue");
   await see("Resumed the queue");
@@ -444,13 +446,13 @@ itInFull("a long redrive shows its progress, and can be stopped and finished", a
   const { held, release } = await holdAfter(1, /redrive$/);
   await open(url, "queues/letters");
   await act("Retry all");
-  await see("Moved 100 messages back.");
+  await see("Moved 100 jobs back.");
   await held;
   await button("Stop").click();
   release();
-  await see("Stopped. Moved 200 messages back.");
+  await see("Stopped. Moved 200 jobs back.");
   await act("Retry all");
-  await see("Moved 50 messages back.");
+  await see("Moved 50 jobs back.");
   expect(await countsOf(c, "orders")).toMatchObject({ available: 250 });
 });
 
@@ -471,7 +473,7 @@ itInFull("a redrive of all dead letters moves each once, although they fail agai
   });
   await open(url, "queues/letters");
   await act("Retry all");
-  await see("Moved 150 messages back.");
+  await see("Moved 150 jobs back.");
   expect(await c.stats("orders")).toMatchObject({ enqueued: "300" });
 });
 
@@ -488,7 +490,7 @@ itInFull(`stays usable with 1,000 queues, and with ${many.toLocaleString("en")} 
   expectOk(await c.enqueue("q999", [{ body: "needle", messageId: "last" }]), 201);
   await advanceTime(600);
   await open(url);
-  await see(new RegExp(`q999\\s+${many} messages waiting.*50 of 1,000`, "s"));
+  await see(new RegExp(`q999\\s+${many} jobs waiting.*50 of 1,000`, "s"));
   await page.getByLabel("Filter by name").pressSequentially("q99");
   await expect.poll(() => rows().count()).toBe(11);
   await follow("q999", "Next page");
@@ -506,7 +508,7 @@ itInFull(`stays usable with 1,000 queues, and with ${many.toLocaleString("en")} 
   await button("Find").click();
   await see(/1 found.*needle/s);
   await find("Id", "last");
-  await see(/needle\s+available/);
+  await see(/needle\s+waiting/);
 });
 
 it.each(["queues", "queues/orders"])("%s refreshes without reading messages, and not in a hidden tab", async (view) => {
@@ -521,8 +523,8 @@ it.each(["queues", "queues/orders"])("%s refreshes without reading messages, and
   await page.clock.install();
   await page.addInitScript(`Object.defineProperty(document, "hidden", { value: true, configurable: true })`);
   await open(url, view);
-  await see("2 messages leased");
-  await see(view === "queues" ? /Done.*were counted/s : /Done.*Failed jobs.*Running jobs.*Next page/s);
+  await see("2 jobs running");
+  await see(view === "queues" ? /Done.*were counted/s : /Done.*Failed and retrying jobs.*Running jobs.*Next page/s);
   const paths: string[] = [];
   page.on("request", (request) => paths.push(new URL(request.url()).pathname));
   await page.clock.runFor(60_000);
@@ -530,7 +532,7 @@ it.each(["queues", "queues/orders"])("%s refreshes without reading messages, and
   expect(paths.filter((path) => !path.startsWith("/console"))).toEqual([]);
 
   await hide(false);
-  await page.getByRole("img", { name: /from 100\d to 200\d messages/ }).waitFor();
+  await page.getByRole("img", { name: /from 100\d to 200\d jobs/ }).waitFor();
   expect(paths.filter((path) => path.startsWith("/queues/") && !path.endsWith("/chart"))).toEqual([]);
 });
 
@@ -564,7 +566,7 @@ it("asks for a token, works with its scopes, and forgets it", async () => {
   await see("The service does not know this token");
 
   await signIn("viewer");
-  await act("Send a message", { Body: "1" });
+  await act("Send a job", { Body: "1" });
   await see("this call needs the scope send");
   await button("Cancel").click();
   await inspect("signed-in");
@@ -572,7 +574,7 @@ it("asks for a token, works with its scopes, and forgets it", async () => {
   expect(await page.evaluate("sessionStorage.length")).toBe(0);
 
   await signIn("root");
-  await act("Send a message", { Body: order("tea") });
+  await act("Send a job", { Body: order("tea") });
   await see(order("tea"));
   writeFileSync(tokenFile, tokenOf("next"));
   await see("The service does not know this token");

@@ -39,13 +39,13 @@ it("counts each queue's own dead letters, although the queues share one dead-let
   const cells = (queue: string) =>
     rows()
       .filter({ has: page.getByRole("link", { name: queue }) })
-      .locator('[data-title="Dead letters"]');
+      .locator('[data-title="Failed"]');
   expect(await Promise.all(["payments", "emails", "thumbnails"].map((queue) => cells(queue).textContent()))).toEqual([
     "122",
     "66",
     "0",
   ]);
-  await see(/Failed for good 216.*thumbnails\s+no problem/s);
+  await see(/Failed 216.*thumbnails\s+no problem/s);
   await inspect("on-call");
 });
 
@@ -73,31 +73,31 @@ it("what became of a job that has ended?", async () => {
   const job = await page.locator("tr", { hasText: "done" }).locator("a.id").first().textContent();
   await page.getByLabel("Find a job").click();
   await page.keyboard.type(`${job}\n`);
-  await see(/No message found.*Runs that contain this text.*done/s);
+  await see(/No job found.*Runs that contain this text.*done/s);
 });
 
 it("what failed last night?", async () => {
   await follow("Failures");
   await see(
-    /Failed jobs.*fetch failed.*payments\s+dead\s+12 h ago\s+118\s.*SyntaxError.*emails\s+dead\s+9 h ago\s+64\s.*TimeoutError.*retrying.*ENOENT.*Failed attempts.*fetch failed.*354/s,
+    /Failed and retrying jobs.*fetch failed.*payments\s+failed\s+12 h ago\s+118\s.*SyntaxError.*emails\s+failed\s+9 h ago\s+64\s.*TimeoutError.*retrying.*ENOENT.*Failed attempts.*fetch failed.*354/s,
   );
   expect(await clicks()).toBe(1);
   await see(/Failed query +← .*UNIQUE constraint failed: orders.id[^←]*\s22\s.*cents_not_negative[^←]*\s6\s/s);
   expect(await page.getByText("no cause").count()).toBe(0);
   await inspect("failures");
   await follow("Newest");
-  await see(/Failed jobs.*TimeoutError.*ENOENT.*SyntaxError.*fetch failed.*Failed attempts/s);
+  await see(/Failed and retrying jobs.*TimeoutError.*ENOENT.*SyntaxError.*fetch failed.*Failed attempts/s);
   await page.getByLabel("Period").selectOption("Last 12 hours");
   await see(/^(?!.*fetch failed).*Retry all 64.*Failed attempts.*192/s);
 });
 
 it.each([
   ["queues", "Problems first"],
-  ["failures", "Failed jobs"],
+  ["failures", "Failed and retrying jobs"],
 ])("on a phone, the first screen of %s has the first problem", async (view, title) => {
   await page.setViewportSize({ width: 375, height: 667 });
   await open(served.baseUrl, view);
-  await see(view === "queues" ? /Failed for good.*were counted/s : /Failed for good.*Retry all that match/s);
+  await see(view === "queues" ? /Failed.*were counted/s : /Failed.*Retry all that match/s);
   const box = await card(title).locator("tbody :is(.badge, .error)").first().boundingBox();
   expect(Number(box?.y) + Number(box?.height)).toBeLessThan(667);
 });
@@ -114,12 +114,12 @@ it.each(["Failed jobs", "Failed attempts"])("where in the code did one of the %s
 
 it("what happened to one of those jobs?", async () => {
   await follow("orders");
-  await card("Failed jobs").locator("a.error").first().click();
+  await card("Failed and retrying jobs").locator("a.error").first().click();
   await see(/22 found.*failed 3 times: DrizzleQueryError.*← .*UNIQUE/s);
   await inspect("group");
   await rows().first().getByRole("link").click();
   await see(
-    /Last error.*UNIQUE constraint.*Timeline.*Sent to orders.*Attempt 1\s+failed.*took [\d.]+ s · on worker-\d\s+DrizzleQueryError.*Attempt 2\s+failed.*Attempt 3\s+dead.*Now\s+dead letter in dead-letters/s,
+    /Last error.*UNIQUE constraint.*Timeline.*Sent to orders.*Attempt 1\s+retried.*took [\d.]+ s · on worker-\d\s+DrizzleQueryError.*Attempt 2\s+retried.*Attempt 3\s+failed.*Now\s+failed, and kept in dead-letters/s,
   );
   expect(await page.evaluate("document.body.innerText")).not.toMatch(/\dT\d\d:|[a-z](At|Id|Count)\b|Redrive/);
   await inspect("timeline");
@@ -128,10 +128,10 @@ it("what happened to one of those jobs?", async () => {
 it("retry all of last night's failures", async () => {
   await follow("Failures");
   await button("Retry all that match (223)").click();
-  await see(/Retry 223 failed jobs\?\s+216 dead letters in dead-letters.*7 jobs of webhooks/s);
+  await see(/Retry 223 jobs\?\s+216 failed jobs in dead-letters.*7 jobs of webhooks/s);
   await inspect("retry-all");
   await button("Retry all that match (223)", page.getByRole("dialog")).click();
-  await see(/No failed job is waiting.*Retried 223 of 223 jobs/s);
+  await see(/No failed or retrying job found.*Retried 223 of 223 jobs/s);
   expect(await clicks()).toBe(3);
   const queues = ["payments", "emails", "orders", "webhooks", "dead-letters"];
   const counts = await Promise.all(queues.map((queue) => countsOf(c, queue)));

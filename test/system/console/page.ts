@@ -69,7 +69,7 @@ export async function act(
 
 export async function find(by: "Id" | "Key" | "Text", wanted: string): Promise<void> {
   await page.getByLabel("Find by").selectOption(by);
-  await page.getByLabel("Find messages").fill(wanted);
+  await page.getByLabel("Find jobs").fill(wanted);
   await page.keyboard.press("Enter");
 }
 

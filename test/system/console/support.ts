@@ -3,6 +3,7 @@ import { Cairn, type Queue } from "../../../client/src/index.ts";
 import { type CairnService, startCairn } from "../../../local/index.ts";
 import { type Client, client } from "../../support/http/client.ts";
 import { begin, consume, endAndPrepare, enqueueBodies, expectOk, take } from "../../support/steps/moves.ts";
+import { idsOf } from "../../support/steps/outcomes.ts";
 
 export type TestService = CairnService & { readonly c: Client };
 
@@ -25,6 +26,31 @@ export async function declaredService(): Promise<TestService & { readonly cairn:
 export async function failJob(queue: Queue, id: number): Promise<void> {
   await queue.send({ order: id }, { key: `order:${id}` });
   for await (const delivery of queue.deliveries()) return delivery.reject("the card was declined");
+}
+
+/**
+ * Two cohorts on `rows`, whose final jobs wait on `reports`. Each has a job that is done, a failed, a retrying and a waiting one, and so
+ * have the jobs without a cohort. The body of a job names its cohort and its state.
+ */
+export async function cohortService(): Promise<TestService & { readonly cairn: Cairn }> {
+  const service = await emptyService();
+  const { c, url } = service;
+  const cairn = new Cairn({ url });
+  for (const name of ["rows", "reports"]) await cairn.queue(name).declare();
+  for (const state of ["done", "failed", "retrying", "waiting"]) {
+    const messages = ["june", "july"].map((cohort) => ({ body: `${cohort} ${state}`, cohort }));
+    expectOk(await c.enqueue("rows", [...messages, { body: `plain ${state}` }]), 201);
+    if (state === "waiting") break;
+    const ids = idsOf(await take(c, "rows", 3));
+    if (state === "done") expectOk(await c.accept(ids));
+    if (state === "failed") expectOk(await c.reject(ids, "the row has no price"));
+    if (state === "retrying") expectOk(await c.release(ids, { reason: "the database is busy", delaySeconds: 3_600 }));
+  }
+  for (const wait of [{ afterCohort: "june" }, { afterCohort: "july", timeoutSeconds: 12_600 }]) {
+    const body = { ...wait, message: { body: "mail the report" } };
+    await cairn.connection.call("PUT", `/queues/reports/timers/${wait.afterCohort}`, { body });
+  }
+  return { ...service, cairn };
 }
 
 export const xid = "1.6f7264657273.01";
