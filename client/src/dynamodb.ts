@@ -8,6 +8,7 @@ import { openSdk } from "./databases/dynamodb/sdk.ts";
 import { openTable, type TableOptions } from "./databases/dynamodb/table.ts";
 import { type DynamoTransaction, runTransaction } from "./databases/dynamodb/user-transaction.ts";
 import { DatabaseTransactions, type Driver } from "./db/transactions.ts";
+import type { BeginsCohorts } from "./queues/collector.ts";
 import { warnOfUnknownOptions } from "./unknown-options.ts";
 
 export { TransactionAbortedError } from "./coordinator/aborted.ts";
@@ -58,7 +59,7 @@ export const withDynamo = async (
   const records = new DynamoRecords(sdk, table, background.signal);
   const coordinator = new Coordinator(cairn.connection, records, background);
   const recover = async (): Promise<void> => void (await recoverBranches(coordinator, table.prefix));
-  const driver: Driver<DynamoTransaction> = {
+  const driver: Driver<DynamoTransaction & BeginsCohorts> = {
     coordinator,
     health: records,
     async run(work, plan, chores) {
@@ -90,4 +91,4 @@ export const withDynamo = async (
  *   for (const { messageId, body } of messages) tx.put({ Item: { id: messageId, ...body } });
  * });
  */
-export class DynamoTransactions extends DatabaseTransactions<DynamoTransaction> {}
+export class DynamoTransactions extends DatabaseTransactions<DynamoTransaction & BeginsCohorts> {}

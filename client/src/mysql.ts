@@ -4,6 +4,7 @@ import type { MysqlConnection, MysqlPool } from "./databases/mysql/pool.ts";
 import type { ForeignTransaction } from "./databases/mysql/sending.ts";
 import type { Transaction } from "./databases/mysql/user-transaction.ts";
 import { SqlTransactions } from "./databases/sql/transactions.ts";
+import type { BeginsCohorts } from "./queues/collector.ts";
 import { warnOfUnknownOptions } from "./unknown-options.ts";
 
 export { TransactionAbortedError } from "./coordinator/aborted.ts";
@@ -65,6 +66,6 @@ export const withMysql = async <Connection extends MysqlConnection = MysqlConnec
  * await sell(await withMysql(new Cairn(), mysql.createPool(String(process.env.MYSQL_URL))), "coffee");
  */
 export class Transactions<Connection extends MysqlConnection = MysqlConnection> extends SqlTransactions<
-  Transaction<Connection>,
+  Transaction<Connection> & BeginsCohorts,
   ForeignTransaction
 > {}

@@ -5,6 +5,7 @@ import type { Database } from "./databases/postgres/database.ts";
 import { openParticipant, POSTGRES_OPTIONS, type PostgresOptions } from "./databases/postgres/participant.ts";
 import type { Transaction } from "./databases/postgres/user-transaction.ts";
 import { SqlTransactions } from "./databases/sql/transactions.ts";
+import type { BeginsCohorts } from "./queues/collector.ts";
 import { warnOfUnknownOptions } from "./unknown-options.ts";
 
 export { TransactionAbortedError } from "./coordinator/aborted.ts";
@@ -57,4 +58,4 @@ export const withPostgres = async <Tx = PgClient>(
  *   db.transaction((tx) => tx.send("payments", { item }));
  * await sell(await withPostgres(new Cairn(), new pg.Pool(), { schema: "cairn" }), "coffee");
  */
-export class Transactions<Tx> extends SqlTransactions<Transaction<Tx>, Tx | Prisma8Transaction> {}
+export class Transactions<Tx> extends SqlTransactions<Transaction<Tx> & BeginsCohorts, Tx | Prisma8Transaction> {}

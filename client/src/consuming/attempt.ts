@@ -4,6 +4,7 @@
  * can still finish the others.
  */
 
+import { asMember } from "../cohorts/members.ts";
 import { HandlerTimeoutError } from "../errors.ts";
 import { handledMessages, isDeclared } from "../message.ts";
 import { unref } from "../platform.ts";
@@ -84,7 +85,7 @@ export class Attempt {
     }
     const startMs = performance.now();
     try {
-      this.running = Promise.resolve(handler());
+      this.running = Promise.resolve(asMember(messages, handler));
       noteValues(messages, await this.running);
     } catch (error) {
       noteEvidence(error, false);

@@ -115,7 +115,8 @@ export class Rounds {
     // In a round, this job would not have waited for its two calls.
     const savedMs = isHit && job.early === undefined ? prepare.elapsedMs() : 0;
     this.#size.noteJob({ ms: Math.max(elapsedMs() - savedMs, 0), isMiss: !isHit });
-    if (prepare?.work.sent.length && this.#size.hasManyMisses) warnOfTwoPhaseSends(this.#owner.leases.queue);
+    const couldUseOutbox = prepare?.work.sent.some(({ message }) => message.cohort === undefined);
+    if (couldUseOutbox && this.#size.hasManyMisses) warnOfTwoPhaseSends(this.#owner.leases.queue);
   }
 }
 

@@ -34,6 +34,8 @@ export interface Job<T = unknown, Result = unknown> {
   readonly state: "delayed" | "waiting" | "retrying" | "running" | "failed" | "done" | "cancelled" | "gone";
   /** As the sender gave it. */
   readonly key?: string;
+  /** The id of its cohort, while the job is pending or failed. */
+  readonly cohort?: string;
   /** Its id in logs and filters. */
   readonly messageId?: string;
   /** It is absent if it doesn't fit the queue's schema. */
@@ -204,6 +206,7 @@ export class QueueJobs<T> {
     return known<Job<T, never>>({
       state: message.cancelled ? "cancelled" : state,
       key: message.key,
+      cohort: message.cohort,
       messageId: message.messageId,
       body: await readBody().catch(() => undefined),
       attempts: (letter ?? message).deliveryCount,

@@ -1,6 +1,7 @@
 import { isAnyArrayBuffer } from "node:util/types";
 import type { StandardSchemaV1 } from "@standard-schema/spec";
 import type { MessageInput } from "../api.ts";
+import { withCohortId } from "../cohorts/handles.ts";
 import type { SendOptions } from "../message.ts";
 import { refuseNaN } from "../nan.ts";
 import { withTrace } from "../trace.ts";
@@ -23,7 +24,7 @@ export const encodeMessage = (
     withWholeSeconds({ ...options, ...(options?.headers && { headers: { ...options.headers } }) }),
   );
   return whenReady(encodeBody(body, fields.contentType), (encoded) => {
-    const message = { ...fields, ...encoded };
+    const message = { ...withCohortId(fields), ...encoded };
     return schema === undefined ? message : whenReady(validate(schema, decodeBody(message)), () => message);
   });
 };

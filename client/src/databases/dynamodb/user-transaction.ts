@@ -2,7 +2,7 @@ import type { Work } from "../../coordinator/branch.ts";
 import type { Coordinator } from "../../coordinator/coordinator.ts";
 import type { Plan } from "../../db/transactions.ts";
 import { CairnError } from "../../errors.ts";
-import { Collector, type Outgoing } from "../../queues/collector.ts";
+import { type BeginsCohorts, Collector, type Outgoing } from "../../queues/collector.ts";
 import { unlessAborted } from "../../waiting.ts";
 import { type DynamoRecords, isConflict } from "./commit-records.ts";
 import type { ConditionCheck, Delete, Put, Update } from "./inputs.ts";
@@ -58,7 +58,7 @@ const MOST_WRITES = 99;
 /** Runs a user's function and commits what it has collected, and again after a conflict. */
 export const runTransaction = async <R>(
   participant: Participant,
-  userFunction: (tx: DynamoTransaction) => Promise<R> | R,
+  userFunction: (tx: DynamoTransaction & BeginsCohorts) => Promise<R> | R,
   plan: Plan,
 ): Promise<R> => {
   for (let left = plan.retries ?? 0; ; left--) {
@@ -76,7 +76,7 @@ export const runTransaction = async <R>(
 /** Checks the number of writes and their keys before the prepare, while a batch can still be split. */
 const callUser = async <R>(
   { sdk, table }: Participant,
-  userFunction: (tx: DynamoTransaction) => Promise<R> | R,
+  userFunction: (tx: DynamoTransaction & BeginsCohorts) => Promise<R> | R,
   { signal, accepted = [] }: Plan,
 ): Promise<{ readonly result: R; readonly work: Work; readonly writes: readonly object[] }> => {
   signal?.throwIfAborted();

@@ -2,6 +2,7 @@ import { Background } from "../../coordinator/background.ts";
 import { Coordinator } from "../../coordinator/coordinator.ts";
 import { Identity } from "../../coordinator/identity.ts";
 import type { Connection as Service } from "../../http/connection.ts";
+import type { BeginsCohorts } from "../../queues/collector.ts";
 import { refuseHttpDriver } from "../sql/http-drivers.ts";
 import type { SqlOptions } from "../sql/options.ts";
 import type { SqlParticipant } from "../sql/participant.ts";
@@ -24,7 +25,7 @@ export const openParticipant = async <Connection extends MysqlConnection>(
   service: Service,
   pool: MysqlPool<Connection>,
   options: MysqlOptions,
-): Promise<SqlParticipant<Transaction<Connection>, ForeignTransaction>> => {
+): Promise<SqlParticipant<Transaction<Connection> & BeginsCohorts, ForeignTransaction>> => {
   refuseHttpDriver(pool);
   const { getConnection, promise } = Object(pool);
   if (typeof getConnection !== "function" || promise !== undefined) {

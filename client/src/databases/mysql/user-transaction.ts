@@ -1,7 +1,7 @@
 import type { Coordinator } from "../../coordinator/coordinator.ts";
 import type { Identity } from "../../coordinator/identity.ts";
 import type { Plan } from "../../db/transactions.ts";
-import { Collector, type Outgoing } from "../../queues/collector.ts";
+import { type BeginsCohorts, Collector, type Outgoing } from "../../queues/collector.ts";
 import { endsWithin, unlessAborted } from "../../waiting.ts";
 import { type Done, runAttempts } from "../sql/attempts.ts";
 import { HeldRows } from "../sql/held-rows.ts";
@@ -54,7 +54,7 @@ interface Participant<Connection extends MysqlConnection> {
 /** Runs a user's function in a transaction, and again after a conflict. */
 export const runTransaction = <Connection extends MysqlConnection, R>(
   { sql, records, sendingOn, ...others }: Participant<Connection>,
-  userFunction: (tx: Transaction<Connection>) => Promise<R> | R,
+  userFunction: (tx: Transaction<Connection> & BeginsCohorts) => Promise<R> | R,
   plan: Plan,
 ): Promise<R> =>
   runAttempts({ ...others, isConflict, wasRolledBack: wasRefused, hasOutbox: true }, plan, (finish) =>
@@ -88,7 +88,7 @@ const callUser = async <Connection extends MysqlConnection, R>(
   connection: Connection,
   guard: Guard,
   sending: MysqlSending,
-  userFunction: (tx: Transaction<Connection>) => Promise<R> | R,
+  userFunction: (tx: Transaction<Connection> & BeginsCohorts) => Promise<R> | R,
   { signal, accepted = [] }: Plan,
 ): Promise<Done<R>> => {
   const held = new HeldRows(sending, { set: () => guard.setProvable() });
@@ -122,7 +122,7 @@ const callUser = async <Connection extends MysqlConnection, R>(
     async end(): Promise<void> {},
   };
   let client: Connection | undefined;
-  const tx: Transaction<Connection> = {
+  const tx: Transaction<Connection> & BeginsCohorts = {
     ...collector.outgoing,
     ...methods,
     get client(): Connection {

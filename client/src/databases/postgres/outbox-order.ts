@@ -8,8 +8,11 @@
  * | no row of its groups and keys               | stay in its branch, which commits after the last hand-over  |
  * | such a row, or it can't rule one out        | become rows of the outbox, behind the others                |
  *
+ * The jobs of a cohort always stay in the branch, because their final job can't wait for rows. Their keys are the cohort's own.
+ *
  * All of this runs on the transaction's own connection, because the pool's others may be waiting for its locks.
  */
+import { groupRefused } from "../../cohorts/handles.ts";
 import { type Addressed, groupsIn, type Work } from "../../coordinator/branch.ts";
 import type { Coordinator, RunOptions } from "../../coordinator/coordinator.ts";
 import type { Identity } from "../../coordinator/identity.ts";
@@ -61,7 +64,7 @@ export class OutboxOrder<Tx> {
 
   /** Returns the work that remains for the transaction's branch. Without a group or a key, it runs no statement. */
   async keep(query: Query, sending: Sending, work: Work, options: RunOptions): Promise<Work> {
-    if (groupsIn(work.sent).length === 0) return work;
+    if (groupsIn(work.sent.filter(mayFollowRows)).length === 0) return work;
     const place = (access: Access | undefined): Promise<Work> | Work =>
       access === undefined ? work : this.#place(query, access, sending, work, options);
     const access = await this.#accessOf(query);
@@ -76,16 +79,20 @@ export class OutboxOrder<Tx> {
 
   async #place(query: Query, access: Access, sending: Sending, work: Work, options: RunOptions): Promise<Work> {
     const { coordinator, identity } = this.#parts;
-    const { sent } = work;
+    const sent = work.sent.filter(mayFollowRows);
     const ahead = await this.#findAhead(query, access, sent);
     if (ahead !== "rows") return { ...work, follows: ahead.handOver };
+    if (sent.some(isInCohort)) {
+      const wayOut = "leave out the group, or run the transaction at read committed, after the outbox was handed over";
+      throw groupRefused("while rows of the outbox may be ahead of its transaction", wayOut);
+    }
     // The caller relies on a missing or full queue to fail its transaction.
     await coordinator.tryOut(identity.newGtrid(), sent, options);
     await this.#waitForBranches(query, groupsIn(sent), options.signal);
     for (const name of namesIn(sent)) sending.keys.push(name);
     const rows = sent.map(({ target, message }) => ({ columns: columnsOf(target, message), sentAtMs: undefined }));
     await insertInPages(sending, rows);
-    return { ...work, sent: [] };
+    return { ...work, sent: work.sent.filter(isInCohort) };
   }
 
   /**
@@ -164,6 +171,10 @@ export class OutboxOrder<Tx> {
     throw new CairnError({ code: "unavailable", retryable: true, detail }, { cause });
   }
 }
+
+const isInCohort = ({ message }: Addressed): boolean => message.cohort !== undefined;
+
+const mayFollowRows = (one: Addressed): boolean => !isInCohort(one) || Boolean(one.message.group);
 
 /**
  * An SQL condition for a row, with the queues in $1, and the groups and keys in $2. An exchange may lead to any queue. PostgreSQL can't

@@ -1,3 +1,4 @@
+import { refuseCohort } from "../../outbox/check.ts";
 import { type Outgoing, senderTo } from "../../queues/collector.ts";
 import { warnOfUnknownOptions } from "../../unknown-options.ts";
 import { warnOnce } from "../../warn.ts";
@@ -60,7 +61,7 @@ export const outboxOf = <Tx = PgClient>(
   };
   const senderOn = (query: Query): Sender => {
     const explained: Query = (text, values) => query(text, values).catch(explain);
-    return senderTo(sinkOn(explained, tables, () => {}));
+    return Object.assign(senderTo(sinkOn(explained, tables, () => {})), { beginCohort: refuseCohort });
   };
   return {
     ...senderOn(sql.outside),

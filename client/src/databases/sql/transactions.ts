@@ -2,6 +2,7 @@ import type { Cairn } from "../../cairn.ts";
 import { type DeadlineOptions, deadlineOf } from "../../consuming/consumer.ts";
 import { otherStore } from "../../coordinator/identity.ts";
 import { DatabaseTransactions } from "../../db/transactions.ts";
+import { refuseCohort } from "../../outbox/check.ts";
 import { OthersRows } from "../../outbox/others-rows.ts";
 import type { OwnRows } from "../../outbox/own-rows.ts";
 import type { OutboxStatus, Remainder } from "../../outbox/port.ts";
@@ -80,6 +81,7 @@ export class SqlTransactions<Tx, Foreign> extends DatabaseTransactions<Tx> {
     return Object.assign(senderTo(sink), {
       schedule: refuseTimer,
       cancel: refuseTimer,
+      beginCohort: refuseCohort,
     });
   }
 
