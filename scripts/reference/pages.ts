@@ -13,6 +13,7 @@ interface Writer {
 const leading = [
   ...["openCairn", "OpenOptions", "OpenedCairn"],
   ...["Cairn", "CairnProps", "Queue", "Backlog", "Consumer", "Message", "Delivery", "Outgoing", "Exchange"],
+  ...["BeginsCohorts", "Cohort", "CohortCounts"],
   ...["CairnQueue", "CairnQueueProps", "CairnSubscription", "CairnSubscriptionProps"],
   ...["CairnSchedule", "CairnScheduleProps", "CairnRecovery", "CairnRecoveryProps"],
   ...["withPostgres", "withMysql", "withDynamo", "DatabaseTransactions", "SqlTransactions", "Transaction"],

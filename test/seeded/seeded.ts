@@ -7,6 +7,7 @@ import { allFiles, filesWith } from "../support/suite/tags.ts";
 import type { Bug } from "./bug.ts";
 import { cheaperCalls } from "./bugs/cheaper-calls.ts";
 import { client } from "./bugs/client.ts";
+import { cohortHandles } from "./bugs/cohort-handles.ts";
 import { cohortsAndCrons } from "./bugs/cohorts-and-crons.ts";
 import { commitAndAcquire } from "./bugs/commit-and-acquire.ts";
 import { inConsole } from "./bugs/console.ts";
@@ -82,6 +83,7 @@ const allBugs: readonly Bug[] = [
   ...disk,
   ...cheaperCalls,
   ...client,
+  ...cohortHandles,
   ...transport,
   ...packsInClient,
   ...handOvers,

@@ -18,6 +18,7 @@ it.each([
   "protocol/sessions",
   "protocol/xa",
   "guides/pause-and-rate-limit",
+  "guides/cohorts",
   "guides/results",
   "guides/history",
   "guides/running-jobs",

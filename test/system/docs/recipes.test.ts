@@ -51,12 +51,3 @@ it("the runs of an interval are due at different multiples of it", async () => {
   const times = (await runWith('"polling the inbox"', "String(body.dueMs)")).split("\n", 3).map(Number);
   expect([...new Set(times)].map((ms) => ms % 1_500)).toEqual([0, 0, 0]);
 });
-
-it("a parent waits for a child's retry, and counts a cancelled child as failed", async () => {
-  const output = await runWith(
-    'if (page === 13) throw new Reject("the scan is unreadable");',
-    `if (page === 5) await pages.cancelJob(book + ":5");
-     if (page === 6 && (await pages.find(book + ":6")).deliveryCount === 1) throw new Error("not yet");`,
-  );
-  expect(output).toBe("binding the book without the pages [ 5 ]\n");
-});
