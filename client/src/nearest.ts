@@ -10,16 +10,27 @@ export const nearest = (given: string, names: readonly string[]): string | undef
     .sort((a, b) => a.edits - b.edits);
   const found =
     ranked.find(({ other, edits }) => edits <= Math.max(word.length, other.length) / 3) ??
-    ranked.find(({ other }) => word.includes(other) || other.includes(word.replace(/(?<=...)(ms|seconds)$/, "")));
+    ranked.find(
+      ({ name, other }) => hasWords(given, other) || hasWords(name, word.replace(/(?<=...)_?(ms|seconds)$/, "")),
+    );
   return found?.name;
 };
 
-/** Options of pg-boss and BullMQ, each with our name, what takes it, and how it differs. */
+/** Whether `part`, in lower case, is one or more whole words of the name. So `at` is in `runAt`, and not in `correlationId`. */
+const hasWords = (name: string, part: string): boolean => {
+  const words = name.split(/[_-]|(?<=[a-z\d])(?=[A-Z])/);
+  const letters = words.join("").toLowerCase();
+  const edges = [0];
+  for (const { length } of words) edges.push(Number(edges.at(-1)) + length);
+  return edges.some((start) => letters.startsWith(part, start) && edges.includes(start + part.length));
+};
+
+/** Options of pg-boss and BullMQ, each with our name, what takes it, and how it differs. Only the client's sends take `at`. */
 const EQUIVALENTS: readonly (readonly [theirs: readonly string[], ours: string, of: string, difference?: string])[] = [
   [["attempts"], "maxDeliveries", "the queue or its consumer"],
   [["retryLimit"], "maxDeliveries", "the queue or its consumer", "includes the first attempt"],
   [["backoff", "retryDelay", "retryBackoff", "retryDelayMax"], "retryDelaySeconds", "a consumer"],
-  [["delay", "startAfter"], "delaySeconds", "a send"],
+  [["at", "delay", "startAfter"], "delaySeconds", "a send"],
   [["jobId", "singletonKey"], "key", "a send"],
   [["expireInSeconds"], "handlerTimeoutSeconds", "a consumer"],
   [["lockDuration", "heartbeatSeconds"], "leaseSeconds", "a consumer"],

@@ -8,6 +8,7 @@ import { sharedByCopies } from "./brand.ts";
 import { isCode, messageOf } from "./errors.ts";
 import type { Connection } from "./http/connection.ts";
 import { isDeclared, type Message } from "./message.ts";
+import { stringify } from "./sending/json.ts";
 import { REASON_LENGTH, RESULT_BYTES } from "./sending/limits.ts";
 import { warnOnce } from "./warn.ts";
 
@@ -55,7 +56,11 @@ const encode = (message: Message, returned: unknown): Omit<Result, "deliveryId">
   if (returned === undefined) return {};
   if (!(returned instanceof Map)) return { reason: "a batch handler must return a Map from each message to its value" };
   try {
-    const value: string | undefined = JSON.stringify(returned.get(message));
+    const value = stringify(returned.get(message), {
+      root: "result",
+      place: `queue ${message.queue}`,
+      hasSchema: false,
+    });
     if (value === undefined) return {};
     const bytes = Buffer.byteLength(value);
     if (bytes <= RESULT_BYTES) return { value };

@@ -24,7 +24,7 @@ it("a handler may return a value", () => {
 it("the entry points export the types of the options", () => {
   type Options<F extends (...given: never) => unknown, At extends number> = NonNullable<Parameters<F>[At]>;
   expectTypeOf<NonNullable<ConstructorParameters<typeof client.Cairn>[0]>>().toEqualTypeOf<client.ConnectionOptions>();
-  expectTypeOf<Options<Queue["send"], 1>>().toEqualTypeOf<client.SendOptions>();
+  expectTypeOf<Options<Queue["send"], 1>>().toEqualTypeOf<client.SendAtOptions>();
   expectTypeOf<Options<Queue["consume"], 1>>().toEqualTypeOf<client.ConsumeOptions<string>>();
   expectTypeOf<Options<Queue["consumeBatch"], 1>>().toEqualTypeOf<client.BatchOptions<string>>();
   expectTypeOf<Options<Queue["deliveries"], 0>>().toEqualTypeOf<client.DeliveriesOptions>();

@@ -85,7 +85,7 @@ it("each call with options warns, and does its work", async () => {
     "a consumer ignores the unknown option 'concurency': did you mean concurrency?",
     "stop() ignores an argument of the type number: its options are { withinMs }",
     "db.handler() ignores the unknown option 'retryDelay': did you mean retryDelaySeconds?",
-    "cairn.exchange() ignores the unknown option 'type': its options are { schema }",
+    "cairn.exchange() ignores the unknown option 'type': its options are { schema, serialize }",
     "tables() ignores the unknown option 'outboxes': did you mean outbox?",
     "fromKysely() ignores the unknown option 'isolation': did you mean isolationLevel?",
     "withDynamo() ignores the unknown option 'tableName': did you mean table?",

@@ -1,37 +1,66 @@
 import { isAnyArrayBuffer } from "node:util/types";
 import type { StandardSchemaV1 } from "@standard-schema/spec";
 import type { MessageInput } from "../api.ts";
-import type { SendOptions } from "../message.ts";
 import { refuseNaN } from "../nan.ts";
 import { withTrace } from "../trace.ts";
 import { whenReady } from "../waiting.ts";
+import { warnOnce } from "../warn.ts";
+import { delayedUntil, dueAtMsOf, type SendAtOptions } from "./at.ts";
+import { kindOf, stringify } from "./json.ts";
 import { checkPerTenant, withWholeSeconds } from "./limits.ts";
+
+/** Where a message goes, and the options of that queue or exchange. */
+export interface Format {
+  /** Such as "queue orders". */
+  readonly place: string;
+  readonly schema?: StandardSchemaV1 | undefined;
+  readonly serialize?: ((body: never) => unknown) | undefined;
+}
 
 /**
  * JSON values go as JSON; bytes, and a string with another content type, go as they are. The schema checks what a consumer will
- * read, in which a date is a string. Returns a promise only for a Blob or an asynchronous schema.
+ * read, in which a date is a string. Returns a promise only for a Blob, or if the schema or `serialize` is asynchronous.
  */
 export const encodeMessage = (
   body: unknown,
-  options: SendOptions = {},
-  schema?: StandardSchemaV1,
+  given: SendAtOptions | undefined,
+  format: Format,
 ): MessageInput | Promise<MessageInput> => {
+  const { at, ...options } = given ?? {};
+  const dueAtMs = dueAtMsOf(at, options.delaySeconds);
   checkPerTenant(options?.maxPerTenant);
   refuseNaN(options);
   // The caller may change its objects before the message is sent.
   const fields = withTrace(
     withWholeSeconds({ ...options, ...(options?.headers && { headers: { ...options.headers } }) }),
   );
-  return whenReady(encodeBody(body, fields.contentType), (encoded) => {
-    const message = { ...fields, ...encoded };
+  const { schema, serialize } = format;
+  const encode = (value: unknown): Body | Promise<Body> => encodeBody(value, fields.contentType, format);
+  // `schema.encode` may be a method.
+  const encoding = serialize === undefined ? encode(body) : whenReady(serialize.call(schema, body as never), encode);
+  return whenReady(encoding, (encoded) => {
+    const message = delayedUntil({ ...fields, ...encoded }, dueAtMs);
     return schema === undefined ? message : whenReady(validate(schema, decodeBody(message)), () => message);
   });
+};
+
+/** Throws a `TypeError` for options with which handlers would not get what was sent. */
+export const formatOf = (place: string, { schema, serialize }: Omit<Format, "place">): Format => {
+  if (serialize !== undefined && typeof serialize !== "function") {
+    throw new TypeError(`serialize of ${place} must be a function, such as schema.encode`);
+  }
+  if (serialize !== undefined && schema === undefined) {
+    throw new TypeError(
+      `${place} has serialize and no schema, so nothing would convert its bodies back: write { schema, serialize: schema.encode }`,
+    );
+  }
+  return { place, schema, serialize };
 };
 
 type Body = Pick<MessageInput, "body" | "bodyEncoding" | "contentType">;
 
 export const decodeBody = ({ body, bodyEncoding, contentType = "" }: Body): unknown => {
-  if (bodyEncoding === "base64") return new Uint8Array(Buffer.from(body, "base64"));
+  if (bodyEncoding === "base64") return bytesOf(body);
   return isJson(contentType) ? JSON.parse(body.replace(/^\uFEFF/, "")) : body;
 };
 
@@ -50,12 +79,32 @@ export const validate = <T>(schema: StandardSchemaV1<unknown, T> | undefined, va
   });
 };
 
+/**
+ * The sender of a `Buffer` expects `toString("base64")` to work. A real `Buffer` would break other programs, because it differs in
+ * `slice`, in JSON and in comparisons. So the bytes get only that method, which is not enumerable.
+ */
+const bytesOf = (base64: string): Uint8Array =>
+  Object.defineProperty(new Uint8Array(Buffer.from(base64, "base64")), "toString", {
+    value: bytesToString,
+    configurable: true,
+    writable: true,
+  });
+
+function bytesToString(this: Uint8Array, ...given: Parameters<Buffer["toString"]>): string {
+  if (Buffer.isEncoding(String(given[0]))) return Buffer.from(this).toString(...given);
+  warnOnce(
+    "CAIRN_VALUE_CHANGED",
+    "bytes arrive as a Uint8Array, whose toString() gives a list of numbers: write Buffer.from(body).toString()",
+  );
+  return this.join();
+}
+
 const isJson = (contentType: string): boolean => /^\s*(application\/|[^\s;]+\+)json\s*(;|$)/i.test(contentType);
 
-const encodeBody = (body: unknown, contentType: string | undefined): Body | Promise<Body> => {
+const encodeBody = (body: unknown, contentType: string | undefined, format: Format): Body | Promise<Body> => {
   if (/^(Blob|File)$/.test(kindOf(body))) {
     const blob = body as Blob;
-    return blob.arrayBuffer().then((bytes) => encodeBody(bytes, contentType ?? (blob.type || undefined)));
+    return blob.arrayBuffer().then((bytes) => encodeBody(bytes, contentType ?? (blob.type || undefined), format));
   }
   const bytes = isAnyArrayBuffer(body) ? new Uint8Array(body) : body;
   if (ArrayBuffer.isView(bytes)) {
@@ -64,21 +113,19 @@ const encodeBody = (body: unknown, contentType: string | undefined): Body | Prom
   }
   const type = contentType ?? "application/json";
   if (typeof body === "string" && !isJson(type)) return { contentType: type, body };
-  const text = JSON.stringify(body, refuseLoss) as string | undefined;
+  const { place, schema } = format;
+  const text = stringify(body, { root: "body", place, hasSchema: schema !== undefined }, refuseLoss);
   if (text === undefined) throw new TypeError(`a message needs a JSON value or bytes, not ${typeof body}`);
   return { contentType: type, body: text };
 };
-
-/** Unlike `instanceof`, this also knows the objects of another realm, such as Jest's. */
-const kindOf = (value: unknown): string => Object.prototype.toString.call(value).slice("[object ".length, -1);
 
 const EMPTY_IN_JSON =
   /^((Weak)?(Map|Set)|(Shared)?ArrayBuffer|DataView|Blob|File|FormData|Headers|URLSearchParams|Response|ReadableStream|.*(Promise|Generator|Iterator))$/;
 
 /** JSON would silently write `{}` or `null` for these values. */
-const refuseLoss = (key: string, value: unknown): unknown => {
+const refuseLoss = (key: string, value: unknown): void => {
   const isObject = typeof value === "object";
-  if (isObject ? !EMPTY_IN_JSON.test(kindOf(value)) : typeof value !== "number" || Number.isFinite(value)) return value;
+  if (isObject ? !EMPTY_IN_JSON.test(kindOf(value)) : typeof value !== "number" || Number.isFinite(value)) return;
   const what = isObject ? kindOf(value) : String(value);
   const where = key === "" ? "" : ` in ${JSON.stringify(key)}`;
   const advice = what.endsWith("Promise") ? "await it" : "convert it to an object, an array or a string";

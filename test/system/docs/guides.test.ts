@@ -10,6 +10,7 @@ const postgres = usePostgres("fsync=on");
 
 it.each([
   "guides/queues",
+  "guides/bodies",
   "guides/keys-and-groups",
   "guides/retries",
   "guides/priorities",

@@ -9,6 +9,7 @@
  */
 import { type Columns, columnsOf } from "../../outbox/rows.ts";
 import type { Marks, Sink } from "../../queues/collector.ts";
+import { withRemainingDelay } from "../../sending/at.ts";
 
 /** Characters that a transaction holds in memory. */
 const HELD_SIZE = 16 * 1024 * 1024;
@@ -72,10 +73,12 @@ export class HeldRows {
     if (this.isEmpty && !options?.group && !options?.key) return this.#sending.sink(target, encode);
     if (this.#movableSink !== undefined) return this.#movableSink(target, encode);
     const sentAtMs = options?.delaySeconds || options?.ttlSeconds ? performance.now() : undefined;
+    const hasTime = Boolean(options?.at);
     const holding = Promise.all([encode(), this.#marks.set()]).then(([message, mark]) => ({
-      columns: columnsOf(target, message),
+      columns: columnsOf(target, withRemainingDelay(message)),
       mark,
-      sentAtMs,
+      // The delay of `at` was calculated just now. If it counted from the send, the job would be early.
+      sentAtMs: hasTime ? performance.now() : sentAtMs,
     }));
     this.#held.push(holding);
     const { columns } = await holding;
