@@ -1,6 +1,7 @@
 import { isAnyArrayBuffer } from "node:util/types";
 import type { StandardSchemaV1 } from "@standard-schema/spec";
 import type { MessageInput } from "../api.ts";
+import { withCohortId } from "../cohorts/handles.ts";
 import { refuseNaN } from "../nan.ts";
 import { withTrace } from "../trace.ts";
 import { whenReady } from "../waiting.ts";
@@ -39,7 +40,7 @@ export const encodeMessage = (
   // `schema.encode` may be a method.
   const encoding = serialize === undefined ? encode(body) : whenReady(serialize.call(schema, body as never), encode);
   return whenReady(encoding, (encoded) => {
-    const message = delayedUntil({ ...fields, ...encoded }, dueAtMs);
+    const message = delayedUntil({ ...withCohortId(fields), ...encoded }, dueAtMs);
     return schema === undefined ? message : whenReady(validate(schema, decodeBody(message)), () => message);
   });
 };
