@@ -111,6 +111,18 @@ it("timers serialize their bodies", async () => {
   expect(await Array.fromAsync(queue.timers(), ({ message }) => message.body)).toEqual([{ id: "1" }, { id: "2" }]);
 });
 
+it("a cohort serializes its final job and its members, which take at", async () => {
+  const shop = await newShop();
+  const queue = shop.cairn.queue(shop.name, serializing);
+  const db = await shop.open({ outbox: true });
+  await db.transaction(async (tx) => {
+    const cohort = await tx.beginCohort(queue, { id: 1n });
+    await tx.send(queue, { id: 2n }, { cohort, at: Date.now() + HOUR_MS });
+  }, unhurried);
+  expect(await Array.fromAsync(queue.timers(), ({ message }) => message.body)).toEqual([{ id: "1" }]);
+  expect(await delayedOn(shop)).toMatchObject([{ body: { id: "2" }, cohort: expect.any(String) }]);
+});
+
 describe("at", () => {
   /** Returns a function that moves both clocks of this process, but not those of the service and the database. */
   const useClocks = (): ((ms: number) => void) => {

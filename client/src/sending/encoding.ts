@@ -126,8 +126,10 @@ const EMPTY_IN_JSON =
 /** JSON would silently write `{}` or `null` for these values. */
 const refuseLoss = (key: string, value: unknown): void => {
   const isObject = typeof value === "object";
-  if (isObject ? !EMPTY_IN_JSON.test(kindOf(value)) : typeof value !== "number" || Number.isFinite(value)) return;
+  if (!isObject && (typeof value !== "number" || Number.isFinite(value))) return;
   const what = isObject ? kindOf(value) : String(value);
+  // The first test only saves time.
+  if (what === "Object" || (isObject && !EMPTY_IN_JSON.test(what))) return;
   const where = key === "" ? "" : ` in ${JSON.stringify(key)}`;
   const advice = what.endsWith("Promise") ? "await it" : "convert it to an object, an array or a string";
   throw new TypeError(`a message needs a JSON value or bytes, and JSON would lose the ${what}${where}: ${advice}`);

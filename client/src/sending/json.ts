@@ -48,7 +48,10 @@ export const stringify = (
 };
 
 /** Unlike `instanceof`, this also knows the objects of another realm, such as Jest's. */
-export const kindOf = (value: unknown): string => Object.prototype.toString.call(value).slice("[object ".length, -1);
+export const kindOf = (value: unknown): string => {
+  const text = Object.prototype.toString.call(value);
+  return text === "[object Object]" ? "Object" : text.slice("[object ".length, -1);
+};
 
 /** `json` is the field's value after its `toJSON`. */
 const changeOf = (holder: object, key: string, json: unknown): Change | undefined => {
@@ -59,6 +62,7 @@ const changeOf = (holder: object, key: string, json: unknown): Change | undefine
       return Number.isFinite(json) ? undefined : { kind: String(json), arrivesAs: "null" };
     case "string":
     case "object": {
+      if (isPlain(json)) return undefined;
       // `holder[key]` would call a getter again.
       const given: unknown = Object.getOwnPropertyDescriptor(holder, key)?.value ?? json;
       if (typeof given !== "object" || given === null) return undefined;
@@ -70,6 +74,12 @@ const changeOf = (holder: object, key: string, json: unknown): Change | undefine
       return json === undefined || key === "" ? undefined : { kind: typeof json, arrivesAs: "undefined" };
   }
 };
+
+/** Saves most fields the costly look at their original value. The JSON of a date or a URL has a colon, and that of a `Buffer` has `data`. */
+const isPlain = (json: string | object | null): boolean =>
+  typeof json === "string"
+    ? !json.includes(":")
+    : json !== null && !("data" in json) && Object.getPrototypeOf(json) === Object.prototype;
 
 /** Only for the built-in classes. Any other `toJSON` is what its author wants to be sent. */
 const conversionOf = (given: object, json: unknown): Change | undefined => {

@@ -108,11 +108,15 @@ it("a script opens no port, handles no signal, loads no AWS SDK, and exits when 
 it("`import` and `require` give one client, and copies of the package share one service until the last stop", async () => {
   const script = start(`import { createRequire } from "node:module";
     import { Cairn, CairnError } from "cairn-server/client";
+    import { Reject, RetryLater } from "cairn-server";
     ${embedding}
     const require = createRequire(import.meta.url);
     const required = await require("cairn-server").embedCairn(pool);
     const refusal = await required.queue("missing").send(1).catch((error) => error);
     const isOneClient = [cairn instanceof Cairn, required instanceof Cairn, refusal.constructor === CairnError];
+    for (const other of [require("cairn-server"), require("cairn-server/client")]) {
+      if (other.Reject !== Reject || other.RetryLater !== RetryLater) throw new Error("the errors are copies");
+    }
     const all = [cairn, required];
     while (all.length < 5) {
       for (const path in require.cache) if (path.includes("cairn-server")) delete require.cache[path];
