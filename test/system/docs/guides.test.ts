@@ -10,6 +10,7 @@ const postgres = usePostgres("fsync=on");
 
 it.each([
   "guides/queues",
+  "guides/bodies",
   "guides/keys-and-groups",
   "guides/retries",
   "guides/priorities",
@@ -18,6 +19,7 @@ it.each([
   "protocol/sessions",
   "protocol/xa",
   "guides/pause-and-rate-limit",
+  "guides/cohorts",
   "guides/results",
   "guides/history",
   "guides/running-jobs",
