@@ -1,6 +1,4 @@
 /** The heap that the outlines of a process take when it has more backlogs than fit. The store is SQLite, so no string is shared with it. */
-import { setFlagsFromString } from "node:v8";
-import { runInNewContext } from "node:vm";
 import { raiseLevel } from "../../shared/broker/core/level.ts";
 import { acquire } from "../../shared/broker/queues/receive/acquire.ts";
 import { OUTLINE_MEGABYTES } from "../../shared/domain/limits.ts";
@@ -9,6 +7,7 @@ import { onSqlite } from "../../shared/runtime/sqlite.ts";
 import { ForcedOutlines } from "../../test/support/forced-outlines.ts";
 import { declared } from "../../test/support/steps/messages.ts";
 import { enqueueApart, type PropertiesOf } from "../load/backlog.ts";
+import { heapMegabytes } from "../support/heap.ts";
 import { lineOf } from "../support/table.ts";
 
 const JOBS = 180_000;
@@ -64,10 +63,4 @@ export const measureMemory = async (print: (line: string) => void): Promise<bool
     );
   }
   return isMet;
-};
-
-const heapMegabytes = (): number => {
-  setFlagsFromString("--expose-gc");
-  runInNewContext("gc")();
-  return process.memoryUsage().heapUsed / 1e6;
 };
