@@ -9,7 +9,7 @@ import { settingsOf } from "./show.ts";
 
 const SETTINGS: readonly Option[] = [
   new Option("--max-deliveries <N>", "the attempts of a job; default: 20"),
-  new Option("--dead-letter-queue <QUEUE>", "keeps the failed jobs; default: QUEUE.dead-letters"),
+  new Option("--dead-letter-queue <QUEUE>", "keeps the failed jobs; default: its present one, or QUEUE.dead-letters"),
   new Option("--lease-seconds <TIME>", "how long a consumer has a job without renewing its lease"),
   new Option("--message-ttl-seconds <TIME>", "a job expires after this time"),
   new Option("--max-messages <N>", "the queue is full with so many jobs"),

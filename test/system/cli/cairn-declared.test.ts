@@ -45,12 +45,16 @@ it("declare makes the queue that the client's declare makes, and resets what it 
     history: { doneSeconds: 0, failedSeconds: 0 },
   });
   expect(await run("declare", "mails", "--max-messages", "9", "--max-bytes", "9000")).toMatchObject({ code: 0 });
-  expect(await settings()).toMatchObject({ maxDeliveries: 20, deadLetterQueue: "mails.dead-letters" });
+  expect(await settings()).toMatchObject({ maxDeliveries: 20, messageTtlSeconds: null });
   await failJob(cairn.queue("mails"), 1);
   expect(await cairn.queue("mails").job("order:1")).toMatchObject({ state: "failed", body: { order: 1 } });
 
   await run("declare", "fair", "--tenants", "--max-per-tenant", "2");
-  expect((await c.getQueue("fair")).body).toMatchObject({ tenants: true, maxPerTenant: 2 });
+  expect((await c.getQueue("fair")).body).toMatchObject({
+    tenants: true,
+    maxPerTenant: 2,
+    deadLetterQueue: "fair.dead-letters",
+  });
   expect(await run("declare", "mails", "--max-deliveries", "many")).toMatchObject({
     code: 1,
     err: expect.stringContaining("maxDeliveries"),

@@ -97,7 +97,7 @@ it.each([
 ])("on a phone, the first screen of %s has the first problem", async (view, title) => {
   await page.setViewportSize({ width: 375, height: 667 });
   await open(served.baseUrl, view);
-  await see(view === "queues" ? /Failed.*were counted/s : /Failed.*Retry all that match/s);
+  await see(view === "queues" ? /Retried.*were counted/s : /Retried.*Retry all that match/s);
   const box = await card(title).locator("tbody :is(.badge, .error)").first().boundingBox();
   expect(Number(box?.y) + Number(box?.height)).toBeLessThan(667);
 });
@@ -109,7 +109,7 @@ it.each(["Failed jobs", "Failed attempts"])("where in the code did one of the %s
   await see(/at (async )?\S*readAnswer \(.*faults\.ts:\d+/);
   // One click leads to the group, and two from there to the stack.
   expect(await clicks()).toBe(3);
-  await inspect(`stack-of-${title.slice(7)}`);
+  await inspect(`stack-of-${title.split(" ").at(-1)}`);
 });
 
 it("what happened to one of those jobs?", async () => {

@@ -401,7 +401,7 @@ if (isFull)
 
         await logIn("support");
         await see("Read-only");
-        for (const verb of ["Send a message", "Cancel timer"]) expect(await button(verb).count()).toBe(0);
+        for (const verb of ["Send a job", "Cancel timer"]) expect(await button(verb).count()).toBe(0);
 
         // The browser adds the login to these requests, because cookies ignore the port.
         await logIn("admin");
@@ -419,7 +419,7 @@ if (isFull)
         expect(await state()).toEqual([1, 1]);
 
         await logIn("admin");
-        await act("Send a message", { Body: '"sent"' });
+        await act("Send a job", { Body: '"sent"' });
         await see('"sent"');
         await act("Cancel timer");
         await see("Cancelled the timer later.");
