@@ -19,6 +19,7 @@ const leading = [
   ...["withPostgres", "withMysql", "withDynamo", "DatabaseTransactions", "SqlTransactions", "Transaction"],
   ...["DynamoTransaction", "CairnError", "Reject", "RetryLater"],
   ...["ConnectionOptions", "QueueSettings", "SomeSettings", "SendOptions", "PublishOptions", "ScheduleOptions"],
+  ...["CohortOptions", "AfterCohortOptions"],
   ...["ConsumeOptions", "BatchOptions", "DeliveriesOptions", "PostgresOptions", "MysqlOptions", "DynamoOptions"],
 ];
 

@@ -1,4 +1,4 @@
-// tags: slow on-mariadb nightly-on-mysql
+// tags: slow nightly-on-mariadb nightly-on-mysql
 /** The client's rules for cohorts, with careless code. `cohort-setups.test.ts` has the ORMs, large cohorts and an embedded service. */
 import { describe, expect, expectTypeOf, it, onTestFinished } from "vitest";
 import type { PushHandler } from "../../client/src/db/pushed.ts";
@@ -10,6 +10,7 @@ import {
   type Outgoing,
   type Queue,
   Reject,
+  type ScheduleOptions,
   type SendOptions,
   type Timer,
 } from "../../client/src/index.ts";
@@ -434,5 +435,8 @@ it("an id is no handle for the compiler, and programs without cohorts still comp
   expectTypeOf<{ cohort: string }>().not.toExtend<SendOptions>();
   expectTypeOf<keyof Outgoing>().toEqualTypeOf<"send" | "publish" | "accept" | "schedule" | "cancel">();
   expectTypeOf<keyof Transaction<unknown>>().toEqualTypeOf<keyof Outgoing | "client" | "query">();
+  const cronOf = (when: ScheduleOptions) =>
+    when.at === undefined && when.inSeconds === undefined ? when.cron : "once";
+  expectTypeOf(cronOf).returns.toBeString();
   expectTypeOf<Message | FoundMessage | Timer["message"]>().toExtend<SendOptions>();
 });
