@@ -51,8 +51,8 @@ export const checkFinalJobs = async (w: World): Promise<void> => {
 export const endCohorts = async (w: World): Promise<void> => {
   if (w.cohorts.length === 0) return;
   const { cohorts } = w.broker;
-  // The first run may look at a cohort before it sweeps a deleted queue.
-  for (let run = 0; run < 2; run++) {
+  // The first run may look at a cohort before it sweeps a deleted queue, and the third confirms the end.
+  for (let run = 0; run < 3; run++) {
     w.advance(NOTICED_SECONDS);
     await w.schedule();
   }

@@ -15,7 +15,9 @@ export const declare = steps("declare", { at: process, queue, choice: choices, l
 
 export const declareQueue = async (w: World, name: string, choice: number, at: number, later?: Ref): Promise<void> => {
   await w.syncDeadLetters(name);
-  const settings = settingsOf(choice, name);
+  const chosen = settingsOf(choice, name);
+  const wouldRefuseMembers = w.cohorts.length > 0 && chosen.messageDurability === "never";
+  const settings: Settings = wouldRefuseMembers ? { ...chosen, messageDurability: "default" } : chosen;
   const said = `declare ${name} ${JSON.stringify(settings)}`;
   await send(
     w,

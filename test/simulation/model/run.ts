@@ -79,12 +79,12 @@ export const command: fc.Arbitrary<Command> = fc.oneof(
 type Beginning = typeof beginnings extends fc.Arbitrary<infer T> ? T : never;
 
 export const begin = async (w: World, beginning: Beginning): Promise<void> => {
+  if (beginning.hasCohorts) await beginCohorts(w);
   // Dead-letter queues come last in the list, and must exist first.
   for (const [i, choice] of [...beginning.queues.entries()].toReversed()) {
     if (choice !== null) await queues.declareQueue(w, w.queues[i] ?? "", choice, 0);
   }
   if (beginning.isCrowded) await beginCrowded(w);
-  if (beginning.hasCohorts) await beginCohorts(w);
   await exchanges.beginExchanges(w, beginning.exchanges);
   for (const name of w.sessions.slice(0, 2)) await sessions.attachSession(w, name, 600);
 };

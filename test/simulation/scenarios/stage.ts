@@ -45,8 +45,8 @@ export const play = <T>(scene: Scene, script: (stage: Stage) => Promise<T>): Pro
 const dispatcher: Dispatcher = { ring: async () => {}, check: async () => undefined };
 
 /** A new process in the same world. */
-export const newStage = (world: World & Pick<Stage, "scene">): Stage => {
-  const process = new Process(world, { dispatcher });
+export const newStage = (world: World & Pick<Stage, "scene">, hasSnapshots = false): Stage => {
+  const process = new Process(world, { dispatcher, hasSnapshots });
   return { ...world, process, client: clientOf(process.fetch), ids: [...world.scene.ids] };
 };
 

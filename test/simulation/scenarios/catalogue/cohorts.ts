@@ -40,6 +40,7 @@ import {
 } from "../scenes.ts";
 import { P, P0, P1, X, Y } from "../state.ts";
 import { atLevel } from "./packs.ts";
+import { fire as look } from "./timers.ts";
 
 const member = { cohort: COHORT };
 const timer = { afterCohort: COHORT, message: { body: "report" } };
@@ -49,9 +50,13 @@ const count = call("GET /cohorts", async (c) => {
   const answer = await c.call("GET", `/cohorts?id=${COHORT}`);
   return answer.problem === undefined ? JSON.stringify(answer.body) : answer;
 });
+/** While members end, a count is no snapshot. But if none is pending, it must be exact. */
+const countIfEnded = call("GET /cohorts", async (_, stage) => {
+  const reply = await count.run(stage);
+  return /"pending":[1-9]/.test(String(reply)) ? "running" : reply;
+});
 const cancel = call("DELETE /queues/{queue}/keys", (c, { headers }) => cancelKey(c, "q", `${COHORT}:k`, headers));
-/** Both jobs fold tallies. Only the first sends the final job. */
-const look = job("schedule/wake");
+/** It folds tallies as a look does, but sends no final job. */
 const sweep = job("schedule/recovery");
 const daysPass = [wait(9 * 86_400), doing(({ table, scheduler }) => table.deleteExpired(scheduler.nowMs))];
 
@@ -66,6 +71,8 @@ const cohort = (batches: readonly number[], settings?: QueueSettings, fields?: P
 ];
 const running = [cohort([1], dead), leased("q")];
 const ended = [cohort([1, 2], dead), leased("q"), reject, consumed("q", 2)];
+/** Without snapshots, only the second look that finds the end sends the final job. */
+const foundEnded = [ended, look, wait(11)];
 const halfEnded = [cohort([1, 1], dead), consumed("q"), leased("q")];
 
 const few = messages(2, member);
@@ -114,7 +121,7 @@ const reopens = (...allowed: readonly Ends[]): Options => ({ audit: { observe: f
 
 export const ofCohorts: readonly Scenario[] = [
   faults("of a cohort", halfEnded, count, ends({ done: 2 })),
-  faults("to a cohort", cohort([1]), keyed(enqueue("b", few)), ends({ done: 1 }, { done: 3 }, { done: 5 })),
+  faults("to a cohort", cohort([1]), keyed(enqueue("b", few)), ends({ done: 1 }, { done: 3 })),
   faults(
     "that evicts from a cohort",
     cohort([2], { maxMessages: 2, overflow: "ring" }),
@@ -137,11 +144,13 @@ export const ofCohorts: readonly Scenario[] = [
   faults("of a member that sends to its cohort", running, onePhase(X, sendsFew), ends({ done: 1 }, { done: 3 })),
   faults("of sends to a cohort", onlyPrepared, rollback(), ends({ done: 1 })),
   faults("of a cohort's blocks", [onlyInBlocks, interrupted(commit(), 1)], recovery, largeEnds({ done: 100 })),
-  faults("with a cohort that has ended", ended, look, largeEnds({ done: 2, failed: 1 })),
-  faults("with a cohort that a branch sends to", onlyPrepared, look, largeEnds({ done: 1 })),
+  faults("with a cohort that has ended", ended, job("schedule/wake"), largeEnds({ done: 2, failed: 1 })),
+  faults("with the final job of a cohort", foundEnded, job("schedule/wake"), largeEnds({ done: 2, failed: 1 })),
+  faults("with a cohort that a branch sends to", onlyPrepared, job("schedule/wake"), largeEnds({ done: 1 })),
   faults("with a cohort's tallies", halfEnded, sweep, largeEnds({ done: 2 })),
 
   overlaps("cohort: look / the last member fails", running, look, reject, ends({ failed: 1 })),
+  overlaps("cohort: second look / second look", foundEnded, look, look, ends({ done: 2, failed: 1 })),
   overlaps("cohort: look / look", ended, look, look, ends({ done: 2, failed: 1 })),
   overlaps(
     "cohort: look / another folder, and the last member ends",
@@ -199,5 +208,8 @@ export const ofCohorts: readonly Scenario[] = [
     sweep,
     ends({ failed: 1 }),
   ),
+  overlaps("cohort: count / the last member fails", running, countIfEnded, reject, ends({ failed: 1 })),
+  overlaps("cohort: count / a member sends members", running, countIfEnded, onePhase(X, sendsFew), ends({ done: 3 })),
+  overlaps("cohort: count / a move", cohort([1]), countIfEnded, redrive("q", "b"), ends({ done: 1 })),
   overlaps("cohort: count / a fold", halfEnded, count, sweep, ends({ done: 2 })),
 ];

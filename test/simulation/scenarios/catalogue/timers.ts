@@ -28,7 +28,7 @@ const get = call("GET /queues/{queue}/timers/{key}", (c) => timersOn(c, "q").get
 const list = call("GET /queues/{queue}/timers", (c) => timersOn(c, "q").list());
 
 /** Only this part of the scheduled job, which gives fewer orders. */
-const fire: Act = {
+export const fire: Act = {
   route: "schedule/wake",
   ...doing(({ process }) => process.run((service) => fireTimers(service.openCall(() => Number.POSITIVE_INFINITY)))),
 };

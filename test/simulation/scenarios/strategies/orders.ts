@@ -1,7 +1,6 @@
 /** Runs the actors concurrently, in each order of their calls. The references are the orders of whole requests. */
 import { randomFrom } from "../../scheduler/random.ts";
 import { oldestFirst, type Step } from "../../scheduler/scheduler.ts";
-import type { TornReads } from "../../scheduler/torn-reads.ts";
 import { judge, type Outcome } from "../judge.ts";
 import { oncePerState } from "../memo.ts";
 import type { Act, Stage } from "../scenario.ts";
@@ -36,15 +35,22 @@ export const tryOrders = async (scene: Scene): Promise<number> => {
   return schedules + atMost;
 };
 
+/** Gives each actor its process. */
+export type StagesOf = (stage: Stage) => readonly Stage[];
+
 /** The outcomes of all orders of whole requests. */
-export const referencesOf = async (scene: Scene): Promise<readonly Outcome[]> => {
+export const referencesOf = async (scene: Scene, stagesOf?: StagesOf): Promise<readonly Outcome[]> => {
   const { actors } = scene.scenario;
   const references: Outcome[] = [];
   for (const order of mergesOf(actors.map((acts, actor) => acts.map((act) => ({ actor, act }))))) {
     references.push(
-      await playActors(scene, async (_, send) => {
-        for (const { actor, act } of order) await send(actor, act);
-      }),
+      await playActors(
+        scene,
+        async (_, send) => {
+          for (const { actor, act } of order) await send(actor, act);
+        },
+        stagesOf,
+      ),
     );
   }
   return references;
@@ -75,11 +81,10 @@ const playInTurns = (scene: Scene, choose: Choose, taken: Step[]): Promise<Outco
 export const playActors = (
   scene: Scene,
   script: (stage: Stage, send: (actor: number, act: Act) => Promise<void>) => Promise<void>,
-  tear?: (stage: Stage) => TornReads | undefined,
+  stagesOf: StagesOf = (stage) => scene.scenario.actors.map(() => newStage(stage)),
 ): Promise<Outcome> =>
   play(scene, async (stage) => {
-    const torn = tear?.(stage);
-    const stages = scene.scenario.actors.map(() => newStage({ ...stage, torn }));
+    const stages = stagesOf(stage);
     if (!scene.scenario.isCold) await Promise.all(stages.map(cacheSettings));
     const responses = stages.map((): string[] => []);
     await script(stage, async (actor, { run }) => {

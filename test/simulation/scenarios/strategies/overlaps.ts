@@ -2,31 +2,30 @@
  * For a reader that draws a conclusion from many reads, and so has too many orders. The reader stops before one of its calls. The
  * writer then runs to its end, or up to the response of one of its transactions. Then the reader finishes, and at last the writer.
  *
- * While that response is missing, the reader's queries are torn: they see the transaction in all partitions but one. The strategy tries
+ * While that response is missing, the reader's queries may be torn: they see the transaction in all partitions but one. This tries
  * each call of the reader that shares a record with the writer, with each transaction, and each partition that the reader queries.
  */
 import { randomFrom } from "../../scheduler/random.ts";
 import { oldestFirst, type Step } from "../../scheduler/scheduler.ts";
 import { type Lag, TornReads } from "../../scheduler/torn-reads.ts";
 import { judge, type Outcome } from "../judge.ts";
-import type { Stage } from "../scenario.ts";
 import { seed } from "../settings.ts";
-import { failIn, type Scene } from "../stage.ts";
+import { failIn, newStage, type Scene } from "../stage.ts";
 import { accessesOf, conflict, footprintOf, textOfCall } from "./footprint.ts";
-import { playActors, referencesOf } from "./orders.ts";
+import { playActors, referencesOf, type StagesOf } from "./orders.ts";
 
 interface Overlap {
   /** How many calls the reader makes before the writer begins. */
   readonly calls: number;
-  /** The number of the writer's transaction whose response is missing. Without it, each read is a snapshot. */
+  /** The number of the writer's transaction whose response is missing. */
   readonly transaction?: number;
-  /** The partition in which queries miss that transaction. */
+  /** The partition in which queries miss that transaction. Without it, each read is a snapshot, and the service relies on that. */
   readonly missed?: string | undefined;
 }
 
 /** Returns the number of cases. */
 export const tryOverlaps = async (scene: Scene): Promise<number> => {
-  const references = await referencesOf(scene);
+  const references = await referencesOf(scene, withSnapshots);
   let count = 0;
   const run = async (overlap: Overlap): Promise<Readonly<Record<"reader" | "writer", readonly Step[]>>> => {
     const taken: Step[] = [];
@@ -57,6 +56,8 @@ export const tryOverlaps = async (scene: Scene): Promise<number> => {
   return count;
 };
 
+const withSnapshots: StagesOf = (stage) => stage.scene.scenario.actors.map(() => newStage(stage, true));
+
 const isTransaction = ({ operation }: Step): boolean => operation === "TransactWriteItems";
 
 const partitionsOf = (calls: readonly Step[]): readonly string[] => [
@@ -66,26 +67,27 @@ const partitionsOf = (calls: readonly Step[]): readonly string[] => [
 const playOverlap = (scene: Scene, overlap: Overlap, taken: Step[]): Promise<Outcome> => {
   const readerEnd = Promise.withResolvers<void>();
   let isReaderOver = false;
-  let hasWriterStopped = false;
+  let isWriterOver = false;
+  let unanswered: Step | undefined;
   let transactions = 0;
   const lag: Lag = (keys) => {
-    if (hasWriterStopped || transactions - 1 !== overlap.transaction) return undefined;
-    hasWriterStopped = true;
-    return { missed: keys.filter(({ pk }) => pk === overlap.missed), until: readerEnd.promise };
+    const missed = keys.filter(({ pk }) => pk === overlap.missed);
+    return taken.at(-1) === unanswered ? { missed, until: readerEnd.promise } : undefined;
   };
-  const tear = ({ table }: Stage): TornReads | undefined =>
-    overlap.transaction === undefined
-      ? undefined
-      : new TornReads(table, randomFrom(`${seed} ${JSON.stringify(overlap)}`), lag);
+  const withTornReads: StagesOf = (stage) => {
+    const torn = new TornReads(stage.table, randomFrom(`${seed} ${JSON.stringify(overlap)}`), lag);
+    return scene.scenario.actors.map(() => newStage({ ...stage, torn }));
+  };
   return playActors(
     scene,
     async ({ scheduler }, send) => {
       scheduler.strategy = (ready) => {
-        const isReadersTurn = !isReaderOver && (taken.length < overlap.calls || hasWriterStopped);
+        const isReadersTurn =
+          !isReaderOver && (taken.length < overlap.calls || isWriterOver || unanswered !== undefined);
         const step = ready.find(({ actor }) => actor === (isReadersTurn ? "reader" : "writer"));
         if (step === undefined) return undefined;
         taken.push(step);
-        if (!isReadersTurn && isTransaction(step)) transactions += 1;
+        if (!isReadersTurn && isTransaction(step) && transactions++ === overlap.transaction) unanswered = step;
         return { step, takesMs: 0 };
       };
       const [reader = [], writer = []] = scene.scenario.actors;
@@ -97,11 +99,11 @@ const playOverlap = (scene: Scene, overlap: Overlap, taken: Step[]): Promise<Out
         }),
         scheduler.spawn("writer", async () => {
           for (const act of writer) await send(1, act);
-          hasWriterStopped = true;
+          isWriterOver = true;
         }),
       ]);
       scheduler.strategy = oldestFirst;
     },
-    tear,
+    overlap.missed === undefined ? withSnapshots : withTornReads,
   );
 };
