@@ -37,6 +37,7 @@ import { retries } from "./bugs/retries.ts";
 import { roundRecovery } from "./bugs/round-recovery.ts";
 import { rounds } from "./bugs/rounds.ts";
 import { runningJobs } from "./bugs/running-jobs.ts";
+import { tallies } from "./bugs/tallies.ts";
 import { tenants } from "./bugs/tenants.ts";
 import { timers } from "./bugs/timers.ts";
 import { tokens } from "./bugs/tokens.ts";
@@ -72,6 +73,7 @@ const allBugs: readonly Bug[] = [
   ...outlines,
   ...tornQueries,
   ...timers,
+  ...tallies,
   ...packs,
   ...earlyPacks,
   ...platforms,

@@ -55,6 +55,8 @@ async function useTimers(rehearsal: Rehearsal): Promise<void> {
     timeZone: "Asia/Tokyo",
   });
   for (const path of ["", "/nightly"]) await rehearsal.call(`GET /queues/tour/timers${path}`);
+  await rehearsal.call("PUT /queues/tour/timers/nightly", { message: { body: "tea" }, afterCohort: "tour" });
+  await rehearsal.call("GET /cohorts?id=tour");
   await rehearsal.call("DELETE /queues/tour/timers/nightly");
   // For the scheduled job.
   await rehearsal.call("PUT /queues/dead/timers/due", { message: { body: "tea" }, inSeconds: 0 });
