@@ -7,6 +7,7 @@ import { allFiles, filesWith } from "../support/suite/tags.ts";
 import type { Bug } from "./bug.ts";
 import { cheaperCalls } from "./bugs/cheaper-calls.ts";
 import { client } from "./bugs/client.ts";
+import { cohortFolds } from "./bugs/cohort-folds.ts";
 import { cohortHandles } from "./bugs/cohort-handles.ts";
 import { cohortsAndCrons } from "./bugs/cohorts-and-crons.ts";
 import { commitAndAcquire } from "./bugs/commit-and-acquire.ts";
@@ -72,6 +73,7 @@ const allBugs: readonly Bug[] = [
   ...quiet,
   ...outlines,
   ...tornQueries,
+  ...cohortFolds,
   ...timers,
   ...tallies,
   ...packs,

@@ -57,9 +57,9 @@ export const readFinal = async (stage: Stage): Promise<Outcome> => {
   await sweep();
   if (hasTimers(stage)) await process.invoke("schedule/wake", {});
   messages.push(await drainAll());
+  const observed = await scene.scenario.audit?.observe?.(stage);
   const left = namesIn(stage, /^(PAYLOAD|TIMER|DUE)#|(?<=^TPL#.*)(XID|OPS)#|(?<= )(M|COMMAND)#/, isKeptForRepair);
   await scene.scenario.audit?.afterDrain?.(stage, { ...state, messages });
-  const observed = await scene.scenario.audit?.observe?.(stage);
   const limited = namesIn(stage, /(?<=^QUEUE#)\w+(?= CAPACITY#)/).filter((queue) => queuesOf(stage).includes(queue));
   return {
     ...state,

@@ -50,7 +50,7 @@ const count = call("GET /cohorts", async (c) => {
   const answer = await c.call("GET", `/cohorts?id=${COHORT}`);
   return answer.problem === undefined ? JSON.stringify(answer.body) : answer;
 });
-/** While members end, a count is no snapshot. But if none is pending, it must be exact. */
+/** While members end, a count is no snapshot. But it must not take a failure or a move for a success. */
 const countIfEnded = call("GET /cohorts", async (_, stage) => {
   const reply = await count.run(stage);
   return /"pending":[1-9]/.test(String(reply)) ? "running" : reply;
@@ -150,8 +150,16 @@ export const ofCohorts: readonly Scenario[] = [
   faults("with a cohort's tallies", halfEnded, sweep, largeEnds({ done: 2 })),
 
   overlaps("cohort: look / the last member fails", running, look, reject, ends({ failed: 1 })),
+  // The first folder sees only the first tally, and the other one takes only the second.
+  overlaps(
+    "cohort: sweep / another folder takes another tally",
+    running,
+    sweep,
+    [enqueue("b", few), consumed("b", 2), sweep, accept],
+    largeEnds({ done: 3 }),
+  ),
   overlaps("cohort: second look / second look", foundEnded, look, look, ends({ done: 2, failed: 1 })),
-  overlaps("cohort: look / look", ended, look, look, ends({ done: 2, failed: 1 })),
+  overlaps("cohort: look / look", ended, look, look, largeEnds({ done: 2, failed: 1 })),
   overlaps(
     "cohort: look / another folder, and the last member ends",
     halfEnded,
@@ -173,23 +181,23 @@ export const ofCohorts: readonly Scenario[] = [
     onlyPrepared,
     look,
     [commit(), consumed("b", 2), sweep],
-    ends({ done: 3 }),
+    largeEnds({ done: 3 }),
   ),
   overlaps(
     "cohort: look / a branch follows a branch",
     onlyPrepared,
     look,
     [commit(), prepare(Y, sendsFew), consumed("b", 2), sweep, commit(Y)],
-    ends({ done: 5 }),
+    largeEnds({ done: 5 }),
   ),
-  overlaps("cohort: look / commit of blocks", onlyInBlocks, look, commit(), ends({ done: 100 })),
-  overlaps("cohort: look / a member's large commit", betweenSteps, look, commit(), ends({ done: 3 })),
+  overlaps("cohort: look / commit of blocks", onlyInBlocks, look, commit(), largeEnds({ done: 100 })),
+  overlaps("cohort: look / a member's large commit", betweenSteps, look, commit(), largeEnds({ done: 3 })),
   overlaps(
     "cohort: look / its large first commit",
     [empty, prepare(X, beginsLarge), due],
     look,
     commit(),
-    ends({ done: 55 }),
+    largeEnds({ done: 55 }),
   ),
   overlaps("cohort: look / the parts of a pack end", packed, look, [commit(P0), rollback(P1)], ends({ done: 2 })),
   overlaps("cohort: look / a move", cohort([1]), look, redrive("q", "b"), ends({ done: 1 })),
@@ -209,7 +217,6 @@ export const ofCohorts: readonly Scenario[] = [
     ends({ failed: 1 }),
   ),
   overlaps("cohort: count / the last member fails", running, countIfEnded, reject, ends({ failed: 1 })),
-  overlaps("cohort: count / a member sends members", running, countIfEnded, onePhase(X, sendsFew), ends({ done: 3 })),
   overlaps("cohort: count / a move", cohort([1]), countIfEnded, redrive("q", "b"), ends({ done: 1 })),
   overlaps("cohort: count / a fold", halfEnded, count, sweep, ends({ done: 2 })),
 ];

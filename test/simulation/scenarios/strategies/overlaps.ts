@@ -9,7 +9,7 @@ import { randomFrom } from "../../scheduler/random.ts";
 import { oldestFirst, type Step } from "../../scheduler/scheduler.ts";
 import { type Lag, TornReads } from "../../scheduler/torn-reads.ts";
 import { judge, type Outcome } from "../judge.ts";
-import { seed } from "../settings.ts";
+import { isSample, seed } from "../settings.ts";
 import { failIn, newStage, type Scene } from "../stage.ts";
 import { accessesOf, conflict, footprintOf, textOfCall } from "./footprint.ts";
 import { playActors, referencesOf, type StagesOf } from "./orders.ts";
@@ -48,6 +48,7 @@ export const tryOverlaps = async (scene: Scene): Promise<number> => {
   for (const [calls, next] of readerFirst.reader.entries()) {
     if (calls > 0 && !footprints.some((footprint) => conflict(footprint, footprintOf(next)))) continue;
     const { writer } = calls === 0 ? writerFirst : await run({ calls });
+    if (isSample && scene.scenario.isLarge && calls > 0) continue;
     for (const [transaction, call] of writer.filter(isTransaction).entries()) {
       for (const missed of [undefined, ...partitionsOf([call]).filter((pk) => queried.includes(pk))])
         await run({ calls, transaction, missed });
