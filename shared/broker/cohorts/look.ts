@@ -14,7 +14,6 @@ import { TALLIES_PER_FOLD } from "../../domain/limits.ts";
 import { readBatch } from "../../records/batch.ts";
 import {
   batchOfTally,
-  checkHead,
   cohortIdOf,
   cohortsSentBy,
   isExpiring,
@@ -54,7 +53,7 @@ export const lookAt = async (
     const head = emptied.get(id)?.head;
     if (beingSent.has(cohortId)) return;
     if ((await oldestTallies(context, cohortId, 1)).length > 0) return;
-    if (!(await context.store.commit([checkHead(cohortId, head)])).done) return;
+    if ((await context.store.read(cohortKey(cohortId)))?.v !== head?.v) return;
     looks.set(id, readSums(unlessForgotten(head, context.now())));
   });
   return looks;

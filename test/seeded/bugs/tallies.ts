@@ -26,8 +26,8 @@ export const tallies: readonly Bug[] = [
     name: "tally-head-is-not-checked",
     rule: "A look notices a fold during its listing of the branches.",
     file: "shared/broker/cohorts/look.ts",
-    find: "head)])).done) return;",
-    replace: "head)]))) return;",
+    find: "!== head?.v) return;",
+    replace: "=== null) return;",
   },
   {
     name: "tally-end-is-not-confirmed",
