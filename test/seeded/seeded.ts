@@ -7,6 +7,7 @@ import { allFiles, filesWith } from "../support/suite/tags.ts";
 import type { Bug } from "./bug.ts";
 import { cheaperCalls } from "./bugs/cheaper-calls.ts";
 import { client } from "./bugs/client.ts";
+import { cohortFolds } from "./bugs/cohort-folds.ts";
 import { cohortHandles } from "./bugs/cohort-handles.ts";
 import { cohortsAndCrons } from "./bugs/cohorts-and-crons.ts";
 import { commitAndAcquire } from "./bugs/commit-and-acquire.ts";
@@ -37,6 +38,7 @@ import { retries } from "./bugs/retries.ts";
 import { roundRecovery } from "./bugs/round-recovery.ts";
 import { rounds } from "./bugs/rounds.ts";
 import { runningJobs } from "./bugs/running-jobs.ts";
+import { tallies } from "./bugs/tallies.ts";
 import { tenants } from "./bugs/tenants.ts";
 import { timers } from "./bugs/timers.ts";
 import { tokens } from "./bugs/tokens.ts";
@@ -71,7 +73,9 @@ const allBugs: readonly Bug[] = [
   ...quiet,
   ...outlines,
   ...tornQueries,
+  ...cohortFolds,
   ...timers,
+  ...tallies,
   ...packs,
   ...earlyPacks,
   ...platforms,
