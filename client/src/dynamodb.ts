@@ -8,6 +8,7 @@ import { openSdk } from "./databases/dynamodb/sdk.ts";
 import { openTable, type TableOptions } from "./databases/dynamodb/table.ts";
 import { type DynamoTransaction, runTransaction } from "./databases/dynamodb/user-transaction.ts";
 import { DatabaseTransactions, type Driver } from "./db/transactions.ts";
+import type { Passed } from "./passed.ts";
 import type { BeginsCohorts } from "./queues/collector.ts";
 import { warnOfUnknownOptions } from "./unknown-options.ts";
 
@@ -40,7 +41,7 @@ export interface DynamoOptions extends TableOptions, BackgroundOptions {
 export const withDynamo = async (
   cairn: Cairn,
   client: DynamoClient,
-  options: DynamoOptions,
+  options: Passed<DynamoOptions>,
 ): Promise<DynamoTransactions> => {
   if (Object(options).outbox) throw new TypeError("only SQL databases have an outbox: leave the option out");
   warnOfUnknownOptions("withDynamo()", options, [

@@ -4,6 +4,7 @@ import type { MysqlConnection, MysqlPool } from "./databases/mysql/pool.ts";
 import type { ForeignTransaction } from "./databases/mysql/sending.ts";
 import type { Transaction } from "./databases/mysql/user-transaction.ts";
 import { SqlTransactions } from "./databases/sql/transactions.ts";
+import type { Passed } from "./passed.ts";
 import type { BeginsCohorts } from "./queues/collector.ts";
 import { warnOfUnknownOptions } from "./unknown-options.ts";
 
@@ -36,7 +37,7 @@ export type { OutboxStatus } from "./outbox/port.ts";
 export const withMysql = async <Connection extends MysqlConnection = MysqlConnection>(
   cairn: Cairn,
   pool: MysqlPool<Connection>,
-  options: MysqlOptions = {},
+  options: Passed<MysqlOptions> = {},
 ): Promise<Transactions<Connection>> => {
   warnOfUnknownOptions("withMysql()", options, [
     "schema",

@@ -5,6 +5,7 @@ import type { Database } from "./databases/postgres/database.ts";
 import { openParticipant, POSTGRES_OPTIONS, type PostgresOptions } from "./databases/postgres/participant.ts";
 import type { Transaction } from "./databases/postgres/user-transaction.ts";
 import { SqlTransactions } from "./databases/sql/transactions.ts";
+import type { Passed } from "./passed.ts";
 import type { BeginsCohorts } from "./queues/collector.ts";
 import { warnOfUnknownOptions } from "./unknown-options.ts";
 
@@ -38,7 +39,7 @@ export type { OutboxStatus } from "./outbox/port.ts";
 export const withPostgres = async <Tx = PgClient>(
   cairn: Cairn,
   database: Database<Tx> | PgPool<Tx & PgClient>,
-  options: PostgresOptions = {},
+  options: Passed<PostgresOptions> = {},
 ): Promise<Transactions<Tx>> => {
   warnOfUnknownOptions("withPostgres()", options, POSTGRES_OPTIONS);
   const transactions = new Transactions<Tx>(cairn, await openParticipant(cairn.connection, database, options), options);

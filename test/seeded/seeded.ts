@@ -5,6 +5,7 @@ import { join, normalize } from "node:path";
 import { Command } from "commander";
 import { allFiles, filesWith } from "../support/suite/tags.ts";
 import type { Bug } from "./bug.ts";
+import { bodies } from "./bugs/bodies.ts";
 import { cheaperCalls } from "./bugs/cheaper-calls.ts";
 import { client } from "./bugs/client.ts";
 import { cohortHandles } from "./bugs/cohort-handles.ts";
@@ -89,6 +90,7 @@ const allBugs: readonly Bug[] = [
   ...handOvers,
   ...endedTransactions,
   ...heldRows,
+  ...bodies,
   ...mixedOrder,
   ...inConsole,
   ...cohortsAndCrons,

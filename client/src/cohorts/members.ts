@@ -84,7 +84,7 @@ export const asMember = <R>(messages: readonly Message[], handler: () => R): R =
 };
 
 /** Jobs don't inherit a cohort. But a job for the sender's own queue is usually more of the same work, as in a crawler. */
-export const warnIfLeavingCohort = (queue: string, options: SendOptions | undefined): void => {
+export const warnIfLeavingCohort = (queue: string, options: Pick<SendOptions, "cohort"> | undefined): void => {
   const member = current.getStore();
   if (member?.queue !== queue || !isRunning(member) || Object.hasOwn(options ?? {}, "cohort")) return;
   warnOnce(

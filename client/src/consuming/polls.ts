@@ -12,7 +12,7 @@ const SHARE_OF_IDLE_TIME = 1 / 4;
 const WAIT_SECONDS = 5;
 const EMBEDDED_WAIT_SECONDS = 20;
 
-type PollOptions = Readonly<Partial<Record<"waitSeconds" | "maxPollIntervalSeconds", number>>>;
+type PollOptions = Readonly<Partial<Record<"waitSeconds" | "maxPollIntervalSeconds", number | undefined>>>;
 
 /** When a loop asks for messages, and how long its calls wait. */
 export class Polls {

@@ -11,7 +11,7 @@ const SHORTEST_LEASE_SECONDS = 6;
 
 interface Options extends HandlerControls {
   readonly prefetch?: unknown;
-  readonly batchSize?: number;
+  readonly batchSize?: number | undefined;
 }
 
 /** Only the service knows whether its version, its store and the queue allow rounds, so it may still refuse them. */

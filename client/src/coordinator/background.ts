@@ -4,6 +4,7 @@ import { inspect } from "node:util";
 import { unawaited } from "../callbacks.ts";
 import { messageOf } from "../errors.ts";
 import type { Message } from "../message.ts";
+import type { Passed } from "../passed.ts";
 import { isInFunction, markRequest, unref } from "../platform.ts";
 import { printError } from "../print-error.ts";
 import { endsWithin, LONGEST_TIMER_MS } from "../waiting.ts";
@@ -48,7 +49,7 @@ export class Background {
   readonly #deadline = new AbortController();
   #isStopped = false;
 
-  constructor({ serverless, waitUntil, onError }: BackgroundOptions = {}) {
+  constructor({ serverless, waitUntil, onError }: Passed<BackgroundOptions> = {}) {
     if (serverless !== undefined && typeof serverless !== "boolean") {
       throw new TypeError(`serverless must be true or false, not ${inspect(serverless)}`);
     }

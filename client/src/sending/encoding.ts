@@ -3,6 +3,7 @@ import type { StandardSchemaV1 } from "@standard-schema/spec";
 import type { MessageInput } from "../api.ts";
 import { withCohortId } from "../cohorts/handles.ts";
 import { refuseNaN } from "../nan.ts";
+import type { Passed } from "../passed.ts";
 import { withTrace } from "../trace.ts";
 import { whenReady } from "../waiting.ts";
 import { warnOnce } from "../warn.ts";
@@ -24,10 +25,11 @@ export interface Format {
  */
 export const encodeMessage = (
   body: unknown,
-  given: SendAtOptions | undefined,
+  given: Passed<SendAtOptions> | undefined,
   format: Format,
 ): MessageInput | Promise<MessageInput> => {
-  const { at, ...options } = given ?? {};
+  // JSON leaves out the fields that are undefined.
+  const { at, ...options } = (given ?? {}) as SendAtOptions;
   const dueAtMs = dueAtMsOf(at, options.delaySeconds);
   checkPerTenant(options?.maxPerTenant);
   refuseNaN(options);

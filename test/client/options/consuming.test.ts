@@ -49,6 +49,7 @@ const fail = (): never => {
 const table: Table<Options, Row | Elsewhere> = {
   waitSeconds: "idle.test.ts",
   maxPollIntervalSeconds: "idle.test.ts",
+  serialize: "ways-of-sending.test.ts",
   keepResults: "results.test.ts",
   prefetch: "prefetch-off.test.ts",
   name: {

@@ -231,6 +231,8 @@ type ExchangeOptions = ExchangeSettings & QueueOptions<unknown> & Omit<PublishOp
 const ofExchange: Table<ExchangeOptions, Check | Elsewhere> = {
   type: "everyday.test.ts",
   schema: "everyday.test.ts",
+  serialize: "ways-of-sending.test.ts",
+  at: "ways-of-sending.test.ts",
   mandatory: "everyday.test.ts",
   async alternateExchange(queue) {
     const [events, others] = [cairn().exchange(unique()), cairn().exchange(unique())];

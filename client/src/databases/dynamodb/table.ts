@@ -2,6 +2,7 @@ import { createHash } from "node:crypto";
 import type { DescribeTableOutput } from "@aws-sdk/client-dynamodb";
 import { unawaited } from "../../callbacks.ts";
 import { messageOf } from "../../errors.ts";
+import type { Passed } from "../../passed.ts";
 import { DATABASE_ID } from "../../xid-format.ts";
 import type { Attributes } from "./inputs.ts";
 import type { Sdk } from "./sdk.ts";
@@ -29,7 +30,7 @@ export interface Table {
 
 const SAMPLE_GTRID = "0123456789abcdef0123456789abcdef01234567";
 
-export const openTable = async (sdk: Sdk, options: TableOptions): Promise<Table> => {
+export const openTable = async (sdk: Sdk, options: Passed<TableOptions>): Promise<Table> => {
   const { table: name, key, ttlAttribute = "expiresAt", prefix } = options ?? {};
   if (typeof name !== "string" || name === "") {
     throw new TypeError(`withDynamo needs the name of a table, as in { table: "shop" }, not ${JSON.stringify(name)}`);

@@ -2,6 +2,7 @@ import { Background } from "../../coordinator/background.ts";
 import { Coordinator } from "../../coordinator/coordinator.ts";
 import { Identity } from "../../coordinator/identity.ts";
 import type { Connection as Service } from "../../http/connection.ts";
+import type { Passed } from "../../passed.ts";
 import type { BeginsCohorts } from "../../queues/collector.ts";
 import { refuseHttpDriver } from "../sql/http-drivers.ts";
 import type { SqlOptions } from "../sql/options.ts";
@@ -24,7 +25,7 @@ export interface MysqlOptions extends TableOptions, SqlOptions {}
 export const openParticipant = async <Connection extends MysqlConnection>(
   service: Service,
   pool: MysqlPool<Connection>,
-  options: MysqlOptions,
+  options: Passed<MysqlOptions>,
 ): Promise<SqlParticipant<Transaction<Connection> & BeginsCohorts, ForeignTransaction>> => {
   refuseHttpDriver(pool);
   const { getConnection, promise } = Object(pool);

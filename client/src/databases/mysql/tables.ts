@@ -1,5 +1,6 @@
 import { inspect } from "node:util";
 import { messageOf } from "../../errors.ts";
+import type { Passed } from "../../passed.ts";
 import { isConflict } from "./errors.ts";
 import type { Sql } from "./sql.ts";
 import { literal, quoted } from "./text.ts";
@@ -75,7 +76,7 @@ const COLUMNS: Readonly<Record<Kind, string>> = {
 };
 
 /** Finds the tables, and creates what is missing. The names have a database, because a transaction may change to another. */
-export const openTables = async (sql: Sql, options: TableOptions): Promise<Names> => {
+export const openTables = async (sql: Sql, options: Passed<TableOptions>): Promise<Names> => {
   const schema = options.schema ?? (await currentSchema(sql));
   const names = namesIn(schema);
   let engines = await enginesIn(sql, schema);

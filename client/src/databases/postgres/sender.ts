@@ -42,7 +42,7 @@ interface SingleClient<Client> extends Pick<PgClient, "query"> {
  */
 export const outboxOf = <Tx = PgClient>(
   database: Database<Tx> | PgPool<Tx & PgClient> | SingleClient<Tx>,
-  options: { readonly schema?: string } = {},
+  options: { readonly schema?: string | undefined } = {},
 ): Pick<Outgoing, "send" | "publish"> & { within(tx: Tx | Prisma8Transaction): Pick<Outgoing, "send" | "publish"> } => {
   warnOfUnknownOptions("outboxOf()", options, ["schema"]);
   const { schema = "cairn" } = options;

@@ -1,4 +1,5 @@
 import { messageOf } from "../../errors.ts";
+import type { Passed } from "../../passed.ts";
 import { warnOfUnknownOptions } from "../../unknown-options.ts";
 import { warnOfOtherTables, warnOfOtherWriters } from "./exposure.ts";
 import type { Needs } from "./row-security.ts";
@@ -16,7 +17,7 @@ import type { Sql } from "./sql.ts";
  * await pool.query(tables("cairn"));
  * await withPostgres(new Cairn(), pool, { schema: "cairn", createTables: false });
  */
-export const tables = (schema?: string, options: { readonly outbox?: boolean } = {}): string => {
+export const tables = (schema?: string, options: { readonly outbox?: boolean | undefined } = {}): string => {
   warnOfUnknownOptions("tables()", options, ["outbox"]);
   const { outbox = false } = options;
   const names = namesIn(schema);
@@ -57,7 +58,7 @@ export interface TableOptions {
 const INDEXED_UP_TO_BYTES = 64 * 1024 * 1024;
 
 /** Finds the tables, and creates what is missing. The names have a schema, because a transaction may change its search path. */
-export const openTables = async <Tx>(sql: Sql<Tx>, options: TableOptions): Promise<Tables> => {
+export const openTables = async <Tx>(sql: Sql<Tx>, options: Passed<TableOptions>): Promise<Tables> => {
   const { createTables = true, outbox = false } = options;
   const schema = options.schema ?? (await findSchema(sql));
   const names = namesIn(schema);

@@ -7,6 +7,7 @@ import { OthersRows } from "../../outbox/others-rows.ts";
 import type { OwnRows } from "../../outbox/own-rows.ts";
 import type { OutboxStatus, Remainder } from "../../outbox/port.ts";
 import { type Relay, WATCH_MS } from "../../outbox/relay.ts";
+import type { Passed } from "../../passed.ts";
 import { type Outgoing, type Sink, senderTo } from "../../queues/collector.ts";
 import { warnOnce } from "../../warn.ts";
 import { SqlDriver } from "./driver.ts";
@@ -24,7 +25,7 @@ export class SqlTransactions<Tx, Foreign> extends DatabaseTransactions<Tx> {
   constructor(
     cairn: Cairn,
     participant: SqlParticipant<Tx, Foreign>,
-    options: { readonly outboxWaitMs?: number; readonly recoverEverySeconds?: number },
+    options: { readonly outboxWaitMs?: number | undefined; readonly recoverEverySeconds?: number | undefined },
   ) {
     const driver = new SqlDriver(participant, options.outboxWaitMs);
     super(cairn, driver, options.recoverEverySeconds);
@@ -98,7 +99,7 @@ export class SqlTransactions<Tx, Foreign> extends DatabaseTransactions<Tx> {
    * await db.transaction((tx) => tx.send("payments", { item: "coffee" }));
    * await db.flush({ withinMs: 20_000 });
    */
-  async flush(options?: DeadlineOptions): Promise<void> {
+  async flush(options?: Passed<DeadlineOptions>): Promise<void> {
     this.#unflushedSinceMs = undefined;
     await this.#call(() => this.#outboxFor("flush").relay.flush(deadlineOf("flush()", options)));
   }
