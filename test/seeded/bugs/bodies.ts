@@ -53,7 +53,7 @@ export const bodies: readonly Bug[] = [
   {
     name: "mistaken-cancel-ignores-timer",
     rule: "A cancel doesn't warn if its key has a timer.",
-    file: "client/src/queues/mistaken-cancels.ts",
+    file: "client/src/coordinator/mistaken-cancels.ts",
     find: '(await ifExists(read("timers/~"))) !== undefined',
     replace: "false",
   },

@@ -4,11 +4,11 @@
  * has one short attempt, and never fails the cancel: the caller may lack the right to read, or the service may be too old.
  */
 import type { KeyedMessages } from "../api.ts";
-import type { Work } from "../coordinator/branch.ts";
 import { ifExists, isUnavailable } from "../errors.ts";
 import type { Connection } from "../http/connection.ts";
 import { withQuery } from "../query.ts";
 import { warnOnce } from "../warn.ts";
+import type { Work } from "./branch.ts";
 
 const CHECKS_PER_QUEUE = 10;
 const ONE_ATTEMPT = { giveUp: { attempts: 1, afterMs: 1_000 } };
