@@ -50,7 +50,7 @@ const count = call("GET /cohorts", async (c) => {
   const answer = await c.call("GET", `/cohorts?id=${COHORT}`);
   return answer.problem === undefined ? JSON.stringify(answer.body) : answer;
 });
-/** While members end, a count is no snapshot. But it must not take a failure or a move for a success. */
+/** A count may show too many members as pending. But it must not take a failure or a move for a success. */
 const countIfEnded = call("GET /cohorts", async (_, stage) => {
   const reply = await count.run(stage);
   return /"pending":[1-9]/.test(String(reply)) ? "running" : reply;
@@ -120,7 +120,7 @@ const largeEnds = (...allowed: readonly (Ends | null)[]): Options => ({ ...ends(
 const reopens = (...allowed: readonly Ends[]): Options => ({ audit: { observe: finalJob(...allowed).observe } });
 
 export const ofCohorts: readonly Scenario[] = [
-  faults("of a cohort", halfEnded, count, ends({ done: 2 })),
+  faults("of a cohort", halfEnded, countIfEnded, ends({ done: 2 })),
   faults("to a cohort", cohort([1]), keyed(enqueue("b", few)), ends({ done: 1 }, { done: 3 })),
   faults(
     "that evicts from a cohort",
