@@ -5,6 +5,7 @@ import { cancelKey } from "../../../support/steps/running.ts";
 import { timersOn } from "../../../support/steps/timers.ts";
 import {
   accept,
+  acquire,
   attach,
   call,
   commit,
@@ -159,6 +160,13 @@ export const ofCohorts: readonly Scenario[] = [
     largeEnds({ done: 3 }),
   ),
   overlaps("cohort: second look / second look", foundEnded, look, look, ends({ done: 2, failed: 1 })),
+  overlaps(
+    "cohort: second look / a retried member sends members",
+    [foundEnded, redrive("d"), acquire("q")],
+    look,
+    onePhase(X, sendsFew),
+    ends({ done: 5 }),
+  ),
   overlaps("cohort: look / look", ended, look, look, largeEnds({ done: 2, failed: 1 })),
   overlaps(
     "cohort: look / another folder, and the last member ends",
