@@ -5,6 +5,7 @@ import { cancelKey } from "../../../support/steps/running.ts";
 import { timersOn } from "../../../support/steps/timers.ts";
 import {
   accept,
+  acquire,
   attach,
   call,
   commit,
@@ -50,7 +51,7 @@ const count = call("GET /cohorts", async (c) => {
   const answer = await c.call("GET", `/cohorts?id=${COHORT}`);
   return answer.problem === undefined ? JSON.stringify(answer.body) : answer;
 });
-/** While members end, a count is no snapshot. But it must not take a failure or a move for a success. */
+/** A count may show too many members as pending. But it must not take a failure or a move for a success. */
 const countIfEnded = call("GET /cohorts", async (_, stage) => {
   const reply = await count.run(stage);
   return /"pending":[1-9]/.test(String(reply)) ? "running" : reply;
@@ -120,7 +121,7 @@ const largeEnds = (...allowed: readonly (Ends | null)[]): Options => ({ ...ends(
 const reopens = (...allowed: readonly Ends[]): Options => ({ audit: { observe: finalJob(...allowed).observe } });
 
 export const ofCohorts: readonly Scenario[] = [
-  faults("of a cohort", halfEnded, count, ends({ done: 2 })),
+  faults("of a cohort", halfEnded, countIfEnded, ends({ done: 2 })),
   faults("to a cohort", cohort([1]), keyed(enqueue("b", few)), ends({ done: 1 }, { done: 3 })),
   faults(
     "that evicts from a cohort",
@@ -159,6 +160,13 @@ export const ofCohorts: readonly Scenario[] = [
     largeEnds({ done: 3 }),
   ),
   overlaps("cohort: second look / second look", foundEnded, look, look, ends({ done: 2, failed: 1 })),
+  overlaps(
+    "cohort: second look / a retried member sends members",
+    [foundEnded, redrive("d"), acquire("q")],
+    look,
+    onePhase(X, sendsFew),
+    ends({ done: 5 }),
+  ),
   overlaps("cohort: look / look", ended, look, look, largeEnds({ done: 2, failed: 1 })),
   overlaps(
     "cohort: look / another folder, and the last member ends",
