@@ -6,9 +6,10 @@ import type { End, Message } from "./values.ts";
 
 export type Counts = Record<"total" | "pending" | "done" | "failed" | "removed", number>;
 
-const COUNTED_AS: Readonly<Record<Exclude<End, "moved">, keyof Counts>> = {
+export const COUNTED_AS: Readonly<Record<Exclude<End, "moved">, keyof Counts>> = {
   accepted: "done",
-  removed: "removed",
+  purged: "removed",
+  evicted: "removed",
   retention: "failed",
   rejected: "failed",
   expired: "failed",
@@ -19,6 +20,8 @@ const COUNTED_AS: Readonly<Record<Exclude<End, "moved">, keyof Counts>> = {
 export class Cohorts {
   /** The cohorts whose final job has yet to come. */
   readonly awaited = new Set<string>();
+  /** What has happened to members. */
+  readonly reached = new Set<End | "retried">();
   readonly #counts = new Map<string, Counts>();
 
   countsOf(id: string): Counts {
@@ -39,10 +42,12 @@ export class Cohorts {
     const counts = this.countsOf(cohort);
     const isDeadLetter = origin !== undefined;
     if (end === "moved") {
+      this.reached.add(isDeadLetter ? "retried" : end);
       // Its copy enters instead.
       counts.total -= 1;
       counts[isDeadLetter ? "failed" : "pending"] -= 1;
     } else if (!isDeadLetter) {
+      this.reached.add(end);
       counts.pending -= 1;
       counts[COUNTED_AS[end]] += 1;
     }

@@ -94,7 +94,7 @@ export const purge = steps(
     if (w.isRefused(answer, found === undefined ? "not-found" : undefined) || found === undefined) return;
     const purged = p.state === undefined ? w.broker.available(found) : w.broker.delayed(found, p.state === "retrying");
     expect(answer.body).toEqual({ purged: purged.length, more: false });
-    w.broker.leave(found, purged, "removed");
+    w.broker.leave(found, purged, "purged");
   },
 );
 

@@ -10,7 +10,7 @@ const isSame = (a: Ref, b: Ref): boolean => a.name === b.name && a.epoch === b.e
 const bytes = (messages: readonly Message[]): number => messages.reduce((sum, m) => sum + m.body.length, 0);
 const orEver = (limit: number | null): number => limit ?? Number.POSITIVE_INFINITY;
 const isRepeatable: readonly Verb[] = ["commit", "onePhase", "rollback"];
-const withoutDeadLetter: readonly v.End[] = ["accepted", "removed", "moved", "retention"];
+const withoutDeadLetter: readonly v.End[] = ["accepted", "purged", "evicted", "moved", "retention"];
 const byQueue = (adds: Branch["adds"]) =>
   new Map([...Map.groupBy(adds, ({ queue }) => queue)].map(([queue, of]) => [queue, of.map(({ message }) => message)]));
 export class Broker {
@@ -163,7 +163,7 @@ export class Broker {
   #evict(entering: Iterable<readonly [Queue, readonly Message[]]>): boolean {
     const evictions = [...entering].map(([queue, messages]) => [queue, this.#evictionFor(queue, messages)] as const);
     if (evictions.some(([, dropped]) => dropped === undefined)) return false;
-    for (const [queue, dropped = []] of evictions) this.leave(queue, dropped, "removed");
+    for (const [queue, dropped = []] of evictions) this.leave(queue, dropped, "evicted");
     return true;
   }
 

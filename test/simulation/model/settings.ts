@@ -45,6 +45,9 @@ const dead: readonly QueueSettings[] = [{}, {}, { maxMessages: 2 }, { maxDeliver
 
 export const choices: fc.Arbitrary<number> = fc.nat(ordinary.length * dead.length - 1);
 
+/** One choice for each setting of an ordinary queue. */
+export const eachChoice: readonly number[] = [...ordinary.keys()];
+
 export const settingsOf = (choice: number, queue: string): Settings => {
   if (queue.endsWith(".dead")) return { ...defaults, ...dead[choice % dead.length] };
   const { isDead, ...settings } = ordinary[choice % ordinary.length] ?? {};

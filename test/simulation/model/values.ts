@@ -42,10 +42,11 @@ export interface Message {
   hasLeaseRunOut?: boolean;
 }
 
-/** How a message leaves its queue. With any other end than the first four, it moves to the dead-letter queue, if there is one. */
+/** How a message leaves its queue. With any other end than the first five, it moves to the dead-letter queue, if there is one. */
 export type End =
   | "accepted"
-  | "removed"
+  | "purged"
+  | "evicted"
   | "moved"
   | "retention"
   | "rejected"
