@@ -6,7 +6,7 @@ import type { Api } from "../../../shared/diagnosis/pages.ts";
 import { nullIfMissing } from "../api.ts";
 import { linkTo } from "../links.ts";
 import { useLoad } from "../load.ts";
-import { Card, Empty, Facts, number, shown, View } from "../parts.tsx";
+import { Card, Empty, Facts, Failed, number, shown, View } from "../parts.tsx";
 import { FailedJobs } from "./failures.tsx";
 
 /** A count reads the records of the pending jobs, so it is repeated less often than the depth of a queue. */
@@ -48,8 +48,22 @@ export function CohortView({ id, sort }: { readonly id: string; readonly sort: s
   );
 }
 
-export const readCohort = (api: Api, id: string): Promise<CohortCounts | null> =>
+const readCohort = (api: Api, id: string): Promise<CohortCounts | null> =>
   api.call<CohortCounts>("GET", cohortPath(id)).catch(nullIfMissing);
+
+/** A result of the search. It loads by itself, so that a caller without the right to read cohorts still finds jobs. */
+export function FoundCohort({ id }: { readonly id: string }): VNode {
+  const { data, error } = useLoad((api) => readCohort(api, id), id);
+  if (!data) return <Failed error={error} />;
+  return (
+    <Card title="Cohort with this id">
+      <p class="strip">
+        <Bar {...data} />
+        <a href={linkTo(["cohort"], { id })}>{cohortLine(data)}</a>
+      </p>
+    </Card>
+  );
+}
 
 /** For a cell of a table. It leads to the page of the cohort. */
 export function CohortProgress({ id }: { readonly id: string }): VNode {
