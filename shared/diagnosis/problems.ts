@@ -143,7 +143,9 @@ const describe: Readonly<
       leasedAt !== undefined && nowMs - Date.parse(leasedAt) < oldSeconds * 1_000;
     if (oldSeconds > 0 && !moreLeases && leases.every(isRecent)) return undefined;
     const count = moreLeases ? `${leases.length} or more` : leases.length;
-    return `${counted(count, terms.message)} ${terms.leasedByConsumers}${longestRun(leases, nowMs)}`;
+    const state = `${terms.leasedByConsumers}${longestRun(leases, nowMs)}`;
+    // In the console's terms, a single job would have the word twice.
+    return `${counted(count, terms.message)} ${state.replace("running, running", "running")}`;
   },
   "rate-limit"(state, terms) {
     const { rateLimit, paused } = state.listed;

@@ -102,7 +102,7 @@ it.each([
   expect(Number(box?.y) + Number(box?.height)).toBeLessThan(667);
 });
 
-it.each(["Failed jobs", "Failed attempts"])("where in the code did one of the %s fail?", async (title) => {
+it.each(["Failed and retrying jobs", "Failed attempts"])("where in the code did one of the %s fail?", async (title) => {
   await follow("Failures");
   await card(title).getByRole("link", { name: "SyntaxError" }).click();
   await page.locator("a.id").first().click();
