@@ -1,5 +1,5 @@
 /** The console names the states of a job as the client's `job()` does. The API and the command have other words for them. */
-import type { KeyedMessages, Message } from "../../client/src/api.ts";
+import type { Message } from "../../client/src/api.ts";
 import { runningState } from "../../shared/diagnosis/descriptions.ts";
 import { counted, left, oneLine, type Terms } from "../../shared/diagnosis/words.ts";
 import { nowMs } from "./api.ts";
@@ -13,7 +13,7 @@ export const JOB_TERMS: Terms = {
 };
 
 /** The state of a job, followed by its details. */
-export function jobState(job: Message | KeyedMessages["messages"][number]): string {
+export function jobState(job: Omit<Message, "state"> & { readonly state?: string }): string {
   const { state, deliveryCount = 0, availableAt, xid } = job;
   if (xid !== undefined) return `running, held by ${xid}`;
   if (state === "leased" || state === "running") {

@@ -158,8 +158,8 @@ export const filters: readonly Bug[] = [
     name: "job-retries-other-queues",
     rule: "retryJobs takes no other queue's dead letters.",
     file: "client/src/queues/jobs.ts",
-    find: "FILTER_NAMES), source: this.#queue }",
-    replace: "FILTER_NAMES) }",
+    find: "]), source: this.#queue }",
+    replace: "]) }",
   },
   {
     name: "job-counts-other-queues",
