@@ -1,6 +1,7 @@
+import { readCompletion } from "../../shared/records/command.ts";
 import { check, say } from "./output.ts";
 import type { Stage } from "./stage.ts";
-import { attach, lease } from "./steps.ts";
+import { attach, enqueue, lease } from "./steps.ts";
 
 interface Command {
   readonly commandId: string;
@@ -22,17 +23,17 @@ export async function commandsCompleteOnce(stage: Stage): Promise<void> {
   check("the publish has completed once", await completedAfter(stage, "0"), [publish.commandId]);
   check("each queue has the message by then", await depths(stage), [1, 1]);
 
-  say("Each copy is accepted by a command of its own.");
-  const accepts: string[] = [];
-  for (const queue of QUEUES) {
-    const copy = await lease(stage, queue, session);
-    accepts.push((await stage.call<Command>("POST", "/deliveries/accept", copy, later)).commandId);
-  }
-  check("an accept has completed for each dequeue", await completedAfter(stage, publish.commandId), accepts);
-  check("both copies are gone", await depths(stage), [0, 0]);
-  const items = await stage.items(/^SESSION#events COM/);
+  say("One command accepts three messages from two queues. It completes once, when all three are dequeued.");
+  await enqueue(stage, "mail", ["order shipped"]);
+  const deliveryIds: string[] = [];
+  for (const queue of QUEUES) deliveryIds.push(...(await lease(stage, queue, session, 2)));
+  check("the queues still have the leased messages", await depths(stage), [2, 1]);
+  const accept = await stage.call<Command>("POST", "/deliveries/accept", { deliveryIds }, later);
+  check("the accept has completed once", await completedAfter(stage, publish.commandId), [accept.commandId]);
+  check("all three messages are gone by then", await depths(stage), [0, 0]);
+  const items = await stage.items(/^SESSION#events COM/, (item) => `the answer to command ${readCompletion(item).id}`);
   const kinds = items?.map(({ sk }) => String(sk).split("#")[0]);
-  if (kinds) check("a completion has replaced each command", kinds, Array(3).fill("COMPLETION"));
+  if (kinds) check("a completion has replaced each command", kinds, ["COMPLETION", "COMPLETION"]);
 }
 
 /** Waits for the session's commands, and lists those that have succeeded. */

@@ -14,7 +14,7 @@ import { tableClient } from "../../shared/store/client.ts";
 import { hasDynoxide } from "../../test/support/needs/dynoxide.ts";
 import { type Service, startService } from "../../test/support/servers/service.ts";
 import { headersOf, type Scope, send } from "../lines/calls.ts";
-import { say, shown } from "./output.ts";
+import { say, show, withFewFields } from "./output.ts";
 
 export class Stage {
   /** The tour's own tables, which it deletes at its end. */
@@ -51,9 +51,9 @@ export class Stage {
 
   async call<Body>(method: string, path: string, body?: object, scope: Scope = {}): Promise<Body> {
     const headers = Object.entries(headersOf(scope)).map(([name, value]) => `[${name}: ${value}]`);
-    console.log("  >", method, path, ...headers, ...(body ? [shown(body)] : []));
+    show([">", method, path, ...headers].join(" "), body);
     const answer = await send<Body>(String(this.#service?.baseUrl), scope, method, path, body);
-    console.log("  <", shown(answer));
+    show("<", withFewFields(answer));
     return answer;
   }
 
@@ -66,15 +66,16 @@ export class Stage {
     return stdout;
   }
 
-  /** The items whose two keys, joined by a space, match. Undefined without a DynamoDB API. */
-  async items(pattern: RegExp): Promise<readonly Item[] | undefined> {
+  /** Prints what the items mean whose two keys, joined by a space, match. Returns them, or undefined without a DynamoDB API. */
+  async items(pattern: RegExp, explain: (item: Item) => string): Promise<readonly Item[] | undefined> {
     if (this.engine === undefined) return undefined;
     const client = tableClient(this.engine.endpoint);
     const all: Item[] = [];
     for await (const { Items = [] } of paginateScan({ client }, { TableName: this.table, ConsistentRead: true }))
       all.push(...Items.map((raw) => unmarshall(raw)));
-    const items = all.filter(({ pk, sk }) => pattern.test(`${pk} ${sk}`));
-    for (const { pk, sk, ...attributes } of items) console.log(`  item ${pk} / ${sk} ${shown(attributes)}`);
+    const keysOf = ({ pk, sk }: Item): string => `${pk} ${sk}`;
+    const items = all.filter((item) => pattern.test(keysOf(item))).sort((a, b) => keysOf(a).localeCompare(keysOf(b)));
+    for (const item of items) console.log(`  item ${item.pk} / ${item.sk}: ${explain(item)}`);
     return items;
   }
 

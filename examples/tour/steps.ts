@@ -11,10 +11,10 @@ export async function attach(stage: Stage, session: string): Promise<Scope> {
 export const enqueue = (stage: Stage, queue: string, bodies: readonly string[], scope?: Scope): Promise<unknown> =>
   stage.call("POST", `/queues/${queue}/messages`, { messages: bodies.map((body) => ({ body })) }, scope);
 
-/** Leases the queue's first message, and returns the body of a call that settles it. */
-export async function lease(stage: Stage, queue: string, scope: Scope): Promise<object> {
-  const { deliveries } = await stage.call<Deliveries>("POST", `/queues/${queue}/deliveries`, { maxMessages: 1 }, scope);
-  return { deliveryIds: deliveries.map(({ deliveryId }) => deliveryId) };
+/** Leases the queue's first messages, and returns the ids of their deliveries. */
+export async function lease(stage: Stage, queue: string, scope: Scope, maxMessages = 1): Promise<readonly string[]> {
+  const { deliveries } = await stage.call<Deliveries>("POST", `/queues/${queue}/deliveries`, { maxMessages }, scope);
+  return deliveries.map(({ deliveryId }) => deliveryId);
 }
 
 /** Removes the available messages, and returns their bodies. */

@@ -26,7 +26,8 @@ export async function storesCanBeToldApart(stage: Stage): Promise<void> {
   await drain(stage, "parcels");
   await stage.kill();
 
-  await stage.items(/^STORE |^TAIL#.* parcels#/);
+  await stage.items(/^STORE STATUS/, ({ role, cc }) => `${role}, after ${cc} configuration changes`);
+  await stage.items(/^TAIL#.* parcels#/, ({ next, settled }) => `${next} enqueues and ${settled} dequeues`);
   // Only stores that were in a cluster can be compared.
   if (engine) {
     const report = await stage.command("identify", `table:${replica}`, "backup.json", `table:${table}`);

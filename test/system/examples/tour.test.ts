@@ -17,8 +17,11 @@ it.runIf(hasDynamodb)("the tour plays the four designs on a DynamoDB API", async
   const output = await tour();
 
   expect(output.match(/QPID-\d+/g)).toEqual(["QPID-2420", "QPID-3079", "QPID-2220", "QPID-8750"]);
-  expect(output).toMatch(/item TPL#\d+ \/ XID#1\.0a\.01 .*"op":"prepared"/);
-  expect(output.match(/^ {2}ok: /gm)).toHaveLength(18);
+  expect(output).toMatch(/item TPL#\d+ \/ XID#1\.0a\.01: prepared to remove order 1, add bill 1$/m);
+  expect(output.match(/^.{161,}|.*undefined.*/gm)).toBeNull();
+  // A publish, one accept of three messages, and the eight sends of the burst.
+  expect(output.match(/< \{ commandId: /g)).toHaveLength(10);
+  expect(output.match(/^ {2}ok: /gm)).toHaveLength(19);
 });
 
 if (isFull || !hasDynamodb)
@@ -26,5 +29,5 @@ if (isFull || !hasDynamodb)
     const output = await tour("--sqlite");
 
     expect(output).toContain("leaves out the table's items and the comparison of stores");
-    expect(output.match(/^ {2}ok: /gm)).toHaveLength(11);
+    expect(output.match(/^ {2}ok: /gm)).toHaveLength(12);
   });
