@@ -93,7 +93,7 @@ export const costOf = async ({ pool, instances }: Deployment): Promise<Cost> => 
 };
 
 /** The parent of these processes has the times of those that have ended. Without Linux's `/proc`, the result is 0. */
-const serverCpuMs = async (pids: readonly number[]): Promise<number> => {
+export const serverCpuMs = async (pids: readonly number[]): Promise<number> => {
   const children = await Promise.all(pids.map(statusOf));
   const parent = await statusOf(Number(children.find((child) => child.parent)?.parent));
   return sum([parent, ...children].map(({ ticks }) => ticks)) * TICK_MS;

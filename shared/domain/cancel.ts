@@ -7,7 +7,7 @@ import { cancelledToken } from "./lease-token.ts";
 import type { MessageBatch } from "./message-batch.ts";
 
 /** As `dropAtMs`, this is long past on every clock. */
-const CANCELLED_AT_MS = 1;
+export const CANCELLED_AT_MS = 1;
 
 export const isCancelled = ({ dropAtMs }: MessageBatch): boolean => dropAtMs === CANCELLED_AT_MS;
 

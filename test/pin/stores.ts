@@ -74,6 +74,6 @@ export async function newPostgresStore(code: Code, url: string): Promise<NewStor
 }
 
 /** Only `initdb` and `postgres` may be on the PATH, as links. */
-const postgresPrograms = (): string =>
+export const postgresPrograms = (): string =>
   process.env.POSTGRES_BIN ||
   dirname(realpathSync(execFileSync("/bin/sh", ["-c", "command -v initdb"], { encoding: "utf8" }).trim()));

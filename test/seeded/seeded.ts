@@ -42,6 +42,7 @@ import { tornQueries } from "./bugs/torn-queries.ts";
 import { tour } from "./bugs/tour.ts";
 import { transactions } from "./bugs/transactions.ts";
 import { transport } from "./bugs/transport.ts";
+import { views } from "./bugs/views.ts";
 import { waits } from "./bugs/waits.ts";
 import { copyTree } from "./copy.ts";
 import { Search } from "./search.ts";
@@ -52,6 +53,7 @@ const catchersFile = "test/seeded/catchers.json";
 const allBugs: readonly Bug[] = [
   ...transactions,
   ...tour,
+  ...views,
   ...messages,
   ...retries,
   ...rounds,
