@@ -7,6 +7,8 @@ import { allFiles, filesWith } from "../support/suite/tags.ts";
 import type { Bug } from "./bug.ts";
 import { cheaperCalls } from "./bugs/cheaper-calls.ts";
 import { client } from "./bugs/client.ts";
+import { cohortHandles } from "./bugs/cohort-handles.ts";
+import { cohortsAndCrons } from "./bugs/cohorts-and-crons.ts";
 import { commitAndAcquire } from "./bugs/commit-and-acquire.ts";
 import { inConsole } from "./bugs/console.ts";
 import { disk } from "./bugs/disk.ts";
@@ -35,6 +37,7 @@ import { retries } from "./bugs/retries.ts";
 import { roundRecovery } from "./bugs/round-recovery.ts";
 import { rounds } from "./bugs/rounds.ts";
 import { runningJobs } from "./bugs/running-jobs.ts";
+import { tallies } from "./bugs/tallies.ts";
 import { tenants } from "./bugs/tenants.ts";
 import { timers } from "./bugs/timers.ts";
 import { tokens } from "./bugs/tokens.ts";
@@ -72,6 +75,7 @@ const allBugs: readonly Bug[] = [
   ...outlines,
   ...tornQueries,
   ...timers,
+  ...tallies,
   ...packs,
   ...earlyPacks,
   ...platforms,
@@ -83,6 +87,7 @@ const allBugs: readonly Bug[] = [
   ...disk,
   ...cheaperCalls,
   ...client,
+  ...cohortHandles,
   ...transport,
   ...packsInClient,
   ...handOvers,
@@ -90,6 +95,7 @@ const allBugs: readonly Bug[] = [
   ...heldRows,
   ...mixedOrder,
   ...inConsole,
+  ...cohortsAndCrons,
 ];
 
 /** The cheapest first. The other folders of `system` compile the code, so they would fail for a bug's types. */
