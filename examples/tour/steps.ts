@@ -14,7 +14,7 @@ export const enqueue = (stage: Stage, queue: string, bodies: readonly string[], 
 /** Leases the queue's first messages, and returns the ids of their deliveries. */
 export async function lease(stage: Stage, queue: string, scope: Scope, maxMessages = 1): Promise<readonly string[]> {
   const { deliveries } = await stage.call<Deliveries>("POST", `/queues/${queue}/deliveries`, { maxMessages }, scope);
-  return deliveries.map(({ deliveryId }) => deliveryId);
+  return deliveries.flatMap(({ deliveryId }) => deliveryId ?? []);
 }
 
 /** Removes the available messages, and returns their bodies. */

@@ -240,7 +240,7 @@ END $body$;`;
 
 const timerSql = (views: string): string => `
 CREATE OR REPLACE FUNCTION ${views}._timer(item bytea, sk bytea)
-RETURNS TABLE (key text, state text, due_at timestamptz, timer jsonb, cohort text, header jsonb, body bytea)
+RETURNS TABLE (key text, state text, due_at timestamptz, timer jsonb, header jsonb, body bytea)
 ${GETS_RECORDS} ROWS 1 AS $body$
 DECLARE
   record jsonb;
@@ -262,7 +262,6 @@ BEGIN
   header := ${views}._json(${headerText("parts[1]")});
   body := parts[2];
   due_at := ${time("timer -> 'at'")};
-  cohort := ${views}._json(timer ->> 'j') ->> 'id';
   state := CASE WHEN is_held THEN 'held' WHEN timer -> 'p' IS NOT NULL THEN 'postponed' ELSE 'waiting' END;
   RETURN NEXT;
 EXCEPTION WHEN OTHERS THEN

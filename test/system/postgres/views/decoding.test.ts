@@ -1,4 +1,4 @@
-// tags: slow
+// tags: slow nightly-on-newest-postgres
 /** The views are a second decoder of the records, so they must agree with the API. No scheduled job runs unless a test starts it. */
 import { beforeAll, beforeEach, expect, it } from "vitest";
 import { Cairn } from "../../../../client/src/index.ts";
@@ -73,6 +73,7 @@ it.each(isFull ? [1, 2, 3, 4, 5, 6] : [1])(
     one.aheadMs = -2 * HOUR * 1_000;
     await workload.declare();
     await workload.run(steps);
+    expectOk(await c.enqueue("jobs", [{ body: "too old", ttlSeconds: HOUR }]), 201);
     one.aheadMs = 0;
     await check();
     expectOk(await c.purge("jobs"));
