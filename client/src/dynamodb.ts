@@ -30,7 +30,9 @@ export interface DynamoOptions extends TableOptions, BackgroundOptions {
  * import { Cairn } from "cairn-client";
  * import { withDynamo } from "cairn-client/dynamodb";
  *
- * const db = await withDynamo(new Cairn(), new DynamoDBClient(), { table: "shop" });
+ * const cairn = new Cairn(); // calls the service at CAIRN_URL
+ * await cairn.queue("payments").declare();
+ * const db = await withDynamo(cairn, new DynamoDBClient(), { table: "shop" });
  * await db.transaction(async (tx) => {
  *   tx.put({ Item: { id: "order#1", item: "coffee" } });
  *   await tx.send("payments", { order: 1 });

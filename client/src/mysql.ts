@@ -26,7 +26,9 @@ export type { OutboxStatus } from "./outbox/port.ts";
  * import { withMysql } from "cairn-client/mysql";
  * import mysql from "mysql2/promise";
  *
- * const db = await withMysql(new Cairn(), mysql.createPool(String(process.env.MYSQL_URL)));
+ * const cairn = new Cairn(); // calls the service at CAIRN_URL
+ * await cairn.queue("payments").declare();
+ * const db = await withMysql(cairn, mysql.createPool(String(process.env.MYSQL_URL)));
  * await db.transaction(async (tx) => {
  *   await tx.query("insert into orders (item) values (?)", ["coffee"]);
  *   await tx.send("payments", { item: "coffee" });

@@ -21,14 +21,17 @@ export type { TransactionOptions } from "./db/transactions.ts";
 export type { OutboxStatus } from "./outbox/port.ts";
 
 /**
- * Runs database transactions with messages: the rows and the messages are written together, or neither are.
+ * Runs database transactions with messages: the rows and the messages are written together, or neither are. It is for a program that has
+ * only the client, such as a Lambda function. With `cairn-server`, call `openCairn`.
  *
  * @example
  * import { Cairn } from "cairn-client";
  * import { withPostgres } from "cairn-client/postgres";
  * import pg from "pg";
  *
- * const db = await withPostgres(new Cairn(), new pg.Pool(), { schema: "cairn" });
+ * const cairn = new Cairn(); // calls the service at CAIRN_URL
+ * const db = await withPostgres(cairn, new pg.Pool(), { schema: "cairn" });
+ * await cairn.queue("payments").declare();
  * await db.transaction(async (tx) => {
  *   await tx.query("insert into orders (item) values ($1)", ["coffee"]);
  *   await tx.send("payments", { item: "coffee" });
@@ -46,15 +49,17 @@ export const withPostgres = async <Tx = PgClient>(
 };
 
 /**
- * Database transactions with messages, as `withPostgres` returns them.
+ * Database transactions with messages, as `openCairn` and `withPostgres` return them.
  *
  * @example
- * import { Cairn } from "cairn-client";
- * import { type Transactions, withPostgres } from "cairn-client/postgres";
+ * import { openCairn } from "cairn-server";
+ * import type { Transactions } from "cairn-client/postgres";
  * import pg from "pg";
  *
  * const sell = (db: Transactions<pg.PoolClient>, item: string) =>
  *   db.transaction((tx) => tx.send("payments", { item }));
- * await sell(await withPostgres(new Cairn(), new pg.Pool(), { schema: "cairn" }), "coffee");
+ * const { cairn, db } = await openCairn(new pg.Pool());
+ * await cairn.queue("payments").declare();
+ * await sell(db, "coffee");
  */
 export class Transactions<Tx> extends SqlTransactions<Transaction<Tx>, Tx | Prisma8Transaction> {}

@@ -8,8 +8,9 @@ import { DynamoTransactions } from "../../client/src/dynamodb.ts";
 import { Cairn } from "../../client/src/index.ts";
 import { Transactions } from "../../client/src/postgres.ts";
 import { Queue } from "../../client/src/queues/queue.ts";
+import * as embedded from "../../local/embedded.ts";
+import { startCairn } from "../../local/index.ts";
 import { usePostgres } from "../support/postgres.ts";
-import { useService } from "../support/service.ts";
 import { useDynamo } from "./dynamo.ts";
 import { useExamples } from "./examples.ts";
 import { generatedPrisma } from "./prisma.ts";
@@ -17,27 +18,30 @@ import { generatedPrisma } from "./prisma.ts";
 const { documented, examples, compilerOptions, scripts } = useExamples();
 symlinkSync(await generatedPrisma(), join(scripts, "generated"));
 
-const service = useService();
-const postgres = usePostgres();
+const postgres = usePostgres("fsync=on");
 const dynamo = useDynamo();
 const consumed: Promise<void>[] = [];
 
 beforeAll(async () => {
-  vi.stubEnv("CAIRN_URL", service.baseUrl);
+  // The examples that call a separate service share its store with those that embed one.
+  const service = await startCairn({ database: postgres.url });
+  vi.stubEnv("CAIRN_URL", service.url);
   vi.stubEnv("DATABASE_URL", postgres.url);
   for (const [name, value] of Object.entries({ ...postgres.env, ...dynamo.env })) vi.stubEnv(name, value);
   await dynamo.createTable("shop");
   const cairn = new Cairn();
-  await Promise.all(["orders", "payments", "receipts"].map((name) => cairn.queue(name).create()));
-  await service.client.declareExchange("events", { type: "topic" });
-  await service.client.bind("events", { queue: "receipts", bindingKey: "#" });
+  await Promise.all(["orders", "payments", "receipts"].map((name) => cairn.queue(name).declare()));
+  await cairn.exchange("events").create({ type: "topic" });
+  await cairn.exchange("events").bind("receipts", "#");
   await postgres.pool.query("create table orders (id serial primary key, item text)");
+  return service.stop;
 });
 
 beforeEach(async () => {
   vi.spyOn(console, "log").mockReturnValue();
   vi.spyOn(console, "error").mockReturnValue();
   vi.spyOn(pg, "Pool");
+  vi.spyOn(embedded, "embed");
   vi.spyOn(Transactions.prototype, "start");
   vi.spyOn(DynamoTransactions.prototype, "start");
   // Consumers stop after their first message.
@@ -83,6 +87,7 @@ it.each(examples.filter(({ needsMysql }) => !needsMysql))("the example of $name 
   const databases = vi.mocked(Transactions.prototype.start).mock.contexts as Transactions<unknown>[];
   const tables = vi.mocked(DynamoTransactions.prototype.start).mock.contexts as DynamoTransactions[];
   await Promise.all([...databases, ...tables].map((db) => db.stop()));
+  await Promise.all(vi.mocked(embedded.embed).mock.settledResults.map(({ value }) => value.stop()));
   const pools = vi.mocked(pg.Pool).mock.instances;
   await Promise.all(pools.map((pool) => pool.ended || pool.end()));
 

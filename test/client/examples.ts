@@ -20,6 +20,8 @@ const sources = Object.entries(manifest.exports).map(([path, { "cairn-source": s
   file: join(root, "client", source),
 }));
 
+const server = { specifier: '"cairn-server"', file: join(root, "local/index.ts") };
+
 interface Documented {
   readonly name: string;
   readonly example: string | undefined;
@@ -27,10 +29,10 @@ interface Documented {
   readonly isShown: boolean;
 }
 
-/** Every name that the package exports, and the methods of each. */
+/** Every name that the client exports, the methods of each, and those names of the server that have an example. */
 const documented: readonly Documented[] = (() => {
   const program = ts.createProgram(
-    sources.map(({ file }) => file),
+    [...sources, server].map(({ file }) => file),
     { ...compilerOptions, noLib: true, types: [] },
   );
   const checker = program.getTypeChecker();
@@ -43,11 +45,12 @@ const documented: readonly Documented[] = (() => {
   // The classes of transactions share their methods, whose examples are for PostgreSQL.
   const inherited = (symbol: ts.Symbol) =>
     symbol.name === "Transactions" ? checker.getDeclaredTypeOfSymbol(symbol).getProperties() : [];
-  return sources.flatMap(({ file }) => {
+  return [...sources, server].flatMap(({ file }) => {
     const module = checker.getSymbolAtLocation(program.getSourceFile(file) as ts.Node) as ts.Symbol;
     return checker.getExportsOfModule(module).flatMap((exported) => {
       const symbol = exported.flags & ts.SymbolFlags.Alias ? checker.getAliasedSymbol(exported) : exported;
       const type = describe(symbol, symbol.name);
+      if (file === server.file) return type.example === undefined ? [] : [type];
       const methods = [...(symbol.members?.values() ?? []), ...inherited(symbol)].filter(
         (member) => member.flags & ts.SymbolFlags.Method && /^[a-z]/.test(member.name) && !tagOf(member, "internal"),
       );
@@ -69,7 +72,7 @@ export function useExamples() {
     const file = join(scripts, `${name}-${i}.mts`);
     writeFileSync(
       file,
-      sources.reduce((text, source) => text.replaceAll(source.specifier, `"${source.file}"`), example),
+      [...sources, server].reduce((text, source) => text.replaceAll(source.specifier, `"${source.file}"`), example),
     );
     return [{ name, file, needsMysql: example.includes("cairn-client/mysql") }];
   });

@@ -5,13 +5,14 @@ import { brand } from "../brand.ts";
  * Nothing was committed, so it is safe to run it again. `retries` does that.
  *
  * @example
- * import { Cairn } from "cairn-client";
- * import { TransactionAbortedError, withPostgres } from "cairn-client/postgres";
+ * import { openCairn } from "cairn-server";
+ * import { TransactionAbortedError } from "cairn-client/postgres";
  * import pg from "pg";
  *
- * const db = await withPostgres(new Cairn(), new pg.Pool(), { schema: "cairn" });
+ * const { cairn, db } = await openCairn(new pg.Pool());
+ * const payments = await cairn.queue("payments").declare();
  * try {
- *   await db.transaction((tx) => tx.send("payments", { item: "coffee" }));
+ *   await db.transaction((tx) => tx.send(payments, { item: "coffee" }));
  * } catch (error) {
  *   if (!(error instanceof TransactionAbortedError)) throw error;
  *   console.error("the order was not stored: ask the customer to try again");

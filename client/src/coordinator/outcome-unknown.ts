@@ -5,15 +5,16 @@ import { brand } from "../brand.ts";
  * transaction, look for its rows.
  *
  * @example
- * import { Cairn } from "cairn-client";
- * import { OutcomeUnknownError, withPostgres } from "cairn-client/postgres";
+ * import { openCairn } from "cairn-server";
+ * import { OutcomeUnknownError } from "cairn-client/postgres";
  * import pg from "pg";
  *
- * const db = await withPostgres(new Cairn(), new pg.Pool(), { schema: "cairn" });
+ * const { cairn, db } = await openCairn(new pg.Pool());
+ * const payments = await cairn.queue("payments").declare();
  * try {
  *   await db.transaction(async (tx) => {
  *     await tx.query("insert into orders (item) values ('coffee')");
- *     await tx.send("payments", { item: "coffee" });
+ *     await tx.send(payments, { item: "coffee" });
  *   });
  * } catch (error) {
  *   if (!(error instanceof OutcomeUnknownError)) throw error;

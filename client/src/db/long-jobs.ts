@@ -20,12 +20,15 @@ import type { Transacting } from "./consuming.ts";
  * Does a job's slow work, and returns its last step: the function for its transaction.
  *
  * @example
- * import { Cairn } from "cairn-client";
- * import { type LongHandler, type Transaction, withPostgres } from "cairn-client/postgres";
+ * import { openCairn } from "cairn-server";
+ * import type { LongHandler, Transaction } from "cairn-client/postgres";
  * import pg from "pg";
  *
  * const forward: LongHandler<unknown, Transaction<pg.PoolClient>> = ({ body }) => (tx) => tx.send("payments", body);
- * (await withPostgres(new Cairn(), new pg.Pool(), { schema: "cairn" })).consumeLong("orders", forward);
+ * const { cairn, db } = await openCairn(new pg.Pool());
+ * const orders = await cairn.queue("orders").declare();
+ * await cairn.queue("payments").declare();
+ * db.consumeLong(orders, forward);
  */
 export type LongHandler<T, Tx, Result = unknown> = (
   message: Message<T>,

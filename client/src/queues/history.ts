@@ -7,10 +7,13 @@ import { FILTER_NAMES, type MessageFilter, queryOf } from "./where.ts";
  * An entry of the history: one attempt of a job, and how it ended. All times are the service's, so a duration includes the network and the commit.
  *
  * @example
- * import { Cairn, type Run } from "cairn-client";
+ * import { openCairn } from "cairn-server";
+ * import type { Run } from "cairn-client";
+ * import pg from "pg";
  *
+ * const { cairn } = await openCairn(new pg.Pool());
  * const line = ({ endedAt, outcome, durationMs }: Run) => `${endedAt} ${outcome} ${durationMs ?? "-"}`;
- * for await (const run of new Cairn().queue("orders").runs()) console.log(line(run));
+ * for await (const run of cairn.queue("orders").runs()) console.log(line(run));
  */
 export type Run = {
   /**
@@ -57,10 +60,13 @@ export type Run = {
  * Selects the runs that meet all of these conditions. An unknown name, or a value that is undefined or empty, throws a `TypeError`.
  *
  * @example
- * import { Cairn, type RunFilter } from "cairn-client";
+ * import { openCairn } from "cairn-server";
+ * import type { RunFilter } from "cairn-client";
+ * import pg from "pg";
  *
+ * const { cairn } = await openCairn(new pg.Pool());
  * const where: RunFilter = { outcome: ["failed", "dead"], tenant: "acme" };
- * for await (const { reason } of new Cairn().queue("orders").runs(where)) console.log(reason);
+ * for await (const { reason } of cairn.queue("orders").runs(where)) console.log(reason);
  */
 export interface RunFilter extends Pick<MessageFilter, "messageId" | "key" | "tenant" | "error"> {
   /** One outcome, or a list of which any may match. */

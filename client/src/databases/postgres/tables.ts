@@ -8,13 +8,14 @@ import type { Sql } from "./sql.ts";
  * The schema and the tables that `withPostgres` needs, for your own migrations. It creates them itself if its role may.
  *
  * @example
- * import { Cairn } from "cairn-client";
- * import { tables, withPostgres } from "cairn-client/postgres";
+ * import { openCairn, storeTables } from "cairn-server";
+ * import { tables } from "cairn-client/postgres";
  * import pg from "pg";
  *
  * const pool = new pg.Pool();
- * await pool.query(tables("cairn"));
- * await withPostgres(new Cairn(), pool, { schema: "cairn", createTables: false });
+ * await pool.query(tables("cairn", { outbox: true }));
+ * await pool.query(storeTables());
+ * await openCairn(pool, { createTables: false });
  */
 export const tables = (schema?: string, options: { readonly outbox?: boolean } = {}): string => {
   warnOfUnknownOptions("tables()", options, ["outbox"]);

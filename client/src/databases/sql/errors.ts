@@ -5,12 +5,13 @@ import { brand } from "../../brand.ts";
  * committed: if that is unknown, the error is the `cause` of an `OutcomeUnknownError`.
  *
  * @example
- * import { Cairn } from "cairn-client";
- * import { DatabaseTimeoutError, withPostgres } from "cairn-client/postgres";
+ * import { openCairn } from "cairn-server";
+ * import { DatabaseTimeoutError } from "cairn-client/postgres";
  * import pg from "pg";
  *
- * const db = await withPostgres(new Cairn(), new pg.Pool(), { schema: "cairn", databaseTimeoutMs: 5_000 });
- * const sell = () => db.transaction((tx) => tx.send("payments", { item: "coffee" }));
+ * const { cairn, db } = await openCairn(new pg.Pool(), { databaseTimeoutMs: 5_000 });
+ * const payments = await cairn.queue("payments").declare();
+ * const sell = () => db.transaction((tx) => tx.send(payments, { item: "coffee" }));
  * await sell().catch((error) => (error instanceof DatabaseTimeoutError ? sell() : Promise.reject(error)));
  */
 export class DatabaseTimeoutError extends Error {

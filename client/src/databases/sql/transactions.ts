@@ -52,16 +52,17 @@ export class SqlTransactions<Tx, Foreign> extends DatabaseTransactions<Tx> {
    * The client can't see your commit, so it looks for the row with growing pauses, for 30 s.
    *
    * @example
-   * import { Cairn } from "cairn-client";
+   * import { openCairn } from "cairn-server";
    * import { fromKnex } from "cairn-client/knex";
-   * import { withPostgres } from "cairn-client/postgres";
    * import knex from "knex";
+   * import pg from "pg";
    *
    * const orm = knex({ client: "pg", connection: {} });
-   * const db = await withPostgres(new Cairn(), fromKnex(orm), { schema: "cairn", outbox: true });
+   * const { cairn, db } = await openCairn(fromKnex(orm), { direct: new pg.Pool() });
+   * const payments = await cairn.queue("payments").declare();
    * await orm.transaction(async (trx) => {
    *   await trx("orders").insert({ item: "coffee" });
-   *   await db.within(trx).send("payments", { item: "coffee" });
+   *   await db.within(trx).send(payments, { item: "coffee" });
    * });
    */
   within(tx: Foreign): Pick<Outgoing, "send" | "publish"> {
@@ -88,12 +89,12 @@ export class SqlTransactions<Tx, Foreign> extends DatabaseTransactions<Tx> {
    * refused or set aside. Needs the outbox.
    *
    * @example
-   * import { Cairn } from "cairn-client";
-   * import { withPostgres } from "cairn-client/postgres";
+   * import { openCairn } from "cairn-server";
    * import pg from "pg";
    *
-   * const db = await withPostgres(new Cairn(), new pg.Pool(), { schema: "cairn", outbox: true });
-   * await db.transaction((tx) => tx.send("payments", { item: "coffee" }));
+   * const { cairn, db } = await openCairn(new pg.Pool(), { outbox: true });
+   * const payments = await cairn.queue("payments").declare();
+   * await db.transaction((tx) => tx.send(payments, { item: "coffee" }));
    * await db.flush({ withinMs: 20_000 });
    */
   async flush(options?: DeadlineOptions): Promise<void> {
@@ -105,11 +106,10 @@ export class SqlTransactions<Tx, Foreign> extends DatabaseTransactions<Tx> {
    * Counts the rows of the outbox.
    *
    * @example
-   * import { Cairn } from "cairn-client";
-   * import { withPostgres } from "cairn-client/postgres";
+   * import { openCairn } from "cairn-server";
    * import pg from "pg";
    *
-   * const db = await withPostgres(new Cairn(), new pg.Pool(), { schema: "cairn", outbox: true });
+   * const { db } = await openCairn(new pg.Pool(), { outbox: true });
    * const { waiting, setAside, oldestAgeSeconds } = await db.outbox();
    * if (setAside > 0 || oldestAgeSeconds > 60) console.log(`${waiting} messages wait, and ${setAside} need a decision`);
    */
@@ -121,11 +121,10 @@ export class SqlTransactions<Tx, Foreign> extends DatabaseTransactions<Tx> {
    * Sends or deletes rows of the outbox that were set aside: those with these ids, or else all. Returns their number.
    *
    * @example
-   * import { Cairn } from "cairn-client";
-   * import { withPostgres } from "cairn-client/postgres";
+   * import { openCairn } from "cairn-server";
    * import pg from "pg";
    *
-   * const db = await withPostgres(new Cairn(), new pg.Pool(), { schema: "cairn", outbox: true });
+   * const { db } = await openCairn(new pg.Pool(), { outbox: true });
    * await db.resolveSetAside("delete", [17]);
    * await db.resolveSetAside("send");
    */
@@ -149,11 +148,11 @@ export class SqlTransactions<Tx, Foreign> extends DatabaseTransactions<Tx> {
    * queues, so a staging system needs a service or queues of its own, too.
    *
    * @example
-   * import { Cairn } from "cairn-client";
-   * import { withPostgres } from "cairn-client/postgres";
+   * import { embedCairn, openCairn } from "cairn-server";
    * import pg from "pg";
    *
-   * const copy = await withPostgres(new Cairn(), new pg.Pool(), { schema: "cairn", recoverEverySeconds: 0 });
+   * const pool = new pg.Pool();
+   * const { db: copy } = await openCairn(pool, { service: await embedCairn(pool), recoverEverySeconds: 0 });
    * await copy.adopt();
    */
   async adopt(): Promise<void> {
@@ -166,11 +165,10 @@ export class SqlTransactions<Tx, Foreign> extends DatabaseTransactions<Tx> {
    * then follow its commit records. Make sure first that the former server is no longer used.
    *
    * @example
-   * import { Cairn } from "cairn-client";
-   * import { withPostgres } from "cairn-client/postgres";
+   * import { openCairn } from "cairn-server";
    * import pg from "pg";
    *
-   * const restored = await withPostgres(new Cairn(), new pg.Pool(), { schema: "cairn", recoverEverySeconds: 0 });
+   * const { db: restored } = await openCairn(new pg.Pool(), { recoverEverySeconds: 0 });
    * await restored.resume();
    */
   async resume(): Promise<void> {

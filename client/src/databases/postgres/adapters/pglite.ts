@@ -23,19 +23,19 @@ interface Pglite<Tx> extends Runner {
  * transactions, provided that the service has kept running.
  *
  * @example
+ * import { openCairn } from "cairn-server";
  * import { PGlite } from "@electric-sql/pglite";
- * import { Cairn } from "cairn-client";
  * import { fromPglite } from "cairn-client/pglite";
- * import { withPostgres } from "cairn-client/postgres";
  *
  * const pglite = new PGlite();
  * await pglite.exec("create table orders (item text)");
- * const db = await withPostgres(new Cairn(), fromPglite(pglite), { schema: "cairn" });
+ * const { cairn, db } = await openCairn(fromPglite(pglite));
+ * const payments = await cairn.queue("payments").declare();
  * await db.transaction(async (tx) => {
  *   await tx.client.sql`insert into orders (item) values ('coffee')`;
- *   await tx.send("payments", { item: "coffee" });
+ *   await tx.send(payments, { item: "coffee" });
  * });
- * await db.stop();
+ * await cairn.stop();
  * await pglite.close();
  */
 export const fromPglite = <Tx extends Runner>(pglite: Pglite<Tx>): Database<Tx> & { end(): Promise<void> } => {
