@@ -8,7 +8,6 @@ import { DynamoTransactions } from "../../client/src/dynamodb.ts";
 import { Cairn } from "../../client/src/index.ts";
 import { Transactions } from "../../client/src/postgres.ts";
 import { Queue } from "../../client/src/queues/queue.ts";
-import * as embedded from "../../local/embedded.ts";
 import { startCairn } from "../../local/index.ts";
 import { usePostgres } from "../support/postgres.ts";
 import { useDynamo } from "./dynamo.ts";
@@ -41,7 +40,7 @@ beforeEach(async () => {
   vi.spyOn(console, "log").mockReturnValue();
   vi.spyOn(console, "error").mockReturnValue();
   vi.spyOn(pg, "Pool");
-  vi.spyOn(embedded, "embed");
+  vi.spyOn(Cairn.prototype, "queue");
   vi.spyOn(Transactions.prototype, "start");
   vi.spyOn(DynamoTransactions.prototype, "start");
   // Consumers stop after their first message.
@@ -87,7 +86,9 @@ it.each(examples.filter(({ needsMysql }) => !needsMysql))("the example of $name 
   const databases = vi.mocked(Transactions.prototype.start).mock.contexts as Transactions<unknown>[];
   const tables = vi.mocked(DynamoTransactions.prototype.start).mock.contexts as DynamoTransactions[];
   await Promise.all([...databases, ...tables].map((db) => db.stop()));
-  await Promise.all(vi.mocked(embedded.embed).mock.settledResults.map(({ value }) => value.stop()));
+  // Any other embedded service ends with its pool.
+  const clients = vi.mocked(Cairn.prototype.queue).mock.contexts as Cairn[];
+  await Promise.all(clients.map((cairn) => cairn.stop()));
   const pools = vi.mocked(pg.Pool).mock.instances;
   await Promise.all(pools.map((pool) => pool.ended || pool.end()));
 
