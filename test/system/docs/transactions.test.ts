@@ -31,7 +31,8 @@ it("the examples of transactions.md, consumers.md and orms.md run in their order
   const prisma = await generatedPrisma();
   const cairn = await embedCairn(postgres.pool);
   onTestFinished(() => cairn.stop());
-  for (const { code } of programsOf("orms")) {
+  // The worker, which keeps running, has its test in readme-code.test.ts.
+  for (const { code } of programsOf("orms").filter(({ code }) => !code.includes("db.consume("))) {
     expect(await run(code.replace("./generated", prisma))).toEqual({ stdout: "", stderr: "" });
 
     const { rows } = await postgres.pool.query('select max(id) as "order" from orders');
