@@ -59,7 +59,8 @@ export interface EmbeddedCairn extends Cairn {
  * Runs the service in this process, without a port, and returns its client.
  *
  * `database` is a pool of `pg`, or an adapter on top of one. The service keeps its store in that database, on three connections of its
- * own. With a PGlite in memory, the store is in memory, too. All calls of a process for the same store and credentials share one service,
+ * own, or up to seven while the database is slow.
+ * With a PGlite in memory, the store is in memory, too. All calls of a process for the same store and credentials share one service,
  * which ends with the last `stop()`, or soon after the database's `end()`.
  */
 export async function embedCairn(database: object, options: EmbedOptions = {}): Promise<EmbeddedCairn> {
