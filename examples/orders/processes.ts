@@ -56,7 +56,7 @@ export async function startProcesses(wanted: number): Promise<Processes> {
 
   let output = "";
   const startShop = (): void => {
-    // The condition makes "cairn-client" its sources in this repository, which need no build.
+    // The condition makes "cairn-server" its sources in this repository, which need no build.
     shop = spawn(process.execPath, ["--conditions=cairn-source", shopScript, String(wanted)], {
       env: { ...process.env, PGHOST: host, PGPORT: String(port), PGUSER: user, CAIRN_URL: baseUrl },
       stdio: ["ignore", "pipe", "pipe"],

@@ -1,12 +1,10 @@
 /** A shop: an order is a row and a message, and each step changes the row and moves the message in one transaction. */
 import { setTimeout as sleep } from "node:timers/promises";
-import { Cairn } from "cairn-client";
-import { withPostgres } from "cairn-client/postgres";
+import { openCairn } from "cairn-server";
 import pg from "pg";
 
 const [wanted = 1_000] = process.argv.slice(2).map(Number);
 
-const cairn = new Cairn();
 const pool = new pg.Pool({ max: 30 });
 // Without a listener, a connection that breaks while it is idle ends the process.
 pool.on("error", console.error);
@@ -15,11 +13,10 @@ await pool.query(`
   create table if not exists receipts (order_id int not null references orders);
 `);
 // After a crash, the next round finishes what was left behind. Every 5 s suits an example; the default is 30 s.
-const db = await withPostgres(cairn, pool, { schema: "cairn", recoverEverySeconds: 5 });
-const payments = cairn.queue<{ order: number }>("payments");
-const receipts = cairn.queue<{ order: number }>("receipts");
-const overdue = cairn.queue<{ order: number }>("overdue");
-await Promise.all([payments.create(), receipts.create(), overdue.create()]);
+const { cairn, db } = await openCairn(pool, { service: process.env.CAIRN_URL, recoverEverySeconds: 5 });
+const payments = await cairn.queue<{ order: number }>("payments").declare();
+const receipts = await cairn.queue<{ order: number }>("receipts").declare();
+const overdue = await cairn.queue<{ order: number }>("overdue").declare();
 const options = { concurrency: 10, leaseSeconds: 5 };
 
 // Takes the payment. The message is removed, the payment counted, the timer cancelled and the receipt ordered, all or none.

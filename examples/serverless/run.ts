@@ -45,7 +45,7 @@ async function main(): Promise<void> {
   const moduleOf = (name: string): URL =>
     new URL(`${values.postgres ? "postgres/" : ""}functions/${name}.ts`, import.meta.url);
   const service = await startCairn({ push: Object.fromEntries(queues.map((name) => [name, moduleOf(name)])) });
-  for (const name of queues) await new Cairn({ url: service.url }).queue(name).create();
+  for (const name of queues) await new Cairn({ url: service.url }).queue(name).declare();
 
   const order = functionOf(moduleOf("order"), service.url);
   let placed = 0;

@@ -56,7 +56,7 @@ test("the recovery finishes an order that was placed while Cairn refused its mes
     stack: expect.stringContaining("duplicate key"),
   });
   expect(await rows("select id from cairn.cairn_outbox")).toHaveLength(1);
-  for (const name of queues) await new Cairn({ url: service.url }).queue(name).create();
+  for (const name of queues) await new Cairn({ url: service.url }).queue(name).declare();
   await invoke("recovery", {});
 
   await expect

@@ -25,6 +25,12 @@ test.each([
   ["docs/guides/queues.md", "share a queue", "share Partitions", 'a job user doesn\'t need "Partitions"'],
   ["docs/guides/retries.md", "for seven days", "for a write unit", 'a job user doesn\'t need "write unit"'],
   ["docs/reference/cost.md", "|  3.00 |", "|  4.00 |", "the units and the prices give"],
+  ["README.md", '"payments").declare()', '"payments").ensure()', "this queue drops rejected jobs"],
+  ["docs/guides/timers.md", "cairn declare", "cairn create", "this queue drops rejected jobs"],
+  ["examples/serverless/stack.ts", ", declared: true", "", "this queue drops rejected jobs"],
+  ["examples/orders/shop.ts", "const options", "payments.create({}); const options", "this queue drops rejected jobs"],
+  ["client/src/queues/queue.ts", 'deadLetterQueue: "orders-failed", ', "", "this queue drops rejected jobs"],
+  ["client/src/message.ts", "@example", "@example\n * new Cairn();", "this example should call openCairn"],
 ])("%s: the check names the line where %s becomes %s", (path, right, wrong, mistake) => {
   const line = page(path)
     .split("\n")
@@ -62,9 +68,10 @@ test.each([
 });
 
 test.each([
-  ["8 + 12", "5 + 5", "the reference has no row"],
-  ["between $", "between $1", "by the reference, this section must say"],
-  ["deployment costs $", "deployment costs $1", "by the reference, this section must say"],
+  ["defaults: ", "defaults: 1", `the README must say "Cairn's defaults: `],
+  ["It costs $", "It costs $1", "by the reference, the README must say"],
+  ["between $", "between $1", "by the reference, the README must say"],
+  ["deployment costs $", "deployment costs $1", "by the reference, the README must say"],
 ])("the README's %s must have the reference's figures", (right, wrong, mistake) => {
   const text = page("README.md").replace(right, () => wrong);
 
