@@ -5,6 +5,7 @@ import type { Database } from "./databases/postgres/database.ts";
 import { openParticipant, POSTGRES_OPTIONS, type PostgresOptions } from "./databases/postgres/participant.ts";
 import type { Transaction } from "./databases/postgres/user-transaction.ts";
 import { SqlTransactions } from "./databases/sql/transactions.ts";
+import type { BeginsCohorts } from "./queues/collector.ts";
 import { warnOfUnknownOptions } from "./unknown-options.ts";
 
 export { TransactionAbortedError } from "./coordinator/aborted.ts";
@@ -62,4 +63,4 @@ export const withPostgres = async <Tx = PgClient>(
  * await cairn.queue("payments").declare();
  * await sell(db, "coffee");
  */
-export class Transactions<Tx> extends SqlTransactions<Transaction<Tx>, Tx | Prisma8Transaction> {}
+export class Transactions<Tx> extends SqlTransactions<Transaction<Tx> & BeginsCohorts, Tx | Prisma8Transaction> {}
