@@ -3,10 +3,15 @@
  * while its job runs.
  *
  * @example
- * import { Cairn, type Cohort, type Outgoing } from "cairn-client";
+ * import { openCairn } from "cairn-server";
+ * import type { Cohort, Outgoing } from "cairn-client";
+ * import pg from "pg";
  *
+ * const { cairn } = await openCairn(new pg.Pool());
+ * await cairn.queue("payments").declare();
+ * await cairn.queue("receipts").declare();
  * const pay = (tx: Outgoing, cohort: Cohort) => tx.send("payments", { order: 7 }, { cohort, key: `${cohort.id}:7` });
- * await new Cairn().transaction(async (tx) => pay(tx, await tx.beginCohort("receipts", { day: "Monday" })));
+ * await cairn.transaction(async (tx) => pay(tx, await tx.beginCohort("receipts", { day: "Monday" })));
  */
 export interface Cohort {
   /** Store it to ask for the cohort's progress later. It is also the key of the timer that sends the final job. */
@@ -17,10 +22,14 @@ export interface Cohort {
  * How many jobs of a cohort are in each state.
  *
  * @example
- * import { Cairn, type CohortCounts } from "cairn-client";
+ * import { openCairn } from "cairn-server";
+ * import type { CohortCounts } from "cairn-client";
+ * import pg from "pg";
  *
+ * const { cairn } = await openCairn(new pg.Pool());
  * const summary = ({ done, total }: CohortCounts) => `${done} of ${total} jobs have succeeded`;
- * new Cairn().queue("orders").consume(({ afterCohort }) => console.log(afterCohort && summary(afterCohort)));
+ * const orders = await cairn.queue("orders").declare();
+ * orders.consume(({ afterCohort }) => console.log(afterCohort && summary(afterCohort)));
  */
 export interface CohortCounts {
   /** The id of the cohort. */
