@@ -40,7 +40,9 @@ test(
           // Each question takes an execution, too.
           await sleep(2_000);
           const all = await statistics();
-          expect(all).toMatchObject(queues.map(() => ({ maxDeliveries: 3, stats: { dropped: "0" } })));
+          expect(all).toMatchObject(
+            queues.map(() => ({ maxDeliveries: 3, stats: { dropped: "0", deadLettered: "0" } })),
+          );
           return all.every(({ stats }) => stats.settled === String(ORDERS));
         };
         await rehearsal.until("all orders", isOver, 600_000);
