@@ -38,6 +38,7 @@ import { retries } from "./bugs/retries.ts";
 import { roundRecovery } from "./bugs/round-recovery.ts";
 import { rounds } from "./bugs/rounds.ts";
 import { runningJobs } from "./bugs/running-jobs.ts";
+import { tallies } from "./bugs/tallies.ts";
 import { tenants } from "./bugs/tenants.ts";
 import { timers } from "./bugs/timers.ts";
 import { tokens } from "./bugs/tokens.ts";
@@ -45,6 +46,7 @@ import { tornQueries } from "./bugs/torn-queries.ts";
 import { tour } from "./bugs/tour.ts";
 import { transactions } from "./bugs/transactions.ts";
 import { transport } from "./bugs/transport.ts";
+import { views } from "./bugs/views.ts";
 import { waits } from "./bugs/waits.ts";
 import { copyTree } from "./copy.ts";
 import { Search } from "./search.ts";
@@ -55,6 +57,7 @@ const catchersFile = "test/seeded/catchers.json";
 const allBugs: readonly Bug[] = [
   ...transactions,
   ...tour,
+  ...views,
   ...messages,
   ...retries,
   ...rounds,
@@ -73,6 +76,7 @@ const allBugs: readonly Bug[] = [
   ...outlines,
   ...tornQueries,
   ...timers,
+  ...tallies,
   ...packs,
   ...earlyPacks,
   ...platforms,
