@@ -140,7 +140,7 @@ describe("sending", () => {
     expect(error).toMatchObject({
       code: "not-found",
       status: 404,
-      message: "queue missing does not exist: create it first",
+      message: "queue missing does not exist: declare it first",
     });
   });
 

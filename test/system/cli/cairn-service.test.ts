@@ -313,7 +313,7 @@ describe("sessions", () => {
 describe("wrong arguments exit with 1, say what is wrong, and change nothing", () => {
   it.each<[readonly string[], string]>([
     [["queue"], "missing required argument 'QUEUE'"],
-    [["queue", "no-such-queue"], "queue no-such-queue does not exist: create it first"],
+    [["queue", "no-such-queue"], "queue no-such-queue does not exist: declare it first"],
     [["queue", ".."], '".." is not the name of a queue'],
     [["session", "a/b"], '"a/b" is not the name of a session'],
     [["in-doubt", ".."], '".." is not an xid'],
