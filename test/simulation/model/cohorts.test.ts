@@ -18,6 +18,8 @@ import { type Clock, World } from "./world.ts";
 
 const service = useInProcessService();
 
+const ENDS = [...Object.keys(COUNTED_AS), "moved", "retried"].toSorted();
+
 const round = [
   enqueue,
   enqueue,
@@ -51,9 +53,11 @@ it("the counts of a cohort match the reference broker, however its members end",
   onTestFinished(() => now.mockRestore());
   const processes = [await service.process("one"), await service.process("two")];
   const reached = new Set<string>();
-  for (const choice of eachChoice.filter(removesMessages)) {
-    for (const [beginning, commands] of fc.sample(history, { seed: choice, numRuns: 1, unbiased: true })) {
-      const w = new World(processes, clock, choice);
+  const choices = eachChoice.filter(removesMessages);
+  for (const [seed, choice] of [...choices, ...choices, ...choices].entries()) {
+    if (seed >= choices.length && reached.size === ENDS.length) break;
+    for (const [beginning, commands] of fc.sample(history, { seed, numRuns: 1, unbiased: true })) {
+      const w = new World(processes, clock, seed);
       try {
         await begin(w, { ...beginning, queues: [choice, choice, choice, 0, 0], isCrowded: false, hasCohorts: true });
         await fc.asyncModelRun(() => ({ model: w, real: w }), commands);
@@ -65,5 +69,5 @@ it("the counts of a cohort match the reference broker, however its members end",
     }
   }
 
-  expect([...reached].toSorted()).toEqual([...Object.keys(COUNTED_AS), "moved", "retried"].toSorted());
+  expect([...reached].toSorted()).toEqual(ENDS);
 });
