@@ -5,6 +5,7 @@ import { cancelKey } from "../../../support/steps/running.ts";
 import { timersOn } from "../../../support/steps/timers.ts";
 import {
   accept,
+  acquire,
   attach,
   call,
   commit,
@@ -40,6 +41,7 @@ import {
 } from "../scenes.ts";
 import { P, P0, P1, X, Y } from "../state.ts";
 import { atLevel } from "./packs.ts";
+import { fire as look } from "./timers.ts";
 
 const member = { cohort: COHORT };
 const timer = { afterCohort: COHORT, message: { body: "report" } };
@@ -49,9 +51,13 @@ const count = call("GET /cohorts", async (c) => {
   const answer = await c.call("GET", `/cohorts?id=${COHORT}`);
   return answer.problem === undefined ? JSON.stringify(answer.body) : answer;
 });
+/** A count may show too many members as pending. But it must not take a failure or a move for a success. */
+const countIfEnded = call("GET /cohorts", async (_, stage) => {
+  const reply = await count.run(stage);
+  return /"pending":[1-9]/.test(String(reply)) ? "running" : reply;
+});
 const cancel = call("DELETE /queues/{queue}/keys", (c, { headers }) => cancelKey(c, "q", `${COHORT}:k`, headers));
-/** Both jobs fold tallies. Only the first sends the final job. */
-const look = job("schedule/wake");
+/** It folds tallies as a look does, but sends no final job. */
 const sweep = job("schedule/recovery");
 const daysPass = [wait(9 * 86_400), doing(({ table, scheduler }) => table.deleteExpired(scheduler.nowMs))];
 
@@ -66,6 +72,8 @@ const cohort = (batches: readonly number[], settings?: QueueSettings, fields?: P
 ];
 const running = [cohort([1], dead), leased("q")];
 const ended = [cohort([1, 2], dead), leased("q"), reject, consumed("q", 2)];
+/** Without snapshots, only the second look that finds the end sends the final job. */
+const foundEnded = [ended, look, wait(11)];
 const halfEnded = [cohort([1, 1], dead), consumed("q"), leased("q")];
 
 const few = messages(2, member);
@@ -113,8 +121,8 @@ const largeEnds = (...allowed: readonly (Ends | null)[]): Options => ({ ...ends(
 const reopens = (...allowed: readonly Ends[]): Options => ({ audit: { observe: finalJob(...allowed).observe } });
 
 export const ofCohorts: readonly Scenario[] = [
-  faults("of a cohort", halfEnded, count, ends({ done: 2 })),
-  faults("to a cohort", cohort([1]), keyed(enqueue("b", few)), ends({ done: 1 }, { done: 3 }, { done: 5 })),
+  faults("of a cohort", halfEnded, countIfEnded, ends({ done: 2 })),
+  faults("to a cohort", cohort([1]), keyed(enqueue("b", few)), ends({ done: 1 }, { done: 3 })),
   faults(
     "that evicts from a cohort",
     cohort([2], { maxMessages: 2, overflow: "ring" }),
@@ -137,12 +145,29 @@ export const ofCohorts: readonly Scenario[] = [
   faults("of a member that sends to its cohort", running, onePhase(X, sendsFew), ends({ done: 1 }, { done: 3 })),
   faults("of sends to a cohort", onlyPrepared, rollback(), ends({ done: 1 })),
   faults("of a cohort's blocks", [onlyInBlocks, interrupted(commit(), 1)], recovery, largeEnds({ done: 100 })),
-  faults("with a cohort that has ended", ended, look, largeEnds({ done: 2, failed: 1 })),
-  faults("with a cohort that a branch sends to", onlyPrepared, look, largeEnds({ done: 1 })),
+  faults("with a cohort that has ended", ended, job("schedule/wake"), largeEnds({ done: 2, failed: 1 })),
+  faults("with the final job of a cohort", foundEnded, job("schedule/wake"), largeEnds({ done: 2, failed: 1 })),
+  faults("with a cohort that a branch sends to", onlyPrepared, job("schedule/wake"), largeEnds({ done: 1 })),
   faults("with a cohort's tallies", halfEnded, sweep, largeEnds({ done: 2 })),
 
   overlaps("cohort: look / the last member fails", running, look, reject, ends({ failed: 1 })),
-  overlaps("cohort: look / look", ended, look, look, ends({ done: 2, failed: 1 })),
+  // The first folder sees only the first tally, and the other one takes only the second.
+  overlaps(
+    "cohort: sweep / another folder takes another tally",
+    running,
+    sweep,
+    [enqueue("b", few), consumed("b", 2), sweep, accept],
+    largeEnds({ done: 3 }),
+  ),
+  overlaps("cohort: second look / second look", foundEnded, look, look, ends({ done: 2, failed: 1 })),
+  overlaps(
+    "cohort: second look / a retried member sends members",
+    [foundEnded, redrive("d"), acquire("q")],
+    look,
+    onePhase(X, sendsFew),
+    ends({ done: 5 }),
+  ),
+  overlaps("cohort: look / look", ended, look, look, largeEnds({ done: 2, failed: 1 })),
   overlaps(
     "cohort: look / another folder, and the last member ends",
     halfEnded,
@@ -164,23 +189,23 @@ export const ofCohorts: readonly Scenario[] = [
     onlyPrepared,
     look,
     [commit(), consumed("b", 2), sweep],
-    ends({ done: 3 }),
+    largeEnds({ done: 3 }),
   ),
   overlaps(
     "cohort: look / a branch follows a branch",
     onlyPrepared,
     look,
     [commit(), prepare(Y, sendsFew), consumed("b", 2), sweep, commit(Y)],
-    ends({ done: 5 }),
+    largeEnds({ done: 5 }),
   ),
-  overlaps("cohort: look / commit of blocks", onlyInBlocks, look, commit(), ends({ done: 100 })),
-  overlaps("cohort: look / a member's large commit", betweenSteps, look, commit(), ends({ done: 3 })),
+  overlaps("cohort: look / commit of blocks", onlyInBlocks, look, commit(), largeEnds({ done: 100 })),
+  overlaps("cohort: look / a member's large commit", betweenSteps, look, commit(), largeEnds({ done: 3 })),
   overlaps(
     "cohort: look / its large first commit",
     [empty, prepare(X, beginsLarge), due],
     look,
     commit(),
-    ends({ done: 55 }),
+    largeEnds({ done: 55 }),
   ),
   overlaps("cohort: look / the parts of a pack end", packed, look, [commit(P0), rollback(P1)], ends({ done: 2 })),
   overlaps("cohort: look / a move", cohort([1]), look, redrive("q", "b"), ends({ done: 1 })),
@@ -199,5 +224,7 @@ export const ofCohorts: readonly Scenario[] = [
     sweep,
     ends({ failed: 1 }),
   ),
+  overlaps("cohort: count / the last member fails", running, countIfEnded, reject, ends({ failed: 1 })),
+  overlaps("cohort: count / a move", cohort([1]), countIfEnded, redrive("q", "b"), ends({ done: 1 })),
   overlaps("cohort: count / a fold", halfEnded, count, sweep, ends({ done: 2 })),
 ];
