@@ -43,7 +43,7 @@ it("the filter is refused where it can't apply, or has no id", async () => {
 
 it("a service of version 0.7 refuses the filter, and purges nothing", async () => {
   const service = await startService({ root: useRelease("14567f25") });
-  onTestFinished(() => service.stop());
+  onTestFinished(async () => void (await service.stop()));
   const rows = await new Cairn({ url: service.baseUrl }).queue("rows").declare();
   await rows.send(1);
   const where = { cohort: "june" };
