@@ -431,6 +431,26 @@ describe("a member", () => {
   );
 });
 
+it("a transaction is warned if it sends jobs, but none to the cohort that it has begun", async () => {
+  const { rows, dead } = await newImport();
+  const warnings = watchWarnings();
+  const beginAndSend = (optionsOf: (cohort: Cohort) => readonly SendOptions[]) =>
+    withOutbox(async (tx) => {
+      for (const options of optionsOf(await tx.beginCohort(dead, "report"))) await tx.send(rows, "x", options);
+    });
+  await beginAndSend(() => []);
+  await beginAndSend((cohort) => [{}, { cohort }]);
+  await beginAndSend(() => [{ cohort: undefined }]);
+  expect(warnings.codes()).toEqual([]);
+  await beginAndSend(() => [{}]);
+  expect(warnings.codes()).toEqual(["CAIRN_OUTSIDE_COHORT"]);
+});
+
+it("a purge with a bare filter is pointed to where", async () => {
+  const { rows } = await newImport();
+  await expect(rows.purge({ cohort: "7" } as never)).rejects.toThrow("purge({ where: { cohort: id } })");
+});
+
 it("an id is no handle for the compiler, and programs without cohorts still compile", () => {
   expectTypeOf<{ cohort: string }>().not.toExtend<SendOptions>();
   expectTypeOf<keyof Outgoing>().toEqualTypeOf<"send" | "publish" | "accept" | "schedule" | "cancel">();

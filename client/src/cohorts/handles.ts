@@ -14,6 +14,7 @@ import { inspect } from "node:util";
 import type { MessageInput } from "../api.ts";
 import { wrongOption } from "../errors.ts";
 import { isShortText } from "../sending/limits.ts";
+import { warnOnce } from "../warn.ts";
 import type { Cohort } from "./types.ts";
 
 type Fields = Pick<MessageInput, "key" | "deduplicationId" | "deliveryMode"> & { readonly cohort?: Cohort | undefined };
@@ -68,6 +69,13 @@ export const groupRefused = (where: string, wayOut: string): Error =>
   wrongOption(
     "group",
     `a job of a cohort can't have a group ${where}, because it skips the outbox, and could overtake the group's rows there: ${wayOut}`,
+  );
+
+export const warnOfUnusedHandle = (): void =>
+  warnOnce(
+    "CAIRN_OUTSIDE_COHORT",
+    "a transaction has begun a cohort, and has sent its jobs without it, so the final job comes at once: " +
+      "pass { cohort } as the options of each send, or { cohort: undefined } if you mean that",
   );
 
 export const checkCohortId = (taker: string, id: unknown): string => {

@@ -66,6 +66,7 @@ describe("docs/openapi.json", () => {
       "GET /queues/{queue}/keys key",
       "GET /queues/{queue}/outcomes key",
       "DELETE /queues/{queue}/keys key",
+      "GET /cohorts id",
       "DELETE /exchanges/{exchange}/bindings queue",
     ]);
   });
