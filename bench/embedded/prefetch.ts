@@ -16,8 +16,8 @@ interface Row {
   readonly leastRatio?: number;
   /** Returns jobs a second. */
   measure(application: Application, way: Way, jobs: number): Promise<number>;
-  /** By default, a run has as many jobs as take `RUN_SECONDS`. */
-  readonly jobs?: number;
+  /** The size of a run, given the rate of the run before it. */
+  jobsAt(rate: number): number;
 }
 
 const SINGLE: Way = { way: "pg-boss" };
@@ -25,7 +25,8 @@ const BATCHES: readonly Way[] = [5, 25, 100].map((batchSize) => ({ way: "pg-boss
 const DEFAULTS: Way = { way: "Cairn" };
 const OPTIONS: Way = { way: "Cairn", outbox: true, prefetch: true };
 
-const RUN_SECONDS = 3;
+/** Each run opens new clients, whose connections must warm up. Several processes have more of them, so their runs are longer. */
+const RUN_SECONDS = { oneProcess: 3, several: 8 };
 /** A trial warms a way up, and finds its rate roughly. */
 const TRIAL_JOBS = 300;
 /** For each process, before the first row. V8 needs them to optimize the code that runs once for each round. */
@@ -93,7 +94,7 @@ const compare = async (
   const entrants = [SINGLE, best, DEFAULTS, OPTIONS].map((way) => ({ way, rates: [] as number[] }));
   for (const round of upTo(rounds)) {
     for (const { way, rates } of round % 2 ? entrants.toReversed() : entrants) {
-      const rate = await row.measure(application, way, row.jobs ?? Math.ceil(lastRateOf(way) * RUN_SECONDS));
+      const rate = await row.measure(application, way, row.jobsAt(lastRateOf(way)));
       lastRates.set(way, rate);
       rates.push(rate);
     }
@@ -113,6 +114,7 @@ const orderRows = (name: string, shape: Omit<Load, "isBacklog" | "orders">, leas
   [true, false].map((isBacklog) => ({
     name: `${name}; ${isBacklog ? "backlog" : "side by side"}`,
     leastRatio,
+    jobsAt: (rate) => Math.ceil(rate * RUN_SECONDS[shape.handlers.length > 1 ? "several" : "oneProcess"]),
     measure: async (application, { way, ...options }, orders) =>
       (await rateOf(application, way, { ...shape, ...options, orders, isBacklog })).value,
   }));
@@ -125,5 +127,5 @@ const rows: readonly Row[] = [
   ...orderRows("plain; 4; 8 + 12", { ...inProcesses(4), ...busy }, 1.2),
   ...orderRows("keys; 1; 8 + 12", { ...inProcesses(1), ...busy, hasKeys: true }, 1),
   ...orderRows("keys; 4; 8 + 12", { ...inProcesses(4), ...busy, hasKeys: true }, 0.7),
-  { name: "an import of 5,000 rows", jobs: 5_000, measure: importRateOf },
+  { name: "an import of 5,000 rows", jobsAt: () => 5_000, measure: importRateOf },
 ];
