@@ -1,7 +1,7 @@
 /**
  * `queue.cancel` and `tx.cancel` cancel timers, but users also call them for a delayed job, which then runs. Finding that out costs a
  * call, and a program that makes the mistake usually makes it each time. So only the first cancels of a queue are checked. A check
- * has one short attempt, and never fails the cancel: the caller may lack the right to read, or the service may be too old.
+ * has one short attempt, and never fails the cancel, because the service may be too old for it.
  */
 import type { KeyedMessages } from "../api.ts";
 import { ifExists, isUnavailable } from "../errors.ts";
@@ -27,6 +27,8 @@ export const checkCancels = async (connection: Connection, { timers = [], accept
 
 /** Warns if the key names a job that has not ended, and no timer. */
 export const checkCancel = async (connection: Connection, queue: string, key: string): Promise<void> => {
+  // A sender needs no right to read, and a refused call would alarm its operator.
+  if (connection.mayLackRights) return;
   const byQueue = checksLeft.get(connection) ?? new Map<string, number>();
   const left = byQueue.get(queue) ?? CHECKS_PER_QUEUE;
   if (left === 0) return;

@@ -32,7 +32,7 @@ const RECORDS = "cairn_service.records";
 const END_LEASES = "UPDATE cairn_service.commands SET visible_at = now()";
 
 test("the guide names the number of connections", ({ expect }) => {
-  expect(page("docs/operations/postgresql.md")).toContain("Keep seven connections");
+  expect(page("docs/operations/postgresql.md")).toContain("plan seven connections");
 });
 
 test.concurrent.for([
