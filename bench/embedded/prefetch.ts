@@ -25,8 +25,8 @@ const BATCHES: readonly Way[] = [5, 25, 100].map((batchSize) => ({ way: "pg-boss
 const DEFAULTS: Way = { way: "Cairn" };
 const OPTIONS: Way = { way: "Cairn", outbox: true, prefetch: true };
 
-/** Each run opens new clients, whose connections must warm up. Several processes have more of them, so their runs are longer. */
-const RUN_SECONDS = { oneProcess: 3, several: 8 };
+/** Each run opens new clients, whose connections must warm up. Concurrent transactions use more of them, so their runs are longer. */
+const RUN_SECONDS = { alone: 3, concurrent: 8 };
 /** A trial warms a way up, and finds its rate roughly. */
 const TRIAL_JOBS = 300;
 /** For each process, before the first row. V8 needs them to optimize the code that runs once for each round. */
@@ -114,7 +114,7 @@ const orderRows = (name: string, shape: Omit<Load, "isBacklog" | "orders">, leas
   [true, false].map((isBacklog) => ({
     name: `${name}; ${isBacklog ? "backlog" : "side by side"}`,
     leastRatio,
-    jobsAt: (rate) => Math.ceil(rate * RUN_SECONDS[shape.handlers.length > 1 ? "several" : "oneProcess"]),
+    jobsAt: (rate) => Math.ceil(rate * RUN_SECONDS[shape.atOnce > 1 ? "concurrent" : "alone"]),
     measure: async (application, { way, ...options }, orders) =>
       (await rateOf(application, way, { ...shape, ...options, orders, isBacklog })).value,
   }));
