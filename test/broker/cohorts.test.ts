@@ -143,7 +143,7 @@ describe("a fold leaves a tally", () => {
 });
 
 describe("a count", () => {
-  it("doesn't take a member for done that fails or is sent meanwhile", async () => {
+  it("doesn't take a member for done that fails or is sent during the count", async () => {
     const t = await newCohort(service);
     await t.send(1);
     const store = storeWith((real) => ({

@@ -87,7 +87,7 @@ BEGIN
     parts := array_append(parts, substr(payload, consumed + 2, size));
     consumed := consumed + 1 + size;
   END LOOP;
-  IF consumed > length(payload) OR cardinality(parts) % 2 = 1 THEN RAISE 'the payload is cut off'; END IF;
+  IF consumed > length(payload) OR cardinality(parts) % 2 = 1 THEN RAISE 'the payload is truncated'; END IF;
   RETURN parts;
 END $body$;
 
