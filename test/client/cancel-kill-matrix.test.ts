@@ -5,9 +5,10 @@
  */
 import { expect, it } from "vitest";
 import { withDynamo } from "../../client/src/dynamodb.ts";
-import { sampleOf } from "../support/suite/size.ts";
+import { isFull, sampleOf } from "../support/suite/size.ts";
+import { PARTS } from "./crowd.ts";
 import { useDynamo } from "./dynamo.ts";
-import { faults, scenariosOf, useKills } from "./kills.ts";
+import { faults, roundsOf, scenariosOf, useKills } from "./kills.ts";
 import { type Database, run as runKind, type Work } from "./kinds.ts";
 import { handOver, type Shop } from "./shop.ts";
 import { byDialect, isPostgres } from "./sql/database.ts";
@@ -121,3 +122,57 @@ it("a cancelled job leaves nothing, and any other commits once, if the process, 
     expect(endings, kind).toEqual(expect.arrayContaining(["cancelled", "too-late", "too-late, and rolled back"]));
   }
 });
+
+if (isFull && isPostgres)
+  it("the same holds for a prefetched job, and the other jobs of its round commit once", async () => {
+    // The test above has left the service's clock ahead.
+    await service.restart();
+    const shop = await newShop();
+    const { cairn } = shop;
+    const store = roundsOf(shop);
+    const struck = faults.flatMap((fault) => scenariosOf(store, "round", fault));
+    const races = MOMENTS.flatMap((cancel) =>
+      struck
+        .filter(({ killedAfter }) => killedAfter === undefined)
+        .map(
+          (one): Scenario => ({
+            ...one,
+            item: `${one.item}-${cancel.replace(" the ", "-")}`,
+            race: { method: "consume", cancel },
+          }),
+        ),
+    );
+    const answers = new Map<Scenario, string>();
+    for (const waiting = [...races]; waiting.length > 0; ) {
+      const some = waiting.splice(0, 40);
+      for (const { item } of some) for (const name of [item, `${item}-out`]) await cairn.queue(name).create();
+      const reached = await run(shop, store, some);
+      await Promise.all(
+        some.map(async (one, at) =>
+          answers.set(one, reached[at]?.cancelAnswer ?? (await cairn.queue(one.item).cancelJob("job"))),
+        ),
+      );
+    }
+
+    await Promise.all([shop.waitForLocks(), service.restart(anHourAhead)]);
+    await store.recover(races);
+    expect((await shop.call("GET", "/dtx")).branches, "in doubt after the recovery").toEqual([]);
+    const db = await shop.open();
+    const returned = new Set<Scenario>();
+    for (const waiting = [...races]; waiting.length > 0; )
+      await Promise.all(waiting.splice(0, 10).map(async (one) => (await finish(shop, db, one)) && returned.add(one)));
+
+    const rows = await shop.items();
+    for (const [one, answer] of answers) {
+      const committed = PARTS.filter((_, at) => answer !== "cancelled" || at !== 1).map(
+        (part) => `${one.item}/${part}`,
+      );
+      const found = {
+        rows: rows.filter((row) => String(row).startsWith(`${one.item}/`)).sort(),
+        sent: (await shop.bodiesOn(`${one.item}-out`)).sort(),
+      };
+      expect.soft(found, `${one.item}: ${answer}`).toEqual({ rows: committed, sent: committed });
+    }
+    const endings = races.map((one) => `${answers.get(one)}${returned.has(one) ? ", and rolled back" : ""}`);
+    expect(endings).toEqual(expect.arrayContaining(["cancelled", "too-late", "too-late, and rolled back"]));
+  });

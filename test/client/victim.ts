@@ -32,7 +32,7 @@ export interface Scenario {
   readonly fault: "killed before" | "killed after" | "answer lost" | "service killed" | "connection killed" | "refused";
   /** Killed after this step as well. */
   readonly killedAfter?: number;
-  /** The first message of the backlog has the key `job`, and another client cancels it. The steps begin at the prepare. */
+  /** The first message of a backlog, or the second of a round, has the key `job`. Another client cancels it. The steps begin at the prepare. */
   readonly race?: Race;
 }
 
@@ -85,8 +85,8 @@ class Victim {
 
   async run(): Promise<void> {
     const { does, race } = this.#scenario;
-    if (race !== undefined) await this.#inRace(race);
-    else if (does === "round") await this.#inRound();
+    if (does === "round") await this.#inRound();
+    else if (race !== undefined) await this.#inRace(race);
     else if (does === "long") await this.#asLongJob();
     else await (does === "pack" ? this.#inPack() : does === "backlog" ? this.#withBacklog() : this.#alone());
     await this.#die();
@@ -163,12 +163,13 @@ class Victim {
 
   /** The consumer gets empty jobs until it leases ahead, and then those of the round. It stops when it asks for more. */
   async #inRound(): Promise<void> {
-    const { item } = this.#scenario;
+    const { item, race } = this.#scenario;
     const source = this.#cairn.queue<string>(item);
+    const jobs = PARTS.map((part, at) => ({ body: `${item}/${part}`, ...(race && at === 1 && { key: "job" }) }));
     const over = Promise.withResolvers<void>();
     this.#beforeAcquire = async (isAhead) => {
       if (this.#round !== undefined) return over.resolve();
-      return source.sendAll(isAhead ? PARTS.map((part) => ({ body: `${item}/${part}` })) : [{ body: "" }]);
+      return source.sendAll(isAhead ? jobs : [{ body: "" }]);
     };
     const handle = async ({ body }: Message<string>, tx: Transaction<unknown>): Promise<void> => {
       if (body === "") return;
@@ -188,6 +189,7 @@ class Victim {
     if (this.#round === undefined && roundIn(url, body)) {
       this.#round = url.split("/").at(-2)?.slice(0, -1);
       this.steps = 0;
+      return this.#prepareInRace(url, send);
     }
     return this.#round !== undefined && (url + body).includes(this.#round) ? this.step(url, send) : send();
   }
@@ -203,10 +205,14 @@ class Victim {
   /** A call of the service. */
   call<T>(url: string, body: string, send: () => Promise<T>): Promise<T> {
     if (this.#scenario.does === "round") return this.#callInRound(url, body, send);
-    const moment = this.#scenario.race?.cancel;
     if (this.trace.length > 0 && url.endsWith("/prepare")) this.trace.push("prepare");
-    if (moment === undefined || !url.endsWith("/prepare")) return this.step(url, send);
+    if (this.#scenario.race === undefined || !url.endsWith("/prepare")) return this.step(url, send);
     this.steps = Math.max(this.steps, 0);
+    return this.#prepareInRace(url, send);
+  }
+
+  #prepareInRace<T>(url: string, send: () => Promise<T>): Promise<T> {
+    const moment = this.#scenario.race?.cancel;
     return this.step(url, async () => {
       if (moment === "before the prepare") await this.#cancel();
       if (moment === "during the prepare") void this.#cancel();
