@@ -42,7 +42,7 @@ describe.each(["postgres", ...flavours.slice(0, 1)] as const)("on %s", (kind) =>
     const relay = () => startRelay({ ...env, CAIRN_URL: gate.url }, "--schema", "cairn", "--recover-seconds", "1");
     const column = async (text: string) => (await database.query(text)).map((row) => String(Object.values(row)[0]));
     const orders = new Cairn({ url: service.baseUrl }).queue("orders");
-    await orders.create();
+    await orders.declare();
     expect(await shop("setup").ended).toBe(0);
 
     // The relay dies before the database's commit, after it, and after the branch's.
