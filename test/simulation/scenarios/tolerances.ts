@@ -122,6 +122,11 @@ export const overtaken: Tolerance = inAnyOrder(
   "a slow enqueue may have the earlier position, and still waits for its group",
 );
 
+export const storedDuringSearch: Tolerance = seenAs(
+  "an acquire whose second look finds m01 holds the later message of its group back, and the next acquire takes m01",
+  (outcome) => textOf(outcome).replace('"200","200 m01 (delivery 1)"', '"200 m01 (delivery 1)","200"'),
+);
+
 export const shared: Tolerance = {
   because: "concurrent acquires may share the messages: each goes to one of them, in order, and none is left",
   allows(outcome, references) {

@@ -24,7 +24,7 @@ import type { Tolerance } from "../judge.ts";
 import { type Act, type Acts, faults, type Options, orders, type Scenario } from "../scenario.ts";
 import { branch, branchAlone, consumed, dead, having, large, leased, messages, queue, sharedList } from "../scenes.ts";
 import { Y } from "../state.ts";
-import { byMessage, foundLater, overtaken, shared } from "../tolerances.ts";
+import { byMessage, foundLater, overtaken, shared, storedDuringSearch } from "../tolerances.ts";
 
 const each = (how: string, given: Acts, request: Act): Scenario =>
   faults(how, given, request, { tolerates: [byMessage] });
@@ -205,7 +205,7 @@ const crowds: readonly Scenario[] = [
     "enqueue / enqueue and acquire, of one group",
     queue("q"),
     [enqueue("q", messages(1, g)), [enqueue("q", messages(1, g, "n")), acquire("q"), acquire("q")]],
-    { tolerates: [overtaken] },
+    { tolerates: [overtaken, storedDuringSearch] },
   ),
   orders(
     "rollback / acquire, of a group with a shared list",
