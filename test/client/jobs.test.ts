@@ -1,8 +1,9 @@
 // tags: nightly on-embedded
 /** One view of a job: `job`, `jobs`, `retryJob`, `retryJobs`, `counts().failed` and `cairn.queues()`. */
-import { expect, it, vi } from "vitest";
+import { expect, it, onTestFinished, vi } from "vitest";
 import { z } from "zod";
-import { type Delivery, type Queue, reportProgress, type SendOptions } from "../../client/src/index.ts";
+import { Cairn, type Delivery, type Queue, reportProgress, type SendOptions } from "../../client/src/index.ts";
+import { startCairn } from "../../local/index.ts";
 import { intercept, useShops } from "./shop.ts";
 
 const newPlainShop = useShops();
@@ -379,3 +380,17 @@ it.each(["jobs", "messages"])("a loop over %s doesn't meet a job again that it h
   }
   expect(listed).toBe(501);
 });
+
+it.each(["jobs", "messages"] as const)(
+  "%s lists what was sent while the service's clock was ahead",
+  async (listing) => {
+    const service = await startCairn();
+    onTestFinished(() => service.stop());
+    const queue = await new Cairn({ url: service.url }).queue("ahead").declare();
+    const { now } = Date;
+    const clock = vi.spyOn(Date, "now").mockImplementation(() => now() + 3_600_000);
+    await queue.sendAll(Array.from({ length: 501 }, (_, body) => ({ body }))).finally(() => clock.mockRestore());
+
+    expect(await Array.fromAsync<unknown>(queue[listing]())).toHaveLength(501);
+  },
+);

@@ -60,7 +60,7 @@ it("resolves only when all are on the queue, even if the service's first call ru
   });
   await queue.sendAll(numbered(600, (i) => ({ group: `g${i % 7}` })));
 
-  expect(await Array.fromAsync(queue.messages())).toHaveLength(600);
+  expect(await queue.stats()).toMatchObject({ available: 600 });
 });
 
 it("sends as many as a transaction, whose sequences don't fit into the answer", async () => {
