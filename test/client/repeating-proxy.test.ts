@@ -17,7 +17,7 @@ async function start() {
   return { shop, proxy, cairn, queue: cairn.queue(shop.name), exchange: cairn.exchange(shop.name) };
 }
 
-/** The routes that only the command, a recovery or another program calls. Any of them may become a call of the client. */
+/** The remaining routes. Most are called only by the command, a recovery or another program, but may become calls of the client. */
 const otherRows: Record<string, Row> = {
   "the routes that only read": async ({ cairn, shop }) => {
     const { name } = shop;
@@ -33,6 +33,10 @@ const otherRows: Record<string, Row> = {
       () => Promise.all(paths.map((path) => cairn.connection.call("GET", path))),
       async () => expect(await shop.queue.stats()).toMatchObject({ available: 1, leased: 0 }),
     ];
+  },
+  "the counts of a cohort": async ({ cairn, shop }) => {
+    await shop.call("POST", `/queues/${shop.name}/messages`, { messages: [{ body: "1", cohort: shop.name }] });
+    return [() => cairn.cohort(shop.name), (counts) => expect(counts).toMatchObject({ pending: 1 })];
   },
   "a branch's timeout, and the end of its session": async ({ cairn: { connection }, shop }) => {
     const [session, branch] = [`/sessions/${shop.name}`, `/dtx/1.${shop.name.slice(1)}.`];
