@@ -3,7 +3,7 @@
 import { describe, expect, it, vi } from "vitest";
 import { roundClock } from "../../client/src/consuming/round-clock.ts";
 import { wait } from "../support/poll.ts";
-import { isPack, meetingOf } from "./crowd.ts";
+import { isPack, meetingOf, partsOf } from "./crowd.ts";
 import { asksAhead, JOBS, numbered, preparesRound, startRounds, stopRoundClock, watchRounds } from "./rounds.ts";
 import { down, type Shop, useShops } from "./shop.ts";
 import { watchWarnings } from "./warnings.ts";
@@ -231,6 +231,19 @@ describe("unstarted jobs return uncounted", () => {
     // The running job has not trusted its part.
     expect(run.calls.slice(length).filter(({ path }) => path.endsWith("/prepare"))).toHaveLength(1);
     await shop.queue.change({ paused: false });
+    await run.expectDone();
+    run.expectFirstAttempts();
+  });
+
+  it("even if a recovery has given them leases that count", async () => {
+    const shop = await newShop();
+    const run = await startRounds(shop, { holdAt: "0" });
+    const [, ...waiting] = partsOf(run.calls.find(preparesRound)?.path.split("/")[2] ?? "");
+    for (const xid of waiting) await shop.call("POST", `/dtx/${xid}/rollback`);
+    await expectStats(shop, { leased: 4, held: 1 });
+    run.clock.advance(1_000);
+    await expectStats(shop, { leased: 1, held: 0, available: 4 });
+    run.resume();
     await run.expectDone();
     run.expectFirstAttempts();
   });
