@@ -140,8 +140,10 @@ it.for(Object.entries(table).map(([end, row], turn) => [end, row, turn] as const
       expect(events).toEqual([]);
     } else if (!bench.isPushed) await expect.poll(() => events).toContain("z starts");
     if (row.keepsLease) expect(await queue.find("a")).toMatchObject({ state: "running" });
-    else if (row.fate === "dead letter") await expect.poll(() => bench.messagesOn("dead")).toHaveLength(1);
-    else await expect.poll(() => events).toContain("a starts");
+    else if (row.fate === "dead letter") {
+      // After each excused timeout, the dispatcher backs off, for a minute and a half in all.
+      await expect.poll(() => bench.messagesOn("dead"), { timeout: 180_000 }).toHaveLength(1);
+    } else await expect.poll(() => events).toContain("a starts");
 
     gate.resolve();
     const dead = row.fate === "dead letter" ? "a" : end === "lost lease of a sibling" ? "s" : "";
