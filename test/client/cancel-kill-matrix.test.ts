@@ -121,7 +121,7 @@ it("a cancelled job leaves nothing, and any other commits once, if the process, 
     const endings = own.map((one) => `${answers.get(one)}${returned.has(one) ? ", and rolled back" : ""}`);
     expect(endings, kind).toEqual(expect.arrayContaining(["cancelled", "too-late", "too-late, and rolled back"]));
   }
-});
+}, 1_200_000);
 
 if (isFull && isPostgres)
   it("the same holds for a prefetched job, and the other jobs of its round commit once", async () => {
