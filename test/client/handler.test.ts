@@ -3,6 +3,7 @@ import { expect, it, vi } from "vitest";
 import { z } from "zod";
 import type { Delivery } from "../../client/src/api.ts";
 import { Cairn, Reject } from "../../client/src/index.ts";
+import { unlessAborted } from "../../client/src/waiting.ts";
 import { lateAnswer } from "./events.ts";
 import { aMinuteLater, down, insert, intercept, never, type Shop, useShops } from "./shop.ts";
 import { driver, isPostgres } from "./sql/database.ts";
@@ -87,6 +88,26 @@ it("answers before the function times out, and doesn't count the deliveries that
 
   expect([await shop.items(), await countsOn(shop)]).toEqual([[], ["c1"]]);
   expect(shop.errors[0]).toContain("about to time out");
+});
+
+it("names the function's timeout, and no stop, if that interrupts a call to Cairn", async () => {
+  const shop = await newShop();
+  await shop.queue.sendAll([..."ab"].map((body) => ({ body })));
+  const handler = (await shop.open()).handler(never);
+  const event = await eventOf(shop);
+  const call = shop.cairn.connection.call.bind(shop.cairn.connection);
+  using _ = vi
+    .spyOn(shop.cairn.connection, "call")
+    .mockImplementation((method, path, options) =>
+      path === "/deliveries/release"
+        ? unlessAborted(options?.signal, new Promise(() => {}))
+        : call(method, path, options),
+    );
+
+  await handler(event, { getRemainingTimeInMillis: () => 700 });
+
+  await expect.poll(() => shop.errors.join()).toContain("the function ran out of time before the service answered");
+  expect(shop.errors.join()).not.toContain("stopped");
 });
 
 it("doesn't count deliveries while the database is down", async () => {
