@@ -154,6 +154,17 @@ describe("the last step", () => {
     expect([log, await items()]).toEqual([["work", ...Array(4).fill("step")], state === "done" ? ["a"] : []]);
   });
 
+  postgresOnly.it("runs again if the database fails between a conflict and the next attempt", async () => {
+    const { start, outcome, log, connections } = await withJob();
+    start((_, runs) => {
+      if (runs > 1) return;
+      const reset = Object.assign(new Error("read ECONNRESET"), { code: "ECONNRESET" });
+      vi.spyOn(connections, "connect").mockRejectedValueOnce(reset as never);
+      throw conflict();
+    });
+    expect([(await outcome()).state, log]).toEqual(["done", ["work", "step", "step"]]);
+  });
+
   it.for([new Error("no milk"), new Reject("no milk")])("doesn't run again after its own error: %o", async (error) => {
     const { start, outcome, log, items, errors } = await withJob();
     start(() => Promise.reject(error));

@@ -70,9 +70,13 @@ export const beforeTransaction =
         if (why === "idle timeout") onLost(why, error);
         else isLost = true;
       };
+      // If the next BEGIN fails, the step has no part in that.
+      const onRetry = (): void => {
+        running = undefined;
+      };
       try {
         signal.throwIfAborted();
-        return await database.run(work, { ...plan, onLost: noteLoss });
+        return await database.run(work, { ...plan, onLost: noteLoss, onRetry });
       } catch (error) {
         if (signal.aborted || endedLeases.has(message) || error instanceof CairnError) throw error;
         if (!(await isOutage(error, running !== undefined, isLost))) throw error;

@@ -69,6 +69,7 @@ export const runAttempts = async <R>(
       // A rollback in Cairn returns accepted messages to their queues: only a new delivery can accept them.
       const hasReturned = done?.work.accepted.some((message) => endedLeases.has(message));
       if (!(left > 0) || !(isConflict(error) || error instanceof TransactionAbortedError) || hasReturned) throw error;
+      plan.onRetry?.();
     }
   }
 };
