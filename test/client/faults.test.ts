@@ -275,8 +275,17 @@ together.each([
   }),
 );
 
+/** The first report may be about the cleanup after an earlier job. A refusal that ends before the probe counts as the job's own. */
+const readOnlyTable: Fault = async (bench) => {
+  const end = await ofTable(refusal("AccessDeniedException"))(bench);
+  return async () => {
+    await expect.poll(() => bench.errors.join(), patiently).toContain("does not say whether");
+    end();
+  };
+};
+
 it("the database is read-only", () =>
-  strikeDatabases(forEachInTurn, 0, ({ shop }) => shop.refuseWrites(), ofTable(refusal("AccessDeniedException"))));
+  strikeDatabases(forEachInTurn, 0, ({ shop }) => shop.refuseWrites(), readOnlyTable));
 
 it("the SQL database is read-only before a handler begins, and the consumer waits for a write", () =>
   forEachInTurn(some(allSqlKinds, 1), {}, async (bench) => {

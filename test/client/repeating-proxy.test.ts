@@ -25,7 +25,7 @@ const otherRows: Record<string, Row> = {
     await shop.cairn.exchange(name).create();
     await shop.call("PUT", `/sessions/${name}`, {});
     const paths = [
-      ...["/health", "/queues?limit=1", "/sessions", `/sessions/${name}/completions`],
+      ...["/health", "/queues?limit=1", "/outboxes", "/sessions", `/sessions/${name}/completions`],
       ...[`waits?sequence=${sequence}`, "leases", "runs/summary"].map((path) => `/queues/${name}/${path}`),
       ...[`/exchanges/${name}`, `/exchanges/${name}/bindings`],
     ];
@@ -33,6 +33,11 @@ const otherRows: Record<string, Row> = {
       () => Promise.all(paths.map((path) => cairn.connection.call("GET", path))),
       async () => expect(await shop.queue.stats()).toMatchObject({ available: 1, leased: 0 }),
     ];
+  },
+  "forgetting an outbox": async ({ cairn, shop }) => {
+    const id = "0123456789abcdef";
+    await shop.call("PUT", `/sessions/db-${id}`, {});
+    return [() => cairn.connection.call("DELETE", `/outboxes/${id}`), (answer) => expect(answer).toBeUndefined()];
   },
   "the counts of a cohort": async ({ cairn, shop }) => {
     await shop.call("POST", `/queues/${shop.name}/messages`, { messages: [{ body: "1", cohort: shop.name }] });
