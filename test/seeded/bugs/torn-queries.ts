@@ -150,6 +150,13 @@ export const tornQueries: readonly Bug[] = [
     replace: "",
   },
   {
+    name: "torn-answer-is-trusted",
+    rule: "A repeated call waits for the batches that the first one's answer names.",
+    file: "shared/broker/core/whole-commits.ts",
+    find: "if (keys.length === 0) return;",
+    replace: "return;",
+  },
+  {
     name: "torn-head-is-trusted",
     rule: "A look checks that no fold is changing the head from which it takes the counts.",
     file: "shared/broker/cohorts/look.ts",
