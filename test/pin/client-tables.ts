@@ -30,8 +30,12 @@ export async function mysqlDump(pool: MysqlPool): Promise<string> {
     pool.escape(/^[\w-]+$/.test(String(value)) && value ? String(value) : value);
   let dump = "";
   for (const [table] of await rowsOf("show tables")) {
-    for (const row of await rowsOf(`select * from ${table}`)) {
-      dump += `insert into ${table} values (${row.map(literal).join(", ")});\n`;
+    // `*` would leave out the invisible columns.
+    const columns = (await rowsOf(`show columns from ${table}`))
+      .map(([name]) => pool.escapeId(String(name)))
+      .join(", ");
+    for (const row of await rowsOf(`select ${columns} from ${table}`)) {
+      dump += `insert into ${table} (${columns}) values (${row.map(literal).join(", ")});\n`;
     }
   }
   return dump;

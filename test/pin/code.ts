@@ -13,6 +13,7 @@ export async function loadCode(commit: string, folder: string) {
     client: await load<typeof import("../../client/src/index.ts")>("client/src/index.ts"),
     postgres: await load<typeof import("../../client/src/postgres.ts")>("client/src/postgres.ts"),
     mysql: await load<typeof import("../../client/src/mysql.ts")>("client/src/mysql.ts"),
+    ...(await load<typeof import("../../client/src/coordinator/running.ts")>("client/src/coordinator/running.ts")),
     ...(await load<typeof import("../../client/src/reason.ts")>("client/src/reason.ts")),
     ...(await load<typeof import("../../local/service.ts")>("local/service.ts")),
     ...(await load<typeof import("../../local/access/shared-tokens.ts")>("local/access/shared-tokens.ts")),

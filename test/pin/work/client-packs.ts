@@ -1,5 +1,6 @@
 /** Packs of the release's client. In each, the COMMIT of one consumer and of one sender fails, so three of five parts have commit records. */
 import assert from "node:assert/strict";
+import { mock } from "node:test";
 import type { PgClient } from "../../../client/src/databases/postgres/adapters/pg.ts";
 import type { Message, SendOptions } from "../../../client/src/index.ts";
 import type { Transaction, Transactions } from "../../../client/src/postgres.ts";
@@ -59,6 +60,8 @@ export async function leavePack(stage: Stage, db: Transactions<PgClient>, networ
   const before = await partsOf();
 
   network.cut();
+  // On a busy machine, a part would miss the usual wait of 10 ms.
+  const patience = mock.getter(code.RunningTransactions.prototype, "nextPartMs", () => 10_000);
   const meet = meetingOf(5);
   const runPart = async (part: string, tx: Transaction<PgClient>): Promise<string> => {
     const item = `${name} ${part}`;
@@ -73,10 +76,11 @@ export async function leavePack(stage: Stage, db: Transactions<PgClient>, networ
   const own = `select from ${table} where item like '${name} %'`;
   await until("three parts have committed", async () => (await postgres.query(own)).rowCount === 3);
   await consumer.stop({ withinMs: 0 });
+  patience.mock.restore();
 
   const parts = (await partsOf()).filter((xid) => !before.includes(xid));
   const stems = new Set(parts.map((xid) => xid.slice(0, -3)));
-  assert(parts.length === 5 && stems.size === 1, `the transactions of ${name} did not share one pack: try again`);
+  assert(parts.length === 5 && stems.size === 1, `the transactions of ${name} did not share one pack`);
   if (!pack.isUnpacked) return;
   // Only this rollback has arrived.
   const { rows } = await postgres.query("select gtrid from cairn_transactions");
