@@ -484,6 +484,20 @@ postgresOnly.describe("a final job", () => {
     await (await take(rows)).accept();
     expect(await finalJob()).toMatchObject({ key: "k", afterCohort: { total: 1, done: 1 } });
   });
+
+  it("keeps its place in its group in retryJobs, if no job of its cohort has failed", async () => {
+    const { rows, dead } = await newImport();
+    const steps = await newQueue({ deadLetterQueue: dead.name });
+    const group = "order-1";
+    await alone(async (tx) => tx.send(rows, "a", { cohort: await tx.beginCohort(steps, "packed", { group }) }));
+    await (await take(rows)).accept();
+    await expect.poll(() => service.advanceTime(61).then(() => steps.stats())).toMatchObject({ available: 1 });
+    await steps.send("shipped", { group });
+    await (await take(steps)).reject("the courier is down");
+    await (await take(steps)).reject("the courier is down");
+    expect(await steps.retryJobs()).toEqual({ retried: 2, left: 0 });
+    expect(await Array.fromAsync(steps.messages())).toMatchObject([{ body: "packed" }, { body: "shipped" }]);
+  });
 });
 
 postgresOnly.describe("a job that begins a cohort", () => {
