@@ -79,7 +79,10 @@ const searchUntil = async (
 ): Promise<void> => {
   let reached: Tally = {};
   const missing = () => wanted.filter((name) => !reached[name]);
-  for (const [i, seed] of FIXED_SEEDS.filter(isChosen).entries()) {
+  // Few seeds are of each kind, and twenty of them may lack a rare situation.
+  for (const [i, seed] of Array.from({ length: 600 }, (_, i) => i + 1)
+    .filter(isChosen)
+    .entries()) {
     if (i >= 3 && missing().length === 0) break;
     reached = sumOf(reached, await reachedBy(seed, signal));
   }
