@@ -16,7 +16,7 @@ import { warnOnce } from "../warn.ts";
 export interface SendAtOptions extends SendOptions {
   /**
    * No consumer gets the message before this time, by the service's clock: a date, a text in ISO 8601 with `Z` or an offset, or
-   * milliseconds since 1970. A time in the past is due at once. It can't be used with `delaySeconds`. Default: none.
+   * milliseconds since 1970. A time that has passed by your own clock is due at once. It can't be used with `delaySeconds`. Default: none.
    */
   readonly at?: Date | string | number | undefined;
 }
