@@ -1,4 +1,5 @@
 /** The table of scenes, which every client must pass. `README.md` explains it. An item such as "a 2" is the job `a` in its attempt 2. */
+import type { Socket } from "node:net";
 import { setTimeout as sleep } from "node:timers/promises";
 import { expect } from "../../client/side-by-side.ts";
 import { byDialect, isPostgres } from "../../client/sql/database.ts";
@@ -432,20 +433,20 @@ const freezes: readonly Scene[] = [
   {
     name: "a worker that wakes after the relay has rolled its branch back commits nothing",
     async play(stage) {
-      const frozen = await freezeAt(stage, steps.prepare);
+      const wake = await freezeAt(stage, steps.prepare);
       await stage.giveUpOnWorker();
       expect(await stage.counts()).toEqual({ available: 1 });
-      void frozen.kill("SIGCONT");
+      wake();
       await stage.expectCommitted("a 2");
     },
   },
   {
     name: "a worker that wakes after the relay has committed its branch goes on",
     async play(stage) {
-      const frozen = await freezeAt(stage, steps.commit);
+      const wake = await freezeAt(stage, steps.commit);
       await stage.giveUpOnWorker();
       await stage.expectCommitted("a 1");
-      void frozen.kill("SIGCONT");
+      wake();
       await stage.send({ name: "b" });
       await stage.expectCommitted("a 1", "b 1");
     },
@@ -498,25 +499,33 @@ const startsOf = (worker: Running): string[] => worker.output().match(/(?<=^star
 const expectFailed = ({ jobs }: Stage, key: string, attempts: number, error: string | RegExp): Promise<void> =>
   until(() => jobs.job(key)).toMatchObject({ state: "failed", attempts, error: expect.stringMatching(error) });
 
-/** Sends the job `a`, and freezes a new worker while the request of this step is on its way. */
-async function freezeAt(stage: Stage, step: Step): Promise<Running> {
+/**
+ * Sends the job `a`, freezes a new worker while the request of this step is on its way, and returns a function that wakes it.
+ *
+ * SIGSTOP wakes one thread, and the others run on until that one has got a core. So the gate also keeps the step's answer back.
+ */
+async function freezeAt(stage: Stage, step: Step): Promise<() => void> {
   const [gate, pattern] = step.on(stage);
-  let isFrozen = false;
+  let waiting: Socket | undefined;
   void gate.swallow("request", {
     test(request, connection) {
-      if (!isFrozen && pattern.test(request, connection)) {
+      if (waiting === undefined && pattern.test(request, connection)) {
         void worker.kill("SIGSTOP");
-        isFrozen = true;
+        waiting = connection;
+        waiting.cork();
       }
       return false;
     },
   });
   const worker = stage.start();
   await stage.send({ name: "a" });
-  await until(async () => [isFrozen, await stage.counts(), await stage.rows()]).toEqual([
+  await until(async () => [waiting !== undefined, await stage.counts(), await stage.rows()]).toEqual([
     true,
     step.counts,
     step.isCommitted ? ["a 1"] : [],
   ]);
-  return worker;
+  return () => {
+    void worker.kill("SIGCONT");
+    waiting?.uncork();
+  };
 }
