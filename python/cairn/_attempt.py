@@ -19,7 +19,7 @@ from typing import Any, Callable
 
 from ._bodies import plain
 from ._database import DUPLICATE_KEY, TRANSACTION_TIMEOUT, Connection, Database, has_code
-from ._errors import CairnError, Interrupted, Reject, RetryLater, is_outage, log, reason_of
+from ._errors import CairnError, Interrupted, Reject, RetryLater, Unreadable, is_outage, log, reason_of
 from ._guard import Watch, watching
 from ._health import Health
 from ._job import Lease
@@ -232,12 +232,13 @@ class Attempt:
     def _reject(self, error: Reject) -> None:
         self._context.outages.pop(self._job, None)
         declared = self._delivery.get("declared")
-        if self._settle("reject", reason=reason_of(error), drop=declared is None) != "kept":
+        may_drop = declared is None and not isinstance(error, Unreadable)
+        if self._settle("reject", reason=reason_of(error), drop=may_drop) != "kept":
             self._tell_end(error)
             return
         log.warning("no dead-letter queue takes message %s of %s, so it stays, and is delivered again", *self._names)
         # After its last attempt, the job would be dropped.
-        if declared and declared["maxDeliveries"]:
+        if declared is None or declared["maxDeliveries"]:
             self.give_back(countDelivery=False, delaySeconds=300)
         else:
             self._back_off(error)

@@ -19,7 +19,7 @@ import types
 import uuid
 from typing import Any, Callable, Literal, Union, get_args, get_origin, get_type_hints
 
-from ._errors import Reject
+from ._errors import Unreadable
 from ._job import Delivery
 from ._outbox import as_json, as_string
 
@@ -55,7 +55,7 @@ class BodyType:
         return as_json(value)
 
     def read(self, delivery: Delivery) -> Any:
-        """Raises Reject, because no retry makes a body readable."""
+        """Raises a Reject, because no retry makes a body readable."""
         body = delivery["body"]
         try:
             if delivery["bodyEncoding"] == "base64":
@@ -66,7 +66,7 @@ class BodyType:
                 body = json.loads(body.lstrip("\ufeff"))
             return body if self._hint in (bytes, Any) else self._read(body, "body")
         except (TypeError, ValueError, RecursionError) as error:
-            raise Reject(f"the body can't be read: {error}") from None
+            raise Unreadable(f"the body can't be read: {error}") from None
 
 
 def plain(value: Any) -> Any:

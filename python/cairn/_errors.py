@@ -34,6 +34,10 @@ class Reject(Exception):
     """Raise it in a handler if no retry can help. The job becomes a dead letter at once."""
 
 
+class Unreadable(Reject):
+    """No handler has seen the job, so it is never dropped: a corrected worker may read it."""
+
+
 class RetryLater(Exception):
     """Raise it in a handler to get the job again after so many seconds, up to 12 hours. That uses up no attempt."""
 

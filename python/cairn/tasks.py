@@ -22,7 +22,7 @@ from django.utils.module_loading import import_string
 
 from ._app import App
 from ._django import Django
-from ._errors import Reject, reason_of
+from ._errors import Unreadable, reason_of
 from ._job import Job
 from ._outbox import as_json, row_of
 from ._trace import trace_headers
@@ -77,11 +77,11 @@ class Backend(BaseTaskBackend):
         try:
             path, args, kwargs = job.body["task"], job.body["args"], job.body["kwargs"]
         except (KeyError, TypeError):
-            raise Reject("the job is no task of Django: give tasks a queue of their own") from None
+            raise Unreadable("the job is no task of Django: give tasks a queue of their own") from None
         # If the import fails, the job is retried: a newer worker may have the task.
         task = import_string(path)
         if not isinstance(task, Task):
-            raise Reject(f"{path} is no task of Django")
+            raise Unreadable(f"{path} is no task of Django")
         task = task.using(backend=self.alias, queue_name=queue, priority=job.body.get("priority"))
         enqueued_at = datetime.fromisoformat(job.delivery["enqueuedAt"])
         if not settings.USE_TZ:

@@ -71,6 +71,18 @@ it("after its drain, a worker gives back a job that still runs, which keeps its 
   await expectHandled("hang");
 });
 
+it("a body that can't be read stays in a queue without a dead-letter queue, even after its last delivery", async () => {
+  const { orders, worker, rows } = await newStage(await newDatabase());
+  await orders.delete();
+  await orders.create({ maxDeliveries: 1 });
+  await orders.sendAll([{ body: 17 }, { body: "tea" }]);
+
+  worker({ queue: { declare: false } });
+
+  await expect.poll(rows, LONG).toEqual(["tea"]);
+  expect(await orders.stats()).toMatchObject({ delayed: 1 });
+});
+
 itInRelease("a worker replaces a thread that hangs, up to a bound, and none of them commits later", async () => {
   const { orders, worker, folder, failed, expectHandled } = await newStage(await newDatabase());
   await orders.declare({ maxDeliveries: 1 });
