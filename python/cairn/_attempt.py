@@ -93,7 +93,7 @@ class Attempt:
     def run(self) -> bool:
         """Returns whether the database has committed. The caller then commits the branch."""
         try:
-            with process_span(self._handling.queue, self._delivery), self._context.database._transaction() as db:
+            with process_span(self._handling.queue, self._delivery), self._context.health.transaction() as db:
                 self._db = db
                 self._prepare(db, self._run_handler(db))
                 self._may_be_committed = True
@@ -121,7 +121,7 @@ class Attempt:
         self.lease.deadline = time.monotonic() + self.timeout_seconds
         self._has_started = True
         process = os.getpid()
-        with watching(Watch(db.raw, db.handle, db.vendor != "postgresql", self.lease, is_strict)):
+        with watching(Watch(db.raw, db.handle, db.prefix, db.vendor != "postgresql", self.lease, is_strict)):
             try:
                 result = self._handling.call(self.lease, db.handle)
             except BaseException as error:
@@ -186,7 +186,7 @@ class Attempt:
         last = time.time() + LONGEST_TRANSACTION_SECONDS / 2
         while time.time() < last:
             try:
-                with self._context.database._transaction() as db:
+                with self._context.health.transaction() as db:
                     db.record(self._gtrid, "aborted")
                 return db.has_committed
             except Exception as error:

@@ -9,7 +9,7 @@ from dataclasses import dataclass
 from typing import Any, Callable, ContextManager, Iterator
 
 from ._errors import chain_of
-from ._guard import MUST_NOT_COMMIT, guard_commit
+from ._guard import MUST_NOT_COMMIT, guard_commit, prefix_for
 from ._outbox import Row
 
 # The codes of PostgreSQL, and then those of MySQL and MariaDB.
@@ -44,7 +44,7 @@ class Connection:
     _unprotect: str = ""
 
     def send(self, row: Row) -> None:
-        self.execute(*row.statement(self.prefix, self.vendor))
+        self.execute(*row.statement(self.prefix or prefix_for(self.raw), self.vendor))
 
     def protect(self, is_strict: bool) -> None:
         """Marks the transaction, so that `unprotect` fails if it has ended, as MySQL's does silently after a deadlock.
@@ -54,6 +54,8 @@ class Connection:
         if self.vendor != "postgresql":
             guard_commit(self.raw)
         if is_autocommit(self.raw):
+            # If the application has left only this connection so, the next one works.
+            self.is_broken = True
             raise RuntimeError("no transaction began: check that the Engine has no AUTOCOMMIT")
         if self.vendor == "postgresql" and is_strict:
             self.execute(f"declare cairn cursor with hold for select current_setting('{MUST_NOT_COMMIT}')", {})
@@ -113,12 +115,13 @@ class Database(ABC):
         self._owner = os.getpid()
 
     @contextmanager
-    def _transaction(self) -> Iterator[Connection]:
+    def _transaction(self, prefix: str) -> Iterator[Connection]:
         """Like `_begin`, but the block's own error always comes out. A failed rollback would hide it, and psycopg
-        would swallow its `Rollback`."""
+        would swallow its `Rollback`. `prefix` says where the tables were found, unless the user has named a schema."""
         failure: BaseException | None = None
         try:
             with self._begin() as db:
+                db.prefix = db.prefix or prefix
                 try:
                     yield db
                 except BaseException as error:

@@ -23,6 +23,8 @@ class Watch(NamedTuple):
     raw: Any
     # What the handler gets as its transaction.
     handle: Any
+    # Of the tables that the relay reads.
+    prefix: str
     is_mysql: bool
     lease: Lease
     # Without it, a write through another connection only causes a warning.
@@ -33,12 +35,17 @@ class Watch(NamedTuple):
 # Unlike a thread's own variables, it follows a handler into `asyncio.run` and `sync_to_async`.
 current: ContextVar[Watch | None] = ContextVar("cairn_watch", default=None)
 
-_START = r"(?:\s|--[^\n]*\n|/\*(?:[^*]|\*(?!/))*\*/)*"
+_START = r"(?:\s|(?:--|#)[^\n]*\n|/\*(?:[^*]|\*(?!/))*\*/)*"
 _ENDS = re.compile(_START + r"(commit|end|abort|rollback(?!\s+(\w+\s+)?to\b))\b", re.IGNORECASE)
 _ENDS_IN_MYSQL = re.compile(
-    _START + r"(begin(?!\s+not\b)|start|(create|drop)(?!\s+(or\s+replace\s+)?temporary\b)|alter|rename|truncate|lock"
-    r"|grant|revoke|flush|optimize|repair|(analyze|check)\s+table|set\s+(session\s+|@@(session\.)?)?autocommit)\b",
-    re.IGNORECASE,
+    r"\s*(commit|rollback(?!\s+(\w+\s+)?to\b)|begin(?=(\s+work)?\s*$)|start|alter|rename|truncate|lock|grant|revoke"
+    r"|(create|drop)(?!\s+(or\s+replace\s+)?(temporary|prepare)\b)|flush|optimize|repair|(analyze|check)\s+table"
+    r"|set\s.*\bautocommit(?=\s*:?=(?!\s*(0|off|false)\b)))\b",
+    re.IGNORECASE | re.DOTALL,
+)
+# Quoted text, and comments. MySQL runs what a comment with an exclamation mark contains, so only that mark matches.
+_NOT_CODE_IN_MYSQL = re.compile(
+    r"""'[^'\\]*(\\.[^'\\]*)*'|"[^"\\]*(\\.[^"\\]*)*"|`[^`]*`|(#|--\s)[^\n]*|/\*M?!\d*|/\*.*?\*/""", re.DOTALL
 )
 _WRITES = re.compile(
     _START + r"(insert|update|delete|merge|replace|truncate|copy\s[^(]+(\([^)]*\))?\s*from"
@@ -69,7 +76,7 @@ def check_statement(raw: Any, sql: str) -> None:
     if watch is None:
         return
     if raw is watch.raw:
-        ending = _ENDS.match(sql) or (watch.is_mysql and _ENDS_IN_MYSQL.match(sql))
+        ending = _ending_in_mysql(sql) if watch.is_mysql else _ENDS.match(sql)
         if ending:
             raise RuntimeError(
                 f"a handler must not run {ending[1].upper()}, which would end the job's transaction:"
@@ -81,6 +88,18 @@ def check_statement(raw: Any, sql: str) -> None:
         if watch.is_strict:
             raise RuntimeError(_OTHER_CONNECTION)
         warn_once(_OTHER_CONNECTION)
+
+
+def _ending_in_mysql(sql: str) -> re.Match[str] | None:
+    """That database can't refuse a commit, so each statement of the text counts."""
+    statements = _NOT_CODE_IN_MYSQL.sub(" ", sql).split(";")
+    return next(filter(None, map(_ENDS_IN_MYSQL.match, statements)), None)
+
+
+def prefix_for(raw: Any) -> str:
+    """A handler's sends go to the worker's outbox, even if it has changed its connection's schema."""
+    watch = current.get()
+    return watch.prefix if watch is not None and watch.raw is raw else ""
 
 
 def guard_commit(raw: Any) -> None:

@@ -6,14 +6,18 @@ import secrets
 import threading
 import time
 from contextlib import suppress
+from typing import ContextManager
 
-from ._database import MISSING_TABLE, Database, RollBack, has_code
+from ._database import MISSING_TABLE, Connection, Database, RollBack, has_code
 from ._errors import CairnError, log
 from ._service import Service
 
 CHECK_EVERY_SECONDS = 10
 
 _NO_RELAY = "start `cairn relay` for it, and if that has --schema, give the worker the same schema"
+_SCHEMA_IN_POSTGRES = (
+    "(select nspname from pg_class c join pg_namespace n on n.oid = relnamespace where c.oid = d.tableoid)"
+)
 
 
 class Health:
@@ -22,6 +26,7 @@ class Health:
         self._database = database
         self._lock = threading.Lock()
         self._store_id = ""
+        self._prefix = ""
         self._valid_until = 0.0
         # Until a probe has succeeded.
         self.is_down = True
@@ -30,6 +35,11 @@ class Health:
     @property
     def is_fresh(self) -> bool:
         return not self.is_down and time.monotonic() < self._valid_until
+
+    def transaction(self) -> ContextManager[Connection]:
+        """Its statements name the schema in which the first check has found the relay's tables. A handler may change to
+        another, and the relay would take a job whose commit record is there for rolled back."""
+        return self._database._transaction(self._prefix)
 
     def expire(self) -> None:
         self._valid_until = 0
@@ -60,7 +70,7 @@ class Health:
 
     def _probe(self) -> None:
         """A database that is read-only or full still answers other statements."""
-        with suppress(RollBack), self._database._transaction() as db:
+        with suppress(RollBack), self.transaction() as db:
             db.protect(is_strict=False)
             db.record(secrets.token_hex(16), "aborted")
             raise RollBack
@@ -114,13 +124,21 @@ class Health:
 
     def _read_id(self) -> tuple[str, int] | None:
         try:
-            with self._database._transaction() as db:
+            with self.transaction() as db:
                 if db.vendor not in ("postgresql", "mysql", "mariadb"):
                     raise RuntimeError(f"a worker needs PostgreSQL, MySQL or MariaDB, not {db.vendor}")
-                sql = f"select id, turn from {db.prefix}cairn_databases where store_id = %(store)s"
+                schema, quote = (_SCHEMA_IN_POSTGRES, '"') if db.vendor == "postgresql" else ("database()", "`")
+                sql = f"select id, turn, {schema} from {db.prefix}cairn_databases d where store_id = %(store)s"
                 row = db.execute(sql, {"store": self._store_id})
         except Exception as error:
             if has_code(error, MISSING_TABLE):
                 raise RuntimeError(f"the relay has never run for this database: {_NO_RELAY}") from error
             raise
-        return None if row is None else (row[0] if isinstance(row[0], str) else row[0].decode(), row[1])
+        if row is None:
+            return None
+        self._prefix = db.prefix or f"{quote}{_text(row[2]).replace(quote, 2 * quote).replace('%', '%%')}{quote}."
+        return _text(row[0]), row[1]
+
+
+def _text(value: str | bytes) -> str:
+    return value if isinstance(value, str) else value.decode()

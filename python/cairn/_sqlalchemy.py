@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import functools
-import re
 import threading
 from contextlib import contextmanager
 from typing import Any, Callable, Iterator
@@ -75,7 +74,7 @@ class SQLAlchemy(Database):
     def _begin(self) -> Iterator[Connection]:
         db = None
         try:
-            with self._sessions() as session, session.begin():
+            with self._sessions() as session, session.begin() as transaction:
                 connection = session.connection()
                 db = self._connection(connection)
                 db.handle, db.finish = session, session.flush
@@ -85,6 +84,8 @@ class SQLAlchemy(Database):
                     db.is_broken = db.is_broken or connection.invalidated
                     if db.is_broken and not connection.closed:
                         connection.invalidate()
+                # If another thread has closed the session, the block would end without a commit and without an error.
+                transaction.commit()
             db.has_committed = True
         except Exception as error:
             # The commit or the rollback has found the connection lost.
@@ -105,7 +106,7 @@ class SQLAlchemy(Database):
         connection = session if isinstance(session, engine.Connection) else session.connection()
 
         def execute(sql: str, values: dict[str, str]) -> Any:
-            result = connection.execute(text(re.sub(r"%\((\w+)\)s", r":\1", sql)), values)
+            result = connection.execute(text(sql % {name: f":{name}" for name in values}), values)
             return result.first() if result.returns_rows else None
 
         prefix = f"{connection.dialect.identifier_preparer.quote_identifier(self._schema)}." if self._schema else ""

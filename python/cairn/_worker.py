@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import _thread
+import os
 import signal
 import threading
 import time
@@ -99,8 +100,16 @@ def _signals() -> Iterator[threading.Event]:
         _thread.start_new_thread(stop.set, ())
 
     former = {number: signal.signal(number, on_signal) for number in numbers}
+
+    def restore() -> None:
+        while former:
+            number, handler = former.popitem()
+            signal.signal(number, handler or signal.SIG_DFL)
+
+    # Otherwise a handler's child would outlive its SIGTERM, and `multiprocessing.Pool` would wait for it forever.
+    if hasattr(os, "register_at_fork"):
+        os.register_at_fork(after_in_child=restore)
     try:
         yield stop
     finally:
-        for number, handler in former.items():
-            signal.signal(number, handler or signal.SIG_DFL)
+        restore()

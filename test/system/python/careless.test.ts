@@ -4,12 +4,25 @@ import { describe, expect, it } from "vitest";
 import { flavours } from "../../support/needs/mysql.ts";
 import type { Python } from "../../support/needs/python.ts";
 import { isFull } from "../../support/suite/size.ts";
-import { useDatabase } from "../cli/relay.ts";
+import { LONG, useDatabase } from "../cli/relay.ts";
 import { type Library, newStage } from "./stage.ts";
 
 const DONE = undefined;
 const ENDED =
   /transaction has ended or failed|closed transaction|can't execute queries|connection is closed|forbidden/i;
+
+const IN_MYSQL = {
+  driver_autocommit: ENDED,
+  "sql # done\ncommit": /must not run COMMIT/,
+  "sql /*! commit */": /must not run COMMIT/,
+  "sql /*!40000 alter table notes disable keys */": /must not run ALTER/,
+  "sql start/**/transaction": /must not run START/,
+  "sql set @a = 0, autocommit = 1": /must not run SET/,
+  "sql set local autocommit = on": /must not run SET/,
+  "sql do 1; commit": /must not run COMMIT/,
+  "sql set autocommit = 0": DONE,
+  "sql do '; commit', \"; commit\" /* ; commit */ -- ; commit": DONE,
+};
 
 /** What each handler's dead letter says. */
 function endsOf(library: Library, isPostgres: boolean): Record<string, RegExp | typeof DONE> {
@@ -34,10 +47,12 @@ function endsOf(library: Library, isPostgres: boolean): Record<string, RegExp | 
     function: /returned a method/,
     exit: /^SystemExit\(3\)/,
     fork: DONE,
+    pool: DONE,
+    ...(!isPostgres && IN_MYSQL),
     ...(isPostgres && { deferred: /foreign key/ }),
     ...(isDjango && { on_commit: DONE, open_block: /inside a block of atomic/ }),
     ...(library === "psycopg" && { raised_rollback: /^Rollback/, open_block: /OutOfOrder/ }),
-    ...(/sqlalchemy|pymysql/.test(library) && { connection_commit: ENDED }),
+    ...(/sqlalchemy|pymysql/.test(library) && { connection_commit: ENDED, late_close: /transaction is closed/ }),
     // They would commit what an earlier handler has left in a connection.
     ...Object.fromEntries(["tea", "coffee", "milk"].map((item) => [item, DONE])),
   };
@@ -95,4 +110,27 @@ describe.each(["postgres", ...(isFull ? flavours : [])] as const)("on %s", (kind
     const notes = (await database.query("select note from notes")).map(({ note }) => note).sort();
     expect(notes).toEqual(library.startsWith("django") ? ["allowed", "on_commit"] : ["allowed"]);
   });
+
+  it.each(setups.slice(isFull ? -4 : -1))(
+    "a handler of %s that changes to a tenant's schema leaves its record and its sends where the relay looks, with the %s Python",
+    async (library, python) => {
+      const database = await newDatabase();
+      const { orders, worker, rows, expectHandled } = await newStage(database, { library, python });
+      if (!isPostgres) await database.query("drop schema if exists tenant");
+      await database.query("create schema tenant");
+      // A migration that runs for each tenant makes such copies.
+      for (const table of ["items", "cairn_transactions", "cairn_outbox"]) {
+        const like = isPostgres ? `(like ${table} including all)` : `like ${table}`;
+        await database.query(`create table tenant.${table} ${like}`);
+      }
+      await orders.send("tenant");
+
+      worker();
+
+      await expect.poll(rows, LONG).toEqual(["tenant"]);
+      expect(await database.query("select gtrid from tenant.cairn_transactions")).toEqual([]);
+      expect(await database.query("select id from tenant.cairn_outbox")).toEqual([]);
+      await expectHandled("tenant");
+    },
+  );
 });

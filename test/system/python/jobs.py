@@ -1,8 +1,10 @@
 """An App whose handler writes a row and sends a receipt. The first word of a body names what else it does."""
 
 import json
+import multiprocessing
 import os
 import sys
+import threading
 import time
 from contextlib import suppress
 
@@ -20,6 +22,8 @@ seen = set()
 def handle(job, tx=None):
     sys.stdout.write(f"attempt {job.attempt} at {job.body}\n")
     db.write(tx, job.body)
+    if job.body.startswith("tenant"):
+        db.execute(tx, "set search_path = tenant" if db.is_postgres else "use tenant")
     db.send(receipts, tx, job.body)
     return getattr(Acts(job, tx), job.body.split()[0], lambda: None)()
 
@@ -93,6 +97,9 @@ class Acts:
     def sql_commit(self):
         db.execute(self.tx, "/* done */ COMMIT")
 
+    def sql(self):
+        db.execute(self.tx, self.job.body[4:])
+
     def driver_commit(self):
         with suppress(Exception):
             db.driver_of(self.tx).commit()
@@ -119,6 +126,12 @@ class Acts:
         raw.pgconn.exec_(b"rollback") if hasattr(raw, "pgconn") else raw.rollback()
         db.write(self.tx, "never")
 
+    def driver_autocommit(self):
+        """The next job must not get this connection."""
+        raw = db.driver_of(self.tx)
+        raw.rollback()
+        raw.autocommit(True)
+
     def raised_rollback(self):
         raise db.psycopg.Rollback()
 
@@ -128,6 +141,18 @@ class Acts:
 
     def close(self):
         db.close(self.tx)
+
+    def late_close(self):
+        """A thread that has outlived the handler closes the session, between the commit record and the commit."""
+        from sqlalchemy import event
+
+        def close(connection, statement, *_):
+            if "cairn_transactions" in str(statement):
+                thread = threading.Thread(target=self.tx.close)
+                thread.start()
+                thread.join()
+
+        event.listen(self.tx.connection(), "after_execute", close)
 
     def open_block(self):
         seen.add(block := db.savepoint(self.tx))
@@ -165,6 +190,13 @@ class Acts:
 
     def exit(self):
         sys.exit(3)
+
+    def pool(self):
+        """The block's end sends SIGTERM to a child that is busy, and waits for it."""
+        context = multiprocessing.get_context("fork")
+        ours, theirs = context.Pipe()
+        with context.Pool(1, lambda: (theirs.send("busy"), time.sleep(600))):
+            ours.recv()
 
     def fork(self):
         """One child returns from the handler, and one raises."""

@@ -122,7 +122,7 @@ if library.startswith("psycopg"):
 
 
 def write(tx, item):
-    execute(tx, f"insert into items values ('{item}')")
+    execute(tx, "insert into items values ('{}')".format(item.replace("'", "''")))
 
 
 def send(queue, tx, body, **options):
