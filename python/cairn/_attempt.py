@@ -14,13 +14,14 @@ import os
 import secrets
 import threading
 import time
+from contextlib import suppress
 from dataclasses import dataclass, field
 from typing import Any, Callable
 
 from ._bodies import plain
 from ._database import DUPLICATE_KEY, TRANSACTION_TIMEOUT, Connection, Database, has_code
 from ._errors import CairnError, Interrupted, Reject, RetryLater, Unreadable, is_outage, log, reason_of
-from ._guard import Watch, watching
+from ._guard import Watch, threads_of, watching
 from ._health import Health
 from ._job import Lease
 from ._outbox import as_json
@@ -83,6 +84,7 @@ class Attempt:
         self.xid = f"{FORMAT_ID}.{self._gtrid}."
         self._claims: dict[str, threading.Thread] = {}
         self._db: Connection | None = None
+        self._threads: set[int] = set()
         self._has_started = self._may_be_prepared = self._may_be_committed = False
         self._keeps_end = "key" in self._delivery and (handling.keep_results or "declared" in self._delivery)
 
@@ -95,15 +97,16 @@ class Attempt:
         try:
             with process_span(self._handling.queue, self._delivery), self._context.health.transaction() as db:
                 self._db = db
+                threads_of[db.raw] = self._threads
                 self._prepare(db, self._run_handler(db))
                 self._may_be_committed = True
-            if not db.has_committed:
+            if not self._has_committed():
                 raise RuntimeError("the job's transaction has ended without a commit")
         except BaseException as error:
             # `consume` runs in its caller's thread, which Ctrl-C and `sys.exit` must end.
             if not isinstance(error, Exception) and not self._handling.is_strict:
                 raise
-            if self._db is None or not self._db.has_committed:
+            if not self._has_committed():
                 if self.claim():
                     self.fail(error)
                 return False
@@ -111,6 +114,18 @@ class Attempt:
         self._context.outages.pop(self._job, None)
         self._tell_end(None)
         return True
+
+    def _has_committed(self) -> bool:
+        """If a statement of another thread has just failed, PostgreSQL answers a COMMIT with a rollback, and no error.
+        So if the handler has shared its connection, only the record is proof."""
+        if self._db is None or not self._db.has_committed:
+            return False
+        if self._threads <= {self.thread.ident}:
+            return True
+        with suppress(Exception), self._context.health.transaction() as db:
+            sql = f"select 1 from {db.prefix}cairn_transactions where gtrid = %(gtrid)s and outcome = 'committed'"
+            return db.execute(sql, {"gtrid": self._gtrid}) is not None
+        return False
 
     def _run_handler(self, db: Connection) -> Any:
         is_strict = self._handling.is_strict

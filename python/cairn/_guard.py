@@ -8,9 +8,11 @@ connection. `Connection.protect` has a second guard in the database, for what a 
 from __future__ import annotations
 
 import re
+import threading
 from contextlib import contextmanager
 from contextvars import ContextVar
 from typing import Any, Iterator, NamedTuple
+from weakref import WeakKeyDictionary
 
 from ._errors import warn_once
 from ._job import Lease
@@ -34,6 +36,8 @@ class Watch(NamedTuple):
 
 # Unlike a thread's own variables, it follows a handler into `asyncio.run` and `sync_to_async`.
 current: ContextVar[Watch | None] = ContextVar("cairn_watch", default=None)
+# The threads that have used a driver's connection since its latest job began.
+threads_of: WeakKeyDictionary[Any, set[int]] = WeakKeyDictionary()
 
 _START = r"(?:\s|(?:--|#)[^\n]*\n|/\*(?:[^*]|\*(?!/))*\*/)*"
 _ENDS = re.compile(_START + r"(commit|end|abort|rollback(?!\s+(\w+\s+)?to\b))\b", re.IGNORECASE)
@@ -72,6 +76,8 @@ def at_least_once() -> Iterator[None]:
 
 
 def check_statement(raw: Any, sql: str) -> None:
+    if raw in threads_of:
+        threads_of[raw].add(threading.get_ident())
     watch = current.get()
     if watch is None:
         return

@@ -62,13 +62,14 @@ class Psycopg(Database):
     def _begin(self) -> Iterator[Connection]:
         with self._borrow() as raw:
             db = self._connection(raw)
-            # With autocommit, each statement after a handler's raw ROLLBACK would commit.
-            had_autocommit, raw.autocommit = raw.autocommit, False
+            had_autocommit = raw.autocommit
             try:
+                # With autocommit, each statement after a handler's raw ROLLBACK would commit.
+                raw.autocommit = False
                 with raw.transaction():
                     yield db
-                # psycopg ends the block of a closed connection without an error.
-                db.has_committed = not raw.closed
+                # The block also ends without an error if the connection was closed, or was in a transaction before.
+                db.has_committed = raw.info.transaction_status.name == "IDLE"
             finally:
                 db.is_broken = db.is_broken or raw.broken
                 if db.is_broken or raw.info.transaction_status.name != "IDLE":
@@ -82,7 +83,8 @@ class Psycopg(Database):
 
         if isinstance(self._pool, str):
             if getattr(self._local, "raw", None) is None or self._local.raw.closed:
-                self._local.raw = _watched(psycopg.connect(self._pool))
+                # PgBouncer may give a prepared statement to another client, and a string can't turn them off.
+                self._local.raw = _watched(psycopg.connect(self._pool, prepare_threshold=None))
             yield self._local.raw
         else:
             with self._pool.connection() as raw:

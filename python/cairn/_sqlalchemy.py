@@ -132,14 +132,13 @@ def _raw_of(connection: Any) -> Any:
 
 @functools.lru_cache(maxsize=None)
 def _listen() -> None:
-    """Shows the guard the statements of all engines. Outside a handler, these listeners do nothing."""
+    """Shows the guard the statements of all engines. Outside a handler, these listeners refuse nothing."""
     from sqlalchemy import event
     from sqlalchemy.engine import Engine
     from sqlalchemy.orm import Session
 
     def check(connection: Any, cursor: Any, statement: str, *_: Any) -> None:
-        if current.get() is not None:
-            check_statement(_raw_of(connection), statement)
+        check_statement(_raw_of(connection), statement)
 
     def refuse_commit(session: Any) -> None:
         watch = current.get()

@@ -50,6 +50,7 @@ function endsOf(library: Library, isPostgres: boolean): Record<string, RegExp | 
     pool: DONE,
     ...(!isPostgres && IN_MYSQL),
     ...(isPostgres && { deferred: /foreign key/ }),
+    ...(isPostgres && !isDjango && { thread: DONE, late_error: /ended without a commit/ }),
     ...(isDjango && { on_commit: DONE, open_block: /inside a block of atomic/ }),
     ...(library === "psycopg" && { raised_rollback: /^Rollback/, open_block: /OutOfOrder/ }),
     ...(/sqlalchemy|pymysql/.test(library) && { connection_commit: ENDED, late_close: /transaction is closed/ }),

@@ -11,6 +11,7 @@ from contextlib import suppress
 import libraries as db
 
 import cairn
+from cairn._database import Connection
 
 app = cairn.App(db.database)
 orders = app.queue("orders", str, **json.loads(os.environ.get("QUEUE", "{}")))
@@ -26,6 +27,24 @@ def handle(job, tx=None):
         db.execute(tx, "set search_path = tenant" if db.is_postgres else "use tenant")
     db.send(receipts, tx, job.body)
     return getattr(Acts(job, tx), job.body.split()[0], lambda: None)()
+
+
+def in_thread(work):
+    thread = threading.Thread(target=work)
+    thread.start()
+    thread.join()
+
+
+def before_commit(work):
+    """Acts as a thread that has outlived its handler, between the commit record and the commit."""
+    record = Connection.record
+
+    def record_and_work(*args):
+        Connection.record = record
+        record(*args)
+        in_thread(work)
+
+    Connection.record = record_and_work
 
 
 class Acts:
@@ -46,6 +65,19 @@ class Acts:
     def later(self):
         if self.is_new():
             raise cairn.RetryLater(0.5)
+
+    def repeat(self):
+        for _ in range(10):
+            self.tx.execute("select %s", [1])
+        return self.tx.execute("select count(*) from pg_prepared_statements").fetchone()[0]
+
+    def keep(self):
+        def use_again():
+            self.hang()
+            db.execute(self.tx, "select 1")
+            print("used again")
+
+        threading.Thread(target=use_again).start()
 
     def answer(self):
         return {"total": 2**64, "file": b"\xff"}
@@ -143,16 +175,13 @@ class Acts:
         db.close(self.tx)
 
     def late_close(self):
-        """A thread that has outlived the handler closes the session, between the commit record and the commit."""
-        from sqlalchemy import event
+        before_commit(self.tx.close)
 
-        def close(connection, statement, *_):
-            if "cairn_transactions" in str(statement):
-                thread = threading.Thread(target=self.tx.close)
-                thread.start()
-                thread.join()
+    def late_error(self):
+        before_commit(self.caught_error)
 
-        event.listen(self.tx.connection(), "after_execute", close)
+    def thread(self):
+        in_thread(lambda: db.execute(self.tx, "select 1"))
 
     def open_block(self):
         seen.add(block := db.savepoint(self.tx))

@@ -83,6 +83,29 @@ it("a body that can't be read stays in a queue without a dead-letter queue, even
   expect(await orders.stats()).toMatchObject({ delayed: 1 });
 });
 
+it("with a connection string, psycopg prepares no statement, which PgBouncer might give to another client", async () => {
+  const { orders, worker } = await newStage(await newDatabase(), { library: "psycopg-url" });
+  await orders.send("repeat", { key: "a" });
+
+  worker({ handler: { keep_results: true } });
+
+  await expect.poll(() => orders.outcome("a"), LONG).toMatchObject({ state: "done" });
+  expect(await orders.outcome("a")).toMatchObject({ value: 0 });
+});
+
+itInRelease("a worker goes on if a handler's connection is used after its job", async () => {
+  const { orders, worker, folder, expectHandled } = await newStage(await newDatabase(), { library: "psycopg-url" });
+  await orders.send("keep");
+  const running = worker();
+  await expectHandled("keep");
+  writeFileSync(join(folder, "keep"), "");
+  await untilSaid(running, "used again");
+
+  await orders.send("tea");
+
+  await expectHandled("keep", "tea");
+});
+
 itInRelease("a worker replaces a thread that hangs, up to a bound, and none of them commits later", async () => {
   const { orders, worker, folder, failed, expectHandled } = await newStage(await newDatabase());
   await orders.declare({ maxDeliveries: 1 });
