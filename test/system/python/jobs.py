@@ -1,14 +1,17 @@
 """An App whose handler writes a row and sends a receipt. The first word of a body names what else it does."""
 
 import json
+import multiprocessing
 import os
 import sys
+import threading
 import time
 from contextlib import suppress
 
 import libraries as db
 
 import cairn
+from cairn._database import Connection
 
 app = cairn.App(db.database)
 orders = app.queue("orders", str, **json.loads(os.environ.get("QUEUE", "{}")))
@@ -20,8 +23,28 @@ seen = set()
 def handle(job, tx=None):
     sys.stdout.write(f"attempt {job.attempt} at {job.body}\n")
     db.write(tx, job.body)
+    if job.body.startswith("tenant"):
+        db.execute(tx, "set search_path = tenant" if db.is_postgres else "use tenant")
     db.send(receipts, tx, job.body)
     return getattr(Acts(job, tx), job.body.split()[0], lambda: None)()
+
+
+def in_thread(work):
+    thread = threading.Thread(target=work)
+    thread.start()
+    thread.join()
+
+
+def before_commit(work):
+    """Acts as a thread that has outlived its handler, between the commit record and the commit."""
+    record = Connection.record
+
+    def record_and_work(*args):
+        Connection.record = record
+        record(*args)
+        in_thread(work)
+
+    Connection.record = record_and_work
 
 
 class Acts:
@@ -42,6 +65,19 @@ class Acts:
     def later(self):
         if self.is_new():
             raise cairn.RetryLater(0.5)
+
+    def repeat(self):
+        for _ in range(10):
+            self.tx.execute("select %s", [1])
+        return self.tx.execute("select count(*) from pg_prepared_statements").fetchone()[0]
+
+    def keep(self):
+        def use_again():
+            self.hang()
+            db.execute(self.tx, "select 1")
+            print("used again")
+
+        threading.Thread(target=use_again).start()
 
     def answer(self):
         return {"total": 2**64, "file": b"\xff"}
@@ -93,6 +129,9 @@ class Acts:
     def sql_commit(self):
         db.execute(self.tx, "/* done */ COMMIT")
 
+    def sql(self):
+        db.execute(self.tx, self.job.body[4:])
+
     def driver_commit(self):
         with suppress(Exception):
             db.driver_of(self.tx).commit()
@@ -119,6 +158,12 @@ class Acts:
         raw.pgconn.exec_(b"rollback") if hasattr(raw, "pgconn") else raw.rollback()
         db.write(self.tx, "never")
 
+    def driver_autocommit(self):
+        """The next job must not get this connection."""
+        raw = db.driver_of(self.tx)
+        raw.rollback()
+        raw.autocommit(True)
+
     def raised_rollback(self):
         raise db.psycopg.Rollback()
 
@@ -128,6 +173,15 @@ class Acts:
 
     def close(self):
         db.close(self.tx)
+
+    def late_close(self):
+        before_commit(self.tx.close)
+
+    def late_error(self):
+        before_commit(self.caught_error)
+
+    def thread(self):
+        in_thread(lambda: db.execute(self.tx, "select 1"))
 
     def open_block(self):
         seen.add(block := db.savepoint(self.tx))
@@ -165,6 +219,13 @@ class Acts:
 
     def exit(self):
         sys.exit(3)
+
+    def pool(self):
+        """The block's end sends SIGTERM to a child that is busy, and waits for it."""
+        context = multiprocessing.get_context("fork")
+        ours, theirs = context.Pipe()
+        with context.Pool(1, lambda: (theirs.send("busy"), time.sleep(600))):
+            ours.recv()
 
     def fork(self):
         """One child returns from the handler, and one raises."""
