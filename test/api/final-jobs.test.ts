@@ -21,6 +21,7 @@ import {
 } from "../support/steps/moves.ts";
 import { idsOf } from "../support/steps/outcomes.ts";
 import { timersOn } from "../support/steps/timers.ts";
+import { holdCalls } from "../support/tables/held-calls.ts";
 
 const service = useInProcessService();
 
@@ -110,6 +111,42 @@ describe("a retried final job", () => {
     await t.retry();
     expect(await browseAll(t.c, t.final)).toMatchObject([fields]);
     expect(await t.reports()).toEqual(t.report(ends));
+  });
+
+  describe("without failed or pending jobs keeps its place in its group", () => {
+    const inOrder = [{ body: "packed" }, { body: "shipped" }];
+    const withLaterJob = async () => {
+      const t = await withFailedFinalJob({ done: 1 }, { message: { body: "packed", group: "order-1" } });
+      expectOk(await t.c.enqueue(t.final, [{ body: "shipped", group: "order-1" }]), 201);
+      expectOk(await t.c.reject(idsOf(await take(t.c, t.final))));
+      return t;
+    };
+
+    it("if another redrive disturbs the look at its cohort", async () => {
+      const t = await withLaterJob();
+      // The cleanup lets the cohort's head expire, so each redrive renews it.
+      await (await service.process("one")).runSchedule();
+      const redrives: (() => Promise<unknown>)[] = [];
+      for (const name of ["first", "second"]) {
+        const process = await service.process(name);
+        const calls = holdCalls(process, ({ input }) => (JSON.stringify(input).includes("TPL#0") ? "look" : undefined));
+        const answer = process.client.redrive(t.failedFinals);
+        await calls.held("look");
+        redrives.push(async () => {
+          calls.release("look");
+          expectOk(await answer);
+        });
+      }
+      for (const finish of redrives) await finish();
+      expect(await browseAll(t.c, t.final)).toMatchObject(inOrder);
+    });
+
+    it("if a job has joined its cohort too late", async () => {
+      const t = await withLaterJob();
+      await t.send(1);
+      await t.retry();
+      expect(await browseAll(t.c, t.final)).toMatchObject(inOrder);
+    });
   });
 
   it("waits on the queue that the redrive names, and stays if its own is deleted", async () => {

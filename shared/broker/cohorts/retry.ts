@@ -6,7 +6,7 @@
  * stay `failed` until the timer fires.
  */
 import { isDeepStrictEqual } from "node:util";
-import type { FinalCounts } from "../../../client/src/cohorts/header.ts";
+import { type FinalCounts, hasJobsToAwait } from "../../../client/src/cohorts/header.ts";
 import { COHORTS_LEVEL, countsOf, type Sums, sumOf } from "../../domain/cohort.ts";
 import { countsOfFinalJob, withCounts, withoutCounts } from "../../domain/final-job.ts";
 import { COHORT_LOOKS, LIFETIME_SECONDS_MAX } from "../../domain/limits.ts";
@@ -32,6 +32,8 @@ export const planRetry = async (context: Context, target: QueueRef, message: Mes
   if (old === undefined || (await context.level.require(context, COHORTS_LEVEL, "a cohort"))) return { message };
   await keepCounts(context, old);
   const counts = await countsAtEnd(context, old);
+  // A look can end without an answer, for example beside another redrive. As a timer, the job would fall behind its group.
+  if (!hasJobsToAwait(old)) return { message: withCounts(message, counts ?? old) };
   // The retry of the failed jobs may be a moment behind this one.
   if (counts !== undefined && (counts.failed === 0 || message.properties.key !== undefined)) {
     return { message: withCounts(message, counts) };

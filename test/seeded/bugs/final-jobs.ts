@@ -10,6 +10,13 @@ export const finalJobs: readonly Bug[] = [
     replace: "moveToTarget",
   },
   {
+    name: "retried-final-job-leaves-its-group",
+    rule: "A retried final job without failed or pending jobs keeps its place in its group.",
+    file: "shared/broker/cohorts/retry.ts",
+    find: "!hasJobsToAwait(old)",
+    replace: "false",
+  },
+  {
     name: "forgotten-cohort-has-succeeded",
     rule: "A final job that is retried after its cohort was forgotten continues from its own counts.",
     file: "shared/broker/cohorts/retry.ts",
