@@ -160,17 +160,17 @@ export const transactions: readonly Bug[] = [
     name: "completion-in-two-writes",
     rule: "The operations of a branch are applied in the transaction that ends it.",
     file: "shared/broker/transactions/apply.ts",
-    find: "context.store.commit([...own, ...plan.writes])",
+    find: "commitBatches(context, [...own, ...plan.writes]",
     replace:
-      'context.store.commit(own[0]?.kind === "delete" && (await context.store.commit(own)).done ? plan.writes : [...own, ...plan.writes])',
+      'commitBatches(context, own[0]?.kind === "delete" && (await context.store.commit(own)).done ? plan.writes : [...own, ...plan.writes]',
   },
   {
     name: "step-in-two-writes",
     rule: "Each step of a large branch is applied in the transaction that shortens its list.",
     file: "shared/broker/transactions/apply.ts",
-    find: "context.store.commit([...own, ...plan.writes])",
+    find: "commitBatches(context, [...own, ...plan.writes]",
     replace:
-      'context.store.commit(own[0]?.kind === "put" && own.length > 1 && (await context.store.commit(plan.writes)).done ? own : [...own, ...plan.writes])',
+      'commitBatches(context, own[0]?.kind === "put" && own.length > 1 && (await context.store.commit(plan.writes)).done ? own : [...own, ...plan.writes]',
   },
   {
     name: "step-unconditional",
