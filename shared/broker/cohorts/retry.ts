@@ -33,7 +33,9 @@ export const planRetry = async (context: Context, target: QueueRef, message: Mes
   await keepCounts(context, old);
   const counts = await countsAtEnd(context, old);
   // A look can end without an answer, for example beside another redrive. As a timer, the job would fall behind its group.
-  if (!hasJobsToAwait(old)) return { message: withCounts(message, counts ?? old) };
+  if (message.properties.group !== undefined && !hasJobsToAwait(old)) {
+    return { message: withCounts(message, counts ?? old) };
+  }
   // The retry of the failed jobs may be a moment behind this one.
   if (counts !== undefined && (counts.failed === 0 || message.properties.key !== undefined)) {
     return { message: withCounts(message, counts) };
