@@ -99,6 +99,7 @@ class Attempt:
                 self._db = db
                 threads_of[db.raw] = self._threads
                 self._prepare(db, self._run_handler(db))
+                self._threads.discard(threading.get_ident())
                 self._may_be_committed = True
             if not self._has_committed():
                 raise RuntimeError("the job's transaction has ended without a commit")
@@ -116,11 +117,11 @@ class Attempt:
         return True
 
     def _has_committed(self) -> bool:
-        """If a statement of another thread has just failed, PostgreSQL answers a COMMIT with a rollback, and no error.
-        So if the handler has shared its connection, only the record is proof."""
+        """If a statement has just failed, PostgreSQL answers a COMMIT with a rollback, and no error. So if another
+        thread has used the connection, or a listener has done so after the commit record, only that record is proof."""
         if self._db is None or not self._db.has_committed:
             return False
-        if self._threads <= {self.thread.ident}:
+        if not self._threads:
             return True
         with suppress(Exception), self._context.health.transaction() as db:
             sql = f"select 1 from {db.prefix}cairn_transactions where gtrid = %(gtrid)s and outcome = 'committed'"

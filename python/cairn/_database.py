@@ -51,8 +51,7 @@ class Connection:
 
         PostgreSQL can even refuse a commit: it then runs the query of each cursor WITH HOLD, and this one fails.
         """
-        if self.vendor != "postgresql":
-            guard_commit(self.raw)
+        guard_commit(self.raw)
         if is_autocommit(self.raw):
             # If the application has left only this connection so, the next one works.
             self.is_broken = True

@@ -9,7 +9,7 @@ from __future__ import annotations
 
 import re
 import threading
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
 from contextvars import ContextVar
 from typing import Any, Iterator, NamedTuple
 from weakref import WeakKeyDictionary
@@ -49,7 +49,7 @@ _ENDS_IN_MYSQL = re.compile(
 )
 # Quoted text, and comments. MySQL runs what a comment with an exclamation mark contains, so only that mark matches.
 _NOT_CODE_IN_MYSQL = re.compile(
-    r"""'[^'\\]*(\\.[^'\\]*)*'|"[^"\\]*(\\.[^"\\]*)*"|`[^`]*`|(#|--\s)[^\n]*|/\*M?!\d*|/\*.*?\*/""", re.DOTALL
+    r"""'[^'\\]*(\\.[^'\\]*)*'|"[^"\\]*(\\.[^"\\]*)*"|`[^`]*`|(#|--(?=\s))[^\n]*|/\*M?!\d*|/\*.*?\*/""", re.DOTALL
 )
 _WRITES = re.compile(
     _START + r"(insert|update|delete|merge|replace|truncate|copy\s[^(]+(\([^)]*\))?\s*from"
@@ -108,15 +108,21 @@ def prefix_for(raw: Any) -> str:
     return watch.prefix if watch is not None and watch.raw is raw else ""
 
 
+def check_commit(raw: Any) -> None:
+    """MySQL can't refuse a handler's commit, and PostgreSQL refuses only its first."""
+    watch = current.get()
+    if watch is not None and watch.raw is raw:
+        # After a failed commit, SQLAlchemy would return the connection to its pool without a rollback.
+        with suppress(Exception):
+            raw.rollback()
+        raise RuntimeError(MUST_NOT_COMMIT)
+
+
 def guard_commit(raw: Any) -> None:
-    """Makes a driver of MySQL refuse a handler's `commit()`, because that database can't."""
+    """Makes a driver refuse a handler's `commit()`. The connections of psycopg2 can't be changed."""
 
     def commit() -> None:
-        watch = current.get()
-        if watch is not None and watch.raw is raw:
-            # After a failed commit, SQLAlchemy would return the connection to its pool without a rollback.
-            raw.rollback()
-            raise RuntimeError(MUST_NOT_COMMIT)
+        check_commit(raw)
         type(raw).commit(raw)
 
     if hasattr(raw, "__dict__") and "commit" not in vars(raw):

@@ -9,7 +9,7 @@ from typing import Any, Callable, Iterator
 
 from ._consumer import consume_here
 from ._database import Connection, Database, inherited, is_autocommit
-from ._guard import MUST_NOT_COMMIT, check_statement, current
+from ._guard import MUST_NOT_COMMIT, check_commit, check_statement, current
 from ._job import Delivery
 from ._outbox import Row, as_json, row_of
 
@@ -146,4 +146,5 @@ def _listen() -> None:
             raise RuntimeError(f"{MUST_NOT_COMMIT}: call session.flush() instead")
 
     event.listen(Engine, "before_cursor_execute", check)
+    event.listen(Engine, "commit", lambda connection: current.get() and check_commit(_raw_of(connection)))
     event.listen(Session, "before_commit", refuse_commit)

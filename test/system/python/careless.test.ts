@@ -14,6 +14,7 @@ const ENDED =
 const IN_MYSQL = {
   driver_autocommit: ENDED,
   "sql # done\ncommit": /must not run COMMIT/,
+  "sql --\n-- Empty it\n--\ntruncate notes": /must not run TRUNCATE/,
   "sql /*! commit */": /must not run COMMIT/,
   "sql /*!40000 alter table notes disable keys */": /must not run ALTER/,
   "sql start/**/transaction": /must not run START/,
@@ -25,8 +26,9 @@ const IN_MYSQL = {
 };
 
 /** What each handler's dead letter says. */
-function endsOf(library: Library, isPostgres: boolean): Record<string, RegExp | typeof DONE> {
+function endsOf(library: Library, python: Python, isPostgres: boolean): Record<string, RegExp | typeof DONE> {
   const isDjango = library.startsWith("django");
+  const hasPsycopg2 = isPostgres && (python === "debian" || python === "oldest");
   return {
     savepoints: DONE,
     caught_error: isPostgres ? ENDED : DONE,
@@ -34,6 +36,7 @@ function endsOf(library: Library, isPostgres: boolean): Record<string, RegExp | 
     caught_commit: DONE,
     sql_commit: /must not run COMMIT/,
     driver_commit: ENDED,
+    ...(!hasPsycopg2 && { driver_loop: ENDED }),
     rollback: ENDED,
     sql_rollback: /must not run ROLLBACK/,
     driver_rollback: ENDED,
@@ -53,7 +56,13 @@ function endsOf(library: Library, isPostgres: boolean): Record<string, RegExp | 
     ...(isPostgres && !isDjango && { thread: DONE, late_error: /ended without a commit/ }),
     ...(isDjango && { on_commit: DONE, open_block: /inside a block of atomic/ }),
     ...(library === "psycopg" && { raised_rollback: /^Rollback/, open_block: /OutOfOrder/ }),
-    ...(/sqlalchemy|pymysql/.test(library) && { connection_commit: ENDED, late_close: /transaction is closed/ }),
+    ...(/sqlalchemy|pymysql/.test(library) && {
+      connection_commit: ENDED,
+      // A Connection of SQLAlchemy 1.4 has no commit().
+      ...(python !== "debian" && { connection_loop: ENDED }),
+      late_close: /transaction is closed/,
+      listener_error: isPostgres ? /ended without a commit/ : DONE,
+    }),
     // They would commit what an earlier handler has left in a connection.
     ...Object.fromEntries(["tea", "coffee", "milk"].map((item) => [item, DONE])),
   };
@@ -98,7 +107,7 @@ describe.each(["postgres", ...(isFull ? flavours : [])] as const)("on %s", (kind
       await database.query("create table parents (id int primary key)");
       await database.query("create table children (id int references parents deferrable initially deferred)");
     }
-    const ends = Object.entries(endsOf(library, isPostgres));
+    const ends = Object.entries(endsOf(library, python, isPostgres));
     await orders.declare({ maxDeliveries: 1 });
     await orders.sendAll(ends.map(([body]) => ({ body })));
 

@@ -144,6 +144,26 @@ class Acts:
             self.tx.connection().get_transaction().commit()
         self.tx.close()
 
+    def driver_loop(self):
+        self.commit_each(db.driver_of(self.tx), lambda raw, sql: raw.cursor().execute(sql))
+
+    def connection_loop(self):
+        self.commit_each(self.tx.connection(), db.execute)
+
+    def commit_each(self, connection, execute):
+        """Older code commits each row, and goes on after an error."""
+        for _ in range(2):
+            try:
+                execute(connection, "insert into items values ('never')")
+                connection.commit()
+            except Exception:
+                connection.rollback()
+
+    def listener_error(self):
+        from sqlalchemy import event
+
+        event.listen(self.tx, "before_commit", lambda _: self.caught_error())
+
     def rollback(self):
         db.roll_back(self.tx)
         db.write(self.tx, "never")
