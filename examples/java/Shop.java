@@ -1,10 +1,10 @@
 import bitronix.tm.TransactionManagerServices;
 import bitronix.tm.resource.ehcache.EhCacheXAResourceProducer;
 import bitronix.tm.resource.jdbc.PoolingDataSource;
+import java.sql.Connection;
 import java.sql.PreparedStatement;
 import java.util.Arrays;
 import java.util.List;
-import java.util.concurrent.Callable;
 import javax.transaction.Status;
 import javax.transaction.TransactionManager;
 
@@ -21,9 +21,8 @@ public final class Shop {
   }
 
   /** A row and a message, or neither. */
-  private String order(String item) throws Exception {
-    try (var connection = database.getConnection();
-        PreparedStatement insert = connection.prepareStatement("insert into orders values (?)")) {
+  private String order(Connection connection, String item) throws Exception {
+    try (PreparedStatement insert = connection.prepareStatement("insert into orders values (?)")) {
       manager.getTransaction().enlistResource(cairn);
       cairn.send("orders", item);
       insert.setString(1, item);
@@ -33,9 +32,8 @@ public final class Shop {
   }
 
   /** One row for each message. The table has no key that would hide a second one. */
-  private String ship() throws Exception {
-    try (var connection = database.getConnection();
-        PreparedStatement insert = connection.prepareStatement("insert into shipments values (?)")) {
+  private String ship(Connection connection) throws Exception {
+    try (PreparedStatement insert = connection.prepareStatement("insert into shipments values (?)")) {
       manager.getTransaction().enlistResource(cairn);
       var item = cairn.receive("orders", 0);
       if (item.isEmpty()) return "nothing to ship";
@@ -45,10 +43,19 @@ public final class Shop {
     }
   }
 
-  private boolean transaction(Callable<String> work) throws Exception {
+  private interface Work {
+    String run(Connection connection) throws Exception;
+  }
+
+  private boolean transaction(Work work) throws Exception {
     manager.begin();
     try {
-      String done = work.call();
+      String done;
+      try (var connection = database.getConnection(); var check = connection.createStatement()) {
+        done = work.run(connection);
+        // If the work has caught an SQLException, PostgreSQL would roll back at the prepare, and report success. Then this fails.
+        check.execute("select 1");
+      }
       manager.commit();
       System.out.println(done);
       return true;
@@ -77,7 +84,7 @@ public final class Shop {
         var shop = new Shop(manager, database, cairn);
         if (args[0].equals("ship")) succeeded = shop.transaction(shop::ship);
         if (args[0].equals("order")) {
-          for (String item : Arrays.copyOfRange(args, 1, args.length)) succeeded &= shop.transaction(() -> shop.order(item));
+          for (String item : Arrays.copyOfRange(args, 1, args.length)) succeeded &= shop.transaction(connection -> shop.order(connection, item));
         }
       } finally {
         manager.shutdown();

@@ -2,7 +2,7 @@
 /** Bitronix drives PostgreSQL and Cairn through `examples/java/`, unchanged. A proxy before Cairn causes the faults. */
 import { type ChildProcess, execFile, spawn } from "node:child_process";
 import { EventEmitter, once } from "node:events";
-import { globSync, mkdtempSync, readFileSync, rmSync } from "node:fs";
+import { globSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import { createServer } from "node:http";
 import type { AddressInfo } from "node:net";
 import { tmpdir } from "node:os";
@@ -33,7 +33,11 @@ let folder = "";
 beforeAll(async () => {
   folder = mkdtempSync(join(tmpdir(), "cairn-java-"));
   const flags = [...quickStart.map((flag) => `-J${flag}`), "-cp", `${classPath}`, "-d", "classes"];
-  const sources = globSync([join(example, "*.java"), join(import.meta.dirname, "*.java")]);
+  const careless = readFileSync(join(example, "Shop.java"), "utf8")
+    .replaceAll("Shop", "CarelessShop")
+    .replaceAll("insert.executeUpdate();", "try { $& } catch (java.sql.SQLException ignored) {}");
+  writeFileSync(join(folder, "CarelessShop.java"), careless);
+  const sources = globSync([example, import.meta.dirname, folder].map((one) => join(one, "*.java")));
   await promisify(execFile)("javac", [...flags, ...sources], { cwd: folder });
   await postgres.pool.query(readFileSync(join(example, "tables.sql"), "utf8"));
   expectOk(await c.declare("orders"), 201);
@@ -60,7 +64,7 @@ interface Call {
 }
 
 /** Runs the shop to its end. If `intercept` returns no reply, the connection breaks. */
-async function shop(args: string, intercept = (call: Call): Promise<Reply | undefined> => call.forward()) {
+async function shop(args: string, intercept = (call: Call): Promise<Reply | undefined> => call.forward(), main = "Shop") {
   const seen = new Set<string>();
   let child: ChildProcess | undefined;
   const proxy = createServer(async (request, response) => {
@@ -101,7 +105,7 @@ async function shop(args: string, intercept = (call: Call): Promise<Reply | unde
     CAIRN_URL: `http://127.0.0.1:${(proxy.address() as AddressInfo).port}`,
     JDBC_URL: `jdbc:postgresql://127.0.0.1:${postgres.env.PGPORT}/postgres?user=postgres`,
   };
-  const java = spawn("java", [...quickStart, "Shop", ...args.split(" ")], { cwd: folder, env });
+  const java = spawn("java", [...quickStart, main, ...args.split(" ")], { cwd: folder, env });
   child = java;
   const closed = once(java, "close");
   const [stdout, stderr, [code, signal]] = await Promise.all([text(java.stdout), text(java.stderr), closed]);
@@ -147,6 +151,13 @@ it("commits a row with its message, and rolls the message back with a refused ro
   expect(stdout).toMatch(/^ordered tea\nfailed: .*duplicate key.*\nordered milk\n$/s);
   expect(exit).toBe(1);
   expect(await state()).toEqual({ ...nothing, orders: ["milk", "tea"], messages: ["tea", "milk"] });
+});
+
+it("rolls the message back if the shop catches the error of its row", async () => {
+  const { stdout } = await shop("order tea tea milk", undefined, "CarelessShop");
+
+  expect(await state()).toEqual({ ...nothing, orders: ["milk", "tea"], messages: ["tea", "milk"] });
+  expect(stdout).toMatch(/^ordered tea\nfailed: .*transaction is aborted.*\nordered milk\n$/s);
 });
 
 it("rolls both back in its recovery if the manager is killed before its decision", async () => {
