@@ -65,6 +65,7 @@ describe.each(flavours)("%s", (flavour) => {
   it("refuses what would plainly end the transaction, and commits nothing even if that error is caught", async () => {
     const { db, sell, expectSold } = await start();
     const texts = ["commit", "BEGIN;", "/* a */ start\ntransaction read write", "-- a\n# b\ncommit and chain"];
+    texts.push("/*! commit */", "/*!40101 begin */");
     const methods = ["commit", "beginTransaction", "reset", "changeUser"];
     for (const end of [...texts, ...methods]) {
       const selling = db.transaction(async (tx) => {

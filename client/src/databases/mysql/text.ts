@@ -38,8 +38,8 @@ export const updateByIds = (table: string, ids: readonly string[], change: strin
 export const isOrdinary = (text: string): boolean =>
   /^\s*(select|insert|update|delete|replace|with)\b[^;]*(;\s*)?$/i.test(text);
 
-/** Space or a comment. The server runs what a comment with an exclamation mark contains. */
-const GAP = String.raw`(?:\s|(?:#|--)[^\n]*\n|/\*(?!M?!)(?:[^*]|\*(?!/))*\*/)`;
+/** Space or a comment. The server runs what a comment with an exclamation mark contains, so only that mark counts. */
+const GAP = String.raw`(?:\s|(?:#|--)[^\n]*\n|/\*M?!\d*(?!\d)|/\*(?!M?!)(?:[^*]|\*(?!/))*\*/)`;
 const COMMITS = new RegExp(String.raw`^${GAP}*(?:commit|start${GAP}+transaction|begin(?!${GAP}+not\b))\b`, "i");
 
 /** Whether the text begins with COMMIT, or with a BEGIN, which commits too. MariaDB's BEGIN NOT ATOMIC is only a block. */
