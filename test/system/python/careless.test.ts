@@ -62,6 +62,7 @@ function endsOf(library: Library, python: Python, isPostgres: boolean): Record<s
       ...(python !== "debian" && { connection_loop: ENDED }),
       late_close: /transaction is closed/,
       listener_error: isPostgres ? /ended without a commit/ : DONE,
+      ...(!isPostgres && { listener_rollback: ENDED }),
     }),
     // They would commit what an earlier handler has left in a connection.
     ...Object.fromEntries(["tea", "coffee", "milk"].map((item) => [item, DONE])),

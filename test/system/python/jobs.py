@@ -164,6 +164,18 @@ class Acts:
 
         event.listen(self.tx, "before_commit", lambda _: self.caught_error())
 
+    def listener_rollback(self):
+        """A listener of the worker's flush catches a deadlock."""
+        from sqlalchemy import Column, String, event
+        from sqlalchemy.orm import declarative_base
+
+        class Note(declarative_base()):
+            __tablename__ = "notes"
+            note = Column(String, primary_key=True)
+
+        self.tx.add(Note(note="never"))
+        event.listen(self.tx, "after_flush", lambda *_: db.driver_of(self.tx).rollback())
+
     def rollback(self):
         db.roll_back(self.tx)
         db.write(self.tx, "never")
