@@ -140,11 +140,15 @@ def _listen() -> None:
     def check(connection: Any, cursor: Any, statement: str, *_: Any) -> None:
         check_statement(_raw_of(connection), statement)
 
+    def check_connection_commit(connection: Any) -> None:
+        if current.get() is not None:
+            check_commit(_raw_of(connection))
+
     def refuse_commit(session: Any) -> None:
         watch = current.get()
         if watch is not None and session is watch.handle and not session.in_nested_transaction():
             raise RuntimeError(f"{MUST_NOT_COMMIT}: call session.flush() instead")
 
     event.listen(Engine, "before_cursor_execute", check)
-    event.listen(Engine, "commit", lambda connection: current.get() and check_commit(_raw_of(connection)))
+    event.listen(Engine, "commit", check_connection_commit)
     event.listen(Session, "before_commit", refuse_commit)

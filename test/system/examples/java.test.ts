@@ -64,7 +64,11 @@ interface Call {
 }
 
 /** Runs the shop to its end. If `intercept` returns no reply, the connection breaks. */
-async function shop(args: string, intercept = (call: Call): Promise<Reply | undefined> => call.forward(), main = "Shop") {
+async function shop(
+  args: string,
+  intercept = (call: Call): Promise<Reply | undefined> => call.forward(),
+  main = "Shop",
+) {
   const seen = new Set<string>();
   let child: ChildProcess | undefined;
   const proxy = createServer(async (request, response) => {
