@@ -132,6 +132,15 @@ describe("a message delivered maxDeliveries times", () => {
     ]);
   });
 
+  it("is dead-lettered in order by a rollback, whatever the order of the accepts", async () => {
+    const { queue, letters } = await withLetters([], { maxDeliveries: 1 });
+    for (const body of numbered(3)) expectOk(await c.enqueue(queue, [{ body }]), 201);
+    const xid = newXid();
+    expectOk(await c.prepare(xid, { accept: idsOf(await take(c, queue, 3)).toReversed() }));
+    expectOk(await c.rollback(xid));
+    expect(await bodiesOf(c, letters)).toEqual(numbered(3));
+  });
+
   it.each([1, 120])("is dead-lettered in order when a resume undoes its branch, which holds %i", async (count) => {
     const { queue, letters } = await withLetters([], { maxDeliveries: 1 });
     expectOk(
