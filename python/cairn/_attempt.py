@@ -21,7 +21,7 @@ from typing import Any, Callable
 from ._bodies import plain
 from ._database import DUPLICATE_KEY, TRANSACTION_TIMEOUT, Connection, Database, has_code
 from ._errors import CairnError, Interrupted, Reject, RetryLater, Unreadable, is_outage, log, reason_of
-from ._guard import Watch, threads_of, watching
+from ._guard import NOT_COMMITTED, Watch, threads_of, watching
 from ._health import Health
 from ._job import Lease
 from ._outbox import as_json
@@ -100,9 +100,13 @@ class Attempt:
                 threads_of[db.raw] = self._threads
                 self._prepare(db, self._run_handler(db))
                 self._threads.discard(threading.get_ident())
+                # The branch holds the job now, so the end of its lease interrupts nothing.
+                db.commit_watch = self._watch(db)._replace(
+                    handle=None, lease=Lease({}), may_commit=lambda: not self._threads or self._has_record(db)
+                )
                 self._may_be_committed = True
             if not self._has_committed():
-                raise RuntimeError("the job's transaction has ended without a commit")
+                raise RuntimeError(NOT_COMMITTED)
         except BaseException as error:
             # `consume` runs in its caller's thread, which Ctrl-C and `sys.exit` must end.
             if not isinstance(error, Exception) and not self._handling.is_strict:
@@ -124,9 +128,18 @@ class Attempt:
         if not self._threads:
             return True
         with suppress(Exception), self._context.health.transaction() as db:
+            return self._has_record(db)
+        return False
+
+    def _has_record(self, db: Connection) -> bool:
+        """After a deadlock that a listener has caught, MySQL would commit that listener's later rows without it."""
+        with suppress(Exception):
             sql = f"select 1 from {db.prefix}cairn_transactions where gtrid = %(gtrid)s and outcome = 'committed'"
             return db.execute(sql, {"gtrid": self._gtrid}) is not None
         return False
+
+    def _watch(self, db: Connection) -> Watch:
+        return Watch(db.raw, db.handle, db.prefix, db.vendor != "postgresql", self.lease, self._handling.is_strict)
 
     def _run_handler(self, db: Connection) -> Any:
         is_strict = self._handling.is_strict
@@ -137,7 +150,7 @@ class Attempt:
         self.lease.deadline = time.monotonic() + self.timeout_seconds
         self._has_started = True
         process = os.getpid()
-        with watching(Watch(db.raw, db.handle, db.prefix, db.vendor != "postgresql", self.lease, is_strict)):
+        with watching(self._watch(db)):
             try:
                 result = self._handling.call(self.lease, db.handle)
             except BaseException as error:

@@ -9,7 +9,7 @@ from dataclasses import dataclass
 from typing import Any, Callable, ContextManager, Iterator
 
 from ._errors import chain_of
-from ._guard import MUST_NOT_COMMIT, guard_commit, prefix_for
+from ._guard import MUST_NOT_COMMIT, Watch, guard_commit, prefix_for
 from ._outbox import Row
 
 # The codes of PostgreSQL, and then those of MySQL and MariaDB.
@@ -38,6 +38,8 @@ class Connection:
     handle: Any = None
     # Runs when a handler has returned, and raises if the transaction can't commit.
     finish: Callable[[], None] = lambda: None
+    # Guards the listeners that a library runs before the worker's commit.
+    commit_watch: Watch | None = None
     # It was lost, or leads to a server that takes no writes. It won't be used again.
     is_broken: bool = False
     has_committed: bool = False

@@ -11,13 +11,14 @@ import re
 import threading
 from contextlib import contextmanager, suppress
 from contextvars import ContextVar
-from typing import Any, Iterator, NamedTuple
+from typing import Any, Callable, Iterator, NamedTuple
 from weakref import WeakKeyDictionary
 
 from ._errors import warn_once
 from ._job import Lease
 
 MUST_NOT_COMMIT = "a handler must not commit, because the worker does"
+NOT_COMMITTED = "the job's transaction has ended without a commit"
 
 
 class Watch(NamedTuple):
@@ -32,6 +33,8 @@ class Watch(NamedTuple):
     # Without it, a write through another connection only causes a warning.
     is_strict: bool
     allows_other_writes: bool = False
+    # Only during the worker's own commit, before which a library may still run the application's listeners.
+    may_commit: Callable[[], bool] | None = None
 
 
 # Unlike a thread's own variables, it follows a handler into `asyncio.run` and `sync_to_async`.
@@ -112,10 +115,15 @@ def check_commit(raw: Any) -> None:
     """MySQL can't refuse a handler's commit, and PostgreSQL refuses only its first."""
     watch = current.get()
     if watch is not None and watch.raw is raw:
+        if watch.may_commit is not None:
+            # What runs after the commit is not repeated.
+            current.set(None)
+            if watch.may_commit():
+                return
         # After a failed commit, SQLAlchemy would return the connection to its pool without a rollback.
         with suppress(Exception):
             raw.rollback()
-        raise RuntimeError(MUST_NOT_COMMIT)
+        raise RuntimeError(MUST_NOT_COMMIT if watch.may_commit is None else NOT_COMMITTED)
 
 
 def guard_commit(raw: Any) -> None:

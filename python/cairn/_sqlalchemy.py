@@ -9,7 +9,7 @@ from typing import Any, Callable, Iterator
 
 from ._consumer import consume_here
 from ._database import Connection, Database, inherited, is_autocommit
-from ._guard import MUST_NOT_COMMIT, check_commit, check_statement, current
+from ._guard import MUST_NOT_COMMIT, check_commit, check_statement, current, watching
 from ._job import Delivery
 from ._outbox import Row, as_json, row_of
 
@@ -85,7 +85,8 @@ class SQLAlchemy(Database):
                     if db.is_broken and not connection.closed:
                         connection.invalidate()
                 # If another thread has closed the session, the block would end without a commit and without an error.
-                transaction.commit()
+                with watching(db.commit_watch):
+                    transaction.commit()
             db.has_committed = True
         except Exception as error:
             # The commit or the rollback has found the connection lost.

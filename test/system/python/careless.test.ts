@@ -62,6 +62,9 @@ function endsOf(library: Library, python: Python, isPostgres: boolean): Record<s
       ...(python !== "debian" && { connection_loop: ENDED }),
       late_close: /transaction is closed/,
       listener_error: isPostgres ? /ended without a commit/ : DONE,
+      listener_deadlock: /ended without a commit/,
+      listener_write: /another connection/,
+      listeners: DONE,
       ...(!isPostgres && { listener_rollback: ENDED }),
     }),
     // They would commit what an earlier handler has left in a connection.
@@ -119,7 +122,8 @@ describe.each(["postgres", ...(isFull ? flavours : [])] as const)("on %s", (kind
     expect(await failed()).toEqual(Object.fromEntries(reasons));
     expect(running.output().match(/^attempt /gm)).toHaveLength(ends.length);
     const notes = (await database.query("select note from notes")).map(({ note }) => note).sort();
-    expect(notes).toEqual(library.startsWith("django") ? ["allowed", "on_commit"] : ["allowed"]);
+    const ofCallbacks = library.startsWith("django") ? ["on_commit"] : library === "psycopg" ? [] : ["after_commit"];
+    expect(notes).toEqual(["allowed", ...ofCallbacks].sort());
   });
 
   it.each(setups.slice(isFull ? -4 : -1))(

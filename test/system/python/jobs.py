@@ -176,6 +176,27 @@ class Acts:
         self.tx.add(Note(note="never"))
         event.listen(self.tx, "after_flush", lambda *_: db.driver_of(self.tx).rollback())
 
+    def listener_deadlock(self):
+        """A listener of the worker's commit catches a deadlock, and goes on."""
+        from sqlalchemy import event
+
+        event.listen(self.tx, "before_commit", lambda _: self.driver_rollback())
+
+    def listener_write(self):
+        from sqlalchemy import event
+
+        event.listen(self.tx, "before_commit", lambda _: self.other_write())
+
+    def listeners(self):
+        from sqlalchemy import event
+
+        event.listen(self.tx, "before_commit", lambda _: db.execute(self.tx, "select 1"))
+        event.listen(self.tx, "after_commit", lambda _: self.note_elsewhere("after_commit"))
+
+    def note_elsewhere(self, note):
+        with db.other_connection() as other:
+            db.execute(other, f"insert into notes values ('{note}')")
+
     def rollback(self):
         db.roll_back(self.tx)
         db.write(self.tx, "never")
