@@ -140,6 +140,12 @@ class RollBack(Exception):
     """Ends a transaction without a commit."""
 
 
+def prefix_of(schema: str | None, vendor: str) -> str:
+    """Quotes a schema's name for a statement in which a percent sign begins a placeholder."""
+    quote = "`" if vendor in ("mysql", "mariadb") else '"'
+    return f"{quote}{schema.replace(quote, 2 * quote).replace('%', '%%')}{quote}." if schema else ""
+
+
 def has_code(error: BaseException, codes: set[Any]) -> bool:
     """Whether the error, or a driver's error that has caused it, has one of these codes."""
     for one in chain_of(error):

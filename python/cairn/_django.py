@@ -8,7 +8,7 @@ from contextlib import contextmanager, suppress
 from typing import Any, Callable, Iterator
 
 from ._consumer import consume_here
-from ._database import Connection, Database, inherited
+from ._database import Connection, Database, inherited, prefix_of
 from ._errors import warn_once
 from ._guard import check_statement
 from ._job import Handler
@@ -125,7 +125,8 @@ class Django(Database):
                 raise RuntimeError("the handler has returned inside a block of atomic(): end that block first")
 
         schema = self._schema or getattr(settings, "CAIRN_SCHEMA", None)
-        prefix = f"{connection.ops.quote_name(schema)}." if schema else ""
+        # Django also takes a name that has its quotes already.
+        prefix = prefix_of(schema and connection.ops.quote_name(schema)[1:-1], connection.vendor)
         return Connection(execute, prefix, connection.vendor, connection.connection, finish=finish)
 
 

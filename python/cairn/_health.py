@@ -8,7 +8,7 @@ import time
 from contextlib import suppress
 from typing import ContextManager
 
-from ._database import MISSING_TABLE, Connection, Database, RollBack, has_code
+from ._database import MISSING_TABLE, Connection, Database, RollBack, has_code, prefix_of
 from ._errors import CairnError, log
 from ._service import Service
 
@@ -127,7 +127,7 @@ class Health:
             with self.transaction() as db:
                 if db.vendor not in ("postgresql", "mysql", "mariadb"):
                     raise RuntimeError(f"a worker needs PostgreSQL, MySQL or MariaDB, not {db.vendor}")
-                schema, quote = (_SCHEMA_IN_POSTGRES, '"') if db.vendor == "postgresql" else ("database()", "`")
+                schema = _SCHEMA_IN_POSTGRES if db.vendor == "postgresql" else "database()"
                 sql = f"select id, turn, {schema} from {db.prefix}cairn_databases d where store_id = %(store)s"
                 row = db.execute(sql, {"store": self._store_id})
         except Exception as error:
@@ -136,7 +136,7 @@ class Health:
             raise
         if row is None:
             return None
-        self._prefix = db.prefix or f"{quote}{_text(row[2]).replace(quote, 2 * quote).replace('%', '%%')}{quote}."
+        self._prefix = db.prefix or prefix_of(_text(row[2]), db.vendor)
         return _text(row[0]), row[1]
 
 

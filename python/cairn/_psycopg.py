@@ -9,7 +9,7 @@ import threading
 from contextlib import contextmanager
 from typing import Any, Callable, Iterator
 
-from ._database import Connection, Database, inherited
+from ._database import Connection, Database, inherited, prefix_of
 from ._guard import check_statement
 from ._outbox import Row
 
@@ -20,7 +20,7 @@ class Psycopg(Database):
 
     def __init__(self, pool: Any, schema: str | None = None) -> None:
         self._pool = pool
-        self._prefix = '"{}".'.format(schema.replace('"', '""')) if schema else ""
+        self._prefix = prefix_of(schema, "postgresql")
         self._local = threading.local()
         self._is_pool_inherited = False
         if hasattr(os, "register_at_fork"):

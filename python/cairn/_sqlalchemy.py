@@ -8,7 +8,7 @@ from contextlib import contextmanager
 from typing import Any, Callable, Iterator
 
 from ._consumer import consume_here
-from ._database import Connection, Database, inherited, is_autocommit
+from ._database import Connection, Database, inherited, is_autocommit, prefix_of
 from ._guard import MUST_NOT_COMMIT, check_commit, check_statement, current, watching
 from ._job import Delivery
 from ._outbox import Row, as_json, row_of
@@ -107,11 +107,12 @@ class SQLAlchemy(Database):
         connection = session if isinstance(session, engine.Connection) else session.connection()
 
         def execute(sql: str, values: dict[str, str]) -> Any:
-            result = connection.execute(text(sql % {name: f":{name}" for name in values}), values)
+            statement = sql.replace(":", r"\:") % {name: f":{name}" for name in values}
+            result = connection.execute(text(statement), values)
             return result.first() if result.returns_rows else None
 
-        prefix = f"{connection.dialect.identifier_preparer.quote_identifier(self._schema)}." if self._schema else ""
-        return Connection(execute, prefix, connection.dialect.name, _raw_of(connection))
+        vendor = connection.dialect.name
+        return Connection(execute, prefix_of(self._schema, vendor), vendor, _raw_of(connection))
 
 
 def _flush(tx: Any) -> None:

@@ -102,9 +102,10 @@ it("warns once of sends from Django's on_commit, which a crash would lose", asyn
 });
 
 itInRelease.each(["sqlalchemy", "psycopg", "django"] as const)(
-  "an async send of %s commits with its transaction, into the relay's schema",
+  "an async send of %s commits with its transaction, into the relay's schema, whatever its name",
   async (library) => {
-    const { program, worker, expectHandled, rows } = await newStage(await newPostgres(), { library, schema: "cairn" });
+    const schema = '5% "off" :name';
+    const { program, worker, expectHandled, rows } = await newStage(await newPostgres(), { library, schema });
     worker();
 
     await program("send_async");

@@ -103,7 +103,8 @@ export async function newStage(database: Database, choices: Choices = {}) {
     };
     await expect.poll(left, LONG).toBe(0);
     expect(await rows()).toEqual(items.toSorted());
-    await expect.poll(() => database.query(`select id from ${schema && `${schema}.`}cairn_outbox`), LONG).toEqual([]);
+    const prefix = schema && `"${schema.replaceAll('"', '""')}".`;
+    await expect.poll(() => database.query(`select id from ${prefix}cairn_outbox`), LONG).toEqual([]);
     await expect.poll(async () => (await bodiesIn(receipts)).sort(), LONG).toEqual(items.toSorted());
   };
   const callsOf = (step: string) => calls.filter((call) => call.step === step);
