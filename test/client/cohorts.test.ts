@@ -541,6 +541,17 @@ describe.each(Object.entries({ alone, inSql }))("the error of a transaction (%s)
     await expect(begin(["a", "x".repeat(1_100_000)], transact)).rejects.toThrow(/^(?!.*message\.cohort).*bytes/);
   });
 
+  it.each([1, 2])("with too large a final job speaks only of its body, with %i cohorts", async (count) => {
+    const { rows, reports } = await newImport();
+    const sending = transact(async (tx) => {
+      for (let n = 0; n < count; n++) {
+        const cohort = await tx.beginCohort(reports, "x".repeat(17_000));
+        for (const body of ["a", "b"]) await tx.send(rows, body, { cohort });
+      }
+    });
+    await expect(sending).rejects.toThrow(/message\.body has more than 16384 bytes after decoding$/);
+  });
+
   it("with a handle in place of the options asks for braces", async () => {
     const { rows, reports } = await newImport();
     const sending = transact(async (tx) => tx.send(rows, "a", (await tx.beginCohort(reports, "x")) as never));

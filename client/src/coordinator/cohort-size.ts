@@ -1,6 +1,7 @@
 /** The service refuses work that is too large in the terms of its API. The sender of a cohort needs other advice. */
+import type { MessageInput } from "../api.ts";
 import { CairnError, isTooMuchWork } from "../errors.ts";
-import { hasFittingBody } from "../sending/limits.ts";
+import { hasFittingBody, TIMER_BODY_BYTES } from "../sending/limits.ts";
 import { cohortsAwaitedBy, type Work } from "./branch.ts";
 
 /** Returns the error, with advice for cohorts in place of the service's if that fits. */
@@ -19,11 +20,15 @@ const adviceFor = ({ errors }: CairnError, { sent, timers = [] }: Work): string 
   const isAboutTimers = errors.some(({ path }) => path === "timers");
   if (cohorts > 0 && isAboutTimers) return fewerCohorts(cohorts);
   if (isAboutTimers || !sent.every(({ message }) => hasFittingBody(message))) return undefined;
+  if (timers.some((timer) => "message" in timer && isTooLargeForTimer(timer.message))) return undefined;
   if (cohorts > 1 && errors.length > 0) return `${fewerCohorts(cohorts)}. If a cohort has many jobs, ${FEWER_JOBS}`;
   return members > 1 && 2 * members > sent.length
     ? `a cohort's handle is not valid in a second transaction, so ${FEWER_JOBS}`
     : undefined;
 };
+
+const isTooLargeForTimer = ({ body, bodyEncoding }: MessageInput): boolean =>
+  Buffer.byteLength(body, bodyEncoding) > TIMER_BODY_BYTES;
 
 const fewerCohorts = (count: number): string =>
   `the final job of each cohort is a timer, and this transaction has ${count} of them. Begin fewer cohorts in one transaction, or send a job for each, whose handler begins it`;

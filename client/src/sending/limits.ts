@@ -27,6 +27,7 @@ export const BYTES_OF_RESULTS = 1_000_000;
 export const WAIT_SECONDS_MAX = 20;
 
 export const BODY_BYTES = 1024 * 1024;
+export const TIMER_BODY_BYTES = 16 * 1024;
 
 export const hasFittingBody = ({ body, bodyEncoding }: MessageInput): boolean =>
   Buffer.byteLength(body, bodyEncoding) <= BODY_BYTES;
