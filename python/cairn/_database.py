@@ -43,6 +43,8 @@ class Connection:
     # It was lost, or leads to a server that takes no writes. It won't be used again.
     is_broken: bool = False
     has_committed: bool = False
+    # It runs a handler of an App.
+    is_strict: bool = False
     _unprotect: str = ""
 
     def send(self, row: Row) -> None:
@@ -53,6 +55,7 @@ class Connection:
 
         PostgreSQL can even refuse a commit: it then runs the query of each cursor WITH HOLD, and this one fails.
         """
+        self.is_strict = is_strict
         guard_commit(self.raw)
         if is_autocommit(self.raw):
             # If the application has left only this connection so, the next one works.

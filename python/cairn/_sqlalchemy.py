@@ -84,15 +84,24 @@ class SQLAlchemy(Database):
                     db.is_broken = db.is_broken or connection.invalidated
                     if db.is_broken and not connection.closed:
                         connection.invalidate()
-                # If another thread has closed the session, the block would end without a commit and without an error.
-                with watching(db.commit_watch):
-                    transaction.commit()
+                if db.commit_watch is None:
+                    # The session's listeners would repeat a job's effects in the worker's own transactions.
+                    connection.get_transaction().commit()
+                    session.close()
+                else:
+                    # If another thread has closed the session, the block would end without a commit or an error.
+                    with watching(db.commit_watch):
+                        transaction.commit()
             db.has_committed = True
         except Exception as error:
             # The commit or the rollback has found the connection lost.
             if db is not None and getattr(error, "connection_invalidated", False):
                 db.is_broken = True
             raise
+        finally:
+            # A scoped session would carry its `info` and its listeners on. That of `consume` belongs to its caller.
+            if db is not None and db.is_strict and hasattr(self._sessions, "remove"):
+                self._sessions.remove()
 
     def _connection(self, session: Any) -> Connection:
         from sqlalchemy import engine, text

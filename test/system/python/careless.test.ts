@@ -126,6 +126,29 @@ describe.each(["postgres", ...(isFull ? flavours : [])] as const)("on %s", (kind
     expect(notes).toEqual(["allowed", ...ofCallbacks].sort());
   });
 
+  describe.each(setups.filter(([library]) => library === "sqlalchemy"))(
+    "with %s and the %s Python",
+    (library, python) => {
+      async function notesAfter(items: string[], env = {}) {
+        const database = await newDatabase();
+        const { orders, worker, expectHandled } = await newStage(database, { library, python });
+        await database.query("create table notes (note varchar(100))");
+        await orders.sendAll(items.map((body) => ({ body, group: "all" })));
+        worker({ env });
+        await expectHandled(...items);
+        return (await database.query("select note from notes")).map(({ note }) => note).sort();
+      }
+
+      it("a listener of commits runs once for each job, and not for the worker's own transactions", async () => {
+        expect(await notesAfter(["audit", "tea"])).toEqual(["audit", "audit"]);
+      });
+
+      it("what an attempt leaves on a scoped session doesn't reach the next one", async () => {
+        expect(await notesAfter(["hook 1", "hook 2"], { IS_SCOPED: "1" })).toEqual(["hook 1", "hook 2"]);
+      });
+    },
+  );
+
   it.each(setups.slice(isFull ? -4 : -1))(
     "a handler of %s that changes to a tenant's schema leaves its record and its sends where the relay looks, with the %s Python",
     async (library, python) => {

@@ -193,6 +193,25 @@ class Acts:
         event.listen(self.tx, "before_commit", lambda _: db.execute(self.tx, "select 1"))
         event.listen(self.tx, "after_commit", lambda _: self.note_elsewhere("after_commit"))
 
+    def audit(self):
+        """A listener of all sessions notes each commit of this thread."""
+        from sqlalchemy import event
+
+        thread = threading.current_thread()
+
+        @event.listens_for(db.sessions, "before_commit")
+        def note(session):
+            if threading.current_thread() is thread:
+                db.execute(session, "insert into notes values ('audit')")
+
+    def hook(self):
+        """A listener of this session alone, which the first attempt leaves behind."""
+        from sqlalchemy import event
+
+        sql = f"insert into notes values ('{self.job.body}')"
+        event.listen(self.tx, "before_commit", lambda session: db.execute(session, sql))
+        self.later()
+
     def note_elsewhere(self, note):
         with db.other_connection() as other:
             db.execute(other, f"insert into notes values ('{note}')")

@@ -76,13 +76,13 @@ else:
 
 if library in ("sqlalchemy", "pymysql"):
     from sqlalchemy import create_engine, text
-    from sqlalchemy.orm import sessionmaker
+    from sqlalchemy.orm import scoped_session, sessionmaker
 
     of_postgres = "postgresql+psycopg" if find_spec("psycopg") else "postgresql+psycopg2"
     driver = of_postgres if is_postgres else "mysql+pymysql" if library == "pymysql" else "mysql"
     engine = create_engine(driver + url[url.index(":") :], **json.loads(os.environ.get("ENGINE", "{}")))
     sessions = sessionmaker(engine)
-    database = cairn.SQLAlchemy(sessions, schema)
+    database = cairn.SQLAlchemy(scoped_session(sessions) if "IS_SCOPED" in os.environ else sessions, schema)
     begin = other_connection = sessions.begin
 
     def savepoint(tx):
