@@ -9,7 +9,7 @@ from typing import Any, Callable, Iterator
 
 from ._consumer import consume_here
 from ._database import Connection, Database, inherited, is_autocommit, prefix_of
-from ._guard import MUST_NOT_COMMIT, check_commit, check_statement, current, watching
+from ._guard import MUST_NOT_COMMIT, check_commit, check_statement, current, threads_of, watching
 from ._job import Delivery
 from ._outbox import Row, as_json, row_of
 
@@ -89,6 +89,9 @@ class SQLAlchemy(Database):
                     connection.get_transaction().commit()
                     session.close()
                 else:
+                    # One listener is the guard's. Another may use the driver's cursors, which the guard doesn't see.
+                    if len(session.dispatch.before_commit) > 1:
+                        threads_of[db.raw].add(threading.get_ident())
                     # If another thread has closed the session, the block would end without a commit or an error.
                     with watching(db.commit_watch):
                         transaction.commit()

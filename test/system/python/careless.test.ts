@@ -63,6 +63,7 @@ function endsOf(library: Library, python: Python, isPostgres: boolean): Record<s
       late_close: /transaction is closed/,
       listener_error: isPostgres ? /ended without a commit/ : DONE,
       listener_deadlock: /ended without a commit/,
+      listener_driver: /ended without a commit/,
       listener_write: /another connection/,
       listeners: DONE,
       ...(!isPostgres && { listener_rollback: ENDED }),

@@ -182,6 +182,12 @@ class Acts:
 
         event.listen(self.tx, "before_commit", lambda _: self.driver_rollback())
 
+    def listener_driver(self):
+        """Like `listener_deadlock`, but SQLAlchemy sees no statement."""
+        from sqlalchemy import event
+
+        event.listen(self.tx, "before_commit", lambda _: db.driver_of(self.tx).rollback())
+
     def listener_write(self):
         from sqlalchemy import event
 
