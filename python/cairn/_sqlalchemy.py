@@ -9,7 +9,7 @@ from typing import Any, Callable, Iterator
 
 from ._consumer import consume_here
 from ._database import Connection, Database, inherited, is_autocommit, prefix_of
-from ._guard import MUST_NOT_COMMIT, check_commit, check_statement, current, watching
+from ._guard import MUST_NOT_COMMIT, check_commit, check_statement, current, threads_of, watching
 from ._job import Delivery
 from ._outbox import Row, as_json, row_of
 
@@ -84,15 +84,27 @@ class SQLAlchemy(Database):
                     db.is_broken = db.is_broken or connection.invalidated
                     if db.is_broken and not connection.closed:
                         connection.invalidate()
-                # If another thread has closed the session, the block would end without a commit and without an error.
-                with watching(db.commit_watch):
-                    transaction.commit()
+                if db.commit_watch is None:
+                    # The session's listeners would repeat a job's effects in the worker's own transactions.
+                    connection.get_transaction().commit()
+                    session.close()
+                else:
+                    # One listener is the guard's. Another may use the driver's cursors, which the guard doesn't see.
+                    if len(session.dispatch.before_commit) > 1:
+                        threads_of[db.raw].add(threading.get_ident())
+                    # If another thread has closed the session, the block would end without a commit or an error.
+                    with watching(db.commit_watch):
+                        transaction.commit()
             db.has_committed = True
         except Exception as error:
             # The commit or the rollback has found the connection lost.
             if db is not None and getattr(error, "connection_invalidated", False):
                 db.is_broken = True
             raise
+        finally:
+            # A scoped session would carry its `info` and its listeners on. That of `consume` belongs to its caller.
+            if db is not None and db.is_strict and hasattr(self._sessions, "remove"):
+                self._sessions.remove()
 
     def _connection(self, session: Any) -> Connection:
         from sqlalchemy import engine, text
