@@ -1,4 +1,5 @@
 // tags: slow needs-time
+import { setTimeout as sleep } from "node:timers/promises";
 import { describe, expect, it } from "vitest";
 import { useApi } from "../../support/api.ts";
 import type { Client } from "../../support/http/client.ts";
@@ -153,7 +154,11 @@ describe("a queue with partitions", () => {
   it("with a limit counts all its partitions together", async () => {
     const queue = await newQueue(c, [], { partitions: 4, maxMessages: 6, overflow: "ring" });
     const sessions = await newSessions(10);
-    for (const [i, s] of sessions.entries()) await enqueueBodies(s, queue, [`m-${i}`]);
+    for (const [i, s] of sessions.entries()) {
+      await enqueueBodies(s, queue, [`m-${i}`]);
+      // Across partitions, only the millisecond tells which message is older.
+      await sleep(2);
+    }
     expect((await bodiesOf(c, queue)).toSorted()).toEqual(["m-4", "m-5", "m-6", "m-7", "m-8", "m-9"]);
   });
 
