@@ -162,12 +162,9 @@ class Attempt:
                 raise TypeError(NOT_A_HANDLER)
             if is_strict and (inspect.isawaitable(result) or inspect.isroutine(result)):
                 raise TypeError(f"the handler has returned a {type(result).__name__}, which nothing calls or awaits")
-            # A listener of the flush may catch a deadlock, too.
-            if db.vendor != "postgresql":
-                db.finish()
-            db.unprotect()
-            # Only after that check: outside a transaction, PostgreSQL would commit a session's pending rows at once.
+            # The listeners of a flush can do all that a handler can, so they run under the same protection.
             db.finish()
+            db.unprotect()
         return result
 
     def _prepare(self, db: Connection, result: Any) -> None:

@@ -45,7 +45,7 @@ class Connection:
     has_committed: bool = False
     # It runs a handler of an App.
     is_strict: bool = False
-    _unprotect: str = ""
+    _has_cursor: bool = False
 
     def send(self, row: Row) -> None:
         self.execute(*row.statement(self.prefix or prefix_for(self.raw), self.vendor))
@@ -61,16 +61,23 @@ class Connection:
             # If the application has left only this connection so, the next one works.
             self.is_broken = True
             raise RuntimeError("no transaction began: check that the Engine has no AUTOCOMMIT")
-        if self.vendor == "postgresql" and is_strict:
+        self._has_cursor = self.vendor == "postgresql" and is_strict
+        if self._has_cursor:
             self.execute(f"declare cairn cursor with hold for select current_setting('{MUST_NOT_COMMIT}')", {})
-            self._unprotect = "close cairn"
         else:
             self.execute("savepoint cairn", {})
-            self._unprotect = "release savepoint cairn"
+
+    def check_before_write(self) -> None:
+        """Raises if PostgreSQL is in no transaction any more, and so would commit a write at once."""
+        if self.vendor == "postgresql":
+            self._check("move 0 in cairn" if self._has_cursor else "savepoint cairn_check")
 
     def unprotect(self) -> None:
+        self._check("close cairn" if self._has_cursor else "release savepoint cairn")
+
+    def _check(self, sql: str) -> None:
         try:
-            self.execute(self._unprotect, {})
+            self.execute(sql, {})
         except Exception as error:
             raise RuntimeError(
                 "the job's transaction has ended or failed before its handler returned. Unless the connection was lost,"
@@ -107,6 +114,9 @@ class Database(ABC):
     @abstractmethod
     def _begin(self) -> ContextManager[Connection]:
         """Commits at the block's end, or rolls back after an error. It sets `is_broken` and `has_committed`."""
+
+    def _before_app(self) -> None:  # noqa: B027
+        """Raises if the worker of an App can't keep its jobs apart."""
 
     def _before_job(self) -> None:  # noqa: B027
         """Runs before each handler of an App."""

@@ -6,12 +6,33 @@ import functools
 import threading
 from contextlib import contextmanager
 from typing import Any, Callable, Iterator
+from weakref import WeakSet
 
 from ._consumer import consume_here
 from ._database import Connection, Database, inherited, is_autocommit, prefix_of
 from ._guard import MUST_NOT_COMMIT, check_commit, check_statement, current, threads_of, watching
 from ._job import Delivery
 from ._outbox import Row, as_json, row_of
+
+# SQLAlchemy's own commit gives up after as many.
+_MOST_FLUSHES = 100
+
+
+class _Others(threading.local):
+    """The sessions that a thread's handlers have used besides their own. One may stay open for many jobs."""
+
+    def __init__(self) -> None:
+        self.sessions: WeakSet[Any] = WeakSet()
+
+    def discard_changes(self) -> bool:
+        """Returns whether any had changes that it has not written."""
+        changed = [session for session in self.sessions if _has_changes(session)]
+        for session in changed:
+            session.expunge_all()
+        return bool(changed)
+
+
+_others = _Others()
 
 
 class SQLAlchemy(Database):
@@ -70,6 +91,13 @@ class SQLAlchemy(Database):
             engine.pool = engine.pool.recreate()
         _listen()
 
+    def _before_app(self) -> None:
+        if not hasattr(self._sessions, "remove") and self._sessions() is self._sessions():
+            raise RuntimeError(
+                "this function returns the same session each time, so a failed job's state would reach the next one:"
+                " give the app a sessionmaker, or the scoped_session itself"
+            )
+
     @contextmanager
     def _begin(self) -> Iterator[Connection]:
         db = None
@@ -77,7 +105,7 @@ class SQLAlchemy(Database):
             with self._sessions() as session, session.begin() as transaction:
                 connection = session.connection()
                 db = self._connection(connection)
-                db.handle, db.finish = session, session.flush
+                db.handle, db.finish = session, functools.partial(_finish, db)
                 try:
                     yield db
                 finally:
@@ -89,8 +117,8 @@ class SQLAlchemy(Database):
                     connection.get_transaction().commit()
                     session.close()
                 else:
-                    # One listener is the guard's. Another may use the driver's cursors, which the guard doesn't see.
-                    if len(session.dispatch.before_commit) > 1:
+                    # One of each is the guard's. Another may use the driver's cursors, which the guard doesn't see.
+                    if len(session.dispatch.before_commit) > 1 or len(connection.dispatch.commit) > 1:
                         threads_of[db.raw].add(threading.get_ident())
                     # If another thread has closed the session, the block would end without a commit or an error.
                     with watching(db.commit_watch):
@@ -102,6 +130,7 @@ class SQLAlchemy(Database):
                 db.is_broken = True
             raise
         finally:
+            _others.discard_changes()
             # A scoped session would carry its `info` and its listeners on. That of `consume` belongs to its caller.
             if db is not None and db.is_strict and hasattr(self._sessions, "remove"):
                 self._sessions.remove()
@@ -125,6 +154,24 @@ class SQLAlchemy(Database):
 
         vendor = connection.dialect.name
         return Connection(execute, prefix_of(self._schema, vendor), vendor, _raw_of(connection))
+
+
+def _has_changes(session: Any) -> bool:
+    return bool(session.new or session.dirty or session.deleted)
+
+
+def _finish(db: Connection) -> None:
+    """Writes what a handler has left in its session, and what the listeners of each flush add to it."""
+    for _ in range(_MOST_FLUSHES):
+        if not _has_changes(db.handle):
+            break
+        db.check_before_write()
+        db.handle.flush()
+    if _others.discard_changes():
+        raise RuntimeError(
+            "the handler has left changes in another session, which nothing commits: use the job's transaction. If your"
+            " code uses a scoped_session, give the app that, and not its sessionmaker"
+        )
 
 
 def _flush(tx: Any) -> None:
@@ -163,6 +210,12 @@ def _listen() -> None:
         if watch is not None and session is watch.handle and not session.in_nested_transaction():
             raise RuntimeError(f"{MUST_NOT_COMMIT}: call session.flush() instead")
 
+    def note_session(session: Any, transaction: Any) -> None:
+        watch = current.get()
+        if watch is not None and watch.is_strict and not watch.allows_other_writes and session is not watch.handle:
+            _others.sessions.add(session)
+
+    event.listen(Session, "after_transaction_create", note_session)
     event.listen(Engine, "before_cursor_execute", check)
     event.listen(Engine, "commit", check_connection_commit)
     event.listen(Session, "before_commit", refuse_commit)

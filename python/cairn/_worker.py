@@ -39,6 +39,7 @@ def run(apps: Sequence[App], names: Sequence[str] | None, stop: threading.Event 
         }
         for app in apps:
             app._database._start_worker()
+            app._database._before_app()
         for _, queue, _ in chosen:
             _declare(queue, stop)
         consumers = [Consumer(contexts[app], handling) for app, _, handling in chosen]

@@ -66,7 +66,15 @@ function endsOf(library: Library, python: Python, isPostgres: boolean): Record<s
       listener_driver: /ended without a commit/,
       listener_write: /another connection/,
       listeners: DONE,
-      ...(!isPostgres && { listener_rollback: ENDED }),
+      listener_rollback: ENDED,
+      second_flush: ENDED,
+      flush_commit: /must not commit/,
+      late_flush: ENDED,
+      engine_listener: /ended without a commit/,
+      other_session: /another session/,
+      other_session_again: /another session/,
+      other_session_failed: /no paper/,
+      flushes: DONE,
     }),
     // They would commit what an earlier handler has left in a connection.
     ...Object.fromEntries(["tea", "coffee", "milk"].map((item) => [item, DONE])),
@@ -123,8 +131,8 @@ describe.each(["postgres", ...(isFull ? flavours : [])] as const)("on %s", (kind
     expect(await failed()).toEqual(Object.fromEntries(reasons));
     expect(running.output().match(/^attempt /gm)).toHaveLength(ends.length);
     const notes = (await database.query("select note from notes")).map(({ note }) => note).sort();
-    const ofCallbacks = library.startsWith("django") ? ["on_commit"] : library === "psycopg" ? [] : ["after_commit"];
-    expect(notes).toEqual(["allowed", ...ofCallbacks].sort());
+    const ofSessions = library === "psycopg" ? [] : ["after_commit", "flushed"];
+    expect(notes).toEqual(["allowed", ...(library.startsWith("django") ? ["on_commit"] : ofSessions)].sort());
   });
 
   describe.each(setups.filter(([library]) => library === "sqlalchemy"))(
@@ -145,7 +153,12 @@ describe.each(["postgres", ...(isFull ? flavours : [])] as const)("on %s", (kind
       });
 
       it("what an attempt leaves on a scoped session doesn't reach the next one", async () => {
-        expect(await notesAfter(["hook 1", "hook 2"], { IS_SCOPED: "1" })).toEqual(["hook 1", "hook 2"]);
+        expect(await notesAfter(["hook 1", "hook 2"], { SESSIONS: "scoped" })).toEqual(["hook 1", "hook 2"]);
+      });
+
+      it("a worker refuses a scoped session that it can't remove", async () => {
+        const { worker } = await newStage(await newDatabase(), { library, python });
+        await expect.poll(worker({ env: { SESSIONS: "hidden" } }).output, LONG).toContain("the scoped_session itself");
       });
     },
   );

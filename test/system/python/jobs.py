@@ -166,15 +166,48 @@ class Acts:
 
     def listener_rollback(self):
         """A listener of the worker's flush catches a deadlock."""
-        from sqlalchemy import Column, String, event
-        from sqlalchemy.orm import declarative_base
+        self.in_flushes(db.driver_of(self.tx).rollback)
 
-        class Note(declarative_base()):
-            __tablename__ = "notes"
-            note = Column(String, primary_key=True)
+    def second_flush(self):
+        """The same, in the flush of a row that a listener has added."""
+        self.in_flushes(lambda: self.tx.add(db.Note(note="never 2")), db.driver_of(self.tx).rollback)
 
-        self.tx.add(Note(note="never"))
-        event.listen(self.tx, "after_flush", lambda *_: db.driver_of(self.tx).rollback())
+    def flush_commit(self):
+        self.in_flushes(db.driver_of(self.tx).commit)
+
+    def late_flush(self):
+        """After this rollback, psycopg2 would let each statement of the flush commit."""
+        db.driver_of(self.tx).cursor().execute("rollback")
+        self.in_flushes()
+
+    def in_flushes(self, *steps):
+        """Leaves a row for the worker to flush, and takes a step in each flush."""
+        from sqlalchemy import event
+
+        steps = iter(steps)
+        self.tx.add(db.Note(note="never"))
+        event.listen(self.tx, "after_flush", lambda *_: next(steps, int)())
+
+    def flushes(self):
+        self.tx.add(db.Note(note="flushed"))
+
+    def other_session(self):
+        """Helpers that use a global session, which nothing commits."""
+        db.global_session.add(db.Note(note="never"))
+
+    def other_session_again(self):
+        """That session is still in its transaction."""
+        self.other_session()
+
+    def other_session_failed(self):
+        """What it leaves there must not fail the next job."""
+        self.other_session()
+        self.fail()
+
+    def engine_listener(self):
+        from sqlalchemy import event
+
+        event.listen(self.tx.connection(), "commit", lambda connection: connection.connection.rollback())
 
     def listener_deadlock(self):
         """A listener of the worker's commit catches a deadlock, and goes on."""

@@ -75,15 +75,21 @@ else:
 
 
 if library in ("sqlalchemy", "pymysql"):
-    from sqlalchemy import create_engine, text
-    from sqlalchemy.orm import scoped_session, sessionmaker
+    from sqlalchemy import Column, String, create_engine, text
+    from sqlalchemy.orm import declarative_base, scoped_session, sessionmaker
 
     of_postgres = "postgresql+psycopg" if find_spec("psycopg") else "postgresql+psycopg2"
     driver = of_postgres if is_postgres else "mysql+pymysql" if library == "pymysql" else "mysql"
     engine = create_engine(driver + url[url.index(":") :], **json.loads(os.environ.get("ENGINE", "{}")))
     sessions = sessionmaker(engine)
-    database = cairn.SQLAlchemy(scoped_session(sessions) if "IS_SCOPED" in os.environ else sessions, schema)
+    global_session = scoped_session(sessions)
+    sources = {"scoped": global_session, "hidden": lambda: global_session()}
+    database = cairn.SQLAlchemy(sources.get(os.environ.get("SESSIONS"), sessions), schema)
     begin = other_connection = sessions.begin
+
+    class Note(declarative_base()):
+        __tablename__ = "notes"
+        note = Column(String, primary_key=True)
 
     def savepoint(tx):
         return tx.begin_nested()
