@@ -134,27 +134,30 @@ describe.each(flavours.slice(0, isFull ? undefined : 1))("%s", (flavour) => {
     ]);
   });
 
-  it("moves several databases to another service, once each has started with it", async () => {
+  it("moves several databases to another service, once the others' registrations are deleted", async () => {
     const { production, staging, queue, schema, send } = await setUp();
     const second = await newShop(ours, mysql);
     await second.open({ schema });
 
     await expect(production.open({ schema }, undefined, staging.cairn)).rejects.toThrow(second.name);
+    await production.admin.query(`delete from ${schema}.cairn_origins where name <> '${second.name}'`);
     const db = await second.open({ schema }, undefined, staging.cairn);
     await db.adopt();
+    await production.open({ schema }, undefined, staging.cairn);
     await send(production.admin, 1);
     await send(second.admin, 2);
     await db.flush();
     expect(await staging.bodies(queue)).toEqual([1, 2]);
   });
 
-  it("sets aside the rows of a database that has left for a service of its own", async () => {
+  it("keeps sending the rows of a second database, although one of its processes has a wrong URL", async () => {
     const { production, staging, schema, db, send } = await setUp();
-    await staging.open({ schema }, undefined, production.cairn);
-    await expect(staging.open({ schema })).rejects.toThrow("tables of its own");
-    await send(staging.admin, "stray");
+    const second = await newShop(ours, mysql);
+    await second.open({ schema });
+    await expect(second.open({ schema }, undefined, staging.cairn)).rejects.toThrow("Correct the URL");
+    await send(second.admin, "second");
 
-    expect(await production.both(db)).toEqual([[], ["first"]]);
+    expect(await production.both(db)).toEqual([[], ["first", "second"]]);
   });
 
   it("keeps an outbox for its only database, although a process has a wrong URL", async () => {

@@ -67,8 +67,8 @@ export class Origins {
       this.#isUpgraded = (await missingUpgrades(query, this.#tables)).length === 0;
       if (!this.#isUpgraded) return undefined;
       const { owner = storeId, own, holder } = await this.#look(query, storeId);
-      // The only user of an outbox stays with its owner until `adopt()`, so that a process with a wrong URL changes nothing.
-      const isDue = own !== storeId && (own !== owner || holder !== undefined);
+      // A database stays with the owner until `adopt()`. Otherwise one process with a wrong URL would get the others' rows set aside.
+      const isDue = own !== storeId && own !== owner;
       if (isDue && !this.#onlyLooks) await this.#write(query, storeId);
       return holder === undefined ? undefined : this.#refusal(holder, owner, storeId);
     });
@@ -170,7 +170,7 @@ export class Origins {
     return new CopyError(
       `${outbox} sends the jobs of ${holder === UNNAMED ? "another database" : `the database ${quoted(holder)}`} to the Cairn store ${owner}, ` +
         `and this service has the store ${storeId}. Correct the URL. Or, if this database has a service of its own, give it tables of its ` +
-        `own, because a schema of MySQL is shared by the whole server: ${CURE}. If that database no longer uses these tables, delete its row from ${origins}`,
+        `own, because a schema of MySQL is shared by the whole server: ${CURE}. If that database no longer uses these tables, or moves to this service too, delete its row from ${origins}`,
     );
   }
 }
