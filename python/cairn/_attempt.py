@@ -102,7 +102,7 @@ class Attempt:
                 self._threads.discard(threading.get_ident())
                 # The branch holds the job now, so the end of its lease interrupts nothing.
                 db.commit_watch = self._watch(db)._replace(
-                    handle=None, lease=Lease({}), may_commit=lambda: not self._threads or self._has_record(db)
+                    lease=Lease({}), may_commit=lambda: not self._threads or self._has_record(db)
                 )
                 self._may_be_committed = True
             if not self._has_committed():
@@ -139,7 +139,7 @@ class Attempt:
         return False
 
     def _watch(self, db: Connection) -> Watch:
-        return Watch(db.raw, db.handle, db.prefix, db.vendor != "postgresql", self.lease, self._handling.is_strict)
+        return Watch(db.raw, db.handle, db.prefix, db.vendor != "postgresql", self.lease, self._handling.is_strict, [])
 
     def _run_handler(self, db: Connection) -> Any:
         is_strict = self._handling.is_strict
@@ -150,7 +150,8 @@ class Attempt:
         self.lease.deadline = time.monotonic() + self.timeout_seconds
         self._has_started = True
         process = os.getpid()
-        with watching(self._watch(db)):
+        watch = self._watch(db)
+        with watching(watch):
             try:
                 result = self._handling.call(self.lease, db.handle)
             except BaseException as error:
@@ -164,6 +165,8 @@ class Attempt:
                 raise TypeError(f"the handler has returned a {type(result).__name__}, which nothing calls or awaits")
             # The listeners of a flush can do all that a handler can, so they run under the same protection.
             db.finish()
+            if watch.refusals:
+                raise watch.refusals[0]
             db.unprotect()
         return result
 

@@ -2,7 +2,8 @@
 
 A handler's rows must commit with the worker's commit record, and in no other way. Each library shows its statements to
 `check_statement`. While a handler runs, that refuses those that would end its transaction, and writes through another
-connection. `Connection.protect` has a second guard in the database, for what a library doesn't see.
+connection. A handler may catch such an error, so it is also noted, and fails the attempt before its commit.
+`Connection.protect` has a second guard in the database, for what a library doesn't see.
 """
 
 from __future__ import annotations
@@ -32,9 +33,17 @@ class Watch(NamedTuple):
     lease: Lease
     # Without it, a write through another connection only causes a warning.
     is_strict: bool
+    # Why the attempt must fail, whatever its handler does next.
+    refusals: list[RuntimeError]
     allows_other_writes: bool = False
     # Only during the worker's own commit, before which a library may still run the application's listeners.
     may_commit: Callable[[], bool] | None = None
+
+    def refuse(self, reason: str) -> RuntimeError:
+        error = RuntimeError(reason)
+        if self.is_strict:
+            self.refusals.append(error)
+        return error
 
 
 # Unlike a thread's own variables, it follows a handler into `asyncio.run` and `sync_to_async`.
@@ -87,7 +96,7 @@ def check_statement(raw: Any, sql: str) -> None:
     if raw is watch.raw:
         ending = _ending_in_mysql(sql) if watch.is_mysql else _ENDS.match(sql)
         if ending:
-            raise RuntimeError(
+            raise watch.refuse(
                 f"a handler must not run {ending[1].upper()}, which would end the job's transaction:"
                 " raise an error to roll back, and use a savepoint to nest"
             )
@@ -95,7 +104,7 @@ def check_statement(raw: Any, sql: str) -> None:
             watch.lease.raise_if_interrupted()
     elif not watch.allows_other_writes and _WRITES.match(sql):
         if watch.is_strict:
-            raise RuntimeError(_OTHER_CONNECTION)
+            raise watch.refuse(_OTHER_CONNECTION)
         warn_once(_OTHER_CONNECTION)
 
 
@@ -118,12 +127,14 @@ def check_commit(raw: Any) -> None:
         if watch.may_commit is not None:
             # What runs after the commit is not repeated.
             current.set(None)
-            if watch.may_commit():
+            if not watch.refusals and watch.may_commit():
                 return
         # After a failed commit, SQLAlchemy would return the connection to its pool without a rollback.
         with suppress(Exception):
             raw.rollback()
-        raise RuntimeError(MUST_NOT_COMMIT if watch.may_commit is None else NOT_COMMITTED)
+        if watch.may_commit is None:
+            raise RuntimeError(MUST_NOT_COMMIT)
+        raise watch.refusals[0] if watch.refusals else RuntimeError(NOT_COMMITTED)
 
 
 def guard_commit(raw: Any) -> None:

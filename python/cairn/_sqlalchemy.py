@@ -4,10 +4,11 @@ from __future__ import annotations
 
 import functools
 import threading
+from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager
 from typing import Any, Callable, Iterator
-from weakref import WeakSet
 
+from . import _other_sessions as other_sessions
 from ._consumer import consume_here
 from ._database import Connection, Database, inherited, is_autocommit, prefix_of
 from ._guard import MUST_NOT_COMMIT, check_commit, check_statement, current, threads_of, watching
@@ -16,23 +17,6 @@ from ._outbox import Row, as_json, row_of
 
 # SQLAlchemy's own commit gives up after as many.
 _MOST_FLUSHES = 100
-
-
-class _Others(threading.local):
-    """The sessions that a thread's handlers have used besides their own. One may stay open for many jobs."""
-
-    def __init__(self) -> None:
-        self.sessions: WeakSet[Any] = WeakSet()
-
-    def discard_changes(self) -> bool:
-        """Returns whether any had changes that it has not written."""
-        changed = [session for session in self.sessions if _has_changes(session)]
-        for session in changed:
-            session.expunge_all()
-        return bool(changed)
-
-
-_others = _Others()
 
 
 class SQLAlchemy(Database):
@@ -92,10 +76,13 @@ class SQLAlchemy(Database):
         _listen()
 
     def _before_app(self) -> None:
-        if not hasattr(self._sessions, "remove") and self._sessions() is self._sessions():
+        session = self._sessions()
+        with ThreadPoolExecutor(1) as other_thread:
+            is_shared = other_thread.submit(self._sessions).result() is session
+        if is_shared or (self._sessions() is session and not hasattr(self._sessions, "remove")):
             raise RuntimeError(
-                "this function returns the same session each time, so a failed job's state would reach the next one:"
-                " give the app a sessionmaker, or the scoped_session itself"
+                "several jobs would share one session, and its state: give the app a sessionmaker, or the"
+                " scoped_session itself, if that has a session for each thread"
             )
 
     @contextmanager
@@ -130,7 +117,7 @@ class SQLAlchemy(Database):
                 db.is_broken = True
             raise
         finally:
-            _others.discard_changes()
+            other_sessions.discard_changes()
             # A scoped session would carry its `info` and its listeners on. That of `consume` belongs to its caller.
             if db is not None and db.is_strict and hasattr(self._sessions, "remove"):
                 self._sessions.remove()
@@ -156,22 +143,15 @@ class SQLAlchemy(Database):
         return Connection(execute, prefix_of(self._schema, vendor), vendor, _raw_of(connection))
 
 
-def _has_changes(session: Any) -> bool:
-    return bool(session.new or session.dirty or session.deleted)
-
-
 def _finish(db: Connection) -> None:
     """Writes what a handler has left in its session, and what the listeners of each flush add to it."""
+    session = db.handle
     for _ in range(_MOST_FLUSHES):
-        if not _has_changes(db.handle):
+        if not (session.new or session.dirty or session.deleted):
             break
         db.check_before_write()
-        db.handle.flush()
-    if _others.discard_changes():
-        raise RuntimeError(
-            "the handler has left changes in another session, which nothing commits: use the job's transaction. If your"
-            " code uses a scoped_session, give the app that, and not its sessionmaker"
-        )
+        session.flush()
+    other_sessions.discard_changes()
 
 
 def _flush(tx: Any) -> None:
@@ -207,15 +187,10 @@ def _listen() -> None:
 
     def refuse_commit(session: Any) -> None:
         watch = current.get()
-        if watch is not None and session is watch.handle and not session.in_nested_transaction():
+        if watch and not watch.may_commit and session is watch.handle and not session.in_nested_transaction():
             raise RuntimeError(f"{MUST_NOT_COMMIT}: call session.flush() instead")
 
-    def note_session(session: Any, transaction: Any) -> None:
-        watch = current.get()
-        if watch is not None and watch.is_strict and not watch.allows_other_writes and session is not watch.handle:
-            _others.sessions.add(session)
-
-    event.listen(Session, "after_transaction_create", note_session)
+    other_sessions.listen()
     event.listen(Engine, "before_cursor_execute", check)
     event.listen(Engine, "commit", check_connection_commit)
     event.listen(Session, "before_commit", refuse_commit)

@@ -33,7 +33,7 @@ function endsOf(library: Library, python: Python, isPostgres: boolean): Record<s
     savepoints: DONE,
     caught_error: isPostgres ? ENDED : DONE,
     commit: /must not commit|forbidden/,
-    caught_commit: DONE,
+    caught_commit: /must not run COMMIT/,
     sql_commit: /must not run COMMIT/,
     driver_commit: ENDED,
     ...(!hasPsycopg2 && { driver_loop: ENDED }),
@@ -43,6 +43,7 @@ function endsOf(library: Library, python: Python, isPostgres: boolean): Record<s
     ddl: isPostgres ? DONE : /must not run CREATE/,
     close: ENDED,
     other_write: /another connection/,
+    caught_write: /another connection/,
     ...(!isDjango && { other_send: /another connection/ }),
     other_read: DONE,
     coroutine: /not async/,
@@ -72,7 +73,12 @@ function endsOf(library: Library, python: Python, isPostgres: boolean): Record<s
       late_flush: ENDED,
       engine_listener: /ended without a commit/,
       other_session: /another session/,
-      other_session_again: /another session/,
+      other_session_closed: /another session/,
+      other_session_late: /another session/,
+      "other_change never": /another session/,
+      "other_change never closed": /another session/,
+      "other_change allowed": DONE,
+      bound_session: DONE,
       other_session_failed: /no paper/,
       flushes: DONE,
     }),
@@ -131,7 +137,7 @@ describe.each(["postgres", ...(isFull ? flavours : [])] as const)("on %s", (kind
     expect(await failed()).toEqual(Object.fromEntries(reasons));
     expect(running.output().match(/^attempt /gm)).toHaveLength(ends.length);
     const notes = (await database.query("select note from notes")).map(({ note }) => note).sort();
-    const ofSessions = library === "psycopg" ? [] : ["after_commit", "flushed"];
+    const ofSessions = library === "psycopg" ? [] : ["after_commit", "flushed", "bound"];
     expect(notes).toEqual(["allowed", ...(library.startsWith("django") ? ["on_commit"] : ofSessions)].sort());
   });
 
@@ -156,9 +162,9 @@ describe.each(["postgres", ...(isFull ? flavours : [])] as const)("on %s", (kind
         expect(await notesAfter(["hook 1", "hook 2"], { SESSIONS: "scoped" })).toEqual(["hook 1", "hook 2"]);
       });
 
-      it("a worker refuses a scoped session that it can't remove", async () => {
+      it.each(["hidden", "shared"])("a worker refuses a scoped session that is %s", async (SESSIONS) => {
         const { worker } = await newStage(await newDatabase(), { library, python });
-        await expect.poll(worker({ env: { SESSIONS: "hidden" } }).output, LONG).toContain("the scoped_session itself");
+        await expect.poll(worker({ env: { SESSIONS } }).output, LONG).toContain("the scoped_session itself");
       });
     },
   );

@@ -195,9 +195,26 @@ class Acts:
         """Helpers that use a global session, which nothing commits."""
         db.global_session.add(db.Note(note="never"))
 
-    def other_session_again(self):
-        """That session is still in its transaction."""
+    def other_session_closed(self):
+        """Flask does this at the end of a context."""
         self.other_session()
+        db.global_session.remove()
+
+    def other_session_late(self):
+        from sqlalchemy import event
+
+        event.listen(self.tx, "before_commit", lambda _: self.other_session())
+
+    def other_change(self):
+        """Changes the row that `other_read` has written, to the body's second word."""
+        db.global_session.get(db.Note, "allowed").note = self.job.body.split()[1]
+        if self.job.body.endswith("closed"):
+            db.global_session.remove()
+
+    def bound_session(self):
+        with db.sessions(bind=self.tx.connection()) as session:
+            session.add(db.Note(note="bound"))
+            session.commit()
 
     def other_session_failed(self):
         """What it leaves there must not fail the next job."""
@@ -224,7 +241,7 @@ class Acts:
     def listener_write(self):
         from sqlalchemy import event
 
-        event.listen(self.tx, "before_commit", lambda _: self.other_write())
+        event.listen(self.tx, "before_commit", lambda _: self.caught_write())
 
     def listeners(self):
         from sqlalchemy import event
@@ -301,6 +318,10 @@ class Acts:
     def other_write(self):
         with db.other_connection() as other:
             db.write(other, "never")
+
+    def caught_write(self):
+        with suppress(Exception):
+            self.other_write()
 
     def other_send(self):
         with db.other_connection() as other:

@@ -83,7 +83,11 @@ if library in ("sqlalchemy", "pymysql"):
     engine = create_engine(driver + url[url.index(":") :], **json.loads(os.environ.get("ENGINE", "{}")))
     sessions = sessionmaker(engine)
     global_session = scoped_session(sessions)
-    sources = {"scoped": global_session, "hidden": lambda: global_session()}
+    sources = {
+        "scoped": global_session,
+        "hidden": lambda: global_session(),
+        "shared": scoped_session(sessions, scopefunc=lambda: "no request"),
+    }
     database = cairn.SQLAlchemy(sources.get(os.environ.get("SESSIONS"), sessions), schema)
     begin = other_connection = sessions.begin
 

@@ -1,0 +1,74 @@
+"""Fails an attempt whose handler changes objects in another session of SQLAlchemy than the job's.
+
+Nothing commits such a session, so the job would be removed without these rows. The guard sees no statement unless that
+session flushes, so these listeners look at its objects: when one is added, when the session is closed, and when the
+handler has returned.
+"""
+
+from __future__ import annotations
+
+import threading
+from typing import Any
+from weakref import WeakSet
+
+from ._guard import Watch, current
+
+_OTHER_SESSION = (
+    "the handler has changed objects in another session, which nothing commits: use the job's transaction. If your code"
+    " uses a scoped_session, give the app that, and not its sessionmaker"
+)
+
+
+class _Used(threading.local):
+    """The other sessions of a thread's handlers. One may stay open for many jobs."""
+
+    def __init__(self) -> None:
+        self.sessions: WeakSet[Any] = WeakSet()
+
+
+_used = _Used()
+
+
+def discard_changes() -> None:
+    """Otherwise they would fail the thread's next job. During an attempt, they fail that."""
+    for session in list(_used.sessions):
+        if session.new or session.deleted or any(map(session.is_modified, session.dirty)):
+            session.expunge_all()
+            watch = current.get()
+            if watch is not None:
+                watch.refuse(_OTHER_SESSION)
+
+
+def listen() -> None:
+    from sqlalchemy import event
+    from sqlalchemy.orm import Session
+
+    event.listen(Session, "after_transaction_create", _note)
+    event.listen(Session, "transient_to_pending", _check_added)
+    event.listen(Session, "persistent_to_detached", _check_detached)
+
+
+def _watch_if_other(session: Any) -> Watch | None:
+    watch = current.get()
+    if watch is None or not watch.is_strict or watch.allows_other_writes or session is watch.handle:
+        return None
+    return watch
+
+
+def _note(session: Any, _: Any) -> None:
+    if _watch_if_other(session):
+        _used.sessions.add(session)
+
+
+def _check_added(session: Any, added: Any) -> None:
+    _note(session, added)
+    watch = _watch_if_other(session)
+    # A session on the job's own connection flushes into its transaction.
+    if watch and getattr(session.bind, "engine", None) is session.bind:
+        watch.refuse(_OTHER_SESSION)
+
+
+def _check_detached(session: Any, detached: Any) -> None:
+    watch = _watch_if_other(session)
+    if watch and session.is_modified(detached):
+        watch.refuse(_OTHER_SESSION)
