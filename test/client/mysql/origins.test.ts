@@ -37,6 +37,41 @@ describe.each(flavours.slice(0, isFull ? undefined : 1))("%s", (flavour) => {
     return { production, staging, queue, schema, db, send };
   }
 
+  /** Runs the guide's SQL. */
+  async function moveOut(staging: Awaited<ReturnType<typeof newShop>>, schema: string) {
+    const { storeId } = await staging.get("/store/status");
+    const [steps] = blocks(page("docs/guides/mysql.md")).filter(({ language }) => language === "sql");
+    const move = String(steps?.lines.join("\n")).replaceAll("staging", staging.name).replaceAll("cairn.", `${schema}.`);
+    await staging.admin.query(`${tables()} ${move.replaceAll("STORE", storeId)}`);
+  }
+
+  it("leaves the owner's identity when the guide's steps move a database that has used its service", async () => {
+    const { production, staging, schema } = await setUp();
+    const identities = () => production.column(`select id from ${schema}.cairn_databases`);
+    await staging.open({ schema }, undefined, production.cairn);
+    const before = await identities();
+    await expect(staging.open({ schema })).rejects.toThrow("tables of its own");
+
+    await moveOut(staging, schema);
+
+    expect(await identities()).toEqual(before);
+  });
+
+  it("deletes none of the owner's rows for a refused database, whose client has started without a refusal", async () => {
+    const { production, staging, schema, db, send } = await setUp();
+    const early = await staging.open({ schema }, undefined, production.cairn);
+    await production.admin.query(`delete from ${schema}.cairn_origins where name = '${staging.name}'`);
+    await expect(staging.open({ schema })).rejects.toThrow("tables of its own");
+    await send(staging.admin, "stray");
+    await db.flush();
+    await production.admin.query(
+      `insert into ${schema}.cairn_outbox (queue, body, set_aside) values ('q', '1', 'why')`,
+    );
+
+    expect(await early.resolveSetAside("delete")).toBe(1);
+    expect(await production.column(`select origin from ${schema}.cairn_outbox`)).toEqual([production.name]);
+  });
+
   it("refuses a database with another service, and keeps its jobs until the guide's steps have moved them", async () => {
     const { production, staging, queue, schema, db, send } = await setUp();
     await expect(staging.open({ schema })).rejects.toThrow(
@@ -67,9 +102,7 @@ describe.each(flavours.slice(0, isFull ? undefined : 1))("%s", (flavour) => {
     await staging.admin.query(
       `insert into ${schema}.cairn_transactions (gtrid, outcome) values ('${id}01', 'committed')`,
     );
-    const [steps] = blocks(page("docs/guides/mysql.md")).filter(({ language }) => language === "sql");
-    const move = String(steps?.lines.join("\n")).replaceAll("staging", staging.name).replaceAll("cairn.", `${schema}.`);
-    await staging.admin.query(`${tables()} ${move}`);
+    await moveOut(staging, schema);
     const moved = await staging.open();
     expect(await staging.column("select concat(id, '01') from cairn_databases")).toEqual(
       await staging.column("select gtrid from cairn_transactions"),

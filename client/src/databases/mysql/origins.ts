@@ -97,9 +97,12 @@ export class Origins {
     return this.#isUpgraded ? `cast(${ORIGIN} as binary) as origin, ${this.#storeOfRow} as store` : "null";
   }
 
-  /** A condition for the rows that are not known to be another store's. */
+  /** A condition for the rows that are not known to be another store's. If this database doesn't use the owner, only its own rows are. */
   get mayBeOwn(): string {
-    return this.#isUpgraded ? `(${ORIGIN} is null or coalesce(${this.#storeOfRow} = ${this.#owner}, true))` : "true";
+    if (!this.#isUpgraded) return "true";
+    const name = literal(this.#name);
+    return `if(exists (select 1 from ${this.#registered} and name = ${name} and store_id <> ${this.#owner}), origin = ${name},
+               ${ORIGIN} is null or coalesce(${this.#storeOfRow} = ${this.#owner}, true))`;
   }
 
   /** The assignments that return a row to the waiting ones. A row without an origin is then known to be this database's. */
