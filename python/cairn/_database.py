@@ -9,7 +9,7 @@ from dataclasses import dataclass
 from typing import Any, Callable, ContextManager, Iterator
 
 from ._errors import chain_of
-from ._guard import MUST_NOT_COMMIT, Watch, guard_commit, prefix_for
+from ._guard import MUST_NOT_COMMIT, Watch, guard_commit, is_autocommit, prefix_for
 from ._outbox import Row
 
 # The codes of PostgreSQL, and then those of MySQL and MariaDB.
@@ -167,8 +167,3 @@ def has_code(error: BaseException, codes: set[Any]) -> bool:
         if isinstance(code, (str, int)) and code in codes:
             return True
     return False
-
-
-def is_autocommit(raw: Any) -> bool:
-    """Whether a driver's connection commits each statement. Asking costs no round trip."""
-    return bool(raw.get_autocommit()) if hasattr(raw, "get_autocommit") else getattr(raw, "autocommit", None) is True

@@ -100,6 +100,8 @@ def check_statement(raw: Any, sql: str) -> None:
                 f"a handler must not run {ending[1].upper()}, which would end the job's transaction:"
                 " raise an error to roll back, and use a savepoint to nest"
             )
+        if is_autocommit(raw):
+            raise watch.refuse("a handler must not turn autocommit on, which ends the job's transaction")
         if watch.is_strict and "savepoint" not in sql[:30].lower():
             watch.lease.raise_if_interrupted()
     elif not watch.allows_other_writes and _WRITES.match(sql):
@@ -112,6 +114,11 @@ def _ending_in_mysql(sql: str) -> re.Match[str] | None:
     """That database can't refuse a commit, so each statement of the text counts."""
     statements = _NOT_CODE_IN_MYSQL.sub(" ", sql).split(";")
     return next(filter(None, map(_ENDS_IN_MYSQL.match, statements)), None)
+
+
+def is_autocommit(raw: Any) -> bool:
+    """Whether a driver's connection commits each statement. Asking costs no round trip."""
+    return bool(raw.get_autocommit()) if hasattr(raw, "get_autocommit") else getattr(raw, "autocommit", None) is True
 
 
 def prefix_for(raw: Any) -> str:

@@ -15,7 +15,8 @@ from ._guard import Watch, current
 
 _OTHER_SESSION = (
     "the handler has changed objects in another session, which nothing commits: use the job's transaction. If your code"
-    " uses a scoped_session, give the app that, and not its sessionmaker"
+    " uses a scoped_session, give the app that, and not its sessionmaker. To write elsewhere on purpose, make the"
+    " change itself in a block `with cairn.at_least_once():`"
 )
 
 

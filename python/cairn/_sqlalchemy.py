@@ -2,21 +2,25 @@
 
 from __future__ import annotations
 
+import asyncio
 import functools
 import threading
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager
 from typing import Any, Callable, Iterator
+from weakref import WeakKeyDictionary
 
 from . import _other_sessions as other_sessions
 from ._consumer import consume_here
-from ._database import Connection, Database, inherited, is_autocommit, prefix_of
-from ._guard import MUST_NOT_COMMIT, check_commit, check_statement, current, threads_of, watching
+from ._database import Connection, Database, inherited, prefix_of
+from ._guard import MUST_NOT_COMMIT, check_commit, check_statement, current, is_autocommit, threads_of, watching
 from ._job import Delivery
 from ._outbox import Row, as_json, row_of
 
 # SQLAlchemy's own commit gives up after as many.
 _MOST_FLUSHES = 100
+# The sends of an async session take turns. Otherwise those of a `gather` would pass the one that waits for a flush.
+_turns: WeakKeyDictionary[Any, asyncio.Lock] = WeakKeyDictionary()
 
 
 class SQLAlchemy(Database):
@@ -41,6 +45,9 @@ class SQLAlchemy(Database):
         consume_here(self, queue, handler, lease_seconds, stop)
 
     def _send(self, tx: Any, row: Row) -> None:
+        # Only SQLAlchemy 1.4 has such sessions.
+        if getattr(tx, "autocommit", None) is True and not (tx() if callable(tx) else tx).in_transaction():
+            raise RuntimeError("this job would commit without your rows: send it in a block of session.begin()")
         db = self._connection(tx)
         # Such a block only looks like a transaction, and its ORM may not have written the job's rows yet.
         if is_autocommit(db.raw):
@@ -57,7 +64,8 @@ class SQLAlchemy(Database):
             raise TypeError(
                 f"asend() needs your transaction's AsyncSession or AsyncConnection, not {type(tx).__name__}"
             )
-        await tx.run_sync(self._send, row)
+        async with _turns.setdefault(tx, asyncio.Lock()):
+            await tx.run_sync(self._send, row)
 
     def _prepare_worker(self, is_forked: bool) -> None:
         from sqlalchemy.engine import Engine
@@ -97,7 +105,7 @@ class SQLAlchemy(Database):
                     yield db
                 finally:
                     db.is_broken = db.is_broken or connection.invalidated
-                    if db.is_broken and not connection.closed:
+                    if not connection.closed and (db.is_broken or is_autocommit(db.raw)):
                         connection.invalidate()
                 if db.commit_watch is None:
                     # The session's listeners would repeat a job's effects in the worker's own transactions.

@@ -36,7 +36,7 @@ function endsOf(library: Library, python: Python, isPostgres: boolean): Record<s
     caught_commit: /must not run COMMIT/,
     sql_commit: /must not run COMMIT/,
     driver_commit: ENDED,
-    ...(!hasPsycopg2 && { driver_loop: ENDED }),
+    ...(hasPsycopg2 ? { isolation_level: /must not turn autocommit on/ } : { driver_loop: ENDED }),
     rollback: ENDED,
     sql_rollback: /must not run ROLLBACK/,
     driver_rollback: ENDED,

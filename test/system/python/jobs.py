@@ -292,6 +292,11 @@ class Acts:
         raw.rollback()
         raw.autocommit(True)
 
+    def isolation_level(self):
+        """The usual step before a VACUUM. psycopg2 then rolls back, and commits each statement."""
+        db.driver_of(self.tx).set_isolation_level(0)
+        db.write(self.tx, "never")
+
     def raised_rollback(self):
         raise db.psycopg.Rollback()
 

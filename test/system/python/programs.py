@@ -176,6 +176,30 @@ def send_after_changes():
             print(tx.connection().scalar(text("select count(*) from items")))
 
 
+def send_gathered():
+    """The first send waits for the session's flush, and the others must not pass it."""
+    from sqlalchemy.ext.asyncio import async_sessionmaker, create_async_engine
+
+    async def send():
+        engine = create_async_engine("postgresql+asyncpg" + db.url[db.url.index(":") :])
+        async with async_sessionmaker(engine).begin() as tx:
+            await tx.connection()
+            tx.add(db.Note(note="tea"))
+            await asyncio.gather(*(jobs.orders.asend(tx, item, group="a") for item in "abcd"))
+        await engine.dispose()
+
+    asyncio.run(send())
+
+
+def send_with_autocommit():
+    """Only SQLAlchemy 1.4 has such sessions."""
+    tx = db.sessions(autocommit=True)
+    with suppress(RuntimeError):
+        jobs.orders.send(tx, "never")
+    with tx.begin():
+        jobs.orders.send(tx, "tea")
+
+
 def send_on_commit():
     """Prints the warnings."""
     cairn.log.addHandler(logging.StreamHandler(sys.stdout))

@@ -95,6 +95,22 @@ it("SQLAlchemy's session takes its locks before a send with a group or a key, so
   expect(await program("send_after_changes")).toEqual(["0", "2", "3"]);
 });
 
+it("concurrent sends in one AsyncSession keep their order", async () => {
+  const database = await newPostgres();
+  const { orders, program } = await newStage(database, { library: "sqlalchemy" });
+  await database.query("create table notes (note text)");
+  await orders.declare();
+  await program("send_gathered");
+  await expect.poll(() => bodiesIn(orders), LONG).toEqual(["a", "b", "c", "d"]);
+});
+
+it("refuses a send of a session with autocommit that has begun no transaction", async () => {
+  const { orders, program } = await newStage(await newPostgres(), { library: "sqlalchemy", python: "debian" });
+  await orders.declare();
+  await program("send_with_autocommit");
+  await expect.poll(() => bodiesIn(orders), LONG).toEqual(["tea"]);
+});
+
 it("warns once of sends from Django's on_commit, which a crash would lose", async () => {
   const { program } = await newStage(await newPostgres(), { library: "django" });
 
