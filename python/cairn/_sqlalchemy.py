@@ -2,13 +2,11 @@
 
 from __future__ import annotations
 
-import asyncio
 import functools
 import threading
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager
 from typing import Any, Callable, Iterator
-from weakref import WeakKeyDictionary
 
 from . import _other_sessions as other_sessions
 from ._consumer import consume_here
@@ -19,8 +17,6 @@ from ._outbox import Row, as_json, row_of
 
 # SQLAlchemy's own commit gives up after as many.
 _MOST_FLUSHES = 100
-# The sends of an async session take turns. Otherwise those of a `gather` would pass the one that waits for a flush.
-_turns: WeakKeyDictionary[Any, asyncio.Lock] = WeakKeyDictionary()
 
 
 class SQLAlchemy(Database):
@@ -64,8 +60,10 @@ class SQLAlchemy(Database):
             raise TypeError(
                 f"asend() needs your transaction's AsyncSession or AsyncConnection, not {type(tx).__name__}"
             )
-        async with _turns.setdefault(tx, asyncio.Lock()):
-            await tx.run_sync(self._send, row)
+        # It would pass the send that waits for this flush. If it waited too, it could run after a rollback.
+        if row.has_order and isinstance(tx, AsyncSession) and tx.sync_session._flushing:
+            raise RuntimeError("another task is flushing this session: await each send before you begin the next")
+        await tx.run_sync(self._send, row)
 
     def _prepare_worker(self, is_forked: bool) -> None:
         from sqlalchemy.engine import Engine

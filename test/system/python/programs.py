@@ -177,15 +177,25 @@ def send_after_changes():
 
 
 def send_gathered():
-    """The first send waits for the session's flush, and the others must not pass it."""
+    """Each gather fails, and its other sends go on while its savepoint is rolled back."""
     from sqlalchemy.ext.asyncio import async_sessionmaker, create_async_engine
 
+    async def gather(tx, items, *changes):
+        try:
+            async with tx.begin_nested():
+                await tx.connection()
+                tx.add_all(changes)
+                await asyncio.gather(*(jobs.orders.asend(tx, item, group="a") for item in items))
+        except Exception as error:
+            print(error)
+        await asyncio.sleep(0.2)
+
     async def send():
-        engine = create_async_engine("postgresql+asyncpg" + db.url[db.url.index(":") :])
+        engine = create_async_engine("postgresql+psycopg" + db.url[db.url.index(":") :])
         async with async_sessionmaker(engine).begin() as tx:
-            await tx.connection()
-            tx.add(db.Note(note="tea"))
-            await asyncio.gather(*(jobs.orders.asend(tx, item, group="a") for item in "abcd"))
+            await gather(tx, ["a", "b", "c", 17])
+            await gather(tx, ["d", "e", "f"], db.Note(note="never"))
+            await jobs.orders.asend(tx, "tea", group="a")
         await engine.dispose()
 
     asyncio.run(send())

@@ -95,13 +95,16 @@ it("SQLAlchemy's session takes its locks before a send with a group or a key, so
   expect(await program("send_after_changes")).toEqual(["0", "2", "3"]);
 });
 
-it("concurrent sends in one AsyncSession keep their order", async () => {
+it("concurrent sends in one AsyncSession pass neither its flush nor its rollback", async () => {
   const database = await newPostgres();
   const { orders, program } = await newStage(database, { library: "sqlalchemy" });
   await database.query("create table notes (note text)");
   await orders.declare();
-  await program("send_gathered");
-  await expect.poll(() => bodiesIn(orders), LONG).toEqual(["a", "b", "c", "d"]);
+  expect(await program("send_gathered")).toEqual([
+    expect.stringContaining("str"),
+    expect.stringContaining("await each"),
+  ]);
+  await expect.poll(() => bodiesIn(orders), LONG).toEqual(["tea"]);
 });
 
 it("refuses a send of a session with autocommit that has begun no transaction", async () => {
