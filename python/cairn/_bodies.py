@@ -38,7 +38,9 @@ class _Base64(str):
 class BodyType:
     def __init__(self, hint: Any) -> None:
         self._hint = hint
-        self._read = _Readers(is_sending=False).of(hint)
+        readers = _Readers(is_sending=False)
+        self._read = readers.of(hint)
+        self._has_choices = readers.has_choices
         self._check = _Readers(is_sending=True).of(hint)
 
     def write(self, body: Any, content_type: Any) -> str | bytes:
@@ -52,6 +54,8 @@ class BodyType:
             raise TypeError(f"the body must be {self._hint.__name__}, not {type(body).__name__}")
         value = plain(body)
         self._check(value, "body")
+        if self._has_choices:
+            _refuse_mistaken(body, self._read(value, "body"), "body")
         return as_json(value)
 
     def read(self, delivery: Delivery) -> Any:
@@ -109,6 +113,8 @@ class _Readers:
     def __init__(self, is_sending: bool) -> None:
         self._is_sending = is_sending
         self._of_classes: dict[type, _Reader] = {}
+        # Whether a union has several members besides None, of which a worker takes the first that fits.
+        self.has_choices = False
 
     def of(self, hint: Any) -> _Reader:
         origin, arguments = get_origin(hint) or hint, get_args(hint)
@@ -152,6 +158,7 @@ class _Readers:
         raise _misfit(path, hint.__name__, value)
 
     def _of_union(self, hints: tuple[Any, ...]) -> _Reader:
+        self.has_choices |= len(hints) - (type(None) in hints) > 1
         # A string stays one if it may, and so does an integer.
         readers = [self.of(hint) for hint in sorted(hints, key=lambda hint: (hint is not str, hint is not int))]
 
@@ -246,6 +253,25 @@ def _refuse_disguised(value: Any, path: str) -> Any:
             _refuse_disguised(key, f"a key of {path}")
             _refuse_disguised(item, f"{path}[{key!r}]")
     return value
+
+
+def _refuse_mistaken(sent: Any, read: Any, path: str) -> None:
+    """JSON names no class, so a worker may take a value for an earlier member of its union."""
+    cure = "give each class of its union a field such as kind: Literal['name']"
+    if all(dataclasses.is_dataclass(one) or _is_model(type(one)) for one in (sent, read)):
+        if type(read) is not type(sent):
+            raise TypeError(f"{path} would arrive as {type(read).__name__}, and not as {type(sent).__name__}: {cure}")
+        for field in dataclasses.fields(sent) if dataclasses.is_dataclass(sent) else ():
+            if field.init:
+                _refuse_mistaken(getattr(sent, field.name), getattr(read, field.name), f"{path}.{field.name}")
+    elif isinstance(sent, collections.abc.Mapping) and isinstance(read, dict):
+        if len(read) < len(sent):
+            raise TypeError(f"{path} would arrive without some of its fields: {cure}")
+        for key in sent.keys() & read.keys():
+            _refuse_mistaken(sent[key], read[key], f"{path}[{key!r}]")
+    elif isinstance(sent, (list, tuple)) and isinstance(read, (list, tuple)):
+        for i, (one, other) in enumerate(zip(sent, read)):
+            _refuse_mistaken(one, other, f"{path}[{i}]")
 
 
 def _expect(kind: type, value: Any, path: str) -> Any:

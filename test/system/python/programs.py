@@ -12,7 +12,7 @@ import sys
 import threading
 import uuid
 from contextlib import suppress
-from typing import Dict, List, Literal, Optional, Tuple, TypedDict
+from typing import Dict, List, Literal, Optional, Tuple, TypedDict, Union
 
 import jobs
 import libraries as db
@@ -107,11 +107,19 @@ def make_mistakes():
         except (TypeError, ValueError, RuntimeError) as error:
             print(f"{name}: {error}")
 
+    class Gift(Line):
+        wrapping: str
+
+    Deposit, Withdrawal = (dataclasses.make_dataclass(name, [("cents", int)]) for name in ("Deposit", "Withdrawal"))
+    events = app.queue("events", List[Union[Deposit, Withdrawal, Line, Gift]])
     anything, change = app.queue("anything"), dataclasses.replace
     with db.begin() as tx:
         attempt("a dict", typed.send, tx, {"id": 1})
         attempt("a field", typed.send, tx, change(ORDER, id="17"))
         attempt("a nested field", typed.send, tx, change(ORDER, lines=[{"item": "tea"}]))
+        line = {"item": "tea", "count": 1}
+        attempt("a union", events.send, tx, [Deposit(1), line, Withdrawal(1)])
+        attempt("a union of dicts", events.send, tx, [{**line, "wrapping": "red"}])
         attempt("NaN", typed.send, tx, change(ORDER, place=(float("nan"), 0)))
         attempt("untyped bytes", anything.send, tx, {"file": b"x"})
         attempt("an option", anything.send, tx, 1, delay=5)

@@ -68,6 +68,8 @@ it("refuses a wrong body, option or handler with a clear error, and inserts noth
       "a dict: the body must be Order, not dict",
       "a field: body.id must be int, and this str is not",
       "a nested field: body.lines[0] lacks the field 'count'",
+      "a union: body[2] would arrive as Deposit, and not as Withdrawal",
+      "a union of dicts: body[0] would arrive without some of its fields",
       "NaN: Out of range float",
       "untyped bytes: body['file'] would arrive as a string",
       "an option: a message has no option 'delay': use one of at, delay_seconds",
