@@ -55,8 +55,8 @@ _START = r"(?:\s|(?:--|#)[^\n]*\n|/\*(?:[^*]|\*(?!/))*\*/)*"
 _ENDS = re.compile(_START + r"(commit|end|abort|rollback(?!\s+(\w+\s+)?to\b))\b", re.IGNORECASE)
 _ENDS_IN_MYSQL = re.compile(
     r"\s*(commit|rollback(?!\s+(\w+\s+)?to\b)|begin(?=(\s+work)?\s*$)|start|alter|rename|truncate|lock|grant|revoke"
-    r"|(create|drop)(?!\s+(or\s+replace\s+)?(temporary|prepare)\b)|flush|optimize|repair|(analyze|check)\s+table"
-    r"|set\s.*\bautocommit(?=\s*:?=(?!\s*(0|off|false)\b)))\b",
+    r"|(create|drop)(?!\s+(or\s+replace\s+)?(temporary|prepare)\b)|flush|optimize|repair"
+    r"|(analyze|check)(?=\s+(\w+\s+)?tables?\b)|set\s.*\bautocommit(?=\s*:?=(?!\s*(0|off|false)\b)))\b",
     re.IGNORECASE | re.DOTALL,
 )
 # Quoted text, and comments. MySQL runs what a comment with an exclamation mark contains, so only that mark matches.

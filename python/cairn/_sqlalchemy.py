@@ -103,7 +103,7 @@ class SQLAlchemy(Database):
                     yield db
                 finally:
                     db.is_broken = db.is_broken or connection.invalidated
-                    if not connection.closed and (db.is_broken or is_autocommit(db.raw)):
+                    if not connection.closed and (db.is_broken or (db.is_strict and is_autocommit(db.raw))):
                         connection.invalidate()
                 if db.commit_watch is None:
                     # The session's listeners would repeat a job's effects in the worker's own transactions.

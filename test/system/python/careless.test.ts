@@ -17,6 +17,8 @@ const IN_MYSQL = {
   "sql --\n-- Empty it\n--\ntruncate notes": /must not run TRUNCATE/,
   "sql /*! commit */": /must not run COMMIT/,
   "sql /*!40000 alter table notes disable keys */": /must not run ALTER/,
+  "sql analyze local table notes": /must not run ANALYZE/,
+  "sql check tables notes": /must not run CHECK/,
   "sql start/**/transaction": /must not run START/,
   "sql set @a = 0, autocommit = 1": /must not run SET/,
   "sql set local autocommit = on": /must not run SET/,
