@@ -10,6 +10,8 @@ import { timersOn } from "../../support/steps/timers.ts";
 /** Makes a call at least once, and returns its last answer. */
 export type Repeat = (name: string, call: () => Promise<Answer<unknown>>) => Promise<Answer<unknown>>;
 
+export const WITH_EARLY_SEARCH = "accept in a group with an acquire";
+
 /** Expects that each call has succeeded, and has taken effect once. */
 export async function makeRepeatableCalls(client: Client, repeat: Repeat): Promise<void> {
   const step = async (...[name, call]: Parameters<Repeat>): Promise<void> =>
@@ -23,7 +25,8 @@ export async function makeRepeatableCalls(client: Client, repeat: Repeat): Promi
   const inbox = await newQueue(client, []);
   for (const body of ["1", "2", "x".repeat(5_000), "4", "5"])
     await client.enqueue(inbox, [{ body, group: body.charAt(0) }]);
-  const ids = (await take(client, inbox, 5)).map(({ deliveryId }) => deliveryId);
+  await client.enqueue(inbox, [{ body: "without a group" }]);
+  const ids = (await take(client, inbox, 6)).map(({ deliveryId }) => deliveryId);
   const [large, huge] = ["x".repeat(5_000), "y".repeat(500_000)];
 
   await step("declare", () => client.declare(queue));
@@ -37,15 +40,16 @@ export async function makeRepeatableCalls(client: Client, repeat: Repeat): Promi
   await step("publish", () => client.publish(exchange, [{ body: "published" }], {}, key("publish")));
   await step("accept", () => client.accept(ids.slice(0, 1)));
   await step("accept of a chunk", () => client.accept(ids.slice(2, 3)));
-  await step("accept with an acquire", () =>
-    client.call("POST", `/queues/${inbox}/deliveries`, { body: { accept: ids.slice(1, 2) } }),
-  );
+  const acceptAndAcquire = (accept: string[]) => () =>
+    client.call("POST", `/queues/${inbox}/deliveries`, { body: { accept } });
+  await step("accept with an acquire", acceptAndAcquire(ids.slice(5)));
+  await step(WITH_EARLY_SEARCH, acceptAndAcquire(ids.slice(1, 2)));
 
   const [twoPhases, onePhase, shared, undone, stepwise] = [newXid(), newXid(), newXid(), newXid(), newXid()];
   await step("prepare", () => client.prepare(twoPhases, { accept: ids.slice(3, 4), enqueue: enqueue("prepared") }));
   await step("commit", () => client.commit(twoPhases));
   await step("commit in one phase", () =>
-    client.commit(onePhase, { onePhase: true, accept: ids.slice(4), enqueue: enqueue("one phase") }),
+    client.commit(onePhase, { onePhase: true, accept: ids.slice(4, 5), enqueue: enqueue("one phase") }),
   );
   const joined = newXid();
   await client.prepare(joined, { enqueue: enqueue("joined") });

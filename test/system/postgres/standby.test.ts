@@ -6,7 +6,7 @@ import { sqsClient } from "../../api/sqs/support.ts";
 import { newXid } from "../../support/names.ts";
 import { startStandby, urlOf } from "../../support/servers/postgres.ts";
 import { bodiesOf, expectOk, newQueue, newSession } from "../../support/steps/moves.ts";
-import { makeRepeatableCalls } from "./repeatable-calls.ts";
+import { makeRepeatableCalls, WITH_EARLY_SEARCH } from "./repeatable-calls.ts";
 import { makeSynchronous, sqlAt, startWire, useDatabase } from "./rig.ts";
 
 // The service must not depend on the default.
@@ -56,7 +56,8 @@ test("each repeated call waits for the standby, and no first call pays for that"
   const { client, hasPaid } = await startCounting("repeated");
   const [paid, unconfirmed]: [string[], string[]] = [[], []];
   await makeRepeatableCalls(client, async (name, call) => {
-    if (await hasPaid(call)) paid.push(name);
+    // That search reads beside the accept's write. If it ends later and leases nothing, its reads cost a confirmation.
+    if ((await hasPaid(call)) && name !== WITH_EARLY_SEARCH) paid.push(name);
     const { hasWaited, answer } = await withoutStandby(call);
     if (!hasWaited) unconfirmed.push(name);
     return answer;
