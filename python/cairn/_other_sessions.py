@@ -31,7 +31,7 @@ _used = _Used()
 
 
 def discard_changes() -> None:
-    """Otherwise they would fail the thread's next job. During an attempt, they fail that."""
+    """Drops what other sessions have not flushed, so that it can't fail the next job. It fails a running attempt."""
     for session in list(_used.sessions):
         if session.new or session.deleted or any(map(session.is_modified, session.dirty)):
             session.expunge_all()

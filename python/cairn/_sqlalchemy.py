@@ -15,7 +15,7 @@ from ._guard import MUST_NOT_COMMIT, check_commit, check_statement, current, is_
 from ._job import Delivery
 from ._outbox import Row, as_json, row_of
 
-# SQLAlchemy's own commit gives up after as many.
+# A listener may add objects in each flush. SQLAlchemy's own commit also gives up after this many flushes.
 _MOST_FLUSHES = 100
 
 
@@ -60,7 +60,8 @@ class SQLAlchemy(Database):
             raise TypeError(
                 f"asend() needs your transaction's AsyncSession or AsyncConnection, not {type(tx).__name__}"
             )
-        # It would pass the send that waits for this flush. If it waited too, it could run after a rollback.
+        # An earlier send is waiting for this flush, and this one would overtake it. It can't wait its turn, because it
+        # might then run after a failed `gather` has rolled the transaction back.
         if row.has_order and isinstance(tx, AsyncSession) and tx.sync_session._flushing:
             raise RuntimeError("another task is flushing this session: await each send before you begin the next")
         await tx.run_sync(self._send, row)
@@ -110,7 +111,7 @@ class SQLAlchemy(Database):
                     connection.get_transaction().commit()
                     session.close()
                 else:
-                    # One of each is the guard's. Another may use the driver's cursors, which the guard doesn't see.
+                    # The guard has one listener of each kind. Any other may use the driver's cursors, unseen by it.
                     if len(session.dispatch.before_commit) > 1 or len(connection.dispatch.commit) > 1:
                         threads_of[db.raw].add(threading.get_ident())
                     # If another thread has closed the session, the block would end without a commit or an error.

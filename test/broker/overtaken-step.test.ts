@@ -7,7 +7,7 @@ const service = useInProcessService();
 
 const MESSAGES = 110;
 
-it.each([1, 2])("step %d of a large commit adds nothing if another process has made it meanwhile", async (step) => {
+it.each([1, 2])("a large commit adds no message twice if another process finishes it before step %d", async (step) => {
   const [one, two] = [await service.process("one"), await service.process("two")];
   const queue = await newQueue(two.client);
   const [session, xid] = [await newSession(two.client), newXid()];

@@ -67,7 +67,8 @@ export class Origins {
       this.#isUpgraded = (await missingUpgrades(query, this.#tables)).length === 0;
       if (!this.#isUpgraded) return undefined;
       const { owner = storeId, own, holder } = await this.#look(query, storeId);
-      // A database stays with the owner until `adopt()`. Otherwise one process with a wrong URL would get the others' rows set aside.
+      // Only `adopt()` moves a database away from the owner. Otherwise one process with a wrong URL would change the registration, and
+      // the rows of that database's other senders would be set aside.
       const isDue = own !== storeId && own !== owner;
       if (isDue && !this.#onlyLooks) await this.#write(query, storeId);
       return holder === undefined ? undefined : this.#refusal(holder, owner, storeId);
@@ -97,7 +98,10 @@ export class Origins {
     return this.#isUpgraded ? `cast(${ORIGIN} as binary) as origin, ${this.#storeOfRow} as store` : "null";
   }
 
-  /** A condition for the rows that are not known to be another store's. If this database doesn't use the owner, only its own rows are. */
+  /**
+   * A condition for the rows that this client may count and resolve. If its database is registered with another store than the owner,
+   * those are the rows with its origin. Otherwise they are all that are not known to be another store's.
+   */
   get mayBeOwn(): string {
     if (!this.#isUpgraded) return "true";
     const name = literal(this.#name);
