@@ -129,6 +129,32 @@ itInRelease("the example for psycopg handles its job", async () => {
   await expect.poll(() => database.query("select * from parcels"), LONG).toEqual([{ order_id: 17 }]);
 });
 
+const FLASK = `import os, cairn, flask, flask_sqlalchemy
+from sqlalchemy.orm import sessionmaker
+web = flask.Flask(__name__)
+web.config["SQLALCHEMY_DATABASE_URI"] = "postgresql+psycopg:" + os.environ["DATABASE_URL"].partition(":")[2]
+db = flask_sqlalchemy.SQLAlchemy(web)
+class Parcel(db.Model):
+    id = db.Column(db.Integer, primary_key=True)
+    order_id = db.Column(db.Integer)`;
+
+itInRelease("the reference's handler for Flask stores one row for each job through db.session", async () => {
+  const database = await newDatabase();
+  await database.query("create table parcel (id serial, order_id int)");
+  const { write, type, env } = await newProject(await install("its folder", "lts"), database.url);
+  const recipe = blocks(page("docs/reference/python.md")).find(({ language }) => language === "python")?.lines ?? [];
+  write("web.py", [FLASK, ...recipe].join("\n"));
+  const cairn = new Cairn({ url: env.CAIRN_URL });
+  onTestFinished(() => cairn.stop());
+  const picks = await cairn.queue("picks").declare();
+  for (const order of [17, 18]) await picks.send(order);
+
+  type("cairn-worker web:app");
+
+  await expect.poll(() => picks.stats(), LONG).toMatchObject({ available: 0, leased: 0, held: 0 });
+  expect(await database.query("select order_id from parcel order by 1")).toEqual([{ order_id: 17 }, { order_id: 18 }]);
+});
+
 const MODELS = `from django.db import models
 class Order(models.Model):
     item = models.TextField()
