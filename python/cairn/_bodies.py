@@ -26,6 +26,8 @@ from ._outbox import as_json, as_string
 # JavaScript, and others that read each number as a float, would change a larger integer.
 _LARGEST_INTEGER = 2**53 - 1
 
+_NAME_THE_KIND = "give each class of its union a field such as kind: Literal['name']"
+
 
 class _Digits(str):
     """An integer that travels as a string."""
@@ -54,9 +56,37 @@ class BodyType:
             raise TypeError(f"the body must be {self._hint.__name__}, not {type(body).__name__}")
         value = plain(body)
         self._check(value, "body")
-        if self._has_choices:
-            _refuse_mistaken(body, self._read(value, "body"), "body")
+        self._refuse_changed(body, self._read(value, "body"), "body")
         return as_json(value)
+
+    def _refuse_changed(self, sent: Any, read: Any, path: str) -> None:
+        """JSON names no class, so a worker may take a value for an earlier member of its union. And a model may write
+        a field under another name than it reads."""
+        if _has_class(sent) and _has_class(read):
+            is_subclass = isinstance(sent, type(read)) and not self._has_choices
+            if type(read) is not type(sent) and not is_subclass:
+                names = f"{type(read).__name__}, and not as {type(sent).__name__}"
+                raise TypeError(f"{path} would arrive as {names}: {_NAME_THE_KIND}")
+            for name, has_arrived in _arrivals_in(read).items():
+                one, other = getattr(sent, name, None), getattr(read, name)
+                if not has_arrived and one != other:
+                    raise TypeError(
+                        f"{path}.{name} would arrive as its default: let the model write that field, with the name or"
+                        " alias that it reads"
+                    )
+                self._refuse_changed(one, other, f"{path}.{name}")
+        elif isinstance(sent, collections.abc.Mapping) and isinstance(read, dict):
+            if len(read) < len(sent):
+                raise TypeError(f"{path} would arrive without some of its fields: {_NAME_THE_KIND}")
+            for key in sent.keys() & read.keys():
+                self._refuse_changed(sent[key], read[key], f"{path}[{key!r}]")
+        elif isinstance(sent, (list, tuple)) and isinstance(read, (list, tuple)):
+            for i, (one, other) in enumerate(zip(sent, read)):
+                self._refuse_changed(one, other, f"{path}[{i}]")
+        elif isinstance(sent, (set, frozenset)) and isinstance(read, (set, frozenset)):
+            by_json = {repr(plain(other)): other for other in read if _has_class(other)}
+            for one in filter(_has_class, sent):
+                self._refuse_changed(one, by_json.get(repr(plain(one))), f"an item of {path}")
 
     def read(self, delivery: Delivery) -> Any:
         """Raises a Reject, because no retry makes a body readable."""
@@ -255,23 +285,20 @@ def _refuse_disguised(value: Any, path: str) -> Any:
     return value
 
 
-def _refuse_mistaken(sent: Any, read: Any, path: str) -> None:
-    """JSON names no class, so a worker may take a value for an earlier member of its union."""
-    cure = "give each class of its union a field such as kind: Literal['name']"
-    if all(dataclasses.is_dataclass(one) or _is_model(type(one)) for one in (sent, read)):
-        if type(read) is not type(sent):
-            raise TypeError(f"{path} would arrive as {type(read).__name__}, and not as {type(sent).__name__}: {cure}")
-        for field in dataclasses.fields(sent) if dataclasses.is_dataclass(sent) else ():
-            if field.init:
-                _refuse_mistaken(getattr(sent, field.name), getattr(read, field.name), f"{path}.{field.name}")
-    elif isinstance(sent, collections.abc.Mapping) and isinstance(read, dict):
-        if len(read) < len(sent):
-            raise TypeError(f"{path} would arrive without some of its fields: {cure}")
-        for key in sent.keys() & read.keys():
-            _refuse_mistaken(sent[key], read[key], f"{path}[{key!r}]")
-    elif isinstance(sent, (list, tuple)) and isinstance(read, (list, tuple)):
-        for i, (one, other) in enumerate(zip(sent, read)):
-            _refuse_mistaken(one, other, f"{path}[{i}]")
+def _has_class(value: Any) -> bool:
+    return isinstance(value, enum.Enum) or dataclasses.is_dataclass(value) or _is_model(type(value))
+
+
+def _arrivals_in(read: Any) -> dict[str, bool]:
+    """The fields of an object that was read from JSON, and whether each has its value from there."""
+    kind: Any = type(read)
+    if not _is_model(kind):
+        return (
+            {one.name: True for one in dataclasses.fields(kind) if one.init} if dataclasses.is_dataclass(kind) else {}
+        )
+    if hasattr(kind, "model_fields"):
+        return {name: name in read.model_fields_set for name in kind.model_fields}
+    return {name: name in read.__fields_set__ for name in kind.__fields__}
 
 
 def _expect(kind: type, value: Any, path: str) -> Any:
