@@ -10,7 +10,7 @@ from typing import Any, Callable, Iterator
 from ._consumer import consume_here
 from ._database import Connection, Database, inherited, prefix_of
 from ._errors import warn_once
-from ._guard import check_statement
+from ._guard import check_statement, note_refusals
 from ._job import Handler
 from ._outbox import Row, as_json, row_of
 
@@ -72,6 +72,7 @@ class Django(Database):
         from django.db import connections, transaction
 
         connection = connections[self._using]
+        note_refusals(connection, "validate_no_atomic_block")
         block = transaction.atomic(self._using)
         db = None
         was_closed = False
@@ -155,5 +156,5 @@ def _watch(connection: Any, **_: Any) -> None:
 
 
 def _check(execute: Callable[..., Any], sql: Any, params: Any, many: bool, context: dict[str, Any]) -> Any:
-    check_statement(context["connection"].connection, str(sql))
+    check_statement(context["connection"].connection, sql)
     return execute(sql, params, many, context)

@@ -8,7 +8,6 @@ connection. A handler may catch such an error, so it is also noted, and fails th
 
 from __future__ import annotations
 
-import re
 import threading
 from contextlib import contextmanager, suppress
 from contextvars import ContextVar
@@ -17,6 +16,7 @@ from weakref import WeakKeyDictionary
 
 from ._errors import warn_once
 from ._job import Lease
+from ._statements import ending_in, writes
 
 MUST_NOT_COMMIT = "a handler must not commit, because the worker does"
 NOT_COMMITTED = "the job's transaction has ended without a commit"
@@ -34,7 +34,7 @@ class Watch(NamedTuple):
     # Without it, a write through another connection only causes a warning.
     is_strict: bool
     # Why the attempt must fail, whatever its handler does next.
-    refusals: list[RuntimeError]
+    refusals: list[Exception]
     allows_other_writes: bool = False
     # Only during the worker's own commit, before which a library may still run the application's listeners.
     may_commit: Callable[[], bool] | None = None
@@ -50,24 +50,6 @@ class Watch(NamedTuple):
 current: ContextVar[Watch | None] = ContextVar("cairn_watch", default=None)
 # The threads that have used a driver's connection since its latest job began.
 threads_of: WeakKeyDictionary[Any, set[int]] = WeakKeyDictionary()
-
-_START = r"(?:\s|(?:--|#)[^\n]*\n|/\*(?:[^*]|\*(?!/))*\*/)*"
-_ENDS = re.compile(_START + r"(commit|end|abort|rollback(?!\s+(\w+\s+)?to\b))\b", re.IGNORECASE)
-_ENDS_IN_MYSQL = re.compile(
-    r"\s*(commit|rollback(?!\s+(\w+\s+)?to\b)|begin(?=(\s+work)?\s*$)|start|alter|rename|truncate|lock|grant|revoke"
-    r"|(create|drop)(?!\s+(or\s+replace\s+)?(temporary|prepare)\b)|flush|optimize|repair"
-    r"|(analyze|check)(?=\s+(\w+\s+)?tables?\b)|set\s.*\bautocommit(?=\s*:?=(?!\s*(0|off|false)\b)))\b",
-    re.IGNORECASE | re.DOTALL,
-)
-# Quoted text, and comments. MySQL runs what a comment with an exclamation mark contains, so only that mark matches.
-_NOT_CODE_IN_MYSQL = re.compile(
-    r"""'[^'\\]*(\\.[^'\\]*)*'|"[^"\\]*(\\.[^"\\]*)*"|`[^`]*`|(#|--(?=\s))[^\n]*|/\*M?!\d*|/\*.*?\*/""", re.DOTALL
-)
-_WRITES = re.compile(
-    _START + r"(insert|update|delete|merge|replace|truncate|copy\s[^(]+(\([^)]*\))?\s*from"
-    r"|with\b.*[()]\s*(insert\s+into|update|delete\s+from))\b",
-    re.IGNORECASE | re.DOTALL,
-)
 
 
 @contextmanager
@@ -87,38 +69,36 @@ def at_least_once() -> Iterator[None]:
         yield
 
 
-def check_statement(raw: Any, sql: str) -> None:
+def check_statement(raw: Any, sql: Any) -> None:
     if raw in threads_of:
         threads_of[raw].add(threading.get_ident())
     watch = current.get()
     if watch is None:
         return
     if raw is watch.raw:
-        ending = _ending_in_mysql(sql) if watch.is_mysql else _ENDS.match(sql)
+        ending = ending_in(sql, raw, watch.is_mysql)
         if ending:
             raise watch.refuse(
-                f"a handler must not run {ending[1].upper()}, which would end the job's transaction:"
+                f"a handler must not run {ending}, which would end the job's transaction:"
                 " raise an error to roll back, and use a savepoint to nest"
             )
         if is_autocommit(raw):
             raise watch.refuse("a handler must not turn autocommit on, which ends the job's transaction")
-        if watch.is_strict and "savepoint" not in sql[:30].lower():
+        if watch.is_strict and "savepoint" not in str(sql)[:30].lower():
             watch.lease.raise_if_interrupted()
-    elif not watch.allows_other_writes and _WRITES.match(sql):
+    elif not watch.allows_other_writes and writes(sql, raw):
         if watch.is_strict:
             raise watch.refuse(_OTHER_CONNECTION)
         warn_once(_OTHER_CONNECTION)
 
 
-def _ending_in_mysql(sql: str) -> re.Match[str] | None:
-    """That database can't refuse a commit, so each statement of the text counts."""
-    statements = _NOT_CODE_IN_MYSQL.sub(" ", sql).split(";")
-    return next(filter(None, map(_ENDS_IN_MYSQL.match, statements)), None)
-
-
 def is_autocommit(raw: Any) -> bool:
     """Whether a driver's connection commits each statement. Asking costs no round trip."""
-    return bool(raw.get_autocommit()) if hasattr(raw, "get_autocommit") else getattr(raw, "autocommit", None) is True
+    # SQLAlchemy's older adapters of async drivers don't pass the question on.
+    driver = getattr(raw, "driver_connection", raw)
+    if hasattr(driver, "get_autocommit"):
+        return bool(driver.get_autocommit())
+    return getattr(raw, "autocommit", None) is True
 
 
 def prefix_for(raw: Any) -> str:
@@ -136,12 +116,11 @@ def check_commit(raw: Any) -> None:
             current.set(None)
             if not watch.refusals and watch.may_commit():
                 return
+        error = watch.refuse(MUST_NOT_COMMIT if watch.may_commit is None else NOT_COMMITTED)
         # After a failed commit, SQLAlchemy would return the connection to its pool without a rollback.
         with suppress(Exception):
             raw.rollback()
-        if watch.may_commit is None:
-            raise RuntimeError(MUST_NOT_COMMIT)
-        raise watch.refusals[0] if watch.refusals else RuntimeError(NOT_COMMITTED)
+        raise watch.refusals[0] if watch.refusals else error
 
 
 def guard_commit(raw: Any) -> None:
@@ -153,6 +132,21 @@ def guard_commit(raw: Any) -> None:
 
     if hasattr(raw, "__dict__") and "commit" not in vars(raw):
         raw.commit = commit
+
+
+def note_refusals(connection: Any, name: str) -> None:
+    """Makes an error of this method fail the attempt. Django and psycopg refuse to end a transaction themselves."""
+
+    def method() -> None:
+        try:
+            getattr(type(connection), name)(connection)
+        except Exception as error:
+            watch = current.get()
+            if watch is not None and watch.is_strict:
+                watch.refusals.append(error)
+            raise
+
+    setattr(connection, name, method)
 
 
 _OTHER_CONNECTION = (

@@ -10,7 +10,7 @@ from contextlib import contextmanager
 from typing import Any, Callable, Iterator
 
 from ._database import Connection, Database, inherited, prefix_of
-from ._guard import check_statement
+from ._guard import check_statement, note_refusals
 from ._outbox import Row
 
 
@@ -62,6 +62,7 @@ class Psycopg(Database):
     def _begin(self) -> Iterator[Connection]:
         with self._borrow() as raw:
             db = self._connection(raw)
+            note_refusals(raw, "rollback")
             had_autocommit = raw.autocommit
             try:
                 # With autocommit, each statement after a handler's raw ROLLBACK would commit.
@@ -129,14 +130,12 @@ def _checking(base: type) -> type:
 
     def checked(run: Callable[..., Any]) -> Callable[..., Any]:
         def method(cursor: Any, *args: Any, **options: Any) -> Any:
-            sql: Any = args[0] if args else options.get("query", options.get("statement"))
-            text = sql.as_string(cursor) if hasattr(sql, "as_string") else sql
-            check_statement(cursor.connection, text.decode("latin-1") if isinstance(text, bytes) else str(text))
+            check_statement(cursor.connection, args[0] if args else options.get("query", options.get("statement")))
             return run(cursor, *args, **options)
 
         return method
 
     if hasattr(base, "_is_checked"):
         return base
-    methods = {name: checked(getattr(base, name)) for name in ("execute", "executemany", "copy")}
+    methods = {name: checked(getattr(base, name)) for name in ("execute", "executemany", "copy", "stream")}
     return type(base.__name__, (base,), {**methods, "_is_checked": True})

@@ -41,9 +41,8 @@ class SQLAlchemy(Database):
         consume_here(self, queue, handler, lease_seconds, stop)
 
     def _send(self, tx: Any, row: Row) -> None:
-        # Only SQLAlchemy 1.4 has such sessions.
-        if getattr(tx, "autocommit", None) is True and not (tx() if callable(tx) else tx).in_transaction():
-            raise RuntimeError("this job would commit without your rows: send it in a block of session.begin()")
+        if _commits_each_statement(tx):
+            raise RuntimeError("this job would commit without your rows: send it in a block of begin()")
         db = self._connection(tx)
         # Such a block only looks like a transaction, and its ORM may not have written the job's rows yet.
         if is_autocommit(db.raw):
@@ -150,6 +149,15 @@ class SQLAlchemy(Database):
         return Connection(execute, prefix_of(self._schema, vendor), vendor, _raw_of(connection))
 
 
+def _commits_each_statement(tx: Any) -> bool:
+    """Outside a transaction, SQLAlchemy 1.4 does so in a session with autocommit, and in a connection of its old style,
+    which has no `commit`."""
+    is_old_connection = hasattr(tx, "in_transaction") and not hasattr(tx, "commit")
+    if is_old_connection or getattr(tx, "autocommit", None) is True:
+        return not (tx() if callable(tx) else tx).in_transaction()
+    return False
+
+
 def _finish(db: Connection) -> None:
     """Writes what a handler has left in its session, and what the listeners of each flush add to it."""
     session = db.handle
@@ -195,7 +203,7 @@ def _listen() -> None:
     def refuse_commit(session: Any) -> None:
         watch = current.get()
         if watch and not watch.may_commit and session is watch.handle and not session.in_nested_transaction():
-            raise RuntimeError(f"{MUST_NOT_COMMIT}: call session.flush() instead")
+            raise watch.refuse(f"{MUST_NOT_COMMIT}: call session.flush() instead")
 
     other_sessions.listen()
     event.listen(Engine, "before_cursor_execute", check)

@@ -10,6 +10,7 @@ import { type Library, newStage } from "./stage.ts";
 const DONE = undefined;
 const ENDED =
   /transaction has ended or failed|closed transaction|can't execute queries|connection is closed|forbidden/i;
+const COMMITTED = new RegExp(`must not commit|${ENDED.source}`, "i");
 
 const IN_MYSQL = {
   driver_autocommit: ENDED,
@@ -27,18 +28,35 @@ const IN_MYSQL = {
   "sql do '; commit', \"; commit\" /* ; commit */ -- ; commit": DONE,
 };
 
+const IN_POSTGRES = {
+  "sql begin; explain analyze delete from notes; rollback": /must not run ROLLBACK/,
+  "sql select '\\'; commit": /must not run COMMIT/,
+  "sql select '; end', E'\\'; end', $a$ $$; end $a$ as \"; end\" -- ; end": DONE,
+  "sql do $$ begin null; end $$": DONE,
+  "sql create function one() returns int begin atomic select 1; end": DONE,
+  "other_sql with one as (select 1) -- Book it\ninsert into items values ('never')": /another connection/,
+  "other_sql with a as (select 1) merge into items using a on true when matched then delete": /another connection/,
+};
+
 /** What each handler's dead letter says. */
 function endsOf(library: Library, python: Python, isPostgres: boolean): Record<string, RegExp | typeof DONE> {
   const isDjango = library.startsWith("django");
+  const hasSessions = /sqlalchemy|pymysql/.test(library);
   const hasPsycopg2 = isPostgres && (python === "debian" || python === "oldest");
   return {
     savepoints: DONE,
     caught_error: isPostgres ? ENDED : DONE,
     commit: /must not commit|forbidden/,
     caught_commit: /must not run COMMIT/,
+    "caught commit": /must not commit|forbidden/,
+    "caught plain_rollback": ENDED,
+    ...(library === "psycopg" && {
+      "caught commit_in_savepoint": /must not commit/,
+      other_stream: /another connection/,
+    }),
     sql_commit: /must not run COMMIT/,
-    driver_commit: ENDED,
-    ...(hasPsycopg2 ? { isolation_level: /must not turn autocommit on/ } : { driver_loop: ENDED }),
+    driver_commit: COMMITTED,
+    ...(hasPsycopg2 ? { isolation_level: /must not turn autocommit on/ } : { driver_loop: COMMITTED }),
     rollback: ENDED,
     sql_rollback: /must not run ROLLBACK/,
     driver_rollback: ENDED,
@@ -46,6 +64,10 @@ function endsOf(library: Library, python: Python, isPostgres: boolean): Record<s
     close: ENDED,
     other_write: /another connection/,
     caught_write: /another connection/,
+    "other_sql select 1; insert into items values ('never')": /another connection/,
+    "other_sql select '; insert'": DONE,
+    ...(!hasSessions && { other_bytes: /another connection/ }),
+    ...(!hasSessions && isPostgres && { other_composed: /another connection/ }),
     ...(!isDjango && { other_send: /another connection/ }),
     other_read: DONE,
     coroutine: /not async/,
@@ -54,15 +76,15 @@ function endsOf(library: Library, python: Python, isPostgres: boolean): Record<s
     exit: /^SystemExit\(3\)/,
     fork: DONE,
     pool: DONE,
-    ...(!isPostgres && IN_MYSQL),
+    ...(isPostgres ? IN_POSTGRES : IN_MYSQL),
     ...(isPostgres && { deferred: /foreign key/ }),
     ...(isPostgres && !isDjango && { thread: DONE, late_error: /ended without a commit/ }),
     ...(isDjango && { on_commit: DONE, open_block: /inside a block of atomic/ }),
     ...(library === "psycopg" && { raised_rollback: /^Rollback/, open_block: /OutOfOrder/ }),
-    ...(/sqlalchemy|pymysql/.test(library) && {
-      connection_commit: ENDED,
+    ...(hasSessions && {
+      connection_commit: /must not commit/,
       // A Connection of SQLAlchemy 1.4 has no commit().
-      ...(python !== "debian" && { connection_loop: ENDED }),
+      ...(python !== "debian" && { connection_loop: COMMITTED }),
       late_close: /transaction is closed/,
       listener_error: isPostgres ? /ended without a commit/ : DONE,
       listener_deadlock: /ended without a commit/,

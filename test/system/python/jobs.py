@@ -7,6 +7,7 @@ import sys
 import threading
 import time
 from contextlib import suppress
+from importlib import import_module
 
 import libraries as db
 
@@ -125,6 +126,18 @@ class Acts:
     def caught_commit(self):
         with suppress(Exception):
             db.execute(self.tx, "commit")
+
+    def caught(self):
+        """Older code logs each error, and goes on. The rest of the body names what it tries."""
+        with suppress(Exception):
+            getattr(self, self.job.body.split()[1])()
+
+    def commit_in_savepoint(self):
+        with db.savepoint(self.tx):
+            db.driver_of(self.tx).commit()
+
+    def plain_rollback(self):
+        (self.tx or db.transaction).rollback()
 
     def sql_commit(self):
         db.execute(self.tx, "/* done */ COMMIT")
@@ -323,6 +336,25 @@ class Acts:
     def other_write(self):
         with db.other_connection() as other:
             db.write(other, "never")
+
+    def other_sql(self):
+        with db.other_connection() as other:
+            db.execute(other, self.job.body.partition(" ")[2])
+
+    def other_bytes(self):
+        """This is what `execute_values` of psycopg2 passes."""
+        with db.other_connection() as other:
+            db.execute(other, b"insert into items values ('never')")
+
+    def other_composed(self):
+        driver = type(db.driver_of(self.tx)).__module__.split(".")[0]
+        sql = import_module(f"{driver}.sql")
+        with db.other_connection() as other:
+            db.execute(other, sql.SQL("insert into {} values ('never')").format(sql.Identifier("items")))
+
+    def other_stream(self):
+        with db.other_connection() as other:
+            list(other.cursor().stream("insert into items values ('never') returning item"))
 
     def caught_write(self):
         with suppress(Exception):

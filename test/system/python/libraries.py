@@ -2,6 +2,7 @@
 
 import json
 import os
+import sys
 from contextlib import contextmanager
 from importlib import import_module
 from importlib.util import find_spec
@@ -13,7 +14,7 @@ library, url, schema = os.environ["LIBRARY"], os.environ["DATABASE_URL"], os.env
 is_postgres = url.startswith("postgres")
 
 # The mysqlclient of conda-forge lacks the plugin for MariaDB's passwords.
-if os.environ["IS_MARIADB"] == "true" and find_spec("pymysql"):
+if os.environ["IS_MARIADB"] == "true" and sys.prefix != "/usr" and find_spec("pymysql"):
     import_module("pymysql").install_as_MySQLdb()
 
 if library.startswith("django"):

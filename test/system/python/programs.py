@@ -12,7 +12,7 @@ import sys
 import threading
 import uuid
 from contextlib import suppress
-from typing import Dict, List, Literal, Optional, Tuple, TypedDict, Union
+from typing import Dict, List, Literal, Optional, Set, Tuple, TypedDict, Union
 
 import jobs
 import libraries as db
@@ -96,6 +96,35 @@ def use_pydantic():
     app.run(stop=stop)
 
 
+def send_changing_models():
+    import pydantic
+
+    class Deposit(pydantic.BaseModel):
+        cents: int
+
+    class Withdrawal(pydantic.BaseModel):
+        cents: int
+
+    class Gift(Deposit):
+        pass
+
+    class Entry(pydantic.BaseModel):
+        change: Union[Deposit, Withdrawal]
+        hidden: int = pydantic.Field(0, exclude=True)
+        renamed: int = pydantic.Field(0, serialization_alias="otherName")
+
+    entries, deposit = app.queue("entries", Entry), Deposit(cents=1)
+    bodies = [Entry(change=Gift(cents=1)), Entry(change=deposit), Entry(change=deposit, hidden=1)]
+    bodies[1].change = Withdrawal(cents=1)
+    with db.begin() as tx:
+        for body in [*bodies, Entry(change=deposit, renamed=1)]:
+            try:
+                db.send(entries, tx, body)
+                print("sent")
+            except TypeError as error:
+                print(str(error).split(":")[0])
+
+
 def make_mistakes():
     async def later(job, tx):
         pass
@@ -120,6 +149,8 @@ def make_mistakes():
         line = {"item": "tea", "count": 1}
         attempt("a union", events.send, tx, [Deposit(1), line, Withdrawal(1)])
         attempt("a union of dicts", events.send, tx, [{**line, "wrapping": "red"}])
+        Colour = enum.Enum("Colour", {"LIME": "L"})
+        attempt("a union in a set", app.queue("marks", Set[Union[Size, Colour]]).send, tx, {Colour.LIME})
         attempt("NaN", typed.send, tx, change(ORDER, place=(float("nan"), 0)))
         attempt("untyped bytes", anything.send, tx, {"file": b"x"})
         attempt("an option", anything.send, tx, 1, delay=5)
@@ -210,12 +241,26 @@ def send_gathered():
 
 
 def send_with_autocommit():
-    """Only SQLAlchemy 1.4 has such sessions."""
-    tx = db.sessions(autocommit=True)
-    with suppress(RuntimeError):
-        jobs.orders.send(tx, "never")
-    with tx.begin():
-        jobs.orders.send(tx, "tea")
+    """Only SQLAlchemy 1.4 has such sessions and connections."""
+    for tx in (db.sessions(autocommit=True), db.engine.connect()):
+        with suppress(RuntimeError):
+            jobs.orders.send(tx, "never")
+        with tx.begin():
+            jobs.orders.send(tx, "tea")
+
+
+def send_through_aiomysql():
+    from sqlalchemy.ext.asyncio import create_async_engine
+
+    async def send(item, **options):
+        engine = create_async_engine("mysql+aiomysql" + db.url[db.url.index(":") :], **options)
+        with suppress(RuntimeError):
+            async with engine.begin() as tx:
+                await jobs.orders.asend(tx, item)
+        await engine.dispose()
+
+    asyncio.run(send("never", isolation_level="AUTOCOMMIT"))
+    asyncio.run(send("tea"))
 
 
 def send_on_commit():

@@ -9,6 +9,7 @@ import { LONG, useDatabase } from "../cli/relay.ts";
 import { bodiesIn, newStage } from "./stage.ts";
 
 const newPostgres = useDatabase("postgres");
+const newMariadb = useDatabase("mariadb");
 
 const order = {
   id: "18446744073709551617",
@@ -70,6 +71,7 @@ it("refuses a wrong body, option or handler with a clear error, and inserts noth
       "a nested field: body.lines[0] lacks the field 'count'",
       "a union: body[2] would arrive as Deposit, and not as Withdrawal",
       "a union of dicts: body[0] would arrive without some of its fields",
+      "a union in a set: an item of body would arrive as Size, and not as Colour",
       "NaN: Out of range float",
       "untyped bytes: body['file'] would arrive as a string",
       "an option: a message has no option 'delay': use one of at, delay_seconds",
@@ -109,12 +111,33 @@ it("concurrent sends in one AsyncSession pass neither its flush nor its rollback
   await expect.poll(() => bodiesIn(orders), LONG).toEqual(["tea"]);
 });
 
-it("refuses a send of a session with autocommit that has begun no transaction", async () => {
+it("refuses a send of SQLAlchemy 1.4 outside a transaction, where each statement commits", async () => {
   const { orders, program } = await newStage(await newPostgres(), { library: "sqlalchemy", python: "debian" });
   await orders.declare();
   await program("send_with_autocommit");
+  await expect.poll(() => bodiesIn(orders), LONG).toEqual(["tea", "tea"]);
+});
+
+itInRelease("refuses a send through aiomysql with autocommit, which older adapters of SQLAlchemy hide", async () => {
+  const { orders, program } = await newStage(await newMariadb(), { library: "pymysql", python: "debian" });
+  await orders.declare();
+  await program("send_through_aiomysql");
   await expect.poll(() => bodiesIn(orders), LONG).toEqual(["tea"]);
 });
+
+it.each(isFull ? (["newest", "lts"] as const) : (["newest"] as const))(
+  "refuses a model of the %s Pydantic that would not arrive as it was sent",
+  async (python) => {
+    const { program } = await newStage(await newPostgres(), { python });
+    expect(await program("send_changing_models")).toEqual([
+      "sent",
+      "body.change would arrive as Deposit, and not as Withdrawal",
+      "body.hidden would arrive as its default",
+      // Pydantic 1 has no such alias.
+      python === "lts" ? "sent" : "body.renamed would arrive as its default",
+    ]);
+  },
+);
 
 it("warns once of sends from Django's on_commit, which a crash would lose", async () => {
   const { program } = await newStage(await newPostgres(), { library: "django" });

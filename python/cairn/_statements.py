@@ -1,0 +1,52 @@
+"""Tells whether a text of SQL would end a transaction, or write rows.
+
+A text may have several statements. Quoted text and comments are removed first, so that the rest can be split at each
+semicolon, and judged by its first words.
+"""
+
+from __future__ import annotations
+
+import re
+from typing import Any
+
+_FLAGS = re.IGNORECASE | re.DOTALL
+
+# The body of a function that follows BEGIN ATOMIC has no quotes, and ends with "; END".
+_NOT_CODE = re.compile(
+    r"""\be'[^'\\]*((\\.|'')[^'\\]*)*'|'[^']*'|"[^"]*"|(?<!\w)(?P<tag>\$(?!\d)\w*\$).*?(?P=tag)|--[^\n]*|/\*.*?\*/"""
+    r"|\bbegin\s+atomic\b.*",
+    _FLAGS,
+)
+# MySQL runs what a comment with an exclamation mark contains, so only that mark matches.
+_NOT_CODE_IN_MYSQL = re.compile(
+    r"""'[^'\\]*(\\.[^'\\]*)*'|"[^"\\]*(\\.[^"\\]*)*"|`[^`]*`|(#|--(?=\s))[^\n]*|/\*M?!\d*|/\*.*?\*/""", re.DOTALL
+)
+_ENDS = re.compile(r"\s*(commit|end|abort|rollback(?!\s+(\w+\s+)?to\b))\b", _FLAGS)
+_ENDS_IN_MYSQL = re.compile(
+    r"\s*(commit|rollback(?!\s+(\w+\s+)?to\b)|begin(?=(\s+work)?\s*$)|start|alter|rename|truncate|lock|grant|revoke"
+    r"|(create|drop)(?!\s+(or\s+replace\s+)?(temporary|prepare)\b)|flush|optimize|repair"
+    r"|(analyze|check)(?=\s+(\w+\s+)?tables?\b)|set\s.*\bautocommit(?=\s*:?=(?!\s*(0|off|false)\b)))\b",
+    _FLAGS,
+)
+_WRITES = re.compile(
+    r"\s*(insert|update|delete|merge|replace|truncate|copy\s[^(]+(\([^)]*\))?\s*from"
+    r"|with\b.*[()]\s*((insert|merge)\s+into|update|delete\s+from))\b",
+    _FLAGS,
+)
+
+
+def ending_in(sql: Any, raw: Any, is_mysql: bool) -> str | None:
+    """The first word of a statement that would end the transaction of the driver's connection `raw`."""
+    ends = _ENDS_IN_MYSQL if is_mysql else _ENDS
+    return next((match[1].upper() for match in map(ends.match, _statements_of(sql, raw, is_mysql)) if match), None)
+
+
+def writes(sql: Any, raw: Any) -> bool:
+    return any(map(_WRITES.match, _statements_of(sql, raw, "mysql" in str(type(raw)).lower())))
+
+
+def _statements_of(sql: Any, raw: Any, is_mysql: bool) -> list[str]:
+    """Drivers also take bytes, and psycopg takes the objects of its module `sql`."""
+    text = sql.as_string(raw) if hasattr(sql, "as_string") else sql
+    text = text.decode("latin-1") if isinstance(text, bytes) else str(text)
+    return (_NOT_CODE_IN_MYSQL if is_mysql else _NOT_CODE).sub(" ", text).split(";")
