@@ -92,8 +92,10 @@ class Django(Database):
             # Django replaces a connection whose rollback has failed.
             if db is not None and connection.connection is not db.raw and not was_closed:
                 db.is_broken = True
+            # Django turns autocommit on at the block's end. If the connection is lost just then, it never reconnects.
+            is_lost = db is None or db.is_broken or not connection.autocommit
             # With Django's pool, closing returns the connection.
-            if db is None or db.is_broken or connection.settings_dict["OPTIONS"].get("pool"):
+            if is_lost or connection.settings_dict["OPTIONS"].get("pool"):
                 with suppress(Exception):
                     connection.close()
 
