@@ -14,12 +14,15 @@ _FLAGS = re.IGNORECASE | re.DOTALL
 # The body of a function that follows BEGIN ATOMIC has no quotes, and ends with "; END".
 _NOT_CODE = re.compile(
     r"""\be'[^'\\]*((\\.|'')[^'\\]*)*'|'[^']*'|"[^"]*"|(?<!\w)(?P<tag>\$(?!\d)\w*\$).*?(?P=tag)|--[^\n]*|/\*.*?\*/"""
-    r"|\bbegin\s+atomic\b.*",
+    r"|\bbegin\s+atomic\b.*?;\s*end\b",
     _FLAGS,
 )
-# MySQL runs what a comment with an exclamation mark contains, so only that mark matches.
+# MySQL runs what a comment with an exclamation mark contains, so only that mark matches. In MariaDB, SET STATEMENT
+# gives settings to the statement that follows.
 _NOT_CODE_IN_MYSQL = re.compile(
-    r"""'[^'\\]*(\\.[^'\\]*)*'|"[^"\\]*(\\.[^"\\]*)*"|`[^`]*`|(#|--(?=\s))[^\n]*|/\*M?!\d*|/\*.*?\*/""", re.DOTALL
+    r"""'[^'\\]*(\\.[^'\\]*)*'|"[^"\\]*(\\.[^"\\]*)*"|`[^`]*`|(#|--(?=\s))[^\n]*|/\*M?!\d*|/\*.*?\*/"""
+    r"|\bset\s+statement\s[^;]*?\sfor\s",
+    _FLAGS,
 )
 _ENDS = re.compile(r"\s*(commit|end|abort|rollback(?!\s+(\w+\s+)?to\b))\b", _FLAGS)
 _ENDS_IN_MYSQL = re.compile(
@@ -29,7 +32,7 @@ _ENDS_IN_MYSQL = re.compile(
     _FLAGS,
 )
 _WRITES = re.compile(
-    r"\s*(insert|update|delete|merge|replace|truncate|copy\s[^(]+(\([^)]*\))?\s*from"
+    r"\s*(insert|update|delete|merge|replace|truncate|load\s+(data|xml)|copy\s+[^(\s][^(]*(\([^)]*\))?\s*from"
     r"|with\b.*[()]\s*((insert|merge)\s+into|update|delete\s+from))\b",
     _FLAGS,
 )

@@ -24,6 +24,8 @@ const IN_MYSQL = {
   "sql set @a = 0, autocommit = 1": /must not run SET/,
   "sql set local autocommit = on": /must not run SET/,
   "sql do 1; commit": /must not run COMMIT/,
+  "sql set statement max_statement_time = 1 for truncate notes": /must not run TRUNCATE/,
+  "other_sql load data infile 'missing' into table items": /another connection/,
   "sql set autocommit = 0": DONE,
   "sql do '; commit', \"; commit\" /* ; commit */ -- ; commit": DONE,
 };
@@ -34,6 +36,7 @@ const IN_POSTGRES = {
   "sql select '; end', E'\\'; end', $a$ $$; end $a$ as \"; end\" -- ; end": DONE,
   "sql do $$ begin null; end $$": DONE,
   "sql create function one() returns int begin atomic select 1; end": DONE,
+  "sql create function two() returns int begin atomic select 2; end; rollback": /must not run ROLLBACK/,
   "other_sql with one as (select 1) -- Book it\ninsert into items values ('never')": /another connection/,
   "other_sql with a as (select 1) merge into items using a on true when matched then delete": /another connection/,
 };
@@ -79,7 +82,7 @@ function endsOf(library: Library, python: Python, isPostgres: boolean): Record<s
     ...(isPostgres ? IN_POSTGRES : IN_MYSQL),
     ...(isPostgres && { deferred: /foreign key/ }),
     ...(isPostgres && !isDjango && { thread: DONE, late_error: /ended without a commit/ }),
-    ...(isDjango && { on_commit: DONE, open_block: /inside a block of atomic/ }),
+    ...(isDjango && { on_commit: DONE, lost_at_end: /no paper/, open_block: /inside a block of atomic/ }),
     ...(library === "psycopg" && { raised_rollback: /^Rollback/, open_block: /OutOfOrder/ }),
     ...(hasSessions && {
       connection_commit: /must not commit/,

@@ -374,6 +374,18 @@ class Acts:
         db.transaction.on_commit(lambda: db.execute(None, "insert into notes values ('on_commit')"))
         db.transaction.on_commit(self.fail)
 
+    def lost_at_end(self):
+        """The connection is lost just before Django turns autocommit on again."""
+
+        def rollback():
+            del db.connection.rollback
+            db.connection.rollback()
+            with suppress(Exception):
+                self.hang_up()
+
+        db.connection.rollback = rollback
+        self.fail()
+
     def deferred(self):
         db.execute(self.tx, "insert into children values (1)")
 
