@@ -1,7 +1,8 @@
 """Converts a queue's bodies to JSON that any language reads, and back to the queue's type.
 
 Writing needs no type: `plain` looks at the values. Reading follows the annotations, which say that a string is a date,
-a large integer or bytes. A send reads its own JSON, so a body that a handler could not read fails before the commit.
+a large integer or bytes. A send reads its own JSON, so a body that a handler could not read,
+or would get changed, fails before the commit.
 """
 
 from __future__ import annotations
@@ -14,6 +15,7 @@ import decimal
 import enum
 import functools
 import json
+import numbers
 import re
 import types
 import uuid
@@ -26,7 +28,7 @@ from ._outbox import as_json, as_string
 # JavaScript, and others that read each number as a float, would change a larger integer.
 _LARGEST_INTEGER = 2**53 - 1
 
-_NAME_THE_KIND = "give each class of its union a field such as kind: Literal['name']"
+_NAME_THE_KIND = "send the annotated class, and give each class of a union a field such as kind: Literal['name']"
 
 
 class _Digits(str):
@@ -40,9 +42,7 @@ class _Base64(str):
 class BodyType:
     def __init__(self, hint: Any) -> None:
         self._hint = hint
-        readers = _Readers(is_sending=False)
-        self._read = readers.of(hint)
-        self._has_choices = readers.has_choices
+        self._read = _Readers(is_sending=False).of(hint)
         self._check = _Readers(is_sending=True).of(hint)
 
     def write(self, body: Any, content_type: Any) -> str | bytes:
@@ -56,37 +56,8 @@ class BodyType:
             raise TypeError(f"the body must be {self._hint.__name__}, not {type(body).__name__}")
         value = plain(body)
         self._check(value, "body")
-        self._refuse_changed(body, self._read(value, "body"), "body")
+        _refuse_changed(body, self._read(value, "body"), "body")
         return as_json(value)
-
-    def _refuse_changed(self, sent: Any, read: Any, path: str) -> None:
-        """JSON names no class, so a worker may take a value for an earlier member of its union. And a model may write
-        a field under another name than it reads."""
-        if _has_class(sent) and _has_class(read):
-            is_subclass = isinstance(sent, type(read)) and not self._has_choices
-            if type(read) is not type(sent) and not is_subclass:
-                names = f"{type(read).__name__}, and not as {type(sent).__name__}"
-                raise TypeError(f"{path} would arrive as {names}: {_NAME_THE_KIND}")
-            for name, has_arrived in _arrivals_in(read).items():
-                one, other = getattr(sent, name, None), getattr(read, name)
-                if not has_arrived and one != other:
-                    raise TypeError(
-                        f"{path}.{name} would arrive as its default: let the model write that field, with the name or"
-                        " alias that it reads"
-                    )
-                self._refuse_changed(one, other, f"{path}.{name}")
-        elif isinstance(sent, collections.abc.Mapping) and isinstance(read, dict):
-            if len(read) < len(sent):
-                raise TypeError(f"{path} would arrive without some of its fields: {_NAME_THE_KIND}")
-            for key in sent.keys() & read.keys():
-                self._refuse_changed(sent[key], read[key], f"{path}[{key!r}]")
-        elif isinstance(sent, (list, tuple)) and isinstance(read, (list, tuple)):
-            for i, (one, other) in enumerate(zip(sent, read)):
-                self._refuse_changed(one, other, f"{path}[{i}]")
-        elif isinstance(sent, (set, frozenset)) and isinstance(read, (set, frozenset)):
-            by_json = {repr(plain(other)): other for other in read if _has_class(other)}
-            for one in filter(_has_class, sent):
-                self._refuse_changed(one, by_json.get(repr(plain(one))), f"an item of {path}")
 
     def read(self, delivery: Delivery) -> Any:
         """Raises a Reject, because no retry makes a body readable."""
@@ -143,8 +114,6 @@ class _Readers:
     def __init__(self, is_sending: bool) -> None:
         self._is_sending = is_sending
         self._of_classes: dict[type, _Reader] = {}
-        # Whether a union has several members besides None, of which a worker takes the first that fits.
-        self.has_choices = False
 
     def of(self, hint: Any) -> _Reader:
         origin, arguments = get_origin(hint) or hint, get_args(hint)
@@ -188,7 +157,6 @@ class _Readers:
         raise _misfit(path, hint.__name__, value)
 
     def _of_union(self, hints: tuple[Any, ...]) -> _Reader:
-        self.has_choices |= len(hints) - (type(None) in hints) > 1
         # A string stays one if it may, and so does an integer.
         readers = [self.of(hint) for hint in sorted(hints, key=lambda hint: (hint is not str, hint is not int))]
 
@@ -285,20 +253,54 @@ def _refuse_disguised(value: Any, path: str) -> Any:
     return value
 
 
+def _refuse_changed(sent: Any, read: Any, path: str) -> None:
+    """Compares a body with what a worker reads. JSON names no class, so a worker may take a value for an earlier member
+    of its union. And a class may write a field under another name than it reads, or convert it once more."""
+    parts: list[tuple[Any, Any, str]] = []
+    if _has_class(sent) and _has_class(read):
+        name, other_name = type(sent).__name__, type(read).__name__
+        # A generic model arrives with its parameters.
+        if type(read) is not type(sent) and not other_name.startswith(f"{name}["):
+            raise TypeError(f"{path} would arrive as {other_name}, and not as {name}: {_NAME_THE_KIND}")
+        parts = [(getattr(sent, field), getattr(read, field), f"{path}.{field}") for field in _field_names(read)]
+    elif isinstance(sent, collections.abc.Mapping) and (isinstance(read, dict) or _has_class(read)):
+        if len(read if isinstance(read, dict) else _field_names(read)) < len(sent):
+            raise TypeError(f"{path} would arrive without some of its fields: {_NAME_THE_KIND}")
+        if isinstance(read, dict):
+            parts = [(sent[key], read[key], f"{path}[{key!r}]") for key in sent.keys() & read.keys()]
+    elif isinstance(sent, (list, tuple)) and isinstance(read, (list, tuple)) and len(sent) == len(read):
+        parts = [(one, read[i], f"{path}[{i}]") for i, one in enumerate(sent)]
+    elif isinstance(sent, (set, frozenset)) and isinstance(read, (set, frozenset)) and len(sent) == len(read):
+        by_json = {repr(plain(other)): other for other in read if _has_class(other)}
+        parts = [(one, by_json.get(repr(plain(one)), one), f"an item of {path}") for one in filter(_has_class, sent)]
+    elif _differ(sent, read):
+        raise TypeError(
+            f"{path} would arrive with another value: let its class write that field, read it by the same name, and"
+            " leave a converted value as it is"
+        )
+    for part in parts:
+        _refuse_changed(*part)
+
+
+def _differ(sent: Any, read: Any) -> bool:
+    """A value may change its type, as a date does that has no annotation, and so arrives as a string."""
+    are_numbers = isinstance(sent, numbers.Number) and isinstance(read, numbers.Number)
+    are_comparable = are_numbers or type(sent) is type(read) or sent is None or read is None
+    # In the hour that a change of the clocks repeats, a time equals none of another time zone.
+    return are_comparable and str(sent) != str(read) and bool(sent != read)
+
+
 def _has_class(value: Any) -> bool:
     return isinstance(value, enum.Enum) or dataclasses.is_dataclass(value) or _is_model(type(value))
 
 
-def _arrivals_in(read: Any) -> dict[str, bool]:
-    """The fields of an object that was read from JSON, and whether each has its value from there."""
-    kind: Any = type(read)
-    if not _is_model(kind):
-        return (
-            {one.name: True for one in dataclasses.fields(kind) if one.init} if dataclasses.is_dataclass(kind) else {}
-        )
-    if hasattr(kind, "model_fields"):
-        return {name: name in read.model_fields_set for name in kind.model_fields}
-    return {name: name in read.__fields_set__ for name in kind.__fields__}
+def _field_names(value: Any) -> list[str]:
+    kind: Any = type(value)
+    if isinstance(value, enum.Enum):
+        return ["name"]
+    if _is_model(kind):
+        return list(kind.model_fields if hasattr(kind, "model_fields") else kind.__fields__)
+    return [field.name for field in dataclasses.fields(kind) if field.init]
 
 
 def _expect(kind: type, value: Any, path: str) -> Any:

@@ -114,8 +114,8 @@ def send_changing_models():
         renamed: int = pydantic.Field(0, serialization_alias="otherName")
 
     entries, deposit = app.queue("entries", Entry), Deposit(cents=1)
-    bodies = [Entry(change=Gift(cents=1)), Entry(change=deposit), Entry(change=deposit, hidden=1)]
-    bodies[1].change = Withdrawal(cents=1)
+    bodies = [Entry(change=deposit), Entry(change=deposit), Entry(change=deposit), Entry(change=deposit, hidden=1)]
+    bodies[1].change, bodies[2].change = Gift(cents=1), Withdrawal(cents=1)
     with db.begin() as tx:
         for body in [*bodies, Entry(change=deposit, renamed=1)]:
             try:
@@ -151,6 +151,9 @@ def make_mistakes():
         attempt("a union of dicts", events.send, tx, [{**line, "wrapping": "red"}])
         Colour = enum.Enum("Colour", {"LIME": "L"})
         attempt("a union in a set", app.queue("marks", Set[Union[Size, Colour]]).send, tx, {Colour.LIME})
+        euros = {"__post_init__": lambda self: setattr(self, "cents", self.cents * 100)}
+        Price = dataclasses.make_dataclass("Price", [("cents", int)], namespace=euros)
+        attempt("a conversion", app.queue("prices", Price).send, tx, Price(5))
         attempt("NaN", typed.send, tx, change(ORDER, place=(float("nan"), 0)))
         attempt("untyped bytes", anything.send, tx, {"file": b"x"})
         attempt("an option", anything.send, tx, 1, delay=5)

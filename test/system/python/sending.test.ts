@@ -72,6 +72,7 @@ it("refuses a wrong body, option or handler with a clear error, and inserts noth
       "a union: body[2] would arrive as Deposit, and not as Withdrawal",
       "a union of dicts: body[0] would arrive without some of its fields",
       "a union in a set: an item of body would arrive as Size, and not as Colour",
+      "a conversion: body.cents would arrive with another value",
       "NaN: Out of range float",
       "untyped bytes: body['file'] would arrive as a string",
       "an option: a message has no option 'delay': use one of at, delay_seconds",
@@ -131,10 +132,11 @@ it.each(isFull ? (["newest", "lts"] as const) : (["newest"] as const))(
     const { program } = await newStage(await newPostgres(), { python });
     expect(await program("send_changing_models")).toEqual([
       "sent",
+      "body.change would arrive as Deposit, and not as Gift",
       "body.change would arrive as Deposit, and not as Withdrawal",
-      "body.hidden would arrive as its default",
+      "body.hidden would arrive with another value",
       // Pydantic 1 has no such alias.
-      python === "lts" ? "sent" : "body.renamed would arrive as its default",
+      python === "lts" ? "sent" : "body.renamed would arrive with another value",
     ]);
   },
 );
