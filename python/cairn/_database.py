@@ -161,9 +161,14 @@ def prefix_of(schema: str | None, vendor: str) -> str:
 
 def has_code(error: BaseException, codes: set[Any]) -> bool:
     """Whether the error, or a driver's error that has caused it, has one of these codes."""
-    for one in chain_of(error):
-        is_of_mysql = "mysql" in type(one).__module__.lower()
-        code = (*one.args, None)[0] if is_of_mysql else getattr(one, "sqlstate", None) or getattr(one, "pgcode", None)
-        if isinstance(code, (str, int)) and code in codes:
-            return True
-    return False
+    return any(isinstance(code, (str, int)) and code in codes for code in map(_code_of, chain_of(error)))
+
+
+def _code_of(error: BaseException) -> Any:
+    module, first = type(error).__module__.lower(), (*error.args, None)[0]
+    if "mysql" in module:
+        return first
+    # pg8000 passes the fields of the server's message.
+    if isinstance(first, dict):
+        return first.get("C")
+    return getattr(error, "sqlstate", None) or getattr(error, "pgcode", None)

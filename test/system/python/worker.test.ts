@@ -93,6 +93,11 @@ it("with a connection string, psycopg prepares no statement, which PgBouncer mig
   expect(await orders.outcome("a")).toMatchObject({ value: 0 });
 });
 
+itInRelease("a worker recognizes pg8000's error for a commit record that exists", async () => {
+  const { program } = await newStage(await newDatabase(), { library: "sqlalchemy", python: "lts" });
+  expect(await program("name_duplicate_key")).toEqual(["True"]);
+});
+
 itInRelease("a worker goes on if a handler's connection is used after its job", async () => {
   const { orders, worker, folder, expectHandled } = await newStage(await newDatabase(), { library: "psycopg-url" });
   await orders.send("keep");
