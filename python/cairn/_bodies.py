@@ -257,16 +257,17 @@ def _refuse_changed(sent: Any, read: Any, path: str) -> None:
     """Compares a body with what a worker reads. JSON names no class, so a worker may take a value for an earlier member
     of its union. And a class may write a field under another name than it reads, or convert it once more."""
     parts: list[tuple[Any, Any, str]] = []
-    if _has_class(sent) and _has_class(read):
+    is_mapping = isinstance(sent, collections.abc.Mapping)
+    if _has_class(read) and (_has_class(sent) or is_mapping):
         name, other_name = type(sent).__name__, type(read).__name__
         # A generic model arrives with its parameters.
         if type(read) is not type(sent) and not other_name.startswith(f"{name}["):
             raise TypeError(f"{path} would arrive as {other_name}, and not as {name}: {_NAME_THE_KIND}")
         parts = [(getattr(sent, field), getattr(read, field), f"{path}.{field}") for field in _field_names(read)]
-    elif isinstance(sent, collections.abc.Mapping) and (isinstance(read, dict) or _has_class(read)):
-        if len(read if isinstance(read, dict) else _field_names(read)) < len(sent):
+    elif isinstance(read, dict) and (_has_class(sent) or is_mapping):
+        if len(read) < len(sent if is_mapping else _field_names(sent)):
             raise TypeError(f"{path} would arrive without some of its fields: {_NAME_THE_KIND}")
-        if isinstance(read, dict):
+        if is_mapping:
             parts = [(sent[key], read[key], f"{path}[{key!r}]") for key in sent.keys() & read.keys()]
     elif isinstance(sent, (list, tuple)) and isinstance(read, (list, tuple)) and len(sent) == len(read):
         parts = [(one, read[i], f"{path}[{i}]") for i, one in enumerate(sent)]
@@ -283,10 +284,16 @@ def _refuse_changed(sent: Any, read: Any, path: str) -> None:
 
 
 def _differ(sent: Any, read: Any) -> bool:
-    """A value may change its type, as a date does that has no annotation, and so arrives as a string."""
+    if sent is None or read is None:
+        return sent is not read
+    if isinstance(sent, datetime.datetime) and isinstance(read, datetime.datetime):
+        # A model may round its times on purpose, as for a consumer in JavaScript.
+        offsets = (sent.utcoffset() or datetime.timedelta()) - (read.utcoffset() or datetime.timedelta())
+        return abs((sent.replace(tzinfo=None) - read.replace(tzinfo=None) - offsets).total_seconds()) >= 1
+    # A value may change its type, as a date does that has no annotation. A class may have no way to compare.
     are_numbers = isinstance(sent, numbers.Number) and isinstance(read, numbers.Number)
-    are_comparable = are_numbers or type(sent) is type(read) or sent is None or read is None
-    # In the hour that a change of the clocks repeats, a time equals none of another time zone.
+    kind: Any = type(sent)
+    are_comparable = are_numbers or (kind is type(read) and kind.__eq__ is not object.__eq__)
     return are_comparable and str(sent) != str(read) and bool(sent != read)
 
 

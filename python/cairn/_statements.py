@@ -17,22 +17,23 @@ _NOT_CODE = re.compile(
     r"|\bbegin\s+atomic\b.*?;\s*end\b",
     _FLAGS,
 )
-# MySQL runs what a comment with an exclamation mark contains, so only that mark matches. In MariaDB, SET STATEMENT
-# gives settings to the statement that follows.
+# MySQL runs what a comment with an exclamation mark contains, so only that mark matches.
 _NOT_CODE_IN_MYSQL = re.compile(
-    r"""'[^'\\]*(\\.[^'\\]*)*'|"[^"\\]*(\\.[^"\\]*)*"|`[^`]*`|(#|--(?=\s))[^\n]*|/\*M?!\d*|/\*.*?\*/"""
-    r"|\bset\s+statement\s[^;]*?\sfor\s",
-    _FLAGS,
+    r"""'[^'\\]*(\\.[^'\\]*)*'|"[^"\\]*(\\.[^"\\]*)*"|`[^`]*`|(#|--(?=\s))[^\n]*|/\*M?!\d*|/\*.*?\*/""", re.DOTALL
 )
+# In MariaDB, this gives settings to the statement that follows.
+_START = r"\s*(?:set\s+statement\s.*?\sfor\s+)?"
 _ENDS = re.compile(r"\s*(commit|end|abort|rollback(?!\s+(\w+\s+)?to\b))\b", _FLAGS)
 _ENDS_IN_MYSQL = re.compile(
-    r"\s*(commit|rollback(?!\s+(\w+\s+)?to\b)|begin(?=(\s+work)?\s*$)|start|alter|rename|truncate|lock|grant|revoke"
+    _START
+    + r"(commit|rollback(?!\s+(\w+\s+)?to\b)|begin(?=(\s+work)?\s*$)|start|alter|rename|truncate|lock|grant|revoke"
     r"|(create|drop)(?!\s+(or\s+replace\s+)?(temporary|prepare)\b)|flush|optimize|repair"
     r"|(analyze|check)(?=\s+(\w+\s+)?tables?\b)|set\s.*\bautocommit(?=\s*:?=(?!\s*(0|off|false)\b)))\b",
     _FLAGS,
 )
 _WRITES = re.compile(
-    r"\s*(insert|update|delete|merge|replace|truncate|load\s+(data|xml)|copy\s+[^(\s][^(]*(\([^)]*\))?\s*from"
+    _START + r"(insert|update|delete|merge|replace|truncate|load\s+(data|xml)"
+    r"|copy\s+[^(\s][^(]*(\([^)]*\))?\s*\bfrom"
     r"|with\b.*[()]\s*((insert|merge)\s+into|update|delete\s+from))\b",
     _FLAGS,
 )
@@ -52,4 +53,5 @@ def _statements_of(sql: Any, raw: Any, is_mysql: bool) -> list[str]:
     """Drivers also take bytes, and psycopg takes the objects of its module `sql`."""
     text = sql.as_string(raw) if hasattr(sql, "as_string") else sql
     text = text.decode("latin-1") if isinstance(text, bytes) else str(text)
-    return (_NOT_CODE_IN_MYSQL if is_mysql else _NOT_CODE).sub(" ", text).split(";")
+    not_code = _NOT_CODE_IN_MYSQL if is_mysql else _NOT_CODE
+    return not_code.sub(lambda match: " name " if match[0][0] == '"' else " ", text).split(";")

@@ -26,6 +26,7 @@ const IN_MYSQL = {
   "sql do 1; commit": /must not run COMMIT/,
   "sql set statement max_statement_time = 1 for truncate notes": /must not run TRUNCATE/,
   "other_sql load data infile 'missing' into table items": /another connection/,
+  "sql update notes statement set statement .note = 'thanks for it; start' where false": DONE,
   "sql set autocommit = 0": DONE,
   "sql do '; commit', \"; commit\" /* ; commit */ -- ; commit": DONE,
 };
@@ -34,6 +35,7 @@ const IN_POSTGRES = {
   "sql begin; explain analyze delete from notes; rollback": /must not run ROLLBACK/,
   "sql select '\\'; commit": /must not run COMMIT/,
   "sql select '; end', E'\\'; end', $a$ $$; end $a$ as \"; end\" -- ; end": DONE,
+  'other_sql copy "items" from stdin': /another connection/,
   "sql do $$ begin null; end $$": DONE,
   "sql create function one() returns int begin atomic select 1; end": DONE,
   "sql create function two() returns int begin atomic select 2; end; rollback": /must not run ROLLBACK/,

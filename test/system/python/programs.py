@@ -125,6 +125,20 @@ def send_changing_models():
                 print(str(error).split(":")[0])
 
 
+def name_duplicate_key():
+    """After a lost answer to its COMMIT, a worker tries to abort until it gets this error."""
+    from sqlalchemy import create_engine
+
+    from cairn._database import DUPLICATE_KEY, has_code
+
+    try:
+        with create_engine("postgresql+pg8000" + db.url[db.url.index(":") :]).begin() as tx:
+            for _ in range(2):
+                db.execute(tx, "insert into cairn_transactions (gtrid, outcome) values ('a', 'aborted')")
+    except Exception as error:
+        print(has_code(error, DUPLICATE_KEY))
+
+
 def make_mistakes():
     async def later(job, tx):
         pass
@@ -154,6 +168,10 @@ def make_mistakes():
         euros = {"__post_init__": lambda self: setattr(self, "cents", self.cents * 100)}
         Price = dataclasses.make_dataclass("Price", [("cents", int)], namespace=euros)
         attempt("a conversion", app.queue("prices", Price).send, tx, Price(5))
+        Count = dataclasses.make_dataclass("Count", [("item", str), ("count", int), ("unit", str)])
+        counts = app.queue("counts", Union[Line, Count])
+        attempt("a class as a dict", counts.send, tx, Count("tea", 1, "kg"))
+        attempt("a dict as a class", events.send, tx, [{"cents": 1}])
         attempt("NaN", typed.send, tx, change(ORDER, place=(float("nan"), 0)))
         attempt("untyped bytes", anything.send, tx, {"file": b"x"})
         attempt("an option", anything.send, tx, 1, delay=5)

@@ -73,6 +73,8 @@ it("refuses a wrong body, option or handler with a clear error, and inserts noth
       "a union of dicts: body[0] would arrive without some of its fields",
       "a union in a set: an item of body would arrive as Size, and not as Colour",
       "a conversion: body.cents would arrive with another value",
+      "a class as a dict: body would arrive without some of its fields",
+      "a dict as a class: body[0] would arrive as Deposit, and not as dict",
       "NaN: Out of range float",
       "untyped bytes: body['file'] would arrive as a string",
       "an option: a message has no option 'delay': use one of at, delay_seconds",
