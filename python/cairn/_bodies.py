@@ -293,7 +293,7 @@ def _differ(sent: Any, read: Any) -> bool:
     # A value may change its type, as a date does that has no annotation. A class may have no way to compare.
     are_numbers = isinstance(sent, numbers.Number) and isinstance(read, numbers.Number)
     kind: Any = type(sent)
-    are_comparable = are_numbers or (kind is type(read) and kind.__eq__ is not object.__eq__)
+    are_comparable = are_numbers or (kind is type(read) and kind.__eq__ is not vars(object)["__eq__"])
     return are_comparable and str(sent) != str(read) and bool(sent != read)
 
 
