@@ -143,8 +143,7 @@ class Attempt:
 
     def _run_handler(self, db: Connection) -> Any:
         is_strict = self._handling.is_strict
-        if is_strict:
-            self._context.database._before_job()
+        self._context.database._before_job(is_strict)
         db.protect(is_strict)
         self.lease.raise_if_interrupted()
         self.lease.deadline = time.monotonic() + self.timeout_seconds

@@ -118,8 +118,8 @@ class Database(ABC):
     def _before_app(self) -> None:  # noqa: B027
         """Raises if the worker of an App can't keep its jobs apart."""
 
-    def _before_job(self) -> None:  # noqa: B027
-        """Runs before each handler of an App."""
+    def _before_job(self, is_strict: bool) -> None:  # noqa: B027
+        """Runs before each handler. `is_strict` is false for `consume`."""
 
     def _end_thread(self) -> None:  # noqa: B027
         """Closes the connections that belong to this thread."""

@@ -99,12 +99,13 @@ class Django(Database):
                 with suppress(Exception):
                     connection.close()
 
-    def _before_job(self) -> None:
+    def _before_job(self, is_strict: bool) -> None:
         """Django does this before each request. The worker keeps only the connection whose failures it can judge."""
         from django.db import connections
 
         for one in connections.all():
-            if one.alias != self._using:
+            # The caller of `consume` keeps its other connections, unless they have failed.
+            if one.alias != self._using and (is_strict or (one.errors_occurred and not one.in_atomic_block)):
                 one.close_if_unusable_or_obsolete()
 
     def _end_thread(self) -> None:

@@ -12,6 +12,18 @@ import traceback
 
 log = logging.getLogger("cairn")
 
+
+def _handle_safely(record: logging.LogRecord) -> None:
+    """An application's log handler may raise, as one does that writes to a database which is down. That error would
+    end the thread of a worker that was only reporting the outage."""
+    try:
+        type(log).handle(log, record)
+    except Exception:
+        traceback.print_exc()
+
+
+log.handle = _handle_safely  # type: ignore[method-assign]
+
 LONGEST_DELAY_SECONDS = 43_200
 _OWN_FILES = (os.path.dirname(__file__) + os.sep, contextlib.__file__)
 

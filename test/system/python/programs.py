@@ -125,6 +125,20 @@ def send_changing_models():
                 print(str(error).split(":")[0])
 
 
+def consume_through_failures():
+    """The first attempt loses its connection to a second database, and the logging of that error fails, too."""
+    stop = threading.Event()
+
+    def handle(body, delivery):
+        is_first = delivery["deliveryCount"] == 1
+        db.execute(db.connections["other"], "select pg_terminate_backend(pg_backend_pid())" if is_first else "select 1")
+        print(f"handled in attempt {delivery['deliveryCount']}")
+        stop.set()
+
+    cairn.log.addFilter(lambda record: record.missing_field)
+    cairn.consume("orders", handle, stop=stop)
+
+
 def name_duplicate_key():
     """After a lost answer to its COMMIT, a worker tries to abort until it gets this error."""
     from sqlalchemy import create_engine

@@ -93,6 +93,12 @@ it("with a connection string, psycopg prepares no statement, which PgBouncer mig
   expect(await orders.outcome("a")).toMatchObject({ value: 0 });
 });
 
+it("consume outlasts a logger that raises, and the loss of a handler's connection to a second database", async () => {
+  const { orders, program } = await newStage(await newDatabase(), { library: "django" });
+  await orders.send("tea");
+  expect(await program("consume_through_failures")).toContain("handled in attempt 2");
+});
+
 itInRelease("a worker recognizes pg8000's error for a commit record that exists", async () => {
   const { program } = await newStage(await newDatabase(), { library: "sqlalchemy", python: "lts" });
   expect(await program("name_duplicate_key")).toEqual(["True"]);
