@@ -197,6 +197,7 @@ class Consumer:
 
         def replace() -> None:
             if not self._abandon(attempt):
+                log.warning("the commit of a job of %s, or a callback of that commit, may hang", self._handling.queue)
                 return
             attempt.fail(Interrupted(attempt.overdue))
             # Each handler that hangs keeps a thread and a connection, so their number needs a bound.

@@ -128,10 +128,11 @@ def guard_commit(raw: Any) -> None:
 
     def commit() -> None:
         check_commit(raw)
-        type(raw).commit(raw)
+        original()
 
     if hasattr(raw, "__dict__") and "commit" not in vars(raw):
-        raw.commit = commit
+        # Tracing may wrap the connection in a proxy, whose class lacks the method.
+        original, raw.commit = raw.commit, commit
 
 
 def note_refusals(connection: Any, name: str) -> None:
@@ -139,14 +140,16 @@ def note_refusals(connection: Any, name: str) -> None:
 
     def method() -> None:
         try:
-            getattr(type(connection), name)(connection)
+            original()
         except Exception as error:
             watch = current.get()
             if watch is not None and watch.is_strict:
                 watch.refusals.append(error)
             raise
 
-    setattr(connection, name, method)
+    if name not in vars(connection):
+        original = getattr(connection, name)
+        setattr(connection, name, method)
 
 
 _OTHER_CONNECTION = (

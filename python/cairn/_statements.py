@@ -46,7 +46,7 @@ def ending_in(sql: Any, raw: Any, is_mysql: bool) -> str | None:
 
 
 def writes(sql: Any, raw: Any) -> bool:
-    return any(map(_WRITES.match, _statements_of(sql, raw, "mysql" in str(type(raw)).lower())))
+    return any(map(_WRITES.match, _statements_of(sql, raw, "mysql" in str(raw.__class__).lower())))
 
 
 def _statements_of(sql: Any, raw: Any, is_mysql: bool) -> list[str]:

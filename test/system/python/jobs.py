@@ -95,6 +95,9 @@ class Acts:
             time.sleep(0.02)
         print(f"leaving {self.job.body}")
 
+    def callback(self):
+        db.transaction.on_commit(self.hang)
+
     def crash(self):
         os.kill(os.getpid(), 9)
 

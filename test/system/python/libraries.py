@@ -75,13 +75,25 @@ else:
         tx.close()
 
 
+class Traced:
+    """A proxy for a driver's connection, as tracing libraries make."""
+
+    def __init__(self, connection):
+        self.__dict__["connection"] = connection
+
+    def __getattr__(self, name):
+        return getattr(self.connection, name)
+
+
 if library in ("sqlalchemy", "pymysql"):
-    from sqlalchemy import Column, String, create_engine, text
+    from sqlalchemy import Column, String, create_engine, event, text
     from sqlalchemy.orm import declarative_base, scoped_session, sessionmaker
 
     of_postgres = "postgresql+psycopg" if find_spec("psycopg") else "postgresql+psycopg2"
     driver = of_postgres if is_postgres else "mysql+pymysql" if library == "pymysql" else "mysql"
     engine = create_engine(driver + url[url.index(":") :], **json.loads(os.environ.get("ENGINE", "{}")))
+    if os.environ.get("TRACED"):
+        event.listen(engine, "do_connect", lambda dialect, _, args, options: Traced(dialect.connect(*args, **options)))
     sessions = sessionmaker(engine)
     global_session = scoped_session(sessions)
     sources = {

@@ -11,6 +11,7 @@ import { useRelease } from "../upgrade/release-code.ts";
 import { newStage, refusal } from "./stage.ts";
 
 const newDatabase = useDatabase("postgres");
+const newMariadb = useDatabase("mariadb");
 const itemsOf = (count: number, word: string): string[] => Array.from({ length: count }, (_, i) => `${word} ${i}`);
 const asJobs = (bodies: readonly string[]) => bodies.map((body) => ({ body }));
 
@@ -131,6 +132,23 @@ itInRelease("a worker replaces a thread that hangs, up to a bound, and none of t
   await expectHandled();
   expect(await running.kill("SIGTERM")).toBe(0);
   await expectHandled();
+});
+
+itInRelease("a worker warns of a callback of its commit that hangs", async () => {
+  const { orders, worker, folder, expectHandled } = await newStage(await newDatabase(), { library: "django" });
+  await orders.send("callback");
+
+  await untilSaid(worker({ handler: { timeout_seconds: 3 } }), "a callback of that commit, may hang");
+
+  writeFileSync(join(folder, "callback"), "");
+  await expectHandled("callback");
+});
+
+itInRelease("a worker commits through a proxy for its driver's connection", async () => {
+  const { orders, worker, expectHandled } = await newStage(await newMariadb(), { library: "pymysql" });
+  await orders.send("tea");
+  worker({ env: { TRACED: "1" } });
+  await expectHandled("tea");
 });
 
 itInRelease("a job that crashes its worker becomes a dead letter, and the jobs beside it are done", async () => {
