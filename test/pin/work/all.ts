@@ -3,6 +3,7 @@ import { causes } from "./causes.ts";
 import { clientOnMysql, clientOnPostgres } from "./clients.ts";
 import { cohorts } from "./cohorts.ts";
 import { declaredQueue, pausedRoute } from "./declared.ts";
+import { heartbeats } from "./heartbeats.ts";
 import { deflatedRuns, history, namedConsumers } from "./history.ts";
 import { displacedJobs, keys, largeAnswer, rememberedAnswers, rememberedDeletion } from "./keys.ts";
 import { bodies, delays, failures, groups, limits, pendingCommands, preparedBranches } from "./messages.ts";
@@ -15,6 +16,7 @@ import { rounds } from "./rounds.ts";
 import { runningJobs } from "./running-jobs.ts";
 import { slots, tenantSpans, tenants } from "./tenants.ts";
 import { timers, wideTimers } from "./timers.ts";
+import { backoffs, dueTime } from "./times.ts";
 
 /** Runs in this order, in each kind of store. To pin a new kind of record, add its work here. */
 export const allWork: readonly Work[] = [
@@ -24,6 +26,7 @@ export const allWork: readonly Work[] = [
   history,
   timers,
   wideTimers,
+  heartbeats,
   bodies,
   limits,
   groups,
@@ -54,6 +57,8 @@ export const allWork: readonly Work[] = [
   pausedRoute,
   spansWithGaps,
   rounds,
+  dueTime,
+  backoffs,
   clientOnPostgres,
   clientOnMysql,
   cursorAndCollisions,

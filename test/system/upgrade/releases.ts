@@ -13,6 +13,7 @@ export const releases = [
   "83ad294a",
   "14567f25",
   "5e856ea7",
+  "10fb16d4",
 ] as const;
 
 export type Release = (typeof releases)[number];
