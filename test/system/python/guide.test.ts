@@ -49,7 +49,7 @@ const sources = {
     const folder = copyOfSources();
     await pip(programOf("oldest"), "wheel", join(folder, "python"), "--wheel-dir", folder);
     const [, version] = /^version = "(.+)"/m.exec(page("python/pyproject.toml")) ?? [];
-    return join(folder, `cairn_client-${version}-py3-none-any.whl`);
+    return join(folder, `cairn_jobs-${version}-py3-none-any.whl`);
   },
 };
 
