@@ -1,0 +1,38 @@
+"""What the tests share. `conftest.py` makes fixtures of it, and `test/README.md` explains how to use them."""
+
+from __future__ import annotations
+
+import importlib
+import os
+import time
+from typing import Any, Callable, NoReturn, TypeVar
+
+T = TypeVar("T")
+
+# Only a test that fails waits so long. The run of seeded bugs shortens it.
+PATIENCE_SECONDS = float(os.environ.get("PATIENCE_SECONDS", 60))
+
+
+def until(condition: Callable[[], T], describe: Callable[[], object] = lambda: "") -> T:
+    """Waits until the function returns something true, and returns that."""
+    __tracebackhide__ = True
+    last = time.monotonic() + PATIENCE_SECONDS
+    while not (value := condition()):
+        assert time.monotonic() < last, f"the test has waited in vain. {describe()}"
+        time.sleep(0.005)
+    return value
+
+
+def missing(what: str) -> NoReturn:
+    """Skips the test. In CI, where everything is installed, it fails instead."""
+    import pytest
+
+    (pytest.fail if os.environ.get("CI") == "true" else pytest.skip)(f"{what} is not installed")
+
+
+def need(module: str) -> Any:
+    """Imports a library without which the test can't run."""
+    try:
+        return importlib.import_module(module)
+    except ImportError:
+        missing(module)
