@@ -8,7 +8,7 @@ both. To read this package, follow a send through `_app`, `_bodies` and `_outbox
 from ._app import App, Queue
 from ._attempt import LONGEST_TRANSACTION_SECONDS
 from ._django import Django, consume, send
-from ._errors import CairnError, Interrupted, Reject, RetryLater, log
+from ._errors import CairnError, Error, Interrupted, NoAnswer, Reject, RetryLater, log
 from ._guard import at_least_once
 from ._job import Delivery, Handler, Job
 from ._outcomes import Outcome
@@ -23,9 +23,11 @@ __all__ = [
     "CairnError",
     "Delivery",
     "Django",
+    "Error",
     "Handler",
     "Interrupted",
     "Job",
+    "NoAnswer",
     "Outcome",
     "Psycopg",
     "Queue",

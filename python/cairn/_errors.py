@@ -28,7 +28,11 @@ LONGEST_DELAY_SECONDS = 43_200
 _OWN_FILES = (os.path.dirname(__file__) + os.sep, contextlib.__file__)
 
 
-class CairnError(Exception):
+class Error(Exception):
+    """The base of all errors that this package defines."""
+
+
+class CairnError(Error):
     """Cairn has refused a call. `code` says why."""
 
     code = ""
@@ -36,13 +40,13 @@ class CairnError(Exception):
     status = 0
 
 
-class NoAnswer(ConnectionError):
+class NoAnswer(ConnectionError, Error):
     """A call may or may not have taken effect. `status` is that of a proxy's answer, or 0."""
 
     status = 0
 
 
-class Reject(Exception):
+class Reject(Error):
     """Raise it in a handler if no retry can help. The job becomes a dead letter at once."""
 
 
@@ -50,7 +54,7 @@ class Unreadable(Reject):
     """No handler has seen the job, so it is never dropped: a corrected worker may read it."""
 
 
-class RetryLater(Exception):
+class RetryLater(Error):
     """Raise it in a handler to get the job again after so many seconds, up to 12 hours. That uses up no attempt."""
 
     def __init__(self, seconds: float) -> None:
@@ -60,7 +64,7 @@ class RetryLater(Exception):
         self.seconds = math.ceil(seconds)
 
 
-class Interrupted(Exception):
+class Interrupted(Error):
     """This attempt can't commit any more: it was cancelled, has lost its lease, or has run out of time."""
 
 

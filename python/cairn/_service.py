@@ -186,7 +186,11 @@ class _Connection:
 
 def _is_success(method: str, path: str, body: Any, answer: Any) -> bool:
     """A status proves nothing: a proxy may answer a route that it doesn't know with an empty 200."""
-    resource = path.split("/")[1]
+    resource, *rest = path.partition("?")[0].split("/")[1:]
+    if resource == "queues" and rest[1:2] == ["timers"]:
+        if len(rest) == 2:
+            return _has_list(answer, "timers", key=str)
+        return _has(answer, cancelled=bool) if method == "DELETE" else _has(answer, key=str, dueAt=str)
     has_verb = _has(answer, xa=str) and answer["xa"].startswith("XA_")
     if resource == "dtx":
         return has_verb
