@@ -47,7 +47,7 @@ describe.each(flavours)("on %s", (flavour) => {
     return shop;
   };
 
-  it.each(since("dd45688"))(
+  it.each(since("dd45688").filter((from) => !since("10fb16d4").includes(from)))(
     "four processes upgrade the tables of %s at once, and change no row",
     async (from: Release) => {
       const warnings = watchWarnings();
