@@ -8,7 +8,7 @@ export type Code = Awaited<ReturnType<typeof loadCode>>;
 
 /** Puts the commit's sources into an empty folder, and imports them from there. */
 export async function loadCode(commit: string, folder: string) {
-  const load = checkOut(commit, folder);
+  const load = checkOut(commit, folder, ["python"]);
   return {
     client: await load<typeof import("../../client/src/index.ts")>("client/src/index.ts"),
     postgres: await load<typeof import("../../client/src/postgres.ts")>("client/src/postgres.ts"),

@@ -9,7 +9,8 @@ import { releases } from "../system/upgrade/releases.ts";
 import { loadCode } from "./code.ts";
 import { dataFiles } from "./data.ts";
 import { declarationFiles } from "./declarations.ts";
-import { type Files, gzip } from "./files.ts";
+import { type Files, gzip, jsonLines } from "./files.ts";
+import { pythonInterfaceOf } from "./python.ts";
 import { templateFiles } from "./templates.ts";
 
 const root = join(import.meta.dirname, "../..");
@@ -39,6 +40,7 @@ mkdirSync(sources);
 const code = await loadCode(commit, sources);
 const files: Files = {
   "openapi.json.gz": gzip(git("show", `${commit}:docs/openapi.json`)),
+  "python.json": jsonLines(pythonInterfaceOf(sources)),
   ...declarationFiles(sources, join(scratch, "declarations")),
   ...(await templateFiles(sources)),
   ...(await dataFiles(code, scratch)),

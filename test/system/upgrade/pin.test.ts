@@ -1,4 +1,4 @@
-// tags: nightly
+// tags: nightly needs-pythons
 /** `npm run pin`, which makes the fixtures of a release. */
 import { execFile } from "node:child_process";
 import { globSync, mkdirSync, mkdtempSync, readdirSync, readFileSync, rmSync } from "node:fs";
@@ -29,7 +29,9 @@ it("makes the last release's fixtures again, and the tests of the data pass with
 
   const namesIn = (cwd: string) => globSync("**/*.*", { cwd }).toSorted();
   expect(namesIn(made)).toEqual(namesIn(fixturePath(lastRelease, "")));
-  expect(String(readFileSync(join(made, "routes.json")))).toBe(String(fixture(lastRelease, "routes.json")));
+  for (const name of ["routes.json", "python.json"]) {
+    expect(String(readFileSync(join(made, name)))).toBe(String(fixture(lastRelease, name)));
+  }
   const declarations = String(gunzipSync(readFileSync(join(made, "client.json.gz"))));
   expect(JSON.parse(declarations)).toEqual(JSON.parse(String(gunzipSync(fixture(lastRelease, "client.json.gz")))));
 
