@@ -13,6 +13,7 @@ import { type Defer, newName, startOnFile, startPool, startRedis, withStops } fr
 import { percentile } from "../support/rate.ts";
 import { checkOut } from "../support/release.ts";
 import { lineOf } from "../support/table.ts";
+import { besideRelease } from "./beside-release.ts";
 
 /** 0.8.0, whose module is one file. */
 const MODULE_RELEASE = "5e856ea7";
@@ -54,10 +55,11 @@ interface Stage {
 type Print = (line: string) => void;
 
 /** Returns whether the package keeps its targets. */
-export const measurePython = (print: Print, only = "counts|rates"): Promise<boolean> =>
+export const measurePython = (print: Print, only = "counts|rates|release"): Promise<boolean> =>
   withStops(async (defer) => {
-    const chosen = Object.entries({ counts, rates, memory }).filter(([name]) => only.split("|").includes(name));
-    if (chosen.length === 0) throw new Error("--only must be counts, rates or memory");
+    const parts = { counts, rates, release: besideRelease, memory };
+    const chosen = Object.entries(parts).filter(([name]) => only.split("|").includes(name));
+    if (chosen.length === 0) throw new Error("--only must be counts, rates, release or memory");
     if (!hasPython("lts")) throw new Error(`Python and Celery are not installed: run ${howToInstallPythons}`);
     const stage = await startStage(defer);
     let isMet = true;
@@ -171,7 +173,7 @@ async function rates({ drain }: Stage, print: Print): Promise<boolean> {
     speedUp = median(rounds.map((round) => Number(round.get(ours)) / Number(round.get(oldModule))));
   }
   print(`with 20 ms, the package has ${speedUp.toFixed(1)} times the module's rate (target: ${TARGETS.speedUp})`);
-  print("Celery doesn't commit a job with its rows, so a crash may repeat them.");
+  print("Celery doesn't commit a job with its rows, so a crash may repeat them.\n");
   return speedUp >= TARGETS.speedUp;
 }
 

@@ -1,6 +1,7 @@
 """The same job for each worker: it waits, writes a row, and may send a reply. `python.ts` gives the settings."""
 
 import os
+import random
 import sys
 import time
 
@@ -32,6 +33,37 @@ def package():
     app = cairn.App(database)
     app.queue(queue, int).handler(concurrency=threads)(lambda job, tx: work(job.body, tx))
     app.run()
+
+
+def timed_worker():
+    app = cairn.App(database)
+    app.queue(queue, int).handler(concurrency=threads)(lambda job, tx: print(time.time()))
+    app.run()
+
+
+def send(number):
+    with sessions.begin() as tx:
+        work(number, tx)
+        database.send(tx, queue, number)
+
+
+def quiet_sender(count):
+    for number in range(int(count)):
+        # A fixed pause would keep step with the relay's poll.
+        time.sleep(random.uniform(0.15, 0.25))
+        send(number)
+        print(time.time())
+
+
+def busy_sender(duration):
+    send(0)
+    print("ready")
+    sys.stdin.read()
+    count, end = 0, time.monotonic() + float(duration)
+    while time.monotonic() < end:
+        send(count)
+        count += 1
+    print(count)
 
 
 def celery(pool, count):

@@ -1,0 +1,152 @@
+/** Figures of today's package and service, each beside that of the last release. The two take turns, on one PostgreSQL. */
+import { spawn } from "node:child_process";
+import { mkdtemp, rm } from "node:fs/promises";
+import { tmpdir } from "node:os";
+import { join } from "node:path";
+import { createInterface } from "node:readline";
+import { setTimeout as sleep } from "node:timers/promises";
+import pg from "pg";
+import { Cairn } from "../../client/src/index.ts";
+import { programOf } from "../../test/support/needs/python.ts";
+import { type Defer, newName, startOnFile } from "../peers/stage.ts";
+import { percentile } from "../support/rate.ts";
+import { checkOut } from "../support/release.ts";
+import { lineOf } from "../support/table.ts";
+
+/** 0.9.0 */
+const RELEASE = "10fb16d4";
+const ROUNDS = 5;
+const QUIET_JOBS = 20;
+const SENDERS = 8;
+const SENDING_SECONDS = 3;
+
+/** One version: its service with a relay, on a database of its own. */
+interface Side {
+  readonly cairn: Cairn;
+  readonly pool: pg.Pool;
+  /** Runs a function of `workers.py` with this version's package. */
+  start(queue: string, ...args: readonly string[]): Program;
+}
+
+interface Program {
+  /** The next line that it prints. */
+  line(): Promise<string>;
+  /** Closes its input, which a sender waits for. */
+  go(): void;
+  stop(): void;
+}
+
+interface Figure {
+  readonly name: string;
+  readonly unit: string;
+  /** The values of one round. The figure is the median of those of all rounds. */
+  measure(side: Side): Promise<readonly number[]>;
+  readonly target: string;
+  isMet(today: number, release: number): boolean;
+}
+
+const figures: readonly Figure[] = [
+  {
+    name: "wait from a quiet commit to its handler",
+    unit: "ms",
+    measure: quietWaits,
+    target: "at most 25 ms",
+    isMet: (today) => today <= 25,
+  },
+  {
+    name: "rate of eight busy senders",
+    unit: "a second",
+    measure: busyRate,
+    target: "no lower, within 10 % of noise",
+    isMet: (today, release) => today >= 0.9 * release,
+  },
+];
+
+/** Returns whether all figures keep their targets. */
+export async function besideRelease(
+  { pool, defer }: { readonly pool: pg.Pool; readonly defer: Defer },
+  print: (line: string) => void,
+): Promise<boolean> {
+  const folder = await mkdtemp(join(tmpdir(), "cairn-release-"));
+  defer(() => rm(folder, { recursive: true, force: true }));
+  checkOut(RELEASE, folder, ["cli", "python"]);
+  const sides = [await startSide(pool, defer, "today"), await startSide(pool, defer, "release", folder)];
+  const widths = [40, 16, 16, 30];
+  print(lineOf(widths, ["median", "today", `release ${RELEASE}`, "target"]));
+  print(lineOf(widths));
+  let isMet = true;
+  for (const figure of figures) {
+    const runs = sides.map((side) => ({ side, values: [] as number[] }));
+    for (let round = 0; round < ROUNDS; round++) {
+      for (const { side, values } of round % 2 === 0 ? runs : runs.toReversed())
+        values.push(...(await figure.measure(side)));
+    }
+    const [today = Number.NaN, release = Number.NaN] = runs.map(({ values }) => median(values));
+    const cells = [today, release].map((value) => `${value.toFixed(value < 100 ? 1 : 0)} ${figure.unit}`);
+    print(lineOf(widths, [figure.name, ...cells, figure.target]));
+    isMet &&= figure.isMet(today, release);
+  }
+  return isMet;
+}
+
+const median = (values: readonly number[]): number =>
+  percentile(
+    values.toSorted((a, b) => a - b),
+    0.5,
+  );
+
+async function startSide(admin: pg.Pool, defer: Defer, database: string, root?: string): Promise<Side> {
+  await admin.query(`create database ${database}`);
+  const url = `postgres://postgres@${admin.options.host}:${admin.options.port}/${database}`;
+  const pool = new pg.Pool({ connectionString: url, max: 1 }).on("error", () => {});
+  defer(() => pool.end());
+  await pool.query("create table done (number int)");
+  const service = await startOnFile(root, { CAIRN_RELAY: url });
+  defer(service.stop);
+  while (!service.output().includes("Cairn relays from")) await sleep(100);
+  const start: Side["start"] = (queue, ...args) => {
+    const env = {
+      ...{ QUEUE: queue, THREADS: "8", SECONDS: "0", REPLIES: "false", CAIRN_URL: service.baseUrl, DATABASE_URL: url },
+      PYTHONPATH: join(root ?? join(import.meta.dirname, "../.."), "python"),
+    };
+    const script = join(import.meta.dirname, "workers.py");
+    const child = spawn(programOf("lts"), ["-B", "-u", script, ...args], { env, stdio: ["pipe", "pipe", "inherit"] });
+    defer(() => child.kill());
+    const lines = createInterface(child.stdout)[Symbol.asyncIterator]();
+    return {
+      line: async () => (await lines.next()).value ?? Promise.reject(new Error(`${args[0]} of workers.py has ended`)),
+      go: () => child.stdin.end(),
+      stop: () => child.kill(),
+    };
+  };
+  return { cairn: new Cairn({ url: service.baseUrl }), pool, start };
+}
+
+/** From the return of the sender's commit to the first line of the handler. */
+async function quietWaits({ cairn, start }: Side): Promise<readonly number[]> {
+  const queue = await cairn.queue(newName()).declare();
+  const worker = start(queue.name, "timed_worker");
+  // The first job shows that the worker has started, and the sender's first one opens its connection.
+  await queue.send(0);
+  await worker.line();
+  const sender = start(queue.name, "quiet_sender", `${QUIET_JOBS + 1}`);
+  const waits: number[] = [];
+  while (waits.length <= QUIET_JOBS) {
+    const committedAt = Number(await sender.line());
+    waits.push((Number(await worker.line()) - committedAt) * 1_000);
+  }
+  worker.stop();
+  return waits.slice(1);
+}
+
+/** Each sender is a process. The relay hands their jobs over meanwhile, and no worker takes them. */
+async function busyRate({ cairn, pool, start }: Side): Promise<readonly number[]> {
+  const queue = await cairn.queue(newName()).declare();
+  const senders = Array.from({ length: SENDERS }, () => start(queue.name, "busy_sender", `${SENDING_SECONDS}`));
+  for (const sender of senders) await sender.line();
+  for (const sender of senders) sender.go();
+  let commits = 0;
+  for (const sender of senders) commits += Number(await sender.line());
+  while ((await pool.query("select from cairn_outbox limit 1")).rowCount) await sleep(100);
+  return [commits / SENDING_SECONDS];
+}
