@@ -9,23 +9,35 @@ import math
 import os
 import re
 import traceback
+from typing import Callable
 
 log = logging.getLogger("cairn")
 
 
-def _handle_safely(record: logging.LogRecord) -> None:
-    """An application's log handler may raise, as one does that writes to a database which is down. That error would
-    end the thread of a worker that was only reporting the outage."""
-    try:
-        type(log).handle(log, record)
-    except Exception:
-        traceback.print_exc()
+class _SturdyLogger(type(log)):  # type: ignore[misc]
+    """Keeps an application's set-up of logging from silencing or ending a worker. The logger's level still counts."""
+
+    # `dictConfig` and `fileConfig` disable all loggers that they don't name, unless they are told not to.
+    disabled = property(lambda self: False, lambda self, value: None)
+
+    def handle(self, record: logging.LogRecord) -> None:
+        """A log handler may raise, as one does that writes to a database which is down. That error would end the thread
+        of a worker that was only reporting the outage."""
+        try:
+            super().handle(record)
+        except Exception:
+            traceback.print_exc()
 
 
-log.handle = _handle_safely  # type: ignore[method-assign]
+log.__class__ = _SturdyLogger
 
 LONGEST_DELAY_SECONDS = 43_200
 _OWN_FILES = (os.path.dirname(__file__) + os.sep, contextlib.__file__)
+# The service takes as many characters of UTF-16, and so at least as many bytes of UTF-8.
+_REASON_LENGTH = 1024
+# The service may cut a reason after so many bytes, so the cause must end before.
+_SURVIVING_BYTES = 760
+_CAUSE_BYTES = 230
 
 
 class Error(Exception):
@@ -52,6 +64,10 @@ class Reject(Error):
 
 class Unreadable(Reject):
     """No handler has seen the job, so it is never dropped: a corrected worker may read it."""
+
+
+class UnknownValue(TypeError, Error):
+    """A body has a value that its type doesn't list, but a newer type may. So it is no Reject: its job is retried."""
 
 
 class RetryLater(Error):
@@ -91,24 +107,56 @@ def reason_of(error: BaseException) -> str:
     chain = chain_of(error)
     cause = f"\ncaused by {_line_of(chain[-1])}" if len(chain) > 1 else ""
     if isinstance(error, Reject) and not cause:
-        # The service counts in UTF-16.
-        return str(error).encode("utf-16-le", "replace")[:2048].decode("utf-16-le", "ignore")
+        return _text(str, error).encode("utf-16-le", "replace")[: 2 * _REASON_LENGTH].decode("utf-16-le", "ignore")
     frames = traceback.extract_tb(error.__traceback__)[::-1]
     own = [one for one in frames if not one.filename.startswith(_OWN_FILES) and "-packages" not in one.filename]
     stack = "".join(f"\n    at {frame.name} ({frame.filename}:{frame.lineno})" for frame in (own or frames)[:5])
-    title = _as_ascii(str(error)) if isinstance(error, Reject) else ascii(error)
-    # The service may cut a reason after 760 bytes, so the cause must end before.
-    return (title[: 760 - len(cause) if cause else 1024] + cause + _as_ascii(stack))[:1024]
+    title = _text(str, error) if isinstance(error, Reject) else _title_of(error)
+    room = _SURVIVING_BYTES - len(cause.encode()) if cause else _REASON_LENGTH
+    return _cut(_cut(title, room) + cause + stack, _REASON_LENGTH)
+
+
+def _title_of(error: BaseException) -> str:
+    """The error's `repr`, which saved filters know, unless that lacks words of the error's message."""
+    shown, message = _text(repr, error), _message_of(error)
+    # The message of SQLAlchemy's errors only adds advice, and that of an ExceptionGroup leaves out its members.
+    says_more = type(error).__module__.startswith("sqlalchemy.") or "ExceptionGroup" in type(error).__name__
+    words = set(re.findall(r"\w+", message[:_REASON_LENGTH])) - {"Errno"}
+    if shown and (says_more or all(word in shown for word in words)):
+        return shown
+    return f"{type(error).__name__}: {_without_secrets(message)}"
 
 
 def _line_of(cause: BaseException) -> str:
-    """Later lines may have a statement, and a URL may have a secret. So only the first line and the host stay."""
-    line = "".join(traceback.format_exception_only(type(cause), cause)).partition("\n")[0]
-    return _as_ascii(re.sub(r"(?<=://)(?:[^\s/]*@)?([^\s/?#]*)\S*|(?<=url: )/\S*", r"\1", line))[:230]
+    """Later lines may have a statement, so only the first one stays."""
+    kind, message = type(cause), _message_of(cause).lstrip().partition("\n")[0]
+    name = (
+        kind.__qualname__ if kind.__module__ in ("builtins", "__main__") else f"{kind.__module__}.{kind.__qualname__}"
+    )
+    return _cut(f"{name}: {_without_secrets(message)}" if message else name, _CAUSE_BYTES)
 
 
-def _as_ascii(text: str) -> str:
-    return text.encode("ascii", "backslashreplace").decode()
+def _message_of(error: BaseException) -> str:
+    """An error may quote one of SQLAlchemy, which ends with its statement and the parameters."""
+    return _text(str, error).partition("\n[SQL: ")[0]
+
+
+def _without_secrets(message: str) -> str:
+    """A URL may have a password or a token, so only its host stays."""
+    return re.sub(r"(?<=://)(?:[^\s/]*@)?([^\s/?#]*)\S*|(?<=url: )/\S*", r"\1", message)
+
+
+def _text(show: Callable[[object], str], error: BaseException) -> str:
+    """An error's own `__str__` or `__repr__` may raise, and its job must still get a reason."""
+    try:
+        return show(error)
+    except Exception:
+        return ""
+
+
+def _cut(text: str, most_bytes: int) -> str:
+    """Never splits a character. A lone surrogate, as in the name of a file, becomes an escape."""
+    return text.encode(errors="backslashreplace")[:most_bytes].decode(errors="ignore")
 
 
 @functools.lru_cache(maxsize=None)

@@ -1,0 +1,113 @@
+"""The package's errors, its logger, and the reason that a failed attempt gets."""
+
+import logging
+import subprocess
+
+import pytest
+from support import need
+
+import cairn
+from cairn._errors import reason_of
+
+
+class GatewayError(Exception):
+    def __init__(self, *, detail):
+        self.detail = detail
+
+    def __str__(self):
+        return f"402: {self.detail}"
+
+
+class Mute(Exception):
+    def __str__(self):
+        raise AttributeError("no text")
+
+    __repr__ = __str__
+
+
+def caused(error, cause):
+    error.__cause__ = cause
+    return error
+
+
+@pytest.mark.parametrize("name", ["CairnError", "NoAnswer", "Reject", "RetryLater", "Interrupted"])
+def test_all_errors_have_one_base(name):
+    assert issubclass(getattr(cairn, name), cairn.Error)
+
+
+def test_outcome_raises_an_error_that_is_also_a_connection_error(clock):
+    with pytest.raises(cairn.NoAnswer) as raised:
+        cairn.App(cairn.Psycopg("")).queue("orders").outcome("a")
+    assert isinstance(raised.value, ConnectionError)
+
+
+@pytest.mark.parametrize(
+    ("error", "reason"),
+    [
+        (GatewayError(detail="the card has expired"), "GatewayError: 402: the card has expired"),
+        (FileNotFoundError(2, "No such file", "terms.pdf"), "FileNotFoundError: [Errno 2] No such file: 'terms.pdf'"),
+        (ValueError("нет бумаги"), "ValueError('нет бумаги')"),
+        (GatewayError(detail="карта\udcff"), "GatewayError: 402: карта\\udcff"),
+        (caused(cairn.Reject("нет"), OSError("пусто\udcff")), "нет\ncaused by OSError: пусто\\udcff"),
+        (GatewayError(detail="https://me:pw@bank.test/pay?token=1"), "GatewayError: 402: https://bank.test"),
+        (Mute(), "Mute: "),
+        (caused(ValueError(), Mute()), "ValueError()\ncaused by test_reasons.Mute"),
+        (cairn.Reject(Mute()), ""),
+    ],
+    ids=lambda value: ascii(value) if isinstance(value, str) else "",
+)
+def test_a_reason_has_the_errors_message(error, reason):
+    assert reason_of(error) == reason
+
+
+@pytest.mark.parametrize(
+    "error",
+    [
+        ValueError("it's\nwrong"),
+        KeyError("order"),
+        SystemExit(3),
+        ConnectionRefusedError(111, "Connection refused"),
+        subprocess.SubprocessError("a", 2),
+    ],
+    ids=repr,
+)
+def test_a_first_line_that_had_the_message_stays_as_saved_filters_know_it(error):
+    assert reason_of(error) == ascii(error)
+
+
+def test_a_reason_has_no_statement_or_parameters_of_sqlalchemy():
+    failure = need("sqlalchemy.exc").IntegrityError("insert into users", {"password": "s3cret"}, ValueError("taken"))
+    failure.add_detail("raised as a result of autoflush")
+    assert reason_of(failure) == ascii(failure)
+    for error in failure, GatewayError(detail=failure), caused(ValueError(), failure):
+        assert "s3cret" not in reason_of(error) and "insert" not in reason_of(error)
+
+
+@pytest.mark.parametrize("letter", "aя😀")
+def test_a_long_reason_fits_and_its_cause_survives_the_services_cut(letter):
+    assert 1020 < len(reason_of(GatewayError(detail=letter * 2000)).encode()) <= 1024
+    reason = reason_of(caused(ValueError(letter * 2000), OSError(letter * 2000)))
+    assert len(reason.encode()) <= 760 and f"\ncaused by OSError: {letter * 50}" in reason
+
+
+def test_a_dead_letter_has_that_reason(stage, service):
+    orders = stage.app.queue("orders", max_deliveries=1)
+
+    @orders.handler
+    def pay(job, tx):
+        raise GatewayError(detail=job.body)
+
+    job = service.send("orders", "карта")
+    stage.work()
+    service.until_ended(job)
+    assert job.reason.startswith("GatewayError: 402: карта\n    at pay (")
+
+
+def test_a_set_up_of_logging_does_not_disable_the_logger(python):
+    source = "import cairn, logging.config; logging.config.dictConfig({'version': 1}); cairn.log.warning('heard')"
+    assert python("-c", source).lines() == ["heard"]
+
+
+def test_the_loggers_level_silences_it(caplog):
+    caplog.set_level(logging.CRITICAL, "cairn")
+    assert not cairn.log.isEnabledFor(logging.ERROR)
