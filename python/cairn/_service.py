@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import base64
 import http.client
+import ipaddress
 import json
 import os
 import selectors
@@ -82,7 +83,7 @@ class Service:
         request = Request(method, url, {"Content-Type": "application/json", **(headers or {})}, data)
         request = request._replace(headers={**request.headers, **self._credentials(request)})
         try:
-            response, text = self._connection(url).exchange(request, timeout_seconds)
+            response, text = self._exchange(request, timeout_seconds)
         except (OSError, http.client.HTTPException) as error:
             raise NoAnswer(f"no answer from {url} ({error}): is Cairn running, and CAIRN_URL right?") from error
         status, location = response.status, response.headers["Location"]
@@ -122,24 +123,26 @@ class Service:
             raise NoAnswer("the token has several lines: give only the token itself")
         return {"Authorization": f"Bearer {token}"} if token else {}
 
-    def _connection(self, url: str) -> _Connection:
+    def _exchange(self, request: Request, timeout_seconds: float) -> tuple[http.client.HTTPResponse, bytes]:
+        """A call takes its thread's connection away while it runs, so no other call can read its answer. A thread may
+        make several calls at once: greenlets share `_local` if gevent has patched the process after it was made."""
         # After a fork, the parent goes on using its connection.
-        owner = (os.getpid(), urlsplit(url)[:2])
-        if getattr(self._local, "owner", None) != owner:
-            self._local.connection = _Connection(url)
-            self._local.owner = owner
-        connection: _Connection = self._local.connection
-        return connection
+        owner = (os.getpid(), urlsplit(request.url)[:2])
+        former_owner, connection = vars(self._local).pop("idle", (None, None))
+        if connection is None or former_owner != owner:
+            connection = _Connection(request.url)
+        answer: tuple[http.client.HTTPResponse, bytes] = connection.exchange(request, timeout_seconds)
+        self._local.idle = (owner, connection)
+        return answer
 
 
 class _Connection:
-    """It follows no redirect, and uses the proxies of the environment as urllib does."""
+    """It follows no redirect, and uses the proxies of the environment as urllib does, except for loopback."""
 
     def __init__(self, url: str) -> None:
         target = urlsplit(url)
-        proxy_url = (
-            None if urllib.request.proxy_bypass(target.netloc) else urllib.request.getproxies().get(target.scheme)
-        )
+        is_direct = _is_this_machine(target.hostname or "") or urllib.request.proxy_bypass(target.netloc)
+        proxy_url = None if is_direct else urllib.request.getproxies().get(target.scheme)
         proxy = urlsplit(proxy_url if "//" in proxy_url else f"http://{proxy_url}") if proxy_url else None
         host = (proxy or target).netloc.rpartition("@")[2]
         is_secure = "https" in (target.scheme, proxy and proxy.scheme)
@@ -182,6 +185,16 @@ class _Connection:
     def __del__(self) -> None:
         if hasattr(self, "_http"):
             self._http.close()
+
+
+def _is_this_machine(host: str) -> bool:
+    """A proxy would get the token, and would look for Cairn on its own machine."""
+    try:
+        address = ipaddress.ip_address(host)
+    except ValueError:
+        return host.rstrip(".").rpartition(".")[2] == "localhost"
+    address = getattr(address, "ipv4_mapped", None) or address
+    return address.is_loopback or address.is_unspecified
 
 
 def _is_success(method: str, path: str, body: Any, answer: Any) -> bool:
