@@ -16,6 +16,8 @@ from ._psycopg import Psycopg
 from ._service import FORMAT_ID, Request
 from ._sqlalchemy import SQLAlchemy
 
+__version__ = "0.10.0"
+
 __all__ = [
     "FORMAT_ID",
     "LONGEST_TRANSACTION_SECONDS",

@@ -21,8 +21,9 @@ import types
 import uuid
 from typing import Any, Callable, Literal, Union, get_args, get_origin, get_type_hints
 
-from ._errors import Unreadable
+from ._errors import UnknownValue, Unreadable
 from ._job import Delivery
+from ._models import is_model, reader_of_model
 from ._outbox import as_json, as_string
 
 # JavaScript, and others that read each number as a float, would change a larger integer.
@@ -51,7 +52,7 @@ class BodyType:
             return bytes(body)
         if content_type is not None and not _is_json(str(content_type)):
             raise TypeError(f"a body with the content_type {content_type!r} must be bytes: encode it")
-        is_class = dataclasses.is_dataclass(self._hint) or _is_model(self._hint)
+        is_class = dataclasses.is_dataclass(self._hint) or is_model(self._hint)
         if (is_class or self._hint is bytes) and not isinstance(body, self._hint):
             raise TypeError(f"the body must be {self._hint.__name__}, not {type(body).__name__}")
         value = plain(body)
@@ -60,7 +61,7 @@ class BodyType:
         return as_json(value)
 
     def read(self, delivery: Delivery) -> Any:
-        """Raises a Reject, because no retry makes a body readable."""
+        """Raises a Reject if no retry can help. In a rolling deploy, a newer worker may know more values."""
         body = delivery["body"]
         try:
             if delivery["bodyEncoding"] == "base64":
@@ -70,6 +71,8 @@ class BodyType:
             elif _is_json(delivery.get("contentType", "")):
                 body = json.loads(body.lstrip("\ufeff"))
             return body if self._hint in (bytes, Any) else self._read(body, "body")
+        except UnknownValue as error:
+            raise UnknownValue(f"the body can't be read, unless a newer worker knows its value: {error}") from None
         except (TypeError, ValueError, RecursionError) as error:
             raise Unreadable(f"the body can't be read: {error}") from None
 
@@ -88,7 +91,7 @@ def plain(value: Any) -> Any:
         return {_plain_key(key): plain(item) for key, item in value.items()}
     if isinstance(value, (list, tuple, set, frozenset)):
         return [plain(item) for item in value]
-    if _is_model(type(value)):
+    if is_model(type(value)):
         if hasattr(value, "model_dump"):
             return plain(value.model_dump(mode="json", by_alias=True, round_trip=True))
         return plain(json.loads(value.json(by_alias=True)))
@@ -131,12 +134,11 @@ class _Readers:
             return self._of_tuple(arguments)
         if origin in (list, tuple, set, frozenset, collections.abc.Sequence):
             return self._of_list(list if origin is collections.abc.Sequence else origin, (*arguments, Any)[0])
-        if _is_model(hint):
-            parse = getattr(hint, "model_validate_json", None) or hint.parse_raw
-            return lambda value, path: parse(as_json(value))
+        if is_model(hint):
+            return reader_of_model(hint, self._is_sending)
         if isinstance(hint, enum.EnumMeta):
             return _of_choices(tuple(hint))
-        if isinstance(hint, type) and (dataclasses.is_dataclass(hint) or hasattr(hint, "__total__")):
+        if _is_record(hint):
             return self._of_class(hint)
         if hint in _SCALARS:
             return functools.partial(self._read_scalar, hint)
@@ -158,16 +160,25 @@ class _Readers:
 
     def _of_union(self, hints: tuple[Any, ...]) -> _Reader:
         # A string stays one if it may, and so does an integer.
-        readers = [self.of(hint) for hint in sorted(hints, key=lambda hint: (hint is not str, hint is not int))]
+        members = sorted(hints, key=lambda hint: (hint is not str, hint is not int))
+        readers = [self.of(hint) for hint in members]
+
+        def may_be_newer(value: Any, errors: list[Exception]) -> bool:
+            """A value that fits no member may be of a new one, unless its tag names a member that exists."""
+            failed = [(hint, error) for hint, error in zip(members, errors) if hint is not type(None)]
+            named = [error for hint, error in failed if _is_named(hint, value)]
+            if named or len(failed) == 1:
+                return any(isinstance(error, UnknownValue) for error in named or [failed[0][1]])
+            return isinstance(value, dict) or not all(_is_record(hint) or is_model(hint) for hint, _ in failed)
 
         def read(value: Any, path: str) -> Any:
-            errors = []
+            errors: list[Exception] = []
             for reader in readers[: 1 if isinstance(value, str) and str in hints else None]:
                 try:
                     return reader(value, path)
                 except (TypeError, ValueError) as error:
-                    errors.append(str(error))
-            raise TypeError(", or ".join(errors))
+                    errors.append(error)
+            raise (UnknownValue if may_be_newer(value, errors) else TypeError)(", or ".join(map(str, errors)))
 
         return read
 
@@ -198,9 +209,13 @@ class _Readers:
             return self._of_classes[hint]
         readers: dict[str, _Reader] = {}
         hints, required = _fields_of(hint)
+        tags = _tags_in(hints)
 
         def read(value: Any, path: str) -> Any:
             missing = required - _expect(dict, value, path).keys()
+            # An unknown tag comes first, because it names a newer class, which may have other fields.
+            for name in sorted(tags.keys() & value.keys()):
+                readers[name](value[name], f"{path}.{name}")
             unknown = value.keys() - readers.keys() if self._is_sending else set()
             if missing or unknown:
                 raise TypeError(f"{path} {'lacks the' if missing else 'can have no'} field {min(missing or unknown)!r}")
@@ -230,12 +245,23 @@ def _fields_of(hint: Any) -> tuple[dict[str, Any], set[str]]:
     return hints, required
 
 
+def _tags_in(hints: dict[str, Any]) -> dict[str, list[Any]]:
+    """The fields that can tell the classes of a union apart, with their values."""
+    return {name: plain(get_args(hint)) for name, hint in hints.items() if get_origin(hint) is Literal}
+
+
+def _is_named(hint: Any, value: Any) -> bool:
+    tags = _tags_in(_fields_of(hint)[0]) if _is_record(hint) and isinstance(value, dict) else {}
+    return bool(tags) and all(value.get(name) in choices for name, choices in tags.items())
+
+
 def _of_choices(choices: tuple[Any, ...]) -> _Reader:
     written = [plain(choice) for choice in choices]
 
     def read(value: Any, path: str) -> Any:
         if value not in written:
-            raise TypeError(f"{path} must be one of {written}")
+            may_be_newer = any(isinstance(one, type(value)) for one in written)
+            raise (UnknownValue if may_be_newer else TypeError)(f"{path} must be one of {written}")
         return choices[written.index(value)]
 
     return read
@@ -298,14 +324,14 @@ def _differ(sent: Any, read: Any) -> bool:
 
 
 def _has_class(value: Any) -> bool:
-    return isinstance(value, enum.Enum) or dataclasses.is_dataclass(value) or _is_model(type(value))
+    return isinstance(value, enum.Enum) or dataclasses.is_dataclass(value) or is_model(type(value))
 
 
 def _field_names(value: Any) -> list[str]:
     kind: Any = type(value)
     if isinstance(value, enum.Enum):
         return ["name"]
-    if _is_model(kind):
+    if is_model(kind):
         return list(kind.model_fields if hasattr(kind, "model_fields") else kind.__fields__)
     return [field.name for field in dataclasses.fields(kind) if field.init]
 
@@ -321,8 +347,9 @@ def _misfit(path: str, wanted: str, value: Any) -> TypeError:
     return TypeError(f"{path} must be {wanted}, and this {type(value).__name__} is not")
 
 
-def _is_model(hint: Any) -> bool:
-    return any(base.__name__ == "BaseModel" and "pydantic" in base.__module__ for base in getattr(hint, "__mro__", ()))
+def _is_record(hint: Any) -> bool:
+    """Whether it is a dataclass or a TypedDict."""
+    return isinstance(hint, type) and (dataclasses.is_dataclass(hint) or hasattr(hint, "__total__"))
 
 
 def _is_json(content_type: str) -> bool:
