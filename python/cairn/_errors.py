@@ -14,7 +14,7 @@ from typing import Callable
 log = logging.getLogger("cairn")
 
 
-class _SturdyLogger(type(log)):  # type: ignore[misc]
+class Logger(type(log)):  # type: ignore[misc]
     """Keeps an application's set-up of logging from silencing or ending a worker. The logger's level still counts."""
 
     # `dictConfig` and `fileConfig` disable all loggers that they don't name, unless they are told not to.
@@ -29,7 +29,7 @@ class _SturdyLogger(type(log)):  # type: ignore[misc]
             traceback.print_exc()
 
 
-log.__class__ = _SturdyLogger
+log.__class__ = Logger
 
 LONGEST_DELAY_SECONDS = 43_200
 _OWN_FILES = (os.path.dirname(__file__) + os.sep, contextlib.__file__)
