@@ -8,8 +8,9 @@ from contextlib import contextmanager
 from dataclasses import dataclass
 from typing import Any, Callable, ContextManager, Iterator
 
-from ._errors import chain_of
-from ._guard import MUST_NOT_COMMIT, Watch, guard_commit, is_autocommit, prefix_for
+from ._errors import RetryLater, chain_of
+from ._guard import MUST_NOT_COMMIT, Watch, guard_commit, is_autocommit, prefix_for, unwrapped
+from ._idle import note_use
 from ._outbox import Row
 
 # The codes of PostgreSQL, and then those of MySQL and MariaDB.
@@ -32,7 +33,7 @@ class Connection:
     # Of the tables' names.
     prefix: str
     vendor: str
-    # The driver's connection.
+    # The driver's connection, without a tracer's proxy.
     raw: Any = None
     # What a handler gets as its transaction.
     handle: Any = None
@@ -42,10 +43,19 @@ class Connection:
     commit_watch: Watch | None = None
     # It was lost, or leads to a server that takes no writes. It won't be used again.
     is_broken: bool = False
+    # A handler has failed on it, and may have left a lock of the session there. It won't be used again either.
+    is_spoiled: bool = False
     has_committed: bool = False
     # It runs a handler of an App.
     is_strict: bool = False
     _has_cursor: bool = False
+
+    def __post_init__(self) -> None:
+        self.raw = unwrapped(self.raw)
+
+    @property
+    def _is_psycopg2(self) -> bool:
+        return any(kind.__module__.startswith("psycopg2") for kind in type(self.raw).__mro__)
 
     def send(self, row: Row) -> None:
         self.execute(*row.statement(self.prefix or prefix_for(self.raw), self.vendor))
@@ -53,7 +63,8 @@ class Connection:
     def protect(self, is_strict: bool) -> None:
         """Marks the transaction, so that `unprotect` fails if it has ended, as MySQL's does silently after a deadlock.
 
-        PostgreSQL can even refuse a commit: it then runs the query of each cursor WITH HOLD, and this one fails.
+        The mark is a savepoint, except with psycopg2, whose `commit` we can't guard. There it is a cursor WITH HOLD,
+        whose query PostgreSQL runs at a commit, which then fails. Its price is a snapshot, which holds VACUUM back.
         """
         self.is_strict = is_strict
         guard_commit(self.raw)
@@ -61,15 +72,15 @@ class Connection:
             # If the application has left only this connection so, the next one works.
             self.is_broken = True
             raise RuntimeError("no transaction began: check that the Engine has no AUTOCOMMIT")
-        self._has_cursor = self.vendor == "postgresql" and is_strict
+        self._has_cursor = is_strict and self._is_psycopg2
         if self._has_cursor:
             self.execute(f"declare cairn cursor with hold for select current_setting('{MUST_NOT_COMMIT}')", {})
         else:
             self.execute("savepoint cairn", {})
 
     def check_before_write(self) -> None:
-        """Raises if PostgreSQL is in no transaction any more, and so would commit a write at once."""
-        if self.vendor == "postgresql":
+        """Raises if the transaction has ended unseen by psycopg2, which would then let a write commit at once."""
+        if self._is_psycopg2:
             self._check("move 0 in cairn" if self._has_cursor else "savepoint cairn_check")
 
     def unprotect(self) -> None:
@@ -108,12 +119,17 @@ class Database(ABC):
     async def _asend(self, tx: Any, row: Row) -> None: ...
 
     @abstractmethod
+    def _send_now(self, row: Row) -> None:
+        """Inserts the row in a transaction of its own, and commits that. It needs no worker."""
+
+    @abstractmethod
     def _prepare_worker(self, is_forked: bool) -> None:
         """Raises if a worker can't commit its own transactions. After a fork, it leaves the parent's connections."""
 
     @abstractmethod
     def _begin(self) -> ContextManager[Connection]:
-        """Commits at the block's end, or rolls back after an error. It sets `is_broken` and `has_committed`."""
+        """Commits at the block's end, or rolls back after an error. It sets `is_broken` and `has_committed`, and
+        discards a connection that is broken or spoiled."""
 
     def _before_app(self) -> None:  # noqa: B027
         """Raises if the worker of an App can't keep its jobs apart."""
@@ -122,7 +138,12 @@ class Database(ABC):
         """Runs before each handler. `is_strict` is false for `consume`."""
 
     def _end_thread(self) -> None:  # noqa: B027
-        """Closes the connections that belong to this thread."""
+        """Closes the connections that belong to this thread, which may go on, and then opens new ones."""
+
+    @contextmanager
+    def _outside_transaction(self) -> Iterator[None]:
+        """Does around a handler without the worker's transaction what a framework does around a request."""
+        yield
 
     def _start_worker(self) -> None:
         self._prepare_worker(self._owner != os.getpid())
@@ -141,7 +162,10 @@ class Database(ABC):
                 except BaseException as error:
                     failure = error
                     db.is_broken = db.is_broken or has_code(error, READ_ONLY)
+                    db.is_spoiled = db.is_strict and spoils(error)
                     raise RollBack from None
+                finally:
+                    note_use(db.raw)
         except Exception:
             if failure is None:
                 raise
@@ -151,6 +175,11 @@ class Database(ABC):
 
 class RollBack(Exception):
     """Ends a transaction without a commit."""
+
+
+def spoils(error: BaseException) -> bool:
+    """Whether a handler that ends so may have been unable to release its locks. `RetryLater` is its own choice."""
+    return not isinstance(error, RetryLater)
 
 
 def prefix_of(schema: str | None, vendor: str) -> str:

@@ -4,17 +4,21 @@ from __future__ import annotations
 
 import threading
 import traceback
-from contextlib import contextmanager, suppress
+from contextlib import ExitStack, contextmanager, suppress
 from typing import Any, Callable, Iterator
 
 from ._consumer import consume_here
-from ._database import Connection, Database, inherited, prefix_of
+from ._database import Connection, Database, inherited, prefix_of, spoils
 from ._errors import warn_once
-from ._guard import check_statement, note_refusals
+from ._guard import check_statement, note_refusals, unwrapped
+from ._idle import expire, idle_seconds, is_stale, note_use
 from ._job import Handler
 from ._outbox import Row, as_json, row_of
 
+# A connection that has just worked needs no health check, which would cost each job of a backlog a statement.
+_HEALTHY_SECONDS = 1
 _RUNS_CALLBACKS = "run_and_clear_commit_hooks"
+_OPEN_BLOCK = "the handler has returned inside a block of atomic(): end that block first"
 _AFTER_COMMIT = (
     "a job is sent from on_commit, so a crash after that commit would lose it: send or enqueue it directly, and it"
     " commits with your transaction"
@@ -25,6 +29,8 @@ class Django(Database):
     """The database `using` of Django. `schema` is the relay's, and its default is the setting CAIRN_SCHEMA."""
 
     _passes_transaction = False
+    # The connection of `consume` belongs to its caller, and so stays, whatever its age.
+    _has_app = False
 
     def __init__(self, using: str = "default", schema: str | None = None) -> None:
         self._using = using
@@ -52,6 +58,21 @@ class Django(Database):
 
         await sync_to_async(self._send)(tx, row)
 
+    def _send_now(self, row: Row) -> None:
+        from django.db import connections, transaction
+
+        refusal = "this job can't commit at once inside your transaction: use send(), and it commits with your rows"
+        connection = connections[self._using]
+        if not connection.in_atomic_block and not connection.get_autocommit():
+            raise RuntimeError(refusal)
+        with ExitStack() as stack:
+            try:
+                # Django refuses this inside any block but that of a TestCase.
+                stack.enter_context(transaction.atomic(self._using, durable=True))
+            except RuntimeError:
+                raise RuntimeError(refusal) from None
+            self._connection().send(row)
+
     def _prepare_worker(self, is_forked: bool) -> None:
         from django.db import connections
         from django.db.backends.signals import connection_created
@@ -67,11 +88,17 @@ class Django(Database):
         for one in connections.all():
             _watch(one)
 
+    def _before_app(self) -> None:
+        self._has_app = True
+
     @contextmanager
     def _begin(self) -> Iterator[Connection]:
         from django.db import connections, transaction
 
+        if self._has_app:
+            self._close_if_old(connections[self._using])
         connection = connections[self._using]
+        _skip_stale_in_pool(connection)
         note_refusals(connection, "validate_no_atomic_block")
         block = transaction.atomic(self._using)
         db = None
@@ -90,28 +117,65 @@ class Django(Database):
                         block.__exit__(RuntimeError, None, None)
         finally:
             # Django replaces a connection whose rollback has failed.
-            if db is not None and connection.connection is not db.raw and not was_closed:
+            if db is not None and unwrapped(connection.connection) is not db.raw and not was_closed:
                 db.is_broken = True
             # Django turns autocommit on at the block's end. If the connection is lost just then, it never reconnects.
             is_lost = db is None or db.is_broken or not connection.autocommit
-            # With Django's pool, closing returns the connection.
-            if is_lost or connection.settings_dict["OPTIONS"].get("pool"):
+            if is_lost or (db is not None and db.is_spoiled):
+                _discard(connection)
+            elif _has_pool(connection):
                 with suppress(Exception):
                     connection.close()
+
+    @contextmanager
+    def _outside_transaction(self) -> Iterator[None]:
+        from django.db import connections
+
+        for one in connections.all():
+            self._close_if_old(one)
+        try:
+            yield
+            if any(one.in_atomic_block for one in connections.all()):
+                raise RuntimeError(_OPEN_BLOCK)
+        except BaseException as error:
+            if spoils(error):
+                for one in connections.all():
+                    _discard(one)
+            raise
+        finally:
+            for one in connections.all():
+                self._close_if_old(one)
+
+    def _close_if_old(self, connection: Any) -> None:
+        """Applies CONN_MAX_AGE and CONN_HEALTH_CHECKS, as Django does before and after a request."""
+        if connection.in_atomic_block or is_stale(connection.connection):
+            return _discard(connection)
+        is_kept = connection.alias == self._using and not _has_pool(connection)
+        close_at = connection.close_at
+        # By Django's default, each job of a backlog would connect again.
+        if is_kept and connection.settings_dict["CONN_MAX_AGE"] == 0:
+            connection.close_at = None
+        connection.close_if_unusable_or_obsolete()
+        connection.close_at = close_at
+        if is_kept and idle_seconds(connection.connection) < _HEALTHY_SECONDS:
+            connection.health_check_done = True
 
     def _before_job(self, is_strict: bool) -> None:
         """Django does this before each request. The worker keeps only the connection whose failures it can judge."""
         from django.db import connections
 
         for one in connections.all():
+            if one.alias != self._using and is_strict:
+                self._close_if_old(one)
             # The caller of `consume` keeps its other connections, unless they have failed.
-            if one.alias != self._using and (is_strict or (one.errors_occurred and not one.in_atomic_block)):
+            elif one.alias != self._using and one.errors_occurred and not one.in_atomic_block:
                 one.close_if_unusable_or_obsolete()
 
     def _end_thread(self) -> None:
         from django.db import connections
 
-        connections.close_all()
+        for one in connections.all():
+            _close(one)
 
     def _connection(self) -> Connection:
         from django.conf import settings
@@ -126,7 +190,7 @@ class Django(Database):
 
         def finish() -> None:
             if connection.savepoint_ids:
-                raise RuntimeError("the handler has returned inside a block of atomic(): end that block first")
+                raise RuntimeError(_OPEN_BLOCK)
 
         schema = self._schema or getattr(settings, "CAIRN_SCHEMA", None)
         # Django also takes a name that has its quotes already.
@@ -152,6 +216,37 @@ def consume(queue: str, handler: Handler, lease_seconds: int = 30, stop: threadi
     consume_here(Django(), queue, handler, lease_seconds, stop)
 
 
+def _has_pool(connection: Any) -> bool:
+    return bool(connection.settings_dict["OPTIONS"].get("pool"))
+
+
+def _skip_stale_in_pool(connection: Any) -> None:
+    while _has_pool(connection):
+        connection.ensure_connection()
+        if not is_stale(connection.connection):
+            return
+        expire(connection.connection)
+        connection.close()
+
+
+def _close(connection: Any) -> None:
+    """With Django's pool, this returns the connection."""
+    from django.db import connections
+
+    with suppress(Exception):
+        connection.close()
+    # Django would not connect again before the end of that block, which never comes.
+    if connection.in_atomic_block:
+        del connections[connection.alias]
+
+
+def _discard(connection: Any) -> None:
+    """Ends the connection's session in the database, and so its locks."""
+    if _has_pool(connection) and connection.connection is not None:
+        connection.connection.pgconn.finish()
+    _close(connection)
+
+
 def _watch(connection: Any, **_: Any) -> None:
     if _check not in connection.execute_wrappers:
         # The application's `execute_wrapper` removes the last one.
@@ -159,5 +254,7 @@ def _watch(connection: Any, **_: Any) -> None:
 
 
 def _check(execute: Callable[..., Any], sql: Any, params: Any, many: bool, context: dict[str, Any]) -> Any:
-    check_statement(context["connection"].connection, sql)
+    raw = context["connection"].connection
+    note_use(raw)
+    check_statement(raw, sql)
     return execute(sql, params, many, context)

@@ -3,7 +3,7 @@
 A handler's rows must commit with the worker's commit record, and in no other way. Each library shows its statements to
 `check_statement`. While a handler runs, that refuses those that would end its transaction, and writes through another
 connection. A handler may catch such an error, so it is also noted, and fails the attempt before its commit.
-`Connection.protect` has a second guard in the database, for what a library doesn't see.
+`Connection.protect` notices an end that no library has shown. A correct handler pays no query for these checks.
 """
 
 from __future__ import annotations
@@ -12,18 +12,18 @@ import threading
 from contextlib import contextmanager, suppress
 from contextvars import ContextVar
 from typing import Any, Callable, Iterator, NamedTuple
-from weakref import WeakKeyDictionary
+from weakref import WeakKeyDictionary, WeakSet
 
 from ._errors import warn_once
 from ._job import Lease
-from ._statements import ending_in, writes
+from ._statements import ending_in, releases_lock, statements_of, writes
 
 MUST_NOT_COMMIT = "a handler must not commit, because the worker does"
 NOT_COMMITTED = "the job's transaction has ended without a commit"
 
 
 class Watch(NamedTuple):
-    # The driver's connection.
+    # The driver's connection, without a tracer's proxy.
     raw: Any
     # What the handler gets as its transaction.
     handle: Any
@@ -50,6 +50,8 @@ class Watch(NamedTuple):
 current: ContextVar[Watch | None] = ContextVar("cairn_watch", default=None)
 # The threads that have used a driver's connection since its latest job began.
 threads_of: WeakKeyDictionary[Any, set[int]] = WeakKeyDictionary()
+# The attempts that have written rows.
+_writers: WeakSet[Lease] = WeakSet()
 
 
 @contextmanager
@@ -69,14 +71,23 @@ def at_least_once() -> Iterator[None]:
         yield
 
 
+def unwrapped(raw: Any) -> Any:
+    """A tracer puts a proxy around the driver's connection, but the cursors belong to the connection inside."""
+    while hasattr(raw, "__wrapped__"):
+        raw = raw.__wrapped__
+    return raw
+
+
 def check_statement(raw: Any, sql: Any) -> None:
+    raw = unwrapped(raw)
     if raw in threads_of:
         threads_of[raw].add(threading.get_ident())
     watch = current.get()
     if watch is None:
         return
     if raw is watch.raw:
-        ending = ending_in(sql, raw, watch.is_mysql)
+        statements = statements_of(sql, raw, watch.is_mysql)
+        ending = ending_in(statements, watch.is_mysql)
         if ending:
             raise watch.refuse(
                 f"a handler must not run {ending}, which would end the job's transaction:"
@@ -86,7 +97,11 @@ def check_statement(raw: Any, sql: Any) -> None:
             raise watch.refuse("a handler must not turn autocommit on, which ends the job's transaction")
         if watch.is_strict and "savepoint" not in str(sql)[:30].lower():
             watch.lease.raise_if_interrupted()
-    elif not watch.allows_other_writes and writes(sql, raw):
+        if writes(statements):
+            _writers.add(watch.lease)
+        if watch.lease in _writers and releases_lock(statements):
+            warn_once(_EARLY_UNLOCK)
+    elif not watch.allows_other_writes and writes(statements_of(sql, raw, "mysql" in str(raw.__class__).lower())):
         if watch.is_strict:
             raise watch.refuse(_OTHER_CONNECTION)
         warn_once(_OTHER_CONNECTION)
@@ -98,7 +113,8 @@ def is_autocommit(raw: Any) -> bool:
     driver = getattr(raw, "driver_connection", raw)
     if hasattr(driver, "get_autocommit"):
         return bool(driver.get_autocommit())
-    return getattr(raw, "autocommit", None) is True
+    # Oracle's driver for MySQL would answer its public property with a query.
+    return getattr(raw, "_autocommit" if hasattr(raw, "_autocommit") else "autocommit", None) is True
 
 
 def prefix_for(raw: Any) -> str:
@@ -108,9 +124,9 @@ def prefix_for(raw: Any) -> str:
 
 
 def check_commit(raw: Any) -> None:
-    """MySQL can't refuse a handler's commit, and PostgreSQL refuses only its first."""
+    """Refuses each commit of a job's connection but the worker's own."""
     watch = current.get()
-    if watch is not None and watch.raw is raw:
+    if watch is not None and watch.raw is unwrapped(raw):
         if watch.may_commit is not None:
             # What runs after the commit is not repeated.
             current.set(None)
@@ -131,7 +147,6 @@ def guard_commit(raw: Any) -> None:
         original()
 
     if hasattr(raw, "__dict__") and "commit" not in vars(raw):
-        # Tracing may wrap the connection in a proxy, whose class lacks the method.
         original, raw.commit = raw.commit, commit
 
 
@@ -152,6 +167,10 @@ def note_refusals(connection: Any, name: str) -> None:
         setattr(connection, name, method)
 
 
+_EARLY_UNLOCK = (
+    "a handler releases a lock before its rows commit, so the lock's next holder may not see them: take a lock of the"
+    " transaction, as with pg_advisory_xact_lock or select for update, or give the handler transaction=False"
+)
 _OTHER_CONNECTION = (
     "a handler writes through another connection or database than the job's, so a retry would repeat that write: use"
     " the job's transaction, or allow it in a block `with cairn.at_least_once():`"

@@ -11,6 +11,7 @@ from typing import Any, Callable, Iterator
 
 from ._database import Connection, Database, inherited, prefix_of
 from ._guard import check_statement, note_refusals
+from ._idle import expire, is_stale
 from ._outbox import Row
 
 
@@ -37,6 +38,18 @@ class Psycopg(Database):
         async with psycopg.AsyncCursor(_sender_of(tx, psycopg.AsyncConnection, "asend")) as cursor:
             await cursor.execute(*row.statement(self._prefix, "postgresql"), prepare=False)
 
+    def _send_now(self, row: Row) -> None:
+        import psycopg
+
+        # Whichever connection this takes, it is not the job's.
+        check_statement(None, "insert")
+        is_url = isinstance(self._pool, str)
+        if not is_url:
+            self._check_pool("a send that commits at once")
+        # Both blocks commit at their end.
+        with psycopg.connect(self._pool) if is_url else self._pool.connection() as raw:
+            self._connection(raw).send(row)
+
     def _note_fork(self) -> None:
         self._is_pool_inherited = not getattr(self._pool, "closed", True)
 
@@ -46,23 +59,27 @@ class Psycopg(Database):
                 inherited.append(self._local)
                 self._local = threading.local()
             return
+        self._check_pool("a worker")
+        # The guard must also see the connections that a handler takes from the pool itself.
+        if "getconn" not in vars(self._pool):
+            take = self._pool.getconn
+            self._pool.getconn = lambda *args, **options: _watched(take(*args, **options))
+
+    def _check_pool(self, user: str) -> None:
         take = getattr(self._pool, "getconn", None)
         if take is None or inspect.iscoroutinefunction(take) or not hasattr(self._pool, "connection"):
-            raise RuntimeError("a worker needs a ConnectionPool of psycopg 3 that is not async, or a connection string")
+            raise RuntimeError(f"{user} needs a ConnectionPool of psycopg 3 that is not async, or a connection string")
         if self._is_pool_inherited:
             raise RuntimeError(
                 "this process shares its pool's connections with its parent: make the pool with open=False, and open it"
                 " after the fork"
             )
-        # The guard must also see the connections that a handler takes from the pool itself.
-        if "getconn" not in vars(self._pool):
-            self._pool.getconn = lambda *args, **options: _watched(take(*args, **options))
 
     @contextmanager
     def _begin(self) -> Iterator[Connection]:
         with self._borrow() as raw:
             db = self._connection(raw)
-            note_refusals(raw, "rollback")
+            note_refusals(db.raw, "rollback")
             had_autocommit = raw.autocommit
             try:
                 # With autocommit, each statement after a handler's raw ROLLBACK would commit.
@@ -73,8 +90,10 @@ class Psycopg(Database):
                 db.has_committed = raw.info.transaction_status.name == "IDLE"
             finally:
                 db.is_broken = db.is_broken or raw.broken
-                if db.is_broken or raw.info.transaction_status.name != "IDLE":
-                    raw.close()
+                self._local.has_run_job = db.is_strict
+                if db.is_broken or db.is_spoiled or raw.info.transaction_status.name != "IDLE":
+                    # With a pool's option close_returns, `close` would keep the connection open.
+                    raw.pgconn.finish()
                 else:
                     raw.autocommit = had_autocommit
 
@@ -83,13 +102,25 @@ class Psycopg(Database):
         import psycopg
 
         if isinstance(self._pool, str):
-            if getattr(self._local, "raw", None) is None or self._local.raw.closed:
+            if not hasattr(self._local, "raw") or self._local.raw.closed or is_stale(self._local.raw):
+                self._end_thread()
                 # PgBouncer may give a prepared statement to another client, and a string can't turn them off.
                 self._local.raw = _watched(psycopg.connect(self._pool, prepare_threshold=None))
             yield self._local.raw
-        else:
+            return
+        while True:
             with self._pool.connection() as raw:
-                yield raw
+                if not is_stale(raw):
+                    yield raw
+                    return
+                expire(raw)
+
+    @contextmanager
+    def _outside_transaction(self) -> Iterator[None]:
+        # If the last job had a last step, this one will probably need the connection, too.
+        if not vars(self._local).pop("has_run_job", False):
+            self._end_thread()
+        yield
 
     def _end_thread(self) -> None:
         if hasattr(self._local, "raw"):
@@ -124,7 +155,8 @@ def _watched(raw: Any) -> Any:
     return raw
 
 
-@functools.lru_cache(maxsize=None)
+# OpenTelemetry makes a class for each connection, so the cache needs a bound.
+@functools.lru_cache(maxsize=32)
 def _checking(base: type) -> type:
     """A class of cursors that show their statements to the guard."""
 

@@ -7,16 +7,31 @@ import threading
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager
 from typing import Any, Callable, Iterator
+from weakref import WeakKeyDictionary
 
 from . import _other_sessions as other_sessions
 from ._consumer import consume_here
-from ._database import Connection, Database, inherited, prefix_of
-from ._guard import MUST_NOT_COMMIT, check_commit, check_statement, current, is_autocommit, threads_of, watching
+from ._database import Connection, Database, inherited, prefix_of, spoils
+from ._guard import (
+    MUST_NOT_COMMIT,
+    check_commit,
+    check_statement,
+    current,
+    is_autocommit,
+    threads_of,
+    unwrapped,
+    watching,
+)
+from ._idle import is_stale, note_use
 from ._job import Delivery
+from ._lost_sends import note_send
 from ._outbox import Row, as_json, row_of
 
 # A listener may add objects in each flush. SQLAlchemy's own commit also gives up after this many flushes.
 _MOST_FLUSHES = 100
+
+# The entries of the workers' pools. Unlike a WeakSet, this can be listed while another thread adds to it.
+_entries: WeakKeyDictionary[Any, None] = WeakKeyDictionary()
 
 
 class SQLAlchemy(Database):
@@ -28,7 +43,7 @@ class SQLAlchemy(Database):
 
     def send(self, session: Any, queue: str, body: Any, **options: Any) -> None:
         """Like the module's `send`, in the transaction of this Session or Connection."""
-        self._connection(session).send(row_of(queue, as_json(body), options))
+        _insert(self._connection(session), row_of(queue, as_json(body), options))
 
     def consume(
         self,
@@ -49,7 +64,7 @@ class SQLAlchemy(Database):
             raise RuntimeError("this job would commit without your rows: send it through an Engine without AUTOCOMMIT")
         if row.has_order:
             _flush(tx)
-        db.send(row)
+        _insert(db, row)
 
     async def _asend(self, tx: Any, row: Row) -> None:
         from sqlalchemy.ext.asyncio import AsyncConnection, AsyncSession, async_scoped_session
@@ -65,7 +80,25 @@ class SQLAlchemy(Database):
             raise RuntimeError("another task is flushing this session: await each send before you begin the next")
         await tx.run_sync(self._send, row)
 
+    def _send_now(self, row: Row) -> None:
+        from sqlalchemy.engine import Engine
+        from sqlalchemy.orm import Session
+
+        # This session only names the Engine. It may be the caller's, so it is neither used nor closed.
+        session = getattr(self._sessions, "session_factory", self._sessions)()
+        if not isinstance(session, Session):
+            raise TypeError("a send that commits at once needs an app whose sessions are not async")
+        bind = session.get_bind()
+        if isinstance(bind, Engine):
+            with bind.begin() as connection:
+                self._connection(connection).send(row)
+        else:
+            # A test binds its sessions to a Connection, whose transaction it rolls back.
+            with bind.begin_nested() if bind.in_transaction() else bind.begin():
+                self._connection(bind).send(row)
+
     def _prepare_worker(self, is_forked: bool) -> None:
+        from sqlalchemy import event
         from sqlalchemy.engine import Engine
         from sqlalchemy.orm import Session
 
@@ -75,10 +108,11 @@ class SQLAlchemy(Database):
                 "a worker commits its own transactions: give it a sessionmaker whose sessions are not async, are bound"
                 " to an Engine, and are in no transaction"
             )
+        engine = session.get_bind()
         if is_forked:
-            engine = session.get_bind()
             inherited.append(engine.pool)
             engine.pool = engine.pool.recreate()
+        event.listen(engine.pool, "checkin", _on_checkin)
         _listen()
 
     def _before_app(self) -> None:
@@ -93,6 +127,7 @@ class SQLAlchemy(Database):
 
     @contextmanager
     def _begin(self) -> Iterator[Connection]:
+        _replace_stale()
         db = None
         try:
             with self._sessions() as session, session.begin() as transaction:
@@ -103,7 +138,8 @@ class SQLAlchemy(Database):
                     yield db
                 finally:
                     db.is_broken = db.is_broken or connection.invalidated
-                    if not connection.closed and (db.is_broken or (db.is_strict and is_autocommit(db.raw))):
+                    is_unfit = db.is_broken or db.is_spoiled or (db.is_strict and is_autocommit(db.raw))
+                    if is_unfit and not connection.closed:
                         connection.invalidate()
                 if db.commit_watch is None:
                     # The session's listeners would repeat a job's effects in the worker's own transactions.
@@ -128,6 +164,20 @@ class SQLAlchemy(Database):
             if db is not None and db.is_strict and hasattr(self._sessions, "remove"):
                 self._sessions.remove()
 
+    @contextmanager
+    def _outside_transaction(self) -> Iterator[None]:
+        _replace_stale()
+        remove = getattr(self._sessions, "remove", None)
+        try:
+            yield
+        except BaseException as error:
+            if remove is not None and spoils(error):
+                self._sessions().invalidate()
+            raise
+        finally:
+            if remove is not None:
+                remove()
+
     def _connection(self, session: Any) -> Connection:
         from sqlalchemy import engine, text
         from sqlalchemy.orm import Session, scoped_session
@@ -146,7 +196,33 @@ class SQLAlchemy(Database):
             return result.first() if result.returns_rows else None
 
         vendor = connection.dialect.name
-        return Connection(execute, prefix_of(self._schema, vendor), vendor, _raw_of(connection))
+        return Connection(execute, prefix_of(self._schema, vendor), vendor, _raw_of(connection), handle=connection)
+
+
+def _insert(db: Connection, row: Row) -> None:
+    db.send(row)
+    watch = current.get()
+    # The worker ends a job's transaction itself.
+    if (watch is None or watch.raw is not db.raw) and db.handle.in_transaction() and not is_autocommit(db.raw):
+        note_send(db.handle, row.queue)
+
+
+def _on_checkin(raw: Any, entry: Any) -> None:
+    note_use(raw)
+    _entries[entry] = None
+    watch = current.get()
+    # A handler has ended its session, and so spoils a connection that the worker no longer has.
+    if watch is not None and watch.is_strict and watch.may_commit is None and watch.raw is unwrapped(raw):
+        entry.invalidate()
+
+
+def _replace_stale() -> None:
+    """Marks the connections that the pool must replace. After a checkout, `pool_pre_ping` would already hang."""
+    for reference in _entries.keyrefs():
+        entry = reference()
+        if entry is not None and is_stale(_driver_of(entry)):
+            _entries.pop(entry, None)
+            entry.invalidate(soft=True)
 
 
 def _commits_each_statement(tx: Any) -> bool:
@@ -181,9 +257,12 @@ def _flush(tx: Any) -> None:
 
 
 def _raw_of(connection: Any) -> Any:
-    pooled = connection.connection
+    return _driver_of(connection.connection)
+
+
+def _driver_of(pooled: Any) -> Any:
     # The first name is new in SQLAlchemy 1.4.24.
-    return getattr(pooled, "dbapi_connection", None) or pooled.connection
+    return pooled.dbapi_connection if hasattr(pooled, "dbapi_connection") else pooled.connection
 
 
 @functools.lru_cache(maxsize=None)

@@ -1,4 +1,4 @@
-"""Tells whether a text of SQL would end a transaction, or write rows.
+"""Tells whether a text of SQL would end a transaction, write rows, or release a lock.
 
 A text may have several statements. Quoted text and comments are removed first, so that the rest can be split at each
 semicolon, and judged by its first words.
@@ -6,15 +6,18 @@ semicolon, and judged by its first words.
 
 from __future__ import annotations
 
+import functools
 import re
 from typing import Any
 
 _FLAGS = re.IGNORECASE | re.DOTALL
 
+# PostgreSQL's comments nest. This pattern follows them to the eighth level.
+_COMMENT = functools.reduce(lambda inner, _: rf"/\*(?:[^*/]|\*(?!/)|/(?!\*)|{inner})*\*/", range(8), "(?!)")
 # The body of a function that follows BEGIN ATOMIC has no quotes, and ends with "; END".
 _NOT_CODE = re.compile(
-    r"""\be'[^'\\]*((\\.|'')[^'\\]*)*'|'[^']*'|"[^"]*"|(?<!\w)(?P<tag>\$(?!\d)\w*\$).*?(?P=tag)|--[^\n]*|/\*.*?\*/"""
-    r"|\bbegin\s+atomic\b.*?;\s*end\b",
+    r"""\be'[^'\\]*((\\.|'')[^'\\]*)*'|'[^']*'|"[^"]*"|(?<!\w)(?P<tag>\$(?!\d)\w*\$).*?(?P=tag)|--[^\n]*"""
+    rf"|{_COMMENT}|\bbegin\s+atomic\b.*?;\s*end\b",
     _FLAGS,
 )
 # MySQL runs what a comment with an exclamation mark contains, so only that mark matches.
@@ -37,19 +40,24 @@ _WRITES = re.compile(
     r"|with\b.*[()]\s*((insert|merge)\s+into|update|delete\s+from))\b",
     _FLAGS,
 )
+_RELEASES = re.compile(r"\b(pg_advisory_unlock|release_lock)\s*\(", _FLAGS)
 
 
-def ending_in(sql: Any, raw: Any, is_mysql: bool) -> str | None:
-    """The first word of a statement that would end the transaction of the driver's connection `raw`."""
+def ending_in(statements: list[str], is_mysql: bool) -> str | None:
+    """The first word of a statement that would end the transaction."""
     ends = _ENDS_IN_MYSQL if is_mysql else _ENDS
-    return next((match[1].upper() for match in map(ends.match, _statements_of(sql, raw, is_mysql)) if match), None)
+    return next((match[1].upper() for match in map(ends.match, statements) if match), None)
 
 
-def writes(sql: Any, raw: Any) -> bool:
-    return any(map(_WRITES.match, _statements_of(sql, raw, "mysql" in str(raw.__class__).lower())))
+def writes(statements: list[str]) -> bool:
+    return any(map(_WRITES.match, statements))
 
 
-def _statements_of(sql: Any, raw: Any, is_mysql: bool) -> list[str]:
+def releases_lock(statements: list[str]) -> bool:
+    return any(map(_RELEASES.search, statements))
+
+
+def statements_of(sql: Any, raw: Any, is_mysql: bool) -> list[str]:
     """Drivers also take bytes, and psycopg takes the objects of its module `sql`."""
     text = sql.as_string(raw) if hasattr(sql, "as_string") else sql
     text = text.decode("latin-1") if isinstance(text, bytes) else str(text)

@@ -151,8 +151,6 @@ class Acts:
     def driver_commit(self):
         with suppress(Exception):
             db.driver_of(self.tx).commit()
-        with suppress(Exception):
-            db.driver_of(self.tx).pgconn.exec_(b"commit")
         db.write(self.tx, "never")
 
     def connection_commit(self):

@@ -33,7 +33,7 @@ it.each(isFull ? (["django", "sqlalchemy", "psycopg-url"] as const) : (["django"
     expect(callsOf("next").length + callsOf("commit").length).toBe(20);
     expect(callsOf("commit").length).toBeLessThan(callsOf("session").length);
     expect(new Set(calls.map(({ request }) => request.socket)).size).toBeLessThan(10);
-    const starts = gate.requests.flatMap(({ text }, i) => (text.includes("declare cairn") ? i : []));
+    const starts = gate.requests.flatMap(({ text }, i) => (text.includes("release savepoint cairn") ? i : []));
     expect(Math.min(...starts.slice(1).map((at, i) => at - (starts[i] ?? 0)))).toBe(7);
   },
 );

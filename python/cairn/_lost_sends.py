@@ -1,0 +1,111 @@
+"""Warns if a transaction of SQLAlchemy has a send, and ends with neither a commit, nor a rollback, nor an error.
+
+SQLAlchemy rolls back when a session or a connection is closed. A view that only reads and sends has no other reason to
+commit, so its job would vanish in silence. The events are those of the Connection, which every kind of session uses.
+Only a transaction's first send is noted, because whatever undoes that one also undoes the later ones.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import sys
+import weakref
+from contextlib import suppress
+from types import FrameType
+from typing import Any, Iterator
+
+from ._errors import warn_once
+
+
+class _Send:
+    def __init__(self, connection: Any, queue: str) -> None:
+        # It also runs if nothing ever closes the connection.
+        self.warn = weakref.finalize(connection, warn_once, _LOST.format(queue))
+        # How many of the open savepoints began after the send.
+        self.later_savepoints = 0
+        self.task: weakref.ref[Any] | None = None
+        with suppress(RuntimeError, TypeError):
+            self.task = weakref.ref(asyncio.current_task())
+
+
+_sends: weakref.WeakKeyDictionary[Any, _Send] = weakref.WeakKeyDictionary()
+
+
+def note_send(connection: Any, queue: str) -> None:
+    from sqlalchemy import event
+
+    if connection not in _sends:
+        _sends[connection] = _Send(connection, queue)
+        for name, listener in _LISTENERS.items():
+            if not event.contains(connection, name, listener):
+                event.listen(connection, name, listener)
+
+
+def _on_commit(connection: Any, *_: Any) -> None:
+    if connection in _sends:
+        _sends.pop(connection).warn.detach()
+
+
+def _on_rollback(connection: Any, *_: Any) -> None:
+    send = _sends.pop(connection, None)
+    if send is not None:
+        # `close` and `rollback` cause the same event, so only the stack tells them apart.
+        is_closing = any(frame.f_code.co_name == "_do_close" for frame in _callers(sys._getframe()))
+        if is_closing and not connection.invalidated and not _has_failed(send):
+            send.warn()
+        send.warn.detach()
+
+
+def _on_savepoint(connection: Any, *_: Any) -> None:
+    if connection in _sends:
+        _sends[connection].later_savepoints += 1
+
+
+def _on_release(connection: Any, *_: Any) -> None:
+    if connection in _sends and _sends[connection].later_savepoints:
+        _sends[connection].later_savepoints -= 1
+
+
+def _on_rollback_to_savepoint(connection: Any, *_: Any) -> None:
+    if connection in _sends and _sends[connection].later_savepoints:
+        _on_release(connection)
+    else:
+        _on_rollback(connection)
+
+
+def _has_failed(send: _Send) -> bool:
+    """Whether an error has ended the sender's work. `__aexit__` and Flask's teardown have it only as an argument."""
+    frames = list(_callers(sys._getframe()))
+    task = send.task() if send.task else None
+    if task is not None:
+        # An AsyncSession closes in a greenlet, and often in another task, which the sender's awaits.
+        if "greenlet" in sys.modules:
+            frames += _callers(getattr(sys.modules["greenlet"].getcurrent().parent, "gr_frame", None))
+        step = task.get_coro()
+        while getattr(step, "cr_frame", None) is not None:
+            frames.append(step.cr_frame)
+            step = step.cr_await
+    kinds = (type(value) for frame in frames for value in list(frame.f_locals.values()))
+    return sys.exc_info()[1] is not None or any(issubclass(kind, BaseException) for kind in kinds)
+
+
+def _callers(frame: FrameType | None) -> Iterator[FrameType]:
+    while frame is not None:
+        yield frame
+        frame = frame.f_back
+
+
+_LISTENERS = {
+    "commit": _on_commit,
+    "commit_twophase": _on_commit,
+    "rollback": _on_rollback,
+    "rollback_twophase": _on_rollback,
+    "savepoint": _on_savepoint,
+    "release_savepoint": _on_release,
+    "rollback_savepoint": _on_rollback_to_savepoint,
+}
+
+_LOST = (
+    "a job for {} is lost, because its session or connection has ended without a commit: commit after the send, even if"
+    " you have committed before it. To drop a job on purpose, call rollback()"
+)

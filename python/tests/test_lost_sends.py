@@ -1,0 +1,123 @@
+"""A send whose transaction of SQLAlchemy is merely closed causes a warning. No other end of a transaction does."""
+
+import asyncio
+import gc
+from contextlib import asynccontextmanager, suppress
+
+import pytest
+from support import need
+
+import cairn
+
+
+@pytest.fixture
+def stage(new_stage):
+    return new_stage("sqlalchemy")
+
+
+@pytest.fixture
+def warns(caplog):
+    def warns(work, *args):
+        cairn._errors.warn_once.cache_clear()
+        caplog.clear()
+        with suppress(KeyError):
+            work(*args)
+        return "a job for resets is lost" in caplog.text
+
+    return warns
+
+
+# Each step is a method of the transaction, or of its latest savepoint, or "send" or "fail".
+ENDS = {
+    "send": True,
+    "commit send": True,
+    "send commit send": True,
+    "send rollback send": True,
+    "send begin_nested savepoint.rollback": True,
+    "begin_nested send": True,
+    "begin_nested send savepoint.commit": True,
+    "begin_nested send savepoint.commit begin_nested savepoint.rollback": True,
+    "send commit": False,
+    "send rollback": False,
+    "send fail": False,
+    "send begin_nested savepoint.rollback commit": False,
+    "send begin_nested rollback": False,
+    "begin_nested send commit": False,
+    "begin_nested send savepoint.rollback": False,
+    "begin_nested send begin_nested savepoint.commit savepoint.rollback": False,
+}
+
+
+@pytest.mark.parametrize("kind", ["session", "connection"])
+def test_warns_if_and_only_if_a_close_undoes_a_send(stage, warns, kind):
+    if kind == "connection" and need("sqlalchemy").__version__ < "2":
+        pytest.skip("this Connection has no commit()")
+    resets = stage.app.queue("resets")
+
+    def play(steps):
+        savepoints = []
+        with stage.lib.sessions() if kind == "session" else stage.lib.engine.connect() as tx:
+            for step in steps.split():
+                if step == "send":
+                    resets.send(tx, 1)
+                elif step == "fail":
+                    raise KeyError
+                elif step == "begin_nested":
+                    savepoints.append(tx.begin_nested())
+                else:
+                    getattr(savepoints.pop() if "." in step else tx, step.split(".")[-1])()
+
+    # SQLAlchemy 1.4 ends only the savepoint when a session commits or rolls back inside one.
+    ends = {key: ENDS[key] for key in ENDS if need("sqlalchemy").__version__ > "2" or "nested" not in key}
+    assert {steps: warns(play, steps) for steps in ends} == ends
+
+
+def test_warns_of_a_scoped_session_unless_its_request_has_failed(stage, warns):
+    session, resets = need("sqlalchemy.orm").scoped_session(stage.lib.sessions), stage.app.queue("resets")
+
+    def request(error):
+        """Flask passes a view's error to its teardown, after it has handled that."""
+        resets.send(session, 1)
+        session.remove()
+
+    assert warns(request, None)
+    assert not warns(request, ValueError("no paper"))
+
+
+def test_warns_of_a_session_that_nothing_closes(stage, warns):
+    assert warns(lambda: (stage.lib.database.send(stage.lib.sessions(), "resets", 1), gc.collect()))
+
+
+def test_is_silent_about_a_send_that_has_committed_at_once(stage, warns):
+    def send():
+        with stage.lib.engine.execution_options(isolation_level="AUTOCOMMIT").connect() as connection:
+            stage.lib.database.send(connection, "resets", 1)
+
+    assert not warns(send)
+    assert len(stage.outbox()) == 1
+
+
+def test_warns_of_an_async_session_unless_it_commits_or_fails(stage, warns):
+    need("psycopg")
+    aio, resets = need("sqlalchemy.ext.asyncio"), stage.app.queue("resets")
+
+    @asynccontextmanager
+    async def dependency(engine):
+        session = aio.AsyncSession(engine)
+        try:
+            yield session
+        finally:
+            await session.close()
+
+    async def request(open_session, end):
+        engine = aio.create_async_engine(stage.lib.engine.url, poolclass=need("sqlalchemy").NullPool)
+        async with open_session(engine) as tx:
+            await resets.asend(tx, 1)
+            if end == "fail":
+                raise KeyError
+            if end == "commit":
+                await tx.commit()
+
+    for open_session in (aio.AsyncSession, dependency, lambda engine: engine.connect()):
+        said = {end: warns(asyncio.run, request(open_session, end)) for end in ("close", "fail", "commit")}
+        assert said == {"close": True, "fail": False, "commit": False}
