@@ -1,4 +1,4 @@
-import { parseHeartbeat } from "../../shared/api/requests/sessions.ts";
+import { parseHeartbeat, parseRedoLog } from "../../shared/api/requests/sessions.ts";
 import { sessionRoutes } from "../../shared/api/routes/sessions.ts";
 import { idempotencyOf } from "../../shared/broker/core/idempotency.ts";
 import { attachSession, keepAlive } from "../../shared/broker/sessions/sessions.ts";
@@ -17,7 +17,9 @@ export const handler = route(sessionRoutes["sessions/attach"], async (context, c
   }
   const heartbeat = call.heartbeat === undefined ? undefined : parseHeartbeat(call.heartbeat);
   if (heartbeat !== undefined && isRefusal(heartbeat)) return heartbeat;
-  const attached = await attachSession(context, name, timeoutSeconds, idempotencyOf(call), heartbeat);
+  const redoLog = parseRedoLog(call.redoLog);
+  if (isRefusal(redoLog)) return redoLog;
+  const attached = await attachSession(context, name, timeoutSeconds, idempotencyOf(call), heartbeat, redoLog.isOn);
   if (isRefusal(attached)) return attached;
   const { session, isResumed: resumed, recovery } = attached;
   const body = { ...sessionResponse(session), resumed, recovery: recoveryResponse(recovery) };

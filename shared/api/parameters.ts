@@ -79,6 +79,13 @@ const byHeader = {
       { type: "string", examples: ["name=shop&waiting=2&setAside=0&more=false&oldestAgeSeconds=1&periodSeconds=30"] },
     ),
   ],
+  "Cairn-Redo-Log": [
+    header(
+      "Cairn-Redo-Log",
+      "Whether the database keeps a redo log, if the session is that of a database. Without this header, the session's `keepsLog` stays as it is. A keep-alive ignores this header.",
+      { type: "string", enum: ["on", "off"] },
+    ),
+  ],
   Prefer: [
     header(
       "Prefer",

@@ -46,6 +46,8 @@ export interface Session {
   readonly listedUntilMs: number;
   /** Only in the session of a database. Read it with `outboxOf`. */
   readonly outbox?: OutboxEntry | undefined;
+  /** Only in the session of a database: it keeps a redo log. An attach that says nothing about it leaves this as it is. */
+  readonly keepsLog?: true;
 }
 
 /** A session as `GET /sessions/{session}` shows it. */
@@ -104,6 +106,7 @@ export const attach = (
   timeoutSeconds: number,
   nowMs: number,
   heartbeat?: Heartbeat,
+  keepsLog: boolean | undefined = before?.keepsLog,
 ): Session => {
   const epoch = (before?.epoch ?? 0) + 1;
   const outbox =
@@ -120,6 +123,7 @@ export const attach = (
     completedThrough: before?.completedThrough ?? 0,
     isIndexed: before?.isIndexed ?? false,
     ...(outbox && { outbox }),
+    ...(keepsLog && databaseOf(name) !== undefined && { keepsLog }),
     ...(isLasting(outbox) && { listedUntilMs: FOR_GOOD_MS }),
   };
 };

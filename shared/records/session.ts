@@ -35,6 +35,7 @@ const writeState = (before: Session | undefined, after: Session): Write => {
   const remove: Path[] = [];
   if (isKept(after)) remove.push(["ttl"]);
   if (before.outbox !== undefined && after.outbox === undefined) remove.push(["ob"]);
+  if (before.keepsLog && !after.keepsLog) remove.push(["lg"]);
   const change = { set: attributes(sessionItem(after)), ...(remove.length > 0 && { remove }) };
   return update(key, change, atVersion(before.version));
 };
@@ -91,6 +92,7 @@ const sessionItem = (session: Session): Readonly<Record<string, Value>> => ({
   li: session.listedUntilMs,
   ...(session.detachedEpochs.length > 0 && { det: JSON.stringify(session.detachedEpochs) }),
   ...(session.outbox && { ob: JSON.stringify(session.outbox) }),
+  ...(session.keepsLog && { lg: true }),
   ...(!isKept(session) && { ttl: Math.ceil(session.expiresAtMs / 1000) + SESSION_REMEMBERED_SECONDS }),
 });
 
@@ -107,4 +109,5 @@ export const readSession = (name: string, item: Item): Session => ({
   isIndexed: item.cl === true,
   listedUntilMs: integerOrZero(item, "li"),
   ...("ob" in item && { outbox: json(item, "ob") as OutboxEntry }),
+  ...(item.lg === true && { keepsLog: true }),
 });

@@ -37,6 +37,11 @@ const heartbeat = z.object({
 export const parseHeartbeat = (header: string): Heartbeat | Refusal =>
   parseWith(heartbeat, Object.fromEntries(new URLSearchParams(header)), "headers.Cairn-Heartbeat");
 
+const redoLog = z.enum(["on", "off"], { error: "must be on or off" }).transform((text) => ({ isOn: text === "on" }));
+
+export const parseRedoLog = (header: string | undefined): { readonly isOn?: boolean } | Refusal =>
+  header === undefined ? {} : parseWith(redoLog, header, "headers.Cairn-Redo-Log");
+
 export const syncBody = z.strictObject({ waitSeconds: integer(0, WAIT_SECONDS_MAX).default(WAIT_SECONDS_MAX) });
 
 export const completionsQuery = z.strictObject({

@@ -41,11 +41,12 @@ export const attachSession = async (
   timeoutSeconds = SESSION_TIMEOUT_SECONDS_DEFAULT,
   request?: Idempotency,
   heartbeat?: Heartbeat,
+  keepsLog?: boolean,
 ): Promise<Attached | Refusal> => {
   if (isReserved(name)) return refuse("not-allowed", "names beginning with amq. are reserved");
   const attached = await answeredOnce<Omit<Attached, "recovery">>(context, request, async (remember) => {
     const before = await loadSession(context, name);
-    const after = attach(before, name, timeoutSeconds, context.now(), heartbeat);
+    const after = attach(before, name, timeoutSeconds, context.now(), heartbeat, keepsLog);
     // The answer is stored, too, and needs no copy of the database's entry.
     const { outbox: _, ...session } = after;
     const answer = { session, isResumed: before !== undefined };

@@ -2,8 +2,9 @@ import { TransactionAbortedError } from "../../coordinator/aborted.ts";
 import { newGtrid, type Work } from "../../coordinator/branch.ts";
 import type { Branch, CommitRecords } from "../../coordinator/coordinator.ts";
 import type { Decision } from "../../coordinator/endings.ts";
+import { type Columns, columnsOf, withMarks } from "../../coordinator/redo-log.ts";
 import { CLEAN_MS, KEPT_HOURS, LONGEST_HOURS } from "../sql/retention.ts";
-import { DUPLICATE_KEY, hasNumber, wasRefused } from "./errors.ts";
+import { DUPLICATE_KEY, hasNumber, UNKNOWN_COLUMN, wasRefused } from "./errors.ts";
 import type { Query } from "./pool.ts";
 import { IMPATIENT, type Sql } from "./sql.ts";
 import type { Names } from "./tables.ts";
@@ -18,6 +19,8 @@ const ROLL_BACK = new Error("the probe has written its row");
 export class MysqlRecords implements CommitRecords {
   readonly wasRefused = wasRefused;
   readonly table: string;
+  /** As the last check of the database's identity has found it. Each record comes after one. */
+  keepsLog = false;
   readonly #databases: string;
   readonly #sql: Sql;
   /** An SQL condition for the records that an unfinished cleaning has not seen. */
@@ -30,9 +33,11 @@ export class MysqlRecords implements CommitRecords {
   }
 
   /** The last step of a transaction: when the record commits, so does everything else. */
-  async prepareAndRecord(query: Query, begunAtMs: number, branch: Branch, gtrid: string, work: Work): Promise<void> {
+  async prepareAndRecord(query: Query, begunAtMs: number, branch: Branch, gtrid: string, plain: Work): Promise<void> {
+    const work = this.keepsLog ? withMarks(plain) : plain;
+    const log = this.keepsLog ? columnsOf(work) : undefined;
     await branch.prepare(gtrid, work);
-    if (!(await this.#insert(query, gtrid, "committed"))) throw new TransactionAbortedError(gtrid);
+    if (!(await this.#insert(query, gtrid, "committed", log))) throw new TransactionAbortedError(gtrid);
     // After the insert, because the process may freeze between the two.
     if (Date.now() - begunAtMs >= LONGEST_HOURS * 3_600_000) {
       throw new Error(`a transaction with messages may take at most ${LONGEST_HOURS} hours`);
@@ -100,10 +105,18 @@ export class MysqlRecords implements CommitRecords {
   }
 
   /** False if the key is taken. Only a plain INSERT says that reliably. */
-  #insert(query: Query, gtrid: string, outcome: "committed" | "aborted"): Promise<boolean> {
-    return query(`insert into ${this.table} (gtrid, outcome) values (${literal(gtrid)}, '${outcome}')`).then(
+  #insert(query: Query, gtrid: string, outcome: "committed" | "aborted", log?: Columns): Promise<boolean> {
+    const columns = log ? ", jobs, sent" : "";
+    const values = log ? `, ${literal(log.jobs)}, ${log.sent === null ? "null" : literal(log.sent)}` : "";
+    return query(
+      `insert into ${this.table} (gtrid, outcome${columns}) values (${literal(gtrid)}, '${outcome}'${values})`,
+    ).then(
       () => true,
-      (error) => (hasNumber(error, DUPLICATE_KEY) ? false : Promise.reject(error)),
+      (error) => {
+        // The log has just been turned off. In MySQL, a transaction survives a failed statement.
+        if (log && hasNumber(error, UNKNOWN_COLUMN)) return this.#insert(query, gtrid, outcome);
+        return hasNumber(error, DUPLICATE_KEY) ? false : Promise.reject(error);
+      },
     );
   }
 }

@@ -1,14 +1,16 @@
 import type { IdentityTable } from "../../coordinator/identity.ts";
+import type { MysqlRecords } from "./commit-records.ts";
 import type { Origins } from "./origins.ts";
 import type { OutboxTable } from "./outbox-table.ts";
 import type { Query } from "./pool.ts";
 import type { Sql } from "./sql.ts";
-import type { Names } from "./tables.ts";
+import { keepsLog, type Tables } from "./tables.ts";
 import { literal } from "./text.ts";
 
 export const identityTableOf = (
   sql: Sql,
-  { databases }: Names,
+  { names: { databases }, schema }: Tables,
+  records: MysqlRecords,
   outbox: OutboxTable,
   origins: Origins,
 ): IdentityTable => {
@@ -23,8 +25,13 @@ export const identityTableOf = (
         await query(
           `insert into ${databases} (store_id, id) values (${literal(storeId)}, ${literal(newId)}) on duplicate key update turn = turn`,
         );
-        const [row] = (await query(`select id, turn from ${databases} where store_id = ${literal(storeId)}`)).rows;
-        return { id: String(row?.id), turn: Number(row?.turn) };
+        const [row] = (
+          await query(
+            `select id, turn, ${keepsLog(schema)} as logs from ${databases} where store_id = ${literal(storeId)}`,
+          )
+        ).rows;
+        records.keepsLog = row?.logs === "1";
+        return { id: String(row?.id), turn: Number(row?.turn), keepsLog: records.keepsLog };
       }),
     register: (storeId) => origins.register(storeId),
     takeTurn: (id) => update(id, "turn = turn + 1"),

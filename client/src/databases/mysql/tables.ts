@@ -154,6 +154,11 @@ export const missingUpgrades = async (query: Query, { names, schema }: Place): P
   ];
 };
 
+/** An SQL condition: the commit records have the columns of the redo log. */
+export const keepsLog = (schema: string): string =>
+  `(select count(*) = 2 from information_schema.columns
+    where table_schema = ${literal(schema)} and table_name = '${NAMES.transactions}' and column_name in ('jobs', 'sent'))`;
+
 /** While an ALTER waits for an open transaction, all senders wait behind it. */
 const BRIEFLY = { lock_wait_timeout: 1 };
 

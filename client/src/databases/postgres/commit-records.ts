@@ -2,6 +2,7 @@ import { TransactionAbortedError } from "../../coordinator/aborted.ts";
 import { groupsIn, newGtrid, type Work } from "../../coordinator/branch.ts";
 import type { Branch, CommitRecords } from "../../coordinator/coordinator.ts";
 import type { Decision } from "../../coordinator/endings.ts";
+import { type Columns, columnsOf, withMarks } from "../../coordinator/redo-log.ts";
 import { CLEAN_MS, KEPT_HOURS, LONGEST_HOURS } from "../sql/retention.ts";
 import { hasCode, wasRefused, withGrants } from "./errors.ts";
 import { IS_INSIDE, type Query } from "./marks.ts";
@@ -21,6 +22,22 @@ const TOO_LATE = "cairn: too late";
 const IN_SAVEPOINT = "cairn: BEGIN has only set a savepoint";
 
 const tookTooLong = (): Error => new Error(`a transaction with messages may take at most ${LONGEST_HOURS} hours`);
+
+/**
+ * The source of an INSERT of a record with a redo log. It leaves out the columns that the table lacks, so no transaction fails when the
+ * log is turned off. The default time is that of BEGIN, which says neither the order of records nor whether a backup has their branches.
+ * `asSql` turns a text into an expression.
+ */
+const loggedRecord = (table: string, gtrid: string, log: Columns, asSql: (text: string) => string): string => {
+  // The database's encoding may lack some characters.
+  const sent = log.sent?.replace(/[\x80-\uffff]/g, (one) => `\\u${one.charCodeAt(0).toString(16).padStart(4, "0")}`);
+  return `select * from json_populate_record(null::${table}, json_build_object('gtrid', ${gtrid}, 'outcome', 'committed',
+    'decided_at', clock_timestamp(), 'jobs', ${asSql(log.jobs)}, 'sent', ${sent === undefined ? "null" : asSql(sent)}))`;
+};
+
+/** For a request without parameters. Users' text reaches it only in base64. */
+const decoded = (text: string): string =>
+  `convert_from(decode('${Buffer.from(text).toString("base64")}', 'base64'), 'utf8')`;
 
 /** A transaction whose outcome is being looked up. Until that is known, it holds the keys of its timers, and its place in its groups. */
 interface Holder {
@@ -43,6 +60,8 @@ export interface Alongside {
 /** The records that say which transactions PostgreSQL has committed. */
 export class PostgresRecords<Tx> implements CommitRecords {
   readonly wasRefused = (error: unknown): boolean => error instanceof TransactionAbortedError || wasRefused(error);
+  /** As the last check of the database's identity has found it. Each record comes after one. */
+  keepsLog = false;
   readonly #sql: Sql<Tx>;
   readonly #tables: Tables;
   readonly #holders = new Set<Holder>();
@@ -61,18 +80,23 @@ export class PostgresRecords<Tx> implements CommitRecords {
     open: Open<Tx>,
     branch: Branch,
     given: string,
-    work: Work,
+    plain: Work,
     alongside?: Alongside,
   ): Promise<void> {
     const { transactions, schema } = this.#tables;
     const { client, query, marks, watch } = open;
+    const work = this.keepsLog ? withMarks(plain) : plain;
+    const log = this.keepsLog ? columnsOf(work) : undefined;
     open.needsStandby = true;
     const gtrid = await branch.prepare(given, work, () => this.helpHolders(query));
     // Marks need a look at the result. A hand-over would gain little, because it has many messages.
-    if (watch.owner === "application" && !marks.isWatched && this.#recordWithCommit(client, gtrid))
+    if (watch.owner === "application" && !marks.isWatched && this.#recordWithCommit(client, gtrid, log))
       return branch.mayCommit();
-    const insert = `insert into ${transactions} (gtrid, outcome)
-       select $1::text, 'committed' where ${marks.isIntact} and ${IS_IN_TIME}
+    const values = [gtrid, ...(alongside?.values ?? [])];
+    const record = log
+      ? loggedRecord(transactions, "$1::text", log, (value) => `$${values.push(value)}::text`)
+      : "(gtrid, outcome) select $1::text, 'committed'";
+    const insert = `insert into ${transactions} ${record} where ${marks.isIntact} and ${IS_IN_TIME}
        returning txid_current()::text as id, xmin::text as writer, pg_backend_pid()::text as pid, ${DURABLE.when} as lax,
                  ${HAS_STANDBY} as standby`;
     // If this statement gets no answer, only the record says whether its changes were committed.
@@ -80,7 +104,7 @@ export class PostgresRecords<Tx> implements CommitRecords {
     const text = alongside
       ? `with recorded as (${insert}), ${alongside.changes} select *, ${alongside.columns} from recorded`
       : insert;
-    const [row] = await query(text, [gtrid, ...(alongside?.values ?? [])]).catch((error) => {
+    const [row] = await query(text, values).catch((error) => {
       if (hasCode(error, /^23505$/)) throw new TransactionAbortedError(gtrid);
       return withGrants(schema, `select, insert on ${transactions}`)(error);
     });
@@ -113,11 +137,14 @@ export class PostgresRecords<Tx> implements CommitRecords {
    * statements only to the primary, so the standby's transaction would never end. So through a pooler, a proxy, NAT or a Unix
    * socket, the client sends two requests. It takes a connection for direct if the server sees the client's own IP address and port.
    */
-  #recordWithCommit(client: Tx, gtrid: string): boolean {
+  #recordWithCommit(client: Tx, gtrid: string, log: Columns | undefined): boolean {
     if (!this.#sql.isDirect) return false;
     if (!/^[0-9a-f]+$/.test(gtrid)) return false;
     const { transactions, schema } = this.#tables;
-    const text = `insert into ${transactions} (gtrid, outcome) values ('${gtrid}', 'committed') returning ${setConfig(DURABLE)},
+    const record = log
+      ? loggedRecord(transactions, `'${gtrid}'`, log, decoded)
+      : `(gtrid, outcome) values ('${gtrid}', 'committed')`;
+    const text = `insert into ${transactions} ${record} returning ${setConfig(DURABLE)},
       (case when not ${IS_IN_TIME} then '${TOO_LATE}'
             when xmin::text <> (txid_current() % 4294967296)::text then '${IN_SAVEPOINT}' end)::int`;
     const explain = (error: unknown): never => {

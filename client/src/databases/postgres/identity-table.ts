@@ -1,14 +1,16 @@
 import type { IdentityTable } from "../../coordinator/identity.ts";
+import type { PostgresRecords } from "./commit-records.ts";
 import { withGrants } from "./errors.ts";
 import type { Query } from "./marks.ts";
 import type { OutboxTable } from "./outbox-table.ts";
 import { requireRows } from "./row-security.ts";
 import type { Sql } from "./sql.ts";
-import type { Tables } from "./tables.ts";
+import { keepsLog, type Tables } from "./tables.ts";
 
 export const identityTableOf = <Tx>(
   sql: Sql<Tx>,
-  { schema, databases }: Tables,
+  { schema, databases, transactions }: Tables,
+  records: PostgresRecords<Tx>,
   outbox: OutboxTable<Tx> | undefined,
 ): IdentityTable => {
   const own = <R>(work: (query: Query) => Promise<R>): Promise<R> =>
@@ -25,10 +27,14 @@ export const identityTableOf = <Tx>(
     async read(storeId, newId) {
       const [row] = await own(async (query) => {
         await query(`insert into ${databases} (store_id, id) values ($1, $2) on conflict do nothing`, [storeId, newId]);
-        return query(`select id, turn::text from ${databases} where store_id = $1`, [storeId]);
+        return query(`select id, turn::text, ${keepsLog("$2")} as logs from ${databases} where store_id = $1`, [
+          storeId,
+          transactions,
+        ]);
       });
       if (row === undefined) throw new Error(`${databases} hides its rows: turn off its row-level security`);
-      return { id: String(row.id), turn: Number(row.turn) };
+      records.keepsLog = Boolean(row.logs);
+      return { id: String(row.id), turn: Number(row.turn), keepsLog: records.keepsLog };
     },
     takeTurn: (id) => update(id, "turn = turn + 1"),
     adopt: (storeId, id, newId) =>

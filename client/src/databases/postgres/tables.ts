@@ -93,6 +93,10 @@ export const openTables = async <Tx>(sql: Sql<Tx>, options: Passed<TableOptions>
 export const isMissing = async <Tx>(sql: Sql<Tx>, table: string): Promise<boolean> =>
   Boolean((await sql.outside("select to_regclass($1::text) is null as missing", [table]))[0]?.missing);
 
+/** An SQL condition: the commit records have the columns of the redo log. `table` is a placeholder for their table's name. */
+export const keepsLog = (table: string): string =>
+  `(select count(*) = 2 from pg_attribute where attrelid = to_regclass(${table}::text) and attname in ('jobs', 'sent'))`;
+
 const findSchema = async <Tx>(sql: Sql<Tx>): Promise<string> => {
   const [row] = await sql.outside(
     `select coalesce((select nspname from pg_class c join pg_namespace n on n.oid = relnamespace

@@ -41,4 +41,5 @@ export const sessionViewResponse = ({
   ...listEnd(unreadable.slice(0, Math.max(0, ENTRIES_PER_ANSWER - branches.length))),
   ...(branches.length + unreadable.length > ENTRIES_PER_ANSWER && { more: true }),
   incompleteCommands: String(openCommands),
+  ...(session.keepsLog && { keepsLog: true }),
 });
