@@ -39,6 +39,7 @@ import { platforms } from "./bugs/platforms.ts";
 import { postgres } from "./bugs/postgres.ts";
 import { push } from "./bugs/push.ts";
 import { quiet } from "./bugs/quiet.ts";
+import { redoLog } from "./bugs/redo-log.ts";
 import { results } from "./bugs/results.ts";
 import { retries } from "./bugs/retries.ts";
 import { roundRecovery } from "./bugs/round-recovery.ts";
@@ -80,6 +81,7 @@ const allBugs: readonly Bug[] = [
   ...filters,
   ...errors,
   ...quiet,
+  ...redoLog,
   ...oneGroup,
   ...outlines,
   ...tornQueries,
