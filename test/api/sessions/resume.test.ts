@@ -82,7 +82,8 @@ describe("a resume lists a branch that its session", () => {
   });
 });
 
-it.each(["prepare", "commit"] as const)("a %s in one call that a resume overtakes stores nothing", async (verb) => {
+/** Resumes the session while its call is about to write. */
+async function overtake(verb: "prepare" | "commit") {
   const { one, c, s, queue, inDoubtOf, enqueue } = await stage();
   const xid = newXid();
   const [reached, resumed] = [Promise.withResolvers<void>(), Promise.withResolvers<void>()];
@@ -91,12 +92,41 @@ it.each(["prepare", "commit"] as const)("a %s in one call that a resume overtake
     reached.resolve();
     return resumed.promise.then(call);
   };
-  const slow = s[verb](xid, { enqueue, ...(verb === "commit" && { onePhase: true }) });
+  const work = { enqueue, ...(verb === "commit" && { onePhase: true }) };
+  const slow = s[verb](xid, work);
   await reached.promise;
   expect(await inDoubtOf(s)).toEqual([]);
   resumed.resolve();
+  return { c, queue, xid, answer: await slow, later: await s[verb](newXid(), work) };
+}
 
-  expectRefused(await slow, "session-fenced");
+it("a prepare in one call that a resume overtakes stores nothing", async () => {
+  const { c, queue, xid, answer } = await overtake("prepare");
+
+  expectRefused(answer, "session-fenced");
   expect(await stateOf(c, xid)).toBe("none");
   expect(await bodiesOf(c, queue)).toEqual(["in"]);
+});
+
+it("a commit in one call that a resume overtakes leaves nothing in doubt, and a later one stores nothing", async () => {
+  const { c, queue, xid, answer, later } = await overtake("commit");
+
+  expectXa(answer, "XA_OK");
+  expectRefused(later, "session-fenced");
+  expect((await c.recover()).map((branch) => branch.xid)).not.toContain(xid);
+  expect((await bodiesOf(c, queue)).toSorted()).toEqual(["in", "out"]);
+});
+
+it("the commits of a session in one call don't share its record, on which they would conflict", async () => {
+  const { one, s, enqueue } = await stage();
+  const transactions: string[] = [];
+  one.onCall = ({ operation, input }, call) => {
+    if (operation === "TransactWriteItems") transactions.push(JSON.stringify(input));
+    return call();
+  };
+  const xid = newXid();
+
+  expectXa(await s.commit(xid, { enqueue, onePhase: true }), "XA_OK");
+
+  expect(transactions.filter((input) => input.includes(xid))).toEqual([expect.not.stringContaining("SESSION#")]);
 });

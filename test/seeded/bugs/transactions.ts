@@ -81,10 +81,10 @@ export const transactions: readonly Bug[] = [
   },
   {
     name: "one-call-work-unfenced",
-    rule: "Work in one call is stored only while the epoch of its session lasts.",
+    rule: "A prepare in one call is stored only while the epoch of its session lasts.",
     file: "shared/broker/transactions/one-call-work.ts",
-    find: "work.session === undefined ? []",
-    replace: "true ? []",
+    find: "[checkSession(session, nowMs)]",
+    replace: "[]",
   },
   {
     name: "rollback-leaves-last-attempt",
