@@ -18,9 +18,9 @@ import { bodiesOf, nobody, settling } from "./outlines/scene.ts";
 const table = useTable();
 
 /** Each text is a batch, and each word a message, whose letter is its group. One process makes all calls. */
-const given = async (...batches: readonly string[]) => {
+const givenWith = async (settings: Parameters<typeof declared>[1], ...batches: readonly string[]) => {
   const process = table.call();
-  const queue = await declared(process);
+  const queue = await declared(process, settings);
   for (const batch of batches) {
     const messages = batch.split(" ").map((body) => messageOf(body, { group: body.charAt(0) }));
     await put(process, queue, messages);
@@ -38,6 +38,8 @@ const given = async (...batches: readonly string[]) => {
   };
   return { process, queue, next, take, acceptAndTake };
 };
+
+const given = (...batches: readonly string[]) => givenWith({}, ...batches);
 
 const isDelete = (call: StoreCall): boolean => call.method === "commit" && call.args[0][0]?.kind === "delete";
 
@@ -76,6 +78,16 @@ it("leases nothing if the message is released before the delete", async () => {
 
   expect(await acceptAndTake(first, releasing)).toEqual({ settled: ["lease-lost"], bodies: undefined });
   expect(bodiesOf(await take())).toEqual(["g1"]);
+});
+
+it("passes no message of a series that has lost its lease, while the others are accepted", async () => {
+  await raiseLevel(table.call());
+  const { process, next, take, acceptAndTake } = await givenWith({ maxPerGroup: 2 }, "g1 g2", "g3");
+  const series = answered(await acquire(process, { ...next, maxMessages: 2, maxPerGroup: 2 }));
+  await release(table.call(), settling(series.slice(1)), 0, undefined);
+
+  expect(await acceptAndTake(series)).toEqual({ settled: ["ok", "lease-lost"], bodies: undefined });
+  expect(bodiesOf(await take())).toEqual(["g2"]);
 });
 
 it("leases nothing if the delete fails", async () => {

@@ -78,6 +78,13 @@ export const oneGroup: readonly Bug[] = [
     replace: "",
   },
   {
+    name: "early-search-after-partial-accept",
+    rule: "An early search is dropped if the accept has lost any of its leases.",
+    file: EARLY,
+    find: 'all.every((outcome) => outcome === "ok")',
+    replace: 'all.includes("ok")',
+  },
+  {
     name: "early-search-ignores-failure",
     rule: "An early search is dropped if the accept fails.",
     file: EARLY,
