@@ -28,6 +28,15 @@ function watchSends() {
 const quick = { waitSeconds: 1, onError: () => {} };
 
 describe("sending", () => {
+  it("names at, and not the delay that stands for it, if the queue would drop the message before that time", async () => {
+    const queue = connect().queue(newName());
+    await queue.create({ retentionSeconds: 600 });
+
+    const sending = queue.send("late", { at: Date.now() + 3_600_000 });
+
+    await expect(sending).rejects.toMatchObject({ code: "invalid-argument", errors: [{ path: "messages[0].at" }] });
+  });
+
   it("gives back JSON values and bytes as they were sent, in order", async () => {
     const queue = connect().queue(newName());
     await queue.create();

@@ -194,6 +194,14 @@ it("send and publish take a time, but not with a delay", async () => {
   expect(await delayedOn(c, queue)).toEqual({ a: at, b: at + 1 });
 });
 
+it("send names --at for a time that is too late, and not the delay that stands for it", async () => {
+  const queue = await newQueue(c, [], { retentionSeconds: 600 });
+  const refusalOf = async (days: number) =>
+    (await shell(`cairn send ${queue} a --at ${Date.now() + days * 86_400_000}`)).err;
+  expect(await refusalOf(1)).toContain("at must be less than 600 seconds ahead");
+  expect(await refusalOf(4_000)).toBe("cairn: --at must be at most ten years ahead\n");
+});
+
 it("send sets a priority, and messages shows it", async () => {
   const queue = await newQueue(c, ["plain"], withPriorities(2));
   await calls(`cairn send ${queue} urgent --priority 9`);
