@@ -549,7 +549,20 @@ describe.each(Object.entries({ alone, inSql }))("the error of a transaction (%s)
         for (const body of ["a", "b"]) await tx.send(rows, body, { cohort });
       }
     });
-    await expect(sending).rejects.toThrow(/message\.body has more than 16384 bytes after decoding$/);
+    await expect(sending).rejects.toMatchObject({
+      code: "payload-too-large",
+      message: `the body of the final job for queue ${reports.name} has more than 16384 bytes after decoding: keep the data in your database, and send only its id`,
+    });
+  });
+
+  it("with a wrong option names its final job or its timer", async () => {
+    const { rows, reports } = await newImport();
+    const sending = transact(async (tx) => {
+      await tx.schedule(rows, "nightly", "x", { inSeconds: 60, priority: 10 });
+      await tx.beginCohort(reports, "x", { ttlSeconds: 1e12 });
+    });
+    await expect(sending).rejects.toThrow(`the priority of the timer "nightly" for queue ${rows.name} must`);
+    await expect(sending).rejects.toThrow(`the ttlSeconds of the final job for queue ${reports.name} must`);
   });
 
   it("with a handle in place of the options asks for braces", async () => {

@@ -4,15 +4,24 @@ import { CairnError, isTooMuchWork } from "../errors.ts";
 import { hasFittingBody, TIMER_BODY_BYTES } from "../sending/limits.ts";
 import { cohortsAwaitedBy, type Work } from "./branch.ts";
 
-/** Returns the error, with advice for cohorts in place of the service's if that fits. */
+/** Returns the error, with names for its timers, and with advice for cohorts in place of the service's if that fits. */
 export const withCohortAdvice = (error: unknown, work: Work): unknown => {
-  if (!(error instanceof CairnError) || !isTooMuchWork(error)) return error;
-  const advice = adviceFor(error, work);
-  if (advice === undefined) return error;
+  if (!(error instanceof CairnError)) return error;
+  const advice = isTooMuchWork(error) ? adviceFor(error, work) : undefined;
   // The service's own advice follows its first colon.
-  const detail = `${error.message.replace(/: .*/s, "")}: ${advice}`;
+  const advised = advice === undefined ? error.message : `${error.message.replace(/: .*/s, "")}: ${advice}`;
+  const detail = withNamedTimers(advised, work);
   return Object.assign(error, { message: detail, stack: error.stack?.replace(error.message, () => detail) });
 };
+
+/** The service knows a final job or a timer only by its place in the call, as in `timers[0].message.body`. */
+const withNamedTimers = (text: string, { timers = [] }: Work): string =>
+  text.replaceAll(/\btimers\[(\d+)]\.(?:message\.)?(\S+)/g, (path, index, field) => {
+    const timer = timers[Number(index)];
+    if (timer === undefined) return path;
+    const name = "afterCohort" in timer ? "the final job" : `the timer ${JSON.stringify(timer.key)}`;
+    return `the ${field} of ${name} for queue ${timer.queue}`;
+  });
 
 const adviceFor = ({ errors }: CairnError, { sent, timers = [] }: Work): string | undefined => {
   const cohorts = cohortsAwaitedBy(timers).length;
@@ -20,7 +29,9 @@ const adviceFor = ({ errors }: CairnError, { sent, timers = [] }: Work): string 
   const isAboutTimers = errors.some(({ path }) => path === "timers");
   if (cohorts > 0 && isAboutTimers) return fewerCohorts(cohorts);
   if (isAboutTimers || !sent.every(({ message }) => hasFittingBody(message))) return undefined;
-  if (timers.some((timer) => "message" in timer && isTooLargeForTimer(timer.message))) return undefined;
+  if (timers.some((timer) => "message" in timer && isTooLargeForTimer(timer.message))) {
+    return errors.length === 0 ? "keep the data in your database, and send only its id" : undefined;
+  }
   if (cohorts > 1 && errors.length > 0) return `${fewerCohorts(cohorts)}. If a cohort has many jobs, ${FEWER_JOBS}`;
   return members > 1 && 2 * members > sent.length
     ? `a cohort's handle is not valid in a second transaction, so ${FEWER_JOBS}`
