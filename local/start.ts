@@ -7,6 +7,7 @@ import { helpText, readArguments, readLogFormat, readSettings, type Settings, ty
 import { onShutdown, type Running } from "./shutdown.ts";
 import { oneLine, StartFailure } from "./start-failure.ts";
 import { openStorage } from "./storage/open.ts";
+import { logWarnings } from "./warnings.ts";
 
 /**
  * Makes this process the service, for `cairn start` and `npm start`. Environment variables fill in for missing options. The
@@ -25,7 +26,9 @@ export async function start(options: StartOptions = {}): Promise<void> {
   process.stderr.on("error", () => {});
   try {
     // First, because it also applies to the errors in other settings.
-    setLogFormat(readLogFormat(process.env, options, process.stderr.isTTY));
+    const format = readLogFormat(process.env, options, process.stderr.isTTY);
+    setLogFormat(format);
+    if (format === "json") logWarnings(logLine);
     const problem = sqliteNodeProblem();
     if (problem !== undefined) throw new StartFailure(problem);
     const settings = readSettings(process.env, options);
