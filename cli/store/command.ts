@@ -148,6 +148,9 @@ The options --table, --data, --endpoint and --region override these variables:
   AWS_REGION             used without an endpoint, and if the data
                          folder has no such table: DynamoDB in AWS
 
+If no option and no variable but AWS_REGION names a store, status first asks the
+service in CAIRN_URL. The other commands never use a service.
+
 AWS_ACCESS_KEY_ID, AWS_SECRET_ACCESS_KEY and AWS_PROFILE apply as usual. With a
 region and no endpoint, so do AWS_ENDPOINT_URL and AWS_ENDPOINT_URL_DYNAMODB.
 

@@ -23,6 +23,13 @@ export interface PlaceWanted {
 export const tableOf = (given: string | undefined): string =>
   tableName(given ?? (process.env.CAIRN_TABLE?.trim() || "cairn"));
 
+/** Whether `CAIRN_URL` names a service, while no option or variable names a store. */
+export const namesOnlyService = ({ table, data, database, endpoint, region }: PlaceWanted): boolean => {
+  const { CAIRN_URL, CAIRN_TABLE, CAIRN_DATA, CAIRN_DATABASE, DYNAMODB_ENDPOINT } = trimmed(process.env);
+  if ((table ?? data ?? database ?? endpoint ?? region) !== undefined) return false;
+  return Boolean(CAIRN_URL) && !(CAIRN_TABLE || CAIRN_DATA || CAIRN_DATABASE || DYNAMODB_ENDPOINT);
+};
+
 export const placeOf = (wanted: PlaceWanted): Place => {
   const table = tableOf(wanted.table);
   return { table, at: atOf(table, wanted) };

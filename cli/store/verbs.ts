@@ -1,4 +1,5 @@
 import { writeFileSync } from "node:fs";
+import { CairnError } from "../../client/src/errors.ts";
 import { syncReplicas } from "../../shared/broker/cluster/cluster.ts";
 import {
   join,
@@ -23,19 +24,42 @@ import { reopenedText } from "../backup/report.ts";
 import { databaseOf, inDatabase } from "../database.ts";
 import { Failure } from "../failure.ts";
 import { jsonOf, print, printableLine } from "../output.ts";
-import { locationFrom, type Place, type PlaceWanted, placeBeside, placeOf } from "./place.ts";
+import { connect } from "../service/service.ts";
+import { locationFrom, namesOnlyService, type Place, type PlaceWanted, placeBeside, placeOf } from "./place.ts";
 import { openKnownTable, openTable, reach, reading, setCredentials, whileStopped } from "./tables.ts";
 
-export const showStatus = (wanted: PlaceWanted, isJson: boolean): Promise<void> =>
-  onStore(wanted, async ({ context }) => {
-    const document = { ...statusDocument(await storeStatus(context)), level: await loadLevel(context.store) };
+export const showStatus = async (wanted: PlaceWanted, isJson: boolean): Promise<void> => {
+  const shown = (document: Pick<StatusDocument, "restore">): string => {
     if (isJson) return jsonOf(document);
     const { restore, ...others } = document;
     return linesOf({
       ...others,
       ...(restore && { backupAt: backupTimeText(restore), restoredAt: restore.restoredAt }),
     });
+  };
+  const served = namesOnlyService(wanted) ? await statusOfService() : undefined;
+  if (served !== undefined) return print(shown(served));
+  return onStore(wanted, async ({ context }) => {
+    const document = { ...statusDocument(await storeStatus(context)), level: await loadLevel(context.store) };
+    return shown(document);
   });
+};
+
+const WITHOUT_SERVICE =
+  "this command uses the table in the default data folder or in AWS_REGION, and not the service in CAIRN_URL. To name a store, give --data, --endpoint or --region";
+
+type StatusDocument = ReturnType<typeof statusDocument>;
+
+/** Undefined if the service doesn't answer. The command also works for a service that is stopped. */
+const statusOfService = async (): Promise<StatusDocument | undefined> => {
+  try {
+    return await (await connect({})).call<StatusDocument>("GET", "/store/status");
+  } catch (error) {
+    if (!(error instanceof CairnError || error instanceof Failure)) throw error;
+    process.stderr.write(`cairn: the service in CAIRN_URL has given no status: ${printableLine(error.message)}\n`);
+    return undefined;
+  }
+};
 
 export const exportStatus = (wanted: PlaceWanted, file: string | undefined): Promise<void> =>
   onTable(wanted, async ({ context }) => {
@@ -123,6 +147,7 @@ const onTable = async (wanted: PlaceWanted, work: (table: OpenedTable) => Promis
       "CAIRN_DATABASE is set, but only status and upgrade work on a store in PostgreSQL: name another store with --data, --endpoint or --region",
     ]);
   }
+  if (namesOnlyService(wanted)) process.stderr.write(`cairn: ${WITHOUT_SERVICE}\n`);
   const place = await reach(placeOf(wanted));
   setCredentials([place]);
   const text = await reading(`table ${place.table}`, async () =>
