@@ -15,6 +15,7 @@ from ._outcomes import Outcome
 from ._psycopg import Psycopg
 from ._service import FORMAT_ID, Request
 from ._sqlalchemy import SQLAlchemy
+from ._tables import alembic_filter, create_outbox
 
 __version__ = "0.10.0"
 
@@ -37,8 +38,10 @@ __all__ = [
     "Request",
     "RetryLater",
     "SQLAlchemy",
+    "alembic_filter",
     "at_least_once",
     "consume",
+    "create_outbox",
     "log",
     "send",
 ]

@@ -19,6 +19,10 @@ MISSING_TABLE = {"42P01", "3F000", 1146, 1049}
 READ_ONLY = {"25006", 1290, 1792, 1836}
 TRANSACTION_TIMEOUT = {"25P03", "25P04"}
 
+_NO_OUTBOX = (
+    "Cairn's outbox is missing: start a relay for this database, or create the table with cairn.create_outbox(), or"
+    ' with Django\'s `migrate` and "cairn" in INSTALLED_APPS. If the relay has --schema, give the app that schema'
+)
 _IMPORTED_BY = os.getpid()
 # The connections of a parent process. Some drivers would close them for the parent, too, if they were collected.
 inherited: list[Any] = []
@@ -58,7 +62,8 @@ class Connection:
         return any(kind.__module__.startswith("psycopg2") for kind in type(self.raw).__mro__)
 
     def send(self, row: Row) -> None:
-        self.execute(*row.statement(self.prefix or prefix_for(self.raw), self.vendor))
+        with advising_on_outbox():
+            self.execute(*row.statement(self.prefix or prefix_for(self.raw), self.vendor))
 
     def protect(self, is_strict: bool) -> None:
         """Marks the transaction, so that `unprotect` fails if it has ended, as MySQL's does silently after a deadlock.
@@ -182,8 +187,22 @@ def spoils(error: BaseException) -> bool:
     return not isinstance(error, RetryLater)
 
 
+@contextmanager
+def advising_on_outbox() -> Iterator[None]:
+    """Adds advice to the message of a driver's error for a missing outbox. Programs may catch that error's class."""
+    try:
+        yield
+    except Exception as error:
+        if has_code(error, MISSING_TABLE) or "no such table: cairn_outbox" in str(error):
+            *codes, message = error.args or ("",)
+            error.args = (*codes, f"{message}\n{_NO_OUTBOX}") if isinstance(message, str) else (*error.args, _NO_OUTBOX)
+        raise
+
+
 def prefix_of(schema: str | None, vendor: str) -> str:
     """Quotes a schema's name for a statement in which a percent sign begins a placeholder."""
+    # A test on SQLite, which has no schemas, may have the settings of production.
+    schema = None if vendor == "sqlite" else schema
     quote = "`" if vendor in ("mysql", "mariadb") else '"'
     return f"{quote}{schema.replace(quote, 2 * quote).replace('%', '%%')}{quote}." if schema else ""
 

@@ -31,10 +31,13 @@ class Django(Database):
     _passes_transaction = False
     # The connection of `consume` belongs to its caller, and so stays, whatever its age.
     _has_app = False
+    # The `using` and the `schema` of each instance, for which `migrate` creates an outbox.
+    _places: set[tuple[str, str | None]] = set()
 
     def __init__(self, using: str = "default", schema: str | None = None) -> None:
         self._using = using
         self._schema = schema
+        self._places.add((using, schema))
 
     def _send(self, tx: Any, row: Row) -> None:
         from django.db import connections

@@ -9,7 +9,7 @@ from __future__ import annotations
 
 import threading
 from typing import Any
-from weakref import WeakSet
+from weakref import WeakKeyDictionary, WeakSet
 
 from ._guard import Watch, current
 
@@ -20,19 +20,14 @@ _OTHER_SESSION = (
 )
 
 
-class _Used(threading.local):
-    """The other sessions of a thread's handlers. One may stay open for many jobs."""
-
-    def __init__(self) -> None:
-        self.sessions: WeakSet[Any] = WeakSet()
-
-
-_used = _Used()
+# The other sessions of each thread's handlers. One may stay open for many jobs. Greenlets would share a
+# `threading.local` that was made before gevent has patched the process.
+_used: WeakKeyDictionary[threading.Thread, WeakSet[Any]] = WeakKeyDictionary()
 
 
 def discard_changes() -> None:
     """Drops what other sessions have not flushed, so that it can't fail the next job. It fails a running attempt."""
-    for session in list(_used.sessions):
+    for session in list(_used.get(threading.current_thread(), ())):
         if session.new or session.deleted or any(map(session.is_modified, session.dirty)):
             session.expunge_all()
             watch = current.get()
@@ -58,7 +53,7 @@ def _watch_if_other(session: Any) -> Watch | None:
 
 def _note(session: Any, _: Any) -> None:
     if _watch_if_other(session):
-        _used.sessions.add(session)
+        _used.setdefault(threading.current_thread(), WeakSet()).add(session)
 
 
 def _check_added(session: Any, added: Any) -> None:

@@ -9,7 +9,7 @@ import threading
 from contextlib import contextmanager
 from typing import Any, Callable, Iterator
 
-from ._database import Connection, Database, inherited, prefix_of
+from ._database import Connection, Database, advising_on_outbox, inherited, prefix_of
 from ._guard import check_statement, note_refusals
 from ._idle import expire, is_stale
 from ._outbox import Row
@@ -36,7 +36,8 @@ class Psycopg(Database):
         import psycopg
 
         async with psycopg.AsyncCursor(_sender_of(tx, psycopg.AsyncConnection, "asend")) as cursor:
-            await cursor.execute(*row.statement(self._prefix, "postgresql"), prepare=False)
+            with advising_on_outbox():
+                await cursor.execute(*row.statement(self._prefix, "postgresql"), prepare=False)
 
     def _send_now(self, row: Row) -> None:
         import psycopg
@@ -55,7 +56,8 @@ class Psycopg(Database):
 
     def _prepare_worker(self, is_forked: bool) -> None:
         if isinstance(self._pool, str):
-            if is_forked:
+            # Greenlets would share an object from before gevent has replaced its class.
+            if is_forked or not isinstance(self._local, threading.local):
                 inherited.append(self._local)
                 self._local = threading.local()
             return

@@ -25,6 +25,22 @@ def test_greenlets_get_their_own_answers_if_gevent_patches_after_the_app_is_made
     assert python("-W", "ignore", "-c", GREENLETS).lines() == ["[0, 1, 2, 3, 4]"]
 
 
+def test_the_greenlets_of_a_worker_have_their_own_connections_to_the_database(stage, service):
+    need("gevent")
+    source = """
+        import gevent.monkey, threading
+        gevent.monkey.patch_all()
+        both = threading.Barrier(2)
+        orders = app.queue("orders", max_deliveries=1)
+        orders.handler(concurrency=2)(lambda job, tx: (both.wait(), lib.write(tx, job.body)))
+        app.run()
+    """
+    jobs = [service.send("orders", item) for item in "ab"]
+    stage.start(source, LIBRARY="psycopg-url")
+    service.until_ended(*jobs)
+    assert stage.db.items() == ["a", "b"]
+
+
 @pytest.mark.parametrize("host", ["127.0.0.1", "localhost"])
 def test_a_call_to_loopback_passes_no_proxy(service, monkeypatch, nowhere, host):
     monkeypatch.setenv("HTTP_PROXY", nowhere)

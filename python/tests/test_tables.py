@@ -1,0 +1,184 @@
+"""The outbox without a relay, the advice if it is missing, and the filter for Alembic."""
+
+import asyncio
+import re
+from pathlib import Path
+
+import pytest
+from support import need
+from support.stage import LIBRARIES, on
+
+import cairn
+from cairn import _tables
+
+ALL = (*LIBRARIES, "sqlalchemy on mariadb", "django on mariadb")
+
+
+def send(stage, body="a"):
+    with stage.lib.begin() as tx:
+        stage.lib.send(cairn.App(stage.lib.database).queue("orders"), tx, body)
+
+
+def create(stage, schema=None):
+    with stage.lib.begin() as tx:
+        cairn.create_outbox(tx or stage.lib.connections["default"], schema)
+
+
+def migrate():
+    need("django.core.management").call_command("migrate", verbosity=0)
+
+
+@pytest.fixture(autouse=True)
+def _no_earlier_apps(monkeypatch):
+    monkeypatch.setattr(cairn.Django, "_places", set())
+
+
+@pytest.mark.parametrize(("folder", "vendor"), [("postgres", "postgresql"), ("mysql", "mysql")])
+def test_the_tables_are_those_of_the_typescript_client(folder, vendor):
+    source = (Path(__file__).parents[2] / "client/src/databases" / folder / "tables.ts").read_text()
+    if vendor == "mysql":
+        origin = re.search(r'const ORIGIN = "(.*)"', source)[1]
+        columns = re.search(r"outbox: `([^`]*)`,", source)[1].replace("${ORIGIN}", origin)
+        definition = "(" + columns + "\n" + re.search(r"\\n(\) engine = [^`]*)`", source)[1]
+        assert set(re.findall(r'"(cairn_\w+)"', source)) == set(_tables._TABLES)
+    else:
+        definition = re.search(r"exists \$\{names\.outbox\} ([^`]*)`", source)[1]
+    assert _tables.OUTBOXES[vendor] == definition
+
+
+@on(*ALL)
+def test_a_send_without_an_outbox_says_what_to_do_and_works_after_that(stage):
+    stage.db.query("drop table cairn_outbox")
+    with pytest.raises(Exception, match=r"cairn_outbox(.|\n)*start a relay.*create_outbox") as raised:
+        send(stage)
+    assert type(raised.value).__name__ in ("UndefinedTable", "ProgrammingError")
+    create(stage)
+    send(stage)
+    create(stage)
+    assert stage.outbox() == [("orders", "a", {})]
+
+
+def test_an_async_send_says_so_too(stage):
+    psycopg = need("psycopg")
+
+    async def send_async():
+        async with await psycopg.AsyncConnection.connect(stage.db.url) as tx:
+            await stage.app.queue("orders").asend(tx, "a")
+
+    stage.db.query("drop table cairn_outbox")
+    with pytest.raises(psycopg.errors.UndefinedTable, match="start a relay"):
+        asyncio.run(send_async())
+
+
+@pytest.mark.parametrize("name", ALL)
+def test_the_schema_is_created_too(new_stage, name):
+    schema = f"100% of {name}"
+    stage = new_stage(name, schema=schema)
+    stage.db.query(f'drop schema "{schema}" cascade' if stage.db.is_postgres else f"drop schema `{schema}`")
+    create(stage, schema)
+    send(stage)
+    assert stage.outbox() == [("orders", "a", {})]
+
+
+@on("sqlalchemy")
+def test_an_engine_commits_the_outbox_and_a_connection_leaves_that_to_its_caller(stage):
+    stage.db.query("drop table cairn_outbox")
+    with stage.lib.engine.connect() as connection, connection.begin() as transaction:
+        cairn.create_outbox(connection)
+        transaction.rollback()
+    assert stage.db.query("select to_regclass('cairn_outbox')") == [(None,)]
+    with pytest.raises(ValueError, match="would become the current one"):
+        cairn.create_outbox(stage.lib.engine, "postgres")
+    with pytest.raises(TypeError, match="needs an Engine, Connection or Session.*not sessionmaker"):
+        cairn.create_outbox(stage.lib.sessions)
+    cairn.create_outbox(stage.lib.engine)
+    assert stage.outbox() == []
+
+
+def outboxes_in(stage):
+    sql = "select table_schema from information_schema.tables where table_name = 'cairn_outbox' order by 1"
+    return [schema for (schema,) in stage.db.query(sql)]
+
+
+@on("django")
+def test_migrate_creates_the_outboxes_that_the_project_names(stage):
+    stage.db.query("drop table cairn_outbox")
+    cairn.Django._places.clear()
+    cairn.Django(schema="of_app")
+    cairn.Django("other", "of_other")
+    tasks = {"default": {"BACKEND": "cairn.tasks.Backend", "OPTIONS": {"schema": "of_tasks"}}}
+    with need("django.test").override_settings(TASKS=tasks, CAIRN_SCHEMA="usual"):
+        migrate()
+        assert outboxes_in(stage) == ["of_app", "of_tasks", "usual"]
+        need("django.core.management").call_command("migrate", database="other", verbosity=0)
+    assert outboxes_in(stage) == ["of_app", "of_other", "of_tasks", "usual"]
+
+
+@on("django")
+def test_migrate_obeys_a_router_and_adds_no_second_outbox(stage):
+    class Router:
+        def allow_migrate(self, db, app_label, **_):
+            return app_label != "cairn"
+
+    stage.db.query("create schema cairn; alter table cairn_outbox set schema cairn")
+    with need("django.test").override_settings(DATABASE_ROUTERS=[Router()]):
+        migrate()
+    # As if the App that names the schema had not been imported.
+    cairn.Django._places.clear()
+    migrate()
+    assert outboxes_in(stage) == ["cairn"]
+
+
+@on("django")
+def test_migrate_goes_on_if_its_role_may_not_create_tables(stage, caplog):
+    role = f"guest_of_{stage.db.name}"
+    stage.db.query(f"create role {role}; grant usage on schema public to {role}")
+    stage.lib.execute(None, f"set role {role}")
+    migrate()
+    assert caplog.text == ""
+    stage.db.query("drop table cairn_outbox")
+    migrate()
+    assert "so a relay must do it: permission denied" in caplog.text
+
+
+@on("django")
+def test_flush_keeps_the_jobs_outside_a_test(stage, monkeypatch):
+    monkeypatch.delattr(need("django.core.mail"), "outbox", raising=False)
+    send(stage)
+    need("django.core.management").call_command("flush", interactive=False)
+    assert len(stage.outbox()) == 1
+
+
+def test_flush_in_a_test_keeps_the_jobs_of_other_databases_in_a_shared_schema(new_stage, monkeypatch):
+    stage = new_stage("django on mariadb", schema="shared")
+    monkeypatch.setattr(need("django.core.mail"), "outbox", [], raising=False)
+    stage.db.query("drop table shared.cairn_outbox")
+    migrate()
+    send(stage)
+    stage.db.query("insert into shared.cairn_outbox (queue, body, options, origin) values ('real', '1', '{}', 'shop')")
+    need("django.core.management").call_command("flush", interactive=False)
+    assert stage.outbox() == [("real", 1, {})]
+
+
+@on("sqlalchemy")
+def test_alembic_drops_only_what_is_not_cairns_and_what_the_own_filter_allows(stage):
+    sqlalchemy = need("sqlalchemy")
+    stage.db.query(
+        "create index cairn_transactions_decided_at on cairn_transactions (decided_at); create table cairn_hikes ();"
+        "create table legacy (); create schema cairn; create table cairn.cairn_outbox (); create schema cairn_service;"
+        "create table cairn_service.records (id int unique); create table cairn_origins (id int)"
+    )
+    models = sqlalchemy.MetaData()
+    # A project may have declared one of the tables itself.
+    sqlalchemy.Table("cairn_origins", models, sqlalchemy.Column("id", sqlalchemy.Integer))
+
+    def changes(include_object):
+        with stage.lib.engine.connect() as connection:
+            options = {"include_schemas": True, "include_object": include_object}
+            context = need("alembic.migration").MigrationContext.configure(connection, opts=options)
+            found = need("alembic.autogenerate").compare_metadata(context, models)
+        return sorted(f"{kind} {what.name}" for kind, what in found)
+
+    assert "remove_index cairn_transactions_decided_at" in changes(None)
+    assert changes(cairn.alembic_filter()) == ["remove_table cairn_hikes", "remove_table items", "remove_table legacy"]
+    assert changes(cairn.alembic_filter(lambda found, name, *_: name == "items")) == ["remove_table items"]
