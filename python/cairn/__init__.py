@@ -9,8 +9,9 @@ from ._app import App, Queue
 from ._attempt import LONGEST_TRANSACTION_SECONDS
 from ._django import Django, consume, send
 from ._errors import CairnError, Error, Interrupted, NoAnswer, Reject, RetryLater, log
+from ._functions import Task, Tasks
 from ._guard import at_least_once
-from ._job import Delivery, Handler, Job
+from ._job import Delivery, Handler, Job, current_job
 from ._outcomes import Outcome
 from ._psycopg import Psycopg
 from ._service import FORMAT_ID, Request
@@ -38,10 +39,13 @@ __all__ = [
     "Request",
     "RetryLater",
     "SQLAlchemy",
+    "Task",
+    "Tasks",
     "alembic_filter",
     "at_least_once",
     "consume",
     "create_outbox",
+    "current_job",
     "log",
     "send",
 ]

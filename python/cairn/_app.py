@@ -2,17 +2,32 @@
 
 from __future__ import annotations
 
+import asyncio
 import inspect
 import threading
-from typing import TYPE_CHECKING, Any, Callable, Generic, Literal, Optional, Sequence, TypedDict, TypeVar, overload
+from contextvars import copy_context
+from typing import (
+    TYPE_CHECKING,
+    Any,
+    Callable,
+    Generic,
+    Literal,
+    Mapping,
+    Optional,
+    Sequence,
+    TypedDict,
+    TypeVar,
+    overload,
+)
 
 from . import _outcomes, _worker
-from ._attempt import Handling
 from ._bodies import BodyType
-from ._consumer import check_handler, lease_seconds_of
+from ._cron import Crons
 from ._database import Database
-from ._job import Job, Lease
+from ._functions import USUAL_DELIVERIES, Tasks, Transaction
+from ._job import Job, Lease, call_as
 from ._outbox import Row, SendOptions, camel_case, integer, queue_name, row_of, short_text
+from ._plan import Handling, Plan, check_handler, check_options, lease_seconds_of
 from ._service import Service, Signer
 from ._trace import trace_headers
 
@@ -84,6 +99,31 @@ class App:
         self._queues[name] = Queue(self, name, BodyType(body), _in_camel_case(settings) if declare else None)
         return self._queues[name]
 
+    def tasks(
+        self,
+        name: str = "default",
+        *,
+        concurrency: int = 1,
+        lease_seconds: int = 30,
+        timeout_seconds: float | None = None,
+        keep_results: bool = False,
+        transaction: bool = True,
+        declare: bool = True,
+        **settings: Unpack[QueueSettings],
+    ) -> Tasks:
+        """Defines a queue for any number of functions, which share its threads, and returns their decorator.
+
+        The arguments are those of `queue` and of `Queue.handler`. Each function may have its own `transaction`,
+        `timeout_seconds`, `max_deliveries` and `keep_results`.
+        """
+        usual = {"transaction": transaction, "timeout_seconds": timeout_seconds, "keep_results": keep_results}
+        check_options(usual)
+        queue = self.queue(name, declare=declare, **settings)
+        tasks = Tasks(queue, usual)
+        queue._handle(tasks._plan, concurrency, lease_seconds)
+        queue._tasks = tasks
+        return tasks
+
     def run(
         self,
         queues: Sequence[str] | None = None,
@@ -94,6 +134,7 @@ class App:
         """Handles the jobs of these queues, or of all with a handler, until `stop` is set, or else SIGTERM or SIGINT.
 
         Running handlers then get `drain_seconds` to finish. After that, their jobs return without losing an attempt.
+        If all handlers of a queue hang, it drains and raises a RuntimeError, because only a new process helps.
         """
         _worker.run([self], [queues] if isinstance(queues, str) else queues, stop, drain_seconds)
 
@@ -107,11 +148,13 @@ class Queue(Generic[T]):
         self._body = body
         self._settings = settings
         self._handling: Handling | None = None
+        self._crons = Crons(app._service, name)
+        self._tasks: Tasks | None = None
 
     @overload
     def send(self, body: T, /, **options: Unpack[SendOptions]) -> None: ...
     @overload
-    def send(self, tx: Any, body: T, /, **options: Unpack[SendOptions]) -> None: ...
+    def send(self, tx: Transaction, body: T, /, **options: Unpack[SendOptions]) -> None: ...
     def send(self, *args: Any, **options: Any) -> None:
         """Sends a job if and only if the transaction `tx` commits. With Django, leave out `tx`.
 
@@ -122,18 +165,45 @@ class Queue(Generic[T]):
     @overload
     async def asend(self, body: T, /, **options: Unpack[SendOptions]) -> None: ...
     @overload
-    async def asend(self, tx: Any, body: T, /, **options: Unpack[SendOptions]) -> None: ...
+    async def asend(self, tx: Transaction, body: T, /, **options: Unpack[SendOptions]) -> None: ...
     async def asend(self, *args: Any, **options: Any) -> None:
         """Like `send`, for an AsyncSession, an AsyncConnection, or async code of Django."""
         await self._app._database._asend(*self._outgoing(args, options))
+
+    def send_now(self, body: T, /, **options: Unpack[SendOptions]) -> None:
+        """Sends a job in a transaction of its own, which commits at once. It is for code that writes no rows."""
+        self._app._database._send_now(self._row_of(body, options))
+
+    async def asend_now(self, body: T, /, **options: Unpack[SendOptions]) -> None:
+        """Like `send_now`, for async code."""
+        await self._asend_now(self._row_of(body, options))
+
+    async def _asend_now(self, row: Row) -> None:
+        database = self._app._database
+        if database._passes_transaction:
+            await asyncio.get_running_loop().run_in_executor(None, copy_context().run, database._send_now, row)
+        else:
+            from asgiref.sync import sync_to_async
+
+            await sync_to_async(database._send_now)(row)
+
+    def cron(self, name: str, cron: str, body: T | None = None, *, time_zone: str = "UTC") -> None:
+        """Sends `body` at the times of a cron expression such as "0 3 * * *", once for all workers.
+
+        The queue's workers keep it in Cairn while it is in their code. A tick waits for the job of the one before.
+        """
+        self._crons.add(name, cron, self._body.write(body, None), time_zone)
 
     def _outgoing(self, args: tuple[Any, ...], options: dict[str, Any]) -> tuple[Any, Row]:
         if self._app._database._passes_transaction and len(args) != 2:
             raise TypeError("a send takes your transaction and a body, as in send(tx, body)")
         if not self._app._database._passes_transaction and len(args) != 1:
             raise TypeError("with Django, a send joins the current transaction, and takes only a body")
-        body = self._body.write(args[-1], options.get("content_type") or options.get("contentType"))
-        return args[0], row_of(self.name, body, options, trace_headers())
+        return args[0], self._row_of(args[-1], options)
+
+    def _row_of(self, body: Any, options: Mapping[str, Any]) -> Row:
+        text = self._body.write(body, options.get("content_type") or options.get("contentType"))
+        return row_of(self.name, text, options, trace_headers())
 
     @overload
     def handler(self, function: Callable[Concatenate[Job[T], ...], R], /) -> Callable[Concatenate[Job[T], ...], R]: ...
@@ -146,6 +216,7 @@ class Queue(Generic[T]):
         lease_seconds: int = 30,
         timeout_seconds: float | None = None,
         keep_results: bool = False,
+        transaction: bool = True,
     ) -> Callable[[Callable[Concatenate[Job[T], ...], R]], Callable[Concatenate[Job[T], ...], R]]: ...
     def handler(
         self,
@@ -156,18 +227,21 @@ class Queue(Generic[T]):
         lease_seconds: int = 30,
         timeout_seconds: float | None = None,
         keep_results: bool = False,
+        transaction: bool = True,
     ) -> Any:
         """Decorates the queue's handler, which takes `(job, tx)`, or with Django only `(job)`.
 
         The job is removed if and only if the handler's transaction commits. A worker runs `concurrency` handlers at
         once, each on a thread. If it dies, its jobs return after `lease_seconds`. An attempt fails after
         `timeout_seconds`, which is 15 minutes by default. With `keep_results`, `outcome` has what the handler returns.
+
+        With `transaction=False`, the handler takes only `(job)`, commits as it likes, and runs at least once. If it
+        returns a function, that last step gets the transaction, and commits exactly once.
         """
-        concurrency = integer(1, _MOST_THREADS, "concurrency", concurrency)
-        lease_seconds = lease_seconds_of(lease_seconds)
-        if timeout_seconds is not None and not (isinstance(timeout_seconds, (int, float)) and timeout_seconds > 0):
-            raise ValueError(f"timeout_seconds must be a number above 0, or math.inf, not {timeout_seconds!r}")
-        names = ("job", "tx") if self._app._database._passes_transaction else ("job",)
+        _check_threads(concurrency, lease_seconds)
+        options: Any = {"transaction": transaction, "timeout_seconds": timeout_seconds, "keep_results": keep_results}
+        check_options(options)
+        names = ("job", "tx") if transaction and self._app._database._passes_transaction else ("job",)
 
         def register(function: Any) -> Any:
             check_handler(function)
@@ -175,16 +249,43 @@ class Queue(Generic[T]):
                 inspect.signature(function, follow_wrapped=False).bind(*names)
             except TypeError as error:
                 raise TypeError(f"the handler of {self.name} must take ({', '.join(names)}): {error}") from None
-            if self._handling is not None:
-                raise ValueError(f"the queue {self.name} has a handler already: give each kind of job its own queue")
 
             def call(lease: Lease, tx: Any) -> Any:
-                return function(*(Job(self._body.read(lease.delivery), lease), tx)[: len(names)])
+                job = Job(self._body.read(lease.delivery), lease)
+                return call_as(job, function, *(job, tx)[: len(names)])
 
-            self._handling = Handling(self.name, call, lease_seconds, concurrency, timeout_seconds, keep_results)
+            self._handle(lambda lease: self._plan_of(lease, call, options), concurrency, lease_seconds)
             return function
 
         return register if function is None else register(function)
+
+    def _handle(self, plan: Callable[[Lease], Plan], concurrency: int, lease_seconds: int) -> None:
+        if self._handling is not None:
+            raise ValueError(
+                f"the queue {self.name} has a handler already: give each kind of job its own queue, or use app.tasks()"
+            )
+        concurrency, lease_seconds = _check_threads(concurrency, lease_seconds)
+        self._handling = Handling(
+            self.name,
+            lambda lease: self._crons.plan_if_unknown(lease.delivery) or plan(lease),
+            lease_seconds,
+            concurrency,
+        )
+
+    def _plan_of(self, lease: Lease, call: Callable[[Lease, Any], Any], options: Mapping[str, Any]) -> Plan:
+        def finish(step: Any, tx: Any) -> Any:
+            return call_as(lease.job or Job(None), step, *[tx][: self._app._database._passes_transaction])
+
+        # Cairn applies the queue's own limit, which an operator may raise.
+        declared = self._settings and self._settings.get("maxDeliveries")
+        if self._settings is not None and options.get("max_deliveries") == (declared or USUAL_DELIVERIES):
+            options = {**options, "max_deliveries": None}
+        return Plan(call, finish, **options)
+
+    @property
+    def _lacks_handler(self) -> bool:
+        """Only the workers that handle a queue keep its crons."""
+        return self._handling is None and bool(self._crons.timers)
 
     def declare(self) -> None:
         """Creates the queue, or gives it its settings. A worker does this at its start, if its token has `manage`."""
@@ -201,6 +302,10 @@ class Queue(Generic[T]):
     def cancel(self, key: Any) -> Literal["cancelled", "too-late", "none"]:
         """Cancels the key's jobs that have reached Cairn, even a running one. After "cancelled", none commits."""
         return _outcomes.cancel(self._app._service, self.name, short_text("key", key))
+
+
+def _check_threads(concurrency: int, lease_seconds: int) -> tuple[int, int]:
+    return integer(1, _MOST_THREADS, "concurrency", concurrency), lease_seconds_of(lease_seconds)
 
 
 def _in_camel_case(settings: dict[str, Any]) -> dict[str, Any]:

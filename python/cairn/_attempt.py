@@ -3,6 +3,9 @@
 The handler runs in a transaction. Cairn then prepares a branch that removes the job, and the transaction commits with a
 record of that branch. The record alone decides: if this process dies, the relay ends the branch by it.
 
+A handler without a transaction runs before all that. If it returns a last step, that step takes the handler's place.
+Otherwise the job needs no branch and no record, and the consumer accepts it.
+
 A thread can't be killed. So at a timeout, or at the end of a worker's drain, another thread gives the job back, while
 the handler may run on. Whichever thread first claims the attempt ends it.
 """
@@ -20,11 +23,13 @@ from typing import Any, Callable
 
 from ._bodies import plain
 from ._database import DUPLICATE_KEY, TRANSACTION_TIMEOUT, Connection, Database, has_code
-from ._errors import CairnError, Interrupted, Reject, RetryLater, Unreadable, is_outage, log, reason_of
+from ._errors import CairnError, Interrupted, Reject, RetryLater, Unreadable, cut, is_outage, log, reason_of, warn_once
 from ._guard import NOT_COMMITTED, Watch, threads_of, watching
 from ._health import Health
-from ._job import Lease
+from ._job import LEASE_ENDED, Lease
 from ._outbox import as_json
+from ._plan import NOT_A_HANDLER, Handling, Plan, is_last_step
+from ._quarantine import Quarantine
 from ._service import FORMAT_ID, Service
 from ._trace import process_span
 
@@ -36,26 +41,13 @@ _RESULT_BYTES = 16 * 1024
 _OUTAGES_PER_ATTEMPT = 8
 # Other workers may finish those jobs, so they are not always seen again.
 _OUTAGES_REMEMBERED = 10_000
+REPEAT_ERROR_SECONDS = 30
 
-NOT_A_HANDLER = (
-    "the handler must be a function that is not async and no generator: it runs in a transaction of this thread"
+_NEVER_CALLED = "the handler has returned a {}, which nothing calls or awaits"
+_GROUP_GOES_ON = (
+    "if a job of {queue} fails for good, the later jobs of its group run without it. To retry it for ever instead, give"
+    ' the queue dead_letter_queue=None. To keep this behaviour, give it dead_letter_queue="{queue}.dead-letters"'
 )
-
-
-@dataclass(frozen=True)
-class Handling:
-    """How a queue's jobs are handled."""
-
-    queue: str
-    # Takes the lease and the transaction, and calls the user's handler.
-    call: Callable[[Lease, Any], Any]
-    lease_seconds: int
-    concurrency: int = 1
-    # None is the queue's.
-    timeout_seconds: float | None = None
-    keep_results: bool = False
-    # False for `consume`, whose handlers may run for hours, and may write elsewhere.
-    is_strict: bool = True
 
 
 @dataclass(frozen=True)
@@ -66,6 +58,9 @@ class Context:
     database: Database
     health: Health
     stop: threading.Event
+    quarantine: Quarantine = field(default_factory=Quarantine)
+    # Why only a restart can help. A thread that adds a reason also sets `stop`.
+    failures: list[str] = field(default_factory=list)
     # How many outages in a row each job has met, by its queue and sequence.
     outages: dict[tuple[str, str], int] = field(default_factory=dict)
 
@@ -74,9 +69,14 @@ class Attempt:
     def __init__(self, context: Context, handling: Handling, lease: Lease) -> None:
         self.lease = lease
         self.thread = threading.current_thread()
-        self.timeout_seconds = handling.timeout_seconds or lease.delivery.get("declared", {}).get(
+        self.timeout_seconds: float = lease.delivery.get("declared", {}).get(
             "handlerTimeoutSeconds", _USUAL_TIMEOUT_SECONDS
         )
+        # Since when it waits for a connection, or for its transaction to begin.
+        self.connecting_since: float | None = None
+        self.has_found_no_connection = False
+        # The fields of the call that accepts a job which is done without a branch.
+        self.acceptance: dict[str, Any] | None = None
         self._context = context
         self._handling = handling
         self._delivery = lease.delivery
@@ -86,27 +86,21 @@ class Attempt:
         self._db: Connection | None = None
         self._threads: set[int] = set()
         self._has_started = self._may_be_prepared = self._may_be_committed = False
-        self._keeps_end = "key" in self._delivery and (handling.keep_results or "declared" in self._delivery)
+        self._keeps_result = self._has_spent_attempts = False
 
     def claim(self) -> bool:
         """Whether this thread was the first to ask. `setdefault` is atomic."""
         return self._claims.setdefault("owner", threading.current_thread()) is threading.current_thread()
 
     def run(self) -> bool:
-        """Returns whether the database has committed. The caller then commits the branch."""
+        """Returns whether the job is done. The caller then commits the branch, or sends the `acceptance`."""
         try:
-            with process_span(self._handling.queue, self._delivery), self._context.health.transaction() as db:
-                self._db = db
-                threads_of[db.raw] = self._threads
-                self._prepare(db, self._run_handler(db))
-                self._threads.discard(threading.get_ident())
-                # The branch holds the job now, so the end of its lease interrupts nothing.
-                db.commit_watch = self._watch(db)._replace(
-                    lease=Lease({}), may_commit=lambda: not self._threads or self._has_record(db)
-                )
-                self._may_be_committed = True
-            if not self._has_committed():
-                raise RuntimeError(NOT_COMMITTED)
+            with process_span(self._handling.queue, self._delivery):
+                plan = self._choose_plan()
+                if plan.transaction:
+                    self._run_in_transaction(lambda tx: plan.call(self.lease, tx))
+                else:
+                    self._run_without_transaction(plan)
         except BaseException as error:
             # `consume` runs in its caller's thread, which Ctrl-C and `sys.exit` must end.
             if not isinstance(error, Exception) and not self._handling.is_strict:
@@ -119,6 +113,63 @@ class Attempt:
         self._context.outages.pop(self._job, None)
         self._tell_end(None)
         return True
+
+    def _choose_plan(self) -> Plan:
+        """An error counts as the job's own."""
+        self._has_started = True
+        if self._delivery.get("declared", {}).get("warnOfGroups"):
+            warn_once(_GROUP_GOES_ON.format(queue=self._handling.queue))
+        plan = self._handling.plan(self.lease)
+        self.timeout_seconds = plan.timeout_seconds or self.timeout_seconds
+        self._keeps_result = plan.keep_results
+        # A queue without a limit keeps no failed jobs. At its own limit, Cairn makes the dead letter itself.
+        limit, count = plan.max_deliveries, self._delivery["deliveryCount"]
+        if limit and limit <= count and limit < self._delivery.get("declared", {}).get("maxDeliveries", 0):
+            self._has_spent_attempts = self._delivery["lastDelivery"] = True
+            if count > limit:
+                raise Reject(f"attempt {count - 1} of {limit} has failed to commit, or its worker has died")
+        self._has_started = False
+        return plan
+
+    def _run_without_transaction(self, plan: Plan) -> None:
+        self._start()
+        with self._context.database._outside_transaction():
+            result = _call(lambda: plan.call(self.lease, None))
+        if is_last_step(result):
+            self._run_in_transaction(lambda tx: plan.finish(result, tx))
+            return
+        if inspect.isawaitable(result):
+            raise TypeError(_NEVER_CALLED.format(type(result).__name__))
+        self._claim_end()
+        self.acceptance = {"deliveryIds": [self._delivery["deliveryId"]], **self._results(result)}
+
+    def _run_in_transaction(self, call: Callable[[Any], Any]) -> None:
+        self.lease.raise_if_interrupted()
+        self.connecting_since = time.monotonic()
+        try:
+            with self._context.health.transaction() as db:
+                self._db = db
+                threads_of[db.raw] = self._threads
+                self._prepare(db, self._run_handler(db, call))
+                self._threads.discard(threading.get_ident())
+                # The branch holds the job now, so the end of its lease interrupts nothing.
+                db.commit_watch = self._watch(db)._replace(
+                    lease=Lease({}), may_commit=lambda: not self._threads or self._has_record(db)
+                )
+                self._may_be_committed = True
+        finally:
+            self.connecting_since = None
+            self.has_found_no_connection = self._db is None
+        if not self._has_committed():
+            raise RuntimeError(NOT_COMMITTED)
+
+    def _start(self) -> None:
+        """A last step has what its handler has left of the time."""
+        self.connecting_since = None
+        self.lease.raise_if_interrupted()
+        if not self._has_started:
+            self.lease.deadline = time.monotonic() + self.timeout_seconds
+        self._has_started = True
 
     def _has_committed(self) -> bool:
         """If a statement has just failed, PostgreSQL answers a COMMIT with a rollback, and no error. So if another
@@ -141,27 +192,16 @@ class Attempt:
     def _watch(self, db: Connection) -> Watch:
         return Watch(db.raw, db.handle, db.prefix, db.vendor != "postgresql", self.lease, self._handling.is_strict, [])
 
-    def _run_handler(self, db: Connection) -> Any:
+    def _run_handler(self, db: Connection, call: Callable[[Any], Any]) -> Any:
         is_strict = self._handling.is_strict
         self._context.database._before_job(is_strict)
         db.protect(is_strict)
-        self.lease.raise_if_interrupted()
-        self.lease.deadline = time.monotonic() + self.timeout_seconds
-        self._has_started = True
-        process = os.getpid()
+        self._start()
         watch = self._watch(db)
         with watching(watch):
-            try:
-                result = self._handling.call(self.lease, db.handle)
-            except BaseException as error:
-                _end_if_forked(process, error)
-                raise
-            _end_if_forked(process, None)
-            # Its work has not been done, so the job must stay.
-            if inspect.iscoroutine(result) or inspect.isgenerator(result) or inspect.isasyncgen(result):
-                raise TypeError(NOT_A_HANDLER)
+            result = _call(lambda: call(db.handle))
             if is_strict and (inspect.isawaitable(result) or inspect.isroutine(result)):
-                raise TypeError(f"the handler has returned a {type(result).__name__}, which nothing calls or awaits")
+                raise TypeError(_NEVER_CALLED.format(type(result).__name__))
             # The listeners of a flush can do all that a handler can, so they run under the same protection.
             db.finish()
             if watch.refusals:
@@ -169,19 +209,34 @@ class Attempt:
             db.unprotect()
         return result
 
-    def _prepare(self, db: Connection, result: Any) -> None:
+    def _claim_end(self) -> None:
         if self._handling.is_strict and time.monotonic() > self.lease.deadline:
             self.lease.interrupt(self.overdue)
         if not self.claim() or self.lease.interruption:
             raise Interrupted(self.lease.interruption)
-        work: dict[str, Any] = {"accept": [self._delivery["deliveryId"]]}
-        if self._keeps_end:
-            kept = _result_of(result) if self._handling.keep_results else {}
-            work["results"] = [{"deliveryId": self._delivery["deliveryId"], **kept}]
+
+    @property
+    def _keeps_end(self) -> bool:
+        return "key" in self._delivery and (self._keeps_result or "declared" in self._delivery)
+
+    def _results(self, result: Any) -> dict[str, Any]:
+        if not self._keeps_end:
+            return {}
+        kept = _result_of(result) if self._keeps_result else {}
+        return {"results": [{"deliveryId": self._delivery["deliveryId"], **kept}]}
+
+    def _prepare(self, db: Connection, result: Any) -> None:
+        self._claim_end()
+        work = {"accept": [self._delivery["deliveryId"]], **self._results(result)}
         began = time.time()
         # Cairn refuses if the lease has ended, or the job was cancelled. Otherwise the branch holds the job.
         self._may_be_prepared = True
-        self._context.service.repeat("POST", f"/dtx/{self.xid}/prepare", work)
+        try:
+            self._context.service.repeat("POST", f"/dtx/{self.xid}/prepare", work)
+        except CairnError as refusal:
+            if refusal.code == "delivery-lost":
+                raise Interrupted(LEASE_ENDED) from refusal
+            raise
         # The record's key is taken if the relay has given up on this process.
         db.record(self._gtrid, "committed")
         if time.time() - began > LONGEST_TRANSACTION_SECONDS:
@@ -215,6 +270,7 @@ class Attempt:
     def _abort(self) -> bool:
         """Takes the record's key, so that the transaction can never commit. If it may have, the relay decides."""
         last = time.time() + LONGEST_TRANSACTION_SECONDS / 2
+        report_at = 0.0
         while time.time() < last:
             try:
                 with self._context.health.transaction() as db:
@@ -224,6 +280,11 @@ class Attempt:
                 if has_code(error, DUPLICATE_KEY):
                     break
                 self._context.health.is_down = True
+                if time.monotonic() >= report_at:
+                    log.error(
+                        "cannot find out if message %s of %s has committed: %s. Trying again", *self._names, error
+                    )
+                    report_at = time.monotonic() + REPEAT_ERROR_SECONDS
                 if self._context.stop.is_set():
                     break
             self._context.stop.wait(1)
@@ -244,10 +305,13 @@ class Attempt:
                 outages.clear()
             outages[self._job] = count + 1
             self.give_back(countDelivery=False, delaySeconds=_with_jitter(min(2**count, 30)))
-            return
-        self._back_off(error)
-        if self._delivery.get("lastDelivery"):
-            self._tell_end(error)
+        elif self._has_spent_attempts and not self._may_be_prepared:
+            self._reject(error)
+        else:
+            self._back_off(error)
+            # With `_has_spent_attempts`, the next delivery rejects the job, which a rollback can't.
+            if self._delivery.get("lastDelivery"):
+                self._tell_end(error)
 
     def _back_off(self, error: BaseException) -> None:
         if self._context.service.supports("backoff"):
@@ -260,7 +324,7 @@ class Attempt:
         seconds = min(2 ** min(self._delivery["deliveryCount"] - 1, 12), 3600 if "declared" in self._delivery else 300)
         self.give_back(delaySeconds=_with_jitter(seconds), reason=reason_of(error))
 
-    def _reject(self, error: Reject) -> None:
+    def _reject(self, error: BaseException) -> None:
         self._context.outages.pop(self._job, None)
         declared = self._delivery.get("declared")
         may_drop = declared is None and not isinstance(error, Unreadable)
@@ -283,6 +347,14 @@ class Attempt:
                 if refusal.code != "not-found":
                     raise
         self._settle("release", **fields)
+
+    def note_acceptance(self, outcome: dict[str, Any]) -> None:
+        """Takes Cairn's answer to the `acceptance`."""
+        if outcome.get("cancelled"):
+            log.info("message %s of %s was cancelled after its handler had run", *self._names)
+            self._settle("release")
+        elif outcome["status"] != "accepted":
+            log.warning("message %s of %s is done, but may run again: %s", *self._names, LEASE_ENDED)
 
     def _settle(self, verb: str, **fields: Any) -> Any:
         delivery_id = self._delivery["deliveryId"]
@@ -309,6 +381,20 @@ class Attempt:
         return self._handling.queue, self._delivery["sequence"]
 
 
+def _call(handler: Callable[[], Any]) -> Any:
+    process = os.getpid()
+    try:
+        result = handler()
+    except BaseException as error:
+        _end_if_forked(process, error)
+        raise
+    _end_if_forked(process, None)
+    # Its work has not been done, so the job must stay.
+    if inspect.iscoroutine(result) or inspect.isgenerator(result) or inspect.isasyncgen(result):
+        raise TypeError(NOT_A_HANDLER)
+    return result
+
+
 def _end_if_forked(process: int, error: BaseException | None) -> None:
     """A child that leaves the handler shares its parent's connection, and must neither commit nor roll back."""
     if os.getpid() != process:
@@ -321,7 +407,7 @@ def _result_of(value: Any) -> dict[str, str]:
     try:
         text = as_json(plain(value))
     except Exception as error:
-        return {"reason": f"its value can't be encoded as JSON: {error!a}"[:1024]}
+        return {"reason": cut(f"its value can't be encoded as JSON: {error!r}", 1024)}
     if len(text) > _RESULT_BYTES:
         return {
             "reason": f"its value has more than {_RESULT_BYTES} bytes of JSON: store it elsewhere, and return its id"

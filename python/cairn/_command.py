@@ -7,11 +7,17 @@ import importlib
 import logging
 import os
 import sys
+import threading
+from contextlib import suppress
 from typing import Sequence
 
 from . import _worker
 from ._app import App
+from ._consumer import WORKING
 from ._errors import CairnError, log
+
+# How long a process may take to end, if handlers still run after the drain.
+_EXIT_SECONDS = 1
 
 
 def main() -> None:
@@ -56,12 +62,40 @@ def load(target: str) -> App:
 
 def work(apps: Sequence[App], queues: Sequence[str] | None, drain_seconds: float) -> None:
     # The application's own configuration of logging stays.
-    if not log.hasHandlers():
+    if not _has_handler(log):
         handler = logging.StreamHandler()
         handler.setFormatter(logging.Formatter("%(asctime)s %(levelname)s %(message)s"))
         log.addHandler(handler)
         log.setLevel(log.level or logging.INFO)
     try:
         _worker.run(apps, queues, None, drain_seconds)
-    except (CairnError, RuntimeError, ValueError) as error:
+    except _worker.Stalled as error:
+        log.critical("the worker has stopped, and must be restarted: %s", error)
+        _exit_soon(1)
+        sys.exit(1)
+    except (CairnError, RuntimeError, TypeError, ValueError) as error:
         sys.exit(f"the worker can't start: {error}")
+    _exit_soon(0)
+
+
+def _has_handler(logger: logging.Logger | None) -> bool:
+    """A library's NullHandler doesn't count."""
+    if logger is None:
+        return False
+    has_own = any(type(handler) is not logging.NullHandler for handler in logger.handlers)
+    return has_own or (logger.propagate and _has_handler(logger.parent))
+
+
+def _exit_soon(code: int) -> None:
+    """Python waits for the threads of an executor, such as those of an async task. If their handler has outlasted the
+    drain, they would keep the process alive, and with it the locks that the job's next attempt needs."""
+
+    def end() -> None:
+        with suppress(Exception):
+            sys.stdout.flush()
+        os._exit(code)
+
+    if any(thread.name.startswith(WORKING) for thread in threading.enumerate()):
+        timer = threading.Timer(_EXIT_SECONDS, end)
+        timer.daemon = True
+        timer.start()

@@ -2,13 +2,13 @@
 
 Each thread handles one job at a time, and asks for its next one in the call that commits the last. So in a backlog, a
 job costs two calls, and none waits in the worker. Of the threads without a job, one waits in Cairn, and the others wait
-for their turn. A further thread renews the leases, and watches the time.
+for their turn, and give up their connections if they wait long or connections are scarce. A further thread renews the
+leases, watches the time, and says if the others can't work.
 """
 
 from __future__ import annotations
 
 import base64
-import inspect
 import json
 import math
 import os
@@ -20,20 +20,38 @@ from contextlib import contextmanager, suppress
 from typing import Any, Callable, Iterator
 from urllib.parse import quote
 
-from ._attempt import NOT_A_HANDLER, Attempt, Context, Handling
+from ._attempt import REPEAT_ERROR_SECONDS, Attempt, Context
 from ._database import Database
-from ._errors import LONGEST_DELAY_SECONDS, CairnError, Interrupted, NoAnswer, is_forbidden, log
+from ._errors import CairnError, Interrupted, NoAnswer, is_forbidden, log
 from ._health import Health
 from ._job import Delivery, Lease
 from ._leases import renew
-from ._outbox import integer, queue_name
+from ._outbox import queue_name
+from ._plan import Handling, Plan, check_handler, lease_seconds_of
 from ._service import Service
 
+# How the names of the threads begin that run handlers.
+WORKING = "cairn-queue-"
 _WAIT_SECONDS = 5
 _TICK_SECONDS = 0.1
-_REPEAT_ERROR_SECONDS = 30
+# A thread that has waited so long for its turn closes its connections. If they are scarce, the first time is enough.
+_TURN_SECONDS = 0.25
+_IDLE_SECONDS = 60
+# How long a thread that has got no connection leaves the jobs to those that have one.
+_REST_SECONDS = 10
+# If all threads have hung for so long, the worker ends.
+_HUNG_SECONDS = 60
 # After Cairn has forbidden the call that commits and receives, so many jobs are committed without it.
 _PLAIN_COMMITS = 1_000
+
+_THREADS_HANG = (
+    "%s lacks %d of its %d threads, because their calls hang after the time limit: give each call of a handler a"
+    " timeout of its own. If all threads hang for a minute, the worker ends"
+)
+_DATABASE_IS_SILENT = (
+    "%s has waited for its database for %d s: check the pool's size, the locks and the network, and give the driver a"
+    " timeout"
+)
 
 
 class Consumer:
@@ -47,6 +65,11 @@ class Consumer:
         self._threads: set[threading.Thread] = set()
         # Those whose handlers still run, although their jobs were given back.
         self._abandoned: set[threading.Thread] = set()
+        # Those whose commit is overdue, which nothing can interrupt.
+        self._stuck: set[Attempt] = set()
+        self._checking_since: float | None = None
+        self._hung_since: float | None = None
+        self._report_at = 0.0
         self._wait_id: str | None = None
         self._is_idle = False
         self._plain_commits = 0
@@ -66,99 +89,149 @@ class Consumer:
         attempt = self._receive()
         while attempt is not None:
             try:
-                self._wait_if_suspect(attempt)
-                has_committed = attempt.run()
+                self._context.quarantine.wait_for_turn(attempt.lease)
+                is_done = attempt.run()
             finally:
-                with self._lock:
-                    self._attempts.discard(attempt)
+                self._forget(attempt)
             # The end of a job may free the next one of its group.
             self._is_idle = False
             # Otherwise another thread has taken this one's place.
             if not attempt.claim():
                 return
-            attempt = (self._commit(attempt.xid) if has_committed else None) or self._receive()
+            if attempt.has_found_no_connection and self._running():
+                self._context.stop.wait(_REST_SECONDS)
+            attempt = (self._complete(attempt) if is_done else None) or self._receive()
 
     def _receive(self) -> Attempt | None:
-        stop = self._context.stop
-        with self._turn:
+        stop, health = self._context.stop, self._context.health
+        began = time.monotonic()
+        outages = health.outages
+        while not self._turn.acquire(timeout=_TURN_SECONDS):
+            if health.is_down or health.outages != outages or time.monotonic() > began + _IDLE_SECONDS:
+                self._close_connections()
+                self._turn.acquire()
+                break
+        try:
             while not stop.is_set():
                 try:
-                    # This comes first, so that no job uses up its attempts while the database is down or a copy.
-                    self._context.health.check()
+                    outages = health.outages
+                    self._check_health()
                     attempt = self._poll()
                     self._last_error = ("", 0)
                     if attempt is not None:
                         return attempt
+                    # The database may have refused another queue's thread, because this one has its last connection.
+                    if health.outages != outages:
+                        self._close_connections()
                 except Exception as error:
                     # Another store may answer next.
-                    self._context.health.expire()
+                    health.expire()
                     if str(error) != self._last_error[0] or time.monotonic() > self._last_error[1]:
                         log.error("cannot consume from %s: %s. Trying again", self._handling.queue, error)
-                        self._last_error = (str(error), time.monotonic() + _REPEAT_ERROR_SECONDS)
+                        self._last_error = (str(error), time.monotonic() + REPEAT_ERROR_SECONDS)
                     stop.wait(1)
+        finally:
+            self._turn.release()
         return None
 
+    def _check_health(self) -> None:
+        """This comes before a poll, so that no job uses up its attempts while the database is down or a copy."""
+        self._checking_since = time.monotonic()
+        try:
+            self._context.health.check()
+        finally:
+            self._checking_since = None
+
+    def _close_connections(self) -> None:
+        # Those of `consume` belong to its caller.
+        if self._handling.is_strict:
+            with suppress(Exception):
+                self._context.database._end_thread()
+
     def _poll(self) -> Attempt | None:
-        service = self._context.service
         # In Lambda, a call that waits only looks once a second, and all its time is billed.
-        avoids_wait = self._is_idle and service.supports("billed-waits")
-        body = {"waitSeconds": 0 if avoids_wait else _WAIT_SECONDS, "leaseSeconds": self._handling.lease_seconds}
-        if self._has_suspect():
-            body["skipLastDeliveries"] = True
+        avoids_wait = self._is_idle and self._context.service.supports("billed-waits")
         next_at = time.monotonic() + (1 if avoids_wait else 0.25)
         # If a handler ends during the call, it takes this back.
         self._is_idle = True
         self._wait_id = secrets.token_hex(16)
         try:
-            headers = {**self._name, "Wait-Id": self._wait_id}
-            answer = service.call("POST", f"/queues/{self._handling.queue}/deliveries", body, headers=headers)
+            attempt, answer = self._acquire({"waitSeconds": 0 if avoids_wait else _WAIT_SECONDS}, wait_id=self._wait_id)
         finally:
             self._wait_id = None
-        if not answer["deliveries"]:
+        if answer["deliveries"]:
+            self._is_idle = False
+        else:
             self._context.stop.wait(max(0, next_at - time.monotonic()))
-            return None
-        self._is_idle = False
-        return self._admit(answer["deliveries"][0])
+        return attempt
 
-    def _commit(self, xid: str) -> Attempt | None:
-        """Commits the branch, and returns the next job if the queue has one."""
-        service = self._context.service
+    def _acquire(self, fields: dict[str, Any], wait_id: str | None = None) -> tuple[Attempt | None, Any]:
+        """Makes a call that receives, and returns the next attempt and the answer. With an `xid`, it commits first."""
+        queue = self._handling.queue
+        path = f"/consumers/{queue}/commit" if "xid" in fields else f"/queues/{queue}/deliveries"
+        headers = {**self._name, "Wait-Id": wait_id} if wait_id else self._name
+        with self._context.quarantine.receiving(can_skip="xid" not in fields) as skipping:
+            body = {**fields, "leaseSeconds": self._handling.lease_seconds, **skipping}
+            answer = self._context.service.call("POST", path, body, headers=headers)
+            return (self._admit(answer["deliveries"][0]) if answer["deliveries"] else None), answer
+
+    def _complete(self, attempt: Attempt) -> Attempt | None:
+        """Tells Cairn that the job is done, and returns the next job if the queue has one."""
+        context = self._context
+        may_receive = context.health.is_fresh and not context.stop.is_set() and not context.quarantine.has_suspect
+        if attempt.acceptance is not None:
+            return self._accept(attempt, attempt.acceptance, may_receive)
         self._plain_commits -= 1
-        may_receive = self._context.health.is_fresh and not self._context.stop.is_set() and not self._has_suspect()
-        if may_receive and self._plain_commits < 0 and service.supports("commit-and-acquire"):
-            body = {"xid": xid, "leaseSeconds": self._handling.lease_seconds}
+        if may_receive and self._plain_commits < 0 and context.service.supports("commit-and-acquire"):
             try:
-                answer = service.call("POST", f"/consumers/{self._handling.queue}/commit", body, headers=self._name)
-                return self._admit(answer["deliveries"][0]) if answer["deliveries"] else None
+                return self._acquire({"xid": attempt.xid})[0]
             except (CairnError, NoAnswer) as error:
                 if is_forbidden(error):
                     self._plain_commits = _PLAIN_COMMITS
         try:
-            service.repeat("POST", f"/dtx/{xid}/commit")
+            context.service.repeat("POST", f"/dtx/{attempt.xid}/commit")
         except (CairnError, NoAnswer) as error:
             log.warning("a job of %s is done, and the relay will tell Cairn: %s", self._handling.queue, error)
         return None
 
+    def _accept(self, attempt: Attempt, acceptance: dict[str, Any], may_receive: bool) -> Attempt | None:
+        """Removes a job that has no branch. A call that receives can do that too, but keeps no result."""
+        following, outcomes = None, None
+        if may_receive and "results" not in acceptance:
+            with suppress(CairnError, NoAnswer):
+                following, answer = self._acquire({"accept": acceptance["deliveryIds"]})
+                outcomes = answer.get("outcomes")
+        try:
+            service = self._context.service
+            outcomes = outcomes or service.repeat("POST", "/deliveries/accept", acceptance, is_patient=True)["outcomes"]
+            attempt.note_acceptance(outcomes[0])
+        except (CairnError, NoAnswer) as error:
+            log.error(
+                "a job of %s is done, but may run again, because Cairn was not told: %s", self._handling.queue, error
+            )
+        if may_receive and "results" in acceptance:
+            # The other threads need not wait for this call, as they do for a poll.
+            with suppress(CairnError, NoAnswer):
+                following, _ = self._acquire({})
+        return following
+
     def _admit(self, delivery: Delivery) -> Attempt | None:
         """Begins an attempt, or gives the job back without using one up."""
-        attempt = Attempt(self._context, self._handling, Lease(delivery))
+        context = self._context
+        attempt = Attempt(context, self._handling, Lease(delivery))
         with self._lock:
-            must_wait = delivery.get("lastDelivery", False) and self._has_suspect()
-            if not must_wait and not self._context.stop.is_set() and not self._context.health.is_down:
+            may_run = not context.stop.is_set() and not context.health.is_down
+            if may_run and context.quarantine.admit(self._handling.queue, attempt.lease):
                 self._attempts.add(attempt)
                 return attempt
         self._give_back(attempt)
         return None
 
-    def _wait_if_suspect(self, attempt: Attempt) -> None:
-        """A job with `alone` may have crashed a worker, and must not take another job's last attempt with it."""
-        while attempt.lease.delivery.get("alone") and not attempt.lease.interrupted.is_set():
-            if not any(one is not attempt and one.lease.delivery.get("lastDelivery") for one in self._running()):
-                return
-            time.sleep(_TICK_SECONDS)
-
-    def _has_suspect(self) -> bool:
-        return any(attempt.lease.delivery.get("alone") for attempt in self._running())
+    def _forget(self, attempt: Attempt) -> None:
+        with self._lock:
+            self._attempts.discard(attempt)
+            self._stuck.discard(attempt)
+        self._context.quarantine.leave(attempt.lease)
 
     def _running(self) -> list[Attempt]:
         with self._lock:
@@ -181,12 +254,35 @@ class Consumer:
                     if time.monotonic() > attempt.lease.deadline:
                         self._time_out(attempt)
                 renew(self._context.service, [attempt.lease for attempt in attempts], self._handling.lease_seconds)
+                self._report_stall(attempts)
 
         threading.Thread(target=keep, name="cairn-lease", daemon=True).start()
         try:
             yield
         finally:
             done.set()
+
+    def _report_stall(self, attempts: list[Attempt]) -> None:
+        """Reports the threads that can't report for themselves, and ends the worker if all of them hang."""
+        now, queue, concurrency = time.monotonic(), self._handling.queue, self._handling.concurrency
+        # As many handlers as the queue has threads are replaced.
+        lost = max(0, len(self._abandoned) - concurrency) + len(self._stuck)
+        starts = (self._checking_since, *(attempt.connecting_since for attempt in attempts))
+        waited = max((now - start for start in starts if start is not None), default=0)
+        self._hung_since = (self._hung_since or now) if lost >= concurrency else None
+        if self._hung_since and now > self._hung_since + _HUNG_SECONDS:
+            self._give_up(f"all handlers of {queue} hang, and Python can't stop a thread")
+        elif now >= self._report_at and (lost or waited > REPEAT_ERROR_SECONDS):
+            self._report_at = now + REPEAT_ERROR_SECONDS
+            if lost:
+                log.error(_THREADS_HANG, queue, lost, concurrency)
+            else:
+                log.error(_DATABASE_IS_SILENT, queue, waited)
+
+    def _give_up(self, reason: str) -> None:
+        if not self._context.stop.is_set():
+            self._context.failures.append(reason)
+            self._context.stop.set()
 
     def _time_out(self, attempt: Attempt) -> None:
         attempt.lease.deadline = math.inf
@@ -198,6 +294,8 @@ class Consumer:
         def replace() -> None:
             if not self._abandon(attempt):
                 log.warning("the commit of a job of %s, or a callback of that commit, may hang", self._handling.queue)
+                with self._lock:
+                    self._stuck |= {attempt} & self._attempts
                 return
             attempt.fail(Interrupted(attempt.overdue))
             # Each handler that hangs keeps a thread and a connection, so their number needs a bound.
@@ -231,7 +329,7 @@ class Consumer:
         with self._lock:
             if not attempt.claim():
                 return False
-            self._attempts.discard(attempt)
+            self._forget(attempt)
             self._abandoned.add(attempt.thread)
             return True
 
@@ -239,28 +337,20 @@ class Consumer:
         def run() -> None:
             try:
                 work(*args)
+            except BaseException as error:
+                log.exception("a thread of %s has failed", self._handling.queue)
+                self._give_up(f"a thread of {self._handling.queue} has failed with {error!r}")
             finally:
-                with suppress(Exception):
-                    self._context.database._end_thread()
+                self._close_connections()
                 with self._lock:
                     self._threads.discard(thread)
                     self._abandoned.discard(thread)
 
         # A handler that hangs must not keep the process alive.
-        thread = threading.Thread(target=run, name=f"cairn-{self._handling.queue}", daemon=True)
+        thread = threading.Thread(target=run, name=WORKING + self._handling.queue, daemon=True)
         with self._lock:
             self._threads.add(thread)
         thread.start()
-
-
-def check_handler(handler: Any) -> None:
-    kinds = (inspect.iscoroutinefunction, inspect.isgeneratorfunction, inspect.isasyncgenfunction)
-    if not callable(handler) or any(is_kind(one) for is_kind in kinds for one in (handler, type(handler).__call__)):
-        raise TypeError(NOT_A_HANDLER)
-
-
-def lease_seconds_of(seconds: Any) -> int:
-    return 30 if seconds is None else integer(1, LONGEST_DELAY_SECONDS, "lease_seconds", seconds)
 
 
 def consume_here(
@@ -279,7 +369,7 @@ def consume_here(
 
     database._start_worker()
     check_handler(handler)
-    handling = Handling(queue_name(queue), call, lease_seconds_of(lease_seconds), is_strict=False)
+    handling = Handling(queue_name(queue), lambda lease: Plan(call), lease_seconds_of(lease_seconds), is_strict=False)
     service = Service()
     consumer = Consumer(Context(service, database, Health(service, database), stop or threading.Event()), handling)
     with consumer.keeping_leases():

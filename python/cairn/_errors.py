@@ -113,7 +113,7 @@ def reason_of(error: BaseException) -> str:
     stack = "".join(f"\n    at {frame.name} ({frame.filename}:{frame.lineno})" for frame in (own or frames)[:5])
     title = _text(str, error) if isinstance(error, Reject) else _title_of(error)
     room = _SURVIVING_BYTES - len(cause.encode()) if cause else _REASON_LENGTH
-    return _cut(_cut(title, room) + cause + stack, _REASON_LENGTH)
+    return cut(cut(title, room) + cause + stack, _REASON_LENGTH)
 
 
 def _title_of(error: BaseException) -> str:
@@ -133,7 +133,7 @@ def _line_of(cause: BaseException) -> str:
     name = (
         kind.__qualname__ if kind.__module__ in ("builtins", "__main__") else f"{kind.__module__}.{kind.__qualname__}"
     )
-    return _cut(f"{name}: {_without_secrets(message)}" if message else name, _CAUSE_BYTES)
+    return cut(f"{name}: {_without_secrets(message)}" if message else name, _CAUSE_BYTES)
 
 
 def _message_of(error: BaseException) -> str:
@@ -154,7 +154,7 @@ def _text(show: Callable[[object], str], error: BaseException) -> str:
         return ""
 
 
-def _cut(text: str, most_bytes: int) -> str:
+def cut(text: str, most_bytes: int) -> str:
     """Never splits a character. A lone surrogate, as in the name of a file, becomes an escape."""
     return text.encode(errors="backslashreplace")[:most_bytes].decode(errors="ignore")
 

@@ -29,8 +29,19 @@ class Health:
         self._prefix = ""
         self._valid_until = 0.0
         # Until a probe has succeeded.
-        self.is_down = True
+        self._is_down = True
+        # How often the database was found down. That includes a connection that it has refused.
+        self.outages = 0
         self.database_id = ""
+
+    @property
+    def is_down(self) -> bool:
+        return self._is_down
+
+    @is_down.setter
+    def is_down(self, value: bool) -> None:
+        self._is_down = value
+        self.outages += value
 
     @property
     def is_fresh(self) -> bool:

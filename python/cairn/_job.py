@@ -5,6 +5,7 @@ from __future__ import annotations
 import math
 import threading
 import time
+from contextvars import ContextVar
 from typing import Any, Callable, Dict, Generic, TypeVar
 
 from ._errors import Interrupted, log
@@ -14,6 +15,11 @@ Delivery = Dict[str, Any]
 Handler = Callable[[Any, Delivery], None]
 
 _PROGRESS_BYTES = 512
+
+LEASE_ENDED = (
+    "the job's lease has ended. Unless the job was cancelled or Cairn was down, the worker could not renew it in time,"
+    " as happens while a long call into C holds Python's lock (the GIL): raise lease_seconds above that call's length"
+)
 
 T = TypeVar("T")
 
@@ -33,6 +39,8 @@ class Lease:
         self.interrupted = threading.Event()
         self.interruption: str | None = None
         self.is_cancelled = False
+        # What the handler has got, which is also the job of its last step.
+        self.job: Job[Any] | None = None
         # Each is called with None after the commit, or with the error if the job has failed for good.
         self.on_end: list[Callable[[BaseException | None], object]] = []
 
@@ -84,3 +92,21 @@ class Job(Generic[T]):
             if not self._has_warned:
                 log.warning("the progress of message %s is not kept: %s", self.id, error)
             self._has_warned = True
+
+
+running_job: ContextVar[Job[Any] | None] = ContextVar("cairn_job", default=None)
+
+
+def current_job() -> Job[Any]:
+    """The job of the handler, function or task that is running. In a direct call, it is an empty one."""
+    return running_job.get() or Job(None)
+
+
+def call_as(job: Job[Any], function: Callable[..., T], /, *args: Any, **kwargs: Any) -> T:
+    """Calls a function for which `current_job` is this job."""
+    job._lease.job = job
+    token = running_job.set(job)
+    try:
+        return function(*args, **kwargs)
+    finally:
+        running_job.reset(token)

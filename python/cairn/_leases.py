@@ -5,7 +5,7 @@ from __future__ import annotations
 import time
 
 from ._errors import CairnError, NoAnswer, log
-from ._job import Lease
+from ._job import LEASE_ENDED, Lease
 from ._service import CALL_SECONDS, Service
 
 # A lease ends after this time, even if its handler has no time limit.
@@ -42,4 +42,4 @@ def renew(service: Service, leases: list[Lease], lease_seconds: int) -> None:
             # If a branch holds the job by now, its handler has returned, and this changes nothing.
             lease.is_renewed = False
             lease.is_cancelled = outcome.get("cancelled", False)
-            lease.interrupt("the job was cancelled" if lease.is_cancelled else "the job's lease has ended")
+            lease.interrupt("the job was cancelled" if lease.is_cancelled else LEASE_ENDED)

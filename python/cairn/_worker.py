@@ -3,25 +3,34 @@
 from __future__ import annotations
 
 import _thread
+import functools
 import os
 import signal
 import threading
 import time
 from contextlib import ExitStack, contextmanager
-from typing import TYPE_CHECKING, Any, Iterator, Sequence
+from typing import TYPE_CHECKING, Any, Callable, Iterator, Sequence
 
 from ._attempt import Context
 from ._consumer import Consumer
-from ._errors import CairnError, NoAnswer, is_forbidden, is_outage, log
+from ._errors import CairnError, Error, NoAnswer, is_forbidden, is_outage, log
 from ._health import Health
+from ._quarantine import Quarantine
 
 if TYPE_CHECKING:
-    from ._app import App, Queue
+    from ._app import App
 
 # With the time below, a worker ends within the 30 s that Kubernetes allows.
 DRAIN_SECONDS = 25
 # After the drain, for commits that have begun, and for giving jobs back.
 _LAST_CALLS_SECONDS = 4
+# A supervisor signals all of a service's processes, and a launcher such as `uv run` passes its own signal on.
+_SAME_SIGNAL_SECONDS = 2
+_COPY_OF_SIGNAL_SECONDS = 0.25
+
+
+class Stalled(Error, RuntimeError):
+    """The worker has drained, because only a new process can work again."""
 
 
 def run(apps: Sequence[App], names: Sequence[str] | None, stop: threading.Event | None, drain_seconds: float) -> None:
@@ -29,23 +38,35 @@ def run(apps: Sequence[App], names: Sequence[str] | None, stop: threading.Event 
         raise ValueError(f"drain_seconds must be a number from 0, not {drain_seconds!r}")
     handled = [(app, queue, queue._handling) for app in apps for queue in app._queues.values() if queue._handling]
     missing = sorted(set(names or ()) - {queue.name for _, queue, _ in handled})
+    missing += [queue.name for app in apps for queue in app._queues.values() if queue._lacks_handler]
     if missing or not handled:
         raise ValueError(f"{' and '.join(missing) or 'the app'} has no handler: import the module that defines it")
     chosen = [(app, queue, handling) for app, queue, handling in handled if not names or queue.name in names]
     with ExitStack() as stack:
         stop = stop or stack.enter_context(_signals())
+        quarantine = Quarantine()
+        failures: list[str] = []
         contexts = {
-            app: Context(app._service, app._database, Health(app._service, app._database), stop) for app in apps
+            app: Context(app._service, app._database, Health(app._service, app._database), stop, quarantine, failures)
+            for app in apps
         }
         for app in apps:
             app._database._start_worker()
             app._database._before_app()
         for _, queue, _ in chosen:
-            _declare(queue, stop)
+            if queue._tasks is not None:
+                queue._tasks._check()
+        for _, queue, _ in chosen:
+            if queue._settings is not None:
+                _set_up(f"declare {queue.name}", queue.declare, stop)
+            _set_up(f"set the crons of {queue.name}", functools.partial(queue._crons.set, is_start=True), stop)
         consumers = [Consumer(contexts[app], handling) for app, _, handling in chosen]
         for consumer in consumers:
             stack.enter_context(consumer.keeping_leases())
             consumer.start()
+        for _, queue, _ in chosen:
+            if queue._crons.timers:
+                threading.Thread(target=queue._crons.keep, args=[stop], name="cairn-cron", daemon=True).start()
         log.info("the worker handles %s", ", ".join(f"{one.queue} ({one.concurrency} at once)" for *_, one in chosen))
         try:
             # On Windows, a wait without a timeout sees no signal.
@@ -58,20 +79,23 @@ def run(apps: Sequence[App], names: Sequence[str] | None, stop: threading.Event 
             for consumer in consumers:
                 consumer.abandon_all()
             _drain(consumers, _LAST_CALLS_SECONDS)
+    if failures:
+        raise Stalled(failures[0])
 
 
-def _declare(queue: Queue[Any], stop: threading.Event) -> None:
+def _set_up(what: str, call: Callable[[], None], stop: threading.Event) -> None:
     """Waits through an outage, and raises if Cairn refuses the settings."""
     pause = 1
-    while queue._settings is not None and not stop.is_set():
+    while not stop.is_set():
         try:
-            return queue.declare()
+            return call()
         except (CairnError, NoAnswer) as error:
             if is_forbidden(error):
-                return log.warning("the worker may not declare %s, so your deployment must: %s", queue.name, error)
-            if not is_outage(error):
+                return log.warning("the worker may not %s, so your deployment must: %s", what, error)
+            # Another program may be about to declare the queue.
+            if not is_outage(error) and getattr(error, "code", "") != "not-found":
                 raise
-            log.error("cannot declare %s: %s. Trying again", queue.name, error)
+            log.error("cannot %s: %s. Trying again", what, error)
         stop.wait(pause)
         pause = min(2 * pause, 5)
 
@@ -90,13 +114,17 @@ def _drain(consumers: list[Consumer], seconds: float) -> None:
 
 @contextmanager
 def _signals() -> Iterator[threading.Event]:
-    """An event that SIGTERM and SIGINT set. A second signal ends the process at once, which loses nothing."""
+    """An event that SIGTERM and SIGINT set. A later signal ends the process at once, which loses nothing."""
     stop = threading.Event()
     numbers = (signal.SIGINT, signal.SIGTERM) if threading.current_thread() is threading.main_thread() else ()
 
-    def on_signal(*_: Any) -> None:
-        for number in numbers:
+    times: list[float] = []
+
+    def on_signal(number: int, _: Any) -> None:
+        times.append(time.monotonic())
+        if times[-1] > times[0] + _SAME_SIGNAL_SECONDS:
             signal.signal(number, signal.SIG_DFL)
+            signal.raise_signal(number)
         # The signal may have interrupted this thread while it had the event's lock.
         _thread.start_new_thread(stop.set, ())
 
@@ -113,4 +141,7 @@ def _signals() -> Iterator[threading.Event]:
     try:
         yield stop
     finally:
+        # An idle worker drains so fast that the copy of its signal would kill it, with an error for its supervisor.
+        if times:
+            time.sleep(max(0, times[0] + _COPY_OF_SIGNAL_SECONDS - time.monotonic()))
         restore()

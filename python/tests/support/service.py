@@ -75,8 +75,11 @@ class Service(Server):
         self.queues: dict[str, dict[str, Any]] = {}
         self.jobs: list[Job] = []
         self.branches: dict[str, Branch] = {}
+        #: By their queues and keys. None fires unless a test calls `fire`.
+        self.timers: dict[tuple[str, str], dict[str, Any]] = {}
         #: Each call holds it, except while it waits.
         self.lock = threading.Condition()
+        self._waits: set[str] = set()
         self._ended_waits: set[str] = set()
         self._cancels: dict[str, Any] = {}
         self._numbers = itertools.count(1)
@@ -99,6 +102,11 @@ class Service(Server):
             self.lock.notify_all()
         return job
 
+    def fire(self, queue: str, key: str) -> Job:
+        message = dict(self.timers[queue, key]["message"])
+        headers = {**message.pop("headers"), "cairn-timer": key}
+        return self.send(queue, None, text=message.pop("body"), headers=headers, **message)
+
     def bodies(self, queue: str, *states: str) -> list[Any]:
         return [job.body for job in self.jobs if job.queue == queue and job.state in (states or _LIVE)]
 
@@ -108,6 +116,12 @@ class Service(Server):
 
     def end_delays(self) -> None:
         self._make_due("waiting")
+
+    def end_waits(self) -> None:
+        """Answers the polls that wait."""
+        with self.lock:
+            self._ended_waits.update(self._waits)
+            self.lock.notify_all()
 
     def end_leases(self) -> None:
         self._make_due("leased")
@@ -172,8 +186,11 @@ class Service(Server):
         if queue not in self.queues:
             return refusal(404, "not-found", f"there is no queue {queue}")
         wait_id = call.headers["Wait-Id"]
+        self._waits.update([wait_id] if wait_id else [])
+        accepted = {"deliveryIds": call.body.get("accept", [])}
+        outcomes = self._each(accepted, lambda job: self._finish(job, {})) if "accept" in call.body else {}
         deliveries = self._wait(call.body.get("waitSeconds", 0), lambda: self._deliver(queue, call.body), wait_id)
-        return {"deliveries": deliveries or []}
+        return {"deliveries": deliveries or [], **outcomes}
 
     @route("POST /waits/end")
     def _end_wait(self, call: Call) -> Any:
@@ -189,15 +206,15 @@ class Service(Server):
             job.progress = progress.get(job.delivery_id, job.progress)
             return "extended"
 
-        return self._each(call, extend)
+        return self._each(call.body, extend)
 
     @route("POST /deliveries/accept")
     def _accept(self, call: Call) -> Any:
-        return self._each(call, lambda job: self._finish(job, call.body))
+        return self._each(call.body, lambda job: self._finish(job, call.body))
 
     @route("POST /deliveries/release")
     def _release(self, call: Call) -> Any:
-        return self._each(call, lambda job: self._put_back(job, call.body))
+        return self._each(call.body, lambda job: self._put_back(job, call.body))
 
     @route("POST /deliveries/reject")
     def _reject(self, call: Call) -> Any:
@@ -207,14 +224,14 @@ class Service(Server):
             self._bury(job, call.body.get("reason"))
             return "rejected"
 
-        return self._each(call, reject)
+        return self._each(call.body, reject)
 
     @route("POST /dtx/*/prepare")
     def _prepare(self, call: Call, xid: str) -> Any:
         if xid not in self.branches:
             jobs = [self._job_of(delivery_id) for delivery_id in call.body.get("accept", [])]
             if not all(job and job.state == "leased" for job in jobs):
-                return refusal(409, "lease-lost")
+                return refusal(409, "delivery-lost")
             for job in jobs:
                 job.state = "held"
             self.branches[xid] = Branch(jobs, call.body)
@@ -262,6 +279,23 @@ class Service(Server):
             self._cancels[name] = {"removed": len(removed), **({"tooLate": True} if is_late else {})}
         return self._cancels[name]
 
+    @route("GET /queues/*/timers")
+    def _list_timers(self, call: Call, queue: str) -> Any:
+        """One on each page."""
+        keys = sorted(key for name, key in self.timers if name == queue and key.startswith(call.query["prefix"]))
+        keys = [key for key in keys if key > call.query.get("cursor", "")][:1]
+        return {"timers": [self.timers[queue, key] for key in keys], **({"cursor": keys[0]} if keys else {})}
+
+    @route("PUT /queues/*/timers/~")
+    def _set_timer(self, call: Call, queue: str) -> Any:
+        timer = {"key": call.query["key"], "dueAt": "2099-01-01T00:00:00.000Z"}
+        self.timers[queue, timer["key"]] = {**call.body, **timer}
+        return timer
+
+    @route("DELETE /queues/*/timers/~")
+    def _cancel_timer(self, call: Call, queue: str) -> Any:
+        return {"cancelled": self.timers.pop((queue, call.query["key"]), None) is not None}
+
     # What the routes share.
 
     def _wait(self, seconds: float, look: Callable[[], Any], wait_id: str | None = None) -> Any:
@@ -294,7 +328,7 @@ class Service(Server):
             return [{**delivery, **{name: True for name, is_set in flags.items() if is_set}, **job.fields}]
         return []
 
-    def _each(self, call: Call, act: Callable[[Job], str]) -> Any:
+    def _each(self, body: dict[str, Any], act: Callable[[Job], str]) -> Any:
         def outcome_of(job: Job | None) -> dict[str, Any]:
             if job and job.state == "leased":
                 return {"status": act(job)}
@@ -302,7 +336,7 @@ class Service(Server):
                 return {"status": "not-found", "cancelled": True}
             return {"status": "locked" if job and job.state == "held" else "lease-lost"}
 
-        return {"outcomes": [{"deliveryId": one, **outcome_of(self._job_of(one))} for one in call.body["deliveryIds"]]}
+        return {"outcomes": [{"deliveryId": one, **outcome_of(self._job_of(one))} for one in body["deliveryIds"]]}
 
     def _decide(self, xid: str, state: str, act: Callable[[Job], object]) -> Any:
         branch = self.branches.get(xid)

@@ -1,0 +1,307 @@
+"""Many functions on one queue, which share its threads and connections.
+
+A job's body names its function, and has the arguments by the names of their parameters. The annotations make a
+TypedDict, so arguments are checked and converted like any other body.
+"""
+
+from __future__ import annotations
+
+import copy
+import functools
+import inspect
+import os
+import re
+import sys
+import types
+from contextlib import suppress
+from typing import (
+    TYPE_CHECKING,
+    Any,
+    Callable,
+    Dict,
+    Generic,
+    List,
+    Literal,
+    Optional,
+    Protocol,
+    TypedDict,
+    TypeVar,
+    Union,
+    get_type_hints,
+    overload,
+)
+
+from ._bodies import BodyType
+from ._errors import Unreadable
+from ._job import Job, Lease, call_as
+from ._outbox import Row, SendOptions, row_of, short_text
+from ._outcomes import Outcome
+from ._plan import Plan, check_handler, check_options
+from ._trace import trace_headers
+
+if TYPE_CHECKING:
+    from typing_extensions import Concatenate, ParamSpec, Self, Unpack
+
+    from ._app import Queue
+
+    P = ParamSpec("P")
+    Q = ParamSpec("Q")
+else:
+    # Python 3.8 and 3.9 have no ParamSpec.
+    P, Q = map(getattr(sys.modules["typing"], "ParamSpec", TypeVar), "PQ")
+
+R = TypeVar("R")
+
+# Those of a declared queue.
+USUAL_DELIVERIES = 20
+_IS_TRANSACTION = re.compile(r"^_*(tx|session|conn|connection|db|)\s|Session|Connection")
+
+
+class _Executes(Protocol):
+    def execute(self, *args: Any, **kwargs: Any) -> Any: ...
+
+
+class _HasConnection(Protocol):
+    @property
+    def connection(self) -> Any: ...
+
+
+# For a type checker: a session, a connection or a cursor of either library, or a Transaction of psycopg.
+Transaction = Union[_Executes, _HasConnection]
+Tx = TypeVar("Tx", bound=Transaction)
+
+
+class FunctionOptions(TypedDict, total=False):
+    name: str
+    transaction: bool
+    timeout_seconds: Optional[float]
+    max_deliveries: int
+    keep_results: bool
+    cron: str
+    time_zone: str
+
+
+class Tasks:
+    """`App.tasks` makes it. It decorates the functions of its `queue`."""
+
+    def __init__(self, queue: Queue[Any], usual: dict[str, Any]) -> None:
+        self.queue = queue
+        self._usual = usual
+        self._functions: dict[str, Task[Any, Any]] = {}
+        if queue._settings is not None and queue._settings.get("deadLetterQueue", "") is not None:
+            usual["max_deliveries"] = queue._settings.get("maxDeliveries", USUAL_DELIVERIES)
+
+    @overload
+    def __call__(self, function: Callable[P, R], /, **options: Unpack[FunctionOptions]) -> Task[P, R]: ...
+    @overload
+    def __call__(self, /, **options: Unpack[FunctionOptions]) -> Callable[[Callable[P, R]], Task[P, R]]: ...
+    def __call__(self, function: Any = None, /, **options: Any) -> Any:
+        """Decorates a function whose first parameter is the transaction, unless it has none or uses Django.
+
+        Its jobs carry its `name`, which is its module's and its own by default. With `cron`, it runs at those times.
+        """
+        known = FunctionOptions.__annotations__
+        for option in options.keys() - known.keys():
+            raise TypeError(f"a function has no option {option!r}: use one of {', '.join(known)}")
+        if "time_zone" in options and "cron" not in options:
+            raise TypeError("time_zone has no effect without cron: give one, or leave it out")
+        check_options(options)
+        if function is None:
+            return functools.partial(self, **options)
+        check_handler(function)
+        name = short_text("name", options.pop("name", None) or _name_of(function))
+        if name in self._functions:
+            raise ValueError(f"the queue {self.queue.name} has a function {name} already: give each its own name")
+        cron, time_zone = options.pop("cron", None), options.pop("time_zone", "UTC")
+        task: Task[Any, Any] = Task(self.queue, function, name, {**self._usual, **options})
+        if cron is not None:
+            self.queue._crons.add(name, cron, task._body_of((), {}), time_zone)
+        if "max_deliveries" in options:
+            allow_deliveries(self.queue, name, options["max_deliveries"])
+        self._functions[name] = task
+        return task
+
+    def _check(self) -> None:
+        if not self._functions:
+            raise ValueError(f"{self.queue.name} has no functions: import the modules that define them")
+        for task in self._functions.values():
+            try:
+                task._type  # noqa: B018
+            except NameError as error:
+                raise TypeError(error) from None
+
+    def _plan(self, lease: Lease) -> Plan:
+        body = self.queue._body.read(lease.delivery)
+        if not isinstance(body, dict) or not isinstance(body.get("task"), str):
+            raise Unreadable("the job names no function: give functions a queue of their own")
+        task = self._functions.get(body["task"])
+        # The job is retried, because a newer worker may have the function.
+        if task is None:
+            raise LookupError(f"this worker has no function {body['task']}: import the module that defines it")
+        return self.queue._plan_of(lease, task._run, task._options)
+
+
+class Task(Generic[P, R]):
+    """A function of a queue. A call runs it at once, and `send` makes a job that calls it."""
+
+    def __init__(self, queue: Queue[Any], function: Callable[P, R], name: str, options: dict[str, Any]) -> None:
+        functools.update_wrapper(self, function, updated=())
+        self.name = name
+        self._queue = queue
+        self._function = function
+        self._options = options
+        self._send_options: dict[str, Any] = {}
+        self._gets_transaction = options["transaction"] and queue._app._database._passes_transaction
+        parameters = list(inspect.signature(function).parameters.values())
+        if self._gets_transaction:
+            first = parameters.pop(0) if parameters else None
+            if first is None or not _IS_TRANSACTION.search(f"{first.name} {first.annotation}"):
+                raise TypeError(
+                    f"{name} must take the job's transaction first: add a parameter tx, or give it transaction=False"
+                )
+        self._signature = inspect.Signature(parameters)
+        # An annotation may name a class that is defined further down.
+        with suppress(NameError):
+            self._type  # noqa: B018
+
+    def __call__(self, /, *args: P.args, **kwargs: P.kwargs) -> R:
+        return self._function(*args, **kwargs)
+
+    def options(self, **options: Unpack[SendOptions]) -> Self:
+        """The same function, whose sends have these options, as in `f.options(delay_seconds=60).send(tx)`.
+
+        A `key` and a `deduplication_id` count only within this function. A `group` may span the queue's functions.
+        """
+        other = copy.copy(self)
+        other._send_options = {**self._send_options, **options}
+        return other
+
+    @overload
+    def send(self, /, *args: P.args, **kwargs: P.kwargs) -> None: ...
+    @overload
+    def send(self, tx: Transaction, /, *args: P.args, **kwargs: P.kwargs) -> None: ...
+    def send(self, /, *args: Any, **kwargs: Any) -> None:
+        """Sends a job with these arguments if and only if the transaction `tx` commits. With Django, leave out `tx`."""
+        self._queue._app._database._send(*self._outgoing(args, kwargs))
+
+    @overload
+    async def asend(self, /, *args: P.args, **kwargs: P.kwargs) -> None: ...
+    @overload
+    async def asend(self, tx: Transaction, /, *args: P.args, **kwargs: P.kwargs) -> None: ...
+    @overload
+    async def asend(
+        self: Task[Concatenate[Tx, Q], R], tx: Transaction, /, *args: Q.args, **kwargs: Q.kwargs
+    ) -> None: ...
+    async def asend(self, /, *args: Any, **kwargs: Any) -> None:
+        """Like `send`, for an AsyncSession, an AsyncConnection, or async code of Django."""
+        await self._queue._app._database._asend(*self._outgoing(args, kwargs))
+
+    @overload
+    def send_now(self: Task[Concatenate[Tx, Q], R], /, *args: Q.args, **kwargs: Q.kwargs) -> None: ...
+    @overload
+    def send_now(self, /, *args: P.args, **kwargs: P.kwargs) -> None: ...
+    def send_now(self, /, *args: Any, **kwargs: Any) -> None:
+        """Sends a job in a transaction of its own, which commits at once. It is for code that writes no rows."""
+        self._queue._app._database._send_now(self._row_of(args, kwargs))
+
+    @overload
+    async def asend_now(self: Task[Concatenate[Tx, Q], R], /, *args: Q.args, **kwargs: Q.kwargs) -> None: ...
+    @overload
+    async def asend_now(self, /, *args: P.args, **kwargs: P.kwargs) -> None: ...
+    async def asend_now(self, /, *args: Any, **kwargs: Any) -> None:
+        """Like `send_now`, for async code."""
+        await self._queue._asend_now(self._row_of(args, kwargs))
+
+    def outcome(self, key: Any, wait_seconds: float = 20) -> Outcome:
+        """Like a queue's `outcome`, for a key of this function."""
+        return self._queue.outcome(self._own("key", key), wait_seconds)
+
+    def cancel(self, key: Any) -> Literal["cancelled", "too-late", "none"]:
+        """Like a queue's `cancel`, for a key of this function."""
+        return self._queue.cancel(self._own("key", key))
+
+    def _own(self, option: str, value: Any) -> str:
+        """Otherwise the job of one function would absorb that of another with the same order's number."""
+        return short_text(f"the function's name with the {option}", f"{self.name}:{short_text(option, value)}")
+
+    def _outgoing(self, args: tuple[Any, ...], kwargs: dict[str, Any]) -> tuple[Any, Row]:
+        if not self._queue._app._database._passes_transaction:
+            return None, self._row_of(args, kwargs)
+        if not args or isinstance(args[0], (str, int, dict, list, type(None))):
+            raise TypeError(
+                f"a send of {self.name} takes your transaction first, as in send(tx, …). Without one, use send_now(…)"
+            )
+        return args[0], self._row_of(args[1:], kwargs)
+
+    def _row_of(self, args: tuple[Any, ...], kwargs: dict[str, Any]) -> Row:
+        options = dict(self._send_options)
+        for option in ("key", "deduplication_id"):
+            if options.get(option) is not None:
+                options[option] = self._own(option, options[option])
+        return row_of(self._queue.name, self._body_of(args, kwargs), options, trace_headers())
+
+    def _body_of(self, args: tuple[Any, ...], kwargs: dict[str, Any]) -> str | bytes:
+        try:
+            arguments = self._signature.bind(*args, **kwargs).arguments
+            return self._type.write({"task": self.name, "args": [], "kwargs": dict(arguments)}, None)
+        except TypeError as error:
+            reason = str(error).replace("body.kwargs.", "").replace(" in the queue's type", "")
+            misplaced = kwargs.keys() & SendOptions.__annotations__.keys() - self._signature.parameters.keys()
+            advice = f". Give a send's options first, as in options({min(misplaced)}=…).send(…)" if misplaced else ""
+            raise TypeError(f"{self.name} can't take these arguments: {reason}{advice}") from None
+
+    def _run(self, lease: Lease, tx: Any) -> Any:
+        body = self._type.read(lease.delivery)
+        if body.get("args"):
+            raise Unreadable(f'a job of {self.name} must name its arguments: send them in "kwargs"')
+        call = self._signature.bind_partial()
+        call.arguments.update(body.get("kwargs", {}))
+        call.apply_defaults()
+        for name in self._signature.parameters.keys() - call.arguments.keys():
+            raise Unreadable(f"the job lacks the argument {name} of {self.name}: give a new parameter a default")
+        return call_as(Job(body, lease), self._function, *[tx][: self._gets_transaction], *call.args, **call.kwargs)
+
+    @functools.cached_property
+    def _type(self) -> BodyType:
+        """Only the arguments' annotations are evaluated. The others may name what only a type checker imports."""
+        parameters = self._signature.parameters.values()
+        written = {one.name: one.annotation for one in parameters if one.annotation is not one.empty}
+        scope = getattr(inspect.unwrap(self._function), "__globals__", {})
+        try:
+            hints: dict[str, Any] = get_type_hints(types.SimpleNamespace(__annotations__=written), scope)
+            fields = {one.name: _hint_of(one, hints.get(one.name, Any)) for one in parameters}
+            typed: Any = TypedDict
+            arguments = typed("Arguments", fields, total=False)
+            call = typed("Call", {"task": str, "args": Optional[List[Any]], "kwargs": arguments}, total=False)
+            return BodyType(call)
+        except (NameError, TypeError) as error:
+            raise type(error)(f"the annotations of {self.name} can't be used for a job's arguments: {error}") from None
+
+
+def allow_deliveries(queue: Queue[Any], name: str, count: int) -> None:
+    """Raises the queue's limit to that of one of its functions. The worker applies the lower limits of the others."""
+    settings = queue._settings
+    if settings is not None:
+        if settings.get("deadLetterQueue", "") is None:
+            raise ValueError(f"{name} can't have max_deliveries, because a queue without dead letters retries for ever")
+        settings["maxDeliveries"] = max(count, settings.get("maxDeliveries", USUAL_DELIVERIES))
+
+
+def _hint_of(parameter: inspect.Parameter, hint: Any) -> Any:
+    if parameter.kind is parameter.VAR_POSITIONAL:
+        return List[hint]
+    if parameter.kind is parameter.VAR_KEYWORD:
+        return Dict[str, hint]
+    return Optional[hint] if parameter.default is None and hint is not Any else hint
+
+
+def _name_of(function: Any) -> str:
+    """A script that sends to its own functions must give them the names under which a worker imports them."""
+    if not hasattr(function, "__qualname__"):
+        raise TypeError(f"{function!r} has no name: give it one, as in task(function, name=…)")
+    module = function.__module__
+    if module == "__main__":
+        main = sys.modules[module]
+        path = getattr(main, "__file__", module)
+        module = main.__spec__.name if main.__spec__ else os.path.splitext(os.path.basename(path))[0]
+    return f"{module}.{function.__qualname__}"

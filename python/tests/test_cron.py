@@ -1,0 +1,124 @@
+"""Crons, and what becomes of them in a deployment."""
+
+import datetime
+
+import pytest
+from support import until
+from support.server import refusal
+
+import cairn
+
+NIGHTLY = "python-cron.nightly"
+
+
+def version(stage, crons, runs):
+    """An application that has these crons."""
+    app = cairn.App(stage.lib.database)
+    reports = app.queue("reports", str)
+    reports.handler(lambda job, tx: runs.append(job.body))
+    for name, cron in crons.items():
+        reports.cron(name, cron, name, time_zone="Europe/Berlin")
+    return app
+
+
+def start(stage, app):
+    polls = len(stage.service.sent("status"))
+    worker = stage.work(app)
+    until(lambda: len(stage.service.sent("status")) > polls)
+    return worker
+
+
+def crons_in(service):
+    return {key.partition(".")[2]: timer["cron"] for (_, key), timer in list(service.timers.items())}
+
+
+def until_with_minutes(clock, condition):
+    until(lambda: condition() or clock.advance(20))
+
+
+def test_a_function_and_a_queue_get_their_ticks(stage, service):
+    runs = []
+    app = version(stage, {"nightly": "0 3 * * *"}, runs)
+    app.tasks()(lambda tx, days=7: runs.append(days), name="säubern", cron="@hourly")
+    start(stage, app)
+    assert service.timers["reports", NIGHTLY]["timeZone"] == "Europe/Berlin"
+    assert service.timers["default", "python-cron.säubern"]["timeZone"] == "UTC"
+    for timer in list(service.timers):
+        service.until_ended(service.fire(*timer))
+    assert runs == ["nightly", 7]
+
+
+def test_a_start_sets_what_has_changed_and_removes_only_its_own_kind(stage, service, clock):
+    start(stage, version(stage, {"same": "0 1 * * *", "moved": "0 2 * * *", "gone": "0 3 * * *"}, [])).stop()
+    service.timers["reports", "python-cron.manual"] = {"key": "python-cron.manual", "cron": "manual", "message": {}}
+    start(stage, version(stage, {"same": "0 1 * * *", "moved": "0 4 * * *"}, [])).stop()
+    assert crons_in(service) == {"same": "0 1 * * *", "moved": "0 4 * * *", "manual": "manual"}
+    assert len(service.sent("set_timer")) == 4
+    start(stage, version(stage, {}, []))
+    assert crons_in(service) == {"manual": "manual"}
+
+
+def test_an_old_worker_that_restarts_removes_no_cron_for_good_and_none_that_is_due_soon(stage, service, clock):
+    new = {"nightly": "0 3 * * *", "soon": "0 4 * * *", "moved": "0 5 * * *"}
+    start(stage, version(stage, new, []))
+    soon = datetime.datetime.fromtimestamp(clock.time() + 100, datetime.timezone.utc)
+    service.timers["reports", "python-cron.soon"]["dueAt"] = soon.isoformat()
+    start(stage, version(stage, {"moved": "0 6 * * *"}, [])).stop()
+    assert crons_in(service) == {"soon": "0 4 * * *", "moved": "0 6 * * *"}
+    service.fail("list_timers", refusal(503, "unavailable"))
+    until_with_minutes(clock, lambda: crons_in(service) == new)
+
+
+def test_a_worker_leaves_the_tick_of_an_unknown_cron_to_a_newer_one(stage, service, clock):
+    old_runs, new_runs = [], []
+    start(stage, version(stage, {}, old_runs))
+    start(stage, version(stage, {"nightly": "0 3 * * *"}, [])).stop()
+    tick = service.fire("reports", NIGHTLY)
+    service.until_called("release")
+    service.until_ended(service.send("reports", "healthy", headers=tick.fields["headers"]))
+    start(stage, version(stage, {"nightly": "0 3 * * *"}, new_runs))
+    service.until_ended(tick)
+    assert (old_runs, new_runs, tick.attempts) == (["healthy"], ["nightly"], 1)
+
+
+def test_a_tick_that_no_worker_wants_ends_its_cron_even_without_the_right_to_list(stage, service, clock):
+    service.fail("list_timers", refusal(403, "forbidden"), times=1000)
+    runs = []
+    start(stage, version(stage, {"nightly": "0 3 * * *"}, runs)).stop()
+    start(stage, version(stage, {}, runs))
+    tick = service.fire("reports", NIGHTLY)
+    service.until_called("release")
+    assert crons_in(service)
+    clock.advance(301)
+    service.until_ended(tick)
+    assert (crons_in(service), runs, tick.state) == ({}, [], "done")
+
+
+def test_a_worker_does_not_start_with_a_cron_that_could_never_run(stage, service):
+    service.fail("set_timer", refusal(400, "invalid-argument", "timeZone is not known"))
+    with pytest.raises(ValueError, match="the cron nightly is wrong.*timeZone is not known"):
+        stage.work(version(stage, {"nightly": "0 3 * * *"}, [])).join()
+    app = version(stage, {}, [])
+    app.queue("unhandled").cron("nightly", "@daily")
+    with pytest.raises(ValueError, match="unhandled has no handler"):
+        stage.work(app).join()
+    assert service.sent("receive") == []
+
+
+def test_refuses_a_wrong_cron_at_its_definition():
+    app = cairn.App(cairn.Psycopg("dbname=unused"))
+    reports = app.queue("reports", str)
+    reports.cron("taken", "*/15 0-23/12 1,31 JAN-DEC MON#2", "")
+    for name, cron, body, text in [
+        ("a", "0 3 * *", "", "needs five fields"),
+        ("a", "daily", "", "needs five fields"),
+        ("a", "0 24 * * *", "", "the hour of the cron a must be from 0 to 23"),
+        ("a", "0 3 0 * *", "", "the day of the month"),
+        ("a", "@daily", 17, "body must be str"),
+        ("a", "@daily", "x" * 20_000, "at most 16384 bytes"),
+        ("taken", "@daily", "", "has a cron taken already"),
+    ]:
+        with pytest.raises((TypeError, ValueError), match=text):
+            reports.cron(name, cron, body)
+    with pytest.raises(TypeError, match="missing a required argument: 'order'"):
+        app.tasks()(lambda tx, order: None, cron="@daily")

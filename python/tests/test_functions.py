@@ -1,0 +1,314 @@
+"""Many functions on one queue."""
+
+from __future__ import annotations
+
+import asyncio
+import datetime
+import decimal
+import threading
+import uuid
+from dataclasses import dataclass
+from pathlib import Path
+from typing import TYPE_CHECKING, Sequence
+
+import pytest
+from support import need, until
+from support.stage import on
+
+import cairn
+
+if TYPE_CHECKING:
+    from psycopg import Connection
+
+
+@dataclass
+class Line:
+    price: decimal.Decimal
+
+
+def offline_tasks(**options):
+    return cairn.App(cairn.Psycopg("dbname=unused")).tasks(**options)
+
+
+@on("psycopg", "sqlalchemy")
+def test_converts_the_arguments_by_their_annotations(stage, service):
+    task, got = stage.app.tasks("shop"), []
+    given = (2**60, [Line(decimal.Decimal("1.10"))], datetime.date(2030, 1, 2), uuid.uuid4())
+
+    @task
+    def bill(
+        tx: Connection, order: int, /, lines: Sequence[Line], *days: datetime.date, note: str = None, **ids: uuid.UUID
+    ):
+        got.append((order, lines, days, note, ids))
+        stage.lib.write(tx, "billed")
+
+    with stage.lib.begin() as tx:
+        bill.send(tx, *given[:3], user=given[3])
+        bill.send(tx, 1, lines=[], note=None)
+    with pytest.raises(LookupError), stage.lib.begin() as tx:
+        bill.send(tx, 2, [])
+        raise LookupError
+    stage.relay()
+    stage.work()
+    service.until_ended("shop")
+    assert got == [(*given[:2], given[2:3], None, {"user": given[3]}), (1, [], (), None, {})]
+    assert stage.db.items() == ["billed"] * 2
+
+
+@on("django")
+def test_with_django_nothing_takes_a_transaction(stage, service):
+    task = stage.app.tasks()
+
+    @task(name="note")
+    def note(item: str):
+        stage.lib.write(None, f"{item} {cairn.current_job().attempt}")
+
+    with stage.lib.begin():
+        note.send("a")
+    need("asgiref.sync").async_to_sync(note.asend)(item="b")
+    need("asgiref.sync").async_to_sync(note.asend_now)("c")
+    assert stage.outbox()[0] == ("default", {"task": "note", "args": [], "kwargs": {"item": "a"}}, {})
+    stage.relay()
+    stage.work()
+    service.until_ended("default")
+    note("direct")
+    assert stage.db.items() == ["a 1", "b 1", "c 1", "direct 1"]
+
+
+@on("psycopg", "psycopg-url", "sqlalchemy", "django")
+def test_send_now_commits_at_once(stage):
+    ping = stage.app.tasks(transaction=False)(lambda number: None, name="ping")
+    orders = stage.app.queue("orders", int)
+    ping.options(priority=0).send_now(1)
+    orders.send_now(2, group="g")
+    need("asgiref.sync").async_to_sync(orders.asend_now)(3)
+    assert stage.outbox() == [
+        ("default", {"task": "ping", "args": [], "kwargs": {"number": 1}}, {"priority": 0}),
+        ("orders", 2, {"group": "g"}),
+        ("orders", 3, {}),
+    ]
+
+
+def test_sends_from_async_code(stage):
+    ping = stage.app.tasks()(lambda tx, number: None, name="ping")
+
+    async def send():
+        async with await need("psycopg").AsyncConnection.connect(stage.db.url) as tx:
+            await ping.options(delay_seconds=5).asend(tx, 1)
+
+    asyncio.run(send())
+    assert stage.outbox() == [("default", {"task": "ping", "args": [], "kwargs": {"number": 1}}, {"delaySeconds": 5})]
+
+
+def test_a_key_counts_only_within_its_function(stage, service):
+    task = stage.app.tasks(keep_results=True, transaction=False)
+    double, halve = task(lambda n: n * 2, name="double"), task(lambda n: n / 2, name="halve")
+    for function in (double, halve):
+        function.options(key=17).options(group="g").send_now(4)
+    halve.options(key=18).send_now(4)
+    halve.options(deduplication_id=1).send_now(4)
+    halve.send_now(4)
+    assert [options for _, _, options in stage.outbox()] == [
+        {"key": "double:17", "group": "g"},
+        {"key": "halve:17", "group": "g"},
+        {"key": "halve:18"},
+        {"deduplicationId": "halve:1"},
+        {},
+    ]
+    stage.relay()
+    assert (double.cancel(18), halve.cancel(18)) == ("none", "cancelled")
+    stage.work()
+    assert (double.outcome(17, 60).value, halve.outcome(17, 60).value) == (8, 2)
+
+
+def test_each_function_has_its_own_attempts_and_transaction(stage, service):
+    task, last = stage.app.tasks(max_deliveries=3), {}
+
+    def fail(tx, item):
+        last.setdefault(item, []).append(cairn.current_job().is_last_attempt)
+        stage.lib.write(tx, item)
+        raise ValueError("no paper")
+
+    @task(transaction=False, max_deliveries=2)
+    def loose():
+        with stage.lib.begin() as tx:
+            stage.lib.write(tx, "kept")
+        raise ValueError("no ink")
+
+    task(fail, name="once", max_deliveries=1).send_now("once")
+    task(fail, name="usual").send_now("usual")
+    task(fail, name="often", max_deliveries=5).send_now("often")
+    task(lambda tx: stage.lib.write(tx, "healthy"), name="healthy").send_now()
+    loose.send_now()
+    stage.relay()
+    stage.work()
+    service.until_ended("default")
+    assert last == {"once": [True], "usual": [False, False, True], "often": [False] * 4 + [True]}
+    assert stage.db.items() == ["healthy", "kept", "kept"]
+    assert [job.state for job in service.jobs] == ["failed", "failed", "failed", "done", "failed"]
+    assert all("no paper" in job.reason for job in service.jobs[:3])
+
+
+def test_a_job_whose_worker_has_died_in_its_last_attempt_does_not_run_again(stage, service):
+    stage.app.tasks()(lambda tx: stage.lib.write(tx, "again"), name="once", max_deliveries=1)
+    job = service.send("default", {"task": "once", "kwargs": {}}, attempts=1)
+    stage.work()
+    service.until_ended(job)
+    assert (job.state, stage.db.items()) == ("failed", [])
+    assert "attempt 1 of 1" in job.reason
+
+
+def test_an_operator_can_raise_the_attempts_of_the_queue(stage, service):
+    stage.app.tasks(max_deliveries=2)(lambda tx: 1 / 0, name="fails")
+    stage.work()
+    service.until_called("receive")
+    service.queues["default"]["maxDeliveries"] = 4
+    job = service.send("default", {"task": "fails", "kwargs": {}})
+    service.until_ended(job)
+    assert job.attempts == 4
+
+
+def test_each_function_has_its_own_time_limit(stage, service, clock):
+    task = stage.app.tasks(concurrency=2, timeout_seconds=100, max_deliveries=1, lease_seconds=600, transaction=False)
+    started, go_on = [], threading.Event()
+    for name, options in {"quick": {"timeout_seconds": 5}, "slow": {}}.items():
+        task(lambda: (started.append(1), go_on.wait()), name=name, **options)
+    quick, slow = (service.send("default", {"task": name, "kwargs": {}}) for name in ("quick", "slow"))
+    stage.work()
+    until(lambda: len(started) == 2)
+    clock.advance(6)
+    service.until_ended(quick)
+    go_on.set()
+    service.until_ended(slow)
+    assert (quick.state, slow.state) == ("failed", "done")
+
+
+def test_retries_an_unknown_name_and_rejects_a_job_that_no_version_could_run(stage, service):
+    task = stage.app.tasks(max_deliveries=3)
+
+    @task(name="known")
+    def known(tx, order: int, new: str = "default"):
+        stage.lib.write(tx, f"{order} {new}")
+
+    bodies = [{"task": "new", "kwargs": {}}, "text", {"task": "known", "kwargs": {}}, {"task": "known"}]
+    bodies += [{"task": "known", "kwargs": {"order": "x"}}, {"task": "known", "kwargs": {"order": 1, "newer": 2}}]
+    bodies += [{"task": "known", "args": [2], "kwargs": {"new": "positional"}}]
+    jobs = [service.send("default", body) for body in bodies]
+    stage.work()
+    service.until_ended("default")
+    assert [(job.state, job.attempts) for job in jobs] == [
+        ("failed", 3),
+        *[("failed", 1)] * 4,
+        ("done", 1),
+        ("failed", 1),
+    ]
+    assert "no function new" in jobs[0].reason
+    assert "lacks the argument order" in jobs[2].reason
+    assert stage.db.items() == ["1 default"]
+
+
+def test_refuses_wrong_arguments_before_the_insert(stage):
+    task = stage.app.tasks()
+
+    @task(name="bill")
+    def bill(tx, order: int):
+        pass
+
+    with stage.lib.begin() as tx:
+        for args, kwargs, text in [
+            ([tx, "17"], {}, "bill can't take these arguments: order must be int"),
+            ([tx], {}, "missing a required argument: 'order'"),
+            ([tx, 1], {"key": "k"}, r"options\(key=…\)"),
+            ([17], {}, "takes your transaction first.*send_now"),
+        ]:
+            with pytest.raises(TypeError, match=text):
+                bill.send(*args, **kwargs)
+        with pytest.raises(TypeError, match="no option 'countdown'"):
+            bill.options(countdown=5).send(tx, 1)
+    assert stage.outbox() == []
+
+
+def test_refuses_a_wrong_definition():
+    task = offline_tasks()
+    task(lambda tx: None, name="taken")
+
+    def takes_lock(tx, lock: threading.Event):
+        pass
+
+    for function, options, text in [
+        (lambda user_id, reason=None: None, {}, "must take the job's transaction first"),
+        (lambda: None, {}, "transaction=False"),
+        (lambda tx: None, {"name": "taken"}, "has a function taken already"),
+        (lambda tx: None, {"retries": 3}, "no option 'retries'"),
+        (lambda tx: None, {"max_deliveries": 0}, "max_deliveries must be an integer from 1"),
+        (lambda tx: None, {"timeout_seconds": "5"}, "timeout_seconds must be a number"),
+        (lambda tx: None, {"time_zone": "UTC"}, "no effect without cron"),
+        (takes_lock, {}, "annotations of .*takes_lock"),
+        (asyncio.sleep, {}, "not async"),
+    ]:
+        with pytest.raises((TypeError, ValueError), match=text):
+            task(function, **options)
+    with pytest.raises(ValueError, match="retries for ever"):
+        offline_tasks(dead_letter_queue=None)(lambda tx: None, max_deliveries=2)
+
+
+def test_a_worker_refuses_a_queue_without_functions_or_with_an_unknown_annotation(stage):
+    task = stage.app.tasks()
+    with pytest.raises(ValueError, match="default has no functions"):
+        stage.work().join()
+
+    @task
+    def bill(tx, connection: Connection):
+        pass
+
+    with pytest.raises(TypeError, match="annotations of .*bill.*Connection"):
+        stage.work().join()
+
+
+def test_a_script_sends_under_the_name_that_a_worker_imports(stage):
+    source = "task = app.tasks()\n@task\ndef bill(tx): pass\nbill.send_now()"
+    stage.start(source).lines()
+    assert stage.outbox()[0][1]["task"] == "jobs.bill"
+
+
+TYPED = """
+import sqlite3
+import cairn
+
+app = cairn.App(cairn.Psycopg("url"))
+task, orders = app.tasks(), app.queue("orders", int)
+
+@task
+def bill(tx: sqlite3.Connection, order: int) -> str:
+    return ""
+
+@task(transaction=False, max_deliveries=2)
+def mail(to: str) -> None: ...
+
+async def use(tx: sqlite3.Connection, other: sqlite3.Cursor) -> None:
+    bill.send(tx, order=1)
+    bill.options(key="k").send(tx, 1)
+    bill.send_now(1)
+    await bill.asend(other, 1)
+    mail.send(tx, "a")
+    mail.send_now(to="a")
+    bill(tx, 1).upper()
+    orders.send(tx, 1)
+    bill.send(tx, order="1")  # wrong
+    bill.send_now("1")  # wrong
+    mail.send(tx, 1)  # wrong
+    mail.send("not a session", "a")  # wrong
+    mail.options(countdown=1)  # wrong
+    orders.send("not a session", 1)  # wrong
+"""
+
+
+def test_a_type_checker_sees_a_wrong_argument_or_transaction(python, tmp_path):
+    need("mypy")
+    (tmp_path / "typed.py").write_text(TYPED)
+    package = str(Path(cairn.__file__).parent.parent)
+    options = ["--strict", "--no-site-packages", "--follow-imports=silent", "--cache-dir=/dev/null"]
+    mypy = python("-m", "mypy", *options, "typed.py", MYPYPATH=package)
+    mypy.wait()
+    found = {int(line.split(":")[1]) for line in mypy.output.splitlines() if ": error:" in line}
+    assert found == {i for i, line in enumerate(TYPED.splitlines(), 1) if line.endswith("# wrong")}, mypy.output

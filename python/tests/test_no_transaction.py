@@ -1,0 +1,158 @@
+"""Handlers with `transaction=False`, and their last steps."""
+
+import functools
+
+import pytest
+from support import until
+from support.server import refusal
+from support.stage import on
+
+import cairn
+
+
+def records(stage):
+    return stage.db.query("select outcome from cairn_transactions")
+
+
+@on()
+def test_keeps_what_a_failed_attempt_has_committed_and_needs_no_record(stage, service):
+    orders, receipts = stage.app.queue("orders", str), stage.app.queue("receipts", str)
+
+    @orders.handler(transaction=False)
+    def handle(job):
+        with stage.lib.begin() as tx:
+            stage.lib.write(tx, f"{job.body} {job.attempt}")
+            stage.lib.send(receipts, tx, job.body)
+        if job.body == "b" and job.attempt == 1:
+            raise ValueError("no paper")
+
+    for item in "abc":
+        service.send("orders", item)
+    stage.work()
+    service.until_ended("orders")
+    assert stage.db.items() == ["a 1", "b 1", "b 2", "c 1"]
+    assert len(stage.outbox()) == 4
+    assert (records(stage), service.branches) == ([], {})
+
+
+@pytest.mark.parametrize(("fields", "calls_for_each"), [({}, 1), ({"key": "k"}, 2)])
+def test_a_backlog_costs_one_call_for_each_job_or_two_with_a_result(stage, service, clock, fields, calls_for_each):
+    stage.app.queue("orders").handler(transaction=False)(lambda job: job.body == 9 and stage.over.wait())
+    jobs = [service.send("orders", number, **fields) for number in range(10)]
+    stage.work()
+    until(lambda: jobs[9].state == "leased")
+    assert [job.state for job in jobs[:9]] == ["done"] * 9
+    assert len(service.sent("receive")) + len(service.sent("accept")) == 1 + 9 * calls_for_each
+
+
+@on()
+def test_a_last_step_commits_once_with_its_result(stage, service):
+    orders = stage.app.queue("orders", str)
+
+    def finish(item, tx=None):
+        stage.lib.write(tx, item)
+        if cairn.current_job().attempt == 1:
+            raise ValueError("no paper")
+        return item.upper()
+
+    orders.handler(transaction=False, keep_results=True)(lambda job: functools.partial(finish, job.body))
+    job = service.send("orders", "a", key="k")
+    stage.work()
+    service.until_ended(job)
+    assert (stage.db.items(), records(stage), job.attempts) == (["a"], [("committed",)], 2)
+    assert orders.outcome("k").value == "A"
+
+
+def test_holds_no_transaction_and_keeps_its_result(stage, service):
+    orders = stage.app.queue("orders")
+    busy = "select count(*) from pg_stat_activity where datname = current_database() and state like 'idle in%%'"
+    orders.handler(transaction=False, keep_results=True)(lambda job: {"open": stage.db.query(busy)[0][0]})
+    service.send("orders", "a", key="k")
+    stage.work()
+    assert orders.outcome("k", 60).value == {"open": 0}
+
+
+def test_after_a_cancel_or_the_time_limit_no_last_step_runs(stage, service, clock, until_logged):
+    orders = stage.app.queue("orders", str, max_deliveries=1)
+    started = []
+
+    @orders.handler(transaction=False, concurrency=3, timeout_seconds=20, lease_seconds=30)
+    def handle(job):
+        started.append(job.body)
+        if job.body != "healthy":
+            job.interrupted.wait()
+        return lambda tx: stage.lib.write(tx, job.body)
+
+    for item in ("cancelled", "slow"):
+        service.send("orders", item, key=item)
+    stage.work()
+    until(lambda: len(started) == 2)
+    assert orders.cancel("cancelled") == "cancelled"
+    clock.advance(11)
+    until_logged("was cancelled")
+    clock.advance(11)
+    service.until_ended(service.send("orders", "healthy"), "orders")
+    assert stage.db.items() == ["healthy"]
+    assert "more than 20 s" in service.failed("orders")["slow"]
+
+
+def test_a_last_step_has_only_the_rest_of_the_time(stage, service, clock):
+    orders = stage.app.queue("orders", max_deliveries=1)
+
+    @orders.handler(transaction=False, timeout_seconds=20, lease_seconds=600)
+    def handle(job):
+        clock.advance(15)
+        return lambda tx: (stage.lib.write(tx, "late"), clock.advance(15))
+
+    service.send("orders", "a")
+    stage.work()
+    service.until_ended("orders")
+    assert "more than 20 s" in service.failed("orders")["a"]
+    assert stage.db.items() == []
+
+
+def test_repeats_an_accept_that_has_failed(stage, service):
+    runs = []
+    stage.app.queue("orders").handler(transaction=False)(lambda job: runs.append(job.body))
+    service.fail("receive", refusal(503, "unavailable"), when=lambda call: "accept" in call.body)
+    service.fail("accept", refusal(503, "unavailable"))
+    for item in "ab":
+        service.send("orders", item)
+    stage.work()
+    service.until_ended("orders")
+    assert runs == ["a", "b"]
+
+
+def test_says_that_a_job_may_run_again_and_releases_a_cancelled_one(stage, service, until_logged):
+    orders = stage.app.queue("orders")
+
+    @orders.handler(transaction=False)
+    def handle(job):
+        if job.attempt == 1:
+            orders.cancel("k") if job.key else service.end_leases()
+
+    service.send("orders", "a")
+    service.send("orders", "b", key="k")
+    stage.work()
+    until_logged("is done, but may run again")
+    service.until_called("release")
+
+
+@pytest.mark.filterwarnings("ignore:coroutine .* was never awaited")
+def test_work_that_nothing_awaits_fails_its_job(stage, service):
+    async def later(tx):
+        pass
+
+    stage.app.queue("orders", max_deliveries=1).handler(transaction=False)(lambda job: later)
+    service.send("orders", "a")
+    stage.work()
+    service.until_ended("orders")
+    assert "not async" in service.failed("orders")["a"]
+
+
+def test_refuses_a_wrong_signature_or_option():
+    orders = cairn.App(cairn.Psycopg("dbname=unused")).queue("orders")
+    with pytest.raises(TypeError, match=r"must take \(job\)"):
+        orders.handler(transaction=False)(lambda job, tx: None)
+    with pytest.raises(TypeError, match="transaction must be True or False, not 'no'"):
+        orders.handler(transaction="no")

@@ -1,0 +1,201 @@
+"""A worker that can't work says why, and ends if only a restart can help."""
+
+import signal
+import threading
+import uuid
+
+import pytest
+from support import until
+from support.stage import on
+
+import cairn
+
+
+def test_says_that_threads_hang_and_ends_only_when_all_have_for_a_minute(stage, service, clock, until_logged):
+    orders, started = stage.app.queue("orders", max_deliveries=1), []
+
+    @orders.handler(concurrency=2, timeout_seconds=5, transaction=False)
+    def handle(job):
+        started.append(job.body)
+        if job.body == "hangs":
+            stage.over.wait()
+
+    def hang():
+        count = len(started)
+        job = service.send("orders", "hangs")
+        until(lambda: len(started) > count)
+        clock.advance(6)
+        service.until_ended(job)
+
+    worker = stage.work(drain_seconds=0)
+    for _ in range(3):
+        hang()
+    until_logged("orders lacks 1 of its 2 threads")
+    clock.advance(61)
+    until_logged("orders lacks 1 of its 2 threads", 2)
+    service.until_ended(service.send("orders", "healthy"))
+    hang()
+    until(lambda: not worker.thread.is_alive() or clock.advance(1))
+    with pytest.raises(RuntimeError, match="all handlers of orders hang"):
+        worker.join()
+
+
+def test_goes_on_if_a_handler_that_hung_returns(stage, service, clock, until_logged):
+    started, back = [], threading.Event()
+    orders = stage.app.queue("orders", max_deliveries=2)
+    orders.handler(timeout_seconds=5)(lambda job, tx: (started.append(job), back.wait()))
+    job = service.send("orders", "a")
+    worker = stage.work()
+    for count in (1, 2):
+        until(lambda: service.end_delays() or len(started) == count)  # noqa: B023
+        clock.advance(6)
+    until_logged("lacks 1 of its 1 threads")
+    back.set()
+    service.until_ended(job, service.send("orders", "b"))
+    clock.advance(120)
+    service.until_ended(service.send("orders", "c"))
+    worker.stop()
+
+
+@on("django")
+def test_ends_if_the_callbacks_of_all_commits_hang(stage, service, clock, until_logged):
+    from django.db import transaction
+
+    hanging = threading.Event()
+    hang = lambda: (hanging.set(), stage.over.wait())  # noqa: E731
+    stage.app.queue("orders").handler(timeout_seconds=5)(lambda job: transaction.on_commit(hang))
+    service.send("orders", "a")
+    worker = stage.work(drain_seconds=0)
+    until(hanging.is_set)
+    until(lambda: not worker.thread.is_alive() or clock.advance(1))
+    until_logged("lacks 1 of its 1 threads")
+    with pytest.raises(RuntimeError, match="all handlers of orders hang"):
+        worker.join()
+
+
+def test_says_that_its_database_is_silent(stage, service, clock, until_logged):
+    stage.app.queue("orders").handler(lambda job, tx: None)
+    with stage.lib.begin() as tx:
+        tx.execute("lock table cairn_databases")
+        stage.work()
+        service.until_called("status")
+        for count in (1, 2):
+            clock.advance(31)
+            until_logged("orders has waited for its database", count)
+    service.until_ended(service.send("orders", "a"))
+
+
+def test_names_the_lease_and_pythons_lock_if_a_lease_ends_unrenewed(stage, service, until_logged):
+    stage.app.queue("orders").handler(lambda job, tx: job.attempt == 1 and service.end_leases())
+    service.send("orders", "a")
+    stage.work()
+    until_logged("(the GIL): raise lease_seconds")
+    service.until_ended("orders")
+
+
+def test_warns_once_that_a_failed_job_lets_its_group_go_on(stage, service, caplog):
+    stage.app.queue("orders").handler(lambda job, tx: None)
+    for item in "ab":
+        service.send("orders", item, group="g", declared={"maxDeliveries": 20, "warnOfGroups": True})
+    stage.work()
+    service.until_ended("orders")
+    assert caplog.text.count('give it dead_letter_queue="orders.dead-letters"') == 1
+
+
+@pytest.mark.parametrize("queues", [["orders"], ["orders", "mails"]])
+def test_idle_threads_give_up_their_connections_at_a_limit(stage, service, queues):
+    role = f"limited_{uuid.uuid4().hex}"
+    stage.db.query(f"create role {role} login connection limit 1 in role pg_read_all_data, pg_write_all_data")
+    app = cairn.App(cairn.Psycopg(f"{stage.db.url}?user={role}"))
+    for name in queues:
+        app.queue(name, max_deliveries=1).handler(concurrency=2)(lambda job, tx: stage.lib.write(tx, job.body))
+    stage.work(app)
+    for item, name in zip("ab", queues * 2):
+        job = service.send(name, item)
+        # This ends the long polls.
+        until(lambda: job.state == "done" or service.end_waits())  # noqa: B023
+    assert stage.db.items() == ["a", "b"]
+
+
+def test_a_job_that_may_have_killed_a_worker_runs_beside_no_last_attempt_of_any_queue(stage, service):
+    running, overlaps = set(), []
+
+    def handle(job, tx):
+        running.add(job.body)
+        if job.body != "fresh":
+            # By then, the other queues have asked for jobs again.
+            polls = len(service.sent("receive"))
+            until(lambda: len(service.sent("receive")) > polls + 3 or service.end_waits())
+            overlaps.append(running - {job.body, "fresh"})
+        running.discard(job.body)
+
+    for name in ("orders", "mails", "reports"):
+        stage.app.queue(name, max_deliveries=2).handler(concurrency=2)(handle)
+        service.send(name, name, attempts=1).has_lost_lease = True
+    stage.work()
+    service.until_ended(service.send("orders", "fresh"))
+    until(lambda: all(job.state == "done" for job in service.jobs) or service.end_waits())
+    assert overlaps == [set()] * 3
+
+
+WAITS = """
+import sys
+@app.queue("orders").handler
+def handle(job, tx):
+    print("begins")
+    sys.stdin.readline()
+    lib.write(tx, job.body)
+"""
+
+
+def test_drains_although_its_signal_comes_twice(stage, service):
+    service.send("orders", "a")
+    worker = stage.start(WAITS + "cairn._worker._SAME_SIGNAL_SECONDS = 600", "-m", "cairn", "jobs")
+    worker.until_said("begins")
+    worker.signal()
+    worker.until_said("the worker stops")
+    worker.signal()
+    print(file=worker.process.stdin, flush=True)
+    assert (worker.wait(), stage.db.items()) == (0, ["a"])
+
+
+def test_a_later_signal_ends_the_drain(stage, service):
+    service.send("orders", "a")
+    worker = stage.start(WAITS + "cairn._worker._SAME_SIGNAL_SECONDS = 0", "-m", "cairn", "jobs")
+    worker.until_said("begins")
+    worker.signal(signal.SIGINT)
+    worker.until_said("the worker stops")
+    worker.signal(signal.SIGINT)
+    assert worker.wait() == -signal.SIGINT
+
+
+def test_the_command_ends_although_an_executor_of_a_handler_still_works(stage, service):
+    source = """
+    import concurrent.futures, logging, threading
+    logging.getLogger().addHandler(logging.NullHandler())
+    cairn._worker._LAST_CALLS_SECONDS = 60
+
+    @app.queue("orders").handler
+    def handle(job, tx):
+        print("begins")
+        concurrent.futures.ThreadPoolExecutor().submit(threading.Event().wait).result()
+    """
+    job = service.send("orders", "a")
+    worker = stage.start(source, "-m", "cairn", "jobs", "--drain-seconds", "0")
+    worker.until_said("begins")
+    worker.signal()
+    assert (worker.wait(), job.state, job.attempts) == (0, "waiting", 0)
+    assert "gives back a job of orders" in worker.output
+
+
+def test_the_command_exits_with_an_error_when_all_handlers_hang(stage, service):
+    source = """
+    import threading
+    cairn._consumer._HUNG_SECONDS = 0
+    app.queue("orders").handler(timeout_seconds=0.01)(lambda job, tx: threading.Event().wait())
+    """
+    for item in "ab":
+        service.send("orders", item)
+    worker = stage.start(source, "-m", "cairn", "jobs")
+    assert worker.wait() == 1
+    assert "must be restarted: all handlers of orders hang" in worker.output
