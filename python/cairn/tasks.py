@@ -1,37 +1,68 @@
-"""A backend for the Tasks framework of Django 6: `enqueue` joins the current transaction, and `manage.py cairn_worker`
-commits a task's rows exactly once. Each queue of Django is the queue of that name in Cairn."""
+"""A backend for the Tasks framework of Django 6, and for its backport `django_tasks`: `enqueue` joins the current
+transaction, and `manage.py cairn_worker` commits a task's rows exactly once. Each queue of Django is the queue of that
+name in Cairn. Several backends may share a queue, so each job names the backend whose options it has."""
 
 from __future__ import annotations
 
+import dataclasses
 import functools
+import inspect
 import os
 import socket
 import sys
+import traceback
 import uuid
 from datetime import datetime
-from typing import Any, Sequence
+from typing import Any, Callable, Mapping, Sequence
 
 from django.conf import settings
 from django.core.exceptions import ImproperlyConfigured
-from django.tasks import Task, TaskContext, TaskResult, TaskResultStatus, signals, task_backends
-from django.tasks.backends.base import BaseTaskBackend
-from django.tasks.base import TaskError
-from django.tasks.exceptions import InvalidTask
 from django.utils import timezone
 from django.utils.module_loading import import_string
 
-from ._app import App
+from ._app import App, Queue
 from ._django import Django
-from ._errors import Unreadable, reason_of
-from ._job import Job
+from ._errors import RetryLater, Unreadable, warn_once
+from ._functions import USUAL_DELIVERIES, allow_deliveries
+from ._job import Job, Lease, call_as
 from ._outbox import as_json, row_of
+from ._plan import Plan, TaskOptions, check_options, is_last_step
 from ._trace import trace_headers
+
+try:
+    from django.tasks import exceptions, signals, task_backends
+    from django.tasks.backends.base import BaseTaskBackend
+    from django.tasks.base import Task, TaskContext, TaskError, TaskResult, TaskResultStatus
+    from django.utils.json import normalize_json
+except ImportError:
+    try:
+        from django_tasks import exceptions, signals, task_backends
+        from django_tasks.backends.base import BaseTaskBackend
+        from django_tasks.base import Task, TaskContext, TaskError, TaskResult, TaskResultStatus
+        from django_tasks.utils import normalize_json
+    except ImportError as error:
+        raise ImportError(
+            f"Cairn's backend needs Django 6, or the package django-tasks from 0.9 on: {error}"
+        ) from error
 
 __all__ = ["Backend"]
 
+# Some versions of the backport have other names, and a further field.
+InvalidTask = getattr(exceptions, "InvalidTask", None) or exceptions.InvalidTaskError
+_SUCCESSFUL = getattr(TaskResultStatus, "SUCCESSFUL", None) or TaskResultStatus.SUCCEEDED
+_HAS_METADATA = any(field.name == "metadata" for field in dataclasses.fields(TaskResult))
+
+_OF_DATABASE = ("using", "schema")
+_OF_APP = ("url", "token", "sign")
+_OF_WORKER = ("concurrency", "lease_seconds", "timeout_seconds", "transaction", "tasks", "crons")
+_OF_CRON = ("cron", "task", "args", "kwargs", "time_zone")
+
 
 class Backend(BaseTaskBackend):
-    """OPTIONS has the arguments of `Django`, `App`, `App.queue` and `Queue.handler`, such as "concurrency"."""
+    """OPTIONS has the arguments of `Django`, `App`, `App.queue` and `Queue.handler`, such as "concurrency".
+
+    "tasks" maps a task's path to its own options, and "crons" maps it to a cron expression.
+    """
 
     supports_defer = True
     supports_priority = True
@@ -40,9 +71,13 @@ class Backend(BaseTaskBackend):
 
     def __init__(self, alias: str, params: dict[str, Any]) -> None:
         super().__init__(alias, params)
-        self._database = Django(**self._options("using", "schema"))
+        self._database = Django(**self._options(*_OF_DATABASE))
         try:
-            self._app_for(self.queues or ["default"])
+            check_options(self._options("transaction", "timeout_seconds"))
+            for path, options in _mapping("tasks", self.options.get("tasks", {})).items():
+                check_options(_mapping(f"the options of {path}", options, tuple(TaskOptions.__annotations__)))
+            _mapping("crons", self.options.get("crons", {}))
+            self._app_for(self.queues or ["default"], [self])
         except (TypeError, ValueError) as error:
             raise ImproperlyConfigured(f"TASKS[{alias!r}] is wrong: {error}") from error
 
@@ -51,7 +86,6 @@ class Backend(BaseTaskBackend):
         if not isinstance(getattr(sys.modules.get(task.func.__module__), task.func.__qualname__, None), Task):
             raise InvalidTask(f"a worker would not find the task {task.module_path}: define it with @task in a module")
         result = self._result(task, str(uuid.uuid4()), args, kwargs, timezone.now())
-        body = {"task": task.module_path, "args": result.args, "kwargs": result.kwargs, "priority": task.priority}
         options = {
             "message_id": result.id,
             # Without USE_TZ, Django's times are local.
@@ -59,51 +93,112 @@ class Backend(BaseTaskBackend):
             # A queue has few lanes, so only the sign counts.
             "priority": 9 if task.priority > 0 else 0 if task.priority < 0 else None,
         }
-        self._database._send(None, row_of(task.queue_name, as_json(body), options, trace_headers()))
+        body = self._body_of(task, result.args, result.kwargs)
+        self._database._send(None, row_of(task.queue_name, body, options, trace_headers()))
         signals.task_enqueued.send(type(self), task_result=result)
         return result
 
-    def _app_for(self, queues: Sequence[str]) -> App:
-        of_app = self._options("url", "token", "sign")
-        of_handler = self._options("concurrency", "lease_seconds", "timeout_seconds")
-        of_queue = self._options(*self.options.keys() - {"using", "schema", *of_app, *of_handler})
-        app = App(self._database, **of_app)
+    def save_metadata(self, result_id: str, metadata: dict[str, Any]) -> None:
+        """Version 0.11 of the backport requires this method."""
+        raise NotImplementedError("Cairn's backend keeps no metadata: store it in your own table")
+
+    def _body_of(self, task: Any, args: list[Any], kwargs: dict[str, Any]) -> str:
+        if _has_other_keys([args, kwargs]):
+            warn_once(
+                f"an argument of {task.module_path} is a dict whose keys are not strings. They arrive as strings,"
+                " unlike with Django's immediate backend: convert them before the enqueue, and back in the task"
+            )
+        call = {"task": task.module_path, "args": args, "kwargs": kwargs}
+        return as_json({**call, "priority": task.priority, "backend": self.alias})
+
+    def _app_for(self, queues: Sequence[str], backends: Sequence[Backend]) -> App:
+        app = App(self._database, **self._options(*_OF_APP))
         for name in sorted(queues):
-            lanes: dict[str, Any] = {"priorities": 3} if of_queue.get("declare", True) else {}
-            app.queue(name, **{**lanes, **of_queue}).handler(**of_handler)(functools.partial(self._run, name))
+            sharing = [one for one in backends if one is self or (one._has(name) and one._is_like(self, "url"))]
+            of_queue = self._of_queue()
+            # Those that declare the queue must agree.
+            declaring = [one for one in sharing if one.options.get("declare", True)]
+            if self in declaring:
+                of_queue = {
+                    "priorities": 3,
+                    **{key: value for one in declaring for key, value in one._of_queue().items()},
+                }
+            queue = app.queue(name, **of_queue)
+            for backend in sharing:
+                backend._allow_deliveries(queue, has_company=len(sharing) > 1)
+            plan = functools.partial(self._plan, queue, {backend.alias: backend for backend in sharing})
+            lease_seconds = max(backend.options.get("lease_seconds") or 30 for backend in sharing)
+            queue._handle(plan, self.options.get("concurrency", 1), lease_seconds)
         return app
 
-    def _run(self, queue: str, job: Job[Any]) -> Any:
-        try:
-            path, args, kwargs = job.body["task"], job.body["args"], job.body["kwargs"]
-        except (KeyError, TypeError):
-            raise Unreadable("the job is no task of Django: give tasks a queue of their own") from None
+    def _allow_deliveries(self, queue: Queue[Any], has_company: bool) -> None:
+        for path, options in self.options.get("tasks", {}).items():
+            if "max_deliveries" in options:
+                allow_deliveries(queue, path, options["max_deliveries"])
+        if has_company and queue._settings is not None and queue._settings.get("deadLetterQueue", "") is not None:
+            allow_deliveries(queue, self.alias, self.options.get("max_deliveries", USUAL_DELIVERIES))
+
+    def _add_crons(self, apps: Sequence[App]) -> None:
+        """This imports tasks, which a backend can't do while Django makes it."""
+        for path in self.options.get("tasks", {}):
+            _task_at(path)
+        for name, given in self.options.get("crons", {}).items():
+            cron = _mapping(f"the cron {name}", {"cron": given} if isinstance(given, str) else given, _OF_CRON)
+            task = _task_at(cron.get("task", name))
+            if not self._has(task.queue_name):
+                raise ValueError(f"the cron {name} needs the queue {task.queue_name}: add it to QUEUES")
+            args, kwargs = normalize_json(cron.get("args", [])), normalize_json(cron.get("kwargs", {}))
+            try:
+                inspect.signature(task.func).bind(*[None] * task.takes_context, *args, **kwargs)
+            except TypeError as error:
+                raise TypeError(f'the cron {name} needs other "args" or "kwargs": {error}') from None
+            time_zone = cron.get("time_zone", settings.TIME_ZONE or "UTC")
+            for queue in (app._queues[task.queue_name] for app in apps if task.queue_name in app._queues):
+                queue._crons.add(name, cron.get("cron", ""), self._body_of(task, args, kwargs), time_zone)
+
+    def _plan(self, queue: Queue[Any], sharing: Mapping[str, Backend], lease: Lease) -> Plan:
+        body = queue._body.read(lease.delivery)
+        if not isinstance(body, dict) or not {"task", "args", "kwargs"} <= body.keys():
+            raise Unreadable("the job is no task of Django: give tasks a queue of their own")
         # If the import fails, the job is retried: a newer worker may have the task.
-        task = import_string(path)
+        task = import_string(body["task"])
         if not isinstance(task, Task):
-            raise Unreadable(f"{path} is no task of Django")
-        task = task.using(backend=self.alias, queue_name=queue, priority=job.body.get("priority"))
+            raise Unreadable(f"{body['task']} is no task of Django")
+        # The jobs of version 0.9 name no backend.
+        backend = sharing.get(body.get("backend", task.backend), self)
+        if not backend._is_like(self, *_OF_DATABASE):
+            # Only that backend's own threads have a transaction in its database.
+            raise RetryLater(1)
+        task = task.using(backend=backend.alias, queue_name=queue.name, priority=body.get("priority"))
+        options = {
+            # The limit of a queue that another program declares is that program's choice.
+            "max_deliveries": None if queue._settings is None else USUAL_DELIVERIES,
+            **backend._options(*TaskOptions.__annotations__),
+            **backend.options.get("tasks", {}).get(body["task"], {}),
+        }
+        return queue._plan_of(lease, lambda lease, _: backend._run(task, Job(body, lease)), options)
+
+    def _run(self, task: Any, job: Job[Any]) -> Any:
         enqueued_at = datetime.fromisoformat(job.delivery["enqueuedAt"])
         if not settings.USE_TZ:
             enqueued_at = timezone.make_naive(enqueued_at)
-        result = self._result(task, job.id, args, kwargs, enqueued_at)
+        result = self._result(task, job.id, job.body["args"], job.body["kwargs"], enqueued_at)
         _change(result, status=TaskResultStatus.RUNNING, started_at=timezone.now(), last_attempted_at=timezone.now())
         # Django counts the attempts by this list. Cairn's history has the names of the earlier workers.
         result.worker_ids.extend([""] * (job.attempt - 1) + [f"{socket.gethostname()}:{os.getpid()}"])
         job._lease.on_end.append(lambda error: self._finish(result, error))
         signals.task_started.send(type(self), task_result=result)
         context = [TaskContext(task_result=result)] if task.takes_context else []
-        value = task.call(*context, *result.args, **result.kwargs)
-        _change(result, _return_value=value)
-        # The worker refuses a generator, whose code has not run.
-        return value
+        return _keep_value(result, lambda: call_as(job, lambda: task.call(*context, *result.args, **result.kwargs)))
 
     def _finish(self, result: Any, error: BaseException | None) -> None:
-        status = TaskResultStatus.SUCCESSFUL if error is None else TaskResultStatus.FAILED
+        status = _SUCCESSFUL if error is None else TaskResultStatus.FAILED
         _change(result, status=status, finished_at=timezone.now())
         if error is not None:
             path = f"{type(error).__module__}.{type(error).__qualname__}"
-            result.errors.append(TaskError(exception_class_path=path, traceback=reason_of(error)))
+            result.errors.append(
+                TaskError(exception_class_path=path, traceback="".join(traceback.format_exception(error)))
+            )
         signals.task_finished.send(type(self), task_result=result)
 
     def _result(self, task: Any, result_id: str, args: Any, kwargs: Any, enqueued_at: datetime) -> Any:
@@ -120,7 +215,18 @@ class Backend(BaseTaskBackend):
             backend=self.alias,
             errors=[],
             worker_ids=[],
+            **({"metadata": {}} if _HAS_METADATA else {}),
         )
+
+    def _of_queue(self) -> dict[str, Any]:
+        return self._options(*self.options.keys() - {*_OF_DATABASE, *_OF_APP, *_OF_WORKER})
+
+    def _has(self, queue: str) -> bool:
+        return not self.queues or queue in self.queues
+
+    def _is_like(self, other: Backend, *names: str) -> bool:
+        usual = {"using": "default"}
+        return {**usual, **self._options(*names)} == {**usual, **other._options(*names)}
 
     def _options(self, *names: str) -> dict[str, Any]:
         return {name: self.options[name] for name in names if name in self.options}
@@ -129,7 +235,48 @@ class Backend(BaseTaskBackend):
 def worker_apps(queues: Sequence[str] | None) -> list[App]:
     """An App for each of Cairn's backends. One that takes any queue name handles those that the command names."""
     backends = [backend for backend in task_backends.all() if isinstance(backend, Backend)]
-    return [backend._app_for(backend.queues or queues or ["default"]) for backend in backends]
+    apps = [backend._app_for(backend.queues or queues or ["default"], backends) for backend in backends]
+    for backend in backends:
+        try:
+            backend._add_crons([app for one, app in zip(backends, apps) if one._is_like(backend, "url")])
+        except (ImportError, TypeError, ValueError) as error:
+            raise ImproperlyConfigured(f"TASKS[{backend.alias!r}] is wrong: {error}") from error
+    return apps
+
+
+def _keep_value(result: Any, call: Callable[[], Any]) -> Any:
+    """Gives the result what a task returns, or what its last step does, in the form that Django gives it."""
+    value = call()
+    if is_last_step(value):
+        return lambda: _keep_value(result, value)
+    try:
+        _change(result, _return_value=normalize_json(value))
+    except (TypeError, ValueError) as error:
+        _change(result, _return_value=value)
+        warn_once(f"{result.task.module_path} returns a value that Django's own backends refuse: {error}")
+    # The worker refuses a generator, whose code has not run.
+    return value
+
+
+def _task_at(path: str) -> Any:
+    task = import_string(path)
+    if not isinstance(task, Task):
+        raise TypeError(f"{path} is no task: decorate it with @task")
+    return task
+
+
+def _mapping(what: str, value: Any, known: Sequence[str] | None = None) -> Mapping[str, Any]:
+    if not isinstance(value, Mapping):
+        raise TypeError(f"{what} must be a dict, not {value!r}")
+    for name in value.keys() - known if known else ():
+        raise TypeError(f"{what} can't have {name!r}: use {', '.join(known or ())}")
+    return value
+
+
+def _has_other_keys(value: Any) -> bool:
+    if isinstance(value, dict):
+        return any(not isinstance(key, str) or _has_other_keys(item) for key, item in value.items())
+    return isinstance(value, list) and any(map(_has_other_keys, value))
 
 
 def _change(result: Any, **fields: Any) -> None:

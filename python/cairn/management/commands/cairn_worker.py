@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import Any
 
-import django
+from django.conf import settings
 from django.core.management.base import BaseCommand, CommandError
 
 from ... import _command
@@ -20,7 +20,7 @@ class Command(BaseCommand):
 
     def handle(self, *args: Any, **given: Any) -> None:
         apps = [_command.load(target) for target in given["apps"]]
-        if not apps and django.VERSION >= (6, 0):
+        if not apps and getattr(settings, "TASKS", None):
             from ...tasks import worker_apps
 
             apps = worker_apps(given["queues"])

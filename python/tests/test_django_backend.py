@@ -1,0 +1,185 @@
+"""The options of Cairn's backends for Django's tasks. It runs with Django 6, and with the backport."""
+
+import importlib
+import sys
+from types import SimpleNamespace
+
+import pytest
+from support import until
+from support.stage import on
+
+pytestmark = on("django")
+
+CHORES = """
+import cairn
+from django.db import connection
+try:
+    from django.tasks import task
+except ImportError:
+    from django_tasks import task
+
+def write(item):
+    connection.cursor().execute("insert into items values (%s)", [item])
+
+@task(takes_context=True)
+def fail(context, item):
+    write(f"{item} {context.task_result.backend}")
+    raise ValueError("no stock")
+
+@task
+def strict(item):
+    write(item)
+    raise ValueError("no stock")
+
+@task
+def pair(value=None):
+    return (1, value)
+
+@task
+def two_steps():
+    write("first")
+    return lambda: (write("last"), cairn.current_job().attempt)
+
+@task
+def call(name):
+    hooks[name]()
+
+hooks = {}
+"""
+
+
+@pytest.fixture
+def project(stage, tmp_path, monkeypatch):
+    """Takes the options of each backend, and returns the tasks, their finished results, and how to start a worker."""
+    from django.test import override_settings
+
+    backend = pytest.importorskip("cairn.tasks", exc_type=ImportError)
+    # The signals' module makes the framework notice the settings.
+    signals, finished, overrides = backend.signals, [], []
+    (tmp_path / "chores.py").write_text(CHORES)
+    monkeypatch.syspath_prepend(tmp_path)
+    importlib.import_module("django.test.signals")
+
+    def note(task_result, **_):
+        finished.append(task_result)
+
+    def configure(**options):
+        tasks = {alias: {"BACKEND": "cairn.tasks.Backend", "OPTIONS": one} for alias, one in options.items()}
+        overrides.append(override_settings(TASKS=tasks, TIME_ZONE="Europe/Berlin"))
+        overrides[-1].enable()
+        chores = importlib.import_module("chores")
+
+        def work():
+            for app in backend.worker_apps(None):
+                stage.work(app)
+
+        return SimpleNamespace(**vars(chores), finished=finished, work=work)
+
+    signals.task_finished.connect(note)
+    yield configure
+    signals.task_finished.disconnect(note)
+    sys.modules.pop("chores", None)
+    for override in reversed(overrides):
+        override.disable()
+
+
+def run_all(stage, chores):
+    stage.relay()
+    chores.work()
+    stage.service.until_ended("default")
+    until(lambda: len(chores.finished) == len(stage.service.jobs))
+
+
+def test_a_task_can_differ_from_its_backend(stage, service, project):
+    own = {"chores.strict": {"transaction": True, "max_deliveries": 3}}
+    chores = project(default={"transaction": False, "max_deliveries": 2, "tasks": own})
+    chores.fail.enqueue("kept")
+    chores.strict.enqueue("never")
+    chores.two_steps.enqueue()
+    run_all(stage, chores)
+    assert stage.db.items() == ["first", "kept default", "kept default", "last"]
+    assert [job.attempts for job in service.jobs] == [2, 3, 1]
+    assert [one.return_value for one in chores.finished if not one.errors] == [[None, 1]]
+
+
+def test_backends_that_share_a_queue_keep_their_own_options(stage, service, project):
+    chores = project(default={"max_deliveries": 1}, loose={"transaction": False, "max_deliveries": 2})
+    for _ in range(3):
+        chores.fail.enqueue("never")
+        chores.fail.using(backend="loose").enqueue("kept")
+    run_all(stage, chores)
+    assert stage.db.items() == ["kept loose"] * 6
+    assert [job.attempts for job in service.jobs] == [1, 2] * 3
+    assert [call["maxDeliveries"] for call in service.sent("declare")] == [2, 2]
+
+
+def test_a_task_keeps_the_time_limit_of_its_backend(stage, service, project, clock):
+    usual = {"lease_seconds": 600, "max_deliveries": 1}
+    chores = project(default={**usual, "timeout_seconds": 1}, slow={**usual, "timeout_seconds": 100})
+    chores.hooks["slow"] = lambda: clock.advance(2)
+    for _ in range(4):
+        chores.call.using(backend="slow").enqueue("slow")
+    run_all(stage, chores)
+    assert [job.state for job in service.jobs] == ["done"] * 4
+
+
+def test_a_task_of_another_database_waits_for_the_threads_of_its_backend(stage, service, project):
+    from django.db import connections
+
+    chores = project(default={}, second={"using": "other"})
+    blocks = []
+    chores.hooks["look"] = lambda: blocks.append(connections["other"].in_atomic_block)
+    for _ in range(4):
+        chores.call.using(backend="second").enqueue("look")
+    run_all(stage, chores)
+    assert (blocks, [job.attempts for job in service.jobs]) == ([True] * 4, [1] * 4)
+
+
+def test_a_result_has_pythons_traceback_and_djangos_form_of_a_value(stage, project):
+    chores = project(default={"max_deliveries": 1})
+    chores.strict.enqueue("never")
+    chores.pair.enqueue()
+    run_all(stage, chores)
+    failed, done = chores.finished
+    assert failed.errors[0].traceback.startswith("Traceback (most recent call last):")
+    assert failed.errors[0].traceback.endswith('raise ValueError("no stock")\nValueError: no stock\n')
+    assert done.return_value == [1, None]
+
+
+def test_warns_of_keys_that_arrive_as_strings(stage, project, caplog):
+    chores = project(default={})
+    chores.pair.enqueue({"a": [{"b": 1}]})
+    assert "keys" not in caplog.text
+    chores.pair.enqueue(value={"a": [{17: 1}]})
+    assert "an argument of chores.pair is a dict whose keys are not strings" in caplog.text
+    assert len(stage.outbox()) == 2
+
+
+def test_crons_run_tasks_in_the_projects_time_zone(stage, service, project):
+    named = {"task": "chores.pair", "cron": "@daily", "kwargs": {"value": 2}, "time_zone": "UTC"}
+    chores = project(default={"crons": {"chores.pair": "0 3 * * *", "named": named}}, other={})
+    chores.work()
+    until(lambda: len(service.sent("status")) == 2)
+    assert [timer["timeZone"] for timer in service.timers.values()] == ["Europe/Berlin", "UTC"]
+    for timer in list(service.timers):
+        service.until_ended(service.fire(*timer))
+    assert [result.return_value for result in chores.finished] == [[1, None], [1, 2]]
+
+
+@pytest.mark.parametrize(
+    ("options", "text"),
+    [
+        ({"transaction": "no"}, "transaction must be True or False"),
+        ({"tasks": {"chores.pair": {"retries": 1}}}, "can't have 'retries'"),
+        ({"tasks": {"chores.missing": {}}}, "missing"),
+        ({"crons": ["chores.pair"]}, "crons must be a dict"),
+        ({"crons": {"chores.pair": "daily"}}, "needs five fields"),
+        ({"crons": {"chores.write": "@daily"}}, "chores.write is no task"),
+        ({"crons": {"chores.strict": "@daily"}}, "missing a required argument: 'item'"),
+    ],
+)
+def test_refuses_wrong_options(stage, project, options, text):
+    from django.core.exceptions import ImproperlyConfigured
+
+    with pytest.raises(ImproperlyConfigured, match=f"TASKS\\['default'\\] is wrong.*{text}"):
+        project(default=options).work()
