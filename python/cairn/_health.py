@@ -8,7 +8,7 @@ import time
 from contextlib import suppress
 from typing import ContextManager
 
-from ._database import MISSING_TABLE, Connection, Database, RollBack, has_code, prefix_of
+from ._database import MISSING_TABLE, Connection, Database, RollBack, has_code, prefix_of, schema_in
 from ._errors import CairnError, log
 from ._service import Service
 
@@ -17,6 +17,15 @@ CHECK_EVERY_SECONDS = 10
 _NO_RELAY = "start `cairn relay` for it, and if that has --schema, give the worker the same schema"
 _SCHEMA_IN_POSTGRES = (
     "(select nspname from pg_class c join pg_namespace n on n.oid = relnamespace where c.oid = d.tableoid)"
+)
+# Whether the commit records beside that table have the columns of the redo log.
+_LOG_IN_POSTGRES = (
+    "(select count(*) = 2 from pg_attribute join pg_class t on t.oid = attrelid join pg_class c using (relnamespace)"
+    " where c.oid = d.tableoid and t.relname = 'cairn_transactions' and attname in ('jobs', 'sent'))"
+)
+_LOG_IN_MYSQL = (
+    "(select count(*) = 2 from information_schema.columns where table_schema = {}"
+    " and table_name = 'cairn_transactions' and column_name in ('jobs', 'sent'))"
 )
 
 
@@ -33,6 +42,7 @@ class Health:
         # How often the database was found down. That includes a connection that it has refused.
         self.outages = 0
         self.database_id = ""
+        self.keeps_log = False
 
     @property
     def is_down(self) -> bool:
@@ -138,9 +148,14 @@ class Health:
             with self.transaction() as db:
                 if db.vendor not in ("postgresql", "mysql", "mariadb"):
                     raise RuntimeError(f"a worker needs PostgreSQL, MySQL or MariaDB, not {db.vendor}")
-                schema = _SCHEMA_IN_POSTGRES if db.vendor == "postgresql" else "database()"
-                sql = f"select id, turn, {schema} from {db.prefix}cairn_databases d where store_id = %(store)s"
-                row = db.execute(sql, {"store": self._store_id})
+                values = {"store": self._store_id}
+                if db.vendor == "postgresql":
+                    place = f"{_SCHEMA_IN_POSTGRES}, {_LOG_IN_POSTGRES}"
+                else:
+                    place = f"database(), {_LOG_IN_MYSQL.format('%(schema)s' if db.prefix else 'database()')}"
+                    values["schema"] = schema_in(db.prefix)
+                sql = f"select id, turn, {place} from {db.prefix}cairn_databases d where store_id = %(store)s"
+                row = db.execute(sql, values)
         except Exception as error:
             if has_code(error, MISSING_TABLE):
                 raise RuntimeError(f"the relay has never run for this database: {_NO_RELAY}") from error
@@ -148,6 +163,7 @@ class Health:
         if row is None:
             return None
         self._prefix = db.prefix or prefix_of(_text(row[2]), db.vendor)
+        self.keeps_log = bool(row[3])
         return _text(row[0]), row[1]
 
 
