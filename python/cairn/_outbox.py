@@ -15,6 +15,8 @@ import time
 import uuid
 from typing import Any, Callable, Mapping, NamedTuple, Optional, TypedDict, Union
 
+from ._wake_up import clause_for_send
+
 _BODY_BYTES = 1024 * 1024
 _HEADERS_BYTES = 16 * 1024
 _LIFETIME_SECONDS = 315_360_000
@@ -55,8 +57,10 @@ class Row(NamedTuple):
     def statement(self, prefix: str, vendor: str) -> tuple[str, dict[str, str]]:
         decoded = "decode(%(body)s, 'base64')" if vendor == "postgresql" else "from_base64(%(body)s)"
         column, value = ("bytes", decoded) if self.is_base64 else ("body", "%(body)s")
+        wake_up = clause_for_send() if vendor == "postgresql" else ""
         return (
-            f"insert into {prefix}cairn_outbox (queue, {column}, options) values (%(queue)s, {value}, %(options)s)",
+            f"insert into {prefix}cairn_outbox (queue, {column}, options)"
+            f" values (%(queue)s, {value}, %(options)s){wake_up}",
             {"queue": self.queue, "body": self.body, "options": self.options},
         )
 
