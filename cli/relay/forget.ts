@@ -9,19 +9,20 @@ import { isMissingRoute } from "../verify/advice.ts";
 import { open } from "./repair.ts";
 import { type SideOptions, withSides } from "./sides.ts";
 
-/** Makes Cairn forget the relay and the rows of a database. With its `id`, that database may be gone. */
+/** Makes Cairn forget the relay and the rows of a database. With its digest or id, that database may be gone. */
 export const forget = async (given: SideOptions & Address, id: string | undefined): Promise<void> => {
-  if (id !== undefined) return forgetAt(given, id);
   const { database: _, ...service } = given;
-  await withSides(given, async (sides) => forgetAt(service, await (await open(sides)).databaseId()));
+  if (id !== undefined) await forgetAt(given, id);
+  else await withSides(given, async (sides) => forgetAt(service, await (await open(sides)).databaseId()));
+  print("Cairn has forgotten the relay and the outbox of that database, until a program reports them again.\n");
 };
 
 const forgetAt = async (address: Address, id: string): Promise<void> => {
-  if (!DATABASE_ID.test(id)) throw misuse("the id of a database has 16 hexadecimal digits: `cairn queues` shows it");
+  if (!DATABASE_ID.test(id))
+    throw misuse("the digest or id of a database has 16 hexadecimal digits: `cairn queues` shows the digest");
   await withService(address, (service) => service.call("DELETE", `/outboxes/${id}`)).catch((error) => {
     if (!(error instanceof CairnError)) throw error;
     const tooOld = "this service is too old to know of relays: upgrade it to version 0.9";
     throw new Failure([isMissingRoute(error) ? tooOld : explain(error)]);
   });
-  print(`Cairn has forgotten the relay and the outbox of the database ${id}, until a program reports them again.\n`);
 };

@@ -15,7 +15,7 @@ export const handler = route(sessionRoutes["sessions/attach"], async (context, c
     const session = await keepAlive(context, { name, epoch }, timeoutSeconds);
     return isRefusal(session) ? session : sessionResponse(session);
   }
-  const heartbeat = call.heartbeat === undefined ? undefined : parseHeartbeat(call.heartbeat);
+  const heartbeat = call.heartbeat === undefined ? undefined : parseHeartbeat(call.heartbeat, call.principal);
   if (heartbeat !== undefined && isRefusal(heartbeat)) return heartbeat;
   const redoLog = parseRedoLog(call.redoLog);
   if (isRefusal(redoLog)) return redoLog;

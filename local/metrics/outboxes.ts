@@ -1,4 +1,4 @@
-import type { ListedOutbox } from "../../shared/domain/outbox.ts";
+import { isLasting, type ListedOutbox } from "../../shared/domain/outbox.ts";
 import { Family } from "./exposition.ts";
 
 /** Bounds the number of series. The databases with problems come first. */
@@ -9,8 +9,9 @@ export function outboxFamilies(outboxes: readonly ListedOutbox[]): readonly Fami
   const waiting = new Family("outbox_waiting_rows", "gauge", "Waiting rows among the oldest 1,000 of an outbox.");
   const ages = new Family("outbox_stuck_seconds", "gauge", "Age of the oldest row that has outlasted a recovery.");
   const aside = new Family("outbox_set_aside_rows", "gauge", "Rows that are set aside, among the oldest 1,000.");
-  for (const outbox of outboxes.toSorted((a, b) => rankOf(b) - rankOf(a)).slice(0, MOST_DATABASES)) {
-    const labels = { database: outbox.name, id: outbox.id };
+  const counted = outboxes.filter((outbox) => outbox.trouble === undefined || isLasting(outbox));
+  for (const outbox of counted.toSorted((a, b) => rankOf(b) - rankOf(a)).slice(0, MOST_DATABASES)) {
+    const labels = { database: outbox.name, id: outbox.digest };
     if (outbox.relay !== undefined) silent.set(Number(outbox.isSilent), labels);
     waiting.set(outbox.waiting, labels);
     ages.set(outbox.isStuck ? outbox.oldestAgeSeconds : 0, labels);

@@ -75,7 +75,7 @@ const byHeader = {
   "Cairn-Heartbeat": [
     header(
       "Cairn-Heartbeat",
-      "What the client's recovery has found in a database's outbox, encoded like a query string. `GET /outboxes` shows it, if the session is that of a database. With `periodSeconds`, the caller promises to attach so often. A keep-alive ignores this header.",
+      "What the client's recovery has found in a database's outbox, encoded like a query string. `GET /outboxes` shows it, if the session is that of a database. With `periodSeconds`, the caller promises to attach so often, and a period of more than a day counts as one day. With `trouble`, a relay says for one minute that it can't use its database. A keep-alive ignores this header.",
       { type: "string", examples: ["name=shop&waiting=2&setAside=0&more=false&oldestAgeSeconds=1&periodSeconds=30"] },
     ),
   ],

@@ -1,5 +1,6 @@
 /** Log lines. */
 import { AsyncLocalStorage } from "node:async_hooks";
+import { withoutDatabaseIds } from "./database-ids.ts";
 
 type LogFields = Readonly<Record<string, unknown>>;
 
@@ -26,8 +27,9 @@ export const withLog = <T>(log: Log, run: () => T): T => callLog.run(log, run);
 
 const write = (level: LogLevel, entry: LogFields): void => {
   const log = callLog.getStore();
-  if (log === undefined) console[level](entry);
-  else log(JSON.stringify(entry), level);
+  const line = withoutDatabaseIds(JSON.stringify(entry));
+  if (log === undefined) console[level](JSON.parse(line));
+  else log(line, level);
 };
 
 /** Logs a sentence about something that needs no action. */

@@ -30,6 +30,13 @@ describe("the audit log", () => {
     ]);
   });
 
+  test("has only the end of the id of a database that is forgotten", async () => {
+    const { client } = await service.process("one");
+    await client.call("DELETE", "/outboxes/0123456789abcdef");
+    expect(logged).toMatchObject([{ id: "…cdef" }]);
+    expect(JSON.stringify(logged)).not.toContain("0123456789ab");
+  });
+
   test("says how an operator decided a branch, and why", async () => {
     const { client } = await service.process("one");
     const xid = "1.0a.";

@@ -2,6 +2,7 @@
 import { afterAll, beforeEach, describe, expect, test, vi } from "vitest";
 import { raiseLevel } from "../../shared/broker/core/level.ts";
 import { repair } from "../../shared/broker/restore/repair.ts";
+import { digestOf } from "../../shared/telemetry/database-ids.ts";
 import { deferred } from "../support/http/client.ts";
 import { useInProcessService } from "../support/in-process.ts";
 import { unique } from "../support/names.ts";
@@ -193,7 +194,7 @@ describe("the metrics", () => {
 
     const values = { SilentRelay: 1, StuckRowSeconds: 1_800, SetAsideRows: 2 };
     expect(metrics().filter((line) => Object.keys(values).some((name) => name in line))).toEqual([values]);
-    expect(warn.mock.calls).toMatchObject([[{ database: "shop", id, ...values }]]);
+    expect(warn.mock.calls).toMatchObject([[{ database: "shop", id: digestOf(id), ...values }]]);
     warn.mockRestore();
   });
 

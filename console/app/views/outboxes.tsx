@@ -6,16 +6,19 @@ import { counted } from "../../../shared/diagnosis/words.ts";
 const SHOWN = 5;
 
 export function Outboxes({ outboxes, note }: CheckedOutboxes): VNode {
-  const all = outboxes.flatMap(({ id, problems }) => problems.map((problem) => ({ id, ...problem })));
+  const all = outboxes.flatMap(({ digest, problems }) => problems.map((problem) => ({ digest, ...problem })));
   return (
     <>
-      {all.slice(0, SHOWN).map(({ id, problem, text, advice }) => (
-        <p key={`${id} ${problem}`} class={`notice ${problem === "silent-relay" ? "bad" : "warn"}`}>
+      {all.slice(0, SHOWN).map(({ digest, problem, text, advice }) => (
+        <p
+          key={`${digest} ${problem}`}
+          class={`notice ${problem === "silent-relay" || problem === "relay-trouble" ? "bad" : "warn"}`}
+        >
           {text} {advice.split("`").map((part, i) => (i % 2 === 0 ? part : <code key={part}>{part}</code>))}
           {problem === "silent-relay" && (
             <>
               {" "}
-              If it has stopped for good, run <code>cairn relay forget {id}</code>.
+              If it has stopped for good, run <code>cairn relay forget {digest}</code>.
             </>
           )}
         </p>

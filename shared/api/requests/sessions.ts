@@ -2,11 +2,12 @@ import * as z from "zod";
 import {
   COMMANDS_MAX,
   DATABASE_NAME_LENGTH,
+  SENDER_LENGTH,
   SESSION_TIMEOUT_SECONDS_MAX,
   WAIT_SECONDS_MAX,
 } from "../../domain/limits.ts";
 import type { Heartbeat } from "../../domain/outbox.ts";
-import type { Refusal } from "../../domain/refusal.ts";
+import { isRefusal, type Refusal } from "../../domain/refusal.ts";
 import { parseWith } from "../validation.ts";
 import { integer, integerText } from "./fields.ts";
 
@@ -32,10 +33,17 @@ const heartbeat = z.object({
     .transform((text) => text === "true"),
   oldestAgeSeconds: integerText(0, HEARTBEAT_NUMBER_MAX),
   periodSeconds: integerText(1, HEARTBEAT_NUMBER_MAX).optional(),
+  trouble: z.enum(["refused", "failing", "none"]).optional().catch("failing"),
 });
 
-export const parseHeartbeat = (header: string): Heartbeat | Refusal =>
-  parseWith(heartbeat, Object.fromEntries(new URLSearchParams(header)), "headers.Cairn-Heartbeat");
+/** The callers that have no name: a JWT or a role is missing, or a local service has made the role up. */
+const NAMELESS = /^anonymous$|^arn:aws:iam::0{12}:user\/local$/;
+
+export const parseHeartbeat = (header: string, principal: string): Heartbeat | Refusal => {
+  const fields = parseWith(heartbeat, Object.fromEntries(new URLSearchParams(header)), "headers.Cairn-Heartbeat");
+  if (isRefusal(fields) || NAMELESS.test(principal)) return fields;
+  return { ...fields, sender: principal.slice(-SENDER_LENGTH) };
+};
 
 const redoLog = z.enum(["on", "off"], { error: "must be on or off" }).transform((text) => ({ isOn: text === "on" }));
 

@@ -19,7 +19,7 @@ export const outboxRoutes = {
     scopes: ["operate"],
     summary: "Forget a database's outbox and its relay",
     description:
-      "Removes the entry until the database's next heartbeat. The epoch of its session stays. Forgetting again returns 204 again.",
+      "Takes the database's `digest` or its `id`. Removes the entry until the database's next heartbeat. The epoch of its session stays. Forgetting again returns 204 again.",
     responses: { 204: ["Forgotten."] },
     problems: ["not-found"],
   },

@@ -1,10 +1,11 @@
 import { OLD_ROW_SECONDS } from "../../domain/limits.ts";
-import { isSilent, isStuck, type ListedOutbox } from "../../domain/outbox.ts";
+import { isListed, isSilent, isStuck, type ListedOutbox } from "../../domain/outbox.ts";
 import { type Refusal, refuse } from "../../domain/refusal.ts";
 import { DATABASE_SESSION_PREFIX, databaseOf, forgetOutbox, outboxOf } from "../../domain/session.ts";
 import { sessionKey } from "../../records/keys.ts";
 import { readSession, writeSession } from "../../records/session.ts";
 import { retryOnConflict } from "../../store/port.ts";
+import { digestOf } from "../../telemetry/database-ids.ts";
 import { logWarning } from "../../telemetry/log.ts";
 import type { Metrics } from "../../telemetry/metrics.ts";
 import type { Context } from "../core/context.ts";
@@ -42,26 +43,40 @@ export const listOutboxes = async (
       const session = tryRead(() => readSession(name, item));
       const entry = session && outboxOf(session);
       if (session === undefined) unreadable.push(name);
-      if (entry) outboxes.push({ ...entry, id, isSilent: isSilent(entry, nowMs), isStuck: isStuck(entry, nowMs) });
+      if (entry === undefined || !isListed(entry, nowMs)) continue;
+      const states = { isSilent: isSilent(entry, nowMs), isStuck: isStuck(entry, nowMs) };
+      outboxes.push({ ...entry, ...states, id, digest: digestOf(id) });
     }
   }
   return { outboxes, unreadable };
 };
 
-/** Removes a database's entry. Its session keeps the epoch, by which clients notice a copy. */
-export const removeOutbox = (context: Context, id: string): Promise<"forgotten" | Refusal> =>
-  retryOnConflict(context, async () => {
-    const session = await loadSession(context, DATABASE_SESSION_PREFIX + id);
+/** Removes the entry of the database with this digest or id. Its session keeps the epoch, by which clients notice a copy. */
+export const removeOutbox = async (context: Context, given: string): Promise<"forgotten" | Refusal> => {
+  // The digest comes first, because any token could attach to a session that has it as its id.
+  const name = (await sessionWithDigest(context, given)) ?? DATABASE_SESSION_PREFIX + given;
+  return retryOnConflict(context, async () => {
+    const session = await loadSession(context, name);
     if (session === undefined)
-      return refuse("not-found", `no database has the id ${id}: \`cairn queues --json\` lists the ids`);
+      return refuse("not-found", "no database has this digest or id: `cairn queues --json` lists them");
     if (session.outbox === undefined) return "forgotten";
     const commit = await context.store.commit(writeSession(session, forgetOutbox(session)));
     return commit.done ? "forgotten" : "conflict";
   });
+};
+
+const sessionWithDigest = async (context: Context, digest: string): Promise<string | undefined> => {
+  const filter = { prefix: DATABASE_SESSION_PREFIX, limit: Number.POSITIVE_INFINITY, after: undefined };
+  for await (const names of namesInPages(context, filter)) {
+    const found = names.find((name) => digestOf(name.slice(DATABASE_SESSION_PREFIX.length)) === digest);
+    if (found !== undefined) return found;
+  }
+  return undefined;
+};
 
 /** An alarm has a fixed text, so the log names the database. A healthy one reports nothing, and so costs nothing. */
 export const reportOutbox = (metrics: Metrics, outbox: ListedOutbox): void => {
-  const { id, name: database, isSilent, isStuck, oldestAgeSeconds, setAside } = outbox;
+  const { digest, name: database, isSilent, isStuck, oldestAgeSeconds, setAside } = outbox;
   const values = {
     ...(isSilent && { SilentRelay: 1 }),
     ...(isStuck && oldestAgeSeconds >= OLD_ROW_SECONDS && { StuckRowSeconds: oldestAgeSeconds }),
@@ -71,7 +86,8 @@ export const reportOutbox = (metrics: Metrics, outbox: ListedOutbox): void => {
   metrics.report(values);
   logWarning("a database's outbox or its relay has a problem: `cairn queues` says what to do", {
     database,
-    id,
+    id: digest,
+    sender: (isSilent ? outbox.relay : outbox)?.sender,
     ...values,
   });
 };

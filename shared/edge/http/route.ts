@@ -61,5 +61,7 @@ export const logFieldsOf = (event: HttpEvent) => {
     session: headers.session,
     xid: headers.xid,
     ...pathParameters,
+    // That of an outbox may be its database's secret id, which looks like a digest.
+    ...(pathParameters?.id !== undefined && { id: `…${pathParameters.id.slice(-4)}` }),
   };
 };

@@ -56,6 +56,32 @@ describe("a relay", () => {
     expect(await isSilent(id)).toBe(true);
   });
 
+  it("is silent after three days, whatever it has promised, even to version 0.9", async () => {
+    const [id, old] = [await databaseWith({ periodSeconds: 1e10 }), await databaseWith(relay)];
+    const key = sessionKey(`db-${old}`);
+    const stored = String((await api.store().read(key))?.ob).replace(/"silentAtMs":\d+/, '"silentAtMs":3e13');
+    await api.store().commit([{ kind: "update", key, change: { set: [[["ob"], stored]] }, require: [] }]);
+    wait(2 * 86_400);
+    expect([await outboxOf(c, id), await isSilent(old)]).toMatchObject([
+      { relay: { periodSeconds: 86_400, silent: false } },
+      false,
+    ]);
+    wait(86_400);
+    expect([await isSilent(id), await isSilent(old)]).toEqual([true, true]);
+  });
+
+  it("is listed with a trouble until it ends, or for a minute", async () => {
+    const [ended, left] = [await databaseWith({ trouble: "refused" }), await databaseWith({ trouble: "unheard-of" })];
+    expect([await outboxOf(c, ended), await outboxOf(c, left)]).toMatchObject([
+      { trouble: "refused" },
+      { trouble: "failing" },
+    ]);
+    await beat(c, ended, { trouble: "none" });
+    expect(await outboxOf(c, ended)).toBeUndefined();
+    wait(60);
+    expect(await outboxOf(c, left)).toBeUndefined();
+  });
+
   it("gets its periods again after a restore of the store, and its entry doesn't expire", async () => {
     const id = await databaseWith(relay);
     wait(86_400);

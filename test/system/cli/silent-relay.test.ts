@@ -6,6 +6,7 @@ import { describe, expect, it, onTestFinished } from "vitest";
 import { Cairn } from "../../../client/src/index.ts";
 import { withMysql } from "../../../client/src/mysql.ts";
 import { withPostgres } from "../../../client/src/postgres.ts";
+import { digestOf } from "../../../shared/telemetry/database-ids.ts";
 import { flavours } from "../../support/needs/mysql.ts";
 import { beat, neglect, newDatabaseId, outboxesOf } from "../../support/steps/outboxes.ts";
 import { isFull } from "../../support/suite/size.ts";
@@ -142,7 +143,8 @@ it("prints a name as text, and the command that forgets its relay without the da
   const cairn = (...args: string[]) => callCairn([...args, "--url", url]);
   const { out } = await cairn("queues");
   expect(out).toContain('database "shop\\"\\u202e [2J$(x)" has been silent for 2 min');
-  expect(out).toContain(`cairn relay forget ${id}`);
+  expect(out).toContain(`cairn relay forget ${digestOf(id)}`);
+  expect(out).not.toContain(id);
   const [{ problems }] = JSON.parse((await cairn("queues", "--json")).out).outboxes;
   expect(problems).toMatchObject([{ problem: "silent-relay" }, { problem: "old-rows" }, { problem: "set-aside-rows" }]);
   expect(await cairn("relay", "forget", "shop")).toMatchObject({ code: 1, err: expect.stringContaining("16 hex") });

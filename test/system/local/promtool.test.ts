@@ -7,6 +7,7 @@ import { expect, onTestFinished, test } from "vitest";
 import { Cairn } from "../../../client/src/index.ts";
 import { startCairn } from "../../../local/index.ts";
 import { blocks, page, section } from "../../../scripts/docs/markdown.ts";
+import { digestOf } from "../../../shared/telemetry/database-ids.ts";
 import { client } from "../../support/http/client.ts";
 import { neglect } from "../../support/steps/outboxes.ts";
 import { bearer, tokenFileWith, tokenOf } from "../../support/token-file.ts";
@@ -77,7 +78,7 @@ test("the alerts name the database whose relay is silent, or whose rows are stuc
   const { url, stop, advanceTime } = await startCairn();
   onTestFinished(stop);
   const database = 'sh"op\\ {{ 1 }} 倉';
-  const id = await neglect(client(url), advanceTime, database);
+  const id = digestOf(await neglect(client(url), advanceTime, database));
   const text = await (await fetch(`${url}/metrics`)).text();
   expect(promtool(["check", "metrics"], text)).toBe("");
   const series = [...text.matchAll(/^(cairn_(?:relay|outbox)_\w+\{.*)\} (\d+)$/gm)].flatMap(([, start, value]) =>

@@ -13,9 +13,13 @@ export const sessionResponse = ({ name, epoch, timeoutSeconds, expiresAtMs }: Se
 
 export const outboxResponse = (outbox: ListedOutbox): Body<"outboxPage">["outboxes"][number] => {
   const { id, name, reportedAtMs, waiting, setAside, more, oldestAgeSeconds, isStuck, relay, isSilent } = outbox;
+  const { digest, sender, trouble = "none" } = outbox;
   return {
     id,
+    digest,
     name,
+    ...(sender !== undefined && { sender }),
+    ...(trouble !== "none" && { trouble }),
     reportedAt: isoTime(reportedAtMs),
     waiting,
     setAside,
@@ -23,7 +27,12 @@ export const outboxResponse = (outbox: ListedOutbox): Body<"outboxPage">["outbox
     oldestAgeSeconds,
     stuck: isStuck,
     ...(relay && {
-      relay: { periodSeconds: relay.periodSeconds, heardAt: isoTime(relay.heardAtMs), silent: isSilent },
+      relay: {
+        periodSeconds: relay.periodSeconds,
+        heardAt: isoTime(relay.heardAtMs),
+        silent: isSilent,
+        ...(relay.sender !== undefined && { sender: relay.sender }),
+      },
     }),
   };
 };
