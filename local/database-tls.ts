@@ -10,6 +10,13 @@ import type { Kind } from "./database-url.ts";
 /** `pg` would take `sslrootcert=system` for the name of a file. Like `psql`, this checks the certificate and the host's name. */
 export function pgOptionsOf(connectionString: string): Pick<ClientConfig, "connectionString" | "ssl"> {
   const url = new URL(connectionString);
+  const isReplaced = ["sslmode", "sslrootcert", "sslcert", "sslkey"].some((name) => url.searchParams.get(name));
+  // `pg` would quote it in an error that ends the process.
+  if (!isReplaced && !url.searchParams.getAll("ssl").every((value) => WORDS.test(value))) {
+    throw new Error(
+      "?ssl= takes no JSON on PostgreSQL: write sslmode=verify-full, with sslrootcert, sslcert and sslkey",
+    );
+  }
   if (url.searchParams.get("sslrootcert") !== "system") return { connectionString };
   const [cert, key] = ["sslcert", "sslkey"].map((name) => {
     const path = url.searchParams.get(name);
@@ -21,6 +28,26 @@ export function pgOptionsOf(connectionString: string): Pick<ClientConfig, "conne
   const ca = tls.getCACertificates && [...new Set([...tls.getCACertificates(), ...tls.getCACertificates("system")])];
   return { connectionString: url.href, ssl: { ca, cert, key } };
 }
+
+/** mysql2 takes anything but JSON for the name of a profile, and its error quotes that, with the key and its passphrase. */
+export function checkMysqlSsl(uri: string): void {
+  const value = new URL(uri).searchParams.get("ssl") ?? "";
+  if (WORDS.test(value.replace(/^"(.*)"$/, "$1")) || isJsonObject(value)) return;
+  throw new Error(
+    '?ssl= must be a JSON object, such as {"verifyIdentity":true}: check its quotes, and URL-encode it, because & and + have a meaning in a URL',
+  );
+}
+
+/** A switch or the name of a profile, which holds no secret. */
+const WORDS = /^[\w -]*$/;
+
+const isJsonObject = (text: string): boolean => {
+  try {
+    return typeof JSON.parse(text) === "object";
+  } catch {
+    return false;
+  }
+};
 
 /** What to do about a driver's error, if it is one of TLS. */
 export const tlsAdviceFor = (kind: Kind, error: string): string | undefined =>

@@ -74,7 +74,9 @@ export const parseDatabaseUrl = (
 
 /** For texts that repeat arguments, among which a URL may be in the wrong place. */
 export const withoutPasswords = (text: string): string =>
-  text.replaceAll(/:\/\/[^\s,].*@/g, "://…@").replaceAll(/(password=).*/gi, "$1…");
+  text
+    .replaceAll(/:\/\/[^\s,].*@/g, "://…@")
+    .replaceAll(/(password=|passphrase(?=\W*(?::|%\w\w))|-----BEGIN).*/gi, "$1…");
 
 const ASKS_FOR_TLS = /^(ssl.|tls|useSSL)/i;
 const OF_TLS = /ssl|tls|certificate|(key|trust)store/i;

@@ -55,7 +55,7 @@ export function addRelayCommand(program: CairnCommand): void {
       `Cairn then no longer reports it as silent. With an ID, this needs only the service, and --database names the
       PostgreSQL with the store, as in \`cairn queues\`.`,
     )
-    .argument("[ID]", "the database's id, from `cairn queues`; default: ask the database")
+    .argument("[ID]", "the digest from `cairn queues` or an alert, or the id; default: ask the database")
     .option("--table <NAME>", "with an ID and --database: the table, if it is not cairn")
     .action((id: string | undefined) => forget(forgetting.optsWithGlobals(), id));
 
@@ -90,9 +90,9 @@ const databaseCommand = (parent: CairnCommand, name: string): CairnCommand =>
 
 const pollMsOf = (text: string): number => countUpTo(3_600_000)(inUnit(text, "ms"));
 
-const checkedKind = (text: string): Kind => kindOf(text) ?? refuse("It must be postgres or mysql.");
+export const checkedKind = (text: string): Kind => kindOf(text) ?? refuse("It must be postgres or mysql.");
 
-const checkedSchema = (text: string): string => text || refuse("It must not be empty.");
+export const checkedSchema = (text: string): string => text || refuse("It must not be empty.");
 
 const checkedId = (text: string, earlier?: readonly string[]): readonly string[] =>
   /^\d{1,18}$/.test(text) ? repeated(String(BigInt(text)), earlier) : refuse("It must be a whole number.");

@@ -4,6 +4,7 @@ import { withoutPasswords } from "../../local/database-url.ts";
 import { dialects } from "../../local/relay/databases.ts";
 import { reasonsOf, warnOfIgnoredSchema } from "../../local/relay/errors.ts";
 import type { Source } from "../../local/relay/loop.ts";
+import { troublesOf } from "../../local/relay/troubles.ts";
 import { Failure } from "../failure.ts";
 import { printableLine } from "../output.ts";
 import { accessTo } from "../service/service.ts";
@@ -49,6 +50,8 @@ export const withSides = async (
         databaseUrl: shown,
         serviceUrl: access.url,
         open: (options) => pool.open(cairn, { ...options, ...schema }),
+        listen: pool.listen,
+        noteTrouble: troublesOf(cairn, database, given.schema),
       });
     } finally {
       await endsWithin(CLOSE_MS, pool.end()).catch(() => {});

@@ -78,3 +78,10 @@ export const isOutage = (error: unknown): boolean => {
     isOutage(error instanceof AggregateError ? error.errors[0] : error.cause)
   );
 };
+
+/** The codes of PostgreSQL, and of MySQL, where a schema is a database. */
+const MISSING_TABLE = ["42P01", "3F000", "ER_NO_SUCH_TABLE", "ER_BAD_DB_ERROR"];
+
+export const isMissingTable = (error: unknown): boolean =>
+  error instanceof Error &&
+  (MISSING_TABLE.includes(String((error as NodeJS.ErrnoException).code)) || isMissingTable(error.cause));

@@ -55,6 +55,19 @@ it("a recovery reports the rows with one statement, and with no call of its own"
   expect(entry).not.toHaveProperty("relay");
 });
 
+it("heartbeats return after a count has failed", async () => {
+  const shop = await newShop();
+  let counts = 0;
+  const pool = driver.around(shop.newPool(), (text, run) =>
+    isCount(text) && counts++ === 0 ? Promise.reject(new Error("the database is restarting")) : run(),
+  );
+  const db = await shop.open({ outbox: true }, pool);
+  await db.recover();
+  expect(await entryOf(shop)).toBeUndefined();
+  await db.recover();
+  expect(await entryOf(shop)).toMatchObject({ waiting: 0 });
+});
+
 it.each(["2999-01-01", ...(isPostgres ? ["infinity", "-infinity"] : ["1000-01-01"])])(
   "a row from %s doesn't fail the heartbeat",
   async (time) => {

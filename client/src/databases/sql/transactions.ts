@@ -187,8 +187,8 @@ export class SqlTransactions<Tx, Foreign> extends DatabaseTransactions<Tx> {
   }
 
   /** @internal For `cairn relay`. */
-  async poll(): Promise<void> {
-    await this.#call(() => this.#outboxFor("poll").relay.poll());
+  async poll(isWoken = false): Promise<void> {
+    await this.#call(() => this.#outboxFor("poll").relay.poll(isWoken));
   }
 
   /** @internal For `cairn relay`. Rejects unless the outbox can be read and is this store's. `poll` reads nothing while hand-overs fail. */

@@ -1,0 +1,75 @@
+/**
+ * Lets a sender on PostgreSQL end the relay's pause between two polls, by `NOTIFY cairn_outbox` in its transaction.
+ *
+ * A notification is only a hint. The poll finds each row without one, so nothing here reports an error.
+ */
+import type { Pool, PoolClient } from "pg";
+import { endsWithin, pause } from "../../client/src/waiting.ts";
+
+const CHANNEL = "cairn_outbox";
+const ANSWER_MS = 10_000;
+
+export interface Listening {
+  readonly onWakeUp: () => void;
+  /** How often the connection is checked, or replaced. A firewall may forget an idle one without a word. */
+  readonly everyMs: number;
+  readonly signal: AbortSignal;
+}
+
+/** Keeps one connection of the pool until the signal. Never rejects. */
+export async function listenOn(pool: Pool, listening: Listening): Promise<void> {
+  const { everyMs, signal } = listening;
+  while (!signal.aborted) {
+    const end = await pool
+      .connect()
+      .then((client) => listenUntilLost(client, listening))
+      .catch(() => {});
+    if (end === "pooled") return;
+    await pause(everyMs, signal);
+  }
+}
+
+async function listenUntilLost(
+  client: PoolClient,
+  { onWakeUp, everyMs, signal }: Listening,
+): Promise<"pooled" | "lost"> {
+  const lost = new AbortController();
+  const end = (): void => lost.abort();
+  lost.signal.addEventListener("abort", () => client.release(true));
+  signal.addEventListener("abort", end);
+  client.on("error", end).on("notification", onWakeUp);
+  const listen = async (): Promise<"pooled" | undefined> => {
+    // A pooler makes a process id up. It would leave the LISTEN on a connection that it lends to other programs.
+    const { rows } = await client.query("select pg_backend_pid() as pid");
+    if (rows[0]?.pid !== (client as { readonly processID?: number }).processID) return "pooled";
+    await client.query(`listen ${CHANNEL}`);
+    return undefined;
+  };
+  try {
+    while (!signal.aborted && !lost.signal.aborted) {
+      const answer = listen();
+      if (!(await endsWithin(ANSWER_MS, answer))) break;
+      if ((await answer) === "pooled") return "pooled";
+      await pause(everyMs, lost.signal);
+    }
+    return "lost";
+  } finally {
+    signal.removeEventListener("abort", end);
+    end();
+  }
+}
+
+/** A pause that a wake-up ends, even one that has come since the last pause. */
+export class WakeUps {
+  #woken = new AbortController();
+
+  readonly wake = (): void => this.#woken.abort();
+
+  /** Returns whether it was woken. */
+  async pause(ms: number): Promise<boolean> {
+    await pause(ms, this.#woken.signal);
+    if (!this.#woken.signal.aborted) return false;
+    this.#woken = new AbortController();
+    return true;
+  }
+}

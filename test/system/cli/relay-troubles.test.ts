@@ -1,0 +1,97 @@
+// tags: slow
+/** A relay whose database is reset, refused or out of reach, and what Cairn then shows. */
+import { describe, expect, it } from "vitest";
+import { flavours } from "../../support/needs/mysql.ts";
+import { outboxesOf } from "../../support/steps/outboxes.ts";
+import { isFull } from "../../support/suite/size.ts";
+import { emptyService } from "../console/support.ts";
+import { callCairn } from "./cairn.ts";
+import { gateTo, LONG, PASSWORD, startRelay, untilSaid, useDatabase } from "./relay.ts";
+import { insert, startRelaying } from "./relaying-service.ts";
+
+const newPostgres = useDatabase("postgres");
+const nameOf = (url: string): string => new URL(url).pathname.slice(1);
+const expectShown = (url: string, text: string) =>
+  expect
+    .poll(() => callCairn(["queues", "--url", url]), LONG)
+    .toMatchObject({ code: 2, out: expect.stringContaining(text) });
+const expectOver = (url: string) =>
+  expect.poll(async () => (await callCairn(["queues", "--url", url])).out, LONG).not.toContain("A relay ");
+
+describe.each(["postgres", ...flavours.slice(0, isFull ? undefined : 1)] as const)("on %s", (kind) => {
+  const newDatabase = kind === "postgres" ? newPostgres : useDatabase(kind);
+
+  it("a relay promises to return", async () => {
+    const [database, { c, url }] = [await newDatabase(), await emptyService()];
+    startRelay({ DATABASE_URL: database.url, CAIRN_URL: url });
+    await expect.poll(() => outboxesOf(c), LONG).toHaveLength(1);
+    expect(await outboxesOf(c)).toMatchObject([{ relay: { periodSeconds: 30, silent: false } }]);
+  });
+
+  it.runIf(isFull || kind === "postgres")("a relay creates its tables again after a reset", async () => {
+    const [admin, database] = [await newDatabase(), await newDatabase()];
+    const name = nameOf(database.url);
+    const service = await startRelaying([database.url]);
+    await service.said("relays from");
+    await insert(database, ["1"]);
+    await service.arrived("1");
+
+    await admin.query(`drop database ${name} ${kind === "postgres" ? "with (force)" : ""}`);
+    await admin.query(`create database ${name}`);
+    await expectShown(service.baseUrl, `A relay can't use database "${name}"`);
+    await service.said("can use");
+    await insert(database, ["2"], kind === "postgres" ? "cairn_outbox" : `${name}.cairn_outbox`);
+    await service.arrived("1", "2");
+    await expectOver(service.baseUrl);
+    expect(await service.stop()).toBe(0);
+  });
+});
+
+it.each([
+  ["belongs to the Cairn store", "update cairn_outbox_lock set store_id = 'other'", "adopt"],
+  ["another copy", "update cairn_databases set turn = 0", "resume"],
+])("`cairn queues` shows a relay that refuses its database: %s", async (reason, change, cure) => {
+  const [database, { url }] = [await newPostgres(), await emptyService()];
+  const env = { DATABASE_URL: database.url, CAIRN_URL: url };
+  const relay = startRelay(env, "--recover-seconds", "1");
+  await untilSaid(relay, "Cairn relays from");
+  await expect.poll(() => database.query("select id from cairn_outbox_lock"), LONG).toHaveLength(1);
+  await database.query(change);
+  await untilSaid(relay, reason);
+  await expectShown(url, `A relay refuses database "${nameOf(database.url)}"`);
+  expect(await callCairn(["relay", cure], env)).toMatchObject({ code: 0 });
+  await expectOver(url);
+});
+
+it("`cairn queues` shows a relay that has never reached its database", async () => {
+  const [database, { url }] = [await newPostgres(), await emptyService()];
+  const [toDatabase, toService] = [await gateTo(database.url), await gateTo(url)];
+  toDatabase.close();
+  startRelay({ DATABASE_URL: toDatabase.url, CAIRN_URL: toService.url }, "--schema", "jobs");
+  await expectShown(url, `A relay can't use database "${nameOf(database.url)}.jobs"`);
+  expect(toService.sent).not.toContain(PASSWORD);
+  toDatabase.open();
+  await expectOver(url);
+});
+
+it.each([
+  ["mysql", '{"passphrase":"open-sesame",}', "must be a JSON object"],
+  ["mysql", '{"key":"open&sesame"}', "must be a JSON object"],
+  ["mysql", JSON.stringify('{"key":"open-sesame"}'), "must be a JSON object"],
+  ["postgres", '{"passphrase":"open-sesame"}', "takes no JSON"],
+])("no error quotes %s://…?ssl=%s", async (scheme, ssl, advice) => {
+  const [database, service] = [await newPostgres(), await emptyService()];
+  const url = `${database.url.replace("postgres:", `${scheme}:`)}?ssl=${ssl}`;
+  const { code, err } = await callCairn(["relay", "status"], { DATABASE_URL: url, CAIRN_URL: service.url });
+  expect([code, err]).toEqual([1, expect.stringContaining(advice)]);
+  expect(err).not.toContain("sesame");
+});
+
+it.each([String, encodeURIComponent])(
+  "an error that repeats a misplaced URL has no passphrase (%#)",
+  async (encode) => {
+    const { err } = await callCairn([`mysql://db/shop?ssl=${encode('{"passphrase":"open-sesame"}')}`], {});
+    expect(err).toContain("mysql://db/shop");
+    expect(err).not.toContain("sesame");
+  },
+);
