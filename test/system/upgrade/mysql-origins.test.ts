@@ -76,11 +76,15 @@ describe.each(flavours)("on %s", (flavour) => {
   it("gives up behind an open sender, and the next start finishes an upgrade that has stopped halfway", async () => {
     const warnings = watchWarnings();
     const shop = await oldShop();
-    await shop.admin.query("alter table cairn_outbox add origin varchar(64) invisible");
+    await shop.admin.query(
+      "alter table cairn_outbox add origin varchar(64) /*!80023 invisible */ /*M! invisible */, alter created_at set default (utc_timestamp(6))",
+    );
     const sender = await shop.admin.getConnection();
     await sender.query(`begin; insert into cairn_outbox (queue, body) values ('${shop.name}', '1')`);
     const db = await shop.open();
-    expect(warnings()).toEqual([expect.stringMatching(/must run: alter table \S+ alter origin .*Lock wait timeout/)]);
+    expect(warnings()).toEqual([
+      expect.stringMatching(/must run: alter table \S+ alter origin .*, alter created_at .*Lock wait timeout/),
+    ]);
     await db.transaction((tx) => tx.send(shop.queue, 0));
     await db.flush();
     await sender.query("commit");

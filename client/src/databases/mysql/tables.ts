@@ -133,6 +133,9 @@ export const openTables = async (sql: Sql, options: Passed<TableOptions>): Promi
   return { names, schema, database, isUpgraded: await upgrade(sql, { names, schema }, options.createTables !== false) };
 };
 
+/** Unless an ALTER repeats this default, MySQL 8.0.20 takes it for a zero date, and fails with "Invalid default value". */
+const SAME_DEFAULT = "alter created_at set default (utc_timestamp(6))";
+
 type Place = Pick<Tables, "names" | "schema">;
 
 /** The statements that the tables still need. What this user may not see counts as missing. */
@@ -147,10 +150,10 @@ export const missingUpgrades = async (query: Query, { names, schema }: Place): P
   return [
     ...(registry === null ? [tableOf(names, "origins")] : []),
     // In one statement, the waiting rows would get the database of this connection, which may not be theirs.
-    ...(origin === null ? [`alter table ${names.outbox} add ${ORIGIN}`] : []),
+    ...(origin === null ? [`alter table ${names.outbox} add ${ORIGIN}, ${SAME_DEFAULT}`] : []),
     ...(/database|schema/i.test(origin ?? "")
       ? []
-      : [`alter table ${names.outbox} alter origin set default (database())`]),
+      : [`alter table ${names.outbox} alter origin set default (database()), ${SAME_DEFAULT}`]),
   ];
 };
 
