@@ -24,9 +24,7 @@ export function pgOptionsOf(connectionString: string): Pick<ClientConfig, "conne
   });
   // With any of these, `pg` would replace the option `ssl`.
   for (const name of ["ssl", "sslmode", "sslrootcert", "sslcert", "sslkey"]) url.searchParams.delete(name);
-  // Before 22.15, Node knows only its own authorities.
-  const ca = tls.getCACertificates && [...new Set([...tls.getCACertificates(), ...tls.getCACertificates("system")])];
-  return { connectionString: url.href, ssl: { ca, cert, key } };
+  return { connectionString: url.href, ssl: { ca: systemAuthorities(), cert, key } };
 }
 
 /** mysql2 takes anything but JSON for the name of a profile, and its error quotes that, with the key and its passphrase. */
@@ -48,6 +46,10 @@ const isJsonObject = (text: string): boolean => {
     return false;
   }
 };
+
+/** Before 22.15, Node knows only its own authorities. */
+export const systemAuthorities = (): string[] | undefined =>
+  tls.getCACertificates && [...new Set([...tls.getCACertificates(), ...tls.getCACertificates("system")])];
 
 /** What to do about a driver's error, if it is one of TLS. */
 export const tlsAdviceFor = (kind: Kind, error: string): string | undefined =>

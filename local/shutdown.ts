@@ -16,10 +16,10 @@ export const together = (parts: readonly Running[]): Running => ({
 const shutdownTimeoutMs = 9_000;
 
 /**
- * Runs `stop` and exits after the first SIGINT or SIGTERM, or when the returned function is called. A `failure` is printed and
+ * Runs `stop` and exits after the first of the `signals`, or when the returned function is called. A `failure` is printed and
  * makes the exit code 1. The process exits at once if the process that started it ends.
  */
-export function onShutdown(stop: () => Promise<void>): (failure?: string) => void {
+export function onShutdown(stop: () => Promise<void>, signals = ["SIGINT", "SIGTERM"]): (failure?: string) => void {
   let stopping = false;
   const shutDown = (failure?: string): void => {
     if (stopping) return;
@@ -29,7 +29,7 @@ export function onShutdown(stop: () => Promise<void>): (failure?: string) => voi
     setTimeout(() => process.exit(code), shutdownTimeoutMs).unref();
     void stop().finally(() => process.exit(code));
   };
-  for (const signal of ["SIGINT", "SIGTERM"] as const) process.on(signal, () => shutDown());
+  for (const signal of signals) process.on(signal, () => shutDown());
   endWithParent();
   return shutDown;
 }

@@ -41,6 +41,7 @@ const steps: readonly Step[] = [
       "--cache-dir",
       "node_modules/.cache/mypy",
       "python/cairn",
+      "python/server/cairn_jobs_server",
       "examples/python/shop.py",
     ],
   },

@@ -48,6 +48,11 @@ export class Tokens {
     return tokens;
   }
 
+  /** It accepts only the tokens that it issues. */
+  static withoutFile(log: Log): Tokens {
+    return new Tokens("", log);
+  }
+
   /** False while the file has a change that the service could not apply. */
   get isValid(): boolean {
     return this.#isValid;

@@ -8,13 +8,14 @@ import logging
 import os
 import sys
 import threading
-from contextlib import suppress
+from contextlib import nullcontext, suppress
 from typing import Sequence
 
 from . import _worker
 from ._app import App
 from ._consumer import WORKING
 from ._errors import CairnError, log
+from ._serve import serving
 
 # How long a process may take to end, if handlers still run after the drain.
 _EXIT_SECONDS = 1
@@ -28,11 +29,14 @@ def main() -> None:
     sys.path.insert(0, os.getcwd())
     if os.environ.get("DJANGO_SETTINGS_MODULE"):
         importlib.import_module("django").setup()
-    work([load(target) for target in given.apps], given.queues, given.drain_seconds)
+    work([load(target) for target in given.apps], given.queues, given.drain_seconds, given.serve)
 
 
 def add_arguments(parser: argparse.ArgumentParser, count: str) -> None:
     parser.add_argument("apps", nargs=count, metavar="MODULE:APP", help="such as shop.jobs:app")
+    parser.add_argument(
+        "--serve", action="store_true", help="also runs Cairn's service, with its store in your PostgreSQL"
+    )
     parser.add_argument(
         "--queues", type=lambda text: text.split(","), metavar="A,B", help="handles only these (default: all)"
     )
@@ -60,7 +64,7 @@ def load(target: str) -> App:
     return app
 
 
-def work(apps: Sequence[App], queues: Sequence[str] | None, drain_seconds: float) -> None:
+def work(apps: Sequence[App], queues: Sequence[str] | None, drain_seconds: float, serve: bool = False) -> None:
     # The application's own configuration of logging stays.
     if not _has_handler(log):
         handler = logging.StreamHandler()
@@ -68,7 +72,8 @@ def work(apps: Sequence[App], queues: Sequence[str] | None, drain_seconds: float
         log.addHandler(handler)
         log.setLevel(log.level or logging.INFO)
     try:
-        _worker.run(apps, queues, None, drain_seconds)
+        with serving(apps) if serve else nullcontext():
+            _worker.run(apps, queues, None, drain_seconds)
     except _worker.Stalled as error:
         log.critical("the worker has stopped, and must be restarted: %s", error)
         _exit_soon(1)

@@ -20,6 +20,8 @@ export interface DatabasePlace {
   readonly table: string;
   /** A service starts even if the server has `fsync=off`. */
   readonly allowFsyncOff?: boolean;
+  /** With a URL: how many connections the pool has while no statement hangs. Default: all that it may have. */
+  readonly usualConnections?: number;
   /** The service leaves expired records to the store's other services. */
   readonly keepsExpired?: boolean;
   /** Throws to prevent a new store. A migration may have created its tables. */
@@ -84,7 +86,7 @@ export const isGuest = (place: DatabasePlace): place is DatabasePlace & { readon
 interface Server {
   /** For people. */
   readonly name: string;
-  readonly usualConnections?: number;
+  readonly usualConnections?: number | undefined;
   readonly connectMs?: number;
   newClient(own?: ClientConfig): Client;
 }
@@ -95,7 +97,11 @@ function fromUrl(place: DatabasePlace): Server {
   const missing = (needed: string): Error => new StartFailure(`${place.setting} needs ${needed}`);
   const pg = loadDriver<typeof import("pg")>("pg", missing, "PostgreSQL");
   const options = { ...config, ...pgOptionsOf(url.secret) };
-  return { name: url.shown, newClient: (own) => new pg.Client({ ...options, ...own }) };
+  return {
+    name: url.shown,
+    usualConnections: place.usualConnections,
+    newClient: (own) => new pg.Client({ ...options, ...own }),
+  };
 }
 
 /** Each instance of an application has such a store, so it makes do with one connection for writes and one for reads. */

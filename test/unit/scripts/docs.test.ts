@@ -10,6 +10,7 @@ test.each([
   ["docs/operations/configuration.md", "| `PORT`", "| `PART`", "row 1 must have: PORT"],
   ["docs/guides/push.md", "npx --no -- cairn start", "npx cairn start", "npx may download a stranger's package"],
   ["README.md", "./cairn-server-*.tgz", "cairn-server", "cairn-server on npm is not ours"],
+  ["python/README.md", "install ./python ", "install cairn-jobs ", "cairn-jobs on PyPI is not ours"],
   ["CONTRIBUTING.md", "`shared/domain/`", "`shared/realm/`", "shared/realm/ does not exist"],
   ["docs/operations/deploying.md", "| `send`", "| `manage`", "row 1 must have: producer | send"],
   ["docs/internals/adr/README.md", "| [0001]", "| [0000]", "row 1 must have: [0001]"],

@@ -26,4 +26,4 @@ class Command(BaseCommand):
             apps = worker_apps(given["queues"])
         if not apps:
             raise CommandError("name an App, as in shop.jobs:app, or give TASKS the backend cairn.tasks.Backend")
-        _command.work(apps, given["queues"], given["drain_seconds"])
+        _command.work(apps, given["queues"], given["drain_seconds"], given["serve"])

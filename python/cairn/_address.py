@@ -1,0 +1,106 @@
+"""Reads where an application's connection leads, and how it is protected, for the driver of Cairn's service.
+
+libpq has resolved the connection by then, from the application's settings, the PG* variables, a service file and a
+password file. Node's driver knows few of those, and gives `sslmode` another meaning, so it gets only the result.
+"""
+
+from __future__ import annotations
+
+import os
+import socket
+from contextlib import suppress
+from pathlib import Path
+from typing import Any, Mapping
+
+from ._database import Connection
+from ._errors import Error
+
+_USE_SHARED = "leave out --serve, run `cairn start` with a relay for this database, and give its address in CAIRN_URL"
+
+_STATE = """select current_user <> session_user, current_user::text, coalesce(
+  (select nspname from pg_class c join pg_namespace n on n.oid = relnamespace
+   where c.oid = to_regclass('cairn_transactions')), current_schema())::text"""
+
+
+class Unservable(Error, RuntimeError):
+    """Waiting would not help."""
+
+
+def address_of(db: Connection) -> tuple[dict[str, Any], str]:
+    """Returns a `Connection` of `local/worker-service.ts`, and the schema of the outbox."""
+    if db.vendor in ("mysql", "mariadb"):
+        raise Unservable(f"--serve keeps its store in PostgreSQL. With MySQL or MariaDB, {_USE_SHARED}")
+    if db.vendor != "postgresql":
+        raise Unservable(f"--serve needs PostgreSQL, not {db.vendor}. A test can use cairn.testing.run_jobs() instead")
+    info: Any = getattr(db.raw, "info", None)
+    if not hasattr(info, "backend_pid"):
+        raise Unservable(f"--serve can only read the settings of psycopg 2 or 3: use that driver, or {_USE_SHARED}")
+    if hasattr(db.raw, "pgconn"):
+        given = {one.keyword.decode(): one.val.decode() for one in db.raw.pgconn.info if one.val}
+        is_encrypted = db.raw.pgconn.ssl_in_use
+    else:
+        given, is_encrypted = {name: value for name, value in info.dsn_parameters.items() if value}, info.ssl_in_use
+    unknown = [name for name in ("require_auth", "requirepeer", "sslcrldir") if name in given]
+    if given.get("gssencmode") == "require":
+        unknown.append("gssencmode=require")
+    if unknown:
+        raise Unservable(
+            f"the service's driver can't enforce the connection's {unknown[0]}: remove it, or {_USE_SHARED}"
+        )
+    has_role, role, schema = db.execute(_STATE, {})
+    # Django's `assume_role` decides who owns new tables.
+    as_role = " -c role=" + role.replace("\\", "\\\\").replace(" ", "\\ ") if has_role else ""
+    # Without TLS, a connection over TCP may still be encrypted by GSSAPI, which the service's driver lacks.
+    if not is_encrypted and info.server_version >= 120_000:
+        is_encrypted = db.execute("select bool_or(encrypted) from pg_stat_gssapi where pid = pg_backend_pid()", {})[0]
+    connection = {
+        "host": _reachable(info.host, given.get("hostaddr", "")),
+        "port": int(info.port),
+        "database": info.dbname,
+        "user": info.user,
+        "password": info.password or "",
+        "options": (given.get("options", "") + as_role).strip(),
+        "ssl": _tls_of(given, info.host) if is_encrypted else False,
+    }
+    named = db.prefix[1:-2].replace('""', '"').replace("%%", "%")
+    if not (named or schema):
+        raise Unservable("the connection's search path has no schema that its role may use: create one")
+    return connection, named or schema
+
+
+def _reachable(host: str, address: str) -> str:
+    """psycopg 3 fills in `hostaddr` by itself. If the name leads there, it is better, because it follows a failover."""
+    if not address or "," in address:
+        return host
+    with suppress(OSError):
+        if any(found[4][0] == address for found in socket.getaddrinfo(host, None)):
+            return host
+    return address
+
+
+def _tls_of(given: Mapping[str, str], host: str) -> dict[str, Any]:
+    """libpq checks a certificate in any mode if it finds authorities, and the host's name only with verify-full."""
+    ca = None if given.get("sslrootcert") == "system" else _read(given, "sslrootcert", "root.crt")
+    # The service's driver can't insist on channel binding, so the certificate must prove who the server is.
+    checks_name = given.get("sslmode") == "verify-full" or given.get("channel_binding") == "require"
+    if given.get("sslmode", "").startswith("verify") and ca is None and given.get("sslrootcert") != "system":
+        raise Unservable("cannot find the connection's authorities: name their file in sslrootcert")
+    cert = None if given.get("sslcertmode") == "disable" else _read(given, "sslcert", "postgresql.crt")
+    tls = {
+        "rejectUnauthorized": checks_name or ca is not None,
+        "name": host if checks_name else None,
+        "ca": ca,
+        "crl": ca and _read(given, "sslcrl", "root.crl"),
+        "cert": cert,
+        "key": cert and _read(given, "sslkey", "postgresql.key"),
+        "passphrase": given.get("sslpassword"),
+        "minVersion": "TLSv1.3" if given.get("ssl_min_protocol_version", "").lower() == "tlsv1.3" else None,
+    }
+    return {name: value for name, value in tls.items() if value is not None}
+
+
+def _read(given: Mapping[str, str], setting: str, usual: str) -> str | None:
+    """Like libpq, it takes a file that it can't find for one that is not wanted."""
+    home = Path(os.environ["APPDATA"], "postgresql") if os.name == "nt" else os.path.expanduser("~/.postgresql")
+    path = given.get(setting) or os.path.join(home, usual)
+    return Path(path).read_text("latin-1") if os.path.exists(path) else None
