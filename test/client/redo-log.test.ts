@@ -3,6 +3,7 @@
 import { describe, expect, it, onTestFinished } from "vitest";
 import { digestOf, type Job, readLog, UNNAMED } from "../../client/src/coordinator/redo-log.ts";
 import type { Message } from "../../client/src/index.ts";
+import { page, section, tableRows } from "../../scripts/docs/markdown.ts";
 import { JOBS, startRounds } from "./rounds.ts";
 import { handOver, insert, intercept, type Shop, unhurried, useShops } from "./shop.ts";
 import { allAdapters } from "./sql/adapters.ts";
@@ -267,6 +268,22 @@ describe("each kind of consumer names its jobs, although its handler changes the
 });
 
 describe("a job's digest", () => {
+  it("is what the page for other languages says", () => {
+    const rows = tableRows(section(page("docs/protocol/commit-records.md"), "Keep the redo log")).slice(-4);
+    const [marked = [], timed = [], plain = [], own = []] = rows.map((row) =>
+      String(row[3]).replaceAll("`", "").split(" and "),
+    );
+    const jobs = [
+      { messageId: marked[0], headers: { "cairn-job": String(marked[1]) } },
+      { headers: { "cairn-timer": String(timed[0]), "cairn-scheduled-at": String(timed[1]) } },
+      { messageId: plain[0] },
+      { messageId: own[0], enqueuedAt: own[1] },
+    ];
+    expect(jobs.map((job) => digestOf({ ...job, queue: "orders" }))).toEqual(
+      rows.map((row) => row[4]?.replaceAll("`", "")),
+    );
+  });
+
   it("differs for jobs with the same id", async () => {
     const shop = await start();
     const db = await shop.open();

@@ -2,6 +2,7 @@
 import { type ChildProcess, fork } from "node:child_process";
 import { once } from "node:events";
 import { expect, it, onTestFinished, vi } from "vitest";
+import { digestOf, type Job } from "../../client/src/coordinator/redo-log.ts";
 import { Cairn, routeHandler } from "../../client/src/index.ts";
 import { withPostgres } from "../../client/src/postgres.ts";
 import type { StartCairnOptions } from "../../local/index.ts";
@@ -92,6 +93,31 @@ it.each(["handler", "batchHandler", ...(isFull ? ["longHandler"] : [])])(
     expect((await shop.browse("receipts")).map(({ body }) => JSON.parse(String(body))).sort()).toEqual(sent);
   },
 );
+
+it("the redo log names a pushed job as the store does, even if it is a dead letter", async () => {
+  const shop = await openShop(
+    (request): Promise<Response> => routeHandler(shop.db.handler(shop.work), { secret })(request),
+  );
+  await postgres.pool.query(`alter table ${shop.schema}.cairn_transactions add jobs text, add sent text`);
+  await shop.db.recover();
+  await shop.change({ paused: true });
+  const cairn = new Cairn({ url: shop.url });
+  const call = <T>(method: string, path: string, body?: object) => cairn.connection.call<T>(method, path, { body });
+  await cairn.queue("first").create({ deadLetterQueue: "orders" });
+  await cairn.queue("first").send("dead", { messageId: "7" });
+  const { deliveries } = await call<{ deliveries: { deliveryId: string }[] }>("POST", "/queues/first/deliveries", {});
+  await call("POST", "/deliveries/reject", { deliveryIds: deliveries.map(({ deliveryId }) => deliveryId) });
+  await shop.orders.sendAll([{ body: "plain" }, { body: "with an id", messageId: "7" }]);
+  await shop.db.transaction((tx) => tx.send("orders", "marked"));
+  const listed = async () => (await call<{ messages: Job[] }>("GET", "/queues/orders/messages")).messages;
+  await expect.poll(listed).toHaveLength(4);
+  const digests = (await listed()).map((job) => digestOf({ ...job, queue: "orders" }));
+  await shop.change({ paused: false });
+  await shop.emptied();
+
+  const { rows } = await postgres.pool.query(`select jobs from ${shop.schema}.cairn_transactions where jobs <> ''`);
+  expect(rows.map(({ jobs }) => jobs).sort()).toEqual(digests.sort());
+});
 
 it("a request that a proxy repeats, at once and later, commits once", async () => {
   const repeated = Promise.withResolvers<void>();

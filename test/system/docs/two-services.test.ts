@@ -37,6 +37,8 @@ describe.each(flavours)("on %s", (flavour) => {
   it("the guide's statements, programs and commands give what it says", async () => {
     const [ofPostgres = "", ofMysql = "", query = ""] = codeIn(guide, "sql");
     for (const statement of ofPostgres.trim().split("\n")) await postgres.pool.query(statement);
+    // MariaDB's installer creates this user, whom a login from this machine prefers to one of any host.
+    await mysql.pool.query("create user if not exists ''@localhost");
     for (const statement of ofMysql.trim().split("\n")) await mysql.pool.query(statement);
     await install(project);
     const ports: Record<string, unknown> = {
@@ -71,6 +73,8 @@ describe.each(flavours)("on %s", (flavour) => {
       { order_id: 1, item: "tea" },
       { order_id: 2, item: "coffee" },
     ]);
+    await pool.query("select jobs, sent from cairn.cairn_transactions");
+    await mysql.pool.query("select jobs, sent from warehouse.cairn_transactions");
   });
 });
 
