@@ -55,7 +55,10 @@ class Row(NamedTuple):
         return not {"group", "key"}.isdisjoint(json.loads(self.options))
 
     def statement(self, prefix: str, vendor: str) -> tuple[str, dict[str, str]]:
-        decoded = "decode(%(body)s, 'base64')" if vendor == "postgresql" else "from_base64(%(body)s)"
+        # SQLite, which only tests use, can't decode base64.
+        decoded = {"postgresql": "decode(%(body)s, 'base64')", "sqlite": "%(body)s"}.get(
+            vendor, "from_base64(%(body)s)"
+        )
         column, value = ("bytes", decoded) if self.is_base64 else ("body", "%(body)s")
         wake_up = clause_for_send() if vendor == "postgresql" else ""
         return (
