@@ -1,5 +1,5 @@
 // tags: slow needs-python needs-pythons
-/** Runs the code of `docs/guides/python.md`, with the package as a user installs it. */
+/** Runs the code of the pages on Python, with the packages as a user installs it. */
 import { appendFileSync, cpSync, mkdirSync, writeFileSync } from "node:fs";
 import { dirname, join } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
@@ -13,17 +13,20 @@ import { type Python, programOf } from "../../support/needs/python.ts";
 import { startPostgres, urlOf } from "../../support/servers/postgres.ts";
 import { startService } from "../../support/servers/service.ts";
 import { itInRelease } from "../../support/suite/release-only.ts";
-import { isFull } from "../../support/suite/size.ts";
-import { LONG, type Running, run, useDatabase } from "../cli/relay.ts";
+import { LONG, type Running, run, untilSaid, useDatabase } from "../cli/relay.ts";
 import { newFolder, newStage, root } from "./stage.ts";
+import { useWheels } from "./wheels.ts";
 
-const guide = blocks(page("docs/guides/python.md"));
+const guide = ["guides/python", "guides/celery", "reference/python"].flatMap((name) => blocks(page(`docs/${name}.md`)));
 const files = new Map(
-  guide.flatMap(({ language, lines }) => (language === "python" ? [[lines[0]?.slice(2) ?? "", lines.join("\n")]] : [])),
+  guide.flatMap(({ lines }) =>
+    /^# \S+\.py$/.test(lines[0] ?? "") ? [[lines[0]?.slice(2) ?? "", lines.join("\n")]] : [],
+  ),
 );
 const printed = `${guide.find(({ language }) => language === "text")?.lines.join("\n")}\n`;
 const newDatabase = useDatabase("postgres");
 const newMariadb = useDatabase("mariadb");
+const wheels = useWheels();
 
 async function succeed(running: Running): Promise<string> {
   expect(await running.ended, running.output()).toBe(0);
@@ -68,31 +71,98 @@ async function newProject(bin: string, url: string) {
   });
   onTestFinished(async () => void (await service.stop()));
   await expect.poll(service.output, LONG).toContain("Cairn relays from");
+  return newFolderWith({ PATH: `${bin}:${PATH}`, DATABASE_URL: url, CAIRN_URL: service.baseUrl });
+}
+
+/** The same with both wheels, and without a service. */
+const newServedProject = (url: string) =>
+  newFolderWith({ PATH: wheels.PATH, DATABASE_URL: url, CAIRN_ALLOW_FSYNC_OFF: "1" });
+
+function newFolderWith<Env>(env: Env) {
   const folder = newFolder();
   const write = (name: string, text: string) => {
     mkdirSync(dirname(join(folder, name)), { recursive: true });
     appendFileSync(join(folder, name), `${text}\n`);
   };
   for (const [name, text] of files) if (name !== "settings.py") write(name, text);
-  const env = { PATH: `${bin}:${PATH}`, DATABASE_URL: url, CAIRN_URL: service.baseUrl, PYTHONUNBUFFERED: "1" };
-  const type = (command: string) => run("/bin/sh", ["-c", `cd "$0" && exec ${command}`, folder], env);
+  const type = (command: string) =>
+    run("/bin/sh", ["-c", `cd "$0" && exec ${command}`, folder], { ...env, PYTHONUNBUFFERED: "1" });
   return { write, type, env };
 }
 
-it.each(isFull ? (Object.keys(sources) as (keyof typeof sources)[]) : (["its folder"] as const))(
-  "the first example prints what the guide says, with the package from %s",
+/** A new project of Django with the guide's settings. */
+async function startDjango({ write, type }: ReturnType<typeof newFolderWith>, url: string) {
+  const { hostname: HOST, port: PORT, username: USER, pathname } = new URL(url);
+  const settings = { ENGINE: "django.db.backends.postgresql", HOST, PORT, USER, NAME: pathname.slice(1) };
+  await succeed(type("python -m django startproject site1 ."));
+  write("site1/settings.py", `DATABASES = ${JSON.stringify({ default: settings })}\nINSTALLED_APPS += ["shop"]`);
+  write("site1/settings.py", files.get("settings.py") ?? "");
+  write("shop/__init__.py", "");
+  write("shop/models.py", MODELS);
+}
+
+it("with Django, two settings, migrate and one command run the first task, and its test needs no service", async () => {
+  const database = await newDatabase();
+  const project = newServedProject(database.url);
+  const manage = (command: string) => project.type(`python manage.py ${command}`);
+  await startDjango(project, database.url);
+  await succeed(manage("migrate --run-syncdb"));
+  await succeed(manage("shell -c 'from shop.tasks import place_order; place_order()'"));
+
+  const worker = manage("cairn_worker --serve");
+
+  await expect.poll(() => database.query("select order_id::int from parcels"), LONG).toEqual([{ order_id: 1 }]);
+  expect(await worker.kill("SIGTERM")).toBe(0);
+  expect(await succeed(manage("test shop"))).toContain("Ran 1 test");
+});
+
+it("with SQLAlchemy, one command prints what the guide says, and runs its last step and its cron", async () => {
+  const database = await newDatabase();
+  const { write, type } = newServedProject(database.url);
+  await database.query("create table labels (label text)");
+  await succeed(type("python order.py"));
+  await succeed(type("python -c 'import labels; labels.print_label.send_now(17)'"));
+  write("jobs.py", "import labels, nightly");
+
+  const worker = type("cairn-worker --serve jobs:app");
+
+  await untilSaid(worker, printed);
+  await expect.poll(() => database.query("select * from parcels"), LONG).toEqual([{ order_id: 17 }]);
+  await expect.poll(() => database.query("select * from labels"), LONG).toEqual([{ label: "label-17.pdf" }]);
+  await succeed(type(`cairn timer run-now default python-cron.nightly.forget_parcels --database ${database.url}`));
+  await expect.poll(() => database.query("select * from parcels"), LONG).toEqual([]);
+  expect(await worker.kill("SIGTERM")).toBe(0);
+});
+
+itInRelease.each(Object.keys(sources) as (keyof typeof sources)[])(
+  "the first example prints what the guide says with a shared service, and the package from %s",
   async (source) => {
     const database = await newDatabase();
     const { type } = await newProject(await install(source), database.url);
 
-    const worker = type("cairn-worker jobs:app");
-    await expect.poll(worker.output, LONG).toContain("the worker handles picks");
+    await succeed(type("python order.py"));
 
-    expect(await succeed(type("python order.py"))).toBe(printed);
-    expect(await worker.kill("SIGTERM")).toBe(0);
-    expect(await database.query("select * from parcels")).toEqual([{ order_id: 1 }]);
+    await untilSaid(type("cairn-worker jobs:app"), printed);
+    await expect.poll(() => database.query("select * from parcels"), LONG).toEqual([{ order_id: 17 }]);
   },
 );
+
+const OUTCOMES = `from picks import Pick, picks
+for order, item in [(1, "tea"), (2, "unicorn")]:
+    picks.send_now(Pick(order, item), key=order)
+    outcome = picks.outcome(order, 60)
+    print(outcome.state, outcome.value or outcome.reason)`;
+
+itInRelease("the reference's queue keeps a result, and rejects a job", async () => {
+  const database = await newDatabase();
+  await database.query("create table parcels (order_id int)");
+  const { write, type } = await newProject(await install("its folder"), database.url);
+  write("outcomes.py", OUTCOMES);
+
+  await untilSaid(type("cairn-worker picks:app"), "the worker handles");
+
+  expect(await succeed(type("python outcomes.py"))).toBe("done parcel 1\nfailed no such item\n");
+});
 
 it("the README's worker handles a payment of its program", async () => {
   const database = await newMariadb();
@@ -142,8 +212,7 @@ itInRelease("the reference's handler for Flask stores one row for each job throu
   const database = await newDatabase();
   await database.query("create table parcel (id serial, order_id int)");
   const { write, type, env } = await newProject(await install("its folder", "lts"), database.url);
-  const recipe = blocks(page("docs/reference/python.md")).find(({ language }) => language === "python")?.lines ?? [];
-  write("web.py", [FLASK, ...recipe].join("\n"));
+  write("web.py", [FLASK, files.get("flask_jobs.py")].join("\n"));
   const cairn = new Cairn({ url: env.CAIRN_URL });
   onTestFinished(() => cairn.stop());
   const picks = await cairn.queue("picks").declare();
@@ -154,6 +223,36 @@ itInRelease("the reference's handler for Flask stores one row for each job throu
   await expect.poll(() => picks.stats(), LONG).toMatchObject({ available: 0, leased: 0, held: 0 });
   expect(await database.query("select order_id from parcel order by 1")).toEqual([{ order_id: 17 }, { order_id: 18 }]);
 });
+
+const FLASK_TASK = `from web import Parcel
+@task
+def pick(order: int):
+    db.session.add(Parcel(order_id=order))
+    db.session.commit()`;
+
+itInRelease("the recipe for Flask gives a function its context, and sends with db.session", async () => {
+  const database = await newDatabase();
+  await database.query("create table parcel (id serial, order_id int)");
+  const { write, type } = await newProject(await install("its folder", "lts"), database.url);
+  write("web.py", FLASK);
+  write("background.py", FLASK_TASK);
+  write("view.py", "from background import *\nwith web.app_context(): pick.send(db.session, 17); db.session.commit()");
+
+  await succeed(type("python view.py"));
+  type("cairn-worker background:app");
+
+  await expect.poll(() => database.query("select order_id from parcel"), LONG).toEqual([{ order_id: 17 }]);
+});
+
+const DJANGO_APP = `import cairn
+from django.db import transaction
+from .models import Order, Parcel
+app = cairn.App(cairn.Django())
+picks = app.queue("picks", int)
+picks.handler(concurrency=8)(lambda job: Parcel.objects.create(order_id=job.body))
+@transaction.atomic
+def place_order():
+    picks.send(Order.objects.create(item="tea").id)`;
 
 const MODELS = `from django.db import models
 class Order(models.Model):
@@ -191,16 +290,12 @@ itInRelease.each(Object.entries(applications))(
     const pool = new pg.Pool(postgres.connection).on("error", () => {});
     onTestFinished(() => pool.end());
     await pool.query("create table orders (id serial, item text); create table parcels (order_id int, id serial)");
-    const { write, type } = await newProject(await install("its folder"), urlOf(postgres));
+    const project = await newProject(await install("its folder"), urlOf(postgres));
+    const { write, type } = project;
     if (module !== undefined) {
-      const { host, port, user, database } = postgres.connection;
-      const settings = { ENGINE: "django.db.backends.postgresql", HOST: host, PORT: port, USER: user, NAME: database };
-      await succeed(type("python -m django startproject site1 ."));
-      write("site1/settings.py", `DATABASES = ${JSON.stringify({ default: settings })}\nINSTALLED_APPS += ["shop"]`);
-      write("site1/settings.py", files.get("settings.py") ?? "");
+      await startDjango(project, urlOf(postgres));
       write("site1/urls.py", urlsOf(module));
-      write("shop/__init__.py", "");
-      write("shop/models.py", MODELS);
+      write("shop/jobs.py", DJANGO_APP);
     }
     const port = await freePort();
     const deploy = () => [type(server + port), type(worker)];
