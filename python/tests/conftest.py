@@ -8,20 +8,32 @@ import signal
 import socket
 import sys
 from functools import lru_cache
+from pathlib import Path
 from typing import Any, Callable, Iterator
 
 import pytest
 
 sys.dont_write_bytecode = True
+pytest.register_assert_rewrite("support")
 
 from support import PATIENCE_SECONDS, until  # noqa: E402
 from support.clock import Clock  # noqa: E402
-from support.databases import DatabaseServer, MariaDB, Postgres  # noqa: E402
+from support.databases import DatabaseServer, MariaDB, MySQL, Postgres  # noqa: E402
+from support.report import Report  # noqa: E402
 from support.service import Service  # noqa: E402
 from support.stage import Stage  # noqa: E402
 from support.workers import Program  # noqa: E402
 
 from cairn import _errors  # noqa: E402
+
+
+def pytest_addoption(parser: Any) -> None:
+    parser.addoption("--report", type=Path, help="writes the results into this file, as JSON")
+
+
+def pytest_configure(config: Any) -> None:
+    if path := config.getoption("--report"):
+        config.pluginmanager.register(Report(path.resolve()))
 
 
 def pytest_collection_modifyitems(config: Any, items: list[Any]) -> None:
@@ -47,7 +59,7 @@ def _isolated(monkeypatch: Any, nowhere: str) -> Iterator[None]:
     monkeypatch.setenv("CAIRN_URL", nowhere)
     _errors.warn_once.cache_clear()
     signal.signal(signal.SIGALRM, lambda *_: pytest.fail("the test hangs"))
-    signal.setitimer(signal.ITIMER_REAL, 3 * PATIENCE_SECONDS)
+    signal.setitimer(signal.ITIMER_REAL, 60 + 2 * PATIENCE_SECONDS)
     yield
     signal.setitimer(signal.ITIMER_REAL, 0)
 
@@ -77,12 +89,12 @@ def service(request: Any, monkeypatch: Any, _isolated: None) -> Iterator[Service
 
 @pytest.fixture(scope="session")
 def servers() -> Iterator[Callable[[str], DatabaseServer]]:
-    """Returns the server of "postgres" or "mariadb", which starts when a test first needs it."""
+    """Returns the server of "postgres", "mariadb" or "mysql", which starts when a test first needs it."""
     started: list[DatabaseServer] = []
 
     @lru_cache(maxsize=None)
     def server_of(kind: str) -> DatabaseServer:
-        started.append({"postgres": Postgres, "mariadb": MariaDB}[kind]())
+        started.append({"postgres": Postgres, "mariadb": MariaDB, "mysql": MySQL}[kind]())
         return started[-1]
 
     yield server_of

@@ -9,7 +9,8 @@ import { join } from "node:path";
 import { promisify } from "node:util";
 import { withSnapshot } from "../support/suite/snapshot.ts";
 import { type Bug, compileErrorOf, withBug } from "./bug.ts";
-import { environmentIn, type Outcome, type Results, type Test, Vitest } from "./vitest.ts";
+import { isOfPytest, runPytest } from "./pytest.ts";
+import { environmentIn, type Outcome, type Results, type RunOptions, type Test, Vitest } from "./vitest.ts";
 
 /** The tests that pass without a bug, by `keyOf`, each with its duration in milliseconds. */
 export type Baseline = ReadonlyMap<string, number>;
@@ -24,13 +25,13 @@ const LONGEST_SHORT_LIMIT_MS = 25_000;
 export class Search {
   readonly #copy: string;
   readonly #warn: (text: string) => void;
-  readonly #vitest: Vitest;
+  /** It starts with its first run, because most bugs in Python need only pytest. */
+  #vitest: Vitest | undefined;
   readonly #passing = new Map<string, boolean>();
 
   constructor(copy: string, warn: (text: string) => void) {
     this.#copy = copy;
     this.#warn = warn;
-    this.#vitest = new Vitest(copy);
   }
 
   /** A test may pass only after another of its file. So each round has one test of each file, as the run with a bug has. */
@@ -40,7 +41,7 @@ export class Search {
     const baseline = new Map<string, number>();
     while (byFile.some(({ length }) => length > 0)) {
       const round = byFile.flatMap((remaining) => remaining.shift() ?? []);
-      const results = await this.#vitest.run(round, { pastFailures: true });
+      const results = await this.#run(round, { pastFailures: true });
       for (const test of round) {
         const own = results.filter(({ file }) => file === test.file);
         if (havePassed(own)) baseline.set(keyOf(test), Math.max(...own.map(({ durationMs }) => durationMs)));
@@ -61,7 +62,8 @@ export class Search {
     if (isWanted && (await this.#catchesQuickly(known, bug, baseline?.get(keyOf(known))))) return known;
     if (isWanted && (await this.#catches(known, bug))) return known;
     if (isWanted) this.#warn(`the noted test of ${known.file} has not caught ${bug.name}: trying the others`);
-    const others = suites.map((files) => files.filter((file) => file !== known?.file));
+    const mayCatch = (file: string): boolean => file !== known?.file && (bug.file.endsWith(".py") || !isOfPytest(file));
+    const others = suites.map((files) => files.filter(mayCatch));
     for (const files of isWanted ? [[known.file], ...others] : others) {
       const found = await this.#searchIn(files, bug);
       if (found !== undefined) return found;
@@ -70,7 +72,15 @@ export class Search {
   }
 
   close(): void {
-    this.#vitest.close();
+    this.#vitest?.close();
+  }
+
+  async #run(tests: readonly Test[], options: RunOptions = {}): Promise<Results> {
+    const { python = [], node = [] } = Object.groupBy(tests, ({ file }) => (isOfPytest(file) ? "python" : "node"));
+    const ofPytest = await runPytest(this.#copy, python, options);
+    if (node.length === 0) return ofPytest;
+    this.#vitest ??= new Vitest(this.#copy);
+    return [...ofPytest, ...(await this.#vitest.run(node, options))];
   }
 
   async #refuseIfBroken(bug: Bug): Promise<void> {
@@ -95,19 +105,19 @@ export class Search {
     const shortLimitMs = Math.round(SHORT_LIMIT_MS + 2 * usualMs);
     const isShort = shortLimitMs <= LONGEST_SHORT_LIMIT_MS;
     const failure = async (): Promise<Outcome | undefined> =>
-      failureIn(await this.#with(bug, () => this.#vitest.run([test], isShort ? { shortLimitMs } : {})));
+      failureIn(await this.#with(bug, () => this.#run([test], isShort ? { shortLimitMs } : {})));
     const first = await failure();
     if (first === undefined) return false;
     // A timer may fire a little early.
     if (!isShort || first.durationMs < 0.9 * shortLimitMs) return true;
     // The machine may have been slow. So the test must now pass in half the time without the bug, and then fail with it again.
-    const control = await this.#vitest.run([test], { shortLimitMs: shortLimitMs / 2 });
+    const control = await this.#run([test], { shortLimitMs: shortLimitMs / 2 });
     return havePassed(control) && (await failure()) !== undefined;
   }
 
   async #searchIn(files: readonly string[], bug: Bug): Promise<Test | undefined> {
     if (files.length === 0) return undefined;
-    const failed = failureIn(await this.#with(bug, () => this.#vitest.run(files.map((file) => ({ file })))));
+    const failed = failureIn(await this.#with(bug, () => this.#run(files.map((file) => ({ file })))));
     if (failed === undefined) return undefined;
     const { file, name } = failed;
     // It must fail a second time. A test that depends on earlier ones does that only with its whole file.
@@ -120,7 +130,7 @@ export class Search {
   }
 
   async #catches(test: Test, bug: Bug): Promise<boolean> {
-    const run = (): Promise<Results> => this.#vitest.run([test]);
+    const run = (): Promise<Results> => this.#run([test]);
     if (failureIn(await this.#with(bug, run)) === undefined) return false;
     const key = keyOf(test);
     if (!this.#passing.has(key)) this.#passing.set(key, havePassed(await run()));
@@ -133,7 +143,7 @@ export class Search {
     const source = readFileSync(path, "utf8");
     const write = (text: string): void => {
       writeFileSync(path, text);
-      this.#vitest.noteChange(bug.file);
+      this.#vitest?.noteChange(bug.file);
     };
     write(withBug(source, bug));
     try {

@@ -13,10 +13,12 @@ T = TypeVar("T")
 PATIENCE_SECONDS = float(os.environ.get("PATIENCE_SECONDS", 60))
 
 
-def until(condition: Callable[[], T], describe: Callable[[], object] = lambda: "") -> T:
+def until(
+    condition: Callable[[], T], describe: Callable[[], object] = lambda: "", seconds: float = PATIENCE_SECONDS
+) -> T:
     """Waits until the function returns something true, and returns that."""
     __tracebackhide__ = True
-    last = time.monotonic() + PATIENCE_SECONDS
+    last = time.monotonic() + seconds
     while not (value := condition()):
         assert time.monotonic() < last, f"the test has waited in vain. {describe()}"
         time.sleep(0.005)

@@ -12,6 +12,8 @@ import threading
 import time
 from typing import Any, Callable
 
+from . import until
+
 _SHORT_SECONDS = 5
 _STEP_SECONDS = 0.005
 _real_wait = threading.Event.wait
@@ -25,6 +27,7 @@ class Clock:
         self.moves_in_sleep = False
         self._monotonic, self._time = float(round(time.monotonic())), float(round(time.time()))
         self._is_in_use = True
+        self._pauses = 0
         for owner, name, fake in [
             (time, "monotonic", self.monotonic),
             (time, "time", self.time),
@@ -43,6 +46,11 @@ class Clock:
         self._monotonic += seconds
         self._time += seconds
 
+    def until_pauses(self, count: int) -> None:
+        """Lets the package's loops run for so many pauses, as before a check that something has not happened."""
+        last = self._pauses + count
+        until(lambda: self._pauses >= last)
+
     def end(self) -> None:
         self._is_in_use = False
 
@@ -57,6 +65,7 @@ class Clock:
         if timeout is None:
             return _real_wait(event)
         last = self._monotonic + timeout
+        self._pauses += 1
         while not _real_wait(event, _STEP_SECONDS):
             if timeout <= _SHORT_SECONDS or self._monotonic >= last or not self._is_in_use:
                 return False

@@ -1,4 +1,4 @@
-"""Throwaway servers of PostgreSQL and MariaDB, and a database for each test with the tables that a relay creates."""
+"""Throwaway servers of PostgreSQL, MariaDB and MySQL, and a database for each test."""
 
 from __future__ import annotations
 
@@ -63,7 +63,7 @@ class Database:
     def create_tables(self, store_id: str, schema: str = "") -> None:
         """As a relay does at its first start. `schema` has its quotes."""
         prefix = f"{schema}." if schema else ""
-        for table in _TABLES[self.kind]:
+        for table in _TABLES["postgres" if self.is_postgres else "mariadb"]:
             self.query(f"create table {prefix}{table}")
         self.query(f"insert into {prefix}cairn_databases values ('{store_id}', '{DATABASE_ID}', 1)")
 
@@ -109,7 +109,8 @@ class DatabaseServer:
         # Only this line shows that the server on that port is ours.
         until(
             lambda: log.exists() and any(line in log.read_text() for line in _READY),
-            lambda: log.read_text(),
+            log.read_text,
+            seconds=60,
         )
         self._admin = self.connect(None)
 
@@ -179,17 +180,17 @@ class MariaDB(DatabaseServer):
 
     def __init__(self) -> None:
         self._driver = need("pymysql")
-        server = shutil.which("mariadbd", path=f"{os.environ['PATH']}{os.pathsep}/usr/sbin") or missing("MariaDB")
         flags = (
             f"--no-defaults {'--user=root' if os.getuid() == 0 else ''} --datadir=$PWD/data --tmpdir=$PWD"
-            " --innodb-buffer-pool-size=64M --innodb-log-file-size=16M --character-set-server=utf8mb4"
-            " --innodb-flush-log-at-trx-commit=0 --innodb-file-per-table=0 --debug-no-sync"
+            " --innodb-buffer-pool-size=64M --innodb-flush-log-at-trx-commit=0 --innodb-file-per-table=0"
         )
-        self._start(
-            f"mariadb-install-db {flags} --auth-root-authentication-method=normal --skip-test-db"
-            f" && exec '{server}' {flags} --socket=$PWD/socket --bind-address=127.0.0.1 --port=$PORT",
-            "KILL",
-        )
+        self._start(f"{self._commands(flags)} --socket=$PWD/socket --bind-address=127.0.0.1 --port=$PORT", "KILL")
+
+    def _commands(self, flags: str) -> str:
+        server = shutil.which("mariadbd", path=f"{os.environ['PATH']}{os.pathsep}/usr/sbin") or missing("MariaDB")
+        flags += " --innodb-log-file-size=16M --character-set-server=utf8mb4 --debug-no-sync"
+        setup = f"mariadb-install-db {flags} --auth-root-authentication-method=normal --skip-test-db"
+        return f"{setup} && exec '{server}' {flags}"
 
     def connect(self, name: str | None) -> Any:
         return self._driver.connect(host="127.0.0.1", port=self.port, user="root", database=name, autocommit=True)
@@ -198,6 +199,17 @@ class MariaDB(DatabaseServer):
         name = next(self._names)
         self.query(f"create database {name}")
         return Database(self, name)
+
+
+class MySQL(MariaDB):
+    """It takes seconds to start, so its tests are nightly."""
+
+    kind = "mysql"
+
+    def _commands(self, flags: str) -> str:
+        server = shutil.which("mysqld", path=os.environ.get("MYSQL_BIN", "")) or missing("MySQL (set MYSQL_BIN)")
+        flags += " --innodb-redo-log-capacity=32M --mysqlx=OFF --skip-log-bin"
+        return f"'{server}' {flags} --initialize-insecure >/dev/null 2>&1 && exec '{server}' {flags}"
 
 
 def _query(connection: Any, sql: str, *values: Any) -> list[tuple[Any, ...]]:

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import os
-from contextlib import contextmanager, suppress
+from contextlib import contextmanager, nullcontext, suppress
 from importlib.util import find_spec
 from typing import Any, ContextManager, Iterator
 from urllib.parse import urlsplit
@@ -22,7 +22,10 @@ def open_library(name: str, url: str, schema: str | None = None, **options: Any)
 
 def library_of_program() -> Library:
     """For a program that `Stage.start` runs."""
-    return open_library(os.environ["LIBRARY"], os.environ["DATABASE_URL"], os.environ.get("SCHEMA") or None)
+    name, options = os.environ["LIBRARY"], {}
+    if name == "psycopg" and os.environ.get("HAS_ODD_POOL"):
+        options = {"kwargs": {"row_factory": need("psycopg.rows").dict_row, "autocommit": True}}
+    return open_library(name, os.environ["DATABASE_URL"], os.environ.get("SCHEMA") or None, **options)
 
 
 class Library:
@@ -42,6 +45,24 @@ class Library:
 
     def send(self, queue: Any, tx: Any, body: Any, **options: Any) -> None:
         queue.send(tx, body, **options)
+
+    def commit(self, tx: Any) -> None:
+        tx.commit()
+
+    def roll_back(self, tx: Any) -> None:
+        tx.rollback()
+
+    def disconnect(self, tx: Any) -> None:
+        tx.close()
+
+    def savepoint(self, tx: Any) -> ContextManager[Any]:
+        raise NotImplementedError
+
+    def other_connection(self) -> ContextManager[Any]:
+        raise NotImplementedError
+
+    def driver_of(self, tx: Any) -> Any:
+        raise NotImplementedError
 
     def close(self) -> None:
         raise NotImplementedError
@@ -63,6 +84,15 @@ class Psycopg(Library):
     def execute(self, tx: Any, sql: str) -> Any:
         cursor = tx.execute(sql)
         return cursor.fetchone() if cursor.description else None
+
+    def savepoint(self, tx: Any) -> ContextManager[Any]:
+        return tx.transaction()
+
+    def other_connection(self) -> ContextManager[Any]:
+        return self.pool.connection()
+
+    def driver_of(self, tx: Any) -> Any:
+        return tx
 
     def close(self) -> None:
         self.pool.close(timeout=0)
@@ -87,20 +117,34 @@ class SQLAlchemy(Library):
         result = tx.execute(self._sqlalchemy.text(sql))
         return result.first() if result.returns_rows else None
 
+    def savepoint(self, tx: Any) -> ContextManager[Any]:
+        return tx.begin_nested()
+
+    def other_connection(self) -> ContextManager[Any]:
+        return self.sessions.begin()
+
+    def driver_of(self, tx: Any) -> Any:
+        return tx.connection().connection
+
     def close(self) -> None:
         self.engine.dispose()
 
 
 class Django(Library):
-    """The variant "django-pool" has Django's pool. The alias "other" leads to the same database. A process can
-    configure Django only once, so use `django.test.override_settings` for any other setting."""
+    """The variant "django-pool" has Django's pool, and in a program, "django-mysqldb" uses mysqlclient. The alias
+    "other" leads to the same database. A process can configure Django only once, so use
+    `django.test.override_settings` for any other setting."""
 
     def __init__(self, url: str, schema: str | None, variant: str, options: dict[str, Any]) -> None:
         set_up_django()
         from django.db import connections
 
         parts = urlsplit(url)
-        if parts.scheme == "mysql" and find_spec("pymysql"):
+        if variant == "pool":
+            need("psycopg_pool")
+        if parts.scheme == "mysql" and variant == "mysqldb":
+            need("MySQLdb")
+        elif parts.scheme == "mysql":
             # The mysqlclient of conda-forge lacks the plugin for MariaDB's passwords.
             need("pymysql").install_as_MySQLdb()
         address = {"HOST": parts.hostname, "PORT": parts.port, "USER": parts.username, "NAME": parts.path[1:]}
@@ -122,6 +166,24 @@ class Django(Library):
 
     def send(self, queue: Any, tx: Any, body: Any, **options: Any) -> None:
         queue.send(body, **options)
+
+    def commit(self, tx: Any) -> None:
+        need("django.db.transaction").commit()
+
+    def roll_back(self, tx: Any) -> None:
+        need("django.db.transaction").set_rollback(True)
+
+    def disconnect(self, tx: Any) -> None:
+        self.connections["default"].close()
+
+    def savepoint(self, tx: Any) -> ContextManager[Any]:
+        return need("django.db.transaction").atomic()
+
+    def other_connection(self) -> ContextManager[Any]:
+        return nullcontext(self.connections["other"])
+
+    def driver_of(self, tx: Any) -> Any:
+        return self.connections["default"].connection
 
     def close(self) -> None:
         self._use(default=dict(_DJANGO_DEFAULTS), other=dict(_DJANGO_DEFAULTS))

@@ -28,6 +28,24 @@ def refusal(status: int, code: str, detail: str = "by the test") -> Answer:
     return Answer(status, {"code": code, "detail": detail, "retryable": status in (429, 503)})
 
 
+# What proxies, gateways and other services answer in Cairn's place. None says anything about the call.
+FOREIGN_ANSWERS = {
+    "an empty 200": Answer(200),
+    "an empty 202": Answer(202),
+    "a login page": Answer(200, "<!doctype html><title>Sign in</title>"),
+    "foreign JSON": Answer(200, {"ok": True, "status": "ok", "messages": "none", "outcomes": None, "xa": True}),
+    "JSON's null": Answer(200, "null"),
+    "a body that is cut short": Answer(200, '{"xa":"XA_OK","messages":[{"messageId":"1"'),
+    "a redirect": Answer(303, "", {"Location": "/sign-in"}),
+    "404": Answer(404, "404 page not found\n"),
+    "404 with a code": Answer(404, {"code": "not-found", "message": "no such route"}),
+    "Cairn's 404 for a changed path": refusal(404, "not-found", "there is no route for the path /prefix/queues"),
+    "408": Answer(408, "Request Timeout"),
+    "429": Answer(429, {"message": "Too Many Requests"}),
+    "502": Answer(502, "Bad Gateway"),
+}
+
+
 @dataclass
 class Call:
     method: str

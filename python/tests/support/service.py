@@ -68,6 +68,7 @@ class Service(Server):
         #: The fixture `clock` replaces it.
         self.now: Callable[[], float] = time.monotonic
         self.features = ["backoff", "commit-and-acquire", "skip-last-deliveries"]
+        self.lets_calls_wait = True
         self.store_id = "store-1"
         #: The epoch of each session.
         self.sessions: dict[str, int] = {}
@@ -301,7 +302,7 @@ class Service(Server):
     def _wait(self, seconds: float, look: Callable[[], Any], wait_id: str | None = None) -> Any:
         # While the test's clock stands still, the call must still end before its caller gives up.
         last, really_last = self.now() + seconds, time.monotonic() + seconds
-        while wait_id not in self._ended_waits and not self.is_closed:
+        while wait_id not in self._ended_waits and self.lets_calls_wait and not self.is_closed:
             if (found := look()) or self.now() >= last or time.monotonic() >= really_last:
                 return found
             self.lock.wait(0.01)

@@ -15,6 +15,7 @@ import cairn
 from . import until
 from .clock import Clock
 from .databases import DATABASE_ID, Database
+from .gate import Gate
 from .libraries import open_library
 from .service import Service
 from .workers import Program, Worker
@@ -32,11 +33,14 @@ class Stage:
         self, service: Service, db: Database, folder: Path, library: str, schema: str | None = None, **options: Any
     ) -> None:
         self.service, self.db, self.folder = service, db, folder
-        self.lib = open_library(library, db.url, schema, **options)
+        #: With `has_gate=True`, the library reaches the database through it.
+        self.gate = Gate(db.server.port) if options.pop("has_gate", False) else None
+        url = db.url.replace(f":{db.server.port}/", f":{self.gate.port}/") if self.gate else db.url
+        self.lib = open_library(library, url, schema, **options)
         self.app = cairn.App(self.lib.database)
         #: Set at the test's end. A handler that should hang waits for it.
         self.over = threading.Event()
-        self._env = {"LIBRARY": library, "DATABASE_URL": db.url, "SCHEMA": schema or ""}
+        self._env = {"LIBRARY": library, "DATABASE_URL": url, "SCHEMA": schema or ""}
         self._workers: list[Worker] = []
         self._programs: list[Program] = []
         quote = '"' if db.is_postgres else "`"
@@ -92,11 +96,14 @@ class Stage:
     def close(self, clock: Clock | None) -> None:
         self.over.set()
         self.service.end_faults()
+        if self.gate:
+            self.gate.is_open = True
         for program in self._programs:
             program.kill()
             print(program.output)
         for worker in self._workers:
             worker.stop_event.set()
+        self.service.lets_calls_wait = False
 
         def have_stopped() -> bool:
             if clock:
@@ -110,3 +117,5 @@ class Stage:
         finally:
             self.lib.close()
             self.db.close()
+            if self.gate:
+                self.gate.close()
