@@ -1,44 +1,269 @@
-"""A worker's ordinary day."""
+"""A worker's ordinary day: its start, its costs, how a job ends, and its stop."""
 
+import re
+
+import pytest
 from support import until
+from support.server import Answer, refusal
+from support.shop import Shop, once
 from support.stage import LIBRARIES, on
 
+import cairn
 
-@on(*LIBRARIES, "psycopg-url", "django-pool", "sqlalchemy on mariadb", "django on mariadb")
-def test_commits_a_jobs_row_and_its_send_once(stage, service):
-    orders, receipts = stage.app.queue("orders", str), stage.app.queue("receipts", str)
+pytestmark = pytest.mark.usefixtures("clock")
 
-    @orders.handler
-    def handle(job, tx=None):
-        stage.lib.write(tx, job.body)
-        stage.lib.send(receipts, tx, job.body)
-        if job.attempt == 1 and job.body == "b":
-            raise ValueError("no paper")
 
+@on(*LIBRARIES, "psycopg-url", "sqlalchemy on mariadb", "django on mariadb")
+def test_a_failed_attempt_leaves_no_row_and_no_send_and_its_neighbours_commit(stage, service):
+    shop = Shop(stage)
+    shop.acts["b"] = once(lambda job, tx: 1 / 0)
     with stage.lib.begin() as tx:
         for item in "abc":
-            stage.lib.send(orders, tx, item)
+            stage.lib.send(shop.orders, tx, item)
     stage.relay()
     stage.work()
-    service.until_ended("orders")
-    assert stage.db.items() == ["a", "b", "c"]
-    assert sorted(stage.outbox()) == [("receipts", item, {}) for item in "abc"]
+    shop.expect_handled("a", "b", "c")
+    assert sorted(shop.attempts) == ["a 1", "b 1", "b 2", "c 1"]
+    [release] = service.sent("release")
+    assert release["backoff"] is True
+    assert "ZeroDivisionError" in release["reason"]
 
 
-def test_renews_a_lease_after_a_third_of_it(stage, service, clock):
-    started = []
-    stage.app.queue("orders").handler(lambda job, tx: (started.append(job), stage.over.wait()))
-    service.send("orders", "a")
+@pytest.mark.parametrize("library", ["django", "sqlalchemy", "psycopg-url"])
+def test_in_a_backlog_a_job_costs_two_calls_and_seven_statements_on_kept_connections(new_stage, service, library):
+    stage = new_stage(library, has_gate=True)
+    shop, items = Shop(stage), [f"tea {i}" for i in range(20)]
+    shop.send_all(*items)
     stage.work()
-    until(lambda: started)
-    clock.advance(10)
-    assert service.until_called("extend").body["leaseSeconds"] == 30
+    shop.expect_handled(*items)
+    steps = [call.step for call in service.calls]
+    assert steps[steps.index("prepare") :][:40] == ["prepare", "next"] * 20
+    assert len({call.port for call in service.calls}) <= 3
+    starts = [i for i, text in enumerate(stage.gate.requests) if "insert into items" in text]
+    assert min(later - earlier for earlier, later in zip(starts, starts[1:])) == 7
 
 
-def test_the_command_ends_at_sigterm(stage, service):
-    service.send("orders", "a")
-    worker = stage.start('app.queue("orders").handler(lambda job, tx: lib.write(tx, job.body))', "-m", "cairn", "jobs")
-    service.until_ended("orders")
-    worker.signal()
-    assert worker.wait() == 0
-    assert stage.db.items() == ["a"]
+def test_the_worker_declares_its_queue_and_a_handler_sees_its_delivery(stage, service):
+    shop, jobs = Shop(stage, max_deliveries=3, rate_limit={"per_second": 5}, lease_seconds=7), []
+    fields = {"key": "k", "messageId": "m", "headers": {"a": 1}, "group": "g"}
+    shop.send("tea", lambda job, tx: jobs.append(job), attempts=2, **fields)
+    shop.send("milk", lambda job, tx: jobs.append(job), messageId="n")
+    stage.work()
+    shop.expect_handled("tea", "milk")
+    assert service.sent("declare") == [{"maxDeliveries": 3, "rateLimit": {"perSecond": 5}, "declare": True}]
+    assert {body["leaseSeconds"] for body in service.sent("receive") + service.sent("next")} == {7}
+    assert [(job.id, job.key, job.headers, job.attempt, job.is_last_attempt) for job in jobs] == [
+        ("m", "k", {"a": 1}, 3, True),
+        ("n", None, {}, 1, False),
+    ]
+    assert jobs[0].delivery["group"] == "g"
+
+
+def test_a_worker_runs_as_many_handlers_as_its_concurrency_and_only_the_chosen_queues(stage, service):
+    shop = Shop(stage, concurrency=2)
+    stage.app.queue("other").handler(lambda job, tx: None)
+    other = service.send("other", 1)
+    holds = [shop.hold(item) for item in "abc"]
+    stage.work(queues=["orders"])
+    holds[0].until_held(), holds[1].until_held()
+    assert service.bodies("orders", "waiting") == ["c"]
+    for hold in holds:
+        hold.let_go()
+    shop.expect_handled("a", "b", "c")
+    assert other.attempts == 0
+
+
+def test_an_idle_worker_asks_lambda_without_waiting_and_waits_again_after_a_job(stage, service):
+    def answer_nothing(call, proceed):
+        features = "billed-waits" if len(service.calls_of("receive")) > 1 else "waits"
+        return Answer(200, {"deliveries": []}, {"Cairn-Features": features})
+
+    service.features = ["billed-waits"]
+    service.intercept("receive", answer_nothing, times=3)
+    shop = Shop(stage)
+    shop.send("tea")
+    stage.work()
+    shop.expect_handled("tea")
+    service.until_called("receive", 5)
+    assert [body["waitSeconds"] for body in service.sent("receive")][:5] == [5, 5, 0, 0, 5]
+
+
+def test_reject_fails_a_job_at_once_and_retry_later_uses_up_no_attempt(stage, service):
+    shop = Shop(stage, max_deliveries=3)
+    rejected = shop.send("unicorn", cairn.Reject("no such item: 😀"))
+    postponed = shop.send("later", cairn.RetryLater(600.5))
+    healthy = shop.send("tea")
+    stage.work()
+    until(lambda: healthy.state == "done")
+    assert (rejected.state, rejected.attempts, rejected.reason) == ("failed", 1, "no such item: 😀")
+    assert (postponed.state, postponed.attempts, postponed.due_at - service.now()) == ("waiting", 0, 601)
+    assert stage.db.items() == ["tea"]
+
+
+def test_a_reason_has_the_error_its_cause_and_its_place_but_no_secret_of_the_cause(stage, service):
+    def fail(job, tx):
+        raise ValueError("no paper") from OSError("https://u:secret@printer.example/secret is empty\nsecret")
+
+    shop = Shop(stage, max_deliveries=1)
+    short, long = shop.send("a", fail), shop.send("b", ValueError("😀" * 5000))
+    stage.work()
+    shop.expect_handled()
+    assert re.match(r".*no paper.*\ncaused by OSError: https://printer\.example is empty\n +at fail \(", short.reason)
+    assert "secret" not in short.reason.partition("    at ")[0]
+    assert 0 < len(long.reason.encode("utf-16-le")) <= 2048
+
+
+@pytest.mark.parametrize("max_deliveries", [0, 1])
+def test_a_body_that_cannot_be_read_stays_in_a_queue_without_dead_letters(stage, service, max_deliveries):
+    service.queues["orders"] = {"maxDeliveries": max_deliveries}
+    shop = Shop(stage, declare=False)
+    unreadable, rejected, healthy = shop.send(17), shop.send("unicorn", cairn.Reject("no")), shop.send("tea")
+    stage.work()
+    until(lambda: healthy.state == "done")
+    assert (unreadable.state, unreadable.attempts, rejected.state) == ("waiting", 0, "dropped")
+    assert unreadable.due_at > service.now()
+    assert stage.db.items() == ["tea"]
+    assert service.sent("declare") == []
+
+
+@pytest.mark.parametrize("is_announced", [False, True])
+def test_the_worker_calculates_the_backoff_for_a_service_of_version_0_8(stage, service, is_announced):
+    service.features = ["backoff"] if is_announced else []
+    service.fail("release", refusal(400, "invalid-argument"), times=9, when=lambda call: "backoff" in call.body)
+    shop = Shop(stage, max_deliveries=3)
+    shop.send("unicorn", ValueError("no paper"))
+    shop.send("tea")
+    stage.work()
+    shop.expect_handled("tea")
+    delays = [body["delaySeconds"] for body in service.sent("release") if "backoff" not in body]
+    assert delays in ([1, 2, 3], [1, 2, 4])
+    assert len(service.sent("release")) == (6 if is_announced else 3)
+    assert service.sent("next") == []
+
+
+def test_a_worker_that_may_neither_declare_nor_commit_with_a_receive_handles_its_jobs(stage, service, caplog):
+    for step in ("declare", "next"):
+        service.fail(step, refusal(403, "forbidden"), times=9)
+    shop = Shop(stage)
+    shop.send_all("tea", "coffee")
+    stage.work()
+    shop.expect_handled("tea", "coffee")
+    assert "may not declare orders" in caplog.text
+    assert len(service.calls_of("next")) == 1
+
+
+def test_a_worker_waits_for_cairn_at_its_start_but_ends_if_cairn_refuses_its_settings(stage, service):
+    service.fail("declare", None, times=3)
+    service.fail("declare", refusal(400, "invalid-argument"))
+    Shop(stage).send("tea")
+    with pytest.raises(cairn.CairnError, match="invalid-argument"):
+        stage.work().join()
+    assert [call.step for call in service.calls if call.step in ("declare", "receive")] == ["declare"] * 4
+
+
+@on("psycopg-url")
+def test_with_a_connection_string_psycopg_prepares_no_statement_that_pgbouncer_might_lose(stage):
+    def repeat(job, tx):
+        for _ in range(10):
+            tx.execute("select %s", [1])
+        return stage.lib.execute(tx, "select count(*) from pg_prepared_statements")[0]
+
+    shop = Shop(stage, keep_results=True)
+    shop.send("tea", repeat, key="a")
+    stage.work()
+    shop.expect_handled("tea")
+    assert shop.orders.outcome("a") == cairn.Outcome("done", 0)
+
+
+@on("psycopg-url")
+def test_a_worker_goes_on_if_a_handlers_connection_is_used_after_its_job(stage):
+    shop, kept = Shop(stage), []
+    shop.send("keep", lambda job, tx: kept.append(tx))
+    stage.work()
+    shop.expect_handled("keep")
+    kept[0].execute("select 1")
+    shop.send("tea")
+    shop.expect_handled("keep", "tea")
+
+
+@on("sqlalchemy on mariadb")
+def test_a_worker_commits_through_a_proxy_for_its_drivers_connection(stage):
+    from sqlalchemy import event
+
+    class Traced:
+        def __init__(self, connection):
+            self.__dict__["connection"] = connection
+
+        def __getattr__(self, name):
+            return getattr(self.connection, name)
+
+    event.listen(stage.lib.engine, "do_connect", lambda dialect, _, args, more: Traced(dialect.connect(*args, **more)))
+    shop = Shop(stage)
+    shop.send("tea")
+    stage.work()
+    shop.expect_handled("tea")
+
+
+def test_a_worker_that_stops_finishes_its_running_jobs_and_takes_no_other(stage, service, until_logged):
+    shop = Shop(stage, concurrency=2)
+    holds, waiting = [shop.hold("a"), shop.hold("b")], shop.send("c")
+    worker = stage.work()
+    for hold in holds:
+        hold.until_held()
+    worker.stop_event.set()
+    until_logged("the worker stops")
+    for hold in holds:
+        hold.let_go()
+    worker.join()
+    assert stage.db.items() == service.bodies("orders", "done") == ["a", "b"]
+    assert waiting.delivery_id == ""
+    assert service.sent("release") == []
+
+
+def test_an_idle_worker_ends_its_wait_and_gives_back_a_job_that_arrives_as_it_stops(stage, service):
+    shop = Shop(stage, max_deliveries=1)
+    late = service.hang("receive", after_effect=True)
+    job = shop.send("tea")
+    worker = stage.work()
+    until(lambda: job.state == "leased")
+    worker.stop_event.set()
+    assert service.until_called("end_wait").headers["Wait-Id"] == late.calls[0].headers["Wait-Id"]
+    late.end()
+    worker.join()
+    assert (job.state, job.attempts, shop.attempts) == ("waiting", 0, [])
+
+
+def test_after_its_drain_a_worker_gives_back_a_running_job_which_keeps_its_only_attempt(
+    stage, service, clock, until_logged
+):
+    shop = Shop(stage, max_deliveries=1, lease_seconds=600, concurrency=2)
+    slow, quick = shop.hold("slow"), shop.hold("quick")
+    worker = stage.work(drain_seconds=20)
+    slow.until_held(), quick.until_held()
+    worker.stop_event.set()
+    until_logged("the worker stops")
+    clock.advance(19)
+    quick.let_go()
+    until(lambda: service.bodies("orders", "done") == ["quick"])
+    assert not slow.jobs[0].interrupted.is_set()
+
+    until(lambda: clock.advance(0.1) or not worker.thread.is_alive())
+    until(lambda: service.bodies("orders", "waiting") == ["slow"])
+    assert slow.jobs[0].interrupted.is_set()
+    slow.let_go()
+    stage.work()
+    shop.expect_handled("slow", "quick")
+    assert shop.attempts.count("slow 1") == 2
+
+
+@on("django")
+def test_consume_outlasts_a_logger_that_raises_and_the_loss_of_a_second_database(stage, service, monkeypatch):
+    def handle(body, delivery):
+        sql = "select pg_terminate_backend(pg_backend_pid())" if delivery["deliveryCount"] == 1 else "select 1"
+        stage.lib.execute(stage.lib.connections["other"], sql)
+
+    monkeypatch.setattr(cairn.log, "filters", [lambda record: record.missing_field])
+    job = service.send("orders", "tea")
+    stage.in_thread(lambda stop: cairn.consume("orders", handle, stop=stop))
+    service.until_ended(job)
+    assert (job.state, job.attempts) == ("done", 2)

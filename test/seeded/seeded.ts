@@ -1,5 +1,5 @@
 import { execFileSync } from "node:child_process";
-import { existsSync, mkdtempSync, readFileSync, realpathSync, rmSync, writeFileSync } from "node:fs";
+import { existsSync, globSync, mkdtempSync, readFileSync, realpathSync, rmSync, writeFileSync } from "node:fs";
 import { constants, tmpdir } from "node:os";
 import { join, normalize } from "node:path";
 import { Command } from "commander";
@@ -38,6 +38,7 @@ import { packsInClient } from "./bugs/packs-in-client.ts";
 import { platforms } from "./bugs/platforms.ts";
 import { postgres } from "./bugs/postgres.ts";
 import { push } from "./bugs/push.ts";
+import { python } from "./bugs/python.ts";
 import { quiet } from "./bugs/quiet.ts";
 import { redoLog } from "./bugs/redo-log.ts";
 import { results } from "./bugs/results.ts";
@@ -101,6 +102,7 @@ const allBugs: readonly Bug[] = [
   ...disk,
   ...cheaperCalls,
   ...client,
+  ...python,
   ...cohortHandles,
   ...transport,
   ...packsInClient,
@@ -116,7 +118,7 @@ const allBugs: readonly Bug[] = [
 
 /** The cheapest first. The other folders of `system` compile the code, so they would fail for a bug's types. */
 const usualSuites =
-  "unit,broker,api,client,simulation,system/embedded,system/replicas,system/restore,system/postgres,system/disk,system/cli,system/local/gateway,system/upgrade/data,system/examples/python-module,system/python,system/console/history,system/examples/tour";
+  "python/tests,unit,broker,api,client,simulation,system/embedded,system/replicas,system/restore,system/postgres,system/disk,system/cli,system/local/gateway,system/upgrade/data,system/examples/python-module,system/python,system/console/history,system/examples/tour";
 
 /** Each has its own copy of the tree. A bug often makes its test wait for a timeout, which needs no core. */
 const BUGS_AT_ONCE = 3;
@@ -135,7 +137,7 @@ const command = new Command("npm run test:seeded --")
       "Exits with 1 if a bug escapes.",
   )
   .argument("[filters...]", "only bugs whose name or file contains one of these")
-  .option("--suites <paths>", "the folders or files of test/ to try, in order", usualSuites)
+  .option("--suites <paths>", "the folders or files of test/ or python/tests/ to try, in order", usualSuites)
   .option("--save", `note the tests in ${catchersFile}, so that the next run tries them first`)
   .option("--list", "only list the bugs, each with the rule that it breaks")
   .option("--check", "only check that each bug still fits the source, and that the gate has enough of their tests")
@@ -182,8 +184,8 @@ async function tryBugs(suites: readonly (readonly string[])[]): Promise<void> {
   };
   await Promise.all(searches.map(work));
   console.log(`\n${caught.length} of ${bugs.length} bugs caught`);
-  for (const [suite, { length }] of Map.groupBy(caught, ({ file }) => file.split("/")[1])) {
-    console.log(`  ${length} by test/${suite}`);
+  for (const [suite, { length }] of Map.groupBy(caught, ({ file }) => file.split("/", 2).join("/"))) {
+    console.log(`  ${length} by ${suite}`);
   }
 }
 
@@ -230,8 +232,10 @@ function bugsMatching(filter: string): readonly Bug[] {
 }
 
 function filesOf(suite: string): readonly string[] {
-  const prefix = `test/${normalize(suite).replace(/^test\//, "")}`;
-  const files = allFiles.filter((file) => file.startsWith(prefix));
+  const path = normalize(suite);
+  const prefix = /^(test|python)\//.test(path) ? path : `test/${path}`;
+  const ofPytest = globSync("python/tests/test_*.py", { cwd: root }).sort();
+  const files = [...allFiles, ...ofPytest].filter((file) => file.startsWith(prefix));
   return files.length > 0 ? files : fail(`"${suite}" has no tests: name a folder or file of test/, such as simulation`);
 }
 

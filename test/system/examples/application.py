@@ -1,11 +1,13 @@
-"""An application of either library: `application.py LIBRARY COMMAND [ARGUMENT]`. Its rows are in shop_order."""
+"""An application of either library: `application.py LIBRARY COMMAND [ARGUMENT]`. Its rows are in shop_order.
+
+The tests of upgrades also run it with the module of 0.8.0.
+"""
 
 import datetime
 import decimal
 import enum
 import json
 import os
-import signal
 import sys
 import threading
 import uuid
@@ -14,10 +16,6 @@ from contextlib import contextmanager, suppress
 import cairn
 
 library, command, *arguments = sys.argv[1:]
-# The tests of upgrades also run this program with the module of 0.8.0, which is one file.
-if hasattr(cairn, "_service"):
-    cairn._service.PAUSES_SECONDS = [0.001] * int(os.environ.get("REPEATS", "6"))
-    cairn._health.CHECK_EVERY_SECONDS = float(os.environ.get("CHECK_SECONDS", "10"))
 
 if library == "django":
     from django.db import connection, transaction
@@ -85,9 +83,6 @@ def handler(body, delivery, session=None):
         return
     if body == "raise":
         raise ValueError("no paper") from OSError("https://u:secret@printer.example/secret is empty\nsecret")
-    if body == "wait":
-        print("waiting", flush=True)
-        go_on.wait()
     if body == "savepoint":
         with suppress(LookupError), savepoint(session):
             write(session, "never")
@@ -121,8 +116,6 @@ def attempt(name, work, *args, **options):
 
 
 if command == "consume":
-    go_on = threading.Event()
-    signal.signal(signal.SIGUSR1, lambda *_: go_on.set())
     consume(Queue.ORDERS, handler, lease_seconds=int(arguments[0]), stop=Impatient())
 elif command == "send":
     key = uuid.UUID(int=1)

@@ -1,17 +1,15 @@
 // tags: slow needs-python
-/** `send` and `consume` of the Python package. `python.test.ts` has the kills, and `../python/` the rest of the package. */
+/** `send` and `consume` of the Python package. `python.test.ts` has the kills, and `python/tests/` the rest of the package. */
 import { mkdtempSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
-import { describe, expect, it, onTestFinished, vi } from "vitest";
+import { describe, expect, it, onTestFinished } from "vitest";
 import { Cairn } from "../../../client/src/index.ts";
 import { startCairn } from "../../../local/index.ts";
 import { messageBody } from "../../../shared/api/requests/messages.ts";
 import { clientOf } from "../../support/http/client.ts";
-import { foreignAnswers } from "../../support/http/foreign-answers.ts";
-import { startProxy } from "../../support/http/proxy.ts";
 import { flavours } from "../../support/needs/mysql.ts";
-import { bodiesOf, browseAll, countsOf, expectOk } from "../../support/steps/moves.ts";
+import { bodiesOf, browseAll } from "../../support/steps/moves.ts";
 import { itInRelease } from "../../support/suite/release-only.ts";
 import { isFull } from "../../support/suite/size.ts";
 import { type Database, LONG, run, startRelay, untilSaid, useDatabase } from "../cli/relay.ts";
@@ -27,7 +25,7 @@ function newFolder(): string {
   return folder;
 }
 
-/** A service with a running relay. Python reaches it through `proxy`, with the scopes or the right that the README names. */
+/** A service with a running relay. Python has the scopes or the right that the README names. */
 async function setUp(database: Database, library: string, schema = "") {
   const tokenFile = join(newFolder(), "tokens");
   const rights = library === "django" ? "scopes=receive,transact" : "name=shop receive=orders";
@@ -49,8 +47,7 @@ async function setUp(database: Database, library: string, schema = "") {
     return (await c.call("GET", `/sessions/db-${row?.id}`)).body;
   };
   await expect.poll(session, LONG).toHaveProperty("epoch");
-  const proxy = await startProxy(service.url);
-  const env = { ...ofRelay, CAIRN_URL: proxy.url, CAIRN_TOKEN: CONSUMER, CAIRN_SCHEMA: schema, PYTHONPATH: example };
+  const env = { ...ofRelay, CAIRN_TOKEN: CONSUMER, CAIRN_SCHEMA: schema, PYTHONPATH: example };
   const python = (args: readonly string[], more = {}) =>
     run("/usr/bin/python3", ["-B", join(import.meta.dirname, "application.py"), library, ...args], { ...env, ...more });
   const rows = async () => (await database.query("select item from shop_order")).map(({ item }) => item).sort();
@@ -69,16 +66,8 @@ async function setUp(database: Database, library: string, schema = "") {
       .poll(async () => (await bodiesOf(c, "receipts")).map((body) => JSON.parse(body)).sort())
       .toEqual(items);
   };
-  return { service, c, orders: cairn.queue("orders"), relay, ofRelay, proxy, python, rows, outbox, expectHandled };
+  return { c, orders: cairn.queue("orders"), python, rows, outbox, expectHandled };
 }
-
-/** From now on, only `advanceTime` ends a lease. */
-function stopClock(): void {
-  vi.setSystemTime(Date.now());
-  onTestFinished(() => void vi.useRealTimers());
-}
-
-const stepOf = (call: string): string => (call.includes("/sessions/") ? "session" : call.replace(/.*\//, ""));
 
 const newPostgres = useDatabase("postgres");
 
@@ -171,88 +160,3 @@ itInRelease(
     await expect.poll(async () => (await bodiesOf(c, "orders")).sort()).toEqual(['"0"', '"a connection"']);
   },
 );
-
-it("commits a handler that outlasts its lease, although renewals get answers that aren't Cairn's", async () => {
-  const { service, c, orders, proxy, python, expectHandled } = await setUp(await newPostgres(), "django");
-  const answers = [foreignAnswers["an empty 200"], foreignAnswers["404 with a code"]];
-  proxy.rule = (call) => stepOf(call) === "extend" && answers.shift();
-  await orders.send("wait");
-  stopClock();
-  const consumer = python(["consume", "1"]);
-  await untilSaid(consumer, "waiting");
-
-  const leases = async () => JSON.stringify(expectOk(await c.leases("orders")).leases);
-  for (let i = 0; i < 3; i++) {
-    const before = await leases();
-    await service.advanceTime(0.6);
-    await expect.poll(leases).not.toBe(before);
-    expect(await countsOf(c, "orders")).toMatchObject({ leased: 1 });
-  }
-  void consumer.kill("SIGUSR1");
-
-  await expectHandled("wait");
-  expect(consumer.output()).toContain("cannot renew the lease");
-  expect(consumer.output()).not.toContain("handling message");
-});
-
-it("takes no message on a copy of the database, or from another store", async () => {
-  const database = await newPostgres();
-  const { orders, relay, ofRelay, proxy, python, rows } = await setUp(database, "django");
-  await relay.kill("SIGTERM");
-  const restoreOldBackup = () => database.query("update cairn_databases set turn = 0");
-  let steps: string[] = [];
-  proxy.rule = (call) => void steps.push(stepOf(call));
-  /** Waits for the error, and for two more rounds. */
-  const expectRefusal = async (error: string) => {
-    const said = consumer.output().length;
-    await expect.poll(() => consumer.output().slice(said), LONG).toContain(error);
-    steps = [];
-    await expect.poll(() => steps.length).toBeGreaterThan(2);
-    expect(steps).not.toContain("deliveries");
-  };
-  await orders.send("tea");
-
-  await restoreOldBackup();
-  const consumer = python(["consume", "600"]);
-  await expectRefusal("another copy of this database");
-  expect(await rows()).toEqual([]);
-
-  expect(await startRelay(ofRelay, "resume").ended).toBe(0);
-  await expect.poll(rows).toEqual(["tea"]);
-
-  await restoreOldBackup();
-  await expectRefusal("another copy of this database");
-
-  const other = await startCairn();
-  onTestFinished(other.stop);
-  proxy.target = other.url;
-  await expectRefusal("the service's store has changed");
-});
-
-it("counts no answer that isn't Cairn's, at any call", async () => {
-  const { orders, proxy, python, expectHandled } = await setUp(await newPostgres(), "django");
-  const answers = Object.values(foreignAnswers);
-  const steps: string[] = [];
-  const count = (step: string) => steps.filter((one) => one === step).length;
-  // Each call gets them all before it reaches Cairn. The first prepare never does.
-  proxy.rule = (call) => {
-    const step = stepOf(call);
-    const attempt = count(step);
-    steps.push(step);
-    return answers[attempt] ?? (step === "prepare" && count("rollback") === 0 && foreignAnswers["an empty 200"]);
-  };
-  await orders.send("tea");
-
-  const consumer = python(["consume", "600"], { REPEATS: `${answers.length}` });
-
-  await expectHandled("tea");
-  const once = answers.length + 1;
-  const until = (step: string) => steps.slice(0, steps.indexOf(step));
-  expect(until("session")).toEqual(Array(once).fill("status"));
-  expect(until("deliveries").filter((step) => step === "session")).toHaveLength(once);
-  expect(until("prepare").filter((step) => step === "deliveries")).toHaveLength(once);
-  expect(["prepare", "rollback", "release", "commit", "sign-in"].map(count)).toEqual([once + 1, once, once, once, 0]);
-  expect(consumer.output().match(/^cannot consume/gm)).toHaveLength(3 * answers.length);
-  expect(consumer.output()).toContain("redirects to /sign-in");
-  expect(consumer.output()).toMatch(/HTTP 200 from \S+prepare is not Cairn's answer/);
-});

@@ -1,5 +1,5 @@
 // tags: slow needs-python needs-pythons
-/** Sends of the Python package, and the bodies that it shares with Node. `programs.py` has the programs. */
+/** What the Python package shares with Node, the relay and the service. `programs.py` has the programs. */
 import { describe, expect, it } from "vitest";
 import { flavours } from "../../support/needs/mysql.ts";
 import { itInRelease } from "../../support/suite/release-only.ts";
@@ -9,7 +9,6 @@ import { LONG, useDatabase } from "../cli/relay.ts";
 import { bodiesIn, newStage } from "./stage.ts";
 
 const newPostgres = useDatabase("postgres");
-const newMariadb = useDatabase("mariadb");
 
 const order = {
   id: "18446744073709551617",
@@ -60,118 +59,6 @@ describe.each(["postgres", ...(isFull ? flavours : [])] as const)("on %s", (kind
   });
 });
 
-it("refuses a wrong body, option or handler with a clear error, and inserts nothing", async () => {
-  const database = await newPostgres();
-  const { program } = await newStage(database);
-
-  expect(await program("make_mistakes")).toEqual(
-    [
-      "a dict: the body must be Order, not dict",
-      "a field: body.id must be int, and this str is not",
-      "a nested field: body.lines[0] lacks the field 'count'",
-      "a union: body[2] would arrive as Deposit, and not as Withdrawal",
-      "a union of dicts: body[0] would arrive without some of its fields",
-      "a union in a set: an item of body would arrive as Size, and not as Colour",
-      "a conversion: body.cents would arrive with another value",
-      "a class as a dict: body would arrive without some of its fields",
-      "a dict as a class: body[0] would arrive as Deposit, and not as dict",
-      "NaN: Out of range float",
-      "untyped bytes: body['file'] would arrive as a string",
-      "an option: a message has no option 'delay': use one of at, delay_seconds",
-      "a naive time: at must be a datetime with a time zone",
-      "no transaction: a send takes your transaction and a body",
-      "a pool: send() needs your transaction's Connection",
-      "asend: asend() needs your transaction's AsyncConnection",
-      "autocommit: this job would commit without your rows",
-      "a setting: a queue has no setting 'retries'",
-      "a type: a body can't have the type",
-      "a queue twice: this app has the queue typed already",
-      "an async handler: the handler must be a function that is not async",
-      "a handler without tx: the handler of anything must take (job, tx)",
-      "a second handler: the queue orders has a handler already",
-      "no threads: concurrency must be an integer from 1 to 500",
-      "no handler: the app has no handler",
-    ].map((start) => expect.stringContaining(start)),
-  );
-  expect(await database.query("select from cairn_outbox")).toEqual([]);
-});
-
-it("SQLAlchemy's session takes its locks before a send with a group or a key, so that jobs follow their commits", async () => {
-  const { program } = await newStage(await newPostgres(), { library: "sqlalchemy" });
-
-  expect(await program("send_after_changes")).toEqual(["0", "2", "3"]);
-});
-
-it("concurrent sends in one AsyncSession pass neither its flush nor its rollback", async () => {
-  const database = await newPostgres();
-  const { orders, program } = await newStage(database, { library: "sqlalchemy" });
-  await database.query("create table notes (note text)");
-  await orders.declare();
-  expect(await program("send_gathered")).toEqual([
-    expect.stringContaining("str"),
-    expect.stringContaining("await each"),
-  ]);
-  await expect.poll(() => bodiesIn(orders), LONG).toEqual(["tea"]);
-});
-
-it("refuses a send of SQLAlchemy 1.4 outside a transaction, where each statement commits", async () => {
-  const { orders, program } = await newStage(await newPostgres(), { library: "sqlalchemy", python: "debian" });
-  await orders.declare();
-  await program("send_with_autocommit");
-  await expect.poll(() => bodiesIn(orders), LONG).toEqual(["tea", "tea"]);
-});
-
-itInRelease("refuses a send through aiomysql with autocommit, which older adapters of SQLAlchemy hide", async () => {
-  const { orders, program } = await newStage(await newMariadb(), { library: "pymysql", python: "debian" });
-  await orders.declare();
-  await program("send_through_aiomysql");
-  await expect.poll(() => bodiesIn(orders), LONG).toEqual(["tea"]);
-});
-
-it.each(isFull ? (["newest", "lts"] as const) : (["newest"] as const))(
-  "refuses a model of the %s Pydantic that would not arrive as it was sent",
-  async (python) => {
-    const { program } = await newStage(await newPostgres(), { python });
-    expect(await program("send_changing_models")).toEqual([
-      "sent",
-      "body.change would arrive as Deposit, and not as Gift",
-      "body.change would arrive as Deposit, and not as Withdrawal",
-      "body.hidden would arrive with another value",
-      // Pydantic 1 has no such alias.
-      python === "lts" ? "sent" : "body.renamed would arrive with another value",
-    ]);
-  },
-);
-
-it("warns once of sends from Django's on_commit, which a crash would lose", async () => {
-  const { program } = await newStage(await newPostgres(), { library: "django" });
-
-  expect(await program("send_on_commit")).toEqual(["committing", expect.stringContaining("sent from on_commit")]);
-});
-
-itInRelease.each(["sqlalchemy", "psycopg", "django"] as const)(
-  "an async send of %s commits with its transaction, into the relay's schema, whatever its name",
-  async (library) => {
-    const schema = '5% "off" :name';
-    const { program, worker, expectHandled, rows } = await newStage(await newPostgres(), { library, schema });
-    worker();
-
-    await program("send_async");
-
-    await expect.poll(rows, LONG).not.toEqual([]);
-    await expectHandled("tea");
-  },
-);
-
-itInRelease.each(["newest", "lts"] as const)("the %s Pydantic writes and checks a body", async (python) => {
-  const { orders, program, failed } = await newStage(await newPostgres(), { python });
-  await orders.send({ due: "2030-01-02", totalCents: 0 });
-
-  expect((await program("use_pydantic")).at(-1)).toBe('equal: True {"due": "2030-01-02", "totalCents": 5}');
-
-  expect(Object.values(await failed())).toEqual([expect.stringContaining("the body can't be read")]);
-});
-
 itInRelease("a sender gets a job's value, error and progress, and cancels it", async () => {
   const { program, worker, expectHandled } = await newStage(await newPostgres());
   worker({ handler: { keep_results: true, lease_seconds: 9 } });
@@ -183,9 +70,4 @@ itInRelease("a sender gets a job's value, error and progress, and cancels it", a
     "cancelled none unknown",
   ]);
   await expectHandled("answer");
-});
-
-itInRelease("a handler's span has its sender's as its parent", async () => {
-  const { program } = await newStage(await newPostgres());
-  expect(await program("trace")).toEqual(["process orders True"]);
 });

@@ -12,13 +12,11 @@ import { type Database, LONG, type Running, run, startRelay, untilSaid } from ".
 
 export const root = join(import.meta.dirname, "../../..");
 
-/** `psycopg` has a pool, and `psycopg-url` a connection string. `pymysql` is SQLAlchemy with that driver. */
-export type Library = "django" | "django-pool" | "sqlalchemy" | "pymysql" | "psycopg" | "psycopg-url";
+export type Library = "django" | "psycopg";
 
 interface Choices {
   readonly python?: Python;
   readonly library?: Library;
-  readonly schema?: string;
   /** Of a service that runs already. */
   readonly url?: string;
   readonly hasRelay?: boolean;
@@ -39,17 +37,16 @@ export function newFolder(): string {
 }
 
 export async function newStage(database: Database, choices: Choices = {}) {
-  const { python = "newest", library = "psycopg", schema = "", hasRelay = true } = choices;
+  const { python = "newest", library = "psycopg", hasRelay = true } = choices;
   const url = choices.url ?? (await newService());
   const cairn = new Cairn({ url });
   const orders = await cairn.queue("orders").declare();
   const receipts = await cairn.queue("receipts").declare();
   await database.query("create table items (item varchar(100))");
-  const relay = async () => {
-    const args = ["--recover-seconds", "600", ...(schema ? ["--schema", schema] : [])];
-    await untilSaid(startRelay({ DATABASE_URL: database.url, CAIRN_URL: url }, ...args), "Cairn relays from");
-  };
-  if (hasRelay) await relay();
+  if (hasRelay) {
+    const relay = startRelay({ DATABASE_URL: database.url, CAIRN_URL: url }, "--recover-seconds", "600");
+    await untilSaid(relay, "Cairn relays from");
+  }
 
   const proxy = await startProxy(url);
   const calls: Call[] = [];
@@ -69,10 +66,8 @@ export async function newStage(database: Database, choices: Choices = {}) {
   const env = {
     DATABASE_URL: database.url,
     CAIRN_URL: proxy.url,
-    SCHEMA: schema,
     LIBRARY: library,
     IS_MARIADB: `${JSON.stringify(await database.query("select version()")).includes("MariaDB")}`,
-    FOLDER: folder,
     PYTHONPATH: [join(root, "python"), import.meta.dirname, folder].join(":"),
   };
   const start = (args: readonly string[], more = {}): Running =>
@@ -103,14 +98,13 @@ export async function newStage(database: Database, choices: Choices = {}) {
     };
     await expect.poll(left, LONG).toBe(0);
     expect(await rows()).toEqual(items.toSorted());
-    const prefix = schema && `"${schema.replaceAll('"', '""')}".`;
-    await expect.poll(() => database.query(`select id from ${prefix}cairn_outbox`), LONG).toEqual([]);
+    await expect.poll(() => database.query("select id from cairn_outbox"), LONG).toEqual([]);
     await expect.poll(async () => (await bodiesIn(receipts)).sort(), LONG).toEqual(items.toSorted());
   };
   const callsOf = (step: string) => calls.filter((call) => call.step === step);
   const sent = (step: string) => callsOf(step).flatMap(({ text }) => (text ? JSON.parse(text) : []));
   const watching = { proxy, calls, intercept, callsOf, sent };
-  return { cairn, orders, folder, relay, ...watching, start, worker, program, rows, failed, expectHandled };
+  return { cairn, orders, folder, ...watching, start, worker, program, rows, failed, expectHandled };
 }
 
 export const bodiesIn = async (queue: ReturnType<Cairn["queue"]>): Promise<unknown[]> =>
@@ -127,12 +121,6 @@ const stepOf = (call: string): string => {
   if (call.includes("/consumers/")) return "next";
   return call.includes("/sessions/") ? "session" : call.replace(/\?.*/, "").replace(/.*\//, "");
 };
-
-/** One of Cairn's own refusals. */
-export const refusal = (status: number, code: string): OwnAnswer => ({
-  status,
-  text: JSON.stringify({ code, detail: "by the test", retryable: status === 503 }),
-});
 
 async function newService(): Promise<string> {
   const service = await startCairn();

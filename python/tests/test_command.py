@@ -1,0 +1,49 @@
+"""`cairn-worker`, as a process."""
+
+import pytest
+from support.server import refusal
+
+JOBS = """
+import cairn
+app = cairn.App(cairn.Psycopg("unused"))
+orders, receipts = app.queue("orders"), app.queue("receipts")
+orders.handler(lambda job, tx: None)
+"""
+
+
+@pytest.mark.parametrize(
+    ("args", "text"),
+    [
+        (["missing:app"], "there is no module missing"),
+        (["jobs:orders"], "jobs has no cairn.App named orders"),
+        (["jobs:app", "--queues", "orders,receipts"], "receipts has no handler"),
+        (["jobs"], "invalid-argument"),
+    ],
+)
+def test_the_command_says_what_is_wrong_and_exits_with_1(python, service, tmp_path, args, text):
+    (tmp_path / "jobs.py").write_text(JOBS)
+    service.fail("declare", refusal(400, "invalid-argument"))
+    command = python("-m", "cairn", *args)
+    assert command.wait() == 1
+    assert text in command.output
+    assert "Traceback" not in command.output
+
+
+def test_after_sigterm_and_its_drain_the_command_gives_back_a_running_job_and_exits_with_0(stage, service):
+    source = """
+        import time
+
+        @app.queue("orders", max_deliveries=1).handler(lease_seconds=600)
+        def handle(job, tx):
+            lib.write(tx, job.body)
+            if job.body == "hang":
+                print("hanging")
+                time.sleep(600)
+    """
+    jobs = [service.send("orders", body) for body in ("tea", "hang", "milk")]
+    worker = stage.start(source, "-m", "cairn", "jobs", "--drain-seconds", "0.1")
+    worker.until_said("hanging")
+    worker.signal()
+    assert worker.wait() == 0
+    assert [(job.state, job.attempts) for job in jobs] == [("done", 1), ("waiting", 0), ("waiting", 0)]
+    assert stage.db.items() == ["tea"]
