@@ -121,3 +121,21 @@ def test_warns_of_an_async_session_unless_it_commits_or_fails(stage, warns):
     for open_session in (aio.AsyncSession, dependency, lambda engine: engine.connect()):
         said = {end: warns(asyncio.run, request(open_session, end)) for end in ("close", "fail", "commit")}
         assert said == {"close": True, "fail": False, "commit": False}
+
+
+def test_warns_of_a_send_after_the_commit_and_refresh_of_sqlmodel(stage, warns):
+    sqlmodel = need("sqlmodel")
+
+    class Item(sqlmodel.SQLModel, table=True):
+        __tablename__ = "items"
+        metadata = need("sqlalchemy").MetaData()
+        item: str = sqlmodel.Field(primary_key=True)
+
+    def create():
+        with sqlmodel.Session(stage.lib.engine) as session:
+            session.add(item := Item(item="tea"))
+            session.commit()
+            session.refresh(item)
+            stage.app.queue("resets").send(session, item.item)
+
+    assert warns(create)
