@@ -245,7 +245,7 @@ def _close(connection: Any) -> None:
 
 def _discard(connection: Any) -> None:
     """Ends the connection's session in the database, and so its locks."""
-    if _has_pool(connection) and connection.connection is not None:
+    if _has_pool(connection) and hasattr(connection.connection, "pgconn"):
         connection.connection.pgconn.finish()
     _close(connection)
 

@@ -39,7 +39,7 @@ def is_locked(stage):
         ("sqlalchemy", {"pool_pre_ping": True}),
         ("django", {}),
         ("django", {"CONN_MAX_AGE": None, "CONN_HEALTH_CHECKS": True}),
-        ("django", {"OPTIONS": {"pool": {"min_size": 1, "max_size": 1}}}),
+        ("django-pool", {"OPTIONS": {"pool": {"min_size": 1, "max_size": 1}}}),
     ],
 )
 def test_keeps_a_connection_until_a_firewall_may_have_forgotten_it(new_stage, clock, caplog, library, options):
@@ -75,6 +75,8 @@ def test_django_honours_conn_max_age(new_stage, age, count):
 
 
 def test_django_checks_the_health_of_a_connection_after_a_pause_but_not_in_a_backlog(new_stage, clock, monkeypatch):
+    if need("django").VERSION < (4, 1):
+        pytest.skip("this Django has no health checks")
     stage = new_stage("django", CONN_HEALTH_CHECKS=True)
     pid, connection, checks = as_worker(stage), stage.lib.connections["default"], []
     is_usable = connection.is_usable

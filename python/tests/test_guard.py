@@ -22,6 +22,7 @@ def handle(stage, handler, *bodies):
 
 @on()
 def test_a_handler_that_waits_holds_no_snapshot(stage):
+    need("psycopg")
     held = []
 
     def look(body, tx):
