@@ -151,10 +151,11 @@ def test_consume_keeps_its_connection_after_a_failure(stage, service):
         pids.append(stage.lib.execute(tx, PID)[0])
         if len(pids) == 1:
             raise ValueError("no paper")
+        worker.stop_event.set()
 
-    service.send("bills", 1)
     consume = getattr(stage.lib.database, "consume", cairn.consume)
-    stage.in_thread(lambda stop: consume("bills", bill, stop=stop))
+    worker = stage.in_thread(lambda stop: consume("bills", bill, stop=stop))
+    service.send("bills", 1)
     service.until_ended("bills")
     assert pids == [pids[0]] * 2
 
