@@ -3,6 +3,7 @@ import { randomUUID } from "node:crypto";
 import { afterEach, describe, expect, it, vi } from "vitest";
 import * as z from "zod";
 import { Cairn, CairnError, type Message, Reject } from "../../client/src/index.ts";
+import { startCairn } from "../../local/index.ts";
 import { freePort } from "../../local/storage/free-port.ts";
 import { useService } from "../support/service.ts";
 import { down, intercept } from "./calls.ts";
@@ -285,6 +286,35 @@ describe("consuming", () => {
     await expect.poll(() => String(onError.mock.lastCall)).toContain(`queue ${queue.name} was deleted`);
     await consumer.stop();
     await expect(consumer.done).rejects.toMatchObject({ code: "not-found" });
+  });
+
+  it("waits while the service runs on another store, and goes on when the right one is back", async () => {
+    const name = newName();
+    const [queue, other] = [connect().queue(name), await startCairn()];
+    stops.push(other.stop);
+    await queue.create();
+    // The deletion of a queue with a longer name says nothing about this one.
+    const longer = new Cairn({ url: other.url }).queue(`${name}-2`);
+    await longer.create().then(() => longer.delete());
+    const { fetch } = globalThis;
+    let [isWrong, refusals] = [false, 0];
+    intercept(({ path, body, headers }) => {
+      if (!isWrong || !path.endsWith("/deliveries")) return false;
+      refusals++;
+      return fetch(other.url + path, { method: "POST", body, headers: { ...headers } });
+    });
+    const [handled, onError] = [[] as unknown[], vi.fn()];
+    await using _consumer = queue.consume(({ body }) => void handled.push(body), { ...quick, onError });
+    await queue.send("first");
+    await expect.poll(() => queue.stats()).toMatchObject({ available: 0, leased: 0 });
+
+    isWrong = true;
+    await expect.poll(() => refusals).toBeGreaterThan(1);
+    isWrong = false;
+    await queue.send("second");
+
+    await expect.poll(() => handled).toEqual(["first", "second"]);
+    expect(String(onError.mock.calls[0])).toContain(`queue ${name} is missing, and Cairn knows of no recent deletion`);
   });
 
   it("waits for its handlers when the queue is deleted", async () => {
