@@ -1,10 +1,9 @@
 """Which sends on PostgreSQL notify the relay."""
 
 import asyncio
-import itertools
 
 import pytest
-from support import need
+from support import need, until
 from support.databases import Postgres
 from support.stage import on
 
@@ -19,16 +18,23 @@ def _quiet(monkeypatch, clock):
 
 def listen(db):
     """Returns a function that counts the notifications since its last call. They arrive in the order of the commits."""
-    listener = db.connect()
-    listener.execute("listen cairn_outbox")
+    listener, received = db.connect(), []
+    if hasattr(listener, "add_notify_handler"):
+        listener.add_notify_handler(received.append)
+    else:
+        listener.notifies = received
+    listener.cursor().execute("listen cairn_outbox")
+
+    def has_all():
+        listener.cursor().execute("select 1")
+        return received and received[-1].payload == "end"
 
     def count():
         db.query("notify cairn_outbox, 'end'")
-        notifications = listener.notifies()
-        try:
-            return len(list(itertools.takewhile(lambda one: one.payload != "end", notifications)))
-        finally:
-            notifications.close()
+        until(has_all)
+        number = len(received) - 1
+        received.clear()
+        return number
 
     return count
 

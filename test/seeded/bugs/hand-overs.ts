@@ -238,7 +238,7 @@ export const handOvers: readonly Bug[] = [
     name: "running-relay-exits-on-error",
     rule: "A relay that has once worked outlasts any error.",
     file: "local/relay/loop.ts",
-    find: "owner.mayGiveUp && db === undefined",
+    find: "owner.mayGiveUp && !state.wasUp",
     replace: "owner.mayGiveUp",
   },
   {

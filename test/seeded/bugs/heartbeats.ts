@@ -6,8 +6,8 @@ export const heartbeats: readonly Bug[] = [
     name: "heartbeat-erases-promise",
     rule: "An application's heartbeat leaves the relay's promise as it is.",
     file: "shared/domain/outbox.ts",
-    find: "periodSeconds === undefined ? before?.relay :",
-    replace: "periodSeconds === undefined ? undefined :",
+    find: "? before?.relay",
+    replace: "? undefined",
   },
   {
     name: "heartbeat-plain-attach-hides-silence",
