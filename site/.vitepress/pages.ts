@@ -22,13 +22,16 @@ export function copyPages(folder: string): void {
   for (const file of files) cpSync(join(root, file), join(folder, pathOnSite(file)));
 }
 
-/** `docs/README.md` is the only table of contents: each of its sections is a section of the sidebar. */
+/**
+ * `docs/README.md` is the only table of contents: each of its sections is a section of the sidebar. Only the introduction and the four
+ * paths are open at first.
+ */
 export const sidebar = (): DefaultTheme.SidebarItem[] =>
   readFileSync(join(root, "docs/README.md"), "utf8")
     .split(/^#+ /m)
     .map((section) => ({ text: section.replace(/\n.*/s, ""), items: pagesLinkedIn(section) }))
     .filter(({ items }) => items.length > 0)
-    .map((section, i) => ({ ...section, collapsed: i > 1 }));
+    .map((section, i) => ({ ...section, collapsed: i > 4 }));
 
 const pagesLinkedIn = (section: string): DefaultTheme.SidebarItem[] =>
   [...section.matchAll(/\[([^\]]+)\]\(([^)#]+)(#[^)]+)?\)/g)].flatMap(([, text = "", file = "", anchor = ""]) => {
