@@ -13,7 +13,7 @@ const project = useProject();
 
 /** What the guides leave to their reader. */
 const ownFiles = {
-  "docs/guides/embedded/lib/login.ts": "export declare function roleOf(request: Request): Promise<string | undefined>;",
+  "docs/guides/nextjs/lib/login.ts": "export declare function roleOf(request: Request): Promise<string | undefined>;",
   "docs/guides/outbox/lib/prisma.ts":
     'export declare const prisma: import("../../orms/generated/client.js").PrismaClient;',
   "docs/guides/nestjs/work.ts": `export declare function publish(id: number, text: string): Promise<void>;

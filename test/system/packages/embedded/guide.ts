@@ -1,13 +1,15 @@
-/** The applications of docs/guides/embedded.md: its code blocks, with what a user would write around them. */
+/** The applications of docs/guides/embedded.md and nextjs.md: their code blocks, with what a user would write around them. */
 import { transformSync } from "esbuild";
 import { blocks, page } from "../../../../scripts/docs/markdown.ts";
 
-const all = blocks(page("docs/guides/embedded.md")).map(({ lines }) => lines.join("\n"));
+const all = blocks(page("docs/guides/embedded.md") + page("docs/guides/nextjs.md")).map(({ lines }) =>
+  lines.join("\n"),
+);
 
 /** As JavaScript, so that Next.js installs no compiler. `docs/types.test.ts` checks the types. */
 function blockWith(text: string): string {
   const block = all.find((one) => one.includes(text));
-  if (block === undefined) throw new Error(`docs/guides/embedded.md has no block with ${text}`);
+  if (block === undefined) throw new Error(`the guides have no block with ${text}`);
   return transformSync(block, { loader: "ts" }).code;
 }
 
