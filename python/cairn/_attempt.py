@@ -89,6 +89,7 @@ class Attempt:
         self._threads: set[int] = set()
         self._has_started = self._may_be_prepared = self._may_be_committed = False
         self._keeps_result = self._has_spent_attempts = False
+        self._task = ""
 
     def claim(self) -> bool:
         """Whether this thread was the first to ask. `setdefault` is atomic."""
@@ -124,6 +125,7 @@ class Attempt:
         plan = self._handling.plan(self.lease)
         self.timeout_seconds = plan.timeout_seconds or self.timeout_seconds
         self._keeps_result = plan.keep_results
+        self._task = plan.name and f" ({plan.name})"
         # A queue without a limit keeps no failed jobs. At its own limit, Cairn makes the dead letter itself.
         limit, count = plan.max_deliveries, self._delivery["deliveryCount"]
         if limit and limit <= count and limit < self._delivery.get("declared", {}).get("maxDeliveries", 0):
@@ -255,7 +257,9 @@ class Attempt:
         if self.lease.is_cancelled:
             log.info("message %s of %s was cancelled", *self._names)
         elif not isinstance(error, RetryLater):
-            log.error("handling message %s of %s has failed", *self._names, exc_info=error)
+            is_last = isinstance(error, Reject) or self._delivery.get("lastDelivery")
+            attempt = f"attempt {self._delivery['deliveryCount']}{', its last' if is_last else ', and is retried'}"
+            log.error("handling message %s of %s has failed%s in %s", *self._names, self._task, attempt, exc_info=error)
         try:
             # An error is not a rollback: after a failed COMMIT, the rows may be there.
             if self._may_be_committed and not self._abort():

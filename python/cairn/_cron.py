@@ -73,6 +73,8 @@ class Crons:
                 self._remove(key)
 
     def keep(self, stop: threading.Event) -> None:
+        schedules = (f"{key[len(_PREFIX) :]} ({one['cron']}, {one['timeZone']})" for key, one in self.timers.items())
+        log.info("the crons of %s are %s", self._queue, ", ".join(schedules))
         while not stop.wait(EVERY_SECONDS):
             try:
                 self.set(is_start=False)

@@ -138,7 +138,7 @@ class Tasks:
         # The job is retried, because a newer worker may have the function.
         if task is None:
             raise LookupError(f"this worker has no function {body['task']}: import the module that defines it")
-        return self.queue._plan_of(lease, task._run, task._options)
+        return self.queue._plan_of(lease, task._run, {**task._options, "name": task.name})
 
 
 class Task(Generic[P, R]):

@@ -39,6 +39,8 @@ class Plan:
     timeout_seconds: float | None = None
     max_deliveries: int | None = None
     keep_results: bool = False
+    # Of the function or task, for the log.
+    name: str = ""
 
 
 @dataclass(frozen=True)

@@ -173,6 +173,7 @@ class Backend(BaseTaskBackend):
         options = {
             # The limit of a queue that another program declares is that program's choice.
             "max_deliveries": None if queue._settings is None else USUAL_DELIVERIES,
+            "name": body["task"],
             **backend._options(*TaskOptions.__annotations__),
             **backend.options.get("tasks", {}).get(body["task"], {}),
         }

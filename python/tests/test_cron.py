@@ -36,7 +36,7 @@ def until_with_minutes(clock, condition):
     until(lambda: condition() or clock.advance(20))
 
 
-def test_a_function_and_a_queue_get_their_ticks(stage, service):
+def test_a_function_and_a_queue_get_their_ticks(stage, service, until_logged):
     runs = []
     app = version(stage, {"nightly": "0 3 * * *"}, runs)
     app.tasks()(lambda tx, days=7: runs.append(days), name="säubern", cron="@hourly")
@@ -46,6 +46,7 @@ def test_a_function_and_a_queue_get_their_ticks(stage, service):
     for timer in list(service.timers):
         service.until_ended(service.fire(*timer))
     assert runs == ["nightly", 7]
+    until_logged("the crons of reports are nightly (0 3 * * *, Europe/Berlin)")
 
 
 def test_a_start_sets_what_has_changed_and_removes_only_its_own_kind(stage, service, clock):

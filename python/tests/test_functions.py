@@ -121,7 +121,7 @@ def test_a_key_counts_only_within_its_function(stage, service):
     assert (double.outcome(17, 60).value, halve.outcome(17, 60).value) == (8, 2)
 
 
-def test_each_function_has_its_own_attempts_and_transaction(stage, service):
+def test_each_function_has_its_own_attempts_and_transaction(stage, service, caplog):
     task, last = stage.app.tasks(max_deliveries=3), {}
 
     def fail(tx, item):
@@ -147,6 +147,8 @@ def test_each_function_has_its_own_attempts_and_transaction(stage, service):
     assert stage.db.items() == ["healthy", "kept", "kept"]
     assert [job.state for job in service.jobs] == ["failed", "failed", "failed", "done", "failed"]
     assert all("no paper" in job.reason for job in service.jobs[:3])
+    assert "has failed (usual) in attempt 2, and is retried" in caplog.text
+    assert "has failed (usual) in attempt 3, its last" in caplog.text
 
 
 def test_a_job_whose_worker_has_died_in_its_last_attempt_does_not_run_again(stage, service):
