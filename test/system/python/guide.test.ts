@@ -224,22 +224,27 @@ itInRelease("the reference's handler for Flask stores one row for each job throu
   expect(await database.query("select order_id from parcel order by 1")).toEqual([{ order_id: 17 }, { order_id: 18 }]);
 });
 
-const FLASK_TASK = `from web import Parcel
-@task
+const FLASK_FACTORY = `import background
+@background.task(max_deliveries=1)
 def pick(order: int):
     db.session.add(Parcel(order_id=order))
-    db.session.commit()`;
+    db.session.commit()
+def create_app():
+    background.init_app(web, db)
+    return web`;
 
 itInRelease("the recipe for Flask gives a function its context, and sends with db.session", async () => {
   const database = await newDatabase();
   await database.query("create table parcel (id serial, order_id int)");
   const { write, type } = await newProject(await install("its folder", "lts"), database.url);
-  write("web.py", FLASK);
-  write("background.py", FLASK_TASK);
-  write("view.py", "from background import *\nwith web.app_context(): pick.send(db.session, 17); db.session.commit()");
+  write("web.py", `${FLASK}\n${FLASK_FACTORY}`);
+  write(
+    "view.py",
+    "from web import *\nwith create_app().app_context(): pick.send(db.session, 17); db.session.commit()",
+  );
 
   await succeed(type("python view.py"));
-  type("cairn-worker background:app");
+  type("cairn-worker worker:app");
 
   await expect.poll(() => database.query("select order_id from parcel"), LONG).toEqual([{ order_id: 17 }]);
 });
