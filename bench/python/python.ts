@@ -1,7 +1,7 @@
 /** The Python worker, beside the module of the last release and Celery. `workers.py` has their job. */
 import { spawn } from "node:child_process";
 import { once } from "node:events";
-import { mkdtemp, readFile, rm } from "node:fs/promises";
+import { mkdtemp, rm } from "node:fs/promises";
 import { type AddressInfo, connect, createServer } from "node:net";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
@@ -13,12 +13,13 @@ import { type Defer, newName, startOnFile, startPool, startRedis, withStops } fr
 import { percentile } from "../support/rate.ts";
 import { checkOut } from "../support/release.ts";
 import { lineOf } from "../support/table.ts";
+import { besideProcrastinate, residentMb } from "./beside-procrastinate.ts";
 import { besideRelease } from "./beside-release.ts";
 
 /** 0.8.0, whose module is one file. */
 const MODULE_RELEASE = "5e856ea7";
 const ROUNDS = 3;
-const TARGETS = { calls: 2.1, statements: 7.1, speedUp: 5, memoryRatio: 1.1 };
+const TARGETS = { calls: 2.1, statements: 7.1, plainCalls: 2, connections: 12, speedUp: 5, memoryRatio: 1.1 };
 
 interface Worker {
   readonly name: string;
@@ -30,6 +31,8 @@ interface Worker {
 
 const oldModule: Worker = { name: "the module of 0.8.0", args: ["consume"], jobs: 120 };
 const ours: Worker = { name: "the package, 8 threads", args: ["package"], jobs: 800 };
+const plain: Worker = { name: "with transaction=False", args: ["plain"], jobs: 800 };
+const functions: Worker = { name: "60 functions", args: ["functions", "60"], jobs: 600 };
 const celeries: readonly Worker[] = [
   { name: "Celery, 8 threads", args: ["celery", "threads"], jobs: 800 },
   { name: "Celery, 8 processes", args: ["celery", "prefork"], jobs: 800 },
@@ -55,11 +58,11 @@ interface Stage {
 type Print = (line: string) => void;
 
 /** Returns whether the package keeps its targets. */
-export const measurePython = (print: Print, only = "counts|rates|release"): Promise<boolean> =>
+export const measurePython = (print: Print, only = "counts|rates|release|procrastinate"): Promise<boolean> =>
   withStops(async (defer) => {
-    const parts = { counts, rates, release: besideRelease, memory };
+    const parts = { counts, rates, release: besideRelease, procrastinate: besideProcrastinate, memory };
     const chosen = Object.entries(parts).filter(([name]) => only.split("|").includes(name));
-    if (chosen.length === 0) throw new Error("--only must be counts, rates, release or memory");
+    if (chosen.length === 0) throw new Error("--only must be counts, rates, release, procrastinate or memory");
     if (!hasPython("lts")) throw new Error(`Python and Celery are not installed: run ${howToInstallPythons}`);
     const stage = await startStage(defer);
     let isMet = true;
@@ -85,8 +88,8 @@ async function startStage(defer: Defer): Promise<Stage> {
   const drain: Stage["drain"] = async (worker, load) => {
     const { jobs = worker.jobs, handlerMs = 0, replies = false, url = service.baseUrl } = load;
     const queue = await cairn.queue(newName()).declare();
-    const isCelery = celeries.includes(worker);
-    const backlog = Array.from({ length: isCelery ? 0 : jobs }, (_, body) => ({ body }));
+    const sendsItself = celeries.includes(worker) || worker === functions;
+    const backlog = Array.from({ length: sendsItself ? 0 : jobs }, (_, body) => ({ body }));
     // All of them would not fit into one request.
     while (backlog.length > 0) await queue.sendAll(backlog.splice(0, 10_000));
     await pool.query("truncate done; select pg_stat_statements_reset()");
@@ -96,7 +99,7 @@ async function startStage(defer: Defer): Promise<Stage> {
       PYTHONPATH: worker === oldModule ? join(release, "examples/python") : join(import.meta.dirname, "../../python"),
       PYTHONWARNINGS: "ignore",
     };
-    const args = ["-B", join(import.meta.dirname, "workers.py"), ...worker.args, ...(isCelery ? [`${jobs}`] : [])];
+    const args = ["-B", join(import.meta.dirname, "workers.py"), ...worker.args, ...(sendsItself ? [`${jobs}`] : [])];
     const child = spawn(programOf("lts"), args, { env, stdio: ["ignore", "ignore", "inherit"] });
     const exited = once(child, "exit");
     const stop = () => child.kill() && exited;
@@ -137,7 +140,7 @@ async function counts({ pool, url, defer, drain }: Stage, print: Print): Promise
   print(lineOf(widths, ["a job with a reply", "calls", "connections", "statements"]));
   print(lineOf(widths));
   let isMet = true;
-  for (const worker of [oldModule, ours]) {
+  for (const worker of [oldModule, ours, plain]) {
     calls = 0;
     connections = 0;
     await drain(worker, { jobs, replies: true, url: `http://127.0.0.1:${(proxy.address() as AddressInfo).port}` });
@@ -145,9 +148,21 @@ async function counts({ pool, url, defer, drain }: Stage, print: Print): Promise
     const statements = Number(rows[0].sum);
     print(lineOf(widths, [worker.name, ...[calls, connections, statements].map((n) => (n / jobs).toFixed(2))]));
     if (worker === ours) isMet = calls / jobs <= TARGETS.calls && statements / jobs <= TARGETS.statements;
+    if (worker === plain) isMet &&= calls / jobs <= TARGETS.plainCalls;
   }
-  print(`targets: ${TARGETS.calls} calls, and ${TARGETS.statements} statements\n`);
-  return isMet;
+  print(
+    `targets: ${TARGETS.calls} calls and ${TARGETS.statements} statements, and with transaction=False, ${TARGETS.plainCalls} calls`,
+  );
+  // The worker's pool closes no connection, so the samples miss none.
+  let most = 0;
+  const watch = async () => {
+    most = Math.max(most, Number((await pool.query("select from pg_stat_activity where usename = 'worker'")).rowCount));
+  };
+  await drain(functions, { handlerMs: 20, watch });
+  print(
+    `${functions.name} with concurrency=8 use ${most} connections to the database (limit: ${TARGETS.connections})\n`,
+  );
+  return isMet && most <= TARGETS.connections;
 }
 
 async function rates({ drain }: Stage, print: Print): Promise<boolean> {
@@ -187,7 +202,7 @@ async function memory({ drain }: Stage, print: Print): Promise<boolean> {
     async watch(done, pid) {
       const mark = marks[sizesMb.length];
       if (mark === undefined || done < mark) return;
-      const sizeMb = Number(/VmRSS:\s*(\d+)/.exec(await readFile(`/proc/${pid}/status`, "utf8"))?.[1]) / 1024;
+      const sizeMb = await residentMb(pid);
       sizesMb.push(sizeMb);
       print(`after ${mark.toLocaleString("en")} jobs: ${sizeMb.toFixed(1)} MB`);
     },

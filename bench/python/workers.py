@@ -14,7 +14,7 @@ queue, threads = os.environ["QUEUE"], int(os.environ["THREADS"])
 seconds, replies = float(os.environ["SECONDS"]), os.environ["REPLIES"] == "true"
 url = os.environ["DATABASE_URL"].replace("postgres:", "postgresql+psycopg:")
 # pg_stat_statements doesn't count a savepoint or a cursor that psycopg has prepared.
-sessions = sessionmaker(create_engine(url, pool_size=threads + 1, connect_args={"prepare_threshold": None}))
+sessions = sessionmaker(create_engine(url, pool_size=100, connect_args={"prepare_threshold": None}))
 database = cairn.SQLAlchemy(sessions)
 
 
@@ -32,6 +32,26 @@ def consume():
 def package():
     app = cairn.App(database)
     app.queue(queue, int).handler(concurrency=threads)(lambda job, tx: work(job.body, tx))
+    app.run()
+
+
+def plain():
+    def handle(job):
+        with sessions.begin() as tx:
+            work(job.body, tx)
+
+    app = cairn.App(database)
+    app.queue(queue, int).handler(concurrency=threads, transaction=False)(handle)
+    app.run()
+
+
+def functions(count, jobs):
+    app = cairn.App(database)
+    task = app.tasks(queue, concurrency=threads)
+    tasks = [task(name=f"work{one}")(lambda tx, number: work(number, tx)) for one in range(int(count))]
+    with sessions.begin() as tx:
+        for number in range(int(jobs)):
+            tasks[number % len(tasks)].send(tx, number)
     app.run()
 
 
