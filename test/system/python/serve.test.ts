@@ -324,3 +324,32 @@ itInRelease("the wheel's `cairn start` is a shared service, with a relay for Mar
   await untilSaid(service, "Cairn relays from mysql://");
   expect(await service.kill("SIGTERM")).toBe(0);
 });
+
+itInRelease("a database moves from another store as the manual says, and its waiting job then runs", async () => {
+  const database = await newDatabase();
+  const { type, succeed, ready, send, expectRows } = await newProject(wheels.PATH, database);
+  const startService = async (options: string) => {
+    const service = type(`cairn start --port 0 ${options}`);
+    await untilSaid(service, "Cairn listens on");
+    return { ...service, url: /Cairn listens on (\S+)/.exec(service.output())?.[1] };
+  };
+  const former = await startService(`--relay ${database.url}`);
+  await untilSaid(former, "Cairn relays from");
+  await succeed(`cairn declare orders --url ${former.url}`);
+  await send("old");
+  await expect.poll(() => database.query("select id from cairn_outbox"), LONG).toEqual([]);
+  await former.kill("SIGTERM");
+  await send("tea");
+
+  const refused = await ready();
+  await untilSaid(refused, /ERROR the worker's service: .*adopt/);
+  await refused.kill("SIGTERM");
+  const own = await startService(`--database ${database.url}`);
+  const options = `--database ${database.url} --url ${own.url}`;
+  expect(await type(`cairn relay adopt ${options}`).ended).toBe(2);
+  await succeed(`cairn relay resolve send 2 ${options}`);
+  await own.kill("SIGTERM");
+  await ready();
+
+  await expectRows("tea");
+});
