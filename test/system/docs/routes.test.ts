@@ -35,12 +35,12 @@ const host = `
   }
   process.exit();`;
 
-it("the files of routes.md handle a job and a recovery, with cairn start", async () => {
+it("the files of the route in push.md handle a job and a recovery, with cairn start", async () => {
   // Inside the repository, where the package's name leads to its sources.
   mkdirSync(".cache", { recursive: true });
   const cwd = mkdtempSync(".cache/routes-");
   onTestFinished(() => rmSync(cwd, { recursive: true }));
-  for (const { lines } of blocks(page("docs/guides/routes.md")).filter(({ lines }) => lines[0]?.startsWith("// "))) {
+  for (const { lines } of blocks(page("docs/guides/push.md")).filter(({ lines }) => lines[0]?.startsWith("// "))) {
     const file = join(cwd, lines[0]?.split(/[ ,]/)[1] ?? "");
     mkdirSync(dirname(file), { recursive: true });
     // Unlike Next.js, Node needs the extension.

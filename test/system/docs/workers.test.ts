@@ -1,5 +1,5 @@
 // tags: nightly
-/** The guide's code for Cloudflare Workers, on their real runtime. Only this test installs it. */
+/** The manual's code for Cloudflare Workers, on their real runtime. Only this test installs it. */
 import { isBuiltin } from "node:module";
 import { join } from "node:path";
 import { build, type Plugin } from "esbuild";
@@ -13,7 +13,7 @@ import { Project, repository, useFolder, workerd } from "../packages/project.ts"
 const postgres = usePostgres();
 const project = new Project(useFolder());
 
-const [sending, handling] = blocks(page("docs/guides/serverless.md"))
+const [sending, handling] = blocks(page("docs/reference/push.md"))
   .map(({ lines }) => lines.join("\n"))
   .filter((code) => code.includes("waitUntil(db.stop()"));
 
