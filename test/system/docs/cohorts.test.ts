@@ -1,12 +1,14 @@
 // tags: nightly
-/** Runs each excerpt of the guide to cohorts, with the queues and tables of its first program. `guides.test.ts` runs that program. */
+/** Runs each excerpt of the two pages on cohorts, with the queues and tables of their first program. `guides.test.ts` runs that program. */
 import { expect, it } from "vitest";
 import { blocks, page } from "../../../scripts/docs/markdown.ts";
 import { usePostgres } from "../../support/postgres.ts";
 import { runProgram } from "./programs.ts";
 
 const postgres = usePostgres("fsync=on");
-const codes = blocks(page("docs/guides/cohorts.md")).map(({ lines }) => lines.join("\n"));
+const codes = blocks(page("docs/guides/cohorts.md") + page("docs/reference/cohorts.md")).map(({ lines }) =>
+  lines.join("\n"),
+);
 const blockWith = (text: string): string => codes.find((code) => code.includes(text)) ?? expect.unreachable();
 const programUpTo = (text: string): string => blockWith(text).slice(0, blockWith(text).indexOf(text));
 const setUp = programUpTo("const id =");
