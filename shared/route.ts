@@ -1,5 +1,6 @@
-import type { Description, ResponseOf } from "./api/description.ts";
-import { isRefusal, type Refusal } from "./domain/refusal.ts";
+import { type Description, isAnsweredInHold, type ResponseOf } from "./api/description.ts";
+import { isRefusal, type Refusal, refuse } from "./domain/refusal.ts";
+import { HELD_TEXT } from "./domain/restore.ts";
 import type { Call } from "./edge/http/parsing.ts";
 import { type Submitted, submitResponse } from "./edge/http/responses/results.ts";
 import { type HttpHandler, httpHandler } from "./edge/http/route.ts";
@@ -21,12 +22,22 @@ export function route<D extends Description>(
   respond?: (result: unknown, call: Call<D>) => object | undefined,
 ): HttpHandler {
   const open = description.tableAccess === "none" ? openCallWithoutTable : openCall;
-  return httpHandler(open, description, respond === undefined ? run : responding(run, respond));
+  return httpHandler(
+    open,
+    description,
+    unlessHeld(description, respond === undefined ? run : responding(run, respond)),
+  );
 }
 
 /** Makes the handler of a route whose calls are executed at once or stored as commands. */
 export const submitRoute = <D extends Description>(description: D, submit: Run<D, Submitted>): HttpHandler =>
-  httpHandler(openCall, description, responding(submit, submitResponse));
+  httpHandler(openCall, description, unlessHeld(description, responding(submit, submitResponse)));
+
+const unlessHeld = <D extends Description, Result>(description: D, run: Run<D, Result>): Run<D, Result> => {
+  if (isAnsweredInHold(description)) return run;
+  return (context, call) =>
+    context.level.isHeld ? Promise.resolve(refuse("unavailable", HELD_TEXT)) : run(context, call);
+};
 
 const responding =
   <D extends Description, Result>(

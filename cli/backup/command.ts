@@ -1,8 +1,11 @@
 import { Option } from "commander";
-import type { CairnCommand } from "../command.ts";
+import { millisecondsIn } from "../../local/time-as-typed.ts";
+import { type CairnCommand, repeated, secondsOf } from "../command.ts";
+import type { ReconcileOptions } from "../reconcile/reconcile.ts";
+import { pastTime } from "../store/command.ts";
 import type { FolderWanted } from "./folder.ts";
 
-/** `cairn backup` and `cairn restore`. They load SQLite on demand. */
+/** `cairn backup`, `cairn restore` and `cairn reconcile`. They load SQLite on demand. */
 export function addBackupCommands(program: CairnCommand): void {
   const onFolder = (nameAndArguments: string): CairnCommand =>
     program
@@ -29,4 +32,24 @@ export function addBackupCommands(program: CairnCommand): void {
     )
     .option("--database <URL>", "fill the schema <table>_service of this PostgreSQL [CAIRN_DATABASE]")
     .action(async (file: string, options: FolderWanted) => (await import("./restore.ts")).restore(file, options));
+
+  onFolder("reconcile")
+    .explain(
+      "Makes a restored store agree with its databases, and ends its hold.",
+      `By their redo logs, it removes the jobs that were handled after the backup, and sends again those that were sent. Stop the
+      service first. It is safe to repeat. The exit code is 2 if something can't be repaired, and the store then stays held.`,
+    )
+    .option("--database <URL>", "the PostgreSQL with the store [CAIRN_DATABASE]")
+    .option("--endpoint <URL>", "the DynamoDB API with the store")
+    .option("--region <REGION>", "its AWS region")
+    .option("--from <URL>", "an application's database, postgres://… or mysql://…; repeat it for each", repeated)
+    .option(
+      "--since <TIME>",
+      "hold the store first: its backup began at this time, such as 2025-11-30T09:30:00Z, or this long ago; 2d fills a new store",
+      (text) => (millisecondsIn(text) === undefined ? pastTime(text) : Date.now() - secondsOf(text) * 1_000),
+    )
+    .option("--lost <STORE>", "also repeat the transactions of the lost store with this id; repeatable", repeated)
+    .option("--dry-run", "only say what it would do")
+    .option("--accept-losses", "repair the rest and end the hold, although something can't be repaired")
+    .action(async (options: ReconcileOptions) => (await import("../reconcile/reconcile.ts")).reconcile(options));
 }

@@ -115,7 +115,7 @@ export function addStoreCommands(program: CairnCommand): void {
 }
 
 /** Without an offset, the time would depend on this machine's zone. */
-function pastTime(text: string): number {
+export function pastTime(text: string): number {
   // `Date.parse` takes more of this form, such as the hour 24.
   const ms = /^\d{4}-\d\d-\d\dT.*(Z|[+-]\d\d:\d\d)$/.test(text) ? Date.parse(text) : epochMsOf(text);
   if (typeof ms === "number" && ms > 0 && ms <= Date.now()) return ms;

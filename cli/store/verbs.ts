@@ -11,7 +11,7 @@ import {
 import { promote } from "../../shared/broker/cluster/promote.ts";
 import { type ShutDown, shutDown, storeStatus } from "../../shared/broker/cluster/status.ts";
 import type { StoreContext } from "../../shared/broker/core/context.ts";
-import { loadLevel, raiseLevel } from "../../shared/broker/core/level.ts";
+import { loadLevel, loadLevelAndHold, raiseLevel } from "../../shared/broker/core/level.ts";
 import { repair } from "../../shared/broker/restore/repair.ts";
 import { FIRST_VERSIONS, NEWEST_LEVEL } from "../../shared/domain/level.ts";
 import { backupTimeText } from "../../shared/domain/restore.ts";
@@ -40,7 +40,8 @@ export const showStatus = async (wanted: PlaceWanted, isJson: boolean): Promise<
   const served = namesOnlyService(wanted) ? await statusOfService() : undefined;
   if (served !== undefined) return print(shown(served));
   return onStore(wanted, async ({ context }) => {
-    const document = { ...statusDocument(await storeStatus(context)), level: await loadLevel(context.store) };
+    const { level, isHeld } = await loadLevelAndHold(context.store);
+    const document = { ...statusDocument(await storeStatus(context)), level, ...(isHeld && { isHeld }) };
     return shown(document);
   });
 };

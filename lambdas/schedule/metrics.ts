@@ -2,7 +2,7 @@ import { findOpenCommands } from "../../shared/broker/async/open-commands.ts";
 import { findBacklogs } from "../../shared/broker/queues/inspect/backlogs.ts";
 import { loadRestore } from "../../shared/broker/restore/backup-time.ts";
 import { listOutboxes, reportOutbox } from "../../shared/broker/sessions/outboxes.ts";
-import { isRecentRestore } from "../../shared/domain/restore.ts";
+import { HELD_TEXT, isRecentRestore } from "../../shared/domain/restore.ts";
 import { scheduled } from "../../shared/edge/triggers.ts";
 import { openCall } from "../../shared/runtime/invocation.ts";
 import { logProblem } from "../../shared/telemetry/log.ts";
@@ -25,6 +25,10 @@ export const handler = scheduled(openCall, async (context) => {
   // CloudWatch bills a metric for as long as it is reported.
   if (restore !== undefined && isRecentRestore(restore, context.now())) {
     metrics.report({ RestoredBackupTimestamp: restore.backupAtMs / 1_000 });
+  }
+  if (context.level.isHeld) {
+    metrics.report({ HeldStore: 1 });
+    logProblem(HELD_TEXT, {});
   }
   for (const outbox of databases.outboxes) reportOutbox(metrics, outbox);
   if (databases.next !== undefined) logProblem("the metrics lack outboxes, because there was no time to read all", {});

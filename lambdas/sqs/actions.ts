@@ -1,5 +1,16 @@
+import { type Action, scopeOfAction } from "../../shared/api/sqs.ts";
+import { refuse } from "../../shared/domain/refusal.ts";
+import { HELD_TEXT } from "../../shared/domain/restore.ts";
 import { sqsHandler } from "../../shared/edge/sqs/handler.ts";
 import { openCall } from "../../shared/runtime/invocation.ts";
 import { actions } from "../../shared/sqs/actions.ts";
 
-export const handler = sqsHandler(openCall, (context, call) => actions[call.action](context, call));
+/** The action decides, and not the method, because a GET of this protocol can receive a job. */
+const isAnsweredInHold = (action: Action): boolean =>
+  ["read", "manage"].includes(scopeOfAction[action]) && action !== "DeleteQueue";
+
+export const handler = sqsHandler(openCall, (context, call) =>
+  context.level.isHeld && !isAnsweredInHold(call.action)
+    ? Promise.resolve(refuse("unavailable", HELD_TEXT))
+    : actions[call.action](context, call),
+);

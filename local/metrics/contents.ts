@@ -65,6 +65,7 @@ async function read(
     ["oldest_command_seconds", commands.oldestAgeSeconds, "Age of the oldest stored command without a result."],
     ["in_doubt_branches", inDoubt.length, "Prepared branches without a decision."],
     ["in_doubt_seconds", inDoubtMs / 1_000, "How long the first prepared branch has waited for a decision."],
+    ["store_held", Number(call.level.isHeld), "1 while a restored store does no work, until you run cairn reconcile."],
   ];
   const backup = gauge("restored_backup_timestamp_seconds", "Time of the backup that the store was restored from.");
   if (restore !== undefined) backup.set(restore.backupAtMs / 1_000);

@@ -27,6 +27,8 @@ export function startTimers(service: Service, log: Log): Running {
       await service.checkLevel();
       const call = service.openCall(() => timeoutMs);
       try {
+        // A timer of a held store may have been cancelled after the backup.
+        if (call.level.isHeld) return;
         const lateSeconds = await fireTimers(call, looks.begin);
         call.metrics?.report({ OverdueTimerSeconds: lateSeconds ?? 0 });
         if (cursor === undefined) return;

@@ -7,7 +7,25 @@ export interface Restore {
   readonly isExact: boolean;
   /** Null in a backup itself, and until a repair has finished. */
   readonly restoredAtMs: number | null;
+  /** `cairn reconcile` has repaired the store since. */
+  readonly isReconciled?: true;
 }
+
+/** A restored store does no work until `cairn reconcile` has repaired it. A hold outlives a further backup and restore. */
+export interface Hold {
+  /** The store may lack the transactions after this time. */
+  readonly sinceMs: number;
+  /** If it lacks the outcome of a transaction before this time, it may only have forgotten it. */
+  readonly unsureUntilMs: number;
+  /** The store has known no database, so it replaces one that was lost without a backup. */
+  readonly isNew: boolean;
+}
+
+export const HELD_TEXT =
+  "This store is held: it was restored, and delivers and accepts no job until it agrees with your databases again. Stop the service, and run `cairn reconcile`, with `--from URL` for each database.";
+
+/** How far back `cairn reconcile` can look. Databases keep their commit records for two hours longer. */
+export const REACH_HOURS = 46;
 
 /** A backup may read records up to a minute before or after its nominal time, as AWS documents. */
 export const MAX_SKEW_MS = 120_000;
@@ -40,12 +58,14 @@ export interface RestoreDocument {
   readonly backupAt: string | null;
   readonly isExact: boolean;
   readonly restoredAt: string | null;
+  readonly isReconciled?: true;
 }
 
-export const restoreDocument = ({ backupAtMs, isExact, restoredAtMs }: Restore): RestoreDocument => ({
+export const restoreDocument = ({ backupAtMs, isExact, restoredAtMs, isReconciled }: Restore): RestoreDocument => ({
   backupAt: timeOf(backupAtMs),
   isExact,
   restoredAt: timeOf(restoredAtMs),
+  ...(isReconciled && { isReconciled }),
 });
 
 const timeOf = (ms: number | null): string | null => (ms ? new Date(ms).toISOString() : null);
@@ -55,5 +75,9 @@ export const backupTimeText = ({ backupAt, isExact }: RestoreDocument): string =
   backupAt === null ? "an unknown time" : `${backupAt}${isExact ? "" : " or later"}`;
 
 /** For the commands, and the start of a service. */
-export const lossText = (restore: Restore): string =>
-  `The backup is from ${backupTimeText(restoreDocument(restore))}. Messages that were sent after it are lost, and those that were handled after it come again.`;
+export const lossText = (restore: Restore, isHeld = false): string => {
+  const backup = `The backup is from ${backupTimeText(restoreDocument(restore))}.`;
+  if (isHeld) return `${backup} ${HELD_TEXT}`;
+  if (restore.isReconciled) return `${backup} \`cairn reconcile\` has repeated the transactions after it.`;
+  return `${backup} Messages that were sent after it are lost, and those that were handled after it come again.`;
+};

@@ -40,6 +40,7 @@ import { postgres } from "./bugs/postgres.ts";
 import { push } from "./bugs/push.ts";
 import { python } from "./bugs/python.ts";
 import { quiet } from "./bugs/quiet.ts";
+import { reconcile } from "./bugs/reconcile.ts";
 import { redoLog } from "./bugs/redo-log.ts";
 import { results } from "./bugs/results.ts";
 import { retries } from "./bugs/retries.ts";
@@ -83,6 +84,7 @@ const allBugs: readonly Bug[] = [
   ...errors,
   ...quiet,
   ...redoLog,
+  ...reconcile,
   ...oneGroup,
   ...outlines,
   ...tornQueries,

@@ -17,6 +17,7 @@ import {
   workQueues,
 } from "../../../shared/diagnosis/diagnosis.ts";
 import { ownDeadLetters } from "../../../shared/diagnosis/failing.ts";
+import { findHold } from "../../../shared/diagnosis/hold.ts";
 import { checkOutboxes } from "../../../shared/diagnosis/outboxes.ts";
 import type { Api } from "../../../shared/diagnosis/pages.ts";
 import {
@@ -27,6 +28,7 @@ import {
   shownNotesOf,
 } from "../../../shared/diagnosis/problems.ts";
 import { duration, oneLine } from "../../../shared/diagnosis/words.ts";
+import { HELD_TEXT } from "../../../shared/domain/restore.ts";
 import { nowMs } from "../api.ts";
 import { ALL_QUEUES, Depth, Line, ratesOf, record } from "../charts/depth.tsx";
 import { SmallBars } from "../charts/plot.tsx";
@@ -54,14 +56,15 @@ import { Outboxes } from "./outboxes.tsx";
 export function QueuesView({ query }: { readonly query: Query }): VNode {
   const oldSeconds = /^\d+$/.test(query.old ?? "") ? Number(query.old) : OLD_SECONDS;
   const live = useLive(async (api) => {
-    const [{ entries, unreadable }, inDoubt, checked] = await Promise.all([
+    const [{ entries, unreadable }, inDoubt, checked, isHeld] = await Promise.all([
       listQueues(api),
       oldInDoubt(api, oldSeconds),
       checkOutboxes(api, oldSeconds),
+      findHold(api),
     ]);
     for (const { queue, depth, enqueued } of entries) record(queue, Number(depth), enqueued);
     record(ALL_QUEUES, depthOf(workQueues(entries)));
-    return { entries, unreadable, inDoubt, checked };
+    return { entries, unreadable, inDoubt, checked, isHeld };
   }, oldSeconds);
   const tools = (
     <label class="inline">
@@ -77,8 +80,9 @@ export function QueuesView({ query }: { readonly query: Query }): VNode {
   );
   return (
     <View title="Queues" tools={tools}>
-      {shown(live, ({ entries, unreadable, inDoubt, checked }) => (
+      {shown(live, ({ entries, unreadable, inDoubt, checked, isHeld }) => (
         <>
+          {isHeld && <p class="notice warn">{HELD_TEXT}</p>}
           <Unreadable keys={unreadable} />
           <Outboxes {...checked} />
           {inDoubt.length > 0 && (

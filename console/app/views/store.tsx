@@ -1,6 +1,6 @@
 import type { VNode } from "preact";
 import type { StoreStatus } from "../../../client/src/api.ts";
-import { backupTimeText } from "../../../shared/domain/restore.ts";
+import { backupTimeText, HELD_TEXT } from "../../../shared/domain/restore.ts";
 import { useLive } from "../load.ts";
 import { Card, Empty, Facts, number, shown, Table, View } from "../parts.tsx";
 
@@ -10,12 +10,22 @@ const states: Readonly<Record<StoreStatus["state"], string>> = {
   clean: "clean: unchanged since an orderly shutdown",
 };
 
+const lossesOf = ({ isHeld, restore }: StoreStatus): readonly (readonly [string, string])[] => {
+  if (isHeld) return [["transactions after the backup", "wait for cairn reconcile"]];
+  if (restore?.isReconciled) return [["transactions after the backup", "were repeated by cairn reconcile"]];
+  return [
+    ["jobs sent after the backup", "were lost"],
+    ["jobs handled after the backup", "are delivered again"],
+  ];
+};
+
 export function StoreView(): VNode {
   const live = useLive((api) => api.call<StoreStatus>("GET", "/store/status"));
   return (
     <View title="Store">
       {shown(live, (status) => (
         <>
+          {status.isHeld && <p class="notice warn">{HELD_TEXT}</p>}
           <Card title="Status">
             <Facts
               rows={[
@@ -35,8 +45,7 @@ export function StoreView(): VNode {
                 rows={[
                   ["backup from", backupTimeText(status.restore)],
                   ["restored at", status.restore.restoredAt ?? "an unknown time"],
-                  ["jobs sent after the backup", "were lost"],
-                  ["jobs handled after the backup", "are delivered again"],
+                  ...lossesOf(status),
                 ]}
               />
             </Card>

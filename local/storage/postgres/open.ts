@@ -64,7 +64,7 @@ export const openPostgres = (
   });
 
 /** No older code can be using a new schema. */
-function createAtNewestLevel(database: Database, nowMs: number): Promise<unknown> {
+export function createAtNewestLevel(database: Database, nowMs: number): Promise<unknown> {
   const { key, item } = putLevel(NEWEST_LEVEL, undefined, nowMs);
   return createStore(database, (send) => send(putSql(database.schema, [rowOf({ ...item, ...key })])));
 }

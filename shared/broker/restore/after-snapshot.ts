@@ -1,6 +1,6 @@
 import { randomInt } from "node:crypto";
 import { addCounters } from "../../domain/counter.ts";
-import type { Restore } from "../../domain/restore.ts";
+import type { Hold, Restore } from "../../domain/restore.ts";
 import { storeKey } from "../../records/keys.ts";
 import { readStore, setCounter } from "../../records/store.ts";
 import { update } from "../../records/write.ts";
@@ -8,10 +8,13 @@ import type { ScannableStore } from "../../store/port.ts";
 import { pagesOf, tryRead } from "../core/paging.ts";
 import { beginRestore, endRestore } from "./backup-time.ts";
 import { type EndedWork, endOpenWork } from "./end-open-work.ts";
+import { holdIfRepairable, type KnownDatabase } from "./hold.ts";
 import { TableSurvey } from "./survey.ts";
 
 export interface Reopened extends EndedWork {
   readonly restore: Restore;
+  readonly hold: Hold | undefined;
+  readonly databases: readonly KnownDatabase[];
 }
 
 /** More changes than one machine makes in a year. */
@@ -19,16 +22,19 @@ const COUNTER_JUMP = 2 ** 40;
 
 /**
  * Readies an exact copy of an earlier store for clients that have seen its later state. Run it before a service uses the store.
- * The store keeps its id, by which clients find their prepared branches.
+ * The store keeps its id, by which clients find their prepared branches. `givenMs` is the time of a backup that an operator has restored
+ * by other means than `cairn restore`, and wants to reconcile.
  */
-export const reopenSnapshot = async (store: ScannableStore, nowMs: number): Promise<Reopened> => {
+export const reopenSnapshot = async (store: ScannableStore, nowMs: number, givenMs?: number): Promise<Reopened> => {
   const survey = new TableSurvey();
   for await (const items of pagesOf(store)) for (const item of items) tryRead(() => survey.add(item));
-  const begun = await beginRestore(store, survey.newestMs);
+  const begun = await beginRestore(store, survey.newestMs, givenMs);
   const ended = await endOpenWork(store, nowMs);
   // Two stores with the same id and counter count as equal. Neither the original nor another restore must reach this counter.
   const { base } = readStore(await store.read(storeKey));
   const raised = addCounters(base, BigInt(randomInt(COUNTER_JUMP, 256 * COUNTER_JUMP)));
   await store.commit([setCounter(update(storeKey, {}), raised)]);
-  return { ...ended, restore: await endRestore(store, begun, nowMs) };
+  const isGiven = givenMs !== undefined;
+  const held = await holdIfRepairable(store, begun.backupAtMs, nowMs, { mayHaveForgotten: isGiven, isWanted: isGiven });
+  return { ...ended, ...held, restore: await endRestore(store, begun, nowMs) };
 };

@@ -10,6 +10,7 @@ import { repairCounters } from "../queues/repair-counters.ts";
 import type { Reopened } from "./after-snapshot.ts";
 import { beginRestore, endRestore } from "./backup-time.ts";
 import { endOpenWork } from "./end-open-work.ts";
+import { holdIfRepairable } from "./hold.ts";
 import { BranchRepair } from "./repair-branches.ts";
 import { repairTallies } from "./repair-cohorts.ts";
 import { ExchangeSurvey, repairExchanges } from "./repair-exchanges.ts";
@@ -80,6 +81,7 @@ export const repair = async (
   return {
     // Only now: an open branch may have had a one-phase commit that is partly in the backup.
     ...(await endOpenWork(store, now())),
+    ...(await holdIfRepairable(store, begun.backupAtMs, now(), { mayHaveForgotten: true })),
     restore: await endRestore(store, begun, now()),
     finished: branches.finished,
     reports: [

@@ -1,0 +1,47 @@
+/** The second half of `cairn reconcile`: the steps that change the store, in their order. */
+import { isEmpty, sizeOf } from "../../client/src/coordinator/branch.ts";
+import { pagesOf } from "../../shared/broker/core/paging.ts";
+import { recoverAll } from "../../shared/broker/transactions/recovery.ts";
+import { commitBranch, rollbackBranch } from "../../shared/broker/transactions/verbs.ts";
+import { isRefusal, type Refusal } from "../../shared/domain/refusal.ts";
+import { type InDoubt, type Reconciling, workLeftOf, xidOfRepeat } from "./survey.ts";
+
+/** Returns false if it has stopped at something that it can't repair, which later jobs must not overtake. */
+export async function repair(run: Reconciling, inDoubt: readonly InDoubt[], acceptLosses: boolean): Promise<boolean> {
+  const { store, ledger, replay, report } = run;
+  const { context } = replay;
+  const ended = (answer: object | Refusal): void => {
+    if (isRefusal(answer)) throw new Error(`a branch in doubt can't be ended: ${answer.detail}`);
+  };
+  await context.level.recent(context);
+  const { left, unreadable } = await recoverAll(context);
+  if (left.length > 0 && unreadable.length === 0) throw new Error("another process is changing the store");
+  const committed: InDoubt[] = [];
+  for (const branch of inDoubt) {
+    if ((await branch.log.decide(branch.gtrid)) === "commit") committed.push(branch);
+    else ended(await rollbackBranch(context, branch.xid, undefined, { countDelivery: false }));
+  }
+  // After the rollbacks, which free jobs, and before all sends, because a handled job would absorb one with its key.
+  for await (const items of pagesOf(store)) {
+    await replay.removeHandled(items);
+    report.count("checked", items.length);
+  }
+  for (const { xid } of committed) {
+    ended(await commitBranch(context, xid, undefined, false));
+    await replay.checkWritten();
+  }
+  for (const record of ledger.lost()) {
+    const work = workLeftOf(record, ledger);
+    if (isEmpty(work)) continue;
+    const refusal = await replay.commit(xidOfRepeat(record.gtrid), work, record.atMs);
+    if (refusal === undefined) report.count("sent", sizeOf(work));
+    else report.problem(`The store refuses a lost transaction: ${refusal.detail}.`, "transactions");
+    if (refusal !== undefined && !acceptLosses) return !report.show("sent");
+  }
+  // A cron timer catches up with its last occurrences, some of which may have been handled.
+  await replay.fireTimers();
+  for (const queue of replay.heldByOthers) {
+    report.problem(`A branch in doubt holds a job of ${queue} that was handled since: see \`cairn in-doubt\`.`);
+  }
+  return !report.show("sent") || acceptLosses;
+}

@@ -1,0 +1,187 @@
+/**
+ * The changes of `cairn reconcile` to a store: it removes the jobs that were handled, and commits the lost branches again.
+ *
+ * Each lost branch is committed with the clock at its original time. So its delays and timers end when they would have, and a timer
+ * that it replaces has fired if and only if it had then. Only the store knows which jobs a branch or a timer adds, because exchanges copy
+ * them. So all writes pass through this class, which checks each new job at once, before it can absorb a later send with its key.
+ */
+import { bodyOf, type Work } from "../../client/src/coordinator/branch.ts";
+import { digestOf } from "../../client/src/coordinator/redo-log.ts";
+import { prepareBody, workOf } from "../../shared/api/requests/branches.ts";
+import { findDeletedQueue, QueueCache, RecentlyCheckedBranches } from "../../shared/broker/core/context.ts";
+import { settleMatching } from "../../shared/broker/core/dead-letters.ts";
+import { sharingDelayIndex, voidSpan } from "../../shared/broker/core/early-delays.ts";
+import { StoreLevel } from "../../shared/broker/core/level.ts";
+import { forEachConcurrently } from "../../shared/broker/core/lists.ts";
+import { loadMessages } from "../../shared/broker/core/payloads.ts";
+import { writeTimers } from "../../shared/broker/core/stored-timers.ts";
+import { executeWork } from "../../shared/broker/exchanges/route-work.ts";
+import { Router, type RoutingContext } from "../../shared/broker/exchanges/router.ts";
+import { idOf } from "../../shared/broker/queues/inspect/search.ts";
+import { isOutcome, keptLonger } from "../../shared/broker/restore/hold.ts";
+import { nextOccurrence } from "../../shared/broker/timers/cron.ts";
+import { fireTimers } from "../../shared/broker/timers/job.ts";
+import { commitBranch } from "../../shared/broker/transactions/verbs.ts";
+import type { Message } from "../../shared/domain/message.ts";
+import type { MessageBatch } from "../../shared/domain/message-batch.ts";
+import { isRefusal, type Refusal, refuse } from "../../shared/domain/refusal.ts";
+import { firedMessage, type TimerState } from "../../shared/domain/timer.ts";
+import type { Xid } from "../../shared/domain/xid.ts";
+import { readBatch } from "../../shared/records/batch.ts";
+import { keyOf, keyText, timerAt } from "../../shared/records/keys.ts";
+import { batchKeyAt } from "../../shared/records/queue-changes.ts";
+import { readTimerState, writeTimer } from "../../shared/records/timer.ts";
+import type { Item, Key, Write } from "../../shared/records/write.ts";
+import type { Store } from "../../shared/store/port.ts";
+import type { Ledger } from "./ledger.ts";
+import type { OpenedStore } from "./store.ts";
+
+export interface StoredJob {
+  readonly index: number;
+  readonly messageId: string;
+  readonly digest: string;
+}
+
+export class Replay {
+  readonly context: RoutingContext;
+  /** The queues with a handled job that can't be removed, because a branch holds it. */
+  readonly heldByOthers = new Set<string>();
+  readonly #ledger: Ledger;
+  /** The batches and timers that were written since the last check. */
+  readonly #written = new Map<string, Key>();
+  #behindMs = 0;
+
+  constructor({ store, hasSnapshots, isOnlyService }: OpenedStore, ledger: Ledger) {
+    const noCommandQueue = (): Promise<never> => Promise.reject(new Error("a repair has no command queue"));
+    const watched: Store = {
+      read: (...given) => store.read(...given),
+      readAll: (...given) => store.readAll(...given),
+      query: (query) => store.query(query),
+      incrementCounter: (write) => store.incrementCounter(write),
+      commit: (writes) => {
+        for (const write of writes) this.#note(write);
+        return store.commit(writes);
+      },
+    };
+    this.#ledger = ledger;
+    this.context = {
+      store: watched,
+      now: () => Date.now() - this.#behindMs,
+      commandQueue: { send: noCommandQueue, redeliverAfter: noCommandQueue },
+      queues: new QueueCache(),
+      router: new Router(),
+      checkedBranches: new RecentlyCheckedBranches(),
+      level: new StoreLevel(isOnlyService),
+      stopAtMs: Number.POSITIVE_INFINITY,
+      hasSnapshots,
+    };
+  }
+
+  /** The jobs of a batch that have not ended. */
+  async jobsOf(batch: MessageBatch): Promise<readonly StoredJob[]> {
+    const indexes = [...batch.states.keys()].filter((index) => batch.states[index]?.state !== "settled");
+    return [...(await loadMessages(this.context, batch.payload, indexes))].map(([index, message]) => {
+      const messageId = idOf(batch, index, message);
+      return { index, messageId, digest: digestOfStored(batch.key.name, message, messageId, batch.createdAtMs) };
+    });
+  }
+
+  /** Of these records, removes the jobs that were handled, and moves the timers past the firings that were. */
+  async removeHandled(items: readonly Item[]): Promise<void> {
+    const context = sharingDelayIndex(this.context);
+    await forEachConcurrently(items, async (item) => {
+      const batch = batchOf(item);
+      const timer = timerAt(keyOf(item));
+      if (timer !== undefined) await this.#skipHandledFirings(readTimerState(timer, item));
+      if (batch === undefined) return;
+      const handled = (await this.jobsOf(batch)).filter(({ digest }) => this.#ledger.mustGo(digest));
+      if (handled.length === 0) return;
+      const queue =
+        (await context.queues.findGeneration(context, batch.key)) ?? (await findDeletedQueue(context.store, batch.key));
+      if (queue === undefined) return;
+      await settleMatching(context, queue, batch, (states) => {
+        // That includes a job whose last lease has run out, and which would become a dead letter.
+        const settled = handled
+          .map(({ index }) => index)
+          .filter((i) => states[i] !== "held" && states[i] !== "settled");
+        if (handled.some(({ index }) => states[index] === "held")) this.heldByOthers.add(queue.name);
+        const extraWrites = settled.some((i) => states[i] === "delayed") ? [voidSpan(context, batch.key)] : [];
+        const intent = { indexes: settled, endsDelivery: false, outcome: "done" } as const;
+        return { settled, dead: [], dropped: 0, extraWrites, intent };
+      });
+    });
+    // None of these writes has added a job.
+    this.#written.clear();
+  }
+
+  /** Does the same for all that was written since. */
+  async checkWritten(): Promise<void> {
+    if (this.#written.size === 0) return;
+    const items = await this.context.store.readAll([...this.#written.values()]);
+    await this.removeHandled(items.filter((item) => item !== undefined));
+  }
+
+  /** Fires the timers that are due. A cohort gets no look, because some of its jobs may be yet to come. */
+  async fireTimers(): Promise<void> {
+    await fireTimers(this.context, () => {});
+    await this.checkWritten();
+  }
+
+  /** Commits a branch as at that time. */
+  async commit(xid: Xid, work: Work, atMs: number): Promise<Refusal | undefined> {
+    const { context } = this;
+    const body = prepareBody.safeParse({ ...bodyOf(work), inSteps: true });
+    if (!body.success) return refuse("illegal-state", `its log is not valid: ${body.error.issues[0]?.message}`);
+    this.#behindMs = Math.max(0, Date.now() - Math.round(atMs));
+    try {
+      if (work.timers?.length) await this.fireTimers();
+      const given = workOf(body.data, undefined, context);
+      if (given === undefined || isRefusal(given)) return given;
+      let answer = await executeWork(context, "commit", xid, undefined, given);
+      // Large work needs two phases.
+      if (isRefusal(answer))
+        answer = await executeWork(context, "prepare", xid, undefined, { ...given, inSteps: true });
+      if (!isRefusal(answer) && answer.state !== undefined) answer = await commitBranch(context, xid, undefined, false);
+      await this.checkWritten();
+      return isRefusal(answer) ? answer : undefined;
+    } finally {
+      this.#behindMs = 0;
+    }
+  }
+
+  /** A repetition of the command needs the outcomes, even if it comes a day later. */
+  #note(write: Write): void {
+    if (write.kind === "put" && isOutcome(write.key))
+      Object.assign(write, { item: keptLonger(write.item, Date.now()) });
+    if (batchKeyAt(write.key) ?? timerAt(write.key)) this.#written.set(keyText(write.key), write.key);
+  }
+
+  async #skipHandledFirings(state: TimerState): Promise<void> {
+    const { ref, timer, hold } = state;
+    if (timer === undefined || hold !== undefined) return;
+    const { message, cron } = timer;
+    const wasHandled = (atMs: number): boolean => {
+      const job = firedMessage(message, ref.key, atMs);
+      return this.#ledger.mustGo(digestOfStored(ref.name, job, job.properties.messageId ?? "", atMs));
+    };
+    let dueAtMs: number | undefined = timer.dueAtMs;
+    while (dueAtMs !== undefined && (cron === undefined || dueAtMs <= Date.now()) && wasHandled(dueAtMs)) {
+      dueAtMs = cron && nextOccurrence(cron, dueAtMs);
+    }
+    if (dueAtMs === timer.dueAtMs) return;
+    const next = cron && dueAtMs !== undefined ? { message, cron, dueAtMs } : undefined;
+    if (!(await writeTimers(this.context, [writeTimer(state, next)]))) throw new Error("a timer has just changed");
+  }
+}
+
+/** Undefined for other records. */
+export const batchOf = (item: Item): MessageBatch | undefined => {
+  const key = batchKeyAt(keyOf(item));
+  return key && readBatch(item, key);
+};
+
+const digestOfStored = (queue: string, { properties }: Message, messageId: string, enqueuedAtMs: number): string => {
+  const { headers, deadLetter, firstEnqueuedAtMs } = properties;
+  const arrivedAtMs = (deadLetter && firstEnqueuedAtMs) ?? enqueuedAtMs;
+  return digestOf({ queue, messageId, headers, deadLetter, enqueuedAt: new Date(arrivedAtMs) });
+};

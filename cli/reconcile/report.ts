@@ -1,0 +1,54 @@
+/** What `cairn reconcile` prints: its progress on stderr, and its results on stdout. */
+import { withoutDatabaseIds } from "../../shared/telemetry/database-ids.ts";
+import { print, printableLine } from "../output.ts";
+
+const PROGRESS_EVERY_MS = 5_000;
+/** There may be one for each job. */
+const MOST_PROBLEMS = 100;
+
+const NAMES = {
+  read: "commit records read",
+  lost: "transactions that the backup lacks",
+  inDoubt: "transactions in doubt",
+  stored: "jobs in the store",
+  handled: "jobs to remove, because they were handled",
+  open: "jobs and timers to send again",
+  checked: "records of the store checked",
+  sent: "jobs and timers sent again",
+} as const;
+
+export class Report {
+  readonly #counts = new Map<keyof typeof NAMES, number>();
+  readonly #problems = new Map<string, { readonly unit: string | undefined; count: number }>();
+  #shownAtMs = performance.now();
+
+  count(what: keyof typeof NAMES, more = 1): void {
+    this.#counts.set(what, (this.#counts.get(what) ?? 0) + more);
+    if (performance.now() - this.#shownAtMs < PROGRESS_EVERY_MS) return;
+    this.#shownAtMs = performance.now();
+    process.stderr.write(`cairn: so far, ${this.#line(what)}`);
+  }
+
+  /** Something that can't be repaired. With a `unit`, the report says how often it was found. */
+  problem(text: string, unit?: string): void {
+    const line = this.#problems.size < MOST_PROBLEMS || this.#problems.has(text) ? text : "There are further problems.";
+    this.#problems.set(line, { unit, count: (this.#problems.get(line)?.count ?? 0) + 1 });
+  }
+
+  /** Prints these counts, and the problems since the last call. Returns whether there were any. */
+  show(...counts: readonly (keyof typeof NAMES)[]): boolean {
+    for (const what of counts) print(this.#line(what));
+    const problems = [...this.#problems];
+    this.#problems.clear();
+    for (const [text, { unit, count }] of problems) {
+      print(
+        `check     ${printableLine(withoutDatabaseIds(text))}${unit === undefined ? "" : ` (${unit}: ${count})`}\n`,
+      );
+    }
+    return problems.length > 0;
+  }
+
+  #line(what: keyof typeof NAMES): string {
+    return `${NAMES[what]}: ${this.#counts.get(what) ?? 0}\n`;
+  }
+}

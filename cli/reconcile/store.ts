@@ -1,0 +1,50 @@
+/** Opens a store for `cairn reconcile`, without a service, which would delete expired records. */
+import { dirname } from "node:path";
+import { makePrivateFolder } from "../../local/storage/data-folder.ts";
+import { isInEngine, isNewFile } from "../../local/storage/engine-files.ts";
+import { createAtNewestLevel } from "../../local/storage/postgres/open.ts";
+import { loadLevel, raiseLevel } from "../../shared/broker/core/level.ts";
+import type { ScannableStore } from "../../shared/store/port.ts";
+import { PostgresStore, tableIn } from "../../shared/store/postgres/store.ts";
+import { databaseOf, inDatabase } from "../database.ts";
+import { Failure } from "../failure.ts";
+import { type PlaceWanted, placeOf } from "../store/place.ts";
+import { openKnownTable, openTable, reach, reading, setCredentials, whileStopped } from "../store/tables.ts";
+
+export interface OpenedStore {
+  readonly store: ScannableStore;
+  readonly hasSnapshots: boolean;
+  readonly isOnlyService: boolean;
+}
+
+/** `mayCreate`: a data folder or a schema that is missing gets a new store. */
+export async function withStore(
+  wanted: PlaceWanted,
+  mayCreate: boolean,
+  work: (opened: OpenedStore) => Promise<void>,
+): Promise<void> {
+  const where = databaseOf(wanted);
+  if (where !== undefined) {
+    return inDatabase(where, async ({ database, shown, hasStore }) => {
+      if (!hasStore && !mayCreate) throw new Failure([`there is no store in ${shown}: check the URL and --table`]);
+      if (!hasStore) await createAtNewestLevel(database, Date.now());
+      const store = new PostgresStore(tableIn(database));
+      await reading(shown, () =>
+        loadLevel(store).then(() => work({ store, hasSnapshots: true, isOnlyService: false })),
+      );
+    });
+  }
+  const named = placeOf(wanted);
+  if (mayCreate && "file" in named.at && isNewFile(named.at.file) && !isInEngine(dirname(named.at.file), named.table)) {
+    makePrivateFolder(dirname(named.at.file), named.table);
+    await whileStopped(named, () => raiseLevel({ store: openTable(named), now: Date.now }));
+  }
+  const place = await reach(named);
+  setCredentials([place]);
+  const isFile = "file" in place.at;
+  await reading(`table ${place.table}`, () =>
+    whileStopped(place, async () =>
+      work({ store: await openKnownTable(place), hasSnapshots: isFile, isOnlyService: isFile }),
+    ),
+  );
+}

@@ -1,0 +1,255 @@
+// tags: nightly not-on-postgres-store not-on-dynamodb
+/** What `cairn reconcile` can't repair, and its other ways: an old backup, no backup, and a dry run. */
+import pg from "pg";
+import { expect, it } from "vitest";
+import { pagesOf } from "../../../shared/broker/core/paging.ts";
+import { loadHold } from "../../../shared/broker/restore/hold.ts";
+import { digestOf } from "../../../shared/telemetry/database-ids.ts";
+import { usePostgres } from "../../support/postgres.ts";
+import { type Application, newDatabase, onPostgres, openSite, type Site, type StoreKind } from "./site.ts";
+
+const postgres = usePostgres();
+const HOURS = 3_600;
+
+/** A site with the queue `jobs`, and a backup that has the job `a` and lacks the job `b`. */
+async function begin(kind: StoreKind = "sqlite", before?: (site: Site, app: Application) => Promise<unknown>) {
+  const site = await openSite(kind, postgres);
+  const app = await onPostgres(site, postgres, { outbox: true });
+  const send = async (job: string, queue = "jobs", { db } = app): Promise<void> => {
+    await db.transaction((tx) => tx.send(queue, job));
+    await db.flush();
+  };
+  await site.cairn.queue("jobs").declare();
+  await send("a");
+  await before?.(site, app);
+  const backup = await site.backUp();
+  await send("b");
+  const jobs = async (queue = "jobs"): Promise<string> => {
+    await site.start();
+    const { messages } = await site.cairn.connection.call<{ messages: { body: string }[] }>(
+      "GET",
+      `/queues/${queue}/messages`,
+    );
+    await site.kill();
+    return messages.map(({ body }) => JSON.parse(body)).join(" ");
+  };
+  const records = async (): Promise<unknown> => {
+    let items: unknown;
+    await site.inStore(async (store) => {
+      items = await Array.fromAsync(pagesOf(store));
+    });
+    return items;
+  };
+  /** The command names the problem, and changes nothing. */
+  const refuses = async (problem: string, args = site.reconciling()): Promise<string> => {
+    const before = await records();
+    const ran = await site.run(...args);
+    expect(ran).toEqual({ code: 2, err: "", out: expect.stringContaining(problem) });
+    expect(await records()).toEqual(before);
+    await site.inStore(async (store) => expect(await loadHold(store)).toBeDefined());
+    return ran.out;
+  };
+  const acceptLosses = () => site.succeeds(...site.reconciling("--accept-losses"));
+  return { site, app, backup, send, jobs, records, refuses, acceptLosses };
+}
+
+it("a dry run counts, and changes nothing", async () => {
+  const { site, backup, records, jobs } = await begin();
+  await site.restore(backup);
+  const before = await records();
+  const out = await site.succeeds(...site.reconciling("--dry-run"));
+  expect(out).toContain("transactions that the backup lacks: 1\n");
+  expect(out).toContain("jobs and timers to send again: 1\n");
+  expect(await records()).toEqual(before);
+  await site.succeeds(...site.reconciling());
+  expect(await jobs()).toBe("a b");
+  expect(await site.run(...site.reconciling())).toMatchObject({ code: 1, err: expect.stringContaining("is not held") });
+});
+
+it("names a database that is missing or keeps no log, by the digest of its id", async () => {
+  const { site, app, backup, jobs, refuses, acceptLosses } = await begin("sqlite", (site) =>
+    onPostgres(site, postgres, {}, false),
+  );
+  const [id = "", other = ""] = await Promise.all(site.applications.map(({ db }) => db.databaseId()));
+  const told = await site.succeeds("backup", `${site.flags()[1]}.backup`, ...site.flags());
+  expect([told.includes(digestOf(id)), told.includes(`(${digestOf(other)}) keeps no redo log`)]).toEqual([false, true]);
+  await site.restore(backup);
+  const out = await refuses(`(${digestOf(other)}) has used this store, but no --from`, [
+    "reconcile",
+    ...site.flags(),
+    "--from",
+    app.url,
+  ]);
+  expect(out + told).not.toContain(other);
+  await refuses(`(${digestOf(other)}) kept no redo log`);
+  await refuses("has no tables of Cairn that know this store", site.reconciling("--from", await newDatabase(postgres)));
+  await acceptLosses();
+  expect(await jobs()).toBe("a b");
+});
+
+it("names the transactions that have no log", async () => {
+  const { site, app, backup, send, jobs, refuses, acceptLosses } = await begin();
+  await app.query(`update cairn_transactions set jobs = null, sent = null where sent like '%"b%'`);
+  await send("c");
+  await site.restore(backup);
+  await refuses("has commits without a log, whose jobs may be lost or run again. (transactions: 1)");
+  await acceptLosses();
+  expect(await jobs()).toBe("a c");
+});
+
+it("waits for a queue that the backup lacks, which a held service can declare", async () => {
+  const { site, backup, send, jobs, refuses } = await begin();
+  await site.cairn.queue("new").declare();
+  await send("c", "new");
+  await site.restore(backup);
+  await refuses("The queue new is missing");
+  await site.start();
+  await site.cairn.queue("new").declare();
+  expect(await site.run(...site.reconciling())).toMatchObject({
+    code: 1,
+    err: expect.stringContaining("stop it first"),
+  });
+  await site.kill();
+  await site.succeeds(...site.reconciling());
+  expect([await jobs(), await jobs("new")]).toEqual(["a b", "c"]);
+});
+
+it("stops at a transaction that a full queue refuses, and goes on a day later without sending any twice", async () => {
+  const { site, backup, send, jobs } = await begin("sqlite", (site) =>
+    site.cairn.queue("small").create({ maxMessages: 1 }),
+  );
+  await site.cairn.queue("small").change({ maxMessages: 9 });
+  for (const job of "cd") await send(job, "small");
+  await send("e");
+  await site.restore(backup);
+  expect(await site.run(...site.reconciling())).toMatchObject({
+    code: 2,
+    out: expect.stringContaining("The store refuses"),
+  });
+  expect(await jobs()).toBe("a b");
+  await site.passTime(26 * HOURS);
+  await site.expire();
+  await site.start();
+  await site.cairn.queue("small").change({ maxMessages: 9 });
+  await site.kill();
+  await site.succeeds(...site.reconciling());
+  expect([await jobs(), await jobs("small")]).toEqual(["a b e", "c d"]);
+});
+
+it.each(["sqlite", "postgres", "dynamodb"] as const)(
+  "reaches back 45 hours in %s, and names an older backup",
+  async (kind) => {
+    const { site, backup, jobs, refuses } = await begin(kind);
+    await site.kill();
+    await site.passTime(45 * HOURS);
+    await site.restore(backup);
+    await site.expire();
+    await site.succeeds(...site.reconciling());
+    expect(await jobs()).toBe("a b");
+    await site.passTime(1.5 * HOURS);
+    await site.restore(backup);
+    await refuses("The backup is more than 46 hours old");
+  },
+);
+
+it("doesn't send a job again whose transaction the store has only forgotten", async () => {
+  const { site, backup, jobs, acceptLosses } = await begin();
+  await site.kill();
+  await site.passTime(30 * HOURS);
+  await site.expire();
+  const ran = await site.run(...site.reconciling("--since", new Date(backup.atMs).toISOString()));
+  expect(ran).toMatchObject({ code: 2, out: expect.stringContaining("The store has forgotten") });
+  await acceptLosses();
+  expect(await jobs()).toBe("a b");
+});
+
+it.each(["sqlite", "postgres", "dynamodb"] as const)(
+  "fills a new store in %s, with which the outbox goes on",
+  async (kind) => {
+    const { site, app, send, jobs } = await begin(kind);
+    const consumer = app.db.consume("jobs", () => void consumer.stop(), {
+      concurrency: 1,
+      waitSeconds: 1,
+    });
+    await expect.poll(async () => (await app.query("select from cairn_transactions where jobs <> ''")).length).toBe(1);
+    await consumer.stop();
+    await site.lose();
+    const ran = await site.run(...site.reconciling("--since", "2d"));
+    expect(ran).toMatchObject({ code: 2, out: expect.stringContaining("The queue jobs is missing") });
+    await site.start();
+    await site.cairn.queue("jobs").declare();
+    await app.db.recover();
+    await site.kill();
+    expect(await site.succeeds(...site.reconciling())).toContain("This store is new");
+    await site.start();
+    await send("c");
+    await site.kill();
+    expect(await jobs()).toBe("b c");
+  },
+);
+
+it("names a store that was used between the loss and the restore, and takes its jobs with --lost", async () => {
+  const { site, app, backup, send, jobs, refuses } = await begin();
+  await site.lose();
+  await site.start();
+  await site.cairn.queue("jobs").declare();
+  await app.db.adopt();
+  await send("c");
+  const { storeId } = await site.cairn.connection.call<{ storeId: string }>("GET", "/store/status");
+  await site.restore(backup);
+  await refuses(`add --lost ${storeId}`);
+  await site.succeeds(...site.reconciling("--lost", storeId));
+  expect(await jobs()).toBe("a b c");
+});
+
+it("decides nothing by an outdated copy of a database", async () => {
+  const { site, app, backup, refuses } = await begin();
+  await app.query("update cairn_databases set turn = 0");
+  await site.restore(backup);
+  await refuses("is a copy, or was restored itself");
+});
+
+it("names jobs from outside a transaction that it can't tell apart", async () => {
+  const twins = ["c", "d"].map((job) => ({ body: JSON.stringify(job), messageId: "7" }));
+  const { site, app, backup, jobs, refuses, acceptLosses } = await begin("sqlite", async ({ cairn }) => {
+    await cairn.queue("twins").declare();
+    await cairn.connection.call("POST", "/queues/twins/messages", { body: { messages: twins } });
+  });
+  const { deliveries } = await site.cairn.connection.call<{ deliveries: [never] }>("POST", "/queues/twins/deliveries", {
+    body: {},
+  });
+  await app.db.transaction((tx) => tx.accept(Object.assign(deliveries[0], { queue: "twins" })));
+  await site.restore(backup);
+  await refuses('Several jobs on twins have the id "7"');
+  await acceptLosses();
+  expect(await jobs("twins")).toBe("c d");
+});
+
+it("waits for a transaction that has written its record, and has yet to commit", async () => {
+  const { site, app, backup, jobs } = await begin();
+  const gtrid = `${await app.db.databaseId()}${"c".repeat(24)}`;
+  await site.restore(backup);
+  const late = new pg.Client({ connectionString: app.url });
+  await late.connect();
+  site.closers.push(() => late.end());
+  const sent = JSON.stringify({ enqueue: [{ queue: "jobs", messages: [{ body: '"c"' }] }] });
+  await late.query("begin");
+  await late.query("insert into cairn_transactions values ($1, 'committed', now(), '', $2)", [gtrid, sent]);
+  const reconciling = site.succeeds(...site.reconciling());
+  await expect
+    .poll(async () => (await app.query("select from pg_locks where not granted")).length, { timeout: 120_000 })
+    .toBe(1);
+  await late.query("commit");
+  await reconciling;
+  expect(await jobs()).toBe("a b c");
+});
+
+it("keeps a password out of its error, and the store held", async () => {
+  const { site, app, backup } = await begin();
+  await site.restore(backup);
+  const wrong = Object.assign(new URL(app.url), { pathname: "/missing", password: "hush" }).href;
+  const ran = await site.run(...site.reconciling("--from", wrong));
+  expect(ran).toMatchObject({ code: 1, err: expect.stringMatching(/cannot use postgres:.*"missing" does not exist/) });
+  expect(ran.err).not.toContain("hush");
+  await site.inStore(async (store) => expect(await loadHold(store)).toBeDefined());
+});

@@ -1,0 +1,12 @@
+// tags: slow needs-time not-on-postgres-store not-on-dynamodb
+import { it } from "vitest";
+import { usePostgres } from "../../support/postgres.ts";
+import { onPostgres, openSite } from "./site.ts";
+import { playStories } from "./stories.ts";
+
+const postgres = usePostgres();
+
+it("after a restore and its repair, each kind of job is booked once", async () => {
+  const site = await openSite("sqlite", postgres);
+  await playStories(site, await onPostgres(site, postgres, { outbox: false }));
+});

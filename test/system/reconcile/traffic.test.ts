@@ -1,0 +1,26 @@
+// tags: slow needs-time not-on-postgres-store not-on-dynamodb
+import { describe, it } from "vitest";
+import { useMysql } from "../../support/mysql.ts";
+import { flavours } from "../../support/needs/mysql.ts";
+import { usePostgres } from "../../support/postgres.ts";
+import { isFull } from "../../support/suite/size.ts";
+import { payThrough, type Twist } from "./banks.ts";
+import { onMysql } from "./mysql.ts";
+import { onPostgres, openSite, type StoreKind } from "./site.ts";
+
+const postgres = usePostgres();
+const usual: readonly Twist[] = ["none", "older backup", "early start", "killed command"];
+const twists: readonly Twist[] = isFull
+  ? [...usual, ...usual, "no backup", ...usual, "30 hours", "none", "none", ...usual]
+  : ["killed command"];
+const kinds: readonly StoreKind[] = isFull ? ["sqlite", "postgres", "dynamodb"] : ["sqlite"];
+
+describe.each(flavours.slice(0, 1))("with one bank on PostgreSQL and one on %s", (flavour) => {
+  const mysql = useMysql(flavour);
+
+  it.each(kinds)("each transfer is credited once and in order, through restores of a store in %s", async (kind) => {
+    const site = await openSite(kind, postgres);
+    const options = { recoverEverySeconds: 2 };
+    await payThrough(site, [await onPostgres(site, postgres, options), await onMysql(site, mysql, options)], twists);
+  });
+});
