@@ -13,6 +13,7 @@ const serviceWith = (answers: Readonly<Record<string, object>>): Service => ({
   cairn: new Cairn(),
   async call<T>(_method: string, path: string): Promise<T> {
     if (path.startsWith("/outboxes?")) return { outboxes: [] } as T;
+    if (path === "/store/status") return {} as T;
     const answer = answers[path] ?? (path.includes("/messages?limit=10&state=") ? { messages: [] } : undefined);
     if (answer === undefined) throw new CairnError({ code: "not-found", detail: `${path} does not exist` });
     return answer as T;
