@@ -17,7 +17,7 @@ const LISTENERS =
 const untilListening = (database: Database) =>
   expect.poll(() => database.query(`select pid ${LISTENERS}`), LONG).toHaveLength(1);
 
-const guide = readFileSync(new URL("../../../docs/guides/other-languages.md", import.meta.url), "utf8");
+const guide = readFileSync(new URL("../../../docs/reference/relay.md", import.meta.url), "utf8");
 const WAKE_UP = String(/```sql\n(select pg_notify.*?)```/s.exec(guide)?.[1]);
 
 it("the guide's statement wakes a relay that would not poll for an hour, even during a hand-over", async () => {

@@ -32,7 +32,8 @@ it("the examples of transactions.md, consumers.md and orms.md run in their order
   const cairn = await embedCairn(postgres.pool);
   onTestFinished(() => cairn.stop());
   // The worker, which keeps running, has its test in readme-code.test.ts.
-  for (const { code } of programsOf("orms").filter(({ code }) => !code.includes("db.consume("))) {
+  const ofOrms = [...programsOf("orms"), ...programsIn(page("docs/reference/adapters.md"))];
+  for (const { code } of ofOrms.filter(({ code }) => !code.includes("db.consume("))) {
     expect(await run(code.replace("./generated", prisma))).toEqual({ stdout: "", stderr: "" });
 
     const { rows } = await postgres.pool.query('select max(id) as "order" from orders');

@@ -39,11 +39,15 @@ const compilerOptions = {
 };
 
 it("each program of the README and the guides compiles as pasted in strict TypeScript", async () => {
-  const programs = globSync(["README.md", "client/README.md", "docs/guides/*.md", "docs/reference/push.md"]).flatMap(
-    (path) =>
-      programsIn(page(path))
-        .filter(({ language }) => language === "ts")
-        .map(({ code, file }, i) => [join(path.slice(0, -3), file ?? `${i + 1}.mts`), code] as const),
+  const programs = globSync([
+    "README.md",
+    "client/README.md",
+    "docs/guides/*.md",
+    "docs/reference/{adapters,push}.md",
+  ]).flatMap((path) =>
+    programsIn(page(path))
+      .filter(({ language }) => language === "ts")
+      .map(({ code, file }, i) => [join(path.slice(0, -3), file ?? `${i + 1}.mts`), code] as const),
   );
   const others = { ...ownFiles, "shop.mts": readme.whole, "tsconfig.json": JSON.stringify({ compilerOptions }) };
   for (const [file, code] of [...programs, ...Object.entries(others)]) {
