@@ -66,7 +66,8 @@ const problemsOf = (outbox: ListedOutbox, nowMs: number, oldSeconds: number): re
   }
   if (relay?.silent) {
     const text = `The relay of ${database} has been silent for ${age(relay.heardAt, nowMs)}, and should report every ${duration(relay.periodSeconds)}. Jobs may be waiting in its outbox.${from(relay)}`;
-    const advice = "Start `cairn relay`, or read its log or that of CairnRecovery.";
+    const advice =
+      "Start `cairn relay`, or a Python worker with `--serve`. If it runs, read its log or that of CairnRecovery.";
     problems.push({ problem: "silent-relay", text, advice });
   }
   if (stuck && oldestAgeSeconds >= oldSeconds) {
