@@ -13,17 +13,32 @@ the handler may run on. Whichever thread first claims the attempt ends it.
 from __future__ import annotations
 
 import inspect
+import math
 import os
 import secrets
+import sys
 import threading
 import time
 from contextlib import suppress
 from dataclasses import dataclass, field
+from types import TracebackType
 from typing import Any, Callable
 
 from ._bodies import plain
 from ._database import DUPLICATE_KEY, TRANSACTION_TIMEOUT, Connection, Database, has_code
-from ._errors import CairnError, Interrupted, Reject, RetryLater, Unreadable, cut, is_outage, log, reason_of, warn_once
+from ._errors import (
+    CairnError,
+    Interrupted,
+    Reject,
+    RetryLater,
+    TooNew,
+    Unreadable,
+    cut,
+    is_outage,
+    log,
+    reason_of,
+    warn_once,
+)
 from ._guard import NOT_COMMITTED, Watch, threads_of, watching
 from ._health import Health
 from ._job import LEASE_ENDED, Lease
@@ -41,7 +56,9 @@ _RESULT_BYTES = 16 * 1024
 # So many outages in a row make one attempt, because the job may be their cause.
 _OUTAGES_PER_ATTEMPT = 8
 # Other workers may finish those jobs, so they are not always seen again.
-_OUTAGES_REMEMBERED = 10_000
+_JOBS_REMEMBERED = 10_000
+# How long a job may wait for a newer worker, before its attempts count.
+_DEPLOYMENT_SECONDS = 3600
 REPEAT_ERROR_SECONDS = 30
 
 _NEVER_CALLED = "the handler has returned a {}, which nothing calls or awaits"
@@ -64,6 +81,9 @@ class Context:
     failures: list[str] = field(default_factory=list)
     # How many outages in a row each job has met, by its queue and sequence.
     outages: dict[tuple[str, str], int] = field(default_factory=dict)
+    # When this worker has first found each job too new, and when it has last said so of a queue.
+    too_new_since: dict[tuple[str, str], float] = field(default_factory=dict)
+    too_new_said_at: dict[str, float] = field(default_factory=dict)
 
 
 class Attempt:
@@ -131,7 +151,7 @@ class Attempt:
         if limit and limit <= count and limit < self._delivery.get("declared", {}).get("maxDeliveries", 0):
             self._has_spent_attempts = self._delivery["lastDelivery"] = True
             if count > limit:
-                raise Reject(f"attempt {count - 1} of {limit} has failed to commit, or its worker has died")
+                raise Reject(f"it has no attempt left of {limit}: the last has not committed, or its worker has died")
         self._has_started = False
         return plan
 
@@ -246,6 +266,14 @@ class Attempt:
         if time.time() - began > LONGEST_TRANSACTION_SECONDS:
             raise TimeoutError("a transaction with messages may take at most 24 hours")
 
+    def timeout(self) -> Interrupted:
+        """An error whose traceback shows where the handler's thread is now."""
+        frame, trace = sys._current_frames().get(self.thread.ident or 0), None
+        while frame is not None and frame.f_code is not _call.__code__:
+            trace = TracebackType(trace, frame, frame.f_lasti, frame.f_lineno or 0)
+            frame = frame.f_back
+        return Interrupted(self.overdue).with_traceback(trace)
+
     @property
     def overdue(self) -> str:
         return (
@@ -254,6 +282,8 @@ class Attempt:
 
     def fail(self, error: BaseException) -> None:
         """Gives the job back. If that fails too, the end of its lease or the relay does it."""
+        if isinstance(error, TooNew):
+            error = self._wait_for_newer_worker(error)
         if self.lease.is_cancelled:
             log.info("message %s of %s was cancelled", *self._names)
         elif not isinstance(error, RetryLater):
@@ -272,6 +302,19 @@ class Attempt:
                 self._retry(error)
         except Exception as failure:
             log.error("cannot give message %s of %s back, so it returns later: %s", *self._names, failure)
+
+    def _wait_for_newer_worker(self, error: TooNew) -> Exception:
+        """Otherwise the old workers of a deployment would use up the attempts of a job that has never run."""
+        since, said_at, now = self._context.too_new_since, self._context.too_new_said_at, time.monotonic()
+        if len(since) > _JOBS_REMEMBERED:
+            since.clear()
+        waited = now - since.setdefault(self._job, now)
+        if waited > _DEPLOYMENT_SECONDS:
+            return error
+        if now >= said_at.get(self._handling.queue, -math.inf) + REPEAT_ERROR_SECONDS:
+            said_at[self._handling.queue] = now
+            log.warning("message %s of %s waits up to an hour for a newer worker, because %s", *self._names, error)
+        return RetryLater(min(1 + waited / 4, 60))
 
     def _abort(self) -> bool:
         """Takes the record's key, so that the transaction can never commit. If it may have, the relay decides."""
@@ -307,7 +350,7 @@ class Attempt:
         has_broken = self._db is not None and self._db.is_broken and not has_code(error, TRANSACTION_TIMEOUT)
         is_excused = not health.takes_writes() or has_broken or (self._may_be_prepared and is_outage(error))
         if is_excused and count + 1 < _OUTAGES_PER_ATTEMPT:
-            if len(outages) > _OUTAGES_REMEMBERED:
+            if len(outages) > _JOBS_REMEMBERED:
                 outages.clear()
             outages[self._job] = count + 1
             self.give_back(countDelivery=False, delaySeconds=_with_jitter(min(2**count, 30)))

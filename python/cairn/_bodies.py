@@ -21,7 +21,7 @@ import types
 import uuid
 from typing import Any, Callable, Literal, Union, get_args, get_origin, get_type_hints
 
-from ._errors import UnknownValue, Unreadable
+from ._errors import TooNew, UnknownValue, Unreadable
 from ._job import Delivery
 from ._models import is_model, reader_of_model
 from ._outbox import as_json, as_string
@@ -72,7 +72,7 @@ class BodyType:
                 body = json.loads(body.lstrip("\ufeff"))
             return body if self._hint in (bytes, Any) else self._read(body, "body")
         except UnknownValue as error:
-            raise UnknownValue(f"the body can't be read, unless a newer worker knows its value: {error}") from None
+            raise TooNew(f"the body can't be read, unless a newer worker knows its value: {error}") from None
         except (TypeError, ValueError, RecursionError) as error:
             raise Unreadable(f"the body can't be read: {error}") from None
 

@@ -22,7 +22,7 @@ from urllib.parse import quote
 
 from ._attempt import REPEAT_ERROR_SECONDS, Attempt, Context
 from ._database import Database
-from ._errors import CairnError, Interrupted, NoAnswer, is_forbidden, log
+from ._errors import CairnError, NoAnswer, is_forbidden, log
 from ._health import Health
 from ._job import Delivery, Lease
 from ._leases import renew
@@ -289,6 +289,7 @@ class Consumer:
         if not self._handling.is_strict:
             log.warning("a handler of %s has run for %g s, and may hang", self._handling.queue, attempt.timeout_seconds)
             return
+        timeout = attempt.timeout()
         attempt.lease.interrupt(attempt.overdue)
 
         def replace() -> None:
@@ -297,7 +298,7 @@ class Consumer:
                 with self._lock:
                     self._stuck |= {attempt} & self._attempts
                 return
-            attempt.fail(Interrupted(attempt.overdue))
+            attempt.fail(timeout)
             # Each handler that hangs keeps a thread and a connection, so their number needs a bound.
             while len(self._abandoned) > self._handling.concurrency and not self._context.stop.wait(1):
                 pass

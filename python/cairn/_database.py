@@ -8,7 +8,7 @@ from contextlib import contextmanager
 from dataclasses import dataclass
 from typing import Any, Callable, ContextManager, Iterator
 
-from ._errors import RetryLater, chain_of
+from ._errors import RetryLater, TooNew, chain_of
 from ._guard import MUST_NOT_COMMIT, Watch, guard_commit, is_autocommit, prefix_for, unwrapped
 from ._idle import note_use
 from ._outbox import Row
@@ -202,7 +202,7 @@ class RollBack(Exception):
 
 def spoils(error: BaseException) -> bool:
     """Whether a handler that ends so may have been unable to release its locks. `RetryLater` is its own choice."""
-    return not isinstance(error, RetryLater)
+    return not isinstance(error, (RetryLater, TooNew))
 
 
 @contextmanager

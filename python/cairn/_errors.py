@@ -70,6 +70,10 @@ class UnknownValue(TypeError, Error):
     """A body has a value that its type doesn't list, but a newer type may. So it is no Reject: its job is retried."""
 
 
+class TooNew(Error):
+    """A job names a function, an argument or a value that this worker lacks. In a deployment, a newer one has it."""
+
+
 class RetryLater(Error):
     """Raise it in a handler to get the job again after so many seconds, up to 12 hours. That uses up no attempt."""
 

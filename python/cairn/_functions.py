@@ -32,7 +32,7 @@ from typing import (
 )
 
 from ._bodies import BodyType
-from ._errors import Unreadable
+from ._errors import TooNew, Unreadable
 from ._job import Job, Lease, call_as
 from ._outbox import Row, SendOptions, row_of, short_text
 from ._outcomes import Outcome
@@ -135,9 +135,8 @@ class Tasks:
         if not isinstance(body, dict) or not isinstance(body.get("task"), str):
             raise Unreadable("the job names no function: give functions a queue of their own")
         task = self._functions.get(body["task"])
-        # The job is retried, because a newer worker may have the function.
         if task is None:
-            raise LookupError(f"this worker has no function {body['task']}: import the module that defines it")
+            raise TooNew(f"this worker has no function {body['task']}: import its module, or give it its former name")
         return self.queue._plan_of(lease, task._run, {**task._options, "name": task.name})
 
 
@@ -257,9 +256,15 @@ class Task(Generic[P, R]):
         call = self._signature.bind_partial()
         call.arguments.update(body.get("kwargs", {}))
         call.apply_defaults()
+        # Without an argument that its sender has given, the function might do something else.
+        given = self._queue._body.read(lease.delivery).get("kwargs", {})
+        unknown = {name: value for name, value in given.items() if name not in self._signature.parameters}
+        if unknown and not any(one.kind is one.VAR_KEYWORD for one in self._signature.parameters.values()):
+            raise TooNew(f"{self.name} has no parameter {min(unknown)}: if you have removed it, add **ignored")
         for name in self._signature.parameters.keys() - call.arguments.keys():
             raise Unreadable(f"the job lacks the argument {name} of {self.name}: give a new parameter a default")
-        return call_as(Job(body, lease), self._function, *[tx][: self._gets_transaction], *call.args, **call.kwargs)
+        args = [tx] * self._gets_transaction + list(call.args)
+        return call_as(Job(body, lease), self._function, *args, **{**unknown, **call.kwargs})
 
     @functools.cached_property
     def _type(self) -> BodyType:

@@ -41,7 +41,7 @@ def note_send(connection: Any, queue: str) -> None:
                 event.listen(connection, name, listener)
 
 
-def _on_commit(connection: Any, *_: Any) -> None:
+def forget_send(connection: Any, *_: Any) -> None:
     if connection in _sends:
         _sends.pop(connection).warn.detach()
 
@@ -96,8 +96,8 @@ def _callers(frame: FrameType | None) -> Iterator[FrameType]:
 
 
 _LISTENERS = {
-    "commit": _on_commit,
-    "commit_twophase": _on_commit,
+    "commit": forget_send,
+    "commit_twophase": forget_send,
     "rollback": _on_rollback,
     "rollback_twophase": _on_rollback,
     "savepoint": _on_savepoint,

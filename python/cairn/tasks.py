@@ -22,7 +22,7 @@ from django.utils.module_loading import import_string
 
 from ._app import App, Queue
 from ._django import Django
-from ._errors import RetryLater, Unreadable, warn_once
+from ._errors import RetryLater, TooNew, Unreadable, warn_once
 from ._functions import USUAL_DELIVERIES, allow_deliveries
 from ._job import Job, Lease, call_as
 from ._outbox import as_json, row_of
@@ -160,8 +160,10 @@ class Backend(BaseTaskBackend):
         body = queue._body.read(lease.delivery)
         if not isinstance(body, dict) or not {"task", "args", "kwargs"} <= body.keys():
             raise Unreadable("the job is no task of Django: give tasks a queue of their own")
-        # If the import fails, the job is retried: a newer worker may have the task.
-        task = import_string(body["task"])
+        try:
+            task = import_string(body["task"])
+        except ImportError as error:
+            raise TooNew(f"this worker can't import the task {body['task']}: {error}") from error
         if not isinstance(task, Task):
             raise Unreadable(f"{body['task']} is no task of Django")
         # The jobs of version 0.9 name no backend.

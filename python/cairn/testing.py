@@ -24,6 +24,7 @@ from ._django import Django
 from ._errors import Reject
 from ._guard import MUST_NOT_COMMIT
 from ._job import Delivery, Lease
+from ._lost_sends import forget_send
 from ._plan import is_last_step
 from ._psycopg import Psycopg
 from ._tables import own_rows
@@ -176,7 +177,10 @@ class _Outbox:
                 yield self._database._connection(self._tx)
         else:
             with self._tx.begin_nested() if self._tx.in_transaction() else self._tx.begin() as block:
-                yield self._database._connection(self._tx)
+                db = self._database._connection(self._tx)
+                yield db
+                # A test that has looked at its jobs need not commit them.
+                forget_send(db.handle)
                 if not block.is_active:
                     raise RuntimeError(f"{MUST_NOT_COMMIT}, and must not roll back: call session.flush(), or raise")
 

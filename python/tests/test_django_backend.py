@@ -135,6 +135,14 @@ def test_a_task_of_another_database_waits_for_the_threads_of_its_backend(stage, 
     assert (blocks, [job.attempts for job in service.jobs]) == ([True] * 4, [1] * 4)
 
 
+def test_a_task_that_the_worker_cannot_import_keeps_its_attempts(stage, service, project, until_logged):
+    job = service.send("default", {"task": "chores.newer", "args": [], "kwargs": {}})
+    project(default={"max_deliveries": 1}).work()
+    until_logged("can't import the task chores.newer")
+    assert service.until_called("release").body["countDelivery"] is False
+    assert job.state != "failed"
+
+
 def test_a_result_has_pythons_traceback_and_djangos_form_of_a_value(stage, project):
     chores = project(default={"max_deliveries": 1})
     chores.strict.enqueue("never")

@@ -9,7 +9,7 @@ import threading
 import uuid
 from dataclasses import dataclass
 from pathlib import Path
-from typing import TYPE_CHECKING, Sequence
+from typing import TYPE_CHECKING, Literal, Sequence
 
 import pytest
 from support import need, until
@@ -157,7 +157,7 @@ def test_a_job_whose_worker_has_died_in_its_last_attempt_does_not_run_again(stag
     stage.work()
     service.until_ended(job)
     assert (job.state, stage.db.items()) == ("failed", [])
-    assert "attempt 1 of 1" in job.reason
+    assert "no attempt left of 1" in job.reason
 
 
 def test_an_operator_can_raise_the_attempts_of_the_queue(stage, service):
@@ -183,30 +183,60 @@ def test_each_function_has_its_own_time_limit(stage, service, clock):
     go_on.set()
     service.until_ended(slow)
     assert (quick.state, slow.state) == ("failed", "done")
+    assert f"at <lambda> ({__file__}:" in quick.reason
 
 
-def test_retries_an_unknown_name_and_rejects_a_job_that_no_version_could_run(stage, service):
+def test_rejects_a_job_that_no_version_could_run(stage, service):
     task = stage.app.tasks(max_deliveries=3)
 
     @task(name="known")
-    def known(tx, order: int, new: str = "default"):
-        stage.lib.write(tx, f"{order} {new}")
+    def known(tx, order: int, new: str = "default", **ignored):
+        stage.lib.write(tx, f"{order} {new} {ignored}")
 
-    bodies = [{"task": "new", "kwargs": {}}, "text", {"task": "known", "kwargs": {}}, {"task": "known"}]
-    bodies += [{"task": "known", "kwargs": {"order": "x"}}, {"task": "known", "kwargs": {"order": 1, "newer": 2}}]
-    bodies += [{"task": "known", "args": [2], "kwargs": {"new": "positional"}}]
+    bodies = ["text", {"task": "known", "kwargs": {}}, {"task": "known"}, {"task": "known", "kwargs": {"order": "x"}}]
+    bodies += [{"task": "known", "args": [2]}, {"task": "known", "kwargs": {"order": 1, "removed": 2}}]
     jobs = [service.send("default", body) for body in bodies]
     stage.work()
     service.until_ended("default")
-    assert [(job.state, job.attempts) for job in jobs] == [
-        ("failed", 3),
-        *[("failed", 1)] * 4,
-        ("done", 1),
-        ("failed", 1),
-    ]
-    assert "no function new" in jobs[0].reason
-    assert "lacks the argument order" in jobs[2].reason
-    assert stage.db.items() == ["1 default"]
+    assert [(job.state, job.attempts) for job in jobs] == [("failed", 1)] * 5 + [("done", 1)]
+    assert "lacks the argument order" in jobs[1].reason
+    assert stage.db.items() == ["1 default {'removed': 2}"]
+
+
+def test_a_new_function_argument_or_value_waits_for_a_newer_worker_with_its_only_attempt(stage, service, clock, caplog):
+    def refund(tx, percent: int = 100, how: Literal["card", "cash"] = "card"):
+        stage.lib.write(tx, f"{percent} {how}")
+
+    def old_refund(tx, how: Literal["card"] = "card"):
+        stage.lib.write(tx, "old")
+
+    stage.app.tasks(max_deliveries=1)(old_refund, name="refund")
+    newer = cairn.App(stage.lib.database)
+    task = newer.tasks(max_deliveries=1)
+    task(lambda tx: stage.lib.write(tx, "new"), name="new").send_now()
+    changed = task(refund, name="refund")
+    changed.send_now(percent=50)
+    changed.send_now(how="cash")
+    changed.send_now()
+    stage.relay()
+    old = stage.work()
+    until(lambda: service.end_delays() or (len(service.sent("release")) > 6 and stage.db.items()))
+    old.stop()
+    assert caplog.text.count("waits up to an hour for a newer worker, because this worker has no function new") == 1
+    stage.work(newer)
+    service.until_ended("default")
+    assert stage.db.items() == ["100 cash", "50 card", "new", "old"]
+
+
+def test_a_job_that_no_worker_has_known_for_an_hour_uses_up_its_attempts(stage, service, clock):
+    stage.app.tasks(max_deliveries=2)(lambda tx: None, name="other")
+    job = service.send("default", {"task": "removed", "kwargs": {}})
+    stage.work()
+    service.until_called("release")
+    clock.advance(3601)
+    service.until_ended(job)
+    assert (job.state, job.attempts) == ("failed", 2)
+    assert "no function removed" in job.reason
 
 
 def test_refuses_wrong_arguments_before_the_insert(stage):

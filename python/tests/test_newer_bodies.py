@@ -8,7 +8,7 @@ from decimal import Decimal
 from typing import Dict, List, Literal, Optional, Union
 
 import pytest
-from support import need, until
+from support import need
 
 import cairn
 from cairn._bodies import BodyType
@@ -94,9 +94,10 @@ def test_a_group_keeps_its_order_while_a_new_value_waits_for_the_new_worker(stag
         return app
 
     seen = []
-    jobs = [service.send("changes", state, group="order") for state in ("paid", "packed", "shipped")]
+    for state in ("paid", "packed", "shipped"):
+        service.send("changes", state, group="order")
     old = stage.work(app_with("paid", "shipped"))
-    until(lambda: jobs[1].reason)
+    service.until_called("release")
     old.stop()
     stage.work(app_with("paid", "packed", "shipped"))
     service.until_ended("changes")
@@ -131,5 +132,5 @@ def test_a_table_of_sqlmodel_arrives_with_its_types_wherever_it_is():
         assert (arrived.id, arrived.price * 2, arrived.due, arrived.state) == (None, 50, line.due, State.paid)
     with pytest.raises(cairn.Reject):
         read(Line, '{"price": "much"}')
-    with pytest.raises(TypeError, match="newer worker"):
+    with pytest.raises(cairn.Error, match="newer worker"):
         read(Line, '{"state": "packed"}')

@@ -9,7 +9,7 @@ from decimal import Decimal
 
 import pytest
 from support import need
-from support.stage import LIBRARIES
+from support.stage import LIBRARIES, on
 
 import cairn
 from cairn.testing import run_jobs, sent_jobs
@@ -244,3 +244,13 @@ def test_a_project_of_django_tests_its_tasks_in_a_fresh_database(servers, python
         (tmp_path / f"{name}.py").write_text(textwrap.dedent(source))
     tests = python("-m", "django", "test", "--noinput", DJANGO_SETTINGS_MODULE="settings", DATABASE=database)
     assert "Ran 6 tests" in "".join(tests.lines())
+
+
+@on("sqlalchemy")
+def test_a_test_that_has_run_its_jobs_gets_no_warning_of_a_lost_send(stage, caplog):
+    task = stage.app.tasks()
+    follow = task(lambda tx: None, name="follow")
+    with stage.lib.sessions() as tx:
+        task(lambda tx: follow.send(tx), name="first").send(tx)
+        assert [job.task for job in run_jobs(stage.app, tx)] == ["first", "follow"]
+    assert "is lost" not in caplog.text
