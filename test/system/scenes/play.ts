@@ -31,8 +31,10 @@ export function play(performances: readonly Performance[], server: SqlServer): v
   });
   const aloneLast = performances.toSorted((a, b) => Number(a.scene.isAlone ?? 0) - Number(b.scene.isAlone ?? 0));
   for (const { scene, worker } of aloneLast) {
-    it(`${worker.name}, ${scene.name}`, { concurrent: !scene.isAlone }, async () =>
-      scene.play(await newStage(server, worker, scene)),
-    );
+    it(`${worker.name}, ${scene.name}`, { concurrent: !scene.isAlone }, async () => {
+      const stage = await newStage(server, worker, scene);
+      await scene.play(stage);
+      await stage.expectNormalWork();
+    });
   }
 }

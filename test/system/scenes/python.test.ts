@@ -19,6 +19,8 @@ const workers = [
 
 const kills = scenes.filter(({ name }) => name.startsWith("kills:"));
 const others = scenes.filter((scene) => !kills.includes(scene));
-const ofGate = dealtTo(workers, [...kills, ...sampleOf(others, isPostgres ? 2 : 8)]);
+// The gate plays each kill on both databases, and each other scene on one of them.
+const onMariadb = sampleOf(others, 8);
+const ofGate = dealtTo(workers, [...kills, ...others.filter((scene) => onMariadb.includes(scene) !== isPostgres)]);
 
 play(isFull ? workers.flatMap((worker) => allWith(worker, scenes)) : ofGate, server);

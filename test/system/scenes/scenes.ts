@@ -7,7 +7,7 @@ import { expectOk, take } from "../../support/steps/moves.ts";
 import { idsOf } from "../../support/steps/outcomes.ts";
 import { delayedOn } from "../../support/steps/times.ts";
 import type { Running } from "../cli/relay.ts";
-import { type Settings, type Stage, said, until } from "./stage.ts";
+import { isOfScene, type Settings, type Stage, said, until } from "./stage.ts";
 import { type Step, steps } from "./steps.ts";
 
 export interface Scene extends Settings {
@@ -40,7 +40,9 @@ const failures: readonly Scene[] = [
       await schema.admin.query("insert into orders (item) values ('b 11')");
       await send({ name: "a", fail: "no milk" });
       await send({ name: "b" });
+      const neighbour = idsOf(await take(c, "jobs", 1));
       for (let attempt = 1; attempt < 11; attempt++) expectOk(await c.release(idsOf(await take(c, "jobs", 2))));
+      expectOk(await c.release(neighbour, { countDelivery: false }));
       const startMs = Date.now();
       start();
       await until(counts).toEqual({ delayed: 2 });
@@ -64,15 +66,15 @@ const failures: readonly Scene[] = [
   {
     name: "RetryLater postpones the job, and uses up no attempt",
     maxDeliveries: 1,
-    async play({ send, start, service, c, counts, rows, receipts }) {
-      await send({ name: "a", retryLater: 600 });
+    async play({ send, start, c, counts, rows, receipts }) {
+      const { sequence } = await send({ name: "a", retryLater: 600 });
       const startMs = Date.now();
       const worker = start();
       await until(counts).toEqual({ delayed: 1 });
       const [atMs] = Object.values(await delayedOn(c, "jobs"));
       expect(atMs).toBeGreaterThanOrEqual(startMs + 600_000);
       expect(atMs).toBeLessThanOrEqual(Date.now() + 601_000);
-      await service.advanceTime(601);
+      expectOk(await c.endDelays("jobs", [String(sequence)]));
       await until(() => startsOf(worker)).toEqual(["a 1", "a 1"]);
       await until(counts).toEqual({ delayed: 1 });
       expect([await rows(), await receipts()]).toEqual([[], []]);
@@ -121,15 +123,20 @@ const failures: readonly Scene[] = [
   {
     name: "a timeout fails the attempt, and its handler commits nothing when it returns",
     maxDeliveries: 1,
-    timeoutSeconds: 2,
+    timeoutSeconds: 3,
+    hasNoNeighbour: true,
+    concurrency: 2,
     async play(stage) {
       await stage.send({ name: "a", wait: true });
+      await stage.send({ name: "b" });
       const worker = stage.start();
       await expectFailed(stage, "a", 1, /time/i);
       stage.letGo("a");
       await said(worker, "continuing a 1");
+      await stage.send({ name: "c" });
+      await stage.expectCommitted("b 1", "c 1");
       expect(await worker.kill("SIGTERM")).toBe(0);
-      await stage.expectCommitted();
+      await stage.expectCommitted("b 1", "c 1");
     },
   },
   {
@@ -153,16 +160,18 @@ const failures: readonly Scene[] = [
   {
     name: "a job that always breaks its own connection fails in the end",
     maxDeliveries: 1,
+    // A client may run such a job alone before it blames it.
+    hasNoNeighbour: true,
     async play(stage) {
       const sql = byDialect({
         postgres: "select pg_terminate_backend(pg_backend_pid())",
         mysql: "kill connection_id()",
       });
-      await stage.send({ name: "a", sql });
+      const { sequence } = await stage.send({ name: "a", sql });
       await stage.send({ name: "b" });
       stage.start();
       // A client may give the job a longer delay each time.
-      await until(() => stage.c.endDelays("jobs", ["0"]).then(stage.counts)).toEqual({});
+      await until(() => stage.c.endDelays("jobs", [String(sequence)]).then(stage.counts)).toEqual({});
       await stage.expectCommitted("b 1");
       await expectFailed(stage, "a", 1, /./);
     },
@@ -203,9 +212,10 @@ const results: readonly Scene[] = [
     async play({ send, start, service, c, letGo, expectCommitted }) {
       await send({ name: "a", wait: true });
       await said(start(), "waiting a 1");
-      const endMs = async () => Date.parse(String(expectOk(await c.leases("jobs")).leases[0]?.leaseExpiresAt));
-      const firstEndMs = await endMs();
-      await until(endMs).toBeGreaterThan(firstEndMs);
+      const endsMs = async () =>
+        expectOk(await c.leases("jobs")).leases.map((one) => Date.parse(String(one.leaseExpiresAt)));
+      const firstEndMs = Math.max(...(await endsMs()));
+      await until(async () => Math.min(...(await endsMs()))).toBeGreaterThan(firstEndMs + 1_000);
       await service.advanceTime(Math.max(0, (firstEndMs - Date.now()) / 1_000));
       letGo("a");
       await expectCommitted("a 1");
@@ -325,22 +335,30 @@ const outages: readonly Scene[] = [
   ...(["request", "answer"] as const).map(
     (what): Scene => ({
       name: `a connection breaks and loses the ${what} of each step after the receive`,
+      hasNoNeighbour: true,
       async play(stage) {
         await stage.startIdle();
         const items: string[] = [];
-        for (const [name, step] of Object.entries<Step>(steps).slice(1)) {
+        for (const [i, step] of Object.values<Step>(steps).slice(1).entries()) {
+          // A name such as "commit" would spring the trap in the handler's own statement.
+          const name = `step ${i}`;
           const [gate, pattern] = step.on(stage);
           const swallowed = gate.swallow(what, pattern);
           await stage.send({ name });
           await swallowed;
           gate.close();
           gate.open();
-          items.push(`${name} 1`);
-          await until(stage.rows).toEqual(items);
-          // A worker may leave a branch to the relay once its rows are committed.
-          await until(() => stage.giveUpOnWorker().then(stage.counts)).toEqual({});
+          // The worker's only handler takes this job when it has reacted to the break. A recovery before that would hide a mistake.
+          await stage.send({ name: `after ${name}` });
+          await until(async () => (await stage.jobs.job(`after ${name}`))?.state).toBe("done");
+          items.push(`${name} 1`, `after ${name} 1`);
+          await until(async () => (await stage.rows()).sort()).toEqual(items.toSorted());
+          // A worker may leave a branch to the relay once its rows are committed, but the job must not return.
+          await until(stage.counts).toBeOneOf([{}, { held: 1 }]);
+          await stage.giveUpOnWorker();
+          await stage.expectCommitted(...items);
+          expect(await stage.jobs.job(name)).toMatchObject({ state: "done" });
         }
-        await stage.expectCommitted(...items);
       },
     }),
   ),
@@ -384,29 +402,28 @@ const stops: readonly Scene[] = [
   {
     name: "after SIGTERM, a worker finishes its running jobs, takes no other, and exits with 0",
     concurrency: 2,
-    async play({ send, start, jobs, counts, letGo, expectCommitted }) {
+    async play({ send, start, stop, jobs, counts, letGo, expectCommitted }) {
       for (const name of "abc") await send({ name, wait: true });
       const worker = start();
       for (const name of "ab") await said(worker, `waiting ${name} 1`);
-      const ended = worker.kill("SIGTERM");
-      await said(worker, "stop");
+      await stop(worker);
       for (const name of "ab") letGo(name);
-      expect(await ended).toBe(0);
+      expect(await worker.ended).toBe(0);
       expect(await counts()).toEqual({ available: 1 });
       expect(await jobs.job("c")).toMatchObject({ state: "waiting" });
-      await jobs.purge();
-      await expectCommitted("a 1", "b 1");
+      letGo("c");
+      start();
+      await expectCommitted("a 1", "b 1", "c 1");
     },
   },
   {
     name: "a job that arrives while an idle worker stops is done, or keeps its attempt",
     maxDeliveries: 1,
     concurrency: 2,
-    async play({ send, startIdle, jobs }) {
+    async play({ send, startIdle, stop, jobs }) {
       const worker = await startIdle();
-      const ended = worker.kill("SIGTERM");
-      await send({ name: "a" });
-      expect(await ended).toBe(0);
+      await Promise.all([stop(worker), send({ name: "a" })]);
+      expect(await worker.ended).toBe(0);
       expect(["waiting", "done"]).toContain((await jobs.job("a"))?.state);
     },
   },
@@ -418,7 +435,7 @@ const freezes: readonly Scene[] = [
     async play({ send, start, rows, letGo, giveUpOnWorker, expectCommitted }) {
       await send({ name: "a", attempts: 1, wait: true });
       const frozen = start();
-      await said(frozen, "waiting a 1");
+      for (const name of ["a", "healthy neighbour"]) await said(frozen, `waiting ${name} 1`);
       void frozen.kill("SIGSTOP");
       await giveUpOnWorker();
       const other = start();
@@ -456,17 +473,31 @@ const freezes: readonly Scene[] = [
 const copies: readonly Scene[] = ["starts on", "finds itself on"].map((when) => ({
   name: `a worker that ${when} a copy of the database says so, and runs no job until the relay resumes`,
   maxDeliveries: 1,
-  async play({ send, start, startIdle, schema, relay, expectCommitted }) {
+  async play({ send, start, startIdle, schema, relay, counts, rows, receipts, expectCommitted }) {
     const running = when === "starts on" ? undefined : await startIdle();
     // That is what a copy looks like after the original's next recovery.
     await schema.admin.query("update cairn_databases set turn = -10");
     const worker = running ?? start();
-    await said(worker, "copy");
+    // A running worker is never idle from now on, and must notice the copy nevertheless.
+    const sql = byDialect({ postgres: "select pg_sleep(0.5)", mysql: "do sleep(0.5)" });
+    const backlog: string[] = [];
+    await until(async () => {
+      while (running && backlog.length < startsOf(worker).length + 3) {
+        await send({ name: `b${backlog.length}`, sql });
+        backlog.push(`b${backlog.length} 1`);
+      }
+      return worker.output();
+    }).toContain("copy");
     await send({ name: "a" });
-    await sleep(2_000);
-    expect(startsOf(worker)).toEqual([]);
+    await sleep(3_000);
+    expect(startsOf(worker)).not.toContain("a 1");
+    if (running === undefined) expect(worker.output()).not.toContain("started");
     await relay.resume();
-    await expectCommitted("a 1");
+    if (running === undefined) return expectCommitted("a 1");
+    await until(counts).toEqual({});
+    expect((await rows()).sort()).toEqual([...backlog, "a 1"].sort());
+    // The resume has set aside what the copy had sent before.
+    await until(receipts).toContain("a 1");
   },
 }));
 
@@ -474,9 +505,15 @@ const kills: readonly Scene[] = Object.values<Step>(steps).map((step) => ({
   name: `a job has one row, one receipt and its result if the worker is killed after ${step.name}`,
   async play(stage) {
     const [gate, pattern] = step.on(stage);
+    const victim = await stage.startIdle();
+    // The trap needs a new receive, which finds the job. The service must have seen the end of the one that waits.
+    if (step === steps.receive) {
+      gate.close();
+      await until(() => gate.refusals).toBeGreaterThan(0);
+    }
     const swallowed = gate.swallow("answer", pattern);
     await stage.send({ name: "a", result: 7 });
-    const victim = stage.start();
+    gate.open();
     await swallowed;
     expect(await victim.kill()).toBe("SIGKILL");
     expect([await stage.counts(), await stage.rows()]).toEqual([step.counts, step.isCommitted ? ["a 1"] : []]);
@@ -494,7 +531,7 @@ export const scenes: readonly Scene[] = Object.entries({
   ...{ failures, results, order, outages, cancels, stops, freezes, copies, kills },
 }).flatMap(([kind, some]) => some.map((scene) => ({ ...scene, name: `${kind}: ${scene.name}` })));
 
-const startsOf = (worker: Running): string[] => worker.output().match(/(?<=^started ).*/gm) ?? [];
+const startsOf = (worker: Running): string[] => (worker.output().match(/(?<=^started ).*/gm) ?? []).filter(isOfScene);
 
 const expectFailed = ({ jobs }: Stage, key: string, attempts: number, error: string | RegExp): Promise<void> =>
   until(() => jobs.job(key)).toMatchObject({ state: "failed", attempts, error: expect.stringMatching(error) });
@@ -505,6 +542,7 @@ const expectFailed = ({ jobs }: Stage, key: string, attempts: number, error: str
  * SIGSTOP wakes one thread, and the others run on until that one has got a core. So the gate also keeps the step's answer back.
  */
 async function freezeAt(stage: Stage, step: Step): Promise<() => void> {
+  const worker = await stage.startIdle();
   const [gate, pattern] = step.on(stage);
   let waiting: Socket | undefined;
   void gate.swallow("request", {
@@ -517,7 +555,6 @@ async function freezeAt(stage: Stage, step: Step): Promise<() => void> {
       return false;
     },
   });
-  const worker = stage.start();
   await stage.send({ name: "a" });
   await until(async () => [waiting !== undefined, await stage.counts(), await stage.rows()]).toEqual([
     true,
