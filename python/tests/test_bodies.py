@@ -105,6 +105,7 @@ def test_a_body_that_would_not_arrive_as_it_is_fails_with_a_clear_error_and_inse
         (Order, change(ORDER, place=(float("nan"), 0)), "Out of range float"),
         (object, {"file": b"x"}, "body['file'] would arrive as a string"),
         (object, [2**53], "body[0] would arrive as a string"),
+        (object, [1 - 2**53, -(2**53)], "body[1] would arrive as a string"),
     ]
     with stage.lib.begin() as tx:
         for number, (hint, body, text) in enumerate(mistakes):

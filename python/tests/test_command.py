@@ -1,6 +1,7 @@
 """`cairn-worker`, as a process."""
 
 import pytest
+from support import until
 from support.server import refusal
 
 JOBS = """
@@ -47,3 +48,24 @@ def test_after_sigterm_and_its_drain_the_command_gives_back_a_running_job_and_ex
     assert worker.wait() == 0
     assert [(job.state, job.attempts) for job in jobs] == [("done", 1), ("waiting", 0), ("waiting", 0)]
     assert stage.db.items() == ["tea"]
+
+
+def test_a_suspect_runs_beside_no_last_attempt_of_another_app_of_the_command(stage, service):
+    source = """
+        import sys
+
+        other = cairn.App(lib.database)
+        app.queue("orders", max_deliveries=2).handler(lambda job, tx: (print("waiting"), sys.stdin.readline()))
+        other.queue("mails", max_deliveries=2).handler(concurrency=2)(lambda job, tx: None)
+    """
+    last = service.send("orders", "last", attempts=1)
+    worker = stage.start(source, "-m", "cairn", "jobs:app", "jobs:other")
+    worker.until_said("waiting")
+    suspect = service.send("mails", "suspect", attempts=1, alone=True)
+    until(lambda: suspect.state != "waiting")
+    service.until_ended(service.send("mails", "healthy"))
+    assert suspect.state == "leased"
+    worker.process.stdin.write("\n")
+    worker.process.stdin.flush()
+    service.until_ended(last, suspect)
+    assert (last.state, suspect.state) == ("done", "done")

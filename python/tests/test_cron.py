@@ -123,3 +123,22 @@ def test_refuses_a_wrong_cron_at_its_definition():
             reports.cron(name, cron, body)
     with pytest.raises(TypeError, match="missing a required argument: 'order'"):
         app.tasks()(lambda tx, order: None, cron="@daily")
+
+
+def test_a_cron_is_set_again_if_only_its_time_zone_or_its_body_has_changed(stage, service, clock):
+    for time_zone, body in [("UTC", "a"), ("Europe/Berlin", "a"), ("Europe/Berlin", "b")]:
+        app = cairn.App(stage.lib.database)
+        reports = app.queue("reports", str)
+        reports.handler(lambda job, tx: None)
+        reports.cron("nightly", "0 3 * * *", body, time_zone=time_zone)
+        start(stage, app).stop()
+        timer = service.timers["reports", NIGHTLY]
+        assert (timer["timeZone"], timer["message"]["body"]) == (time_zone, f'"{body}"')
+
+
+def test_an_old_worker_that_keeps_running_leaves_the_crons_of_a_new_one_alone(stage, service, clock):
+    start(stage, version(stage, {"old": "0 3 * * *"}, []))
+    start(stage, version(stage, {"old": "0 3 * * *", "new": "0 4 * * *"}, [])).stop()
+    lists = len(service.calls_of("list_timers"))
+    until_with_minutes(clock, lambda: len(service.calls_of("list_timers")) > lists + 1)
+    assert crons_in(service) == {"old": "0 3 * * *", "new": "0 4 * * *"}

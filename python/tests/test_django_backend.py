@@ -1,5 +1,6 @@
 """The options of Cairn's backends for Django's tasks. It runs with Django 6, and with the backport."""
 
+import datetime
 import importlib
 import sys
 from types import SimpleNamespace
@@ -191,3 +192,12 @@ def test_refuses_wrong_options(stage, project, options, text):
 
     with pytest.raises(ImproperlyConfigured, match=f"TASKS\\['default'\\] is wrong.*{text}"):
         project(default=options).work()
+
+
+def test_an_enqueue_has_its_time_and_the_lane_of_its_priority(stage, project, clock):
+    chores = project(default={})
+    later = datetime.datetime.fromtimestamp(clock.time() + 600, datetime.timezone.utc)
+    for options in ({}, {"priority": 1}, {"priority": -1}, {"run_after": later}):
+        chores.pair.using(**options).enqueue()
+    sent = [(options.get("priority"), options.get("delaySeconds")) for *_, options in stage.outbox()]
+    assert sent == [(None, None), (9, None), (0, None), (None, 600)]

@@ -344,3 +344,21 @@ def test_a_type_checker_sees_a_wrong_argument_or_transaction(python, tmp_path):
     mypy.wait()
     found = {int(line.split(":")[1]) for line in mypy.output.splitlines() if ": error:" in line}
     assert found == {i for i, line in enumerate(TYPED.splitlines(), 1) if line.endswith("# wrong")}, mypy.output
+
+
+def test_a_function_with_few_attempts_does_not_lower_those_of_the_others(service):
+    task = cairn.App(cairn.Psycopg("unused")).tasks(max_deliveries=5)
+    task(lambda tx: None, name="patient", max_deliveries=8)
+    task(lambda tx: None, name="hasty", max_deliveries=1)
+    task.queue.declare()
+    assert service.queues["default"]["maxDeliveries"] == 8
+
+
+def test_after_a_function_has_run_its_job_is_no_longer_the_current_one(stage):
+    from cairn.testing import run_jobs
+
+    function = stage.app.tasks()(lambda tx: cairn.current_job().id, name="own_id")
+    with stage.lib.begin() as tx:
+        function.options(message_id="m").send(tx)
+        assert [job.value for job in run_jobs(stage.app, tx)] == ["m"]
+        assert function(tx) == ""

@@ -60,6 +60,7 @@ def test_a_branch_whose_rows_are_committed_is_never_rolled_back(stage, service, 
         service.fail(step, None, times=1 if step == "next" else 7)
     scene.play()
     assert service.sent("rollback") == service.sent("release") == []
+    assert f"/dtx/{service.sent('next')[0]['xid']}/commit" in [call.path for call in service.calls]
 
 
 def test_a_job_whose_delivery_was_lost_with_an_answer_returns_after_its_lease(stage, service):

@@ -297,3 +297,18 @@ def test_a_handlers_span_has_its_senders_as_its_parent(stage, monkeypatch):
     stage.work()
     stage.service.until_ended("orders")
     assert (spans[0].name, spans[0].parent.span_id) == ("process orders", sender.get_span_context().span_id)
+
+
+def test_an_error_fails_a_handlers_span_but_retry_later_does_not(stage, service, monkeypatch):
+    trace, provider, spans = need("opentelemetry.trace"), need("opentelemetry.sdk.trace").TracerProvider(), []
+    monkeypatch.setattr(trace, "get_tracer", provider.get_tracer)
+
+    @stage.app.queue("orders").handler
+    def handle(job, tx):
+        spans.append(trace.get_current_span())
+        raise cairn.RetryLater(600) if job.body == "later" else cairn.Reject("no")
+
+    service.send("orders", "later"), service.send("orders", "reject")
+    stage.work()
+    service.until_called("reject")
+    assert [span.status.status_code.name for span in spans] == ["UNSET", "ERROR"]

@@ -267,3 +267,67 @@ def test_consume_outlasts_a_logger_that_raises_and_the_loss_of_a_second_database
     stage.in_thread(lambda stop: cairn.consume("orders", handle, stop=stop))
     service.until_ended(job)
     assert (job.state, job.attempts) == ("done", 2)
+
+
+def test_a_result_that_cannot_be_kept_becomes_a_reason_and_its_job_is_done(stage):
+    shop = Shop(stage, keep_results=True, max_deliveries=1)
+    for key, value in {"large": "x" * 20_000, "odd": object(), "fine": {"total": 2**64}}.items():
+        shop.send(key, lambda job, tx, value=value: value, key=key)
+    stage.work()
+    shop.expect_handled("large", "odd", "fine")
+    large, odd, fine = (shop.orders.outcome(key) for key in ("large", "odd", "fine"))
+    assert (large.state, large.value, odd.state, odd.value) == ("done", None, "done", None)
+    assert "more than 16384 bytes" in large.reason
+    assert "can't be encoded as JSON" in odd.reason
+    assert fine == cairn.Outcome("done", {"total": str(2**64)})
+
+
+def test_cairn_is_asked_to_remember_how_a_job_with_a_key_has_ended(stage, service):
+    shop = Shop(stage, max_deliveries=1)
+    for key in ({"key": "k"}, {}):
+        shop.send(f"fail {len(key)}", ValueError("no paper"), **key)
+        shop.send(f"reject {len(key)}", cairn.Reject("no"), **key)
+        shop.send(f"tea {len(key)}", lambda job, tx: "not kept", **key)
+    stage.work()
+    shop.expect_handled("tea 0", "tea 1")
+    for step in ("release", "reject", "prepare"):
+        keyed, plain = service.sent(step)
+        assert keyed["results"] == [{"deliveryId": keyed.get("deliveryIds", keyed.get("accept"))[0]}]
+        assert "results" not in plain
+
+
+@on("sqlalchemy", "django")
+def test_a_worker_in_a_forked_process_leaves_its_parents_connection_alone(stage, service):
+    source = """
+        import os, threading
+
+        def backend_of(tx):
+            return lib.execute(tx, "select pg_backend_pid()")[0]
+
+        def handle(*args):
+            print("shares a connection:", backend_of(args[-1] if len(args) == 3 else None) == parents)
+            stop.set()
+
+        stop = threading.Event()
+        with lib.begin() as tx:
+            parents = backend_of(tx)
+        if os.fork() == 0:
+            getattr(lib.database, "consume", cairn.consume)("orders", handle, stop=stop)
+            os._exit(0)
+        os.wait()
+        with lib.begin() as tx:
+            print("keeps its own:", backend_of(tx) == parents)
+    """
+    job = service.send("orders", "tea")
+    assert stage.start(source).lines() == ["shares a connection: False", "keeps its own: True"]
+    assert job.state == "done"
+
+
+def test_a_pool_gets_its_connection_back_with_its_own_autocommit(new_stage):
+    stage = new_stage("psycopg", max_size=1, kwargs={"autocommit": True})
+    shop = Shop(stage)
+    shop.send("tea")
+    stage.work()
+    shop.expect_handled("tea")
+    with stage.lib.pool.connection() as connection:
+        assert connection.autocommit is True
