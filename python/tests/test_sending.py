@@ -302,8 +302,9 @@ def test_a_handlers_span_has_its_senders_as_its_parent(stage, monkeypatch):
 def test_an_error_fails_a_handlers_span_but_retry_later_does_not(stage, service, monkeypatch):
     trace, provider, spans = need("opentelemetry.trace"), need("opentelemetry.sdk.trace").TracerProvider(), []
     monkeypatch.setattr(trace, "get_tracer", provider.get_tracer)
+    orders = stage.app.queue("orders")
 
-    @stage.app.queue("orders").handler
+    @orders.handler
     def handle(job, tx):
         spans.append(trace.get_current_span())
         raise cairn.RetryLater(600) if job.body == "later" else cairn.Reject("no")

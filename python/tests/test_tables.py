@@ -3,6 +3,7 @@
 import asyncio
 import re
 from pathlib import Path
+from types import SimpleNamespace
 
 import pytest
 from support import need
@@ -182,3 +183,10 @@ def test_alembic_drops_only_what_is_not_cairns_and_what_the_own_filter_allows(st
     assert "remove_index cairn_transactions_decided_at" in changes(None)
     assert changes(cairn.alembic_filter()) == ["remove_table cairn_hikes", "remove_table items", "remove_table legacy"]
     assert changes(cairn.alembic_filter(lambda found, name, *_: name == "items")) == ["remove_table items"]
+
+
+def test_alembic_still_creates_and_changes_a_table_that_a_model_declares_in_a_schema_of_cairns():
+    include, table = cairn.alembic_filter(), SimpleNamespace(schema="cairn")
+    assert include(table, "own", "table", False, None)
+    assert include(table, "own", "table", True, table)
+    assert not include(table, "own", "table", True, None)
