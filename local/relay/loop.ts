@@ -57,15 +57,12 @@ const RETRY_REFUSED_MS = 5_000;
  * a migration that brings its own has that time to begin.
  */
 const REOPEN_MS = 5_000;
-/** However many senders notify, they cause at most one poll in this time. */
-const BETWEEN_WAKE_UPS_MS = 10;
 
 /** Hands over and recovers until the owner's signal. */
 export const keepRelaying = async (source: Source, { pollMs, recoverSeconds }: Pace, owner: Owner): Promise<void> => {
   const { signal } = owner;
   const state = new DatabaseState(source, owner);
-  const wakeUps = new WakeUps();
-  signal.addEventListener("abort", wakeUps.wake);
+  const wakeUps = new WakeUps(signal);
   let db: Relayed | undefined;
   let isWoken = false;
   const onError = (error: unknown): void => void state.report(error, db);
@@ -85,7 +82,6 @@ export const keepRelaying = async (source: Source, { pollMs, recoverSeconds }: P
         state.noteUp();
       }
       await unlessAborted(signal, db.poll(isWoken));
-      if (isWoken) await pause(Math.min(pollMs, BETWEEN_WAKE_UPS_MS), signal);
       isWoken = await wakeUps.pause(pollMs);
     } catch (error) {
       if (signal.aborted) break;

@@ -59,17 +59,38 @@ async function listenUntilLost(
   }
 }
 
-/** A pause that a wake-up ends, even one that has come since the last pause. */
+/** After a wake-up, the next one takes effect no sooner than this. The rest doubles while wake-ups keep coming, up to the usual poll. */
+const SHORTEST_REST_MS = 10;
+const LONGEST_REST_MS = 100;
+
+/**
+ * A pause that a wake-up ends, even one that has come since the last pause. A hand-over costs about the same for one row as for many.
+ * So however many senders notify, a steady load causes no more hand-overs than the usual poll.
+ */
 export class WakeUps {
+  readonly #signal: AbortSignal;
+  readonly #sleep: typeof pause;
   #woken = new AbortController();
+  #restMs = 0;
+
+  constructor(signal: AbortSignal, sleep: typeof pause = pause) {
+    this.#signal = signal;
+    this.#sleep = sleep;
+    signal.addEventListener("abort", this.wake);
+  }
 
   readonly wake = (): void => this.#woken.abort();
 
   /** Returns whether it was woken. */
   async pause(ms: number): Promise<boolean> {
-    await pause(ms, this.#woken.signal);
-    if (!this.#woken.signal.aborted) return false;
-    this.#woken = new AbortController();
-    return true;
+    const restMs = Math.min(this.#restMs, ms);
+    if (restMs > 0) await this.#sleep(restMs, this.#signal);
+    const isBusy = restMs > 0 && this.#woken.signal.aborted;
+    await this.#sleep(ms - restMs, this.#woken.signal);
+    const isWoken = this.#woken.signal.aborted;
+    if (isWoken) this.#woken = new AbortController();
+    if (isBusy) this.#restMs = Math.min(2 * restMs, LONGEST_REST_MS);
+    else this.#restMs = isWoken ? SHORTEST_REST_MS : 0;
+    return isWoken;
   }
 }

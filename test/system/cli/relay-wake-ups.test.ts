@@ -3,7 +3,7 @@
 import { readFileSync } from "node:fs";
 import pg from "pg";
 import { expect, it, onTestFinished } from "vitest";
-import { listenOn } from "../../../local/relay/wake-ups.ts";
+import { listenOn, WakeUps } from "../../../local/relay/wake-ups.ts";
 import { useHttpApi } from "../../support/http-api.ts";
 import { startPgbouncer, startPostgres, urlOf } from "../../support/servers/postgres.ts";
 import { bodiesOf, newQueue } from "../../support/steps/moves.ts";
@@ -46,6 +46,20 @@ it("the guide's statement wakes a relay that would not poll for an hour, even du
   await blocker.query("commit");
   await arrived("1", "2", "3");
   expect(await relay.kill("SIGTERM")).toBe(0);
+});
+
+it("wake-ups that keep coming cause no more polls than the usual pace, and a later one counts at once", async () => {
+  const slept: number[] = [];
+  const wakeUps = new WakeUps(new AbortController().signal, async (ms, signal) => {
+    if (!signal?.aborted) slept.push(ms);
+  });
+  const wakeAndPause = () => {
+    wakeUps.wake();
+    return wakeUps.pause(500);
+  };
+  for (let i = 0; i < 7; i++) expect(await wakeAndPause()).toBe(true);
+  expect(slept.splice(0)).toEqual([10, 20, 40, 80, 100, 100]);
+  expect([await wakeUps.pause(500), await wakeAndPause(), slept]).toEqual([false, true, [100, 400]]);
 });
 
 it("listens again after its connection is lost, and gives it back at the stop", async () => {
