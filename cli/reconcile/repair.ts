@@ -31,7 +31,7 @@ export async function repair(run: Reconciling, inDoubt: readonly InDoubt[], acce
     await replay.checkWritten();
   }
   for (const record of ledger.lost()) {
-    const work = workLeftOf(record, ledger);
+    const { work } = await replay.withoutMissing(workLeftOf(record, ledger));
     if (isEmpty(work)) continue;
     const refusal = await replay.commit(xidOfRepeat(record.gtrid), work, record.atMs);
     if (refusal === undefined) report.count("sent", sizeOf(work));

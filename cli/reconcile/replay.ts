@@ -5,7 +5,7 @@
  * that it replaces has fired if and only if it had then. Only the store knows which jobs a branch or a timer adds, because exchanges copy
  * them. So all writes pass through this class, which checks each new job at once, before it can absorb a later send with its key.
  */
-import { bodyOf, type Work } from "../../client/src/coordinator/branch.ts";
+import { bodyOf, type Target, type Work } from "../../client/src/coordinator/branch.ts";
 import { digestOf } from "../../client/src/coordinator/redo-log.ts";
 import { prepareBody, workOf } from "../../shared/api/requests/branches.ts";
 import { findDeletedQueue, QueueCache, RecentlyCheckedBranches } from "../../shared/broker/core/context.ts";
@@ -28,7 +28,7 @@ import { isRefusal, type Refusal, refuse } from "../../shared/domain/refusal.ts"
 import { firedMessage, type TimerState } from "../../shared/domain/timer.ts";
 import type { Xid } from "../../shared/domain/xid.ts";
 import { readBatch } from "../../shared/records/batch.ts";
-import { keyOf, keyText, timerAt } from "../../shared/records/keys.ts";
+import { exchangeKey, keyOf, keyText, settingsKey, timerAt } from "../../shared/records/keys.ts";
 import { batchKeyAt } from "../../shared/records/queue-changes.ts";
 import { readTimerState, writeTimer } from "../../shared/records/timer.ts";
 import type { Item, Key, Write } from "../../shared/records/write.ts";
@@ -49,6 +49,7 @@ export class Replay {
   readonly #ledger: Ledger;
   /** The batches and timers that were written since the last check. */
   readonly #written = new Map<string, Key>();
+  readonly #exists = new Map<string, boolean>();
   #behindMs = 0;
 
   constructor({ store, hasSnapshots, isOnlyService }: OpenedStore, ledger: Ledger) {
@@ -125,6 +126,20 @@ export class Replay {
   async fireTimers(): Promise<void> {
     await fireTimers(this.context, () => {});
     await this.checkWritten();
+  }
+
+  /** Leaves out what goes to a queue or an exchange that the store lacks, and names that once for each job. */
+  async withoutMissing({ sent, timers = [] }: Work): Promise<{ readonly work: Work; readonly missing: string[] }> {
+    const nameOf = (to: Target): string => ("queue" in to ? `queue ${to.queue}` : `exchange ${to.exchange}`);
+    const targets = [...sent.map(({ target }) => target), ...timers];
+    for (const to of targets) {
+      if (this.#exists.has(nameOf(to))) continue;
+      const item = await this.context.store.read("queue" in to ? settingsKey(to.queue) : exchangeKey(to.exchange));
+      this.#exists.set(nameOf(to), item !== undefined);
+    }
+    const exists = (to: Target): boolean => this.#exists.get(nameOf(to)) === true;
+    const work = { accepted: [], sent: sent.filter(({ target }) => exists(target)), timers: timers.filter(exists) };
+    return { work, missing: targets.filter((to) => !exists(to)).map(nameOf) };
   }
 
   /** Commits a branch as at that time. */

@@ -4,7 +4,7 @@
  * No time can say which those are, because clocks differ, and a backup takes a while. So this reads the commit records from a little
  * before the backup, and asks the store for the branch of each. A record is written after its prepare, so the store has all older ones.
  */
-import type { Addressed, Work } from "../../client/src/coordinator/branch.ts";
+import { type Addressed, sizeOf, type Work } from "../../client/src/coordinator/branch.ts";
 import { digestOf, readLog, UNNAMED } from "../../client/src/coordinator/redo-log.ts";
 import { DATABASE_ID_DIGITS, xidOf } from "../../client/src/xid-format.ts";
 import { pagesOf } from "../../shared/broker/core/paging.ts";
@@ -15,7 +15,7 @@ import { type Hold, MAX_SKEW_MS, REACH_HOURS } from "../../shared/domain/restore
 import type { Xid } from "../../shared/domain/xid.ts";
 import { readBranch } from "../../shared/records/branch.ts";
 import { readOutcome } from "../../shared/records/expiring.ts";
-import { branchKey, exchangeKey, outcomeKey } from "../../shared/records/keys.ts";
+import { branchKey, outcomeKey } from "../../shared/records/keys.ts";
 import type { ScannableStore, Store } from "../../shared/store/port.ts";
 import type { Ledger } from "./ledger.ts";
 import type { CommitRecord, Log } from "./logs.ts";
@@ -76,7 +76,7 @@ export async function survey(run: Reconciling, logs: readonly Log[]): Promise<re
 }
 
 /** What is left to do of a lost transaction. The store must still see a handled job that has a deduplication id or a cohort. */
-export function workLeftOf(record: CommitRecord, ledger: Ledger): Required<Pick<Work, "accepted" | "sent" | "timers">> {
+export function workLeftOf(record: CommitRecord, ledger: Ledger): Work {
   const { sent = [], timers = [] } = readLog(record) ?? {};
   const isOver = ({ target, message }: Addressed): boolean =>
     "queue" in target &&
@@ -171,20 +171,11 @@ async function findHandled({ store, ledger, replay, report }: Reconciling): Prom
 }
 
 /** The backup lacks the queues and exchanges that were declared after it. */
-async function findTargets({ store, ledger, replay: { context }, report }: Reconciling): Promise<void> {
-  const missing = new Map<string, boolean>();
+async function findTargets({ ledger, replay, report }: Reconciling): Promise<void> {
   for (const record of ledger.lost()) {
-    const { sent, timers } = workLeftOf(record, ledger);
-    report.count("open", sent.length + timers.length);
-    for (const target of [...sent.map(({ target }) => target), ...timers]) {
-      const name = "queue" in target ? `queue ${target.queue}` : `exchange ${target.exchange}`;
-      if (!missing.has(name)) {
-        const finding =
-          "queue" in target ? context.queues.find(context, target.queue) : store.read(exchangeKey(target.exchange));
-        missing.set(name, (await finding) === undefined);
-      }
-      if (missing.get(name)) report.problem(`The ${name} is missing: start the service, and declare it.`, "jobs");
-    }
+    const { missing, work } = await replay.withoutMissing(workLeftOf(record, ledger));
+    report.count("open", sizeOf(work) + missing.length);
+    for (const name of missing) report.problem(`The ${name} is missing: start the service, and declare it.`, "jobs");
   }
 }
 

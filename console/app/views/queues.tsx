@@ -28,7 +28,6 @@ import {
   shownNotesOf,
 } from "../../../shared/diagnosis/problems.ts";
 import { duration, oneLine } from "../../../shared/diagnosis/words.ts";
-import { HELD_TEXT } from "../../../shared/domain/restore.ts";
 import { nowMs } from "../api.ts";
 import { ALL_QUEUES, Depth, Line, ratesOf, record } from "../charts/depth.tsx";
 import { SmallBars } from "../charts/plot.tsx";
@@ -52,6 +51,7 @@ import {
 } from "../parts.tsx";
 import { JOB_TERMS } from "../words.ts";
 import { Outboxes } from "./outboxes.tsx";
+import { Held } from "./store.tsx";
 
 export function QueuesView({ query }: { readonly query: Query }): VNode {
   const oldSeconds = /^\d+$/.test(query.old ?? "") ? Number(query.old) : OLD_SECONDS;
@@ -82,7 +82,7 @@ export function QueuesView({ query }: { readonly query: Query }): VNode {
     <View title="Queues" tools={tools}>
       {shown(live, ({ entries, unreadable, inDoubt, checked, isHeld }) => (
         <>
-          {isHeld && <p class="notice warn">{HELD_TEXT}</p>}
+          {isHeld && <Held />}
           <Unreadable keys={unreadable} />
           <Outboxes {...checked} />
           {inDoubt.length > 0 && (

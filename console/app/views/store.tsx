@@ -19,13 +19,21 @@ const lossesOf = ({ isHeld, restore }: StoreStatus): readonly (readonly [string,
   ];
 };
 
+export function Held(): VNode {
+  return (
+    <p class="notice bad">
+      {HELD_TEXT.split("`").map((part, i) => (i % 2 === 0 ? part : <code key={part}>{part}</code>))}
+    </p>
+  );
+}
+
 export function StoreView(): VNode {
   const live = useLive((api) => api.call<StoreStatus>("GET", "/store/status"));
   return (
     <View title="Store">
       {shown(live, (status) => (
         <>
-          {status.isHeld && <p class="notice warn">{HELD_TEXT}</p>}
+          {status.isHeld && <Held />}
           <Card title="Status">
             <Facts
               rows={[

@@ -63,6 +63,30 @@ export async function payThrough(site: Site, banks: readonly Application[], twis
     await expect.poll(() => handled, { timeout: 300_000 }).toBeGreaterThan(before + 30);
   };
 
+  const restoreWith = async (twist: Twist, backup: Backup): Promise<void> => {
+    await site.restore(backup);
+    if (twist === "early start") {
+      await site.start();
+      await Promise.all(banks.map(({ db }) => db.recover().catch(() => {})));
+      await site.kill();
+    }
+    if (twist === "30 hours") await site.expire();
+    if (twist === "killed command") await site.killReconcile(Math.random() * 100);
+    // The killed command may have ended the hold.
+    const since = twist === "killed command" ? ["--since", new Date(backup.atMs).toISOString()] : [];
+    await site.succeeds(...site.reconciling(...since));
+  };
+  const fillNewStore = async (): Promise<void> => {
+    await site.lose();
+    const { code, err } = await site.run(...site.reconciling("--since", "2d"));
+    expect(code, err).not.toBe(1);
+    await site.start();
+    await declare();
+    await site.kill();
+    // Without an open job, no queue was missing.
+    if (code === 2) await site.succeeds(...site.reconciling());
+  };
+
   let traffic = startTraffic();
   let older: Backup | undefined;
   for (const twist of twists) {
@@ -74,25 +98,8 @@ export async function payThrough(site: Site, banks: readonly Application[], twis
       await site.kill();
       await site.passTime(30 * 3_600);
     }
-    if (twist === "no backup") {
-      await site.lose();
-      expect(await site.run(...site.reconciling("--since", "2d"))).toMatchObject({ err: "" });
-      await site.start();
-      await declare();
-      await site.kill();
-    } else await site.restore((twist === "older backup" && older) || backup);
-    if (twist === "early start") {
-      await site.start();
-      await Promise.all(banks.map(({ db }) => db.recover().catch(() => {})));
-      await site.kill();
-    }
-    if (twist === "killed command") await site.killReconcile(Math.random() * 100);
-    if (twist === "30 hours") await site.expire();
-    // The killed command may have ended the hold, and so may that for a new store without open jobs.
-    const since = twist === "no backup" ? "2d" : new Date(backup.atMs).toISOString();
-    await site.succeeds(
-      ...site.reconciling(...(["killed command", "no backup"].includes(twist) ? ["--since", since] : [])),
-    );
+    if (twist === "no backup") await fillNewStore();
+    else await restoreWith(twist, (twist === "older backup" && older) || backup);
     await site.start();
     if (twist === "30 hours") traffic = startTraffic();
     older = twist === "older backup" ? older : backup;

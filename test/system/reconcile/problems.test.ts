@@ -114,6 +114,18 @@ it("waits for a queue that the backup lacks, which a held service can declare", 
   expect([await jobs(), await jobs("new")]).toEqual(["a b", "c"]);
 });
 
+it("with --accept-losses, a missing queue costs a transaction only the jobs for that queue", async () => {
+  const { site, app, backup, jobs, acceptLosses } = await begin();
+  await site.cairn.queue("new").declare();
+  await app.db.transaction(async (tx) => {
+    for (const queue of ["new", "jobs"]) await tx.send(queue, "c");
+  });
+  await app.db.flush();
+  await site.restore(backup);
+  expect(await acceptLosses()).toContain("The queue new is missing");
+  expect(await jobs()).toBe("a b c");
+});
+
 it("stops at a transaction that a full queue refuses, and goes on a day later without sending any twice", async () => {
   const { site, backup, send, jobs } = await begin("sqlite", (site) =>
     site.cairn.queue("small").create({ maxMessages: 1 }),
