@@ -1,9 +1,11 @@
-/** Starts Cairn, the warehouse and the shop as the guide does, kills them, and reads what they have stored. */
+/** Starts Cairn, the warehouse and the shop as the guide does, kills them, restores Cairn, and reads what they have stored. */
 import { type ChildProcess, spawn } from "node:child_process";
+import { randomInt } from "node:crypto";
 import { once } from "node:events";
 import { mkdtempSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
+import { text } from "node:stream/consumers";
 import { freePort } from "../../local/storage/free-port.ts";
 import { withoutSettings } from "../../test/support/servers/shell-settings.ts";
 import { type Database, type Server, startDatabase } from "./databases.ts";
@@ -19,6 +21,8 @@ export interface Victim {
 export interface Processes {
   readonly shopUrl: string;
   readonly victims: readonly Victim[];
+  /** Adds a backup of Cairn's store to those that its restore chooses from. */
+  backUp(): Promise<void>;
   read(): Promise<Contents>;
   /** The end of what each program has printed. */
   output(): string;
@@ -27,10 +31,12 @@ export interface Processes {
 
 interface Program extends Victim {
   output(): string;
+  run(): Promise<void>;
   stop(): Promise<void>;
 }
 
 const root = join(import.meta.dirname, "../..");
+const cli = join(root, "cli/cairn.ts");
 
 /** `onCrash` is called if a program ends without having been killed. */
 export async function startProcesses(
@@ -38,11 +44,12 @@ export async function startProcesses(
   python: Python,
   onCrash: (error: Error) => never,
 ): Promise<Processes> {
-  const data = mkdtempSync(join(tmpdir(), "cairn-services-"));
+  const folder = mkdtempSync(join(tmpdir(), "cairn-services-"));
+  const data = join(folder, "data");
   const children = new Set<ChildProcess>();
   process.once("exit", () => {
     for (const child of children) child.kill("SIGKILL");
-    rmSync(data, { recursive: true, force: true, maxRetries: 5 });
+    rmSync(folder, { recursive: true, force: true, maxRetries: 5 });
   });
   const shopDatabase = await startDatabase("postgres");
   const warehouseDatabase = await startDatabase(server);
@@ -81,16 +88,40 @@ export async function startProcesses(
       await once(child, "close");
     };
     await run();
-    return { name, kill: () => stop().then(run), output: () => `${name} has printed:\n${output}`, stop };
+    return { name, kill: () => stop().then(run), output: () => `${name} has printed:\n${output}`, run, stop };
   }
 
-  const command = [join(root, "cli/cairn.ts"), "start", "--port", cairnPort, "--data", data];
+  /** Runs a command of `cairn` to its end. */
+  async function cairn(...args: readonly string[]): Promise<void> {
+    const child = spawn(process.execPath, [cli, ...args], { env, detached: true });
+    children.add(child);
+    const [out, err, [code]] = await Promise.all([text(child.stdout), text(child.stderr), once(child, "close")]);
+    children.delete(child);
+    if (code !== 0) throw new Error(`cairn ${args[0]} has failed:\n${out}${err}`);
+  }
+
+  const command = [cli, "start", "--port", cairnPort, "--data", data, "--relay", env.WAREHOUSE_DATABASE];
+  const service = await start("Cairn", process.execPath, command, "Cairn relays from");
   const programs = [
-    await start("Cairn", process.execPath, [...command, "--relay", env.WAREHOUSE_DATABASE], "Cairn relays from"),
+    service,
     await start("the warehouse", python.program, ["-B", "-m", "cairn", "warehouse:app"], "the worker handles"),
     // The condition makes "cairn-server" its sources in this repository, which need no build.
     await start("the shop", process.execPath, ["--conditions=cairn-source", "shop.ts"], "the shop is open"),
   ];
+  const databases = [env.SHOP_DATABASE, env.WAREHOUSE_DATABASE];
+  for (const url of databases) await cairn("redo-log", "on", "--database", url);
+  // Otherwise the first order would have to wait a minute, until all of them have noticed the logs.
+  for (const program of programs) await program.kill();
+
+  const backups: string[] = [];
+  /** The shop and the warehouse keep running meanwhile. */
+  async function restore(): Promise<void> {
+    await service.stop();
+    rmSync(data, { recursive: true });
+    await cairn("restore", String(backups[randomInt(backups.length)]), "--data", data);
+    await cairn("reconcile", "--data", data, ...databases.flatMap((url) => ["--from", url]));
+    await service.run();
+  }
 
   return {
     shopUrl: `http://127.0.0.1:${env.SHOP_PORT}`,
@@ -98,7 +129,13 @@ export async function startProcesses(
       ...programs,
       { name: "the shop's database", kill: shopDatabase.kill },
       { name: "the warehouse's database", kill: warehouseDatabase.kill },
+      { name: "Cairn, with its data: an old backup is restored", kill: restore },
     ],
+    async backUp() {
+      const file = join(folder, `backup-${backups.length}.sqlite`);
+      await cairn("backup", file, "--data", data);
+      backups.push(file);
+    },
     read: () => read(env.CAIRN_URL, shopDatabase, warehouseDatabase),
     output: () => programs.map((program) => program.output()).join("\n"),
     async stop() {

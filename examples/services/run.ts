@@ -11,10 +11,11 @@ const helpText = `Usage: npm run example:services -- [--kills N] [--warehouse my
 
 Runs a Node shop on PostgreSQL, a Python warehouse on another database, and Cairn, on temporary
 data. While customers order, it kills these five with \`kill -9\`, in random order and at random
-moments. Then it counts the rows of both databases. The exit code is 0 only if each order has
-exactly one parcel in the warehouse, and exactly one shipment in the shop.
+moments. In between, it deletes Cairn's data, restores an old backup, and runs \`cairn reconcile\`.
+Then it counts the rows of both databases. The exit code is 0 only if each order has exactly one
+parcel in the warehouse, and exactly one shipment in the shop.
 
-  --kills N         how often each of the five is killed (default: 2)
+  --kills N         how often each of the five is killed, and Cairn is restored (default: 2)
   --warehouse NAME  the warehouse's database (default: the first of the three that is installed)
 `;
 
@@ -47,7 +48,10 @@ async function main(): Promise<void> {
   const closing = new AbortController();
   const customers = Array.from({ length: CUSTOMERS }, () => keepOrdering(processes.shopUrl, closing.signal));
   const victims = shuffled(processes.victims.flatMap((victim) => Array.from({ length: kills }, () => victim)));
+  // Once orders have come the whole way, the store knows that both databases keep a redo log.
+  await waitForTraffic(processes);
   for (const [i, victim] of victims.entries()) {
+    await processes.backUp();
     const contents = await waitForTraffic(processes);
     say(`${countsOf(contents).padEnd(44)} kill -9 (${i + 1}/${victims.length}): ${victim.name}`);
     await victim.kill();
@@ -63,7 +67,7 @@ async function main(): Promise<void> {
   say(`the warehouse's ${titles[server]} has ${parcels.length} parcels`);
   const mistakes = findMistakes(contents, confirmed);
   if (mistakes.length > 0) throw new Error(`${mistakes.join("\n")}\n${processes.output()}`);
-  say(`after ${victims.length} kills, every order has exactly one parcel and one shipment`);
+  say(`after ${victims.length} kills and ${kills} restores, every order has exactly one parcel and one shipment`);
   await processes.stop();
 }
 

@@ -34,7 +34,7 @@ function newFolder(): string {
 
 describe("the shop and the warehouse", () => {
   it.each([...flavours, "postgres"])(
-    "have one parcel and one shipment for each order despite kills, with the warehouse on %s",
+    "have one parcel and one shipment for each order despite kills and restores, with the warehouse on %s",
     { timeout: 1_800_000 },
     async (server) => {
       const kills = isFull && server === flavours[0] ? 20 : 1;
@@ -42,7 +42,8 @@ describe("the shop and the warehouse", () => {
       const { code, stdout, stderr } = await start(["--kills", String(kills), "--warehouse", server]).ended;
 
       expect({ code, stderr }, stdout).toEqual({ code: 0, stderr: "" });
-      for (const victim of ["Cairn", "the shop", "the warehouse", "the shop's database", "the warehouse's database"]) {
+      const programs = ["Cairn", "the shop", "the warehouse", "Cairn, with its data: an old backup is restored"];
+      for (const victim of [...programs, "the shop's database", "the warehouse's database"]) {
         expect(stdout.split(`): ${victim}\n`), victim).toHaveLength(kills + 1);
       }
       expect(stdout).toMatch(/has ([1-9]\d*) orders and \1 shipments\nthe warehouse's \w+ has \1 parcels\n/);
@@ -57,7 +58,7 @@ describe("the shop and the warehouse", () => {
     const { child, printed, ended } = start(["--kills", "0"], { TMPDIR: folder });
     const children = () => readFileSync(`/proc/${child.pid}/task/${child.pid}/children`, "utf8").match(/\d+/g);
     await expect.poll(() => printed.stdout, LONG).toContain("starting");
-    await expect.poll(children, LONG).toHaveLength(5);
+    await expect.poll(() => children()?.length, LONG).toBeGreaterThanOrEqual(5);
     const pids = children()?.map(Number) ?? [];
 
     child.kill("SIGINT");
