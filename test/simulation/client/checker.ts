@@ -85,9 +85,10 @@ export const check = (events: readonly Event[]): readonly Anomaly[] => {
   ];
 };
 
-/** Only a fault of the service's table can keep a run out of the history. Faults of the clients and their network can't. */
+/** Only a fault or a restore of the service's table can keep a run out of the history. Faults of the clients and their network can't. */
 export const missingRuns = (events: readonly Event[]): readonly Anomaly[] => {
-  if (all(events, "fault").some(({ name }) => name === "a call to the table fails")) return [];
+  const excuses = ["a call to the table fails", "Cairn is restored from a backup"];
+  if (all(events, "fault").some(({ name }) => excuses.includes(name))) return [];
   const shown = new Set(all(events, "shown done").map(({ message }) => message));
   return all(events, "effect")
     .filter(({ message }) => !shown.has(message))

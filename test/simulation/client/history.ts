@@ -48,6 +48,13 @@ export const situationsOfRounds = [
   "an unstarted job returned by a recovery",
 ] as const;
 
+/** And for these, in the runs with restores. */
+export const situationsOfRestores = [
+  "a repair removed a handled job",
+  "a repair sent a lost job again",
+  "a repair decided a branch",
+] as const;
+
 /** Rare situations. A search that never reaches one of them proves nothing about it. */
 export const situations = [
   ...situationsOfPacks,
@@ -55,6 +62,7 @@ export const situations = [
   ...situationsOfCancels,
   ...situationsOfLongJobs,
   ...situationsOfRounds,
+  ...situationsOfRestores,
   "prepares shared a call",
   "commits shared a call",
   "a prepare refused in a shared call",

@@ -29,7 +29,12 @@ const mishaps = [
 type Request = keyof typeof requests;
 type Mishap = (typeof mishaps)[number];
 
-const others = ["a call to the table fails", "a process is stopped", "all processes are down for days"] as const;
+const others = [
+  "a call to the table fails",
+  "a process is stopped",
+  "all processes are down for days",
+  "Cairn is restored from a backup",
+] as const;
 
 /** PostgreSQL, or a pooler, answers with an error that proves nothing: a late cancel, a full disk, or a code that no version has. */
 const commitErrors = ["a COMMIT commits, and gets an error", "a COMMIT rolls back, and gets an error"] as const;

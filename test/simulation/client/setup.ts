@@ -23,6 +23,8 @@ export interface Setup {
   messagesIn(table: TableName): Promise<readonly { readonly message: string }[]>;
   /** Counts the rows of the outbox that meet an SQL condition. */
   countOutbox(condition: string): Promise<number>;
+  /** Runs a statement, if the database can keep a redo log in the simulation. */
+  readonly read?: Database["read"];
 }
 
 export type NewSetup = (scheduler: Scheduler, network: Network, reach: (situation: Situation) => void) => Setup;
@@ -42,6 +44,7 @@ export const onPostgres =
         hasOutbox ||= surroundings.hasOutbox;
         return new Application(surroundings, () => new SimulatedSocket(host, network, database.connect()));
       },
+      read: (text) => database.read(text),
       messagesIn: (table) => database.read(`select message from app.${table} order by ${table === "rows" ? 1 : "id"}`),
       countOutbox: async (condition) =>
         hasOutbox ? (await database.read(`select from cairn.cairn_outbox where ${condition}`)).length : 0,

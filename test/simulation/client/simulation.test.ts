@@ -10,6 +10,7 @@ import {
   situationsOfFunctions,
   situationsOfLongJobs,
   situationsOfPacks,
+  situationsOfRestores,
   situationsOfRounds,
 } from "./history.ts";
 import { secondFaults } from "./network.ts";
@@ -28,12 +29,14 @@ const usual = sampleOf(FIXED_SEEDS.slice(0, USUAL_RUNS), 6);
 const LIKELY_SEEDS = [131, 38, 47, 53];
 const further = FIXED_SEEDS.slice(USUAL_RUNS).filter((seed) => isFull || isMixed(seed));
 const seeds = [...new Set([...usual, ...LIKELY_SEEDS, ...further])];
-/** The tests below and `prefetch.test.ts` search for these among the few seeds that can reach them. */
+/** The tests below, `prefetch.test.ts` and `restores.test.ts` search for these among the few seeds that can reach them. */
 const searchedApart: readonly string[] = [
   ...situationsOfFunctions,
   ...situationsOfCancels,
   ...situationsOfLongJobs,
   ...situationsOfRounds,
+  ...situationsOfRestores,
+  "Cairn is restored from a backup",
 ];
 
 const runs = new Map<number, Promise<Tally>>();

@@ -50,8 +50,8 @@ export const newWorld = async (scheduler: Scheduler, table = new Table()): Promi
 };
 
 /** A world whose reads are torn as those of DynamoDB may be. The seeds take turns with the modes of outlines, unless `OUTLINES` names one. */
-export const newTornWorld = async (scheduler: Scheduler): Promise<World> => {
-  const world = await newWorld(scheduler);
+export const newTornWorld = async (scheduler: Scheduler, table?: Table): Promise<World> => {
+  const world = await newWorld(scheduler, table);
   const wanted = outlineModes.find((mode) => mode === process.env.OUTLINES);
   const outlines = wanted ?? outlineModes[Number(scheduler.seed) % outlineModes.length] ?? "earned";
   return { ...world, outlines, torn: new TornReads(world.table, randomFrom(Math.random())) };
