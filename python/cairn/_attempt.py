@@ -110,6 +110,7 @@ class Attempt:
         self._has_started = self._may_be_prepared = self._may_be_committed = False
         self._keeps_result = self._has_spent_attempts = False
         self._task = ""
+        self._most_attempts: int = lease.delivery.get("declared", {}).get("maxDeliveries", 0)
 
     def claim(self) -> bool:
         """Whether this thread was the first to ask. `setdefault` is atomic."""
@@ -148,8 +149,10 @@ class Attempt:
         self._task = plan.name and f" ({plan.name})"
         # A queue without a limit keeps no failed jobs. At its own limit, Cairn makes the dead letter itself.
         limit, count = plan.max_deliveries, self._delivery["deliveryCount"]
-        if limit and limit <= count and limit < self._delivery.get("declared", {}).get("maxDeliveries", 0):
-            self._has_spent_attempts = self._delivery["lastDelivery"] = True
+        if limit and limit < self._most_attempts:
+            self._most_attempts = limit
+            if count >= limit:
+                self._has_spent_attempts = self._delivery["lastDelivery"] = True
             if count > limit:
                 raise Reject(f"it has no attempt left of {limit}: the last has not committed, or its worker has died")
         self._has_started = False
@@ -287,8 +290,9 @@ class Attempt:
         if self.lease.is_cancelled:
             log.info("message %s of %s was cancelled", *self._names)
         elif not isinstance(error, RetryLater):
-            is_last = isinstance(error, Reject) or self._delivery.get("lastDelivery")
-            attempt = f"attempt {self._delivery['deliveryCount']}{', its last' if is_last else ', and is retried'}"
+            count = self._delivery["deliveryCount"]
+            most = count if isinstance(error, Reject) else self._most_attempts
+            attempt = f"attempt {count} of {most}" if most else f"attempt {count}"
             log.error("handling message %s of %s has failed%s in %s", *self._names, self._task, attempt, exc_info=error)
         try:
             # An error is not a rollback: after a failed COMMIT, the rows may be there.
@@ -353,6 +357,7 @@ class Attempt:
             if len(outages) > _JOBS_REMEMBERED:
                 outages.clear()
             outages[self._job] = count + 1
+            log.info("message %s of %s has met an outage, so that attempt doesn't count", *self._names)
             self.give_back(countDelivery=False, delaySeconds=_with_jitter(min(2**count, 30)))
         elif self._has_spent_attempts and not self._may_be_prepared:
             self._reject(error)

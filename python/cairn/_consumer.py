@@ -29,6 +29,7 @@ from ._leases import renew
 from ._outbox import queue_name
 from ._plan import Handling, Plan, check_handler, lease_seconds_of
 from ._service import Service
+from ._trace import isolated
 
 # How the names of the threads begin that run handlers.
 WORKING = "cairn-queue-"
@@ -90,7 +91,8 @@ class Consumer:
         while attempt is not None:
             try:
                 self._context.quarantine.wait_for_turn(attempt.lease)
-                is_done = attempt.run()
+                # The context of `consume` belongs to its caller.
+                is_done = isolated(attempt.run) if self._handling.is_strict else attempt.run()
             finally:
                 self._forget(attempt)
             # The end of a job may free the next one of its group.
@@ -117,6 +119,8 @@ class Consumer:
                     outages = health.outages
                     self._check_health()
                     attempt = self._poll()
+                    if self._last_error[0]:
+                        log.info("the worker consumes from %s again", self._handling.queue)
                     self._last_error = ("", 0)
                     if attempt is not None:
                         return attempt

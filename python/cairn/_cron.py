@@ -91,8 +91,9 @@ class Crons:
         sequence, since = self._unknown.get(key, ("", 0))
         if sequence != delivery["sequence"]:
             _, since = self._unknown[key] = delivery["sequence"], time.monotonic()
+            log.info("this worker lacks the cron %s, and leaves its job to the others", key[len(_PREFIX) :])
         if time.monotonic() < since + _ORPHAN_SECONDS:
-            raise RetryLater(2)
+            raise RetryLater(5)
         return Plan(lambda lease, tx: self._remove(key), transaction=False)
 
     def _remove(self, key: str) -> None:

@@ -198,7 +198,7 @@ class _Child:
         # The other lines of that level only note the worker's own calls, such as its declarations.
         if level == logging.INFO and "message" not in entry:
             level = logging.DEBUG
-        log.log(level, "the worker's service: %s", entry.get("message", line))
+        log.log(level, "the worker's service: %s", entry.get("message") or entry.get("problem", line))
 
     def _point_to(self, url: str, token: str) -> None:
         """A call reads the address before the token, so none takes an old token to the new child."""

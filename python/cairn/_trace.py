@@ -1,13 +1,24 @@
-"""Carries a trace from a sender to its handler, if the process has loaded OpenTelemetry."""
+"""Carries a trace from a sender to its handler, if the process has loaded OpenTelemetry, and keeps jobs apart."""
 
 from __future__ import annotations
 
 import sys
-from contextlib import contextmanager
-from typing import Iterator
+from contextlib import contextmanager, nullcontext
+from contextvars import copy_context
+from typing import Callable, Iterator, TypeVar
 
 from ._errors import RetryLater
 from ._job import Delivery
+
+T = TypeVar("T")
+
+
+def isolated(run: Callable[[], T]) -> T:
+    """Keeps what a job binds to its context, such as a user for structlog or Sentry, from the thread's later jobs."""
+    # Sentry changes its scope in place, so a copy of the context is not enough.
+    new_scope = getattr(sys.modules.get("sentry_sdk"), "isolation_scope", nullcontext)
+    with new_scope():
+        return copy_context().run(run)
 
 
 def trace_headers() -> dict[str, str]:

@@ -147,8 +147,8 @@ def test_each_function_has_its_own_attempts_and_transaction(stage, service, capl
     assert stage.db.items() == ["healthy", "kept", "kept"]
     assert [job.state for job in service.jobs] == ["failed", "failed", "failed", "done", "failed"]
     assert all("no paper" in job.reason for job in service.jobs[:3])
-    assert "has failed (usual) in attempt 2, and is retried" in caplog.text
-    assert "has failed (usual) in attempt 3, its last" in caplog.text
+    assert "has failed (usual) in attempt 2 of 3" in caplog.text
+    assert "has failed (often) in attempt 5 of 5" in caplog.text
 
 
 def test_a_job_whose_worker_has_died_in_its_last_attempt_does_not_run_again(stage, service):

@@ -1,7 +1,11 @@
 """A worker that can't work says why, and ends if only a restart can help."""
 
+import contextlib
+import contextvars
 import signal
+import sys
 import threading
+import types
 import uuid
 
 import pytest
@@ -199,3 +203,29 @@ def test_the_command_exits_with_an_error_when_all_handlers_hang(stage, service):
     worker = stage.start(source, "-m", "cairn", "jobs")
     assert worker.wait() == 1
     assert "must be restarted: all handlers of orders hang" in worker.output
+
+
+@on()
+def test_what_a_job_binds_to_its_context_reaches_its_own_failure_and_no_later_job(stage, service, monkeypatch):
+    user, scopes, seen = contextvars.ContextVar("user", default=None), [], []
+
+    @contextlib.contextmanager
+    def isolation_scope():
+        scopes.append("open")
+        yield
+        scopes[-1] = "closed"
+
+    def handle(job, tx=None):
+        seen.append((user.get(), list(scopes)))
+        user.set(job.body)
+        if job.body == "alice":
+            raise cairn.Reject("no stock")
+
+    monkeypatch.setitem(sys.modules, "sentry_sdk", types.SimpleNamespace(isolation_scope=isolation_scope))
+    monkeypatch.setattr(cairn.log, "filters", [lambda record: record.exc_info and seen.append(user.get())])
+    stage.app.queue("orders").handler(handle)
+    for name in ("alice", "bob"):
+        service.send("orders", name)
+    stage.work()
+    service.until_ended("orders")
+    assert seen == [(None, ["open"]), "alice", (None, ["closed", "open"])]
