@@ -147,14 +147,15 @@ class Attempt:
         self.timeout_seconds = plan.timeout_seconds or self.timeout_seconds
         self._keeps_result = plan.keep_results
         self._task = plan.name and f" ({plan.name})"
-        # A queue without a limit keeps no failed jobs. At its own limit, Cairn makes the dead letter itself.
-        limit, count = plan.max_deliveries, self._delivery["deliveryCount"]
-        if limit and limit < self._most_attempts:
-            self._most_attempts = limit
-            if count >= limit:
-                self._has_spent_attempts = self._delivery["lastDelivery"] = True
-            if count > limit:
-                raise Reject(f"it has no attempt left of {limit}: the last has not committed, or its worker has died")
+        if self._delivery.get("alone"):
+            log.warning("message %s of %s%s may have killed its last worker", *self._names, self._task)
+        # A queue without a limit keeps no failed jobs. A job that crashes have taken past its own limit still runs,
+        # because only at the queue's limit does Cairn tell the cause of a crash from its victims.
+        if plan.max_deliveries and plan.max_deliveries < self._most_attempts:
+            self._most_attempts = plan.max_deliveries
+            if self._delivery["deliveryCount"] >= plan.max_deliveries:
+                self._has_spent_attempts = True
+                self.lease.is_last_attempt = True
         self._has_started = False
         return plan
 
@@ -269,6 +270,12 @@ class Attempt:
         if time.time() - began > LONGEST_TRANSACTION_SECONDS:
             raise TimeoutError("a transaction with messages may take at most 24 hours")
 
+    def end_session(self) -> bool:
+        """Frees the locks of a handler that can never commit. Returns whether it has a connection of the worker."""
+        if self._db is not None:
+            self._db.cut()
+        return self._db is not None
+
     def timeout(self) -> Interrupted:
         """An error whose traceback shows where the handler's thread is now."""
         frame, trace = sys._current_frames().get(self.thread.ident or 0), None
@@ -291,7 +298,7 @@ class Attempt:
             log.info("message %s of %s was cancelled", *self._names)
         elif not isinstance(error, RetryLater):
             count = self._delivery["deliveryCount"]
-            most = count if isinstance(error, Reject) else self._most_attempts
+            most = count if isinstance(error, Reject) or self._has_spent_attempts else self._most_attempts
             attempt = f"attempt {count} of {most}" if most else f"attempt {count}"
             log.error("handling message %s of %s has failed%s in %s", *self._names, self._task, attempt, exc_info=error)
         try:
@@ -359,11 +366,11 @@ class Attempt:
             outages[self._job] = count + 1
             log.info("message %s of %s has met an outage, so that attempt doesn't count", *self._names)
             self.give_back(countDelivery=False, delaySeconds=_with_jitter(min(2**count, 30)))
+        # The rollback of a branch can't reject its job.
         elif self._has_spent_attempts and not self._may_be_prepared:
             self._reject(error)
         else:
             self._back_off(error)
-            # With `_has_spent_attempts`, the next delivery rejects the job, which a rollback can't.
             if self._delivery.get("lastDelivery"):
                 self._tell_end(error)
 

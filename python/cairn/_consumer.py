@@ -64,8 +64,8 @@ class Consumer:
         self._lock = threading.RLock()
         self._attempts: set[Attempt] = set()
         self._threads: set[threading.Thread] = set()
-        # Those whose handlers still run, although their jobs were given back.
-        self._abandoned: set[threading.Thread] = set()
+        # Those whose handlers still run, although their jobs were given back, and whether each has a connection.
+        self._abandoned: dict[threading.Thread, bool] = {}
         # Those whose commit is overdue, which nothing can interrupt.
         self._stuck: set[Attempt] = set()
         self._checking_since: float | None = None
@@ -83,7 +83,7 @@ class Consumer:
     @property
     def is_working(self) -> bool:
         with self._lock:
-            return bool(self._threads - self._abandoned)
+            return bool(self._threads - self._abandoned.keys())
 
     def work(self) -> None:
         """Handles one job after another, until the worker stops."""
@@ -273,9 +273,11 @@ class Consumer:
         lost = max(0, len(self._abandoned) - concurrency) + len(self._stuck)
         starts = (self._checking_since, *(attempt.connecting_since for attempt in attempts))
         waited = max((now - start for start in starts if start is not None), default=0)
-        self._hung_since = (self._hung_since or now) if lost >= concurrency else None
+        # Their pool counts these connections as in use, and may have no other.
+        has_no_connection = self._context.health.is_down and any(list(self._abandoned.values()))
+        self._hung_since = (self._hung_since or now) if lost >= concurrency or has_no_connection else None
         if self._hung_since and now > self._hung_since + _HUNG_SECONDS:
-            self._give_up(f"all handlers of {queue} hang, and Python can't stop a thread")
+            self._give_up(f"handlers of {queue} hang, and leave it no thread or no connection")
         elif now >= self._report_at and (lost or waited > REPEAT_ERROR_SECONDS):
             self._report_at = now + REPEAT_ERROR_SECONDS
             if lost:
@@ -335,7 +337,7 @@ class Consumer:
             if not attempt.claim():
                 return False
             self._forget(attempt)
-            self._abandoned.add(attempt.thread)
+            self._abandoned[attempt.thread] = attempt.end_session()
             return True
 
     def _start_thread(self, work: Callable[..., None], *args: Any) -> None:
@@ -349,7 +351,7 @@ class Consumer:
                 self._close_connections()
                 with self._lock:
                     self._threads.discard(thread)
-                    self._abandoned.discard(thread)
+                    self._abandoned.pop(thread, None)
 
         # A handler that hangs must not keep the process alive.
         thread = threading.Thread(target=run, name=WORKING + self._handling.queue, daemon=True)

@@ -3,8 +3,9 @@
 from __future__ import annotations
 
 import os
+import socket
 from abc import ABC, abstractmethod
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
 from dataclasses import dataclass
 from typing import Any, Callable, ContextManager, Iterator
 
@@ -51,6 +52,8 @@ class Connection:
     # A handler has failed on it, and may have left a lock of the session there. It won't be used again either.
     is_spoiled: bool = False
     has_committed: bool = False
+    # Its block has not ended, so no other job has the connection.
+    is_open: bool = True
     # It runs a handler of an App.
     is_strict: bool = False
     _has_cursor: bool = False
@@ -100,6 +103,17 @@ class Connection:
                 "the job's transaction has ended or failed before its handler returned. Unless the connection was lost,"
                 " the handler has caused that: don't roll back, and catch a database's error only around a savepoint"
             ) from error
+
+    def cut(self) -> None:
+        """Shuts the socket down from another thread. The database then rolls back, and a statement that waits fails."""
+        # PyMySQL has only its socket. With a driver that shows neither, the locks stay until the handler ends.
+        holder = getattr(self.raw, "_sock", self.raw)
+        with suppress(Exception):
+            number = holder.fileno()
+            with socket.socket(fileno=socket.dup(number)) as copy:
+                # If the connection has just been closed, its number may belong to another socket by now.
+                if self.is_open and holder.fileno() == number:
+                    copy.shutdown(socket.SHUT_RDWR)
 
     def record(self, gtrid: str, outcome: str, digest: str | None = None) -> None:
         """Inserts a commit record, and makes the commit wait for the disk. `digest` names its job in the redo log."""
@@ -188,6 +202,7 @@ class Database(ABC):
                     db.is_spoiled = db.is_strict and spoils(error)
                     raise RollBack from None
                 finally:
+                    db.is_open = False
                     note_use(db.raw)
         except Exception:
             if failure is None:

@@ -39,6 +39,8 @@ class Lease:
         self.interrupted = threading.Event()
         self.interruption: str | None = None
         self.is_cancelled = False
+        # A function may have fewer attempts than its queue.
+        self.is_last_attempt: bool = delivery.get("lastDelivery", False)
         # What the handler has got, which is also the job of its last step.
         self.job: Job[Any] | None = None
         # Each is called with None after the commit, or with the error if the job has failed for good.
@@ -67,7 +69,7 @@ class Job(Generic[T]):
         self.headers: dict[str, Any] = self.delivery.get("headers", {})
         #: It begins with 1.
         self.attempt: int = self.delivery.get("deliveryCount", 1)
-        self.is_last_attempt: bool = self.delivery.get("lastDelivery", False)
+        self.is_last_attempt: bool = self._lease.is_last_attempt
         #: Set when this attempt can't commit any more. `job.interrupted.wait(5)` is a sleep that ends then.
         self.interrupted = self._lease.interrupted
 

@@ -151,13 +151,12 @@ def test_each_function_has_its_own_attempts_and_transaction(stage, service, capl
     assert "has failed (often) in attempt 5 of 5" in caplog.text
 
 
-def test_a_job_whose_worker_has_died_in_its_last_attempt_does_not_run_again(stage, service):
-    stage.app.tasks()(lambda tx: stage.lib.write(tx, "again"), name="once", max_deliveries=1)
-    job = service.send("default", {"task": "once", "kwargs": {}}, attempts=1)
+def test_crashes_alone_do_not_end_a_job_before_the_limit_of_its_queue(stage, service):
+    stage.app.tasks()(lambda tx, divisor: 1 / divisor, name="once", max_deliveries=1)
+    jobs = [service.send("default", {"task": "once", "kwargs": {"divisor": n}}, attempts=3) for n in (1, 0)]
     stage.work()
-    service.until_ended(job)
-    assert (job.state, stage.db.items()) == ("failed", [])
-    assert "no attempt left of 1" in job.reason
+    service.until_ended("default")
+    assert [(job.state, job.attempts) for job in jobs] == [("done", 4), ("failed", 4)]
 
 
 def test_an_operator_can_raise_the_attempts_of_the_queue(stage, service):

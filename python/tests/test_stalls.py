@@ -40,7 +40,7 @@ def test_says_that_threads_hang_and_ends_only_when_all_have_for_a_minute(stage, 
     service.until_ended(service.send("orders", "healthy"))
     hang()
     until(lambda: not worker.thread.is_alive() or clock.advance(1))
-    with pytest.raises(RuntimeError, match="all handlers of orders hang"):
+    with pytest.raises(RuntimeError, match="handlers of orders hang"):
         worker.join()
 
 
@@ -73,7 +73,7 @@ def test_ends_if_the_callbacks_of_all_commits_hang(stage, service, clock, until_
     until(hanging.is_set)
     until(lambda: not worker.thread.is_alive() or clock.advance(1))
     until_logged("lacks 1 of its 1 threads")
-    with pytest.raises(RuntimeError, match="all handlers of orders hang"):
+    with pytest.raises(RuntimeError, match="handlers of orders hang"):
         worker.join()
 
 
@@ -202,7 +202,7 @@ def test_the_command_exits_with_an_error_when_all_handlers_hang(stage, service):
         service.send("orders", item)
     worker = stage.start(source, "-m", "cairn", "jobs")
     assert worker.wait() == 1
-    assert "must be restarted: all handlers of orders hang" in worker.output
+    assert "must be restarted: handlers of orders hang" in worker.output
 
 
 @on()
@@ -229,3 +229,34 @@ def test_what_a_job_binds_to_its_context_reaches_its_own_failure_and_no_later_jo
     stage.work()
     service.until_ended("orders")
     assert seen == [(None, ["open"]), "alice", (None, ["closed", "open"])]
+
+
+@on("psycopg", "sqlalchemy-psycopg2", "django", "sqlalchemy on mariadb")
+def test_the_locks_of_a_handler_that_hangs_end_at_its_time_limit(stage, service, clock):
+    stage.db.query("insert into items values ('new')")
+    hanging = threading.Event()
+
+    def handle(job, tx=None):
+        stage.lib.execute(tx, f"update items set item = 'attempt {job.attempt}'")
+        if job.attempt == 1:
+            hanging.set()
+            stage.over.wait()
+
+    stage.app.queue("orders").handler(timeout_seconds=5)(handle)
+    job = service.send("orders", "a")
+    stage.work()
+    until(hanging.is_set)
+    clock.advance(6)
+    service.until_ended(job)
+    assert stage.db.items() == ["attempt 2"]
+
+
+def test_ends_if_handlers_that_hang_have_all_connections_of_the_pool(new_stage, service, clock):
+    stage, hanging = new_stage("sqlalchemy", pool_size=1, max_overflow=0, pool_timeout=0.01), threading.Event()
+    stage.app.queue("orders").handler(timeout_seconds=5)(lambda job, tx: (hanging.set(), stage.over.wait()))
+    service.send("orders", "a")
+    worker = stage.work(drain_seconds=0)
+    until(hanging.is_set)
+    until(lambda: not worker.thread.is_alive() or clock.advance(1))
+    with pytest.raises(RuntimeError, match="no connection"):
+        worker.join()
