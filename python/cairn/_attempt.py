@@ -229,7 +229,8 @@ class Attempt:
         with watching(watch):
             result = _call(lambda: call(db.handle))
             if is_strict and (inspect.isawaitable(result) or inspect.isroutine(result)):
-                raise TypeError(_NEVER_CALLED.format(type(result).__name__))
+                advice = ": a handler with a last step needs transaction=False" if inspect.isroutine(result) else ""
+                raise TypeError(_NEVER_CALLED.format(type(result).__name__) + advice)
             # The listeners of a flush can do all that a handler can, so they run under the same protection.
             db.finish()
             if watch.refusals:

@@ -67,7 +67,10 @@ def run(apps: Sequence[App], names: Sequence[str] | None, stop: threading.Event 
         for _, queue, _ in chosen:
             if queue._crons.timers:
                 threading.Thread(target=queue._crons.keep, args=[stop], name="cairn-cron", daemon=True).start()
-        log.info("the worker handles %s", ", ".join(f"{one.queue} ({one.concurrency} at once)" for *_, one in chosen))
+        if not stop.is_set():
+            log.info(
+                "the worker handles %s", ", ".join(f"{one.queue} ({one.concurrency} at once)" for *_, one in chosen)
+            )
         try:
             # On Windows, a wait without a timeout sees no signal.
             while not stop.wait(1):
