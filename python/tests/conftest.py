@@ -8,6 +8,7 @@ import signal
 import socket
 import sys
 from functools import lru_cache
+from importlib.util import find_spec
 from pathlib import Path
 from typing import Any, Callable, Iterator
 
@@ -121,8 +122,8 @@ def new_stage(request: Any, servers: Any, service: Service, tmp_path: Any) -> It
 
 @pytest.fixture
 def stage(request: Any, new_stage: Callable[..., Stage]) -> Stage:
-    """With psycopg on PostgreSQL, unless the test has `@on(...)`."""
-    return new_stage(getattr(request, "param", "psycopg"))
+    """On PostgreSQL, unless the test has `@on(...)`. It has psycopg 3, or SQLAlchemy in a Python that lacks that."""
+    return new_stage(getattr(request, "param", "psycopg" if find_spec("psycopg") else "sqlalchemy"))
 
 
 @pytest.fixture

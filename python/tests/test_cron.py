@@ -139,6 +139,10 @@ def test_a_cron_is_set_again_if_only_its_time_zone_or_its_body_has_changed(stage
 def test_an_old_worker_that_keeps_running_leaves_the_crons_of_a_new_one_alone(stage, service, clock):
     start(stage, version(stage, {"old": "0 3 * * *"}, []))
     start(stage, version(stage, {"old": "0 3 * * *", "new": "0 4 * * *"}, [])).stop()
-    lists = len(service.calls_of("list_timers"))
-    until_with_minutes(clock, lambda: len(service.calls_of("list_timers")) > lists + 1)
+    before = len(service.calls)
+
+    def rounds():
+        return sum(call.step == "list_timers" and "cursor" not in call.query for call in service.calls[before:])
+
+    until_with_minutes(clock, lambda: rounds() >= 2)
     assert crons_in(service) == {"old": "0 3 * * *", "new": "0 4 * * *"}

@@ -6,7 +6,7 @@ import sys
 from types import SimpleNamespace
 
 import pytest
-from support import until
+from support import need, until
 from support.stage import on
 
 pytestmark = on("django")
@@ -54,7 +54,7 @@ def project(stage, tmp_path, monkeypatch):
     """Takes the options of each backend, and returns the tasks, their finished results, and how to start a worker."""
     from django.test import override_settings
 
-    backend = pytest.importorskip("cairn.tasks", exc_type=ImportError)
+    backend = need("cairn.tasks")
     # The signals' module makes the framework notice the settings.
     signals, finished, overrides = backend.signals, [], []
     (tmp_path / "chores.py").write_text(CHORES)

@@ -102,6 +102,7 @@ def test_a_child_that_ends_is_replaced_and_has_a_new_token(stage, starts, caplog
     assert "token-" not in caplog.text
 
 
+@on("psycopg")
 def test_apps_share_a_child_if_and_only_if_they_share_a_database(stage, starts):
     stage.db.query("create database second")
     databases = [cairn.Psycopg(stage.db.url, 'a"%b'), cairn.Psycopg(stage.db.url.replace(stage.db.name, "second"))]
@@ -128,6 +129,7 @@ def test_the_child_follows_a_role_and_a_search_path_that_the_application_sets_la
             assert starts()[0]["schemas"] == ["mine"]
 
 
+@on("psycopg")
 def test_it_waits_for_a_database_that_refuses_it(stage, starts, until_logged):
     app = cairn.App(cairn.Psycopg(stage.db.url.replace("postgres@", "late@")))
 
@@ -170,6 +172,7 @@ def test_it_refuses_sqlite(starts):
     assert re.search("needs PostgreSQL.* not sqlite", refusal_of(cairn.App(cairn.SQLAlchemy(sessions))), re.I)
 
 
+@on("psycopg")
 def test_it_refuses_a_protection_that_the_child_would_lack(stage, starts):
     app = cairn.App(cairn.Psycopg(f"{stage.db.url}?requirepeer=postgres"))
 

@@ -107,6 +107,7 @@ def test_warns_once_that_a_failed_job_lets_its_group_go_on(stage, service, caplo
 
 
 @pytest.mark.parametrize("queues", [["orders"], ["orders", "mails"]])
+@on("psycopg")
 def test_idle_threads_give_up_their_connections_at_a_limit(stage, service, queues):
     role = f"limited_{uuid.uuid4().hex}"
     stage.db.query(f"create role {role} login connection limit 1 in role pg_read_all_data, pg_write_all_data")

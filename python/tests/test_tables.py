@@ -132,6 +132,8 @@ def test_migrate_obeys_a_router_and_adds_no_second_outbox(stage):
 
 @on("django")
 def test_migrate_goes_on_if_its_role_may_not_create_tables(stage, caplog):
+    if need("django").VERSION < (4, 1):
+        pytest.skip("this Django creates its own table even if it has no migration to record")
     role = f"guest_of_{stage.db.name}"
     stage.db.query(f"create role {role}; grant usage on schema public to {role}")
     stage.lib.execute(None, f"set role {role}")
