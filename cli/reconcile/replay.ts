@@ -81,7 +81,10 @@ export class Replay {
   /** The jobs of a batch that have not ended. */
   async jobsOf(batch: MessageBatch): Promise<readonly StoredJob[]> {
     const indexes = [...batch.states.keys()].filter((index) => batch.states[index]?.state !== "settled");
-    return [...(await loadMessages(this.context, batch.payload, indexes))].map(([index, message]) => {
+    const messages = await loadMessages(this.context, batch.payload, indexes);
+    return indexes.flatMap((index) => {
+      const message = messages.get(index);
+      if (message === undefined) return [];
       const messageId = idOf(batch, index, message);
       return { index, messageId, digest: digestOfStored(batch.key.name, message, messageId, batch.createdAtMs) };
     });

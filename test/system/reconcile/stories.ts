@@ -161,6 +161,15 @@ function storiesOn(site: Site, { db, query, hasOutbox }: Application) {
       before: (q) => each("abc", (job) => cairn.queue(q).send(job, sameId)),
       after: book,
     },
+    // Both have one digest, but the first has left before the backup.
+    "plain-twins": {
+      booked: "a b",
+      async before(q) {
+        await post(`/queues/${q}/messages`, { messages: ['"a"', '"b"'].map((body) => ({ body, ...sameId })) });
+        await book(q);
+      },
+      after: book,
+    },
     "same-id": {
       booked: "a b c",
       before: (q) => send(q, "a", sameId),
