@@ -34,7 +34,8 @@ def test_after_sigterm_and_its_drain_the_command_gives_back_a_running_job_and_ex
     source = """
         import time
 
-        @app.queue("orders", max_deliveries=1).handler(lease_seconds=600)
+        orders = app.queue("orders", max_deliveries=1)
+        @orders.handler(lease_seconds=600)
         def handle(job, tx):
             lib.write(tx, job.body)
             if job.body == "hang":

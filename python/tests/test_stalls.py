@@ -77,6 +77,7 @@ def test_ends_if_the_callbacks_of_all_commits_hang(stage, service, clock, until_
         worker.join()
 
 
+@on("psycopg")
 def test_says_that_its_database_is_silent(stage, service, clock, until_logged):
     stage.app.queue("orders").handler(lambda job, tx: None)
     with stage.lib.begin() as tx:
@@ -145,7 +146,8 @@ def test_a_job_that_may_have_killed_a_worker_runs_beside_no_last_attempt_of_any_
 
 WAITS = """
 import sys
-@app.queue("orders").handler
+orders = app.queue("orders")
+@orders.handler
 def handle(job, tx):
     print("begins")
     sys.stdin.readline()
@@ -180,7 +182,8 @@ def test_the_command_ends_although_an_executor_of_a_handler_still_works(stage, s
     logging.getLogger().addHandler(logging.NullHandler())
     cairn._worker._LAST_CALLS_SECONDS = 60
 
-    @app.queue("orders").handler
+    orders = app.queue("orders")
+    @orders.handler
     def handle(job, tx):
         print("begins")
         concurrent.futures.ThreadPoolExecutor().submit(threading.Event().wait).result()

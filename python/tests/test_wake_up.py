@@ -85,6 +85,7 @@ def test_a_send_neither_waits_nor_notifies_while_another_has_the_turn(stage):
     assert (notifications(), len(stage.outbox())) == (0, 1)
 
 
+@on("psycopg")
 def test_a_role_that_may_only_insert_notifies(stage):
     notifications = listen(stage.db)
     role = f"sender_{stage.db.name}"
