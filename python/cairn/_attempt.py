@@ -416,7 +416,11 @@ class Attempt:
             log.info("message %s of %s was cancelled after its handler had run", *self._names)
             self._settle("release")
         elif outcome["status"] != "accepted":
-            log.warning("message %s of %s is done, but may run again: %s", *self._names, LEASE_ENDED)
+            log.warning(
+                "message %s of %s is done, but may run again, unless only Cairn's first answer was lost: %s",
+                *self._names,
+                LEASE_ENDED,
+            )
 
     def _settle(self, verb: str, **fields: Any) -> Any:
         delivery_id = self._delivery["deliveryId"]

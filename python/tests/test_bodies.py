@@ -12,6 +12,7 @@ import pytest
 from support import need
 
 import cairn
+from cairn._bodies import BodyType
 
 
 class Size(enum.Enum):
@@ -172,3 +173,10 @@ def test_a_model_that_would_not_arrive_as_it_was_sent_is_refused(stage):
         # Pydantic 1 has no such alias.
         "sent" if pydantic.VERSION.startswith("1.") else "body.renamed would arrive with another value",
     ]
+
+
+@pytest.mark.parametrize(("fraction", "microsecond"), [(".25", 250_000), (".250", 250_000), (".123456789", 123_456)])
+def test_a_time_from_another_language_keeps_its_fraction(fraction, microsecond):
+    text = f'"2030-01-02T03:04:05{fraction}Z"'
+    read = BodyType(datetime.datetime).read({"body": text, "bodyEncoding": "utf8", "contentType": "application/json"})
+    assert read == datetime.datetime(2030, 1, 2, 3, 4, 5, microsecond, datetime.timezone.utc)

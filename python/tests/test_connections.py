@@ -243,3 +243,10 @@ def test_django_refuses_to_commit_a_send_at_once_inside_atomic(stage):
     with stage.lib.begin(), pytest.raises(RuntimeError, match=r"use send\(\)"):
         stage.lib.database._send_now(row_of("orders", "1", {}))
     assert stage.outbox() == []
+
+
+@on("django")
+def test_django_refuses_it_inside_atomic_of_the_apps_own_database_too(stage):
+    with need("django.db.transaction").atomic("other"), pytest.raises(RuntimeError, match=r"use send\(\)"):
+        cairn.App(cairn.Django("other")).queue("orders").send_now(1)
+    assert stage.outbox() == []

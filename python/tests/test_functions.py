@@ -100,6 +100,13 @@ def test_sends_from_async_code(stage):
     assert stage.outbox() == [("default", {"task": "ping", "args": [], "kwargs": {"number": 1}}, {"delaySeconds": 5})]
 
 
+def test_a_function_with_options_can_send_again(stage):
+    unique = stage.app.tasks()(lambda tx: None, name="ping").options(key=1)
+    for _ in range(2):
+        unique.send_now()
+    assert [options for _, _, options in stage.outbox()] == [{"key": "ping:1"}] * 2
+
+
 def test_a_key_counts_only_within_its_function(stage, service):
     task = stage.app.tasks(keep_results=True, transaction=False)
     double, halve = task(lambda n: n * 2, name="double"), task(lambda n: n / 2, name="halve")

@@ -313,3 +313,16 @@ def test_an_error_fails_a_handlers_span_but_retry_later_does_not(stage, service,
     stage.work()
     service.until_called("reject")
     assert [span.status.status_code.name for span in spans] == ["UNSET", "ERROR"]
+
+
+@on("sqlalchemy")
+@pytest.mark.parametrize("is_scoped", [False, True])
+def test_a_send_with_a_group_first_flushes_any_kind_of_session(stage, is_scoped):
+    tx = need("sqlalchemy.orm").scoped_session(stage.lib.sessions) if is_scoped else stage.lib.sessions()
+    orders = stage.app.queue("orders")
+    tx.add(model_of_items()(item="tea"))
+    orders.send(tx, "plain")
+    assert tx.new
+    orders.send(tx, "ordered", group="a")
+    assert not tx.new
+    tx.commit()

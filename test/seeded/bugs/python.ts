@@ -582,4 +582,32 @@ export const python: readonly Bug[] = [
     find: " if not name.startswith(_WITHHELD)",
     replace: "",
   },
+  {
+    name: "python-scoped-session-not-flushed",
+    rule: "A send with a group first flushes a scoped session, too.",
+    file: "python/cairn/_sqlalchemy.py",
+    find: "session = tx() if isinstance(tx, scoped_session) else tx",
+    replace: "session = tx",
+  },
+  {
+    name: "python-send-changes-its-options",
+    rule: "A function with options gives each of its sends the same key.",
+    file: "python/cairn/_functions.py",
+    find: "options = dict(self._send_options)",
+    replace: "options = self._send_options",
+  },
+  {
+    name: "python-pads-fraction-on-the-left",
+    rule: "A time keeps its fraction of a second, however many digits that has.",
+    file: "python/cairn/_bodies.py",
+    find: "0<6.6",
+    replace: "0>6.6",
+  },
+  {
+    name: "python-send-now-checks-default-database",
+    rule: "Django refuses send_now inside a transaction of the app's own database.",
+    file: "python/cairn/_django.py",
+    find: "atomic(self._using, durable=True)",
+    replace: "atomic(durable=True)",
+  },
 ];
