@@ -1,4 +1,4 @@
-/** Cohorts as a caller sees them. `test/broker/cohorts.test.ts` has races, damage and costs. */
+/** Cohorts as a caller sees them. `test/broker/cohorts/cohorts.test.ts` has races, damage and costs. */
 import { describe, expect, it } from "vitest";
 import { raiseLevel } from "../../shared/broker/core/level.ts";
 import type { QueueSettings } from "../support/http/shapes.ts";

@@ -3,7 +3,7 @@ import { runInNewContext } from "node:vm";
 import { expect, it, onTestFinished, vi } from "vitest";
 import { Background } from "../../client/src/coordinator/background.ts";
 import { Cairn } from "../../client/src/index.ts";
-import { useInlineService } from "./inline-service.ts";
+import { useInlineService } from "./support/inline-service.ts";
 
 const service = useInlineService();
 const failure = new Error("the log is down");

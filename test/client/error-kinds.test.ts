@@ -4,11 +4,11 @@ import { describe, expect, it, onTestFinished } from "vitest";
 import { withDynamo } from "../../client/src/dynamodb.ts";
 import { Cairn, type Outgoing } from "../../client/src/index.ts";
 import { OutcomeUnknownError, TransactionAbortedError } from "../../client/src/postgres.ts";
-import { useDynamo } from "./dynamo.ts";
-import { aMinuteLater, down, intercept, type Shop, useShops } from "./shop.ts";
-import { adapters, plainAdapter } from "./sql/adapters.ts";
-import { isPostgres } from "./sql/database.ts";
-import { postgresOnly } from "./sql/server.ts";
+import { useDynamo } from "./support/dynamo.ts";
+import { aMinuteLater, down, intercept, type Shop, useShops } from "./support/shop.ts";
+import { adapters, plainAdapter } from "./support/sql/adapters.ts";
+import { isPostgres } from "./support/sql/database.ts";
+import { postgresOnly } from "./support/sql/server.ts";
 
 const newShop = useShops();
 const dynamo = useDynamo();

@@ -10,9 +10,9 @@ import { Transactions } from "../../client/src/postgres.ts";
 import { Queue } from "../../client/src/queues/queue.ts";
 import { startCairn } from "../../local/index.ts";
 import { usePostgres } from "../support/postgres.ts";
-import { useDynamo } from "./dynamo.ts";
 import { useExamples } from "./examples.ts";
-import { generatedPrisma } from "./prisma.ts";
+import { useDynamo } from "./support/dynamo.ts";
+import { generatedPrisma } from "./support/prisma.ts";
 
 const { documented, examples, compilerOptions, scripts } = useExamples();
 symlinkSync(await generatedPrisma(), join(scripts, "generated"));
@@ -74,7 +74,7 @@ it("the examples have the right types", () => {
   expect(ts.formatDiagnostics(problems, ts.createCompilerHost(compilerOptions))).toBe("");
 });
 
-// Those for MySQL run in `mysql/examples.test.ts`.
+// Those for MySQL run in `databases/mysql/examples.test.ts`.
 it.each(examples.filter(({ needsMysql }) => !needsMysql))("the example of $name runs", async ({ file }) => {
   const listeners = process.listeners("SIGTERM");
   await import(file);

@@ -2,7 +2,7 @@
 /** What users meet when they port a program from pg-boss or BullMQ. */
 import { expect, it, vi } from "vitest";
 import { RetryLater } from "../../client/src/index.ts";
-import { insert, useShops } from "./shop.ts";
+import { insert, useShops } from "./support/shop.ts";
 
 const newShop = useShops();
 

@@ -7,11 +7,11 @@ import { Background } from "../../client/src/coordinator/background.ts";
 import { RecoverySchedule } from "../../client/src/coordinator/recovery.ts";
 import { withDynamo } from "../../client/src/dynamodb.ts";
 import { unref } from "../../client/src/platform.ts";
-import { useDynamo } from "./dynamo.ts";
-import { useInlineService } from "./inline-service.ts";
-import { intercept, never, unhurried, useShops } from "./shop.ts";
-import { driver } from "./sql/database.ts";
-import { postgresOnly } from "./sql/server.ts";
+import { useDynamo } from "./support/dynamo.ts";
+import { useInlineService } from "./support/inline-service.ts";
+import { intercept, never, unhurried, useShops } from "./support/shop.ts";
+import { driver } from "./support/sql/database.ts";
+import { postgresOnly } from "./support/sql/server.ts";
 
 const newShop = useShops(useInlineService());
 const dynamo = useDynamo();

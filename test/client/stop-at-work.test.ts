@@ -3,8 +3,8 @@
 import { setImmediate } from "node:timers/promises";
 import { expect, it } from "vitest";
 import { Cairn } from "../../client/src/index.ts";
-import { eventOf } from "./events.ts";
-import { insert, intercept, never, useShops } from "./shop.ts";
+import { eventOf } from "./support/events.ts";
+import { insert, intercept, never, useShops } from "./support/shop.ts";
 
 const newShop = useShops();
 const unhurried = { withinMs: 600_000 };

@@ -3,7 +3,7 @@
 import { setImmediate } from "node:timers/promises";
 import { expect, it, vi } from "vitest";
 import { Cairn } from "../../client/src/index.ts";
-import { insert, useShops } from "./shop.ts";
+import { insert, useShops } from "./support/shop.ts";
 
 const newShop = useShops();
 

@@ -5,8 +5,8 @@
 import { once } from "node:events";
 import { Cairn, type Message } from "../../client/src/index.ts";
 import { type PostgresOptions, type Transactions, withPostgres } from "../../client/src/postgres.ts";
-import { meetingOf, PARTS } from "./crowd.ts";
-import { driver } from "./sql/database.ts";
+import { meetingOf, PARTS } from "./support/crowd.ts";
+import { driver } from "./support/sql/database.ts";
 
 /** No timer that the client may leave is as long. */
 const GRACE_MS = 2_000;

@@ -7,10 +7,10 @@ import type { AddressInfo } from "node:net";
 import { join } from "node:path";
 import { text } from "node:stream/consumers";
 import { describe, it } from "vitest";
-import { isPack } from "./crowd.ts";
-import { useShops } from "./shop.ts";
-import { expect, onTestFinished, useSideBySide } from "./side-by-side.ts";
 import type { Way } from "./stopping-program.ts";
+import { isPack } from "./support/crowd.ts";
+import { useShops } from "./support/shop.ts";
+import { expect, onTestFinished, useSideBySide } from "./support/side-by-side.ts";
 
 useSideBySide();
 const newShop = useShops();

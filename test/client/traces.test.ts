@@ -5,8 +5,8 @@ import { InMemorySpanExporter, NodeTracerProvider, SimpleSpanProcessor } from "@
 import { afterAll, beforeEach, expect, it } from "vitest";
 import { RetryLater } from "../../client/src/index.ts";
 import type { Transactions } from "../../client/src/postgres.ts";
-import { type Bench, handlerKinds, ormKinds, useBenches } from "./benches.ts";
-import { byDialect } from "./sql/database.ts";
+import { type Bench, handlerKinds, ormKinds, useBenches } from "./support/benches.ts";
+import { byDialect } from "./support/sql/database.ts";
 
 const { newBench, forEach } = useBenches();
 const exporter = new InMemorySpanExporter();

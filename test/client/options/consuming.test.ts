@@ -12,10 +12,10 @@ import {
   type Queue,
 } from "../../../client/src/index.ts";
 import type { BatchHandlerOptions } from "../../../client/src/postgres.ts";
-import { handlerKinds, onlyOnce } from "../benches.ts";
-import { meetingOf } from "../crowd.ts";
-import { eventOf } from "../events.ts";
-import { intercept } from "../shop.ts";
+import { handlerKinds, onlyOnce } from "../support/benches.ts";
+import { meetingOf } from "../support/crowd.ts";
+import { eventOf } from "../support/events.ts";
+import { intercept } from "../support/shop.ts";
 import { type Store, useStores } from "./stores.ts";
 import { checkOtherFiles, type Elsewhere, rowsOf, type Table } from "./table.ts";
 
@@ -47,11 +47,11 @@ const fail = (): never => {
 };
 
 const table: Table<Options, Row | Elsewhere> = {
-  waitSeconds: "idle.test.ts",
-  maxPollIntervalSeconds: "idle.test.ts",
-  serialize: "ways-of-sending.test.ts",
-  keepResults: "results.test.ts",
-  prefetch: "prefetch-off.test.ts",
+  waitSeconds: "consuming/empty-queue.test.ts",
+  maxPollIntervalSeconds: "consuming/empty-queue.test.ts",
+  serialize: "sending/ways-of-sending.test.ts",
+  keepResults: "consuming/results.test.ts",
+  prefetch: "consuming/prefetch/turned-off.test.ts",
   name: {
     methods: PULLING,
     async check({ queue, start }) {

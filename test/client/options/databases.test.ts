@@ -7,10 +7,10 @@ import type { DynamoOptions, DynamoTransaction } from "../../../client/src/dynam
 import type { DeadlineOptions, Outgoing, Queue } from "../../../client/src/index.ts";
 import type { MysqlOptions } from "../../../client/src/mysql.ts";
 import type { PostgresOptions, TransactionOptions } from "../../../client/src/postgres.ts";
-import { onlyOnce } from "../benches.ts";
-import { eventOf } from "../events.ts";
-import { intercept, unhurried } from "../shop.ts";
-import { driver } from "../sql/database.ts";
+import { onlyOnce } from "../support/benches.ts";
+import { eventOf } from "../support/events.ts";
+import { intercept, unhurried } from "../support/shop.ts";
+import { driver } from "../support/sql/database.ts";
 import { type Store, useStores } from "./stores.ts";
 import { checkOtherFiles, type Elsewhere, rowsOf, type Table } from "./table.ts";
 
@@ -116,29 +116,29 @@ describe.each(["SQL", ...onlyOnce("DynamoDB")] as Store[])("%s", (store) => {
 });
 
 checkOtherFiles("withPostgres", {
-  packs: "packs-or-not.test.ts",
-  schema: "schema.test.ts",
-  createTables: "schema.test.ts",
-  outbox: "outbox.test.ts",
+  packs: "coordinator/packs-or-not.test.ts",
+  schema: "databases/postgres/schema.test.ts",
+  createTables: "databases/postgres/schema.test.ts",
+  outbox: "outbox/outbox.test.ts",
   outboxWaitMs: "platforms.test.ts",
-  databaseTimeoutMs: "silent.test.ts",
+  databaseTimeoutMs: "databases/sql/silent-connections.test.ts",
 } satisfies Table<Omit<PostgresOptions, keyof Shared>, Elsewhere>);
 
 checkOtherFiles("withMysql", {
-  schema: "mysql/tables.test.ts",
-  createTables: "mysql/tables.test.ts",
+  schema: "databases/mysql/tables.test.ts",
+  createTables: "databases/mysql/tables.test.ts",
   outboxWaitMs: "platforms.test.ts",
-  databaseTimeoutMs: "silent.test.ts",
+  databaseTimeoutMs: "databases/sql/silent-connections.test.ts",
 } satisfies Table<Omit<MysqlOptions, keyof Shared>, Elsewhere>);
 
 checkOtherFiles("withDynamo", {
-  table: "dynamodb.test.ts",
-  key: "dynamodb.test.ts",
-  ttlAttribute: "dynamodb.test.ts",
-  prefix: "dynamodb.test.ts",
+  table: "databases/dynamodb/dynamodb.test.ts",
+  key: "databases/dynamodb/dynamodb.test.ts",
+  ttlAttribute: "databases/dynamodb/dynamodb.test.ts",
+  prefix: "databases/dynamodb/dynamodb.test.ts",
 } satisfies Table<Omit<DynamoOptions, keyof Shared>, Elsewhere>);
 
 checkOtherFiles("fromKysely", {
-  pool: "ended-transactions.test.ts",
-  isolationLevel: "adapters.test.ts",
+  pool: "databases/sql/ended-transactions.test.ts",
+  isolationLevel: "databases/postgres/adapters.test.ts",
 } satisfies Table<KyselyOptions, Elsewhere>);

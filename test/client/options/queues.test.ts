@@ -20,7 +20,7 @@ import {
 import { optionalNames, type RemovableSetting, unusedSettings } from "../../../shared/domain/optional-settings.ts";
 import { defaultSettings } from "../../../shared/domain/queue.ts";
 import { unique } from "../../support/names.ts";
-import { useInlineService } from "../inline-service.ts";
+import { useInlineService } from "../support/inline-service.ts";
 import { checkOtherFiles, type Elsewhere, rowsOf, type Table, type Values } from "./table.ts";
 
 const service = useInlineService({ push: { ship() {} } });
@@ -229,11 +229,11 @@ const ofDelete: Table<DeleteOptions, Check> = {
 type ExchangeOptions = ExchangeSettings & QueueOptions<unknown> & Omit<PublishOptions, keyof SendOptions>;
 
 const ofExchange: Table<ExchangeOptions, Check | Elsewhere> = {
-  type: "everyday.test.ts",
-  schema: "everyday.test.ts",
-  serialize: "ways-of-sending.test.ts",
-  at: "ways-of-sending.test.ts",
-  mandatory: "everyday.test.ts",
+  type: "queues/administration-and-exchanges.test.ts",
+  schema: "queues/administration-and-exchanges.test.ts",
+  serialize: "sending/ways-of-sending.test.ts",
+  at: "sending/ways-of-sending.test.ts",
+  mandatory: "queues/administration-and-exchanges.test.ts",
   async alternateExchange(queue) {
     const [events, others] = [cairn().exchange(unique()), cairn().exchange(unique())];
     await others.create({ type: "fanout" });
@@ -254,11 +254,11 @@ describe.each([
 checkOtherFiles("an exchange", ofExchange);
 
 checkOtherFiles("new Cairn", {
-  url: "connection.test.ts",
-  retryForMs: "connection.test.ts",
-  token: "connection.test.ts",
-  credentials: "signing.test.ts",
-  region: "signing.test.ts",
+  url: "http/connection.test.ts",
+  retryForMs: "http/connection.test.ts",
+  token: "http/connection.test.ts",
+  credentials: "http/signing.test.ts",
+  region: "http/signing.test.ts",
 } satisfies Table<ConnectionOptions, Elsewhere>);
 
 /** The options of these methods have no type with a name. */
@@ -268,16 +268,16 @@ type UnnamedOptions = Exclude<
 >;
 
 checkOtherFiles("the backlog and the timers", {
-  state: "filters.test.ts",
-  where: "filters.test.ts",
-  since: "filters.test.ts",
-  stepMinutes: "filters.test.ts",
-  sequences: "backlog.test.ts",
-  to: "backlog.test.ts",
-  prefix: "timers.test.ts",
+  state: "queues/filters.test.ts",
+  where: "queues/filters.test.ts",
+  since: "queues/filters.test.ts",
+  stepMinutes: "queues/filters.test.ts",
+  sequences: "queues/backlog.test.ts",
+  to: "queues/backlog.test.ts",
+  prefix: "queues/timers.test.ts",
 } satisfies Table<UnnamedOptions, Elsewhere>);
 
 checkOtherFiles("outcome", {
-  waitSeconds: "results.test.ts",
-  signal: "results.test.ts",
+  waitSeconds: "consuming/results.test.ts",
+  signal: "consuming/results.test.ts",
 } satisfies Table<OutcomeOptions, Elsewhere>);

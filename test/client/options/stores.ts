@@ -5,10 +5,10 @@ import { Cairn, type Queue, type SomeSettings } from "../../../client/src/index.
 import type { PostgresOptions, Transactions } from "../../../client/src/postgres.ts";
 import type { StartCairnOptions } from "../../../local/index.ts";
 import { unique } from "../../support/names.ts";
-import { useDynamo } from "../dynamo.ts";
-import { useInlineService } from "../inline-service.ts";
-import { driver } from "../sql/database.ts";
-import { useSqlServer } from "../sql/server.ts";
+import { useDynamo } from "../support/dynamo.ts";
+import { useInlineService } from "../support/inline-service.ts";
+import { driver } from "../support/sql/database.ts";
+import { useSqlServer } from "../support/sql/server.ts";
 
 export type Store = "SQL" | "DynamoDB";
 

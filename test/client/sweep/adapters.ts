@@ -1,10 +1,10 @@
 /** The drivers and ORMs, set up as an application would, with a small pool. Only the application's process loads them. */
 import type { Cairn } from "../../../client/src/index.ts";
 import type { Database, PostgresOptions, Transaction, Transactions } from "../../../client/src/postgres.ts";
-import { newPrisma } from "../prisma.ts";
-import { driver, isPostgres } from "../sql/database.ts";
-import type { Settings } from "../sql/server.ts";
-import { insert } from "../sql/statements.ts";
+import { newPrisma } from "../support/prisma.ts";
+import { driver, isPostgres } from "../support/sql/database.ts";
+import type { Settings } from "../support/sql/server.ts";
+import { insert } from "../support/sql/statements.ts";
 import { ADVISED, type AdapterName, POOL_SIZE, TIMEOUT_MS, type Timeout } from "./cases.ts";
 
 // biome-ignore lint/suspicious/noExplicitAny: each ORM has its own

@@ -10,11 +10,11 @@
 import { setTimeout as sleep } from "node:timers/promises";
 import type { Queue } from "../../../client/src/queues/queue.ts";
 import { xidPrefixOf } from "../../../client/src/xid-format.ts";
-import { eventOf } from "../events.ts";
-import { isInOrder } from "../long-trace.ts";
-import type { Shop } from "../shop.ts";
-import { byDialect, driver, isPostgres } from "../sql/database.ts";
-import { insert, insertInOutbox } from "../sql/statements.ts";
+import { eventOf } from "../support/events.ts";
+import { isInOrder } from "../support/long-trace.ts";
+import type { Shop } from "../support/shop.ts";
+import { byDialect, driver, isPostgres } from "../support/sql/database.ts";
+import { insert, insertInOutbox } from "../support/sql/statements.ts";
 import type { Event, Report } from "./application.ts";
 import { type Application, startApplication } from "./application-process.ts";
 import { type Case, type Flow, flows, UNDONE } from "./cases.ts";

@@ -1,6 +1,6 @@
 /** What the sweep combines. The statements are not listed here: it takes them from an undisturbed run. */
 import { advisedTimeouts } from "../../support/advised-timeouts.ts";
-import { byDialect } from "../sql/database.ts";
+import { byDialect } from "../support/sql/database.ts";
 
 export const POOL_SIZE = 2;
 /** The order of a nested transaction that is always rolled back. */

@@ -1,7 +1,7 @@
 /** Watches the statements of one call on the wire, and injects the faults of its case. */
 import { hash } from "node:crypto";
-import type { Shop } from "../shop.ts";
-import { byDialect, driver } from "../sql/database.ts";
+import type { Shop } from "../support/shop.ts";
+import { byDialect, driver } from "../support/sql/database.ts";
 import type { Application } from "./application-process.ts";
 import { type Case, type FaultKind, type Statement, timeouts } from "./cases.ts";
 import { CANCEL, CONNECT } from "./protocol.ts";

@@ -1,6 +1,6 @@
 /** Turns what runs have shown on the wire into cases. */
 import { hash } from "node:crypto";
-import { byDialect } from "../sql/database.ts";
+import { byDialect } from "../support/sql/database.ts";
 import { type Case, type FaultKind, flows, nameOf, RESETS, STALLS, timeouts, timeoutsIn } from "./cases.ts";
 import type { Seen } from "./faults.ts";
 import { CONNECT } from "./protocol.ts";

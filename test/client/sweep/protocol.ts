@@ -1,5 +1,5 @@
 /** As much of PostgreSQL's and MySQL's protocols as the wire needs: where a statement begins, and what the server says of its transaction. */
-import { byDialect } from "../sql/database.ts";
+import { byDialect } from "../support/sql/database.ts";
 
 export const CONNECT = "a new connection";
 export const CANCEL = "a cancel request";

@@ -3,7 +3,7 @@ import { setImmediate as nextTurn } from "node:timers/promises";
 import * as z from "zod";
 import type { Cairn } from "../../../client/src/index.ts";
 import type { Transaction } from "../../../client/src/postgres.ts";
-import { insert, insertAll } from "../sql/statements.ts";
+import { insert, insertAll } from "../support/sql/statements.ts";
 import type { Nested, Program, Send, Step } from "./programs.ts";
 
 /** Longer than a send waits for its mark. */

@@ -5,12 +5,12 @@ import { setTimeout as sleep } from "node:timers/promises";
 import type { TransactionSql } from "postgres";
 import { fromPglite } from "../../../client/src/databases/postgres/adapters/pglite.ts";
 import type { Transactions } from "../../../client/src/postgres.ts";
-import { prismaOnPool } from "../orms.ts";
-import type { Shop } from "../shop.ts";
-import { onTestFinished } from "../side-by-side.ts";
-import { adapters } from "../sql/adapters.ts";
-import { byDialect, driver, isPostgres } from "../sql/database.ts";
-import { insert } from "../sql/statements.ts";
+import { prismaOnPool } from "../support/orms.ts";
+import type { Shop } from "../support/shop.ts";
+import { onTestFinished } from "../support/side-by-side.ts";
+import { adapters } from "../support/sql/adapters.ts";
+import { byDialect, driver, isPostgres } from "../support/sql/database.ts";
+import { insert } from "../support/sql/statements.ts";
 import { type Means, PAUSE_MS } from "./run.ts";
 
 export interface Stage extends Means {

@@ -2,10 +2,10 @@
 /** A send has the fate of an INSERT in its place. In these random programs, each send has such an INSERT, its twin. */
 import { it } from "vitest";
 import { isFull } from "../../support/suite/size.ts";
-import { loadOrms } from "../orms.ts";
-import { type Shop, unhurried, useShops } from "../shop.ts";
-import { expect, useSideBySide } from "../side-by-side.ts";
-import { isPostgres } from "../sql/database.ts";
+import { loadOrms } from "../support/orms.ts";
+import { type Shop, unhurried, useShops } from "../support/shop.ts";
+import { expect, useSideBySide } from "../support/side-by-side.ts";
+import { isPostgres } from "../support/sql/database.ts";
 import { itemsOf, onceFailed, programOf } from "./programs.ts";
 import { runProgram } from "./run.ts";
 import { stages } from "./stages.ts";

@@ -4,7 +4,7 @@ import { mock } from "node:test";
 import type { PgClient } from "../../../client/src/databases/postgres/adapters/pg.ts";
 import type { Message, SendOptions } from "../../../client/src/index.ts";
 import type { Transaction, Transactions } from "../../../client/src/postgres.ts";
-import { isPart, meetingOf } from "../../client/crowd.ts";
+import { isPart, meetingOf } from "../../client/support/crowd.ts";
 import { expectXa } from "../../support/steps/moves.ts";
 import type { Network } from "../dying-client.ts";
 import { declare, type Stage, until } from "../stage.ts";

@@ -14,7 +14,7 @@ import {
   type Transactions,
   withPostgres,
 } from "../../../client/src/postgres.ts";
-import { meetingOf } from "../../client/crowd.ts";
+import { meetingOf } from "../../client/support/crowd.ts";
 import type { Chance } from "../history/random.ts";
 import { anyKey, anyPriority, type JobFields, MAX_BYTES, ofAnySize } from "../mixed-work.ts";
 import type { Happening, Send, Situation } from "./history.ts";

@@ -1,6 +1,6 @@
 /** Brings the HTTP requests of the clients to the service, and notes what they show. */
 import { setTimeout as sleep } from "node:timers/promises";
-import { isPack, isPart, partsOf, pathOfBranch } from "../../client/crowd.ts";
+import { isPack, isPart, partsOf, pathOfBranch } from "../../client/support/crowd.ts";
 import type { Fetch, Response } from "../../support/http/fetch.ts";
 import { type ForeignAnswer, foreignAnswers } from "../../support/http/foreign-answers.ts";
 import type { Chance } from "../history/random.ts";

@@ -2,7 +2,7 @@
  * Recognizes the requests with which a client handles a failure, so that the network can aim a second fault at them. By chance alone,
  * they would seldom meet one.
  */
-import { isPart } from "../../client/crowd.ts";
+import { isPart } from "../../client/support/crowd.ts";
 import type { Response } from "../../support/http/fetch.ts";
 
 /**

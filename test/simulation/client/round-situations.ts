@@ -1,5 +1,5 @@
 /** Finds in the calls of a run how the rounds of consumers with `prefetch` have ended. */
-import { partsOf } from "../../client/crowd.ts";
+import { partsOf } from "../../client/support/crowd.ts";
 import type { Event, Situation } from "./history.ts";
 
 export function* roundSituationsIn(events: readonly Event[]): Generator<Situation> {

@@ -2,7 +2,7 @@
  * A stored pack holds the deliveries of its parts, and the room for their messages. If a process prepares the same work again without
  * asking for its parts, its own pack makes that fail. Recovery later removes all traces, so only the calls show it.
  */
-import { isPack, isPart, partsOf } from "../../client/crowd.ts";
+import { isPack, isPart, partsOf } from "../../client/support/crowd.ts";
 
 interface Work {
   readonly accept?: readonly string[];

@@ -1,8 +1,8 @@
 import { expect, it } from "vitest";
 import { filesThatNeedDynoxide } from "./dynoxide.ts";
 
-const always = ["test/unit/store/port.test.ts", "test/client/attempts.test.ts"];
-const byDefault = ["test/broker/contention.test.ts", "test/support/in-process.test.ts"];
+const always = ["test/unit/store/port.test.ts", "test/client/consuming/attempts.test.ts"];
+const byDefault = ["test/broker/core/contention.test.ts", "test/support/in-process.test.ts"];
 
 it.each([
   ["", [...always, ...byDefault]],
@@ -11,7 +11,7 @@ it.each([
   process.env.TEST_DYNAMODB = endpoint;
   const found = filesThatNeedDynoxide();
 
-  expect([...always, ...byDefault, "test/client/queue.test.ts"].filter((file) => found.includes(file))).toEqual(
+  expect([...always, ...byDefault, "test/client/queues/queue.test.ts"].filter((file) => found.includes(file))).toEqual(
     needing,
   );
 });

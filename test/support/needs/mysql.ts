@@ -27,4 +27,4 @@ export const flavours = both.filter((flavour) => !missingFlavours.includes(flavo
 
 /** The client's suite needs these servers only where `CLIENT_DATABASE` names one. */
 export const filesThatNeedMysql = (): readonly string[] =>
-  filesThatReach("test/support/servers/mysql.ts", "test/client/sql/mysql-server.ts");
+  filesThatReach("test/support/servers/mysql.ts", "test/client/support/sql/mysql-server.ts");

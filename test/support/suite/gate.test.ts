@@ -17,7 +17,7 @@ it("a gate needs a test of each guarantee", () => {
 
 it.each([
   ["dynamodb", "api/dtx/recover api/sessions/sessions api/asynchronous api/durability api/store-status"],
-  ["embedded", "client/transactions client/outbox client/long-jobs client/cancel"],
+  ["embedded", "client/coordinator/transactions client/outbox/outbox client/db/long-jobs client/consuming/cancel"],
 ])("the gate repeats the heart of the product on %s", (project, names) => {
   const runs = names.split(" ").map((name) => nameOf({ file: `test/${name}.test.ts`, project }));
 

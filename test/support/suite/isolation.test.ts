@@ -6,7 +6,11 @@ import { itInRelease } from "./release-only.ts";
 import { npmTest, openUsersShell } from "./users-shell.ts";
 
 /** One for each rig: a service in its own process, the handlers in the test's process, and a table alone. */
-const sample = ["test/client/json-changes.test.ts", "test/api/dtx/xid.test.ts", "test/broker/growing-lanes.test.ts"];
+const sample = [
+  "test/client/sending/json-changes.test.ts",
+  "test/api/dtx/xid.test.ts",
+  "test/broker/queues/growing-lanes.test.ts",
+];
 
 it("tests on a user's DynamoDB touch nothing that the shell names, and delete their tables", async () => {
   const shell = await openUsersShell();

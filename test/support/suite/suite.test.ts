@@ -14,13 +14,13 @@ const list = (env: NodeJS.ProcessEnv) =>
     encoding: "utf8",
   });
 
-const needing = ["test/client/transactions.test.ts", "test/system/examples/orders.test.ts"];
+const needing = ["test/client/coordinator/transactions.test.ts", "test/system/examples/orders.test.ts"];
 
 it("leaves out the tests that need PostgreSQL, and says which and how to get them", () => {
   const { status, stdout, stderr } = list({});
 
   expect(status, stderr).toBe(0);
-  expect(stdout).toContain("test/client/queue.test.ts");
+  expect(stdout).toContain("test/client/queues/queue.test.ts");
   expect(needing.filter((file) => stdout.includes(file))).toEqual([]);
   expect(needing.filter((file) => stderr.includes(file))).toEqual(needing);
   expect(stderr.match(/install PostgreSQL/g)).toHaveLength(1);

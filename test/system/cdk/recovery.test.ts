@@ -12,8 +12,8 @@ import { bundleFunctions } from "../../../cdk/bundle.ts";
 import { CairnRecovery, Cairn as Service } from "../../../cdk/index.ts";
 import { withDynamo } from "../../../client/src/dynamodb.ts";
 import { Cairn } from "../../../client/src/index.ts";
-import { useDynamo } from "../../client/dynamo.ts";
-import { down, intercept } from "../../client/shop.ts";
+import { useDynamo } from "../../client/support/dynamo.ts";
+import { down, intercept } from "../../client/support/shop.ts";
 import { useService } from "../../support/service.ts";
 import { emptyApp, resourcesOf } from "./synthesized.ts";
 

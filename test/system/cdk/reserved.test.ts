@@ -4,8 +4,8 @@ import { Template } from "aws-cdk-lib/assertions";
 import { expect, onTestFinished, test, vi } from "vitest";
 import { withDynamo } from "../../../client/src/dynamodb.ts";
 import { Cairn } from "../../../client/src/index.ts";
-import { useDynamo } from "../../client/dynamo.ts";
-import { aMinuteLater, down, intercept, useShops } from "../../client/shop.ts";
+import { useDynamo } from "../../client/support/dynamo.ts";
+import { aMinuteLater, down, intercept, useShops } from "../../client/support/shop.ts";
 import { referenced, resourcesOf, testApp } from "./synthesized.ts";
 
 const newShop = useShops();

@@ -4,7 +4,7 @@ import { once } from "node:events";
 import { type AddressInfo, connect, createServer, type Socket } from "node:net";
 import { createPool } from "mysql2/promise";
 import pg from "pg";
-import { expect, onTestFinished } from "../../client/side-by-side.ts";
+import { expect, onTestFinished } from "../../client/support/side-by-side.ts";
 import { useMysql } from "../../support/mysql.ts";
 import type { Flavour } from "../../support/needs/mysql.ts";
 import { usePostgres } from "../../support/postgres.ts";

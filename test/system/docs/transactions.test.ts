@@ -4,7 +4,7 @@ import { Cairn } from "../../../client/src/index.ts";
 import { withPostgres } from "../../../client/src/postgres.ts";
 import { embedCairn, openCairn } from "../../../local/index.ts";
 import { blocks, page } from "../../../scripts/docs/markdown.ts";
-import { generatedPrisma } from "../../client/prisma.ts";
+import { generatedPrisma } from "../../client/support/prisma.ts";
 import { usePostgres } from "../../support/postgres.ts";
 import { useOwnService } from "./own-service.ts";
 import { programsIn, runProgram } from "./programs.ts";

@@ -5,7 +5,7 @@ import { dirname, join } from "node:path";
 import { promisify } from "node:util";
 import { expect, it } from "vitest";
 import { page } from "../../../scripts/docs/markdown.ts";
-import { generatedPrisma } from "../../client/prisma.ts";
+import { generatedPrisma } from "../../client/support/prisma.ts";
 import { readme } from "../../support/readme.ts";
 import { programsIn, useProject } from "./programs.ts";
 

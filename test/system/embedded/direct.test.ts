@@ -1,7 +1,7 @@
 // tags: slow needs-pgbouncer
 /** Whether `direct` leads to the application's own database. */
 import { expect, it, onTestFinished } from "vitest";
-import { watchWarnings } from "../../client/warnings.ts";
+import { watchWarnings } from "../../client/support/warnings.ts";
 import { startPgbouncer, startPostgres, urlOf } from "../../support/servers/postgres.ts";
 import { sqlAt } from "../postgres/rig.ts";
 import { open } from "./opening.ts";

@@ -1,9 +1,18 @@
 // tags: slow needs-time
 /** Three instances with `embedCairn` share one PostgreSQL. A service dies with its application, and its store restarts with the rows. */
 import { describe, expect, it } from "vitest";
-import { backlogOf, faults, killsOn, longJobsOf, packsOf, roundsOf, type Store, sqlOf } from "../../client/kills.ts";
-import { type Shop, useShops } from "../../client/shop.ts";
-import { useSqlServer } from "../../client/sql/server.ts";
+import {
+  backlogOf,
+  faults,
+  killsOn,
+  longJobsOf,
+  packsOf,
+  roundsOf,
+  type Store,
+  sqlOf,
+} from "../../client/support/kills.ts";
+import { type Shop, useShops } from "../../client/support/shop.ts";
+import { useSqlServer } from "../../client/support/sql/server.ts";
 import { wait } from "../../support/poll.ts";
 import { crashPostgres } from "../../support/postgres.ts";
 import { countsOf } from "../../support/steps/moves.ts";

@@ -14,7 +14,7 @@ import { Cairn } from "../../../client/src/index.ts";
 import { withPostgres } from "../../../client/src/postgres.ts";
 import { embedCairn, startCairn } from "../../../local/index.ts";
 import { NEWEST_LEVEL } from "../../../shared/domain/level.ts";
-import { meetingOf } from "../../client/crowd.ts";
+import { meetingOf } from "../../client/support/crowd.ts";
 import { startPgbouncer } from "../../support/servers/postgres.ts";
 import { startWire } from "../postgres/rig.ts";
 import { useApplications } from "./rig.ts";

@@ -23,7 +23,7 @@ import {
   runLife,
   settingsLife,
   shown,
-} from "../../broker/replica/feeding.ts";
+} from "../../broker/cluster/feeding.ts";
 import { eventually } from "../../support/poll.ts";
 import { startService } from "../../support/servers/service.ts";
 

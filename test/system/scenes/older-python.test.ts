@@ -1,8 +1,8 @@
 // tags: nightly needs-python needs-pythons nightly-on-mariadb nightly-on-mysql
 /** Each scene with one of the older versions of Django, and with one of those of SQLAlchemy or psycopg. */
-import { useSideBySide } from "../../client/side-by-side.ts";
-import { isPostgres } from "../../client/sql/database.ts";
-import { useSqlServer } from "../../client/sql/server.ts";
+import { useSideBySide } from "../../client/support/side-by-side.ts";
+import { isPostgres } from "../../client/support/sql/database.ts";
+import { useSqlServer } from "../../client/support/sql/server.ts";
 import { dealtTo, play } from "./play.ts";
 import { django, mysqlDriverOf, psycopg, sqlalchemy } from "./python.ts";
 import { scenes } from "./scenes.ts";

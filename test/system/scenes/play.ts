@@ -1,6 +1,6 @@
 import { beforeAll, it } from "vitest";
-import { databaseName } from "../../client/sql/database.ts";
-import type { SqlServer } from "../../client/sql/server.ts";
+import { databaseName } from "../../client/support/sql/database.ts";
+import type { SqlServer } from "../../client/support/sql/server.ts";
 import type { Scene } from "./scenes.ts";
 import { type Command, newStage } from "./stage.ts";
 

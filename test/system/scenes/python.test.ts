@@ -1,8 +1,8 @@
 // tags: slow needs-time needs-pythons on-mariadb nightly-on-mysql
 /** The scenes, with the Python package on the newest version of each library. */
-import { useSideBySide } from "../../client/side-by-side.ts";
-import { isPostgres } from "../../client/sql/database.ts";
-import { useSqlServer } from "../../client/sql/server.ts";
+import { useSideBySide } from "../../client/support/side-by-side.ts";
+import { isPostgres } from "../../client/support/sql/database.ts";
+import { useSqlServer } from "../../client/support/sql/server.ts";
 import { isFull, sampleOf } from "../../support/suite/size.ts";
 import { allWith, dealtTo, play } from "./play.ts";
 import { django, psycopg, sqlalchemy } from "./python.ts";

@@ -1,6 +1,6 @@
 /** The commands of the workers for Python, which use the package in `python/` without installing it. */
 import { delimiter, join } from "node:path";
-import { byDialect, databaseName } from "../../client/sql/database.ts";
+import { byDialect, databaseName } from "../../client/support/sql/database.ts";
 import { type Python, programOf } from "../../support/needs/python.ts";
 import type { Command } from "./stage.ts";
 

@@ -1,8 +1,8 @@
 /** The table of scenes, which every client must pass. `README.md` explains it. An item such as "a 2" is the job `a` in its attempt 2. */
 import type { Socket } from "node:net";
 import { setTimeout as sleep } from "node:timers/promises";
-import { expect } from "../../client/side-by-side.ts";
-import { byDialect, isPostgres } from "../../client/sql/database.ts";
+import { expect } from "../../client/support/side-by-side.ts";
+import { byDialect, isPostgres } from "../../client/support/sql/database.ts";
 import { expectOk, take } from "../../support/steps/moves.ts";
 import { idsOf } from "../../support/steps/outcomes.ts";
 import { delayedOn } from "../../support/steps/times.ts";

@@ -1,8 +1,8 @@
 // tags: slow needs-time nightly-on-mariadb nightly-on-mysql
 /** The scenes, with the command in `SCENES_WORKER`, or else with the TypeScript client. */
 import { join } from "node:path";
-import { useSideBySide } from "../../client/side-by-side.ts";
-import { useSqlServer } from "../../client/sql/server.ts";
+import { useSideBySide } from "../../client/support/side-by-side.ts";
+import { useSqlServer } from "../../client/support/sql/server.ts";
 import { bundleOf } from "../../support/servers/bundle.ts";
 import { sampleOf } from "../../support/suite/size.ts";
 import { compileCache } from "../cli/cairn.ts";

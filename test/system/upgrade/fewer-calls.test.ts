@@ -1,8 +1,8 @@
 // tags: nightly
 /** Version 0.8 takes the shared commits of a pushed event, and doesn't say whether it bills waits. */
 import { afterAll, beforeAll, expect, it } from "vitest";
-import { answer, eventOf } from "../../client/events.ts";
-import { insert, intercept, useShops } from "../../client/shop.ts";
+import { answer, eventOf } from "../../client/support/events.ts";
+import { insert, intercept, useShops } from "../../client/support/shop.ts";
 import { startService } from "../../support/servers/service.ts";
 import { useRelease } from "./release-code.ts";
 

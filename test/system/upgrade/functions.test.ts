@@ -2,10 +2,10 @@
 /** Functions that share hand-overs, beside functions of a release that doesn't, on the same tables. */
 import { createRequire } from "node:module";
 import { expect, it, onTestFinished } from "vitest";
-import { holdCollectors, sendAsOther, useLambda } from "../../client/functions.ts";
-import { useInlineService } from "../../client/inline-service.ts";
-import { intercept, useShops } from "../../client/shop.ts";
-import { isPostgres } from "../../client/sql/database.ts";
+import { holdCollectors, sendAsOther, useLambda } from "../../client/support/functions.ts";
+import { useInlineService } from "../../client/support/inline-service.ts";
+import { intercept, useShops } from "../../client/support/shop.ts";
+import { isPostgres } from "../../client/support/sql/database.ts";
 import { useRelease } from "./release-code.ts";
 
 // Node loads it, because vitest transforms only files that have a tsconfig.json.

@@ -1,7 +1,7 @@
 // tags: nightly
 import { createRequire } from "node:module";
 import { expect, it } from "vitest";
-import { roundsOf, useKills } from "../../client/kills.ts";
+import { roundsOf, useKills } from "../../client/support/kills.ts";
 import { useRelease } from "./release-code.ts";
 
 // Node loads it, because vitest transforms only files that have a tsconfig.json.

@@ -6,7 +6,7 @@ import { putJournal } from "../../../shared/records/replication/journal.ts";
 import { changesIn, entryWrites, mergeChange, type ReplicaEntry } from "../../../shared/records/replication/merge.ts";
 import { putDeletions, putHeartbeat, putTombstone } from "../../../shared/records/replication/metadata.ts";
 import { type Item, type Key, mustExist, mustNotExist, type Write } from "../../../shared/records/write.ts";
-import { runLife, settingsLife } from "../../broker/replica/feeding.ts";
+import { runLife, settingsLife } from "../../broker/cluster/feeding.ts";
 
 const permutations = <T>(all: readonly T[]): readonly (readonly T[])[] =>
   all.length <= 1 ? [all] : all.flatMap((one, i) => permutations(all.toSpliced(i, 1)).map((rest) => [one, ...rest]));

@@ -4,7 +4,7 @@ import { expect, it } from "vitest";
 import { type DynamoTransaction, withDynamo } from "../../../../client/src/dynamodb.ts";
 import { Cairn } from "../../../../client/src/index.ts";
 import { useService } from "../../../support/service.ts";
-import { useDynamo } from "../../dynamo.ts";
+import { useDynamo } from "../../support/dynamo.ts";
 import type { Orm } from "./run.ts";
 import { wrongPrograms } from "./trial.ts";
 

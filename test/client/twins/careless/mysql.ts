@@ -6,9 +6,9 @@ import { drizzle, type MySql2Database } from "drizzle-orm/mysql2";
 import knex, { type Knex } from "knex";
 import type { Pool, PoolConnection } from "mysql2/promise";
 import { onTestFinished } from "vitest";
-import { newPrisma } from "../../prisma.ts";
-import { insert, type Shop } from "../../shop.ts";
-import { asMysql } from "../../sql/mysql-driver.ts";
+import { newPrisma } from "../../support/prisma.ts";
+import { insert, type Shop } from "../../support/shop.ts";
+import { asMysql } from "../../support/sql/mysql-driver.ts";
 import { onPrisma, type SetUp, type SetUps } from "./set-up.ts";
 import { POOL_SIZE as max } from "./trial.ts";
 

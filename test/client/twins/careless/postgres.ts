@@ -23,8 +23,8 @@ import { fromPostgresJs } from "../../../../client/src/databases/postgres/adapte
 import { fromPrisma } from "../../../../client/src/databases/postgres/adapters/prisma.ts";
 import { fromSequelize } from "../../../../client/src/databases/postgres/adapters/sequelize.ts";
 import { fromTypeOrm } from "../../../../client/src/databases/postgres/adapters/typeorm.ts";
-import { newPrisma } from "../../prisma.ts";
-import { insert, type Shop } from "../../shop.ts";
+import { newPrisma } from "../../support/prisma.ts";
+import { insert, type Shop } from "../../support/shop.ts";
 import { onPrisma8 } from "./prisma-8.ts";
 import { age, onPrisma, type SetUp, type SetUps } from "./set-up.ts";
 import { POOL_SIZE as max } from "./trial.ts";

@@ -1,8 +1,8 @@
 // tags: slow
 import { expect, it, onTestFinished } from "vitest";
 import { sampleOf } from "../../../support/suite/size.ts";
-import { makeJobsQuick, roundIn } from "../../quick-jobs.ts";
-import { intercept, useShops } from "../../shop.ts";
+import { makeJobsQuick, roundIn } from "../../support/quick-jobs.ts";
+import { intercept, useShops } from "../../support/shop.ts";
 import { ends, setUps } from "./postgres.ts";
 import { AT_ONCE, type OpenJobs, type Work, wrongPrograms } from "./trial.ts";
 

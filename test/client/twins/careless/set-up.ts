@@ -1,4 +1,4 @@
-import type { Shop } from "../../shop.ts";
+import type { Shop } from "../../support/shop.ts";
 import type { Kind } from "./programs.ts";
 import type { Orm } from "./run.ts";
 

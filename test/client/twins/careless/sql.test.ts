@@ -1,8 +1,8 @@
 // tags: slow on-mariadb nightly-on-mysql nightly-on-newest-postgres
 import { expect, it } from "vitest";
 import { isFull } from "../../../support/suite/size.ts";
-import { useShops } from "../../shop.ts";
-import { isPostgres } from "../../sql/database.ts";
+import { useShops } from "../../support/shop.ts";
+import { isPostgres } from "../../support/sql/database.ts";
 import { wrongPrograms } from "./trial.ts";
 
 const { setUps, ends } = await (isPostgres ? import("./postgres.ts") : import("./mysql.ts"));

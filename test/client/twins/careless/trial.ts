@@ -3,8 +3,8 @@ import type { Cairn, Outgoing, Queue } from "../../../../client/src/index.ts";
 import type { Transaction, Transactions } from "../../../../client/src/postgres.ts";
 import { randomFrom } from "../../../simulation/scheduler/random.ts";
 import { isFull } from "../../../support/suite/size.ts";
-import { unhurried } from "../../shop.ts";
-import { insert } from "../../sql/statements.ts";
+import { unhurried } from "../../support/shop.ts";
+import { insert } from "../../support/sql/statements.ts";
 import { type Entry, itemsOf, KINDS, type Kind, type Program, pickerOf, programOf } from "./programs.ts";
 import { type Means, type Orm, runBody } from "./run.ts";
 

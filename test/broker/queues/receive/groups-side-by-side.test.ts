@@ -1,0 +1,76 @@
+/** One acquire leases the messages of different groups at the same time. */
+import { beforeAll, expect, it } from "vitest";
+import { raiseLevel } from "../../../../shared/broker/core/level.ts";
+import { MANY_PASSED } from "../../../../shared/domain/pick-list.ts";
+import type { Client } from "../../../support/http/client.ts";
+import { useInProcessService } from "../../../support/in-process.ts";
+import { shareList } from "../../../support/steps/crowd.ts";
+import { expectOk, newQueue } from "../../../support/steps/moves.ts";
+
+const service = useInProcessService();
+beforeAll(() => raiseLevel({ store: service.store(), now: service.now }));
+
+/** Sends each of the bodies, such as `a1`, in a call of its own. The letter is the group, and `-1` has none. */
+const send = async (c: Client, queue: string, bodies: string): Promise<void> => {
+  for (const body of bodies.split(" ")) {
+    expectOk(await c.enqueue(queue, [{ body, ...(body[0] !== "-" && { group: body.slice(0, 1) }) }]), 201);
+  }
+};
+
+const stage = async (bodies: string, settings = {}) => {
+  const process = await service.process("consumer");
+  const { client: c } = process;
+  const queue = await newQueue(c, [], { leaseSeconds: 600, ...settings });
+  await send(c, queue, bodies);
+  const next = async (maxMessages: number, maxPerGroup = 1): Promise<string> =>
+    expectOk(await c.acquire(queue, { maxMessages, maxPerGroup }))
+      .deliveries.map(({ body }) => body)
+      .join(" ");
+  return { process, c, queue, next };
+};
+
+it("writes the leases of different groups at once, after the first", async () => {
+  const { process, next } = await stage("a1 b1 c1 d1");
+  const allBegun = Promise.withResolvers<void>();
+  let writes = 0;
+  process.onCall = async (call, pass) => {
+    if (call.operation !== "TransactWriteItems" || ++writes === 1) return pass();
+    if (writes === 4) allBegun.resolve();
+    return allBegun.promise.then(pass);
+  };
+
+  expect(await next(10)).toBe("a1 b1 c1 d1");
+});
+
+it("leases only the first message of each group, and no more than was asked for", async () => {
+  const { next } = await stage("x1 a1 b1 a2 -1 c1 b2 x2 d1 e1 f1");
+  expect([await next(6), await next(10)]).toEqual(["x1 a1 b1 -1 c1 d1", "e1 f1"]);
+});
+
+it("doesn't let the second message of a group race the first", async () => {
+  const { process, next } = await stage("x1 a1 a2 b1");
+  let writes = 0;
+  process.onCall = (call, pass) => {
+    if (call.operation === "TransactWriteItems") writes++;
+    return pass();
+  };
+
+  expect([await next(10), writes]).toEqual(["x1 a1 b1", 3]);
+});
+
+it("leases runs one after the other, because each may fill the response", async () => {
+  const { next } = await stage("x1 a1 b1 a2 b2 a3 b3", { maxPerGroup: 3 });
+  expect([await next(4, 3), await next(4, 3)]).toEqual(["x1 a1 a2 a3", "b1 b2 b3"]);
+});
+
+it("passes a group whose earlier message is before the end of the shared list", async () => {
+  // A search reads the oldest messages anyway, so the group's first message is behind these.
+  const leased = Array.from({ length: 12 }, (_, i) => `-${i}`).join(" ");
+  const { c, queue, next } = await stage(leased);
+  expectOk(await c.enqueue(queue, [{ body: "c1", group: "c", delaySeconds: 600 }]), 201);
+  expect(await next(20)).toBe(leased);
+  await shareList(service.store(), queue, service.now, MANY_PASSED);
+  await send(c, queue, "x1 y1 c2 z1");
+
+  expect(await next(10)).toBe("x1 y1 z1");
+});

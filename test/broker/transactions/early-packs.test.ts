@@ -1,0 +1,119 @@
+// tags: nightly-on-dynamodb
+/** Rounds on an older store, after a late write, and while a cancel waits for them. */
+import { expect, it } from "vitest";
+import { submitMessages } from "../../../shared/broker/async/submit.ts";
+import { StoreLevel } from "../../../shared/broker/core/level.ts";
+import { executeWork } from "../../../shared/broker/exchanges/route-work.ts";
+import { cancelByKey } from "../../../shared/broker/queues/by-key.ts";
+import { acquire } from "../../../shared/broker/queues/receive/acquire.ts";
+import { release } from "../../../shared/broker/queues/settle/settle.ts";
+import { commitBranch, rollbackBranch } from "../../../shared/broker/transactions/verbs.ts";
+import type { Delivered } from "../../../shared/domain/delivery.ts";
+import { levelTooLow } from "../../../shared/domain/level.ts";
+import type { Xid } from "../../../shared/domain/xid.ts";
+import type { ScannableStore } from "../../../shared/store/port.ts";
+import { answered } from "../../support/steps/branches.ts";
+import { counts, declared, messageOf, put } from "../../support/steps/messages.ts";
+import { packXids } from "../../support/steps/packs.ts";
+import { aroundStore } from "../../support/tables/around-store.ts";
+import { useTable } from "../../support/tables/table.ts";
+
+const table = useTable();
+const outside = { session: undefined, xid: undefined };
+
+const callAt = (level: number, around: Parameters<typeof aroundStore>[1] = (_, next) => next()) => {
+  const call = table.call();
+  return {
+    ...call,
+    level: Object.assign(new StoreLevel(false), {
+      recent: async () => level,
+      require: async (_: unknown, needed: number, feature: string) =>
+        level < needed ? levelTooLow(feature, needed, level) : undefined,
+    }),
+    store: aroundStore(call.store as ScannableStore, around),
+  };
+};
+const takeAhead = (queue: string, call = callAt(6)) =>
+  acquire(call, {
+    queue,
+    maxMessages: 2,
+    waitSeconds: 0,
+    leaseSeconds: 600,
+    settle: "explicit",
+    ahead: true,
+    ...outside,
+  });
+const deliveriesOf = (taken: readonly Delivered[]) =>
+  taken.map(({ batch, index, lease }) => ({ batch, index, token: String(lease?.token) }));
+const prepare = (xid: Xid, taken: readonly Delivered[], call = callAt(6)) =>
+  executeWork(call, "prepare", xid, undefined, {
+    deliveries: deliveriesOf(taken),
+    enqueue: [],
+    parts: taken.map(() => [1, []] as const),
+    early: 1,
+    hash: "work",
+  });
+const queueWithKeys = async (): Promise<string> => {
+  const { name: queue } = await declared(table.call());
+  const messages = ["k", "l"].map((key) => messageOf(key, { key, group: key }));
+  answered(await submitMessages(table.call(), { request: { kind: "enqueue", queue }, messages, ...outside }));
+  return queue;
+};
+
+it("a store below level 6 gets no lease ahead, and no early pack", async () => {
+  const queue = await queueWithKeys();
+  const refusal = /illegal-state.*level 6.*cairn store upgrade/;
+  expect(JSON.stringify(await takeAhead(queue, callAt(5)))).toMatch(refusal);
+  expect(JSON.stringify(await prepare(packXids(2).xid, answered(await takeAhead(queue)), callAt(5)))).toMatch(refusal);
+});
+
+it("a late copy of its write doesn't bring back a lease ahead that was released", async () => {
+  const queue = await declared(table.call());
+  await put(table.call(), queue, ["a", "b", "c"]);
+  const writes: (() => Promise<unknown>)[] = [];
+  const noting = callAt(6, ({ method }, next) => {
+    if (method === "commit") writes.push(next);
+    return next();
+  });
+  // After the first release, the messages have states of their own, which the conditions of the second lease name.
+  for (const call of [callAt(6), noting]) {
+    const deliveries = deliveriesOf(answered(await takeAhead(queue.name, call)));
+    answered(await release(table.call(), { deliveries, ...outside }, 0, undefined));
+  }
+  expect(await writes[0]?.()).toMatchObject({ done: false });
+  expect(await counts(table.call(), queue)).toMatchObject({ leased: 0 });
+});
+
+/** Cancels the first job of a round. Each poll takes a second by the call's clock, and `end` runs before the second one. */
+const cancelInRound = async (end: (part: Xid) => Promise<unknown>) => {
+  const queue = await queueWithKeys();
+  const { xid, parts } = packXids(2);
+  answered(await prepare(xid, answered(await takeAhead(queue))));
+  let polls = 0;
+  const call = callAt(6);
+  const startMs = call.now();
+  const store = aroundStore(call.store, async (used, next) => {
+    const isPoll = used.method === "read" && JSON.stringify(used).includes('"M#');
+    if (isPoll && ++polls === 2) await end(parts[0] as Xid);
+    return next();
+  });
+  const answer = await cancelByKey({ ...call, store, now: () => startMs + polls * 1_000 }, queue, "k");
+  return { answer, waitedSeconds: polls };
+};
+
+it.each([true, false])(
+  "a cancel waits for a part that is rolled back with countDelivery: %s",
+  async (countDelivery) => {
+    const cancelled = await cancelInRound((part) => rollbackBranch(table.call(), part, undefined, { countDelivery }));
+    expect(cancelled).toEqual({ answer: { removed: 1 }, waitedSeconds: 2 });
+  },
+);
+
+it("a cancel is too late for a part that commits", async () => {
+  const cancelled = await cancelInRound((part) => commitBranch(table.call(), part, undefined, false));
+  expect(cancelled).toEqual({ answer: { removed: 0, tooLate: true }, waitedSeconds: 2 });
+});
+
+it("a cancel gives up on a part after 3 s", async () => {
+  expect(await cancelInRound(async () => {})).toEqual({ answer: { removed: 0, tooLate: true }, waitedSeconds: 3 });
+});

@@ -1,0 +1,47 @@
+// tags: nightly-on-mariadb nightly-on-mysql nightly-on-newest-postgres
+import { expect, it } from "vitest";
+import { sqsClient } from "../../api/sqs/support.ts";
+import { useInlineService } from "../support/inline-service.ts";
+import { useShops } from "../support/shop.ts";
+
+const newShop = useShops(useInlineService());
+
+it("a consumer handles an urgent message as soon as its handler is free, and sees its priority", async () => {
+  const { queue, quick } = await newShop({ priorities: 2 });
+  await queue.sendAll(["a", "b", "c"].map((body) => ({ body })));
+  const handled: unknown[] = [];
+  const done = Promise.withResolvers<void>();
+  await using _ = queue.consume(async ({ body, priority }) => {
+    if (body === "a") await queue.send("urgent", { priority: 9 });
+    if (handled.push(priority ?? body) === 4) done.resolve();
+  }, quick);
+  await done.promise;
+  expect(handled).toEqual(["a", 9, "b", "c"]);
+});
+
+it("the outbox hands over alternating priorities, and a group that a send would be refused for", async () => {
+  const { name, queue, open, bodies, errors } = await newShop({ priorities: 3 });
+  const db = await open({ outbox: true });
+  const numbers = Array.from({ length: 200 }, (_, n) => n);
+  await expect(queue.send("refused", { group: "g", priority: 9 })).rejects.toThrow("must be 4 to 6");
+  await db.transaction(async (tx) => {
+    for (const priority of [0, 9]) await tx.send(name, `group ${priority}`, { group: "g", priority });
+    for (const n of numbers) await tx.send(name, n, { priority: n % 2 === 0 ? 0 : 9 });
+  });
+  await db.flush();
+  const [even, odd] = [0, 1].map((rest) => numbers.filter((n) => n % 2 === rest));
+  expect(await bodies()).toEqual([odd, "group 0", "group 9", even].flat());
+  expect(errors).toEqual([]);
+});
+
+it("an SQS client sends to the default lane, and receives from the highest first", async () => {
+  const { name: QueueUrl, queue, url } = await newShop({ priorities: 3 });
+  const sqs = sqsClient(url);
+  await queue.send(0, { priority: 0 });
+  await sqs.sendMessage({ QueueUrl, MessageBody: "4" });
+  await queue.send(9, { priority: 9 });
+  const { Messages = [] } = await sqs.receiveMessage({ QueueUrl, MaxNumberOfMessages: 10 });
+  expect(Messages.map(({ Body }) => Body)).toEqual(["9", "4", "0"]);
+  for (const { ReceiptHandle } of Messages) await sqs.deleteMessage({ QueueUrl, ReceiptHandle });
+  expect(await queue.counts()).toMatchObject({ available: 0, leased: 0 });
+});

@@ -1,0 +1,81 @@
+/** Which branches fit one pack. */
+import { expect, it } from "vitest";
+import type { MessageInput } from "../../../client/src/api.ts";
+import { newGtrid, type Work } from "../../../client/src/coordinator/branch.ts";
+import { Packer } from "../../../client/src/coordinator/packer.ts";
+import { Connection } from "../../../client/src/http/connection.ts";
+import { keepResult } from "../../../client/src/results.ts";
+import { LANES_PER_QUEUE, MESSAGES_PER_RECORD, RECORDS_PER_PACK } from "../../../client/src/sending/limits.ts";
+import { laneIdsOf } from "../../../shared/domain/lanes.ts";
+import { MESSAGES_PER_BATCH, RECORDS_OF_OPERATIONS } from "../../../shared/domain/limits.ts";
+
+type Fields = Partial<MessageInput> & { readonly queue?: string };
+
+const workOf = (...all: readonly Fields[]): Work => ({
+  accepted: [],
+  sent: all.map(({ queue = "q", ...fields }) => ({ target: { queue }, message: { body: "", ...fields } })),
+});
+
+const withResult = (deliveryId: string) => {
+  const { signal } = new AbortController();
+  keepResult(signal, deliveryId);
+  return { deliveryId, queue: "in", signal };
+};
+
+/** It makes no call. */
+const packerFor = (): Packer =>
+  new Packer(new Connection({ url: "http://cairn.invalid" }), new AbortController().signal);
+
+/** The numbers of the works that share the pack. */
+const chosenOf = (works: readonly Work[]): readonly number[] =>
+  packerFor()
+    .choose(works.map((work, number) => ({ gtrid: newGtrid("aa"), work, number })))
+    .map(({ number }) => number);
+
+it.each([{ group: "g" }, { key: "k" }, { priority: 0 }, { tenant: "t" }, { tenant: "t", maxPerTenant: 1 }])(
+  "takes %o",
+  (fields) => expect(packerFor().takes(workOf({}, fields))).toBe(true),
+);
+
+it("takes no branch that sends a key twice to one queue", () => {
+  const works = [workOf({ key: "k" }, { key: "k" }), workOf({ key: "k" }, { key: "k", queue: "other" })];
+  expect(works.map((work) => packerFor().takes(work))).toEqual([false, true]);
+});
+
+it("chooses one part for each group and each key", () => {
+  const works = [
+    workOf({ group: "a" }, { group: "a" }),
+    workOf({ key: "b", group: "c" }),
+    workOf({ group: "d" }, { key: "a" }),
+    workOf({ key: "b", group: "e" }),
+    workOf({ group: "c" }),
+    workOf({ group: "d" }),
+    workOf({}),
+  ];
+  expect(chosenOf(works)).toEqual([0, 1, 5, 6]);
+});
+
+it.each<[string, (part: number) => Work, number]>([
+  ["plain messages", () => workOf(...Array(20).fill({})), 25],
+  ["priorities", () => workOf(...Array.from({ length: 10 }, (_, priority) => ({ priority }))), 25],
+  [
+    "a key and an accept",
+    (i) => ({ ...workOf({ key: `k${i}` }), accepted: [{ deliveryId: `${i}`, queue: "in" }] }),
+    25,
+  ],
+  ["three keys", (i) => workOf({ key: `a${i}` }, { key: `b${i}` }, { key: `c${i}` }), 15],
+  ["keys between plain messages", (i) => workOf({ key: `a${i}` }, {}, { key: `b${i}` }, {}), 15],
+  ["four tenants", (i) => workOf(...[..."abcd"].map((name) => ({ tenant: name + i }))), 22],
+  ["a key, and an accept with a result", (i) => ({ ...workOf({ key: `k${i}` }), accepted: [withResult(`${i}`)] }), 22],
+  ["queues of their own", (i) => workOf({ queue: `a${i}` }, { queue: `b${i}` }), 22],
+])("chooses no more parts than one table transaction can commit: %s", (_, work, count) => {
+  expect(chosenOf(Array.from({ length: 25 }, (_, i) => work(i)))).toHaveLength(count);
+});
+
+it("counts with the service's limits", () => {
+  expect([RECORDS_PER_PACK, MESSAGES_PER_RECORD, LANES_PER_QUEUE]).toEqual([
+    RECORDS_OF_OPERATIONS,
+    MESSAGES_PER_BATCH,
+    laneIdsOf({ priorities: 4 }).length,
+  ]);
+});

@@ -1,0 +1,354 @@
+// tags: slow on-mariadb nightly-on-mysql nightly-on-newest-postgres nightly-on-embedded
+/** What commit records say about their transactions. The tests of `cairn reconcile` show that this is enough for a repair. */
+import { describe, expect, it, onTestFinished } from "vitest";
+import { digestOf, type Job, readLog, UNNAMED } from "../../../client/src/coordinator/redo-log.ts";
+import type { Message } from "../../../client/src/index.ts";
+import { page, section, tableRows } from "../../../scripts/docs/markdown.ts";
+import { JOBS, startRounds } from "../support/rounds.ts";
+import { handOver, insert, intercept, type Shop, unhurried, useShops } from "../support/shop.ts";
+import { allAdapters } from "../support/sql/adapters.ts";
+import { byDialect, driver, isPostgres } from "../support/sql/database.ts";
+import { postgresOnly } from "../support/sql/server.ts";
+
+const newShop = useShops();
+
+const type = byDialect({ postgres: "text", mysql: "longtext" });
+const ON = `alter table cairn_transactions add jobs ${type}, add sent ${type}`;
+const OFF = "alter table cairn_transactions drop jobs, drop sent";
+
+/** A shop whose database keeps a log. */
+async function start(...settings: Parameters<typeof newShop>) {
+  const shop = await newShop(...settings);
+  await shop.admin.query(`${driver.tables}; ${ON}`.replace(/;\s*;/, ";"));
+  const logs = async () => {
+    const text = "select jobs, sent from cairn_transactions where outcome = 'committed' order by decided_at";
+    const rows = (await driver.rows(shop.admin, text)) as [string | null, string | null][];
+    return rows.map(([jobs, sent]) => readLog({ jobs, sent }));
+  };
+  return {
+    ...shop,
+    logs,
+    handled: async () => (await logs()).flatMap((log) => log?.handled ?? []),
+    sent: async () => (await logs()).flatMap((log) => log?.sent ?? []),
+    /** The digests of the waiting jobs, as `cairn reconcile` finds them in the store. */
+    async listed(queue = shop.name): Promise<string[]> {
+      const { messages } = await shop.call("GET", `/queues/${queue}/messages?limit=500`);
+      return messages.map((job: Job) => digestOf({ ...job, queue }));
+    },
+  };
+}
+
+type Db = Awaited<ReturnType<Shop["open"]>>;
+
+const inTransaction = async (db: Db, work: Parameters<Db["transaction"]>[0]): Promise<void> => {
+  await db.transaction(work, unhurried);
+  await handOver(db);
+};
+
+/** Handles the next job in a transaction. */
+async function handleNext({ cairn, name }: Shop, db: Db, queue = name): Promise<Message> {
+  for await (const job of cairn.queue(queue).deliveries({ waitSeconds: 1 })) {
+    await db.transaction((tx) => tx.accept(job), unhurried);
+    return job;
+  }
+  return expect.unreachable();
+}
+
+const keepsLog = async ({ call }: Shop, db: Db) =>
+  (await call("GET", `/sessions/db-${await db.databaseId()}`)).keepsLog;
+
+describe("the switch", () => {
+  it("is off by default: a job gets no mark, and no client adds the columns", async () => {
+    const shop = await newShop();
+    const db = await shop.open();
+    await db.recover();
+    await inTransaction(db, (tx) => tx.send(shop.name, "a"));
+    expect((await handleNext(shop, db)).headers).toEqual({});
+    expect((await driver.rows(shop.admin, "select * from cairn_transactions"))[0]).toHaveLength(3);
+    expect(await keepsLog(shop, db)).toBeUndefined();
+  });
+
+  it("reaches a running client and the store with the next recovery", async () => {
+    const shop = await start();
+    await shop.admin.query(OFF);
+    const db = await shop.open();
+    await inTransaction(db, (tx) => tx.send(shop.name, "before"));
+    await shop.admin.query(ON);
+    await inTransaction(db, (tx) => tx.send(shop.name, "unnoticed"));
+    await db.recover();
+    await inTransaction(db, (tx) => tx.send(shop.name, "noticed"));
+    expect((await shop.logs()).map((log) => log?.sent[0]?.message.body)).toEqual([undefined, undefined, '"noticed"']);
+    expect(await keepsLog(shop, db)).toBe(true);
+
+    await shop.admin.query(OFF);
+    await db.recover();
+    expect(await keepsLog(shop, db)).toBeUndefined();
+    expect(await shop.bodies()).toEqual(["before", "unnoticed", "noticed"]);
+  });
+
+  it("needs both columns", async () => {
+    const shop = await start();
+    await shop.admin.query("alter table cairn_transactions drop sent");
+    const db = await shop.open();
+    await db.recover();
+    expect(await keepsLog(shop, db)).toBeUndefined();
+  });
+
+  it("costs a job no further statement or call", async () => {
+    const countFor = async (shop: Shop) => {
+      let count = 0;
+      const pool = driver.around(shop.newPool(), (_, run) => {
+        count++;
+        return run();
+      });
+      const db = await shop.open({}, pool);
+      await shop.queue.send("a");
+      for await (const job of shop.queue.deliveries({ waitSeconds: 1 })) {
+        count = 0;
+        const stop = intercept(({ path }) => void (path.startsWith("/dtx") && count++));
+        await db.transaction((tx) => Promise.all([tx.accept(job), shop.sendInTwoPhases(tx, "b")]), unhurried);
+        stop();
+        return count;
+      }
+    };
+    const logged = await start();
+    expect(await countFor(logged)).toBe(await countFor(await newShop()));
+    expect(await logged.handled()).toHaveLength(1);
+  });
+});
+
+describe.each(Object.entries(allAdapters))("with %s", (_, connect) => {
+  it("logs any text as it was sent, and fails no transaction when the log is turned off", async () => {
+    const shop = await start();
+    const { database, pool } = await connect(shop);
+    const db = (await shop.open({}, pool ?? database)) as Db;
+    const body = "'); drop table orders; -- \\ $1 ? \u0000 é 日本 🙂";
+    await inTransaction(db, (tx) => tx.send(shop.name, body, { headers: { note: "'é🙂\\" } }));
+    const [listed] = await shop.listed();
+    const { messageId, headers } = await handleNext(shop, db);
+    const message = { body: JSON.stringify(body), contentType: "application/json", messageId, headers };
+    expect(await shop.logs()).toMatchObject([
+      { handled: [], sent: [{ target: { queue: shop.name }, message }], timers: [] },
+      { handled: [listed], sent: [], timers: [] },
+    ]);
+
+    await shop.admin.query(OFF);
+    await inTransaction(db, (tx) => tx.send(shop.name, "after"));
+    await handleNext(shop, db);
+    await shop.expectEmpty();
+    expect(shop.errors).toEqual([]);
+  });
+});
+
+describe("a record", () => {
+  it.each([false, true])("has sends and publishes in their order, with their times (outbox: %s)", async (outbox) => {
+    const shop = await start();
+    const db = await shop.open({ outbox });
+    await shop.cairn.exchange(shop.name).create({ type: "fanout" });
+    await shop.cairn.exchange(shop.name).bind(shop.name);
+    const at = new Date(Date.now() + 3_600_000);
+    await db.transaction(async (tx) => {
+      await tx.send(shop.name, Buffer.from([0, 255]), { group: "g" });
+      await tx.publish(shop.name, "route", "b", { group: "g" });
+      await tx.send(shop.name, "c", { at, group: "g" });
+    }, unhurried);
+    if (outbox || !isPostgres) await db.flush();
+    const sent = await shop.sent();
+    expect(sent).toMatchObject([
+      { target: { queue: shop.name }, message: { body: "AP8=", bodyEncoding: "base64" } },
+      { target: { exchange: shop.name, routingKey: "route" }, message: { body: '"b"' } },
+      { target: { queue: shop.name }, message: { body: '"c"', at: at.getTime() } },
+    ]);
+    const digests = sent.map(({ message }) => digestOf({ ...message, queue: shop.name }));
+    expect((await shop.listed()).slice(0, 2)).toEqual(digests.slice(0, 2));
+    const { messages } = await shop.call("GET", `/queues/${shop.name}/messages?state=delayed`);
+    expect(messages.map(({ availableAt }: { availableAt: string }) => availableAt)).toEqual([at.toISOString()]);
+  });
+
+  it("has timers and cohorts, and only a cron timer's jobs have no mark", async () => {
+    const shop = await start();
+    const db = await shop.open();
+    const headers = { "cairn-job": "passed on" };
+    await inTransaction(db, async (tx) => {
+      await tx.schedule(shop.name, "once", "a", { inSeconds: 3_600, headers });
+      await tx.schedule(shop.name, "often", "b", { cron: "0 0 1 1 *", headers });
+      await tx.cancel(shop.name, "none");
+      await tx.send(shop.name, "member", { cohort: await tx.beginCohort(shop.name, "final") });
+    });
+    const timers = (await shop.logs()).flatMap((log) => log?.timers ?? []);
+    const mark = { "cairn-job": expect.stringMatching(/^[\w-]{12}$/) };
+    expect(timers).toMatchObject([
+      { key: "once", inSeconds: 3_600, message: { headers: mark } },
+      { key: "often", cron: "0 0 1 1 *" },
+      { key: "none", cancel: true },
+      { afterCohort: expect.any(String), message: { headers: mark } },
+    ]);
+    expect((await shop.queue.timer("often"))?.message.headers ?? {}).toEqual({});
+    await handleNext(shop, db);
+    await handleNext(shop, db);
+    const messages = [(await shop.sent())[0]?.message, Object(timers[3]).message];
+    expect(await shop.handled()).toEqual(messages.map((message) => digestOf({ ...message, queue: shop.name })));
+  });
+
+  it("has the time of its insert, and not that of its transaction's beginning", async () => {
+    const shop = await start();
+    const db = await shop.open();
+    await db.transaction(async (tx) => {
+      await tx.query(insert, ["row"]);
+      await db.transaction((inner) => inner.cancel(shop.name, "first"), unhurried);
+      await tx.cancel(shop.name, "second");
+    }, unhurried);
+    expect((await shop.logs()).map((log) => log?.timers[0]?.key)).toEqual(["first", "second"]);
+  });
+
+  it("says so if the transaction knew only the id of a delivery", async () => {
+    const shop = await start();
+    const db = await shop.open();
+    await shop.queue.send("a");
+    const [{ deliveryId }] = (await shop.call("POST", `/queues/${shop.name}/deliveries`, {})).deliveries;
+    await db.transaction((tx) => tx.accept({ deliveryId }));
+    expect(await shop.handled()).toEqual([UNNAMED]);
+  });
+
+  postgresOnly.it("belongs to one part of a pack", async () => {
+    const shop = await start();
+    const db = await shop.open();
+    const all = Promise.withResolvers<void>();
+    let begun = 0;
+    const send = (body: string) =>
+      db.transaction(async (tx) => {
+        await tx.send(shop.name, body);
+        if (++begun === JOBS.length) all.resolve();
+        await all.promise;
+      }, unhurried);
+    await Promise.all(JOBS.map(send));
+    // The gtrid of a part is longer.
+    expect(await shop.column("select gtrid from cairn_transactions where length(gtrid) > 40")).not.toEqual([]);
+    const logged = (await shop.logs()).map((log) =>
+      log?.sent.map(({ message }) => digestOf({ ...message, queue: shop.name })),
+    );
+    expect(logged.toSorted()).toEqual((await shop.listed()).toSorted().map((digest) => [digest]));
+  });
+});
+
+describe("each kind of consumer names its jobs, although its handler changes them", () => {
+  const change = (job: Message): void => {
+    Object.assign(job.headers, { "cairn-job": "changed" });
+    Object.assign(job, { messageId: "changed" });
+  };
+  const long = (job: Message) => () => change(job);
+  const consumers: Record<string, (db: Db, shop: Shop) => { stop(): Promise<unknown> }> = {
+    consume: (db, { queue, quick }) => db.consume(queue, change, quick),
+    consumeBatch: (db, { queue, quick }) => db.consumeBatch(queue, (jobs) => jobs.forEach(change), quick),
+    consumeLong: (db, { queue, quick }) => db.consumeLong(queue, long, quick),
+    "a plain consumer with a transaction": (db, { queue, quick }) =>
+      queue.consume((job) => db.transaction((tx) => [change(job), tx.accept({ deliveryId: job.deliveryId })]), quick),
+  };
+
+  it.each(Object.entries(consumers))("%s", async (_, consume) => {
+    const shop = await start();
+    const db = await shop.open();
+    await shop.queue.sendAll([{ body: "a" }, { body: "b", messageId: "mine" }]);
+    await inTransaction(db, (tx) => tx.send(shop.name, "c"));
+    const listed = await shop.listed();
+    const consumer = consume(db, shop);
+    onTestFinished(async () => void (await consumer.stop()));
+    await shop.expectEmpty();
+    expect((await shop.handled()).toSorted()).toEqual(listed.toSorted());
+  });
+
+  it.runIf(isPostgres)("a round of prefetch", async () => {
+    const shop = await start();
+    const listed: string[] = [];
+    const beforeRound = async () => listed.push(...(await shop.listed()));
+    await (await startRounds(shop, { handler: change, beforeRound })).expectDone();
+    expect(listed).toHaveLength(JOBS.length);
+    expect(await shop.handled()).toEqual(expect.arrayContaining(listed));
+  });
+});
+
+describe("a job's digest", () => {
+  it("is what the page for other languages says", () => {
+    const rows = tableRows(section(page("docs/protocol/commit-records.md"), "Keep the redo log")).slice(-4);
+    const [marked = [], timed = [], plain = [], own = []] = rows.map((row) =>
+      String(row[3]).replaceAll("`", "").split(" and "),
+    );
+    const jobs = [
+      { messageId: marked[0], headers: { "cairn-job": String(marked[1]) } },
+      { headers: { "cairn-timer": String(timed[0]), "cairn-scheduled-at": String(timed[1]) } },
+      { messageId: plain[0] },
+      { messageId: own[0], enqueuedAt: own[1] },
+    ];
+    expect(jobs.map((job) => digestOf({ ...job, queue: "orders" }))).toEqual(
+      rows.map((row) => row[4]?.replaceAll("`", "")),
+    );
+  });
+
+  it("differs for jobs with the same id", async () => {
+    const shop = await start();
+    const db = await shop.open();
+    await inTransaction(db, async (tx) => {
+      for (const body of "ab") await tx.send(shop.name, body, { messageId: "7" });
+    });
+    await shop.queue.send("c", { messageId: "7" });
+    const [{ enqueuedAt }] = (await shop.call("GET", `/queues/${shop.name}/messages`)).messages.slice(-1);
+    await expect.poll(() => Date.now()).toBeGreaterThan(Date.parse(enqueuedAt));
+    await shop.queue.send("d", { messageId: "7" });
+    expect(new Set(await shop.listed()).size).toBe(4);
+  });
+
+  it("differs for a job that has got the id and the headers of another", async () => {
+    const shop = await start();
+    const db = await shop.open();
+    await inTransaction(db, (tx) => tx.send(shop.name, "a"));
+    const { messageId, headers } = await handleNext(shop, db);
+    await inTransaction(db, (tx) => tx.send(shop.name, "b", { messageId, headers }));
+    await shop.queue.send("c", { headers });
+    expect(new Set([...(await shop.handled()), ...(await shop.listed())]).size).toBe(3);
+  });
+
+  it("differs for the copies that an exchange makes", async () => {
+    const shop = await start();
+    const db = await shop.open();
+    const other = await shop.cairn.queue(`${shop.name}-2`).declare();
+    const exchange = shop.cairn.exchange(shop.name);
+    await exchange.create({ type: "fanout" });
+    for (const { name } of [shop, other]) await exchange.bind(name);
+    await inTransaction(db, (tx) => tx.publish(shop.name, "", "a"));
+    expect(new Set([...(await shop.listed()), ...(await shop.listed(other.name))]).size).toBe(2);
+  });
+
+  it("stays the same in a dead-letter queue, and after a redrive", async () => {
+    const shop = await start();
+    const db = await shop.open();
+    const dead = await shop.cairn.queue(`${shop.name}-dead`).declare();
+    await shop.queue.change({ deadLetterQueue: dead.name });
+    await shop.queue.send("with an id of its own", { messageId: "7" });
+    await shop.queue.send("plain");
+    await inTransaction(db, (tx) => tx.send(shop.name, "marked", { messageId: "7" }));
+    const before = await shop.listed();
+    const { deliveries } = await shop.call("POST", `/queues/${shop.name}/deliveries`, { maxMessages: 3 });
+    await expect.poll(() => Date.now()).toBeGreaterThan(Date.parse(deliveries[2].enqueuedAt));
+    for (const { deliveryId } of deliveries)
+      await shop.call("POST", "/deliveries/reject", { deliveryIds: [deliveryId] });
+    expect(await shop.listed(dead.name)).toEqual(before);
+    await handleNext(shop, db, dead.name);
+    await shop.call("POST", `/queues/${dead.name}/redrive`, {});
+    await handleNext(shop, db);
+    await handleNext(shop, db);
+    expect(await shop.handled()).toEqual(before);
+  });
+
+  it("is the same if a timer fires again for the same time, as it does in a restored store", async () => {
+    const shop = await start();
+    const db = await shop.open();
+    const at = Date.now() - 1_000;
+    for (const time of [at, at, at + 1]) {
+      await shop.queue.schedule("t", "a", { at: new Date(time) });
+      await handleNext(shop, db);
+    }
+    const [first, again, later] = await shop.handled();
+    expect(again).toBe(first);
+    expect(later).not.toBe(first);
+  });
+});

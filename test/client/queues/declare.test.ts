@@ -1,0 +1,199 @@
+// tags: on-embedded
+/** The settings of a declared queue, and what becomes of its failed jobs. */
+import { expect, it } from "vitest";
+import type { Queue as QueueForm } from "../../../client/src/api.ts";
+import { type Queue, Reject } from "../../../client/src/index.ts";
+import { defaultSettings } from "../../../shared/domain/queue.ts";
+import { useInlineService } from "../support/inline-service.ts";
+import { intercept, useShops } from "../support/shop.ts";
+import { watchWarnings } from "../support/warnings.ts";
+
+const newShop = useShops(useInlineService());
+
+const settingsOf = (queue: Queue) => queue.change({});
+
+it("creates a queue with 20 attempts and a dead-letter queue, even if several processes do so at once", async () => {
+  const { cairn, name } = await newShop();
+  const queue = cairn.queue(`${name}-new`);
+  const history = { doneSeconds: 60, failedSeconds: 120 };
+  const all = await Promise.all([1, 2, 3].map((leaseSeconds) => queue.declare({ leaseSeconds, history })));
+
+  const deadLetterQueue = `${queue.name}.dead-letters`;
+  expect(all[0]).toBe(queue);
+  expect(await settingsOf(queue)).toMatchObject({ declared: true, maxDeliveries: 20, deadLetterQueue });
+  expect(await settingsOf(cairn.queue(deadLetterQueue))).toEqual({ ...defaultSettings, history });
+});
+
+it("keeps an existing dead-letter queue, unless it is given another, and creates a deleted one again", async () => {
+  const { cairn, queue, name } = await newShop();
+  await queue.ensure({ deadLetterQueue: `${name}-old` });
+  expect(await settingsOf(await queue.declare())).toMatchObject({ deadLetterQueue: `${name}-old`, maxDeliveries: 20 });
+
+  const named = cairn.queue(`${name}-named`);
+  await queue.declare({ deadLetterQueue: named });
+  await named.delete({ force: true });
+  expect(await settingsOf(await queue.declare())).toMatchObject({ deadLetterQueue: named.name });
+  expect(await settingsOf(named)).toEqual(defaultSettings);
+});
+
+it("resets omitted settings, but keeps a pause and what a queue can't lose", async () => {
+  const { cairn, name } = await newShop();
+  const kept = { partitions: 4, priorities: 2, tenants: true, maxMessages: 9 };
+  const reset = { maxDeliveries: 3, retentionSeconds: 60, maxPerTenant: 2, rateLimit: { messages: 1, seconds: 1 } };
+  const queue = await cairn.queue(`${name}-new`).declare({ ...kept, ...reset });
+  expect(await queue.change({ paused: true })).toMatchObject({ ...kept, ...reset });
+
+  const declared = {
+    declared: true,
+    warnOfGroups: true,
+    maxDeliveries: 20,
+    deadLetterQueue: `${queue.name}.dead-letters`,
+  };
+  for (const given of [{}, { paused: false, partitions: 3 }]) {
+    expect(await settingsOf(await queue.declare(given))).toEqual({
+      ...defaultSettings,
+      ...declared,
+      ...kept,
+      paused: true,
+    });
+  }
+  expect(await queue.ensure({ leaseSeconds: 5 })).toMatchObject(declared);
+  expect(await queue.change({ deadLetterQueue: null })).toMatchObject({ maxDeliveries: 0 });
+});
+
+it("refuses wrong names and settings, and creates nothing for them", async () => {
+  const { cairn, name, call } = await newShop();
+  const declare = (suffix: string, settings = {}) => cairn.queue(name + suffix).declare(settings);
+  const longest = "x".repeat(114 - name.length);
+  await expect(declare(".dead-letters")).rejects.toThrow("must not end in .dead-letters");
+  await expect(declare(`${longest}x`)).rejects.toThrow("at most 114 characters");
+  await expect(declare("a", { deadLetterQueue: null, maxDeliveries: 3 })).rejects.toThrow("would drop failed jobs");
+  await expect(declare("b", { maxPerTenant: 3 })).rejects.toThrow("tenants: true");
+  await expect(declare("c", { deadLetterQueue: "amq.dead" })).rejects.toThrow("reserved");
+  await expect(declare("", { priorities: 2 })).rejects.toThrow("can only be set when a queue is created");
+
+  expect((await call("GET", `/queues?prefix=${name}`)).queues.map(({ queue }: QueueForm) => queue)).toEqual([name]);
+  await declare(longest);
+});
+
+it("with deadLetterQueue: null, keeps even a rejected job in front of its group", async () => {
+  const { queue, quick, expectEmpty } = await newShop();
+  const warnings = watchWarnings();
+  await queue.declare();
+  expect(await settingsOf(await queue.declare({ deadLetterQueue: null }))).toMatchObject({ maxDeliveries: 0 });
+  await queue.sendAll(["first", "second"].map((body) => ({ body, group: "g" })));
+  const seen: unknown[] = [];
+  await using _ = queue.consume(({ body }) => {
+    if (seen.push(body) === 1) throw new Reject("no");
+  }, quick);
+
+  await expectEmpty();
+  expect(seen).toEqual(["first", "first", "second"]);
+  expect(warnings.codes()).toEqual(["CAIRN_NO_DEAD_LETTER_QUEUE"]);
+});
+
+it("keeps a rejected job whose dead-letter queue was deleted, even in its last attempt", async () => {
+  const { cairn, queue, name, quick } = await newShop();
+  watchWarnings();
+  await queue.declare({ maxDeliveries: 1 });
+  await cairn.queue(`${name}.dead-letters`).delete({ force: true });
+  await queue.send("job");
+  await using _ = queue.consume(() => Promise.reject(new Reject("no")), quick);
+
+  await expect.poll(() => queue.stats()).toMatchObject({ delayed: 1, dropped: 0 });
+});
+
+it("warns of a group unless the user has chosen, and of a consumer's limit above the queue's", async () => {
+  const { queue, name, quick, expectEmpty } = await newShop();
+  const warningsOf = async (send: object, options = {}) => {
+    const warnings = watchWarnings();
+    await queue.sendAll([1, 2].map((body) => ({ body, ...send })));
+    await using _ = queue.consume(() => {}, { ...quick, ...options });
+    await expectEmpty();
+    return warnings.codes();
+  };
+  await queue.ensure({ deadLetterQueue: `${name}.dead-letters` });
+  expect(await warningsOf({ group: "g" }, { maxDeliveries: 21 })).toEqual([]);
+  await queue.declare();
+  expect(await warningsOf({ key: "k" }, { maxDeliveries: 20 })).toEqual([]);
+  expect(await warningsOf({ group: "g" })).toEqual(["CAIRN_GROUP_GOES_ON"]);
+  for (const maxDeliveries of [21, () => 21, Number.POSITIVE_INFINITY])
+    expect(await warningsOf({}, { maxDeliveries })).toEqual(["CAIRN_MAX_DELIVERIES"]);
+  await queue.declare({ deadLetterQueue: `${name}.dead-letters` });
+  expect(await warningsOf({ group: "g" })).toEqual([]);
+});
+
+it.each([
+  { kind: "a declared", seconds: 3_600 },
+  { kind: "another", seconds: 300 },
+])("lets the delay of $kind queue grow to $seconds s", async ({ kind, seconds }) => {
+  const { queue, quick } = await newShop();
+  if (kind === "a declared") await queue.declare();
+  await queue.send("job");
+  const delays: number[] = [];
+  intercept(({ path, body }) => void (path === "/deliveries/release" && delays.push(JSON.parse(body).delaySeconds)));
+  await using _ = queue.consume(() => Promise.reject(new Error("down")), {
+    ...quick,
+    retryDelaySeconds: ({ deliveryCount }) => (deliveryCount < 14 ? 0 : undefined),
+  });
+
+  await expect.poll(() => delays).toHaveLength(14);
+  expect(delays[13]).toBeGreaterThanOrEqual(seconds * 0.75);
+  expect(delays[13]).toBeLessThanOrEqual(seconds);
+});
+
+it("remembers a job of deliveries() as done, and keeps a value with keepResults", async () => {
+  const { queue, quick } = await newShop();
+  await queue.declare();
+  await queue.sendAll(["a", "b"].map((key) => ({ body: key, key })));
+  for await (const delivery of queue.deliveries()) {
+    await delivery.accept();
+    break;
+  }
+  await using _ = queue.consume(() => 7, { ...quick, keepResults: true });
+
+  expect(await queue.outcome("a")).toMatchObject({ state: "done" });
+  expect(await queue.outcome("b", { waitSeconds: 60 })).toMatchObject({ state: "done", value: 7 });
+});
+
+it("sizes a batch of jobs with keys before its handler runs, and leaves other batches whole", async () => {
+  const { queue, quick, open, expectEmpty, errors } = await newShop();
+  const db = await open();
+  await queue.declare();
+  const sizesOf = async (hasKeys: boolean) => {
+    const sizes: number[] = [];
+    await queue.sendAll(Array.from({ length: 60 }, (_, body) => ({ body, ...(hasKeys && { key: `k${body}` }) })));
+    await using _ = db.consumeBatch(
+      queue,
+      async (messages, tx) => {
+        sizes.push(messages.length);
+        for (const { body } of messages) await tx.send(`${queue.name}.dead-letters`, body);
+      },
+      quick,
+    );
+    await expectEmpty();
+    return sizes;
+  };
+
+  expect(await sizesOf(false)).toEqual([60]);
+  expect(await sizesOf(true)).toEqual([40, 20]);
+  expect(errors).toEqual([]);
+});
+
+it("adds no call to a job without a key", async () => {
+  const { queue, quick, open } = await newShop();
+  const db = await open();
+  const callsOfJob = async () => {
+    await queue.send("job");
+    const calls: string[] = [];
+    const end = intercept(({ path, body }) => void calls.push(`${path.split("/").at(-1)} ${body.includes("results")}`));
+    const consumer = db.consume(queue, () => void consumer.stop(), quick);
+    await consumer.done;
+    end();
+    return calls;
+  };
+  const before = await callsOfJob();
+  await queue.declare();
+
+  expect(await callsOfJob()).toEqual(before);
+});

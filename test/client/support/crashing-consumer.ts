@@ -1,0 +1,28 @@
+/** A consumer whose process ends at the message "crash". It is also the module of a pushed function. */
+import { Cairn } from "../../../client/src/index.ts";
+import { run, type Work } from "./kinds.ts";
+import { driver } from "./sql/database.ts";
+
+const { KIND = "", NAME = "", SQL_SETTINGS = "" } = process.env;
+const [store, method = ""] = KIND.split(": ");
+const cairn = new Cairn();
+const options = { table: NAME, recoverEverySeconds: 0 };
+const open = {
+  SQL: () => driver.open<unknown>(cairn, driver.newPool(JSON.parse(SQL_SETTINGS)), options),
+  async DynamoDB() {
+    const { DynamoDBClient } = await import("@aws-sdk/client-dynamodb");
+    const { withDynamo } = await import("../../../client/src/dynamodb.ts");
+    return withDynamo(cairn, new DynamoDBClient(), options);
+  },
+}[store as string];
+
+const work: Work = ({ body, deliveryCount }, { write }) => {
+  if (body === "crash") process.exit(1);
+  // So the crash takes all of them along.
+  return deliveryCount === 1 && method !== "deliveries" ? new Promise(() => {}) : write();
+};
+
+export const { handler } = run(method, cairn.queue("work"), await open?.(), work, {
+  concurrency: /batch/i.test(method) ? 1 : 4,
+  leaseSeconds: 600,
+});
