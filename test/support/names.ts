@@ -8,6 +8,10 @@ export function unique(what = "q"): string {
   return `${what}-${randomBytes(6).toString("hex")}`;
 }
 
+/** So many bodies that differ: "m-0", "m-1" and so on. */
+export const numbered = (count: number, word = "m"): string[] =>
+  Array.from({ length: count }, (_, i) => `${word}-${i}`);
+
 /** The three parts of an xid; all of them are its identity. */
 export interface XidParts {
   readonly formatId?: number;

@@ -2,7 +2,7 @@
 import { describe, expect, it } from "vitest";
 import { useApi } from "../../support/api.ts";
 import type { Delivery } from "../../support/http/shapes.ts";
-import { newXid } from "../../support/names.ts";
+import { newXid, numbered } from "../../support/names.ts";
 import { wait } from "../../support/poll.ts";
 import {
   acceptAll,
@@ -23,8 +23,6 @@ import { idsOf } from "../../support/steps/outcomes.ts";
 
 const service = useApi();
 const c = service.client;
-
-const numbered = (count: number): string[] => Array.from({ length: count }, (_, i) => `m-${i}`);
 
 const bodies = (deliveries: readonly Delivery[]): string[] => deliveries.map((delivery) => delivery.body);
 

@@ -1,7 +1,7 @@
 import { describe, expect, it } from "vitest";
 import { useApi } from "../../support/api.ts";
 import type { QueueSettings } from "../../support/http/shapes.ts";
-import { newXid } from "../../support/names.ts";
+import { newXid, numbered } from "../../support/names.ts";
 import {
   acceptAll,
   begin,
@@ -21,8 +21,6 @@ import { idsOf } from "../../support/steps/outcomes.ts";
 
 const service = useApi();
 const c = service.client;
-
-const numbered = (count: number): string[] => Array.from({ length: count }, (_, i) => `m-${i}`);
 
 /** The sequences of the available messages with these bodies. */
 const sequencesOf = async (queue: string, bodies: readonly string[]): Promise<string[]> => {

@@ -1,7 +1,7 @@
 import { describe, expect, it } from "vitest";
 import { useApi } from "../../support/api.ts";
 import type { QueueSettings } from "../../support/http/shapes.ts";
-import { newXid, unique } from "../../support/names.ts";
+import { newXid, numbered, unique } from "../../support/names.ts";
 import {
   availableOn,
   begin,
@@ -19,8 +19,6 @@ import { expectOutcomes, idsOf } from "../../support/steps/outcomes.ts";
 
 const service = useApi();
 const c = service.client;
-
-const numbered = (count: number): string[] => Array.from({ length: count }, (_, i) => `m-${i}`);
 
 /** A queue with these bodies, and its dead-letter queue. */
 async function withLetters(

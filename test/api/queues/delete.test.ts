@@ -1,7 +1,7 @@
 import { describe, expect, it } from "vitest";
 import { useApi } from "../../support/api.ts";
 import type { Delivery } from "../../support/http/shapes.ts";
-import { newXid } from "../../support/names.ts";
+import { newXid, numbered } from "../../support/names.ts";
 import {
   acceptAll,
   availableOn,
@@ -24,8 +24,6 @@ import { expectOutcomes, idsOf } from "../../support/steps/outcomes.ts";
 
 const service = useApi();
 const c = service.client;
-
-const numbered = (count: number): string[] => Array.from({ length: count }, (_, i) => `m-${i}`);
 
 describe("purge", () => {
   it("takes the available messages that stand there; leased, delayed and held ones stay", async () => {

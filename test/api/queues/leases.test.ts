@@ -2,7 +2,7 @@ import { describe, expect, it } from "vitest";
 import { useApi } from "../../support/api.ts";
 import type { Client } from "../../support/http/client.ts";
 import type { Delivery, LeasePage } from "../../support/http/shapes.ts";
-import { newXid, unique } from "../../support/names.ts";
+import { newXid, numbered, unique } from "../../support/names.ts";
 import {
   acceptAll,
   begin,
@@ -22,8 +22,6 @@ import { expectOutcomes, idsOf } from "../../support/steps/outcomes.ts";
 
 const service = useApi();
 const c = service.client;
-
-const numbered = (count: number, word = "m"): string[] => Array.from({ length: count }, (_, i) => `${word}-${i}`);
 
 const bodies = (deliveries: readonly Delivery[]): string[] => deliveries.map(({ body }) => body);
 

@@ -3,7 +3,7 @@ import { setTimeout as sleep } from "node:timers/promises";
 import { describe, expect, it } from "vitest";
 import { useApi } from "../../support/api.ts";
 import type { Client } from "../../support/http/client.ts";
-import { newXid } from "../../support/names.ts";
+import { newXid, numbered } from "../../support/names.ts";
 import {
   acceptAll,
   begin,
@@ -23,8 +23,6 @@ import { idsOf } from "../../support/steps/outcomes.ts";
 
 const service = useApi();
 const c = service.client;
-
-const numbered = (count: number, word: string): string[] => Array.from({ length: count }, (_, i) => `${word}-${i}`);
 
 const newSessions = (count: number): Promise<Client[]> =>
   Promise.all(Array.from({ length: count }, () => newSession(c)));

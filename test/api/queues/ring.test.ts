@@ -1,7 +1,7 @@
 import { describe, expect, it } from "vitest";
 import { useApi } from "../../support/api.ts";
 import type { Delivery } from "../../support/http/shapes.ts";
-import { newXid } from "../../support/names.ts";
+import { newXid, numbered } from "../../support/names.ts";
 import {
   acceptAll,
   availableOn,
@@ -22,8 +22,6 @@ import { idsOf } from "../../support/steps/outcomes.ts";
 
 const service = useApi();
 const c = service.client;
-
-const numbered = (count: number): string[] => Array.from({ length: count }, (_, i) => `m-${i}`);
 
 describe("a ring", () => {
   it("drops its oldest for what comes, and counts them as settled", async () => {
