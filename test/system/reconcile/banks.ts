@@ -7,13 +7,15 @@ import { wait } from "../../support/poll.ts";
 import { type Application, type Backup, depthOf, type Site } from "./site.ts";
 
 const ACCOUNTS = 3;
+/** A bank with an outbox could go on paying through all outages, and the other would never catch up. */
+const MOST_OPEN = 30;
 /** What happens in a round besides the loss of the store. */
 export type Twist = "none" | "older backup" | "early start" | "killed command" | "30 hours" | "no backup";
 
 export async function payThrough(site: Site, banks: readonly Application[], twists: readonly Twist[]): Promise<void> {
   const queues = banks.flatMap((_, i) => [`credits-${i}`, `receipts-${i}`]);
   const declare = async (): Promise<void> => {
-    for (const queue of queues) await site.cairn.queue(queue).declare({ maxDeliveries: 1_000, leaseSeconds: 5 });
+    for (const queue of queues) await site.cairn.queue(queue).declare({ deadLetterQueue: null, leaseSeconds: 5 });
   };
   for (const { query } of banks) {
     await query("create table entries (place serial, kind varchar(10), account int, n int)");
@@ -21,6 +23,8 @@ export async function payThrough(site: Site, banks: readonly Application[], twis
   await declare();
   let transfers = 0;
   let handled = 0;
+  /** By paying bank: about how many transfers wait for their credit. */
+  const open = [0, 0];
   const startTraffic = () => {
     let isPaying = true;
     const consumers = banks.flatMap(({ db }, i) =>
@@ -30,6 +34,7 @@ export async function payThrough(site: Site, banks: readonly Application[], twis
           async ({ body }, tx) => {
             await tx.query(`insert into entries (kind, account, n) values ('${kind}', ${body.account}, ${body.n})`);
             if (kind === "credit") await tx.send(`receipts-${1 - i}`, body);
+            if (kind === "credit") open[1 - i] = Number(open[1 - i]) - 1;
             handled++;
           },
           { concurrency: 4, waitSeconds: 1, leaseSeconds: 5, onError() {} },
@@ -38,15 +43,21 @@ export async function payThrough(site: Site, banks: readonly Application[], twis
     );
     const payers = banks.flatMap(({ db }, i) =>
       Array.from({ length: ACCOUNTS }, async (_, account) => {
-        while (isPaying) {
+        for (; isPaying; await wait(100)) {
+          if (Number(open[i]) >= MOST_OPEN) continue;
           const n = transfers++;
           const paying = db.transaction(async (tx) => {
             await tx.query(`insert into entries (kind, account, n) values ('transfer', ${account}, ${n})`);
             await tx.send(`credits-${1 - i}`, { account, n }, { group: String(account) });
           });
           // Only the rows say whether a transfer has committed.
-          await paying.catch(() => {});
-          await wait(150);
+          if (
+            await paying.then(
+              () => true,
+              () => false,
+            )
+          )
+            open[i] = Number(open[i]) + 1;
         }
       }),
     );
