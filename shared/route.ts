@@ -1,6 +1,6 @@
 import { type Description, isAnsweredInHold, type ResponseOf } from "./api/description.ts";
 import { isRefusal, type Refusal, refuse } from "./domain/refusal.ts";
-import { HELD_TEXT } from "./domain/restore.ts";
+import { HELD_DETAIL } from "./domain/restore.ts";
 import type { Call } from "./edge/http/parsing.ts";
 import { type Submitted, submitResponse } from "./edge/http/responses/results.ts";
 import { type HttpHandler, httpHandler } from "./edge/http/route.ts";
@@ -36,7 +36,7 @@ export const submitRoute = <D extends Description>(description: D, submit: Run<D
 const unlessHeld = <D extends Description, Result>(description: D, run: Run<D, Result>): Run<D, Result> => {
   if (isAnsweredInHold(description)) return run;
   return (context, call) =>
-    context.level.isHeld ? Promise.resolve(refuse("unavailable", HELD_TEXT)) : run(context, call);
+    context.level.isHeld ? Promise.resolve(refuse("unavailable", HELD_DETAIL)) : run(context, call);
 };
 
 const responding =

@@ -48,6 +48,11 @@ async function noteTime(store: Store, begunAtMs: number): Promise<readonly Known
 }
 
 function checkSource({ dataDir, table, file }: Folder): void {
+  if (statSync(dataDir, { throwIfNoEntry: false }) === undefined) {
+    throw new Failure([
+      `there is no folder ${dataDir}: name the service's data folder with --data or CAIRN_DATA. If it was deleted, a service that still runs loses all jobs when it stops`,
+    ]);
+  }
   // Not `existsSync`, which would call a folder of another user empty.
   if (statSync(file, { throwIfNoEntry: false }) === undefined) {
     throw new Failure([

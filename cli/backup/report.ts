@@ -15,6 +15,6 @@ export const withoutLogText = (databases: readonly KnownDatabase[]): string =>
     .filter(({ keepsLog }) => !keepsLog)
     .map(
       ({ shown }) =>
-        `The ${shown} keeps no redo log, so after a restore, its rows and the jobs may disagree. To prevent that, run \`cairn redo-log on\` for it.\n`,
+        `The ${shown} keeps no redo log, so after a restore, its rows and the jobs may disagree. To prevent that, run \`cairn redo-log on\` for it. If you just did, back up again in a minute.\n`,
     )
     .join("");

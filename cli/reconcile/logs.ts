@@ -1,5 +1,6 @@
 /** Reads the commit records of applications' databases, on PostgreSQL and MySQL. It writes only the decisions of branches in doubt. */
 import type { Decision } from "../../client/src/coordinator/endings.ts";
+import { DATABASE_ID_DIGITS } from "../../client/src/xid-format.ts";
 import { pgOptionsOf } from "../../local/database-tls.ts";
 import type { DatabaseUrl, Kind } from "../../local/database-url.ts";
 import { loadDriver } from "../../local/driver.ts";
@@ -24,6 +25,12 @@ export interface Log {
   since(atMs: number): AsyncGenerator<CommitRecord>;
 }
 
+export interface OpenedLog extends Log {
+  /** The stores with which one of its remaining transactions has committed. */
+  readonly usedStores: readonly string[];
+  readonly outboxStore: string | undefined;
+}
+
 type Row = Readonly<Record<string, unknown>>;
 
 /** One connection, and the statements in which the databases differ. `table` is that of the commit records. */
@@ -44,7 +51,7 @@ const LOCK_SECONDS = 30;
 const CONNECT_MS = 10_000;
 
 /** Adds to `closers` what ends the connection. */
-export async function openLogs(url: DatabaseUrl, closers: (() => Promise<void>)[]): Promise<readonly Log[]> {
+export async function openLogs(url: DatabaseUrl, closers: (() => Promise<void>)[]): Promise<readonly OpenedLog[]> {
   const { shown } = url;
   const explain = (error: Error): never => {
     throw new Error(`cannot use ${shown}: ${error.message || error}`, { cause: error });
@@ -54,12 +61,20 @@ export async function openLogs(url: DatabaseUrl, closers: (() => Promise<void>)[
     closers.push(sql.end);
     const [clock] = await sql.query(`select ${sql.nowMs} as now_ms`);
     const aheadMs = Number(clock?.now_ms) - Date.now();
-    const logs: Log[] = [];
+    const logs: OpenedLog[] = [];
     for (const prefix of await sql.prefixes()) {
       const table = `${prefix}cairn_transactions`;
       const rows = await sql.query(`select store_id, id, turn from ${prefix}cairn_databases`);
+      const used = await sql.query(
+        `select store_id from ${prefix}cairn_databases d
+         where d.id in (select left(gtrid, ${DATABASE_ID_DIGITS}) from ${table} where outcome = 'committed')`,
+      );
+      // A database without an outbox lacks this table.
+      const [lock] = await sql.query(`select store_id from ${prefix}cairn_outbox_lock`).catch(() => []);
       logs.push({
         shown,
+        usedStores: used.map((row) => String(row.store_id)),
+        outboxStore: lock && String(lock.store_id),
         ids: rows.map((row) => ({ storeId: String(row.store_id), id: String(row.id), turn: Number(row.turn) })),
         async decide(gtrid) {
           const [row] = await sql.abort(table, gtrid).catch(explain);

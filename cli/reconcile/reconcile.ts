@@ -3,20 +3,22 @@
  * so no job moves, and groups keep their order. Each step looks only at the store and the logs, so the command can be killed and repeated.
  * `docs/internals/adr/0048-reconciling-a-restored-store.md` has the reasons for the design.
  */
-import { parseDatabaseUrl, withoutPasswords } from "../../local/database-url.ts";
+import { parseDatabaseUrl } from "../../local/database-url.ts";
 import { oneLine } from "../../local/start-failure.ts";
 import { reopenSnapshot } from "../../shared/broker/restore/after-snapshot.ts";
-import { endHold, loadDatabases, loadHold, planHold } from "../../shared/broker/restore/hold.ts";
+import { loadRestore } from "../../shared/broker/restore/backup-time.ts";
+import { endHold, loadHold, planHold } from "../../shared/broker/restore/hold.ts";
 import { type Hold, REACH_HOURS } from "../../shared/domain/restore.ts";
 import { storeKey } from "../../shared/records/keys.ts";
-import { readStore, replaceStoreId } from "../../shared/records/store.ts";
+import { readStore } from "../../shared/records/store.ts";
 import type { ScannableStore } from "../../shared/store/port.ts";
 import { withoutDatabaseIds } from "../../shared/telemetry/database-ids.ts";
 import { Failure, misuse } from "../failure.ts";
 import { print } from "../output.ts";
 import type { PlaceWanted } from "../store/place.ts";
 import { openLedger } from "./ledger.ts";
-import { type Log, openLogs } from "./logs.ts";
+import { type OpenedLog, openLogs } from "./logs.ts";
+import { takePlace } from "./new-store.ts";
 import { repair } from "./repair.ts";
 import { Replay } from "./replay.ts";
 import { Report } from "./report.ts";
@@ -41,10 +43,11 @@ export async function reconcile(options: ReconcileOptions): Promise<void> {
     const closers: (() => Promise<void>)[] = [];
     try {
       // First, so that the store stays held whatever fails.
-      const hold = await holdOf(store, options);
-      const logs: (readonly Log[])[] = [];
+      const found = await holdOf(store, options);
+      if (found === undefined) return;
+      const logs: (readonly OpenedLog[])[] = [];
       for (const url of urls) logs.push(await openLogs(url, closers));
-      const storeIds = await storeIdsOf(store, hold, logs.flat(), options);
+      const { storeIds, hold } = await takePlace(store, found, logs.flat(), options);
       const report = new Report();
       if (urls.length === 0) report.problem("No database is given: add --from URL for each.");
       for (const [i, { shown }] of urls.entries()) {
@@ -59,13 +62,14 @@ export async function reconcile(options: ReconcileOptions): Promise<void> {
       else if (mayGoOn && (await repair(run, inDoubt, acceptLosses))) {
         await endHold(store, Date.now());
         return print("The store is reconciled, and no longer held. Start the service.\n");
-      } else print("The store stays held. Correct this, and run the command again, or add --accept-losses.\n");
+      } else
+        print(
+          "The store stays held. Correct what you can, and run the command again. For the rest, add --accept-losses.\n",
+        );
       if (!dryRun || !mayGoOn) process.exitCode = 2;
     } catch (error) {
       if (error instanceof Failure) throw error;
-      throw new Failure([
-        `${withoutDatabaseIds(withoutPasswords(oneLine(error)))}. Correct that, and run this command again`,
-      ]);
+      throw new Failure([`${withoutDatabaseIds(oneLine(error))}. Correct that, and run this command again`]);
     } finally {
       await Promise.allSettled(closers.map((close) => close()));
       ledger.close();
@@ -73,8 +77,8 @@ export async function reconcile(options: ReconcileOptions): Promise<void> {
   });
 }
 
-/** With --since, this holds the store. */
-async function holdOf(store: ScannableStore, { since, dryRun }: ReconcileOptions): Promise<Hold> {
+/** With --since, this holds the store. Undefined if it is reconciled already. */
+async function holdOf(store: ScannableStore, { since, dryRun }: ReconcileOptions): Promise<Hold | undefined> {
   if (readStore(await store.read(storeKey)).configuration !== null) {
     throw new Failure([
       "this store is in a cluster, whose replicas would miss the repair: run `cairn store repair` first",
@@ -86,31 +90,11 @@ async function holdOf(store: ScannableStore, { since, dryRun }: ReconcileOptions
     return (await reopenSnapshot(store, Date.now(), since)).hold as Hold;
   }
   if (hold !== undefined) return hold;
-  throw new Failure([
-    "this store is not held. If it was restored by other means than `cairn restore`, give the time of its backup with --since",
-  ]);
-}
-
-/** A new store takes the id of the lost one, so that the databases and their outboxes go on as they were. */
-async function storeIdsOf(
-  store: ScannableStore,
-  hold: Hold,
-  logs: readonly Log[],
-  { lost = [], dryRun }: ReconcileOptions,
-): Promise<readonly string[]> {
-  const own = readStore(await store.read(storeKey)).storeId ?? "";
-  const used = [...new Set(logs.flatMap(({ ids }) => ids.map(({ storeId }) => storeId)))];
-  const unknown = lost.find((id) => !used.includes(id));
-  if (unknown !== undefined)
-    throw new Failure([`no database has used the store ${unknown}, but only: ${used.join(", ")}`]);
-  const isUnused = hold.isNew && !used.includes(own) && (await loadDatabases(store)).length === 0;
-  const [first] = [...lost, ...used];
-  if (!isUnused || first === undefined) return [own, ...lost];
-  if (lost.length === 0 && used.length > 1) {
-    throw new Failure([
-      `these databases have used several stores: ${used.join(", ")}. Name each that is gone with --lost, and begin with the one that has their outboxes, as the column store_id of cairn_outbox_lock shows`,
-    ]);
-  }
-  if (!dryRun) await store.commit([replaceStoreId(first)]);
-  return [first, ...lost];
+  const restore = await loadRestore(store);
+  const otherwise = "by other means than `cairn restore`, give the time of its backup with --since";
+  if (!restore?.isReconciled) throw new Failure([`this store is not held. If it was restored ${otherwise}`]);
+  const time = new Date(Number(restore.restoredAtMs)).toISOString();
+  print(`The store is already reconciled, after its restore at ${time}. Start the service.\n`);
+  print(`If you have restored it again since, ${otherwise}.\n`);
+  return undefined;
 }

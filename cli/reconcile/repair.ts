@@ -32,7 +32,7 @@ export async function repair(run: Reconciling, inDoubt: readonly InDoubt[], acce
   }
   for (const record of ledger.lost()) {
     const { work } = await replay.withoutMissing(workLeftOf(record, ledger));
-    if (isEmpty(work)) continue;
+    if (isEmpty(work) || record.atMs < run.hold.unsureUntilMs) continue;
     const refusal = await replay.commit(xidOfRepeat(record.gtrid), work, record.atMs);
     if (refusal === undefined) report.count("sent", sizeOf(work));
     else report.problem(`The store refuses a lost transaction: ${refusal.detail}.`, "transactions");

@@ -19,7 +19,7 @@ const NAMES = {
 
 export class Report {
   readonly #counts = new Map<keyof typeof NAMES, number>();
-  readonly #problems = new Map<string, { readonly unit: string | undefined; count: number }>();
+  readonly #problems = new Map<string, { readonly unit: string | undefined; count: number; lastMs: number }>();
   #shownAtMs = performance.now();
 
   count(what: keyof typeof NAMES, more = 1): void {
@@ -29,10 +29,11 @@ export class Report {
     process.stderr.write(`cairn: so far, ${this.#line(what)}`);
   }
 
-  /** Something that can't be repaired. With a `unit`, the report says how often it was found. */
-  problem(text: string, unit?: string): void {
+  /** Something that can't be repaired. With a `unit`, the report says how often it was found, and with `atMs`, when last. */
+  problem(text: string, unit?: string, atMs = 0): void {
     const line = this.#problems.size < MOST_PROBLEMS || this.#problems.has(text) ? text : "There are further problems.";
-    this.#problems.set(line, { unit, count: (this.#problems.get(line)?.count ?? 0) + 1 });
+    const { count = 0, lastMs = 0 } = this.#problems.get(line) ?? {};
+    this.#problems.set(line, { unit, count: count + 1, lastMs: Math.max(lastMs, atMs) });
   }
 
   /** Prints these counts, and the problems since the last call. Returns whether there were any. */
@@ -40,9 +41,10 @@ export class Report {
     for (const what of counts) print(this.#line(what));
     const problems = [...this.#problems];
     this.#problems.clear();
-    for (const [text, { unit, count }] of problems) {
+    for (const [text, { unit, count, lastMs }] of problems) {
+      const last = lastMs > 0 ? `, the last at ${new Date(lastMs).toISOString()}` : "";
       print(
-        `check     ${printableLine(withoutDatabaseIds(text))}${unit === undefined ? "" : ` (${unit}: ${count})`}\n`,
+        `check     ${printableLine(withoutDatabaseIds(text))}${unit === undefined ? "" : ` (${unit}: ${count}${last})`}\n`,
       );
     }
     return problems.length > 0;

@@ -1,4 +1,5 @@
 /** Opens a store for `cairn reconcile`, without a service, which would delete expired records. */
+import { existsSync } from "node:fs";
 import { dirname } from "node:path";
 import { makePrivateFolder } from "../../local/storage/data-folder.ts";
 import { isInEngine, isNewFile } from "../../local/storage/engine-files.ts";
@@ -38,6 +39,11 @@ export async function withStore(
   if (mayCreate && "file" in named.at && isNewFile(named.at.file) && !isInEngine(dirname(named.at.file), named.table)) {
     makePrivateFolder(dirname(named.at.file), named.table);
     await whileStopped(named, () => raiseLevel({ store: openTable(named), now: Date.now }));
+  }
+  if ("file" in named.at && !existsSync(dirname(named.at.file))) {
+    throw new Failure([
+      `there is no folder ${dirname(named.at.file)}: correct --data, or restore a backup there. Without a backup, --since 2d fills a new store`,
+    ]);
   }
   const place = await reach(named);
   setCredentials([place]);

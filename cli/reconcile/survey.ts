@@ -49,7 +49,7 @@ export async function survey(run: Reconciling, logs: readonly Log[]): Promise<re
   const { hold, report } = run;
   if (hold.sinceMs < Date.now() - REACH_HOURS * HOUR_MS && !hold.isNew) {
     report.problem(
-      `The backup is more than ${REACH_HOURS} hours old, so the logs lack the first transactions after it.`,
+      `The backup is more than ${REACH_HOURS} hours old, so the logs lack the first transactions after it. If you have no backup, and the service has created this store, move it away first.`,
     );
   }
   // A database may still have an older send, although another has deleted the record of the job's handler.
@@ -110,7 +110,7 @@ async function matchDatabases(
 }
 
 async function sortOut(
-  { store, hold, ledger, report }: Reconciling,
+  { store, ledger, report }: Reconciling,
   log: Log,
   records: readonly CommitRecord[],
 ): Promise<void> {
@@ -125,13 +125,15 @@ async function sortOut(
     if (own[i]) continue;
     report.count("lost");
     if (logged === undefined) {
-      report.problem(`${log.shown} has commits without a log, whose jobs may be lost or run again.`, "transactions");
+      report.problem(
+        `${log.shown} has commits without a log, whose jobs may be lost or run again.`,
+        "transactions",
+        record.atMs,
+      );
     } else if (logged.handled.includes(UNNAMED)) {
       report.problem(`${log.shown} has accepted jobs by their delivery's id alone, so they run again.`, "transactions");
     }
-    if (record.sent === null || repeated[i]) continue;
-    if (record.atMs >= hold.unsureUntilMs) ledger.addLost(record);
-    else report.problem(`The store has forgotten whether it has the oldest sends of ${log.shown}.`, "transactions");
+    if (record.sent !== null && !repeated[i]) ledger.addLost(record);
   }
 }
 
@@ -171,11 +173,20 @@ async function findHandled({ store, ledger, replay, report }: Reconciling): Prom
 }
 
 /** The backup lacks the queues and exchanges that were declared after it. */
-async function findTargets({ ledger, replay, report }: Reconciling): Promise<void> {
+async function findTargets({ hold, ledger, replay, report }: Reconciling): Promise<void> {
   for (const record of ledger.lost()) {
-    const { missing, work } = await replay.withoutMissing(workLeftOf(record, ledger));
+    const left = workLeftOf(record, ledger);
+    if (record.atMs < hold.unsureUntilMs) {
+      if (sizeOf(left) > 0) report.problem("The store has forgotten whether it has the oldest sends.", "transactions");
+      continue;
+    }
+    const { missing, work } = await replay.withoutMissing(left);
     report.count("open", sizeOf(work) + missing.length);
-    for (const name of missing) report.problem(`The ${name} is missing: start the service, and declare it.`, "jobs");
+    for (const name of missing)
+      report.problem(
+        `The ${name} is missing: start the service, restart your application so that it declares it, and stop the service.`,
+        "jobs",
+      );
   }
 }
 

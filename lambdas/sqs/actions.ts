@@ -1,6 +1,6 @@
 import { type Action, scopeOfAction } from "../../shared/api/sqs.ts";
 import { refuse } from "../../shared/domain/refusal.ts";
-import { HELD_TEXT } from "../../shared/domain/restore.ts";
+import { HELD_DETAIL } from "../../shared/domain/restore.ts";
 import { sqsHandler } from "../../shared/edge/sqs/handler.ts";
 import { openCall } from "../../shared/runtime/invocation.ts";
 import { actions } from "../../shared/sqs/actions.ts";
@@ -11,6 +11,6 @@ const isAnsweredInHold = (action: Action): boolean =>
 
 export const handler = sqsHandler(openCall, (context, call) =>
   context.level.isHeld && !isAnsweredInHold(call.action)
-    ? Promise.resolve(refuse("unavailable", HELD_TEXT))
+    ? Promise.resolve(refuse("unavailable", HELD_DETAIL))
     : actions[call.action](context, call),
 );

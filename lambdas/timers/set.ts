@@ -2,13 +2,16 @@ import { refuseInBranch, timerChangeOf, timerKeyOf } from "../../shared/api/requ
 import { timerRoutes } from "../../shared/api/routes/timers.ts";
 import { idempotencyOf } from "../../shared/broker/core/idempotency.ts";
 import { setTimer } from "../../shared/broker/timers/change.ts";
-import { isRefusal } from "../../shared/domain/refusal.ts";
+import { isRefusal, refuse } from "../../shared/domain/refusal.ts";
+import { HELD_DETAIL } from "../../shared/domain/restore.ts";
 import { isoTime } from "../../shared/edge/http/responses/fields.ts";
 import { route } from "../../shared/route.ts";
 
 export const handler = route(
   timerRoutes["timers/set"],
   async (context, call) => {
+    // Programs set their cron timers when they start. A lost transaction could overwrite any other timer.
+    if (context.level.isHeld && call.body.cron === undefined) return refuse("unavailable", HELD_DETAIL);
     const key = refuseInBranch(call.xid) ?? timerKeyOf(call);
     const change = isRefusal(key) ? key : timerChangeOf(call.name("queue"), key, call.body);
     return isRefusal(change) ? change : setTimer(context, change, idempotencyOf(call));

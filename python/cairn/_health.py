@@ -14,6 +14,10 @@ from ._service import Service
 
 CHECK_EVERY_SECONDS = 10
 
+_IF_LOST = (
+    "If that store is lost, stop the service, and restore its backup or run `cairn reconcile`,"
+    " as the manual's page on backups says"
+)
 _NO_RELAY = "start `cairn relay` for it, and if that has --schema, give the worker the same schema"
 _SCHEMA_IN_POSTGRES = (
     "(select nspname from pg_class c join pg_namespace n on n.oid = relnamespace where c.oid = d.tableoid)"
@@ -105,14 +109,18 @@ class Health:
             if former not in ("", self._store_id):
                 log.error(
                     "the service's store has changed from %s to %s, and the messages of the former store may be lost:"
-                    " check CAIRN_URL, and that Cairn's data outlives its process, as on a volume",
+                    " check CAIRN_URL, and that Cairn's data outlives its process, as on a volume. %s",
                     former,
                     self._store_id,
+                    _IF_LOST,
                 )
             if former != self._store_id:
                 database_id, _ = self._check_for_copies()
         if not database_id:
-            raise RuntimeError(f"the relay has never run for this database and this Cairn service: {_NO_RELAY}")
+            raise RuntimeError(
+                f"the relay has never run for this database and this Cairn service: {_NO_RELAY}."
+                f" If it runs, the service may have a new store in place of its former one. {_IF_LOST}"
+            )
         return database_id
 
     def _check_for_copies(self) -> tuple[str, int]:

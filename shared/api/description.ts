@@ -43,9 +43,11 @@ export const isAudited = ({ call, scopes, audited }: Description): boolean =>
 /** Callers take the answer for the result of earlier work: that of each change, which may be a repetition, and of the marked reads. */
 export const confirmsResults = ({ call, confirms }: Description): boolean => confirms ?? !call.startsWith("GET");
 
-/** A held store answers these calls, so that programs can start, and declare what the backup lacks. None moves a job. */
+/** A held store answers these calls, so that programs can start, and declare what the backup lacks. None moves a job. Of timers, it takes only cron timers. */
 export const isAnsweredInHold = ({ call }: Description): boolean =>
-  /^(GET |\w+ \/(sessions|outboxes)\/|(PUT|PATCH) \/(queues|exchanges)\/\{\w+\}$|\w+ .*\/bindings$)/.test(call);
+  /^(GET |\w+ \/(sessions|outboxes)\/|(PUT|PATCH) \/(queues|exchanges)\/\{\w+\}$|\w+ .*\/bindings$|PUT .*\/timers\/)/.test(
+    call,
+  );
 
 /** The type of a schema in `responses.ts`. Descriptions only name these schemas, so that no function has to load them. */
 export type Body<Name extends keyof typeof responses> = DeepReadonly<z.output<(typeof responses)[Name]>>;

@@ -24,6 +24,9 @@ export interface Hold {
 export const HELD_TEXT =
   "This store is held: it was restored, and delivers and accepts no job until it agrees with your databases again. Stop the service, and run `cairn reconcile`, with `--from URL` for each database.";
 
+/** Callers add their own sentences to a refusal's text. */
+export const HELD_DETAIL = HELD_TEXT.slice(0, -1);
+
 /** How far back `cairn reconcile` can look. Databases keep their commit records for two hours longer. */
 export const REACH_HOURS = 46;
 

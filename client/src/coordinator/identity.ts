@@ -9,11 +9,15 @@ import { newGtrid } from "./branch.ts";
 /** The database may not be the one that Cairn knows. Only `adopt()` or `resume()` ends that. */
 export class CopyError extends Error {}
 
+export const IF_LOST =
+  "If that store is lost, stop the service, and restore its backup or run `cairn reconcile`, as the manual's page on backups says";
+
 /** The outbox belongs to the store `owner`. */
 export const otherStore = (owner: string, storeId: string): CopyError =>
   new CopyError(
     `the outbox belongs to the Cairn store ${owner}, and this service has the store ${storeId}, so its rows wait. ` +
-      'Correct the URL. Or, to move to this service, call adopt(), and then resolveSetAside("send") or resolveSetAside("delete")',
+      `${IF_LOST}. ` +
+      'Correct the URL if it is wrong. Or, to move to this service, call adopt(), and then resolveSetAside("send") or resolveSetAside("delete")',
   );
 
 /** A database's row for each store of Cairn. `adopt` and `resume` also set the outbox's waiting rows aside, in the same transaction. */
@@ -171,5 +175,5 @@ const sessionOf = (id: string): string => `/sessions/db-${id}`;
 const replaced = (former: string, storeId: string): Error =>
   new Error(
     `the service's store has changed from ${former} to ${storeId}, and the messages of the former store may be lost: ` +
-      "check the URL, and that Cairn's data outlives its process, as on a volume",
+      `check the URL, and that Cairn's data outlives its process, as on a volume. ${IF_LOST}`,
   );

@@ -107,7 +107,8 @@ export const loadDatabases = async (store: Store): Promise<readonly KnownDatabas
     const item = items[i];
     const id = databaseOf(name);
     const session = item && tryRead(() => readSession(name, item));
-    if (id === undefined || session === undefined) return [];
+    // A relay reports its troubles in a session of its own, which stands for no database.
+    if (id === undefined || session === undefined || session.outbox?.trouble !== undefined) return [];
     const shown = `database ${session.outbox ? `${JSON.stringify(session.outbox.name)} ` : ""}(${digestOf(id)})`;
     return { id, shown, keepsLog: session.keepsLog === true, epoch: session.epoch };
   });
@@ -117,7 +118,7 @@ async function* outcomesOf(store: ScannableStore): AsyncGenerator<readonly Item[
   for await (const items of pagesOf(store)) yield items.filter(isOutcome);
 }
 
-const changeHold = async (store: Store, hold: Hold | undefined, nowMs: number): Promise<void> => {
+export const changeHold = async (store: Store, hold: Hold | undefined, nowMs: number): Promise<void> => {
   if ((await store.commit([putHold(hold, await store.read(levelKey), nowMs)])).done) return;
   throw new Unavailable("the store's level has just changed: try again");
 };

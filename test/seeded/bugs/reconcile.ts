@@ -9,7 +9,7 @@ export const reconcile: readonly Bug[] = [
     rule: "A transaction from just before the backup is not repeated.",
     file: survey,
     find: "if (own[i]) continue;",
-    replace: "if (record.atMs < hold.sinceMs - MAX_SKEW_MS) continue;",
+    replace: "if (record.atMs < Date.now() - 3_600_000) continue;",
   },
   {
     name: "reconcile-leaves-prepared-branches",

@@ -8,7 +8,7 @@ import { loadLevel, raiseLevel } from "../../../shared/broker/core/level.ts";
 import { reopenSnapshot } from "../../../shared/broker/restore/after-snapshot.ts";
 import { endHold, loadHold } from "../../../shared/broker/restore/hold.ts";
 import { NEWEST_LEVEL } from "../../../shared/domain/level.ts";
-import { HELD_TEXT } from "../../../shared/domain/restore.ts";
+import { HELD_DETAIL, HELD_TEXT } from "../../../shared/domain/restore.ts";
 import { levelKey } from "../../../shared/records/keys.ts";
 import { put } from "../../../shared/records/write.ts";
 import { callCairn } from "../cli/cairn.ts";
@@ -83,7 +83,7 @@ it("a held store refuses each call that could move a job, and works again when i
       body,
       headers: { "content-type": "application/json" },
     });
-    if (!(await answer.text()).includes(HELD_TEXT)) answered.push(`${method} ${path}`);
+    if (!(await answer.text()).includes(`${HELD_DETAIL}"`)) answered.push(`${method} ${path}`);
   }
   expect(answered.toSorted()).toEqual([
     "DELETE /exchanges/{exchange}/bindings",
@@ -97,6 +97,7 @@ it("a held store refuses each call that could move a job, and works again when i
     "PUT /sessions/{session}",
   ]);
   await cairn.queue("new").declare();
+  await cairn.queue("new").schedule("daily", "a", { cron: "0 3 * * *" });
   await expect(cairn.queue("jobs").send("c")).rejects.toMatchObject({ code: "unavailable", retryable: true });
   await release();
   await cairn.queue("jobs").send("c");

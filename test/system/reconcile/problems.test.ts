@@ -1,15 +1,24 @@
 // tags: nightly not-on-postgres-store not-on-dynamodb
 /** What `cairn reconcile` can't repair, and its other ways: an old backup, no backup, and a dry run. */
+import { join } from "node:path";
 import pg from "pg";
 import { expect, it } from "vitest";
 import { pagesOf } from "../../../shared/broker/core/paging.ts";
 import { loadHold } from "../../../shared/broker/restore/hold.ts";
 import { digestOf } from "../../../shared/telemetry/database-ids.ts";
 import { usePostgres } from "../../support/postgres.ts";
+import { runCairn } from "../cli/cairn.ts";
+import { newFolder } from "../disk/rig.ts";
 import { type Application, newDatabase, onPostgres, openSite, type Site, type StoreKind } from "./site.ts";
 
 const postgres = usePostgres();
 const HOURS = 3_600;
+
+const reportTrouble = ({ cairn }: Site): Promise<unknown> =>
+  cairn.connection.call("PUT", "/sessions/db-0123456789abcdef", {
+    body: { timeoutSeconds: 1 },
+    headers: { "cairn-heartbeat": "name=bank&waiting=0&setAside=0&oldestAgeSeconds=0&trouble=refused" },
+  });
 
 /** A site with the queue `jobs`, and a backup that has the job `a` and lacks the job `b`. */
 async function begin(kind: StoreKind = "sqlite", before?: (site: Site, app: Application) => Promise<unknown>) {
@@ -63,7 +72,10 @@ it("a dry run counts, and changes nothing", async () => {
   expect(await records()).toEqual(before);
   await site.succeeds(...site.reconciling());
   expect(await jobs()).toBe("a b");
-  expect(await site.run(...site.reconciling())).toMatchObject({ code: 1, err: expect.stringContaining("is not held") });
+  expect(await site.run(...site.reconciling())).toMatchObject({
+    code: 0,
+    out: expect.stringContaining("is already reconciled"),
+  });
 });
 
 it("names a database that is missing or keeps no log, by the digest of its id", async () => {
@@ -92,7 +104,7 @@ it("names the transactions that have no log", async () => {
   await app.query(`update cairn_transactions set jobs = null, sent = null where sent like '%"b%'`);
   await send("c");
   await site.restore(backup);
-  await refuses("has commits without a log, whose jobs may be lost or run again. (transactions: 1)");
+  await refuses("has commits without a log, whose jobs may be lost or run again. (transactions: 1, the last at 20");
   await acceptLosses();
   expect(await jobs()).toBe("a c");
 });
@@ -164,6 +176,23 @@ it.each(["sqlite", "postgres", "dynamodb"] as const)(
   },
 );
 
+it("doesn't take a send for forgotten that an earlier repair has left out, because its job was handled", async () => {
+  const { site, app, backup, send, jobs } = await begin("postgres");
+  const consumer = app.db.consume("jobs", () => {}, { waitSeconds: 1 });
+  await expect.poll(async () => (await app.query("select from cairn_transactions where jobs <> ''")).length).toBe(2);
+  await consumer.stop();
+  await site.restore(backup);
+  await site.succeeds(...site.reconciling());
+  await site.start();
+  await send("c");
+  const second = await site.backUp();
+  await site.kill();
+  await site.passTime(30 * HOURS);
+  await site.restore(second);
+  await site.succeeds(...site.reconciling());
+  expect(await jobs()).toBe("c");
+});
+
 it("doesn't send a job again whose transaction the store has only forgotten", async () => {
   const { site, backup, jobs, acceptLosses } = await begin();
   await site.kill();
@@ -199,6 +228,58 @@ it.each(["sqlite", "postgres", "dynamodb"] as const)(
     expect(await jobs()).toBe("b c");
   },
 );
+
+it.each(["stays", "is moved away"])(
+  "fills a new store after the applications have seen an empty one, which %s",
+  async (what) => {
+    const { site, app, send, jobs } = await begin();
+    const seeEmptyStore = async (): Promise<void> => {
+      await site.start();
+      await site.cairn.queue("jobs").declare();
+      await expect(app.db.recover().then(() => send("c"))).rejects.toThrow(
+        "restore its backup or run `cairn reconcile`",
+      );
+      await reportTrouble(site);
+      await site.kill();
+    };
+    await site.lose();
+    if (what === "is moved away") {
+      await seeEmptyStore();
+      await site.lose();
+      // A run that fails leaves a held store, which the applications then see, too.
+      expect(await site.run(...site.reconciling("--since", "2d", "--lost", "wrong"))).toMatchObject({ code: 1 });
+      await site.start();
+      await site.cairn.queue("jobs").declare();
+      await app.db.recover().catch(() => {});
+      await site.kill();
+    } else await seeEmptyStore();
+    expect(await site.succeeds(...site.reconciling("--since", "2d"))).toContain("This store is new");
+    await site.start();
+    await app.db.recover();
+    await send("d");
+    await site.kill();
+    expect((await jobs()).replace(" c", "")).toBe("a b d");
+  },
+);
+
+it("takes the session of a relay's troubles for no database", async () => {
+  const { site, backup, jobs } = await begin("sqlite", reportTrouble);
+  await site.restore(backup);
+  await site.succeeds(...site.reconciling());
+  expect(await jobs()).toBe("a b");
+});
+
+it("says that a folder is missing", async () => {
+  const data = join(newFolder(), "deleted");
+  const said = [
+    await runCairn(["reconcile", "--data", data]),
+    await runCairn(["backup", `${data}.sqlite`, "--data", data]),
+  ];
+  expect(said.map(({ err }) => err)).toEqual([
+    expect.stringMatching(/no folder .*--since 2d/),
+    expect.stringContaining("no folder"),
+  ]);
+});
 
 it("names a store that was used between the loss and the restore, and takes its jobs with --lost", async () => {
   const { site, app, backup, send, jobs, refuses } = await begin();
@@ -259,9 +340,12 @@ it("waits for a transaction that has written its record, and has yet to commit",
 it("keeps a password out of its error, and the store held", async () => {
   const { site, app, backup } = await begin();
   await site.restore(backup);
-  const wrong = Object.assign(new URL(app.url), { pathname: "/missing", password: "hush" }).href;
+  const wrong = Object.assign(new URL(app.url), { pathname: "/missing", username: "a%40b", password: "hush" }).href;
   const ran = await site.run(...site.reconciling("--from", wrong));
-  expect(ran).toMatchObject({ code: 1, err: expect.stringMatching(/cannot use postgres:.*"missing" does not exist/) });
+  expect(ran).toMatchObject({
+    code: 1,
+    err: expect.stringMatching(/cannot use postgres:\/\/127.*\/missing: .*"a@b" does not exist/),
+  });
   expect(ran.err).not.toContain("hush");
   await site.inStore(async (store) => expect(await loadHold(store)).toBeDefined());
 });

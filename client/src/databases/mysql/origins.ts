@@ -14,7 +14,7 @@
  * Each registration names the schema in which it was made, so it doesn't hold in a copy of the tables under another name.
  */
 import type { Background } from "../../coordinator/background.ts";
-import { CopyError } from "../../coordinator/identity.ts";
+import { CopyError, IF_LOST } from "../../coordinator/identity.ts";
 import { warnOnce } from "../../warn.ts";
 import { hasNumber, TABLE_ACCESS_DENIED, UNKNOWN_DATABASE } from "./errors.ts";
 import type { Query, Result } from "./pool.ts";
@@ -176,7 +176,7 @@ export class Origins {
     const { outbox, origins } = this.#tables.names;
     return new CopyError(
       `${outbox} sends the jobs of ${holder === UNNAMED ? "another database" : `the database ${quoted(holder)}`} to the Cairn store ${owner}, ` +
-        `and this service has the store ${storeId}. Correct the URL. Or, if this database has a service of its own, give it tables of its ` +
+        `and this service has the store ${storeId}. ${IF_LOST}. Correct the URL if it is wrong. Or, if this database has a service of its own, give it tables of its ` +
         `own, because a schema of MySQL is shared by the whole server: ${CURE}. If that database no longer uses these tables, or moves to this service too, delete its row from ${origins}`,
     );
   }
