@@ -17,7 +17,7 @@ export type Ledger = ReturnType<typeof openLedger>;
 export function openLedger() {
   const file = new DatabaseSync("");
   file.exec(SCHEMA);
-  const addLost = file.prepare("INSERT INTO lost VALUES (?, ?, ?, ?)");
+  const addLost = file.prepare("INSERT OR IGNORE INTO lost VALUES (?, ?, ?, ?)");
   const inOrder = file.prepare("SELECT * FROM lost ORDER BY atMs");
   const addHandled = file.prepare(
     "INSERT INTO handled (digest, lost) VALUES (?, ?) ON CONFLICT DO UPDATE SET lost = lost + excluded.lost",

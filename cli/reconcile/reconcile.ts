@@ -61,7 +61,13 @@ export async function reconcile(options: ReconcileOptions): Promise<void> {
       if (dryRun) print("This was a dry run, which has changed nothing.\n");
       else if (mayGoOn && (await repair(run, inDoubt, acceptLosses))) {
         await endHold(store, Date.now());
-        return print("The store is reconciled, and no longer held. Start the service.\n");
+        print("The store is reconciled, and no longer held. Start the service.\n");
+        return print(
+          logs
+            .flat()
+            .map((log) => outboxAdvice(log, storeIds))
+            .join(""),
+        );
       } else
         print(
           "The store stays held. Correct what you can, and run the command again. For the rest, add --accept-losses.\n",
@@ -76,6 +82,12 @@ export async function reconcile(options: ReconcileOptions): Promise<void> {
     }
   });
 }
+
+/** An outbox that has moved to a store which is now gone, too, hands nothing over until it moves back. The first id is this store's. */
+const outboxAdvice = ({ shown, outboxStore = "" }: OpenedLog, [own, ...gone]: readonly string[]): string =>
+  outboxStore !== own && gone.includes(outboxStore)
+    ? `The outbox of ${shown} still belongs to a lost store. So then run \`cairn relay adopt\` and \`cairn relay resolve send --all\` for it, and restart its programs.\n`
+    : "";
 
 /** With --since, this holds the store. Undefined if it is reconciled already. */
 async function holdOf(store: ScannableStore, { since, dryRun }: ReconcileOptions): Promise<Hold | undefined> {

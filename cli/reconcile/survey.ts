@@ -57,16 +57,22 @@ export async function survey(run: Reconciling, logs: readonly Log[]): Promise<re
   const byId = await matchDatabases(run, logs);
   for (const log of new Set(byId.values())) {
     const records: CommitRecord[] = [];
+    // `adopt` replaces an id, and nothing then says which store the former one was for.
+    const isAllOurs = run.storeIds.length > 1 || log.ids.every(({ storeId }) => run.storeIds.includes(storeId));
     for await (const record of log.since(fromMs)) {
       const id = record.gtrid.slice(0, DATABASE_ID_DIGITS);
-      const other = log.ids.find((one) => one.id === id && !run.storeIds.includes(one.storeId))?.storeId;
-      if (other !== undefined && record.atMs >= hold.sinceMs) {
-        report.problem(
-          `${log.shown} has also used the store ${other}. If that one is gone, too, add --lost ${other}. If another service has it, nothing is wrong.`,
-          "transactions",
-        );
+      const storeId = log.ids.find((one) => one.id === id)?.storeId;
+      const isFormer = storeId === undefined && !byId.has(id);
+      if (byId.get(id) === log || (isFormer && isAllOurs)) {
+        if (records.push(record) === RECORDS_AT_ONCE) await sortOut(run, log, records.splice(0));
+      } else if (isFormer) {
+        const others = log.ids.flatMap((one) => (run.storeIds.includes(one.storeId) ? [] : one.storeId)).join(", ");
+        const text = `${log.shown} has commits from before an adopt, for this store or for ${others}. If that one is gone, add it with --lost.`;
+        report.problem(text, "transactions", record.atMs);
+      } else if (storeId !== undefined && !run.storeIds.includes(storeId) && record.atMs >= hold.sinceMs) {
+        const text = `${log.shown} has also used the store ${storeId}. If that one is gone, too, add --lost ${storeId}. If another service has it, nothing is wrong.`;
+        report.problem(text, "transactions");
       }
-      if (byId.get(id) === log && records.push(record) === RECORDS_AT_ONCE) await sortOut(run, log, records.splice(0));
     }
     await sortOut(run, log, records);
   }

@@ -291,9 +291,31 @@ it("names a store that was used between the loss and the restore, and takes its 
   const { storeId } = await site.cairn.connection.call<{ storeId: string }>("GET", "/store/status");
   await site.restore(backup);
   await refuses(`add --lost ${storeId}`);
-  await site.succeeds(...site.reconciling("--lost", storeId));
+  expect(await site.succeeds(...site.reconciling("--lost", storeId))).toContain("run `cairn relay adopt`");
   expect(await jobs()).toBe("a b c");
 });
+
+it.each(["the same store", "an empty store"])(
+  "reads the commits under an id that an adopt on %s has replaced",
+  async (where) => {
+    const { site, app, backup, send, jobs, refuses } = await begin();
+    const lost: string[] = [];
+    if (where === "an empty store") {
+      await site.lose();
+      await site.start();
+      await site.cairn.queue("jobs").declare();
+      lost.push("--lost", (await site.cairn.connection.call<{ storeId: string }>("GET", "/store/status")).storeId);
+    }
+    await app.db.adopt();
+    await send("c");
+    await app.db.adopt();
+    await site.restore(backup);
+    // In the first case, the store can't tell whether its database has adopted it, or a copy.
+    await refuses(lost.length > 0 ? "has commits from before an adopt" : "no --from names it");
+    await site.succeeds(...site.reconciling(...(lost.length > 0 ? lost : ["--accept-losses"])));
+    expect(await jobs()).toBe("a b c");
+  },
+);
 
 it("decides nothing by an outdated copy of a database", async () => {
   const { site, app, backup, refuses } = await begin();
