@@ -182,7 +182,8 @@ class Backend(BaseTaskBackend):
         return queue._plan_of(lease, lambda lease, _: backend._run(task, Job(body, lease)), options)
 
     def _run(self, task: Any, job: Job[Any]) -> Any:
-        enqueued_at = datetime.fromisoformat(job.delivery["enqueuedAt"])
+        # Python 3.10, on which the backport runs, takes no Z.
+        enqueued_at = datetime.fromisoformat(job.delivery["enqueuedAt"].replace("Z", "+00:00"))
         if not settings.USE_TZ:
             enqueued_at = timezone.make_naive(enqueued_at)
         result = self._result(task, job.id, job.body["args"], job.body["kwargs"], enqueued_at)
