@@ -90,9 +90,8 @@ describe("the log", () => {
 
     expect(logged).toHaveLength(2);
     expect(logged).toContainEqual(expect.objectContaining({ traceId, session: "billing", xid: "1.0a.", queue }));
-    expect(logged).toContainEqual(
-      expect.objectContaining({ route: "POST /dtx/{xid}/rollback", session: undefined, xid: "1.0b." }),
-    );
+    expect(logged).toContainEqual(expect.objectContaining({ route: "POST /dtx/{xid}/rollback", xid: "1.0b." }));
+    expect(logged).toContainEqual(expect.not.objectContaining({ session: "billing" }));
   });
 
   test("has one line of what a scheduled recovery could not read, and none when there is nothing", async () => {

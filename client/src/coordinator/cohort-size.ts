@@ -20,7 +20,7 @@ const withNamedTimers = (text: string, { timers = [] }: Work): string =>
     const timer = timers[Number(index)];
     if (timer === undefined) return path;
     const name = "afterCohort" in timer ? "the final job" : `the timer ${JSON.stringify(timer.key)}`;
-    return `the ${field} of ${name} for queue ${timer.queue}`;
+    return `in ${name} for queue ${timer.queue}, ${field}`;
   });
 
 const adviceFor = ({ errors }: CairnError, { sent, timers = [] }: Work): string | undefined => {

@@ -551,7 +551,7 @@ describe.each(Object.entries({ alone, inSql }))("the error of a transaction (%s)
     });
     await expect(sending).rejects.toMatchObject({
       code: "payload-too-large",
-      message: `the body of the final job for queue ${reports.name} has more than 16384 bytes after decoding: keep the data in your database, and send only its id`,
+      message: `in the final job for queue ${reports.name}, body has more than 16384 bytes after decoding: keep the data in your database, and send only its id`,
     });
   });
 
@@ -561,8 +561,8 @@ describe.each(Object.entries({ alone, inSql }))("the error of a transaction (%s)
       await tx.schedule(rows, "nightly", "x", { inSeconds: 60, priority: 10 });
       await tx.beginCohort(reports, "x", { ttlSeconds: 1e12 });
     });
-    await expect(sending).rejects.toThrow(`the priority of the timer "nightly" for queue ${rows.name} must`);
-    await expect(sending).rejects.toThrow(`the ttlSeconds of the final job for queue ${reports.name} must`);
+    await expect(sending).rejects.toThrow(`in the timer "nightly" for queue ${rows.name}, priority must`);
+    await expect(sending).rejects.toThrow(`in the final job for queue ${reports.name}, ttlSeconds must`);
   });
 
   it("with a handle in place of the options asks for braces", async () => {

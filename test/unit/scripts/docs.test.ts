@@ -21,7 +21,12 @@ test.each([
   ["docs/reference/limits.md", ": 1 MiB", ": 2 MiB", "MESSAGE_BYTES is 1048576"],
   ["docs/reference/limits.md", "`NAME_LENGTH`", "`NAME_SIZE`", "shared/domain/limits.ts has no constant NAME_SIZE"],
   ["docs/reference/errors.md", "(401)", "(402)", "item 1 must begin with: - `unauthorized` (401)"],
-  ["test/guarantees.md", "/killed.test.ts", "/gone.test.ts", "test/client/gone.test.ts does not exist"],
+  [
+    "test/guarantees.md",
+    "/kill-sample.test.ts",
+    "/gone.test.ts",
+    "test/client/coordinator/gone.test.ts does not exist",
+  ],
   ["docs/README.md", "# The manual", "# The manual of 36adadd", "call the release 36adadd by its name"],
   ["docs/guides/queues.md", "share a queue", "share Partitions", 'a job user doesn\'t need "Partitions"'],
   ["docs/guides/retries.md", "for seven days", "for a write unit", 'a job user doesn\'t need "write unit"'],
