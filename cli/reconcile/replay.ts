@@ -40,6 +40,8 @@ export interface StoredJob {
   readonly index: number;
   readonly messageId: string;
   readonly digest: string;
+  /** The repair of a table puts the last jobs of transactions back if they are missing, even those that were handled before the backup. */
+  readonly mayBePutBack: boolean;
 }
 
 export class Replay {
@@ -47,12 +49,18 @@ export class Replay {
   /** The queues with a handled job that can't be removed, because a branch holds it. */
   readonly heldByOthers = new Set<string>();
   readonly #ledger: Ledger;
+  readonly #backupAtMs: number;
   /** The batches and timers that were written since the last check. */
   readonly #written = new Map<string, Key>();
   readonly #exists = new Map<string, boolean>();
   #behindMs = 0;
 
-  constructor({ store, hasSnapshots, isOnlyService }: OpenedStore, ledger: Ledger) {
+  /** `backupAtMs`: the store had no newer job before its restore. */
+  constructor(
+    { store, hasSnapshots, isOnlyService }: OpenedStore,
+    ledger: Ledger,
+    backupAtMs = Number.POSITIVE_INFINITY,
+  ) {
     const noCommandQueue = (): Promise<never> => Promise.reject(new Error("a repair has no command queue"));
     const watched: Store = {
       read: (...given) => store.read(...given),
@@ -65,6 +73,7 @@ export class Replay {
       },
     };
     this.#ledger = ledger;
+    this.#backupAtMs = backupAtMs;
     this.context = {
       store: watched,
       now: () => Date.now() - this.#behindMs,
@@ -86,7 +95,13 @@ export class Replay {
       const message = messages.get(index);
       if (message === undefined) return [];
       const messageId = idOf(batch, index, message);
-      return { index, messageId, digest: digestOfStored(batch.key.name, message, messageId, batch.createdAtMs) };
+      const digest = digestOfStored(batch.key.name, message, messageId, batch.createdAtMs);
+      return {
+        index,
+        messageId,
+        digest,
+        mayBePutBack: !this.context.hasSnapshots && batch.createdAtMs > this.#backupAtMs,
+      };
     });
   }
 
@@ -98,7 +113,9 @@ export class Replay {
       const timer = timerAt(keyOf(item));
       if (timer !== undefined) await this.#skipHandledFirings(readTimerState(timer, item));
       if (batch === undefined) return;
-      const handled = (await this.jobsOf(batch)).filter(({ digest }) => this.#ledger.mustGo(digest));
+      const handled = (await this.jobsOf(batch)).filter(({ digest, mayBePutBack }) =>
+        mayBePutBack ? this.#ledger.wasHandled(digest) : this.#ledger.mustGo(digest),
+      );
       if (handled.length === 0) return;
       const queue =
         (await context.queues.findGeneration(context, batch.key)) ?? (await findDeletedQueue(context.store, batch.key));

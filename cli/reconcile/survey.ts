@@ -166,9 +166,9 @@ async function findKnown(
 async function findHandled({ store, ledger, replay, report }: Reconciling): Promise<void> {
   for await (const items of pagesOf(store)) {
     for (const batch of items.flatMap((item) => batchOf(item) ?? [])) {
-      for (const { messageId, digest } of await replay.jobsOf(batch)) {
+      for (const { messageId, digest, mayBePutBack } of await replay.jobsOf(batch)) {
         report.count("stored");
-        const found = ledger.addFound(digest);
+        const found = mayBePutBack && ledger.wasHandled(digest) ? "handled" : ledger.addFound(digest);
         if (found === "handled") report.count("handled");
         if (found !== "unclear") continue;
         const jobs = `Several jobs on ${batch.key.name} have the id ${JSON.stringify(messageId)} and the same time`;

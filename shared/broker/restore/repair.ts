@@ -78,10 +78,12 @@ export const repair = async (
   await repairDeadLetters(context, survey);
   const payloadReports = await repairPayloads(context, survey);
   await repairReadableCounters(store);
+  // A job that this repair has put back may have been handled just before the newest record, however long before the backup that is.
+  const sinceMs = Math.min(begun.backupAtMs, (branches.finished.length > 0 && survey.newestMs) || begun.backupAtMs);
   return {
     // Only now: an open branch may have had a one-phase commit that is partly in the backup.
     ...(await endOpenWork(store, now())),
-    ...(await holdIfRepairable(store, begun.backupAtMs, now(), { mayHaveForgotten: true })),
+    ...(await holdIfRepairable(store, sinceMs, now(), { mayHaveForgotten: true })),
     restore: await endRestore(store, begun, now()),
     finished: branches.finished,
     reports: [

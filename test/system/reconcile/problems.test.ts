@@ -9,7 +9,7 @@ import { digestOf } from "../../../shared/telemetry/database-ids.ts";
 import { usePostgres } from "../../support/postgres.ts";
 import { runCairn } from "../cli/cairn.ts";
 import { newFolder } from "../disk/rig.ts";
-import { type Application, newDatabase, onPostgres, openSite, type Site, type StoreKind } from "./site.ts";
+import { type Application, depthOf, newDatabase, onPostgres, openSite, type Site, type StoreKind } from "./site.ts";
 
 const postgres = usePostgres();
 const HOURS = 3_600;
@@ -191,6 +191,22 @@ it("doesn't take a send for forgotten that an earlier repair has left out, becau
   await site.restore(second);
   await site.succeeds(...site.reconciling());
   expect(await jobs()).toBe("c");
+});
+
+it("removes a job that was handled before the backup, and that the repair of a table has put back", async () => {
+  const { site, backup, jobs } = await begin("dynamodb", async (site, app) => {
+    const { deliveries } = await site.cairn.connection.call<{ deliveries: [never] }>(
+      "POST",
+      "/queues/jobs/deliveries",
+      { body: {} },
+    );
+    await app.db.transaction((tx) => tx.accept(Object.assign(deliveries[0], { queue: "jobs" })));
+    await expect.poll(() => depthOf(site, "jobs")).toBe(0);
+    await site.passTime(HOURS);
+  });
+  await site.restore(backup);
+  await site.succeeds(...site.reconciling());
+  expect(await jobs()).toBe("b");
 });
 
 it("doesn't send a job again whose transaction the store has only forgotten", async () => {
