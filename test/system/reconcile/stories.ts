@@ -224,7 +224,14 @@ function storiesOn(site: Site, { db, query, hasOutbox }: Application) {
           .then(() => post(`/dtx/${xids[q]}/commit`))
           .then(() => send(q, "c", { group: "k" })),
     },
-    "plain-consumer-before": { booked: "", before: (q) => send(q, "a").then(() => acceptPlainly(q)) },
+    // The repair of a table in DynamoDB would put a job of the last 5 s back.
+    "plain-consumer-before": {
+      booked: "",
+      before: (q) =>
+        send(q, "a")
+          .then(() => acceptPlainly(q))
+          .then(() => site.passTime(10)),
+    },
     redriven: {
       booked: "a",
       before: (q) => send(q, "a"),
