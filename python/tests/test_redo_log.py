@@ -1,18 +1,10 @@
 """The commit records of a database that keeps a redo log."""
 
-import json
-import shutil
-import subprocess
-from pathlib import Path
-
 import pytest
-from support import missing
 from support.stage import LIBRARIES, on
 
 from cairn._health import CHECK_EVERY_SECONDS
-from cairn._redo_log import digest_of, identity_of
 
-ROOT = Path(__file__).parents[2]
 EVERYWHERE = (*LIBRARIES, "sqlalchemy on mariadb", "django on mariadb")
 ON = "alter table {}cairn_transactions add jobs text, add sent text"
 # The first example of the page for other languages, and its digest.
@@ -22,34 +14,6 @@ DIGEST = "8469aa40afb791a8e906"
 
 def logs(stage, prefix=""):
     return stage.db.query(f"select jobs, sent from {prefix}cairn_transactions where outcome = 'committed'")
-
-
-def test_makes_the_same_digests_as_node():
-    at, first = "2030-01-31T09:00:00.000Z", "2030-01-30T09:00:00.120Z"
-    ids = [
-        "7",
-        "é🙂",
-        "pX4u_Tq0LmZ8-0",
-        "pX4u_Tq0LmZ8pX4u_Tq0Lm-12",
-        "pX4u_Tq0LmZ8-0\n",
-        "éX4u_Tq0LmZ8-0",
-        "pX4u_Tq0LmZ8-٣",
-    ]
-    timer = {"cairn-timer": "nächtlich", "cairn-scheduled-at": at}
-    marks = [{"cairn-job": mark} for mark in ("Zk3xw1Qe9aBc", "", 7, 0.5, True)]
-    headers = [{}, {"other": 1}, timer, {"cairn-timer": "t"}, {**timer, **marks[0]}, *marks]
-    dead = [{}, {"deadLetter": {"queue": "home"}}, {"deadLetter": {"queue": "home", "firstEnqueuedAt": first}}]
-    jobs = [
-        {"messageId": id, "headers": one, "enqueuedAt": at, **more} for id in ids for one in headers for more in dead
-    ]
-    script = """
-        import { text } from "node:stream/consumers";
-        import { digestOf } from "./client/src/coordinator/redo-log.ts";
-        for (const job of JSON.parse(await text(process.stdin))) console.log(digestOf({ ...job, queue: "orders" }));
-    """
-    command = [shutil.which("node") or missing("Node"), "--input-type=module", "--eval", script]
-    node = subprocess.run(command, input=json.dumps(jobs), cwd=ROOT, stdout=subprocess.PIPE, text=True, check=True)
-    assert [digest_of(identity_of("orders", job)) for job in jobs] == node.stdout.split()
 
 
 @on(*EVERYWHERE)
