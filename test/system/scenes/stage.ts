@@ -192,7 +192,8 @@ export async function newStage(server: SqlServer, command: Command, settings: Se
       await until(counts).toEqual({});
       expect((await rows()).sort()).toEqual(items.toSorted());
       await until(async () => (await receipts()).sort()).toEqual(items.toSorted());
-      await until(relay.outbox.bind(relay)).toMatchObject({ waiting: 0, setAside: 0 });
+      // Healthy jobs may still send, and only a poll hands their rows over.
+      await until(() => relay.poll().then(() => relay.outbox())).toMatchObject({ waiting: 0, setAside: 0 });
     },
   };
 }
