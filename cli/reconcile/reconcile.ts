@@ -34,6 +34,9 @@ export interface ReconcileOptions extends PlaceWanted {
   readonly acceptLosses?: true;
 }
 
+const NOT_EXACT =
+  "with a store in DynamoDB, a job from around the time of the backup may still commit twice: check your rows of that time";
+
 export async function reconcile(options: ReconcileOptions): Promise<void> {
   const { from = [], since, dryRun = false, acceptLosses = false } = options;
   const urls = from.map((url) => parseDatabaseUrl(url, ["postgres", "mysql"], (rule) => misuse(`--from must ${rule}`)));
@@ -61,6 +64,7 @@ export async function reconcile(options: ReconcileOptions): Promise<void> {
       if (dryRun) print("This was a dry run, which has changed nothing.\n");
       else if (mayGoOn && (await repair(run, inDoubt, acceptLosses))) {
         await endHold(store, Date.now());
+        if (!opened.hasSnapshots && !hold.isNew) process.stderr.write(`cairn: warning: ${NOT_EXACT}\n`);
         print("The store is reconciled, and no longer held. Start the service.\n");
         return print(
           logs

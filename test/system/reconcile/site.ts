@@ -152,7 +152,11 @@ export async function openSite(kind: StoreKind, postgres: PostgresUnderTest) {
     run: (...args: readonly string[]): Promise<Ran> => runCairn(args, env),
     async succeeds(...args: readonly string[]): Promise<string> {
       const ran = await site.run(...args);
-      expect(ran, ran.out).toEqual({ code: 0, out: ran.out, err: expect.stringMatching(/^(cairn: so far, .*\n)*$/) });
+      expect(ran, ran.out).toEqual({
+        code: 0,
+        out: ran.out,
+        err: expect.stringMatching(/^(cairn: (so far,|warning: with a store in DynamoDB,) .*\n)*$/),
+      });
       return ran.out;
     },
     /** The command with all databases. */
