@@ -8,6 +8,7 @@ Only a transaction's first send is noted, because whatever undoes that one also 
 from __future__ import annotations
 
 import asyncio
+import functools
 import sys
 import weakref
 from contextlib import suppress
@@ -31,14 +32,18 @@ class _Send:
 _sends: weakref.WeakKeyDictionary[Any, _Send] = weakref.WeakKeyDictionary()
 
 
-def note_send(connection: Any, queue: str) -> None:
-    from sqlalchemy import event
+@functools.lru_cache(maxsize=None)
+def listen() -> None:
+    """Once for all engines, and before they are in use. Adding listeners to each connection would slow every send."""
+    from sqlalchemy import engine, event
 
+    for name, listener in _LISTENERS.items():
+        event.listen(engine.Engine, name, listener)
+
+
+def note_send(connection: Any, queue: str) -> None:
     if connection not in _sends:
         _sends[connection] = _Send(connection, queue)
-        for name, listener in _LISTENERS.items():
-            if not event.contains(connection, name, listener):
-                event.listen(connection, name, listener)
 
 
 def forget_send(connection: Any, *_: Any) -> None:

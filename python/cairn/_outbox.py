@@ -52,7 +52,7 @@ class Row(NamedTuple):
 
     @property
     def has_order(self) -> bool:
-        return not {"group", "key"}.isdisjoint(json.loads(self.options))
+        return self.options != "{}" and not {"group", "key"}.isdisjoint(json.loads(self.options))
 
     def statement(self, prefix: str, vendor: str) -> tuple[str, dict[str, str]]:
         # SQLite, which only tests use, can't decode base64.
@@ -82,7 +82,7 @@ def row_of(queue: str, body: str | bytes, options: Mapping[str, Any], trace: Map
 
 
 def as_json(value: Any) -> str:
-    return json.dumps(value, allow_nan=False, default=as_string)
+    return _ENCODER.encode(value)
 
 
 def as_string(value: Any) -> str:
@@ -186,6 +186,8 @@ def _fits(headers: dict[str, Any]) -> bool:
 def _is_unicode(text: str) -> bool:
     return not re.search("[\ud800-\udfff]", text)
 
+
+_ENCODER = json.JSONEncoder(allow_nan=False, default=as_string)
 
 _RULES: dict[str, Callable[[str, Any], Any]] = {
     "group": short_text,

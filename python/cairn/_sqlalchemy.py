@@ -9,6 +9,7 @@ from contextlib import contextmanager
 from typing import Any, Callable, Iterator
 from weakref import WeakKeyDictionary
 
+from . import _lost_sends as lost_sends
 from . import _other_sessions as other_sessions
 from ._consumer import consume_here
 from ._database import Connection, Database, inherited, prefix_of, spoils
@@ -24,7 +25,6 @@ from ._guard import (
 )
 from ._idle import is_stale, note_use
 from ._job import Delivery
-from ._lost_sends import note_send
 from ._outbox import Row, as_json, row_of
 
 # A listener may add objects in each flush. SQLAlchemy's own commit also gives up after this many flushes.
@@ -40,6 +40,7 @@ class SQLAlchemy(Database):
     def __init__(self, sessions: Callable[[], Any], schema: str | None = None) -> None:
         self._sessions = sessions
         self._schema = schema
+        lost_sends.listen()
 
     def send(self, session: Any, queue: str, body: Any, **options: Any) -> None:
         """Like the module's `send`, in the transaction of this Session or Connection."""
@@ -146,8 +147,8 @@ class SQLAlchemy(Database):
                     connection.get_transaction().commit()
                     session.close()
                 else:
-                    # The guard has one listener of each kind. Any other may use the driver's cursors, unseen by it.
-                    if len(session.dispatch.before_commit) > 1 or len(connection.dispatch.commit) > 1:
+                    # The package has these listeners itself. Any other may use the driver's cursors, unseen by it.
+                    if len(session.dispatch.before_commit) > 1 or len(connection.dispatch.commit) > 2:
                         threads_of[db.raw].add(threading.get_ident())
                     # If another thread has closed the session, the block would end without a commit or an error.
                     with watching(db.commit_watch):
@@ -179,7 +180,7 @@ class SQLAlchemy(Database):
                 remove()
 
     def _connection(self, session: Any) -> Connection:
-        from sqlalchemy import engine, text
+        from sqlalchemy import engine
         from sqlalchemy.orm import Session, scoped_session
 
         # An Engine would commit the message at once, and an AsyncSession would silently do nothing.
@@ -191,12 +192,19 @@ class SQLAlchemy(Database):
         connection = session if isinstance(session, engine.Connection) else session.connection()
 
         def execute(sql: str, values: dict[str, str]) -> Any:
-            statement = sql.replace(":", r"\:") % {name: f":{name}" for name in values}
-            result = connection.execute(text(statement), values)
+            result = connection.execute(_statement_of(sql, *values), values)
             return result.first() if result.returns_rows else None
 
         vendor = connection.dialect.name
         return Connection(execute, prefix_of(self._schema, vendor), vendor, _raw_of(connection), handle=connection)
+
+
+@functools.lru_cache(maxsize=64)
+def _statement_of(sql: str, *names: str) -> Any:
+    """Parsing a text takes a noticeable part of a send."""
+    from sqlalchemy import text
+
+    return text(sql.replace(":", r"\:") % {name: f":{name}" for name in names})
 
 
 def _insert(db: Connection, row: Row) -> None:
@@ -204,7 +212,7 @@ def _insert(db: Connection, row: Row) -> None:
     watch = current.get()
     # The worker ends a job's transaction itself.
     if (watch is None or watch.raw is not db.raw) and db.handle.in_transaction() and not is_autocommit(db.raw):
-        note_send(db.handle, row.queue)
+        lost_sends.note_send(db.handle, row.queue)
 
 
 def _on_checkin(raw: Any, entry: Any) -> None:
