@@ -109,6 +109,8 @@ def test_progress_is_sent_once_a_second_and_a_bad_value_only_warns(stage, servic
     shop = Shop(stage, concurrency=2)
     keyed, other = shop.hold("a", key="a"), shop.hold("b")
     stage.work()
+    # Otherwise its lease could begin after the clock has moved.
+    other.until_held()
     for page in (1, 2):
         keyed.until_held().report_progress({"page": page})
         clock.advance(1)
