@@ -59,13 +59,15 @@ export async function survey(run: Reconciling, logs: readonly Log[]): Promise<re
     const records: CommitRecord[] = [];
     // `adopt` replaces an id, and nothing then says which store the former one was for.
     const isAllOurs = run.storeIds.length > 1 || log.ids.every(({ storeId }) => run.storeIds.includes(storeId));
-    for await (const record of log.since(fromMs)) {
+    // The store has no trace of a send that an earlier restore has lost, and whose job was handled. Only the handler's record says so,
+    // and by its database's clock it may be older than the send. So handlers count from further back than sends.
+    for await (const record of log.since(fromMs - MAX_SKEW_MS)) {
       const id = record.gtrid.slice(0, DATABASE_ID_DIGITS);
       const storeId = log.ids.find((one) => one.id === id)?.storeId;
       const isFormer = storeId === undefined && !byId.has(id);
       if (byId.get(id) === log || (isFormer && isAllOurs)) {
-        if (records.push(record) === RECORDS_AT_ONCE) await sortOut(run, log, records.splice(0));
-      } else if (isFormer) {
+        if (records.push(record) === RECORDS_AT_ONCE) await sortOut(run, log, records.splice(0), fromMs);
+      } else if (isFormer && record.atMs >= fromMs) {
         const others = log.ids.flatMap((one) => (run.storeIds.includes(one.storeId) ? [] : one.storeId)).join(", ");
         const text = `${log.shown} has commits from before an adopt, for this store or for ${others}. If that one is gone, add it with --lost.`;
         report.problem(text, "transactions", record.atMs);
@@ -74,7 +76,7 @@ export async function survey(run: Reconciling, logs: readonly Log[]): Promise<re
         report.problem(text, "transactions");
       }
     }
-    await sortOut(run, log, records);
+    await sortOut(run, log, records, fromMs);
   }
   await findHandled(run);
   await findTargets(run);
@@ -119,6 +121,7 @@ async function sortOut(
   { store, ledger, report }: Reconciling,
   log: Log,
   records: readonly CommitRecord[],
+  fromMs: number,
 ): Promise<void> {
   const [own, repeated] = await Promise.all([
     findKnown(store, records, (gtrid) => xidOf(gtrid) as Xid),
@@ -128,7 +131,7 @@ async function sortOut(
     report.count("read");
     const logged = readLog(record);
     for (const digest of logged?.handled ?? []) ledger.addHandled(digest, !own[i]);
-    if (own[i]) continue;
+    if (own[i] || record.atMs < fromMs) continue;
     report.count("lost");
     if (logged === undefined) {
       report.problem(

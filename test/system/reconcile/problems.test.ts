@@ -78,6 +78,24 @@ it("a dry run counts, and changes nothing", async () => {
   });
 });
 
+it("after a second restore, leaves out a lost send whose handler seems older than the send", async () => {
+  const { site, app, backup, jobs } = await begin();
+  const consumer = app.db.consume(site.cairn.queue("jobs"), () => {});
+  await expect.poll(() => depthOf(site, "jobs"), { timeout: 30_000 }).toBe(0);
+  await consumer.stop();
+  await site.restore(backup);
+  await site.succeeds(...site.reconciling());
+  const second = await site.backUp();
+  // Two databases' clocks never agree fully. Here, the start of the search for lost sends lies between the two records.
+  await app.query(
+    `update cairn_transactions
+     set decided_at = to_timestamp(${second.atMs / 1_000} - case when sent is null then 150 else 90 end)`,
+  );
+  await site.restore(second);
+  await site.succeeds(...site.reconciling());
+  expect(await jobs()).toBe("");
+});
+
 it("names a database that is missing or keeps no log, by the digest of its id", async () => {
   const { site, app, backup, jobs, refuses, acceptLosses } = await begin("sqlite", (site) =>
     onPostgres(site, postgres, {}, false),
