@@ -139,7 +139,7 @@ async function quietWaits({ cairn, start }: Side): Promise<readonly number[]> {
   return waits.slice(1);
 }
 
-/** Each sender is a process. The relay hands their jobs over meanwhile, and no worker takes them. */
+/** Each sender is a process. While they send, the relay hands their jobs over, but no worker takes them. */
 async function busyRate({ cairn, pool, start }: Side): Promise<readonly number[]> {
   const queue = await cairn.queue(newName()).declare();
   const senders = Array.from({ length: SENDERS }, () => start(queue.name, "busy_sender", `${SENDING_SECONDS}`));

@@ -1,6 +1,6 @@
 /**
- * `cairn reconcile` repeats the branches that the databases have committed, and that a restored store lacks. The store is held meanwhile,
- * so no job moves, and groups keep their order. Each step looks only at the store and the logs, so the command can be killed and repeated.
+ * `cairn reconcile` repeats the branches that the databases have committed, and that a restored store lacks. While it runs, the store is
+ * held, so no job moves, and groups keep their order. Each step reads only the store and the logs, so the command can be killed and repeated.
  * `docs/internals/adr/0048-reconciling-a-restored-store.md` has the reasons for the design.
  */
 import { parseDatabaseUrl } from "../../local/database-url.ts";

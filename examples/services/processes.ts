@@ -114,7 +114,7 @@ export async function startProcesses(
   for (const program of programs) await program.kill();
 
   const backups: string[] = [];
-  /** The shop and the warehouse keep running meanwhile. */
+  /** The shop and the warehouse keep running during the restore. */
   async function restore(): Promise<void> {
     await service.stop();
     rmSync(data, { recursive: true });
