@@ -8,7 +8,7 @@ export const reconcile: readonly Bug[] = [
     name: "reconcile-cut-by-time",
     rule: "A transaction from just before the backup is not repeated.",
     file: survey,
-    find: "if (own[i]) continue;",
+    find: "if (own[i] || record.atMs < fromMs) continue;",
     replace: "if (record.atMs < Date.now() - 3_600_000) continue;",
   },
   {
