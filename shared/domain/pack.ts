@@ -8,7 +8,7 @@
  * format of these xids. `docs/internals/adr/0034-packs.md` has the reasons for the design.
  *
  * An early pack is prepared before its handlers run, so each of its parts only accepts one message. Its holds keep the leases that they
- * replace. The rollback of a part gives that lease back, because the handler may still be running. See `0046-prefetch.md`.
+ * replace. The rollback of a part gives that lease back, because the handler may still be running.
  */
 import { PACK_PREFIX, withByte } from "../../client/src/xid-format.ts";
 import type { Branch } from "./branch.ts";
