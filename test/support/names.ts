@@ -12,6 +12,9 @@ export function unique(what = "q"): string {
 export const numbered = (count: number, word = "m"): string[] =>
   Array.from({ length: count }, (_, i) => `${word}-${i}`);
 
+/** "0", "1" and so on. */
+export const numerals = (count: number): string[] => Array.from({ length: count }, (_, i) => String(i));
+
 /** The three parts of an xid; all of them are its identity. */
 export interface XidParts {
   readonly formatId?: number;

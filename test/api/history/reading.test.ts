@@ -7,6 +7,7 @@ import { settingsKey } from "../../../shared/records/keys.ts";
 import { readQueue } from "../../../shared/records/queue.ts";
 import { put } from "../../../shared/records/write.ts";
 import { useApi } from "../../support/api.ts";
+import { numbered } from "../../support/names.ts";
 import { linesOf, queueWithHistory, runsOf, takeAs } from "../../support/steps/history.ts";
 import { drain, enqueueBodies, expectOk, expectRefused } from "../../support/steps/moves.ts";
 
@@ -14,7 +15,6 @@ const service = useApi();
 const c = service.client;
 
 const DAY_MS = 86_400_000;
-const numbered = (count: number): string[] => Array.from({ length: count }, (_, i) => `m${i}`);
 const idsIn = (runs: readonly { readonly messageId: string }[]): string[] => runs.map(({ messageId }) => messageId);
 const setHistory = (queue: string, history: unknown) => c.call("PATCH", `/queues/${queue}`, { body: { history } });
 const donePkOf = async (queue: string): Promise<string> =>

@@ -44,8 +44,7 @@ const giveBack = async (deliveries: readonly Delivery[]) =>
   expectOk(
     await c.call("POST", "/deliveries/release", { body: { deliveryIds: idsOf(deliveries), countDelivery: false } }),
   );
-const numbered = (group: string, count: number, from = 1) =>
-  Array.from({ length: count }, (_, n) => group + (n + from));
+const firstOf = (group: string, count: number) => Array.from({ length: count }, (_, n) => group + (n + 1));
 
 describe("a run", () => {
   it("has consecutive messages of a group, also from several records, and is leased in one transaction", async () => {
@@ -95,14 +94,14 @@ describe("a run", () => {
 
   it("ends where the response is full", async () => {
     const queue = await queueWith([]);
-    const bodies = numbered("a", 6).map((name) => name.padEnd(1_000_000));
+    const bodies = firstOf("a", 6).map((name) => name.padEnd(1_000_000));
     for (const body of bodies) expectOk(await c.enqueue(queue, [{ body, group: "a" }]), 201);
     const first = await take(queue);
     await accept(first);
     const names = [first, await take(queue)].map((got) => got.map(({ body }) => body.trim()));
     expect(names[0]?.length).toBeGreaterThan(1);
     expect(names[0]?.length).toBeLessThan(6);
-    expect(names.flat()).toEqual(numbered("a", 6));
+    expect(names.flat()).toEqual(firstOf("a", 6));
   });
 
   it("stays in the old partition of a queue that has grown", async () => {
@@ -278,11 +277,11 @@ describe("consumers that share a list", () => {
       { maxPerGroup: 3 },
     );
     await shareList(service.store(), queue, service.now, 0);
-    for (const group of "abc") expect(await next(queue, { maxMessages: 3 })).toBe(numbered(group, 3).join(" "));
+    for (const group of "abc") expect(await next(queue, { maxMessages: 3 })).toBe(firstOf(group, 3).join(" "));
   });
 
   it("lose no listed message to a run", async () => {
-    const queue = await queueWith(["-0", ...[..."abcdefghijkl"].map((group) => numbered(group, 3).join(" "))]);
+    const queue = await queueWith(["-0", ...[..."abcdefghijkl"].map((group) => firstOf(group, 3).join(" "))]);
     await shareList(service.store(), queue, service.now, 0);
     expect(await next(queue, { maxMessages: 4 })).toBe("-0 a1 b1 c1");
     expect(await next(queue, { maxMessages: 3 })).toBe("d1 d2 d3");
@@ -290,7 +289,7 @@ describe("consumers that share a list", () => {
 
   /** The list remembers the places of only the last five messages that were settled or released. */
   const behindManyLeased = async () => {
-    const queue = await queueWith(["-1", ...numbered("a", 12)]);
+    const queue = await queueWith(["-1", ...firstOf("a", 12)]);
     const run = (await take(queue)).slice(1);
     // It is not outdated for minutes, however slow the machine is.
     await shareList(service.store(), queue, () => service.now() + 300_000, MANY_PASSED);

@@ -1,6 +1,6 @@
 // tags: not-on-postgres-store
 import { expect, test } from "vitest";
-import { numbered, type Pushed, pushing } from "./simulated.ts";
+import { messagesOf, type Pushed, pushing } from "./simulated.ts";
 
 test("a message that ends a function's process gets its last call alone, and is the only dead letter", async () => {
   const handled: string[] = [];
@@ -10,7 +10,7 @@ test("a message that ends a function's process gets its last call alone, and is 
     return { result: undefined };
   };
   await pushing({ invoke }, { maxDeliveries: 3 }, async ({ send, until, call, bodiesOn }) => {
-    await send(numbered(40));
+    await send(messagesOf(40));
     await until(async () => {
       const { settled, deadLettered } = (await call("GET", "/queues/orders")).stats;
       return Number(settled) + Number(deadLettered) === 40;
@@ -24,7 +24,7 @@ test("a message that a webhook refuses shows why, and is pushed at once when its
   let status = 422;
   await pushing({ post: async () => new Response(null, { status }) }, { maxDeliveries: 9 }, async (orders) => {
     const retrying = async () => (await orders.call("GET", "/queues/orders/messages?state=retrying")).messages;
-    await orders.send(numbered(1));
+    await orders.send(messagesOf(1));
     await orders.until(async () => (await retrying())[0]?.lastFailure?.deliveryCount === 4);
     expect(await retrying()).toMatchObject([{ lastFailure: { reason: "the webhook answered 422" } }]);
     status = 200;

@@ -2,7 +2,7 @@
 /** In AWS, the dispatcher lets messages gather after an event that was not full. All times are simulated. */
 import { setTimeout as sleep } from "node:timers/promises";
 import { expect, test } from "vitest";
-import { failing, numbered, type Pushed, pushing } from "./simulated.ts";
+import { failing, messagesOf, type Pushed, pushing } from "./simulated.ts";
 
 type Scene = Parameters<typeof pushing>[2];
 
@@ -25,7 +25,7 @@ const eventsOf = async (count: number, push: Record<string, number>, scene: Scen
 
 test("the first message is pushed at once, and a steady stream in one event each 100 ms", async () => {
   const events = await eventsOf(50, {}, async ({ send }) => {
-    for (const message of numbered(50)) await send([message]).then(() => sleep(20));
+    for (const message of messagesOf(50)) await send([message]).then(() => sleep(20));
   });
 
   expect(events[0]?.atMs).toBeLessThan(20);
@@ -34,9 +34,9 @@ test("the first message is pushed at once, and a steady stream in one event each
 });
 
 test.each<[string, Record<string, number>, readonly object[]]>([
-  ["full events", { batchSize: 2 }, numbered(40)],
-  ["the messages of a group", {}, numbered(10).map((message) => ({ ...message, group: "customer" }))],
-  ["messages that are too large to fill an event", {}, numbered(15, "x".repeat(1_000_000))],
+  ["full events", { batchSize: 2 }, messagesOf(40)],
+  ["the messages of a group", {}, messagesOf(10).map((message) => ({ ...message, group: "customer" }))],
+  ["messages that are too large to fill an event", {}, messagesOf(15, "x".repeat(1_000_000))],
 ])("nothing gathers after %s", async (_, push, messages) => {
   const events = await eventsOf(messages.length, push, async ({ send }) => {
     await Promise.all(messages.map((message) => send([message])));

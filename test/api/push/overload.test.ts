@@ -5,7 +5,7 @@ import { describe, expect, test } from "vitest";
 import { CrashingMessages } from "../../../shared/broker/push/crashes.ts";
 import type { PushOutcome } from "../../../shared/domain/push.ts";
 import { UnusableTarget } from "../../../shared/edge/push/unusable.ts";
-import { failing, idsOf, numbered, type Pushed, pushing } from "./simulated.ts";
+import { failing, idsOf, messagesOf, type Pushed, pushing } from "./simulated.ts";
 import { delivered } from "./support.ts";
 
 describe("a function", () => {
@@ -33,7 +33,7 @@ describe("a function", () => {
       }
     };
     await pushing({ invoke }, { concurrency: 8, batchSize: 1 }, async ({ send, until, bodiesOn }) => {
-      await send(numbered(500));
+      await send(messagesOf(500));
       await until(() => taken >= 150, 60);
       expect(refused).toBeLessThan(25);
 
@@ -55,10 +55,10 @@ describe("a function", () => {
       return failing(rest, { blocked: idsOf(rest.slice(0, 1)), untried: idsOf(rest.slice(1)) });
     };
     await pushing({ invoke }, {}, async ({ send, until, bodiesOn }) => {
-      await send([{ body: "guilty" }, ...numbered(30)]);
+      await send([{ body: "guilty" }, ...messagesOf(30)]);
       await until(() => taken === 30, 2);
       await sleep(70_000);
-      await send(numbered(1));
+      await send(messagesOf(1));
       await until(() => taken === 31, 2);
       await until(async () => (await bodiesOn("failed")).length > 0);
 
@@ -78,7 +78,7 @@ describe("a function", () => {
         ? failing([])
         : sleep(timeoutSeconds * 1_000, failing(records, { [excuse]: idsOf(records) }));
     await pushing({ invoke }, { timeoutSeconds }, async ({ send, until }) => {
-      await send(numbered(1));
+      await send(messagesOf(1));
       await until(() => seen.length === 2, 900);
 
       expect(seen).toEqual([undefined, returned]);
@@ -89,7 +89,7 @@ describe("a function", () => {
     let calls = 0;
     const invoke = async (records: readonly Pushed[]) => failing(records, { untried: idsOf(records), calls: calls++ });
     await pushing({ invoke }, {}, async ({ send, bodiesOn }) => {
-      await send(numbered(1));
+      await send(messagesOf(1));
       await sleep(130_000);
 
       expect([calls, await bodiesOn("orders")]).toEqual([12, ["0"]]);
@@ -101,7 +101,7 @@ describe("a function", () => {
     async (cairn) => {
       const invoke = async (records: readonly Pushed[]) => failing(records, cairn as object);
       await pushing({ invoke }, {}, async ({ send, aws, bodiesOn }) => {
-        await send(numbered(1));
+        await send(messagesOf(1));
         await aws.asleep();
 
         expect(await bodiesOn("failed")).toEqual(["0"]);
@@ -124,7 +124,7 @@ describe("a webhook", () => {
       const times: number[] = [];
       const post = () => (times.push(Date.now()) === 1 ? sleep(10, answer(429, after)) : sleep(100, answer(200)));
       await pushing({ post }, { concurrency: 2 }, async ({ send, aws, bodiesOn }) => {
-        await send(numbered(5));
+        await send(messagesOf(5));
         await aws.asleep();
 
         const [first = 0, , third = 0] = times;
@@ -144,7 +144,7 @@ describe("a webhook", () => {
       return sleep(10, answer(200));
     };
     await pushing({ post }, {}, async ({ send, until, bodiesOn }) => {
-      await send(numbered(100));
+      await send(messagesOf(100));
       await until(() => taken === 100, 25);
 
       expect(await bodiesOn("failed")).toEqual([]);
@@ -155,7 +155,7 @@ describe("a webhook", () => {
     const bodies: string[] = [];
     const post = async (body: string) => (bodies.push(body) === 1 ? answer(429, "3600") : answer(200));
     await pushing({ post }, { concurrency: 1 }, async ({ send, until, call }) => {
-      await send(numbered(2));
+      await send(messagesOf(2));
       await sleep(5_000);
       expect(bodies).toEqual(["0"]);
 
@@ -176,7 +176,7 @@ describe("a webhook", () => {
       return answer(body === "good" ? 200 : status);
     };
     await pushing({ post }, {}, async ({ send, bodiesOn }) => {
-      await send([...numbered(30), { body: "good" }]);
+      await send([...messagesOf(30), { body: "good" }]);
       await sleep(2_000);
 
       expect([hasGood, (await bodiesOn("failed")).length === 30]).toEqual([isAtOnce, isAtOnce]);
@@ -216,9 +216,9 @@ describe("a route behind a proxy", () => {
       return 502;
     };
     await pushing({ route }, { maxDeliveries: 3, batchSize }, async ({ send, until, bodiesOn }) => {
-      await send([{ body: "guilty" }, ...numbered(hasOthers ? 3 : 0, "beside it ")]);
+      await send([{ body: "guilty" }, ...messagesOf(hasOthers ? 3 : 0, "beside it ")]);
       await until(async () => {
-        await (hasOthers ? send(numbered(1)) : sleep(10_000));
+        await (hasOthers ? send(messagesOf(1)) : sleep(10_000));
         return (await bodiesOn("failed")).length > 0;
       });
       await sleep(10_000);
@@ -240,7 +240,7 @@ describe("a route behind a proxy", () => {
       await send([{ body: "draining" }]);
       await sleep(500);
       isDown = true;
-      await send(numbered(1));
+      await send(messagesOf(1));
       await sleep(30_000);
       isDown = false;
       await until(async () => taken.length + (await bodiesOn("failed")).length === 2);
@@ -273,7 +273,7 @@ describe("a route behind a proxy", () => {
     await pushing({ route }, { batchSize: 1 }, async ({ send, until, bodiesOn }) => {
       await send([{ body: "early" }]);
       await until(() => calls === 2);
-      await send(numbered(1));
+      await send(messagesOf(1));
       await until(async () => taken.length + (await bodiesOn("failed")).length === 2);
 
       expect(taken).toEqual(["0", "early"]);

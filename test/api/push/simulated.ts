@@ -6,6 +6,7 @@ import type { SqsQueue } from "../../../shared/edge/push/sqs.ts";
 import { createTargets } from "../../../shared/edge/push/targets.ts";
 import { withLog } from "../../../shared/telemetry/log.ts";
 import { inSimulatedTime } from "../../simulation/scheduler/scheduler.ts";
+import { numerals } from "../../support/names.ts";
 import { Deployment } from "./deployment.ts";
 import { secret } from "./support.ts";
 
@@ -23,7 +24,7 @@ export interface Receivers {
   readonly send?: SqsQueue["send"];
 }
 
-export const numbered = (count: number, prefix = "") => Array.from({ length: count }, (_, n) => ({ body: prefix + n }));
+export const messagesOf = (count: number, prefix = "") => numerals(count).map((n) => ({ body: prefix + n }));
 
 /** A response that fails all these records, with marks. */
 export const failing = (records: readonly Pushed[], cairn?: object) => ({

@@ -2,7 +2,7 @@
 /** An operator stops the service while a dispatcher runs. All times are simulated. */
 import { setTimeout as sleep } from "node:timers/promises";
 import { expect, test, vi } from "vitest";
-import { failing, numbered, pushing, type Receivers } from "./simulated.ts";
+import { failing, messagesOf, pushing, type Receivers } from "./simulated.ts";
 
 /** Targets that need Cairn, and so fail during its stop. `takes` is asked at each call. */
 const kinds: Record<string, (takes: () => Promise<boolean>) => Receivers> = {
@@ -25,7 +25,7 @@ test.each(Object.entries(kinds))(
     };
     await pushing(receivers(takes), { batchSize: 1 }, async ({ aws, send, bodiesOn }) => {
       aws.isStopped = async () => isStopped;
-      await send(numbered(60));
+      await send(messagesOf(60));
       await sleep(3_200);
       isStopped = true;
       const stopMs = Date.now();
@@ -42,7 +42,7 @@ test.each(Object.entries(kinds))(
 );
 
 test.each([
-  ["has a backlog", numbered(400)],
+  ["has a backlog", messagesOf(400)],
   ["waits for a delay", [{ body: "later", delaySeconds: 55 }]],
 ])("a dispatcher that %s ends within 12 s, and starts no other", async (_, messages) => {
   await pushing({ invoke: () => sleep(500, failing([])) }, { batchSize: 1 }, async ({ aws, send }) => {
@@ -62,11 +62,11 @@ test("a check that fails is no stop, and a short run makes none", async () => {
   await pushing({ invoke: () => sleep(500, failing([])) }, { batchSize: 1 }, async ({ aws, send, bodiesOn }) => {
     const check = vi.fn(() => Promise.reject(new Error("throttled")));
     aws.isStopped = check;
-    await send(numbered(5));
+    await send(messagesOf(5));
     await aws.asleep();
     expect(check).not.toHaveBeenCalled();
 
-    await send(numbered(250));
+    await send(messagesOf(250));
     await aws.asleep();
     expect([check.mock.calls.length, await bodiesOn("orders")]).toEqual([2, []]);
   });

@@ -2,7 +2,7 @@ import { beforeAll, describe, expect, it } from "vitest";
 import { DELETED_QUEUE_SWEEP_MS } from "../../../shared/domain/limits.ts";
 import type { Client } from "../../support/http/client.ts";
 import { type InProcess, useInProcessService } from "../../support/in-process.ts";
-import { newXid, unique } from "../../support/names.ts";
+import { newXid, numbered, unique } from "../../support/names.ts";
 import { wait } from "../../support/poll.ts";
 import {
   acceptAll,
@@ -39,9 +39,6 @@ const growTo = async (queue: string, partitions: number) => {
   expect(expectOk(await c.changeQueue(queue, { partitions })).partitions).toBe(partitions);
 };
 
-const numbered = (word: string, from: number, to: number): readonly string[] =>
-  Array.from({ length: to - from }, (_, i) => `${word}-${from + i}`);
-
 /** The same session in another process. */
 const movedTo = (process: Client, session: Client): Client => process.with(session.context);
 
@@ -50,7 +47,7 @@ describe("a queue that grows", () => {
     const queue = await newQueue(c);
     const sessions = await Promise.all(Array.from({ length: 6 }, () => newSession(c)));
     const sendAll = (process: Client, from: number, to: number) =>
-      Promise.all(sessions.map((s, i) => enqueueBodies(movedTo(process, s), queue, numbered(`s${i}`, from, to))));
+      Promise.all(sessions.map((s, i) => enqueueBodies(movedTo(process, s), queue, numbered(to, `s${i}`).slice(from))));
     await sendAll(other, 0, 3);
     await growTo(queue, 3);
     await sendAll(other, 3, 6);
@@ -63,7 +60,7 @@ describe("a queue that grows", () => {
       expect(seen).toHaveLength(72);
       for (const i of sessions.keys()) {
         const own = seen.filter(({ body }) => body.startsWith(`s${i}-`));
-        expect(own.map(({ body }) => body)).toEqual(numbered(`s${i}`, 0, 12));
+        expect(own.map(({ body }) => body)).toEqual(numbered(12, `s${i}`));
       }
     }
     const sequences = new Map(browsed.map(({ messageId, sequence }) => [messageId, sequence]));
@@ -165,7 +162,7 @@ describe("a branch that is open while a queue grows", () => {
     const xid = newXid();
     await enqueueBodies(s, queue, ["first"]);
     const inBranch = await begin(s, xid, 3600);
-    const sent = numbered("m", 0, count);
+    const sent = numbered(count);
     for (const body of sent.slice(0, -1)) await enqueueBodies(inBranch, queue, [body]);
     await growTo(queue, 5);
     await enqueueBodies(inBranch, queue, sent.slice(-1));
@@ -221,7 +218,7 @@ describe("a queue that grows under load", () => {
     })();
     await Promise.all([...sending, consuming]);
     for (const i of sessions.keys()) {
-      expect(received.filter((body) => body.startsWith(`s${i}-`))).toEqual(numbered(`s${i}`, 0, 40));
+      expect(received.filter((body) => body.startsWith(`s${i}-`))).toEqual(numbered(40, `s${i}`));
     }
     expect(await countsOf(c, queue)).toEqual({ available: 0, leased: 0, held: 0 });
   });

@@ -5,7 +5,8 @@ import { fromPglite } from "../../../client/src/databases/postgres/adapters/pgli
 import { Cairn, type Message, type Queue, Reject, routeHandler } from "../../../client/src/index.ts";
 import { openCairn } from "../../../local/index.ts";
 import { secret, startOrders, startReceiver } from "../../api/push/support.ts";
-import { numbered, stopRoundClock, watchRounds } from "../support/rounds.ts";
+import { numerals } from "../../support/names.ts";
+import { stopRoundClock, watchRounds } from "../support/rounds.ts";
 import { insert, useShops } from "../support/shop.ts";
 import { adapters } from "../support/sql/adapters.ts";
 import { postgresOnly } from "../support/sql/server.ts";
@@ -55,14 +56,14 @@ it("a transaction that commits in steps begins a cohort, and a member extends it
       const cohort = jobs.find(({ body }) => body === "0")?.cohort;
       // A hundred keys occur twice, and count once.
       if (cohort)
-        for (const n of [...numbered(100), ...numbered(150)])
+        for (const n of [...numerals(100), ...numerals(150)])
           await tx.send(name, "more", { cohort, key: `${cohort.id}:more:${n}` });
     },
     quick,
   );
   await db.transaction(async (tx) => {
     const cohort = await tx.beginCohort(reports, "report");
-    for (const n of numbered(150)) await tx.send(name, n, { cohort, key: `${cohort.id}:${n}` });
+    for (const n of numerals(150)) await tx.send(name, n, { cohort, key: `${cohort.id}:${n}` });
   });
   expect([await reportOn(reports), errors]).toMatchObject([{ total: 300, done: 300 }, []]);
 });
@@ -74,7 +75,7 @@ postgresOnly.it("prefetched members succeed, fail and add jobs", async () => {
   const db = await open({ outbox: true });
   await db.transaction(async (tx) => {
     const cohort = await tx.beginCohort(reports, "report");
-    for (const n of numbered(60)) await tx.send(name, n, { cohort });
+    for (const n of numerals(60)) await tx.send(name, n, { cohort });
   });
   stopRoundClock();
   const { rounds } = watchRounds();

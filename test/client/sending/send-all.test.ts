@@ -14,7 +14,7 @@ async function start(settings: SomeSettings = {}) {
   return queue;
 }
 
-const numbered = (length: number, options = (_: number): object => ({})) =>
+const numberMessages = (length: number, options = (_: number): object => ({})) =>
   Array.from({ length }, (_, body) => ({ body, ...options(body) }));
 
 it.each([
@@ -25,7 +25,7 @@ it.each([
   const queue = await start();
   const [, sent] = await Promise.all([
     queue.send(-1),
-    queue.sendAll(numbered(count, options)),
+    queue.sendAll(numberMessages(count, options)),
     queue.sendAll([{ body: count }]),
   ]);
 
@@ -38,7 +38,7 @@ it.each([
 
 it("sends once if the answer is lost, even if remembering it takes several records", async () => {
   const queue = await start();
-  const messages = numbered(3_000, () => ({ messageId: randomBytes(180).toString("base64") }));
+  const messages = numberMessages(3_000, () => ({ messageId: randomBytes(180).toString("base64") }));
   const end = intercept(({ pass }) => {
     end();
     return pass().then(down);
@@ -58,14 +58,14 @@ it("resolves only when all are on the queue, even if the service's first call ru
     expect.soft(await response.clone().json()).toMatchObject({ completed: false });
     return response;
   });
-  await queue.sendAll(numbered(600, (i) => ({ group: `g${i % 7}` })));
+  await queue.sendAll(numberMessages(600, (i) => ({ group: `g${i % 7}` })));
 
   expect(await queue.stats()).toMatchObject({ available: 600 });
 });
 
 it("sends as many as a transaction, whose sequences don't fit into the answer", async () => {
   const queue = await start();
-  const sent = await queue.sendAll(numbered(50_000));
+  const sent = await queue.sendAll(numberMessages(50_000));
 
   expect(new Set(sent.map(({ messageId }) => messageId)).size).toBe(50_000);
   expect(await queue.stats()).toMatchObject({ available: 50_000 });
@@ -73,12 +73,12 @@ it("sends as many as a transaction, whose sequences don't fit into the answer", 
 
 it("sends none if one is wrong, if they don't fit the queue, or if they are too many", async () => {
   const queue = await start({ maxMessages: 25_000 });
-  const cases: [ReturnType<typeof numbered>, string][] = [
-    [numbered(700, (i) => ({ priority: i === 650 ? 10 : 4 })), "messages[650].priority must be"],
-    [numbered(25_001), "queue many is full"],
-    [numbered(50_001), "at most 50000 messages"],
-    [numbered(20_001, (i) => ({ group: `${i}` })), "may need 20000 records"],
-    [numbered(7_000, () => ({ messageId: randomBytes(180).toString("base64") })), "too long for one answer"],
+  const cases: [ReturnType<typeof numberMessages>, string][] = [
+    [numberMessages(700, (i) => ({ priority: i === 650 ? 10 : 4 })), "messages[650].priority must be"],
+    [numberMessages(25_001), "queue many is full"],
+    [numberMessages(50_001), "at most 50000 messages"],
+    [numberMessages(20_001, (i) => ({ group: `${i}` })), "may need 20000 records"],
+    [numberMessages(7_000, () => ({ messageId: randomBytes(180).toString("base64") })), "too long for one answer"],
   ];
   for (const [messages, cause] of cases) await expect(queue.sendAll(messages)).rejects.toThrow(cause);
 

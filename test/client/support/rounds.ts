@@ -3,6 +3,7 @@ import { expect, onTestFinished, vi } from "vitest";
 import { roundClock } from "../../../client/src/consuming/round-clock.ts";
 import type { ConsumeOptions, Message, Queue, SendOptions } from "../../../client/src/index.ts";
 import type { Transaction, Transactions } from "../../../client/src/postgres.ts";
+import { numerals } from "../../support/names.ts";
 import { insert, intercept, type Shop } from "./shop.ts";
 
 export function stopRoundClock() {
@@ -55,9 +56,7 @@ export const asksAhead = ({ body }: { readonly body: string }): boolean => body.
 
 export const preparesRound = ({ body }: { readonly body: string }): boolean => body.includes('"early":');
 
-export const numbered = (count: number): string[] => Array.from({ length: count }, (_, i) => String(i));
-
-export const JOBS = numbered(5);
+export const JOBS = numerals(5);
 
 const WARM_UP = "warm-up";
 

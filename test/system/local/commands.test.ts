@@ -4,6 +4,7 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { afterAll, beforeAll, describe, expect, test } from "vitest";
 import { client } from "../../support/http/client.ts";
+import { numbered } from "../../support/names.ts";
 import { type Service, startService } from "../../support/servers/service.ts";
 import { drain, expectOk, newQueue, newSession } from "../../support/steps/moves.ts";
 
@@ -25,8 +26,6 @@ const handOn = async (queue: string, bodies: readonly string[]): Promise<void> =
   const session = await newSession(c);
   for (const body of bodies) expectOk(await session.enqueue(queue, [{ body, deliveryMode: "transient" }]), 202);
 };
-
-const numbered = (count: number) => Array.from({ length: count }, (_, at) => `message ${at}`);
 
 describe("the service on this machine", () => {
   test("delivers the messages of its command queue quickly and in order", async () => {

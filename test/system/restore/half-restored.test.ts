@@ -17,6 +17,7 @@ import type { Xid } from "../../../shared/domain/xid.ts";
 import { readBranch } from "../../../shared/records/branch.ts";
 import { branchPrefix, capacityKey, sessionListKey } from "../../../shared/records/keys.ts";
 import type { Item } from "../../../shared/records/write.ts";
+import { numbered } from "../../support/names.ts";
 import {
   accepted,
   answered,
@@ -57,8 +58,6 @@ const newWorld = async (): Promise<World> => {
   return { store, call, from, to, session, xid, taken };
 };
 
-const numbered = (count: number): readonly string[] => Array.from({ length: count }, (_, i) => `added ${i}`);
-
 /** What a branch does before it ends. `adds`: the bodies that each call enqueues. */
 interface Work {
   readonly takes: boolean;
@@ -67,8 +66,8 @@ interface Work {
 
 const works = {
   "takes and adds": { takes: true, adds: [["added 0", "added 1"], [large]] },
-  "takes and adds in more than one block": { takes: true, adds: numbered(40).map((body) => [body]) },
-  "is larger than one commit": { takes: true, adds: numbered(100).map((body) => [body]) },
+  "takes and adds in more than one block": { takes: true, adds: numbered(40, "added").map((body) => [body]) },
+  "is larger than one commit": { takes: true, adds: numbered(100, "added").map((body) => [body]) },
   "only takes": { takes: true, adds: [] },
 } satisfies Record<string, Work>;
 

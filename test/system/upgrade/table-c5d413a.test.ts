@@ -8,6 +8,7 @@ import { beforeAll, describe, expect, it } from "vitest";
 import type { Client } from "../../support/http/client.ts";
 import type { QueueSettings } from "../../support/http/shapes.ts";
 import { type InProcess, useInProcessService } from "../../support/in-process.ts";
+import { numerals } from "../../support/names.ts";
 import { contractDefaults } from "../../support/settings.ts";
 import {
   acceptAll,
@@ -47,8 +48,8 @@ const delivery = (name: string): string => {
   return id;
 };
 
-const numbered = (what: string, count: number): readonly string[] =>
-  Array.from({ length: count }, (_, n) => `${what} ${n}`);
+/** As the pinned table spells them: with a space. */
+const storedTexts = (what: string, count: number) => numerals(count).map((n) => `${what} ${n}`);
 
 /** Queues whose settings are not the defaults. */
 const settings: Readonly<Record<string, QueueSettings>> = {
@@ -73,7 +74,7 @@ const settings: Readonly<Record<string, QueueSettings>> = {
   kept: { retentionSeconds: 86_400, messageTtlSeconds: 7200 },
   dying: { deadLetterQueue: "letters", maxDeliveries: 1 },
   "to-limited": { maxMessages: 10 },
-  ...Object.fromEntries(numbered("wide", 15).map((name) => [name.replace(" ", "-"), { maxMessages: 10 }])),
+  ...Object.fromEntries(storedTexts("wide", 15).map((name) => [name.replace(" ", "-"), { maxMessages: 10 }])),
 };
 
 const withDefaults = [
@@ -357,14 +358,14 @@ describe("A table that commit c5d413a wrote: branches", () => {
     expect(await countsOf(c, "from")).toEqual({ available: 0, leased: 0, held: 0 });
     expect(await bodiesOf(c, "letters")).toContain("for a deleted queue");
     // The branch's reserved capacity is free again.
-    const ten = numbered("limited", 10).map((body) => ({ body }));
+    const ten = storedTexts("limited", 10).map((body) => ({ body }));
     expectOk(await c.enqueue("to-limited", ten), 201);
   });
 
   it("that are large are completed as decided, or can be committed", async () => {
     const process = await serve();
     const { client: c } = process;
-    const added = (count: number) => numbered("added", count);
+    const added = (count: number) => storedTexts("added", count);
     expectXa(await c.commit(xidOf("large-commit")), "XA_OK");
     expectOk(await c.recovery());
     expect(await stateOf(c, xidOf("large-rollback"))).toBe("rolled-back");
@@ -439,8 +440,8 @@ describe("A table that commit c5d413a wrote: sessions", () => {
     ]);
     expect(await countsOf(c, "halfway")).toEqual({ available: 0, leased: 0, held: 0 });
     expect(expectOk(await inSession(c, "fan-out").completions("fan-out")).completions).toMatchObject([{ status: 201 }]);
-    for (const wide of numbered("wide", 15)) {
-      expect(await bodiesOf(c, wide.replace(" ", "-"))).toEqual(numbered("to all", 5));
+    for (const wide of storedTexts("wide", 15)) {
+      expect(await bodiesOf(c, wide.replace(" ", "-"))).toEqual(storedTexts("to all", 5));
     }
   });
 });

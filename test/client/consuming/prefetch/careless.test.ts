@@ -4,9 +4,10 @@ import { expect, it, onTestFinished, vi } from "vitest";
 import { z } from "zod";
 import { Polls } from "../../../../client/src/consuming/polls.ts";
 import { HandlerTimeoutError, Reject, RetryLater, reportProgress } from "../../../../client/src/index.ts";
+import { numerals } from "../../../support/names.ts";
 import { itInRelease } from "../../../support/suite/release-only.ts";
 import { isPack, meetingOf } from "../../support/crowd.ts";
-import { asksAhead, JOBS, numbered, preparesRound, startRounds } from "../../support/rounds.ts";
+import { asksAhead, JOBS, preparesRound, startRounds } from "../../support/rounds.ts";
 import { insert, useShops } from "../../support/shop.ts";
 
 const newShop = useShops();
@@ -157,11 +158,11 @@ it("a prefetched job absorbs no send of its key", async () => {
 
 it("a purge and a pause spare the round, and nothing else", async () => {
   const shop = await newShop();
-  const run = await startRounds(shop, { jobs: numbered(7), warmUpMs: 80, holdAt: "1" });
+  const run = await startRounds(shop, { jobs: numerals(7), warmUpMs: 80, holdAt: "1" });
   await shop.queue.change({ paused: true });
   expect(await shop.queue.purge()).toBe(3);
   run.resume();
-  await run.expectDone(numbered(4));
+  await run.expectDone(numerals(4));
 });
 
 it("a lower concurrency applies within the round", async () => {
@@ -217,12 +218,12 @@ it("lone jobs make the usual calls, wait for no timer, and ever more rarely ask 
   }
   const calls = run.calls.slice(length);
   const verbs = calls.flatMap(({ path }) => /\/(prepare|commit|rollback|release|extend)$/.exec(path)?.[1] ?? []);
-  expect(verbs).toEqual(numbered(10).flatMap(() => ["prepare", "commit"]));
+  expect(verbs).toEqual(numerals(10).flatMap(() => ["prepare", "commit"]));
   expect(calls.filter(({ path }) => path.endsWith("/deliveries")).length).toBeLessThanOrEqual(11);
   expect(calls.filter(asksAhead).length).toBeLessThanOrEqual(5);
   expect(run.rounds).toEqual([5]);
 
-  await shop.queue.sendAll(numbered(12).map((body) => ({ body })));
+  await shop.queue.sendAll(numerals(12).map((body) => ({ body })));
   await shop.expectEmpty();
   expect(run.rounds).toHaveLength(2);
 });

@@ -2,17 +2,10 @@
 /** The rules of a round. */
 import { describe, expect, it, vi } from "vitest";
 import { roundClock } from "../../../../client/src/consuming/round-clock.ts";
+import { numerals } from "../../../support/names.ts";
 import { wait } from "../../../support/poll.ts";
 import { isPack, meetingOf, partsOf } from "../../support/crowd.ts";
-import {
-  asksAhead,
-  JOBS,
-  numbered,
-  preparesRound,
-  startRounds,
-  stopRoundClock,
-  watchRounds,
-} from "../../support/rounds.ts";
+import { asksAhead, JOBS, preparesRound, startRounds, stopRoundClock, watchRounds } from "../../support/rounds.ts";
 import { down, type Shop, useShops } from "../../support/shop.ts";
 import { watchWarnings } from "../../support/warnings.ts";
 
@@ -31,7 +24,7 @@ const newTarget = (shop: Shop) => shop.cairn.queue<string>(`${shop.name}-next`).
 describe("a round", () => {
   it("has up to 25 jobs, which share their prepare and commit, but not their transactions", async () => {
     const shop = await newShop();
-    const run = await startRounds(shop, { jobs: numbered(30) });
+    const run = await startRounds(shop, { jobs: numerals(30) });
     await run.expectDone();
     expect(run.rounds).toEqual([25, 5]);
     const calls = run.calls.slice(run.calls.findIndex(preparesRound)).filter(({ path }) => path.startsWith("/dtx"));
@@ -42,7 +35,7 @@ describe("a round", () => {
 
   it("is smaller if the jobs are slower, and there is none if they are slow", async () => {
     const handler = (): void => run.clock.advance(240);
-    const run = await startRounds(await newShop(), { jobs: numbered(7), warmUpMs: 80, handler });
+    const run = await startRounds(await newShop(), { jobs: numerals(7), warmUpMs: 80, handler });
     await run.expectDone();
     expect(run.rounds).toEqual([4]);
   });
@@ -54,12 +47,12 @@ describe("a round", () => {
     const shop = await newShop();
     const warnings = watchWarnings();
     const fieldsOf = (body: string): object => fieldsAt(Number(body));
-    const run = await startRounds(shop, { jobs: numbered(2_500), fieldsOf });
+    const run = await startRounds(shop, { jobs: numerals(2_500), fieldsOf });
     await expect.poll(() => run.rounds.length).toBeGreaterThan(2);
     expect(run.rounds.slice(0, 3)).toEqual([6, 6, 6]);
 
     await shop.queue.purge();
-    await shop.queue.sendAll(numbered(150).map((body) => ({ body: `plain ${body}` })));
+    await shop.queue.sendAll(numerals(150).map((body) => ({ body: `plain ${body}` })));
     await expect.poll(() => Math.max(...run.rounds)).toBeGreaterThan(8);
     run.expectFirstAttempts();
     expect(warnings.codes()).toEqual([]);
@@ -182,7 +175,7 @@ describe("a part", () => {
     const next = await newTarget(shop);
     const warnings = watchWarnings();
     const run = await startRounds(shop, {
-      jobs: numbered(10),
+      jobs: numerals(10),
       async handler({ body }, tx) {
         if (body === "7") await tx.send(next, "receipt");
         if (body === "8") await tx.schedule(next, "reminder", "pay", { inSeconds: 3_600 });
@@ -214,7 +207,7 @@ it.each(["send", "throw", "fail at their COMMIT"])("rounds pause while many jobs
   await shop.admin.query("create table seats (seat int unique deferrable initially deferred)");
   const warnings = watchWarnings();
   const run = await startRounds(shop, {
-    jobs: numbered(20),
+    jobs: numerals(20),
     warmUpMs: 80,
     holdAt: "5",
     options: { retryDelaySeconds: 3_600 },

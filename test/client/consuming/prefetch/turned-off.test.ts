@@ -3,8 +3,9 @@
 import { expect, it } from "vitest";
 import type { ConsumeOptions, Consumer, Queue, SomeSettings } from "../../../../client/src/index.ts";
 import type { PostgresOptions, Transactions } from "../../../../client/src/postgres.ts";
+import { numerals } from "../../../support/names.ts";
 import { type Store, useStores } from "../../options/stores.ts";
-import { asksAhead, JOBS, numbered, preparesRound, stopRoundClock, watchRounds } from "../../support/rounds.ts";
+import { asksAhead, JOBS, preparesRound, stopRoundClock, watchRounds } from "../../support/rounds.ts";
 import { watchWarnings } from "../../support/warnings.ts";
 
 const { newQueue, open } = useStores();
@@ -80,7 +81,7 @@ it.each([
   );
   await sendAndWait(queue);
   expect(warnings.codes()).toEqual([]);
-  await sendAndWait(queue, numbered(100));
+  await sendAndWait(queue, numerals(100));
   expect(warnings.codes()).toEqual(["CAIRN_NO_PREFETCH"]);
   expect(warnings.text()).toContain(reason);
 });
@@ -102,7 +103,7 @@ it.each([
     (call) => preparesRound(call) && Promise.resolve(Response.json(refusal, { status: 400 })),
   );
   const warnings = watchWarnings();
-  await queue.sendAll(numbered(90).map((body) => ({ body })));
+  await queue.sendAll(numerals(90).map((body) => ({ body })));
   await using _ = db.consume(queue, nothing, { prefetch: true });
   await sendAndWait(queue);
   const asked = calls.filter(preparesRound).map(({ body }) => JSON.parse(body).parts.length);
