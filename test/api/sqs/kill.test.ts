@@ -2,12 +2,12 @@
 import { expect, it, onTestFinished } from "vitest";
 import { startService } from "../../support/servers/service.ts";
 import { startBranch } from "./branch.ts";
-import { native, newQueue, sqsClient } from "./support.ts";
+import { native, sqsClient, sqsQueue } from "./support.ts";
 
 it("an SQS send in a prepared branch survives kill -9, and appears only at the commit", async () => {
   const first = await startService();
   onTestFinished(async () => void (await first.stop()));
-  const q = await newQueue({ sqs: sqsClient(first.baseUrl) });
+  const q = await sqsQueue({ sqs: sqsClient(first.baseUrl) });
   const { xid, suffix, verb } = await startBranch(first.baseUrl);
   const { MessageId } = await q.send("a", { QueueUrl: q.QueueUrl + suffix });
   await verb("end");

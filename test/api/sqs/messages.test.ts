@@ -1,7 +1,7 @@
 import { hash } from "node:crypto";
 import type { MessageAttributeValue } from "@aws-sdk/client-sqs";
 import { describe, expect, it } from "vitest";
-import { BAD, fifo, newQueue, PREFIX, protocols, refused, useSqs } from "./support.ts";
+import { BAD, fifo, PREFIX, protocols, refused, sqsQueue, useSqs } from "./support.ts";
 
 const text = (StringValue: string, DataType = "String"): MessageAttributeValue => ({ DataType, StringValue });
 const group = { MessageGroupId: "g" };
@@ -12,7 +12,7 @@ describe.each(protocols)("in the %s protocol", (protocol) => {
 
   describe("a send", () => {
     it("keeps the text of bodies and attributes", async () => {
-      const q = await newQueue(s);
+      const q = await sqsQueue(s);
       const Body = ` </Body>]]> &amp; &quot; "' \r\n\t+%41 é😀\u0085\u2028 $& `;
       const MessageAttributes = {
         refusal: text(Body),
@@ -25,24 +25,24 @@ describe.each(protocols)("in the %s protocol", (protocol) => {
     });
 
     it("needs a body, and in a FIFO queue a group", async () => {
-      await refused((await newQueue(s)).send(""), "MissingParameter");
-      await refused((await newQueue(s, fifo)).send("a"), "MissingParameter");
+      await refused((await sqsQueue(s)).send(""), "MissingParameter");
+      await refused((await sqsQueue(s, fifo)).send("a"), "MissingParameter");
     });
 
     it("refuses characters that XML forbids", async () => {
-      const q = await newQueue(s);
+      const q = await sqsQueue(s);
       for (const body of ["\0", "a\u001f", "\ufffe", "\uffff"]) await refused(q.send(body), "InvalidMessageContents");
     });
 
     it("counts the bytes of the body and of names, types and values", async () => {
-      const q = await newQueue(s, { MaximumMessageSize: "1024" });
+      const q = await sqsQueue(s, { MaximumMessageSize: "1024" });
       await q.send("é".repeat(508), { MessageAttributes: { k: text("v") } });
       await refused(q.send("é".repeat(508), { MessageAttributes: { k: text("vv") } }), BAD);
-      await refused((await newQueue(s)).send("a".repeat(MIB + 1)), BAD);
+      await refused((await sqsQueue(s)).send("a".repeat(MIB + 1)), BAD);
     });
 
     it("refuses invalid attributes", async () => {
-      const q = await newQueue(s);
+      const q = await sqsQueue(s);
       for (const a of [
         text(""),
         text("\0"),
@@ -59,7 +59,7 @@ describe.each(protocols)("in the %s protocol", (protocol) => {
     });
 
     it("has the queue's delay, unless it has its own", async () => {
-      const q = await newQueue(s, { DelaySeconds: "600" });
+      const q = await sqsQueue(s, { DelaySeconds: "600" });
       await q.send("late");
       await q.send("now", { DelaySeconds: 0 });
       expect(await q.bodies()).toEqual(["now"]);
@@ -68,7 +68,7 @@ describe.each(protocols)("in the %s protocol", (protocol) => {
     });
 
     it("may name a group in a standard queue, which locks nothing", async () => {
-      const q = await newQueue(s);
+      const q = await sqsQueue(s);
       for (const body of ["a", "b"]) await q.send(body, group);
       expect([await q.next(), await q.next()]).toMatchObject([{ Attributes: group }, { Attributes: group }]);
     });
@@ -76,7 +76,7 @@ describe.each(protocols)("in the %s protocol", (protocol) => {
 
   describe("a FIFO queue", () => {
     it("needs ids of 1 to 128 visible ASCII characters", async () => {
-      const q = await newQueue(s, fifo);
+      const q = await sqsQueue(s, fifo);
       await q.send("a", { MessageGroupId: "!".repeat(128), MessageDeduplicationId: "~".repeat(128) });
       for (const id of ["", "a b", "é", "a".repeat(129)]) {
         await refused(q.send("a", { MessageGroupId: id }), BAD);
@@ -85,15 +85,15 @@ describe.each(protocols)("in the %s protocol", (protocol) => {
     });
 
     it("needs a deduplication id, and has only the queue's delay", async () => {
-      await refused((await newQueue(s, { FifoQueue: "true" })).send("a", group), BAD);
-      const q = await newQueue(s, { ...fifo, DelaySeconds: "600" });
+      await refused((await sqsQueue(s, { FifoQueue: "true" })).send("a", group), BAD);
+      const q = await sqsQueue(s, { ...fifo, DelaySeconds: "600" });
       await refused(q.send("a", { ...group, DelaySeconds: 1 }), BAD);
       await q.send("a", { ...group, DelaySeconds: 0 });
       expect(await q.counts()).toEqual([0, 0, 1]);
     });
 
     it("numbers its messages, and delivers those of a group one after the other", async () => {
-      const q = await newQueue(s, fifo);
+      const q = await sqsQueue(s, fifo);
       const [{ SequenceNumber }, b] = [await q.send("a", group), await q.send("b", group)];
       expect(Number(b.SequenceNumber)).toBeGreaterThan(Number(SequenceNumber));
       const first = await q.next();
@@ -105,7 +105,7 @@ describe.each(protocols)("in the %s protocol", (protocol) => {
     });
 
     it("drops a duplicate for 5 minutes, also after a delete", async () => {
-      const q = await newQueue(s, fifo);
+      const q = await sqsQueue(s, fifo);
       const { MessageId } = await q.send("a", group);
       await q.remove(await q.next());
       await s.advanceTime(240);
@@ -117,7 +117,7 @@ describe.each(protocols)("in the %s protocol", (protocol) => {
     });
 
     it("can deduplicate in each group", async () => {
-      const q = await newQueue(s, { ...fifo, DeduplicationScope: "messageGroup" });
+      const q = await sqsQueue(s, { ...fifo, DeduplicationScope: "messageGroup" });
       for (const MessageGroupId of ["g", "h", "g"]) await q.send("a", { MessageGroupId });
       expect(await q.counts()).toEqual([2, 0, 0]);
     });
@@ -125,7 +125,7 @@ describe.each(protocols)("in the %s protocol", (protocol) => {
 
   describe("a receive", () => {
     it("takes 1 to 10 messages, and waits 0 to 20 s", async () => {
-      const q = await newQueue(s, { ReceiveMessageWaitTimeSeconds: "20" });
+      const q = await sqsQueue(s, { ReceiveMessageWaitTimeSeconds: "20" });
       for (const MaxNumberOfMessages of [0, 11]) await refused(q.receive({ MaxNumberOfMessages }), BAD);
       for (const WaitTimeSeconds of [-1, 21]) await refused(q.receive({ WaitTimeSeconds }), BAD);
       const waiting = q.bodies();
@@ -135,7 +135,7 @@ describe.each(protocols)("in the %s protocol", (protocol) => {
     });
 
     it("returns the message attributes that it asks for, with their checksum", async () => {
-      const q = await newQueue(s, { VisibilityTimeout: "0" });
+      const q = await sqsQueue(s, { VisibilityTimeout: "0" });
       await q.send("a", {
         MessageAttributes: { x: text("1", "Number"), abc: { DataType: "Binary", BinaryValue: Uint8Array.of(7) } },
       });
@@ -152,7 +152,7 @@ describe.each(protocols)("in the %s protocol", (protocol) => {
     });
 
     it("returns the system attributes that it asks for", async () => {
-      const q = await newQueue(s, { VisibilityTimeout: "0" });
+      const q = await sqsQueue(s, { VisibilityTimeout: "0" });
       await q.send("a", { MessageSystemAttributes: { AWSTraceHeader: text("Root=1-a") } });
       const ms = expect.stringMatching(/^\d{13}$/);
       expect((await q.next()).Attributes).toEqual({
@@ -173,7 +173,7 @@ describe.each(protocols)("in the %s protocol", (protocol) => {
 
   describe("a receipt handle", () => {
     const received = async (attributes: Record<string, string> = {}) => {
-      const q = await newQueue(s, attributes);
+      const q = await sqsQueue(s, attributes);
       await q.send("a", group);
       return [q, await q.next()] as const;
     };
@@ -232,7 +232,7 @@ describe.each(protocols)("in the %s protocol", (protocol) => {
     const entries = (...bodies: string[]) => bodies.map((MessageBody, i) => ({ Id: `e${i}`, MessageBody }));
 
     it("sends in order, hides and deletes", async () => {
-      const { QueueUrl, receive, counts } = await newQueue(s);
+      const { QueueUrl, receive, counts } = await sqsQueue(s);
       const sent = await s.sqs.sendMessageBatch({ QueueUrl, Entries: entries(..."0123456789") });
       const messages = await receive();
       expect(messages.map(({ Body }) => Body).join("")).toBe("0123456789");
@@ -260,13 +260,13 @@ describe.each(protocols)("in the %s protocol", (protocol) => {
       ["InvalidBatchEntryId", [{ Id: "a".repeat(81), MessageBody: "a" }]],
       ["BatchEntryIdsNotDistinct", [...entries("a"), ...entries("b")]],
     ])("is refused with %s", async (code, Entries) => {
-      const { QueueUrl, bodies } = await newQueue(s);
+      const { QueueUrl, bodies } = await sqsQueue(s);
       await refused(s.sqs.sendMessageBatch({ QueueUrl, Entries }), PREFIX + code);
       expect(await bodies()).toEqual([]);
     });
 
     it("fails only the entries that are too large or have forbidden characters", async () => {
-      const { QueueUrl, bodies } = await newQueue(s, { MaximumMessageSize: "1024" });
+      const { QueueUrl, bodies } = await sqsQueue(s, { MaximumMessageSize: "1024" });
       expect(
         await s.sqs.sendMessageBatch({ QueueUrl, Entries: entries("a".repeat(1025), "good", "\0") }),
       ).toMatchObject({
@@ -280,7 +280,7 @@ describe.each(protocols)("in the %s protocol", (protocol) => {
     });
 
     it("fails as a whole if an id of a FIFO queue is missing", async () => {
-      const { QueueUrl, bodies } = await newQueue(s, { FifoQueue: "true" });
+      const { QueueUrl, bodies } = await sqsQueue(s, { FifoQueue: "true" });
       const good = { Id: "a", MessageBody: "a", ...group, MessageDeduplicationId: "a" };
       for (const id of ["MessageGroupId", "MessageDeduplicationId"]) {
         await refused(

@@ -2,13 +2,13 @@
 import { describe, expect, it } from "vitest";
 import { unique } from "../../support/names.ts";
 import { startBranch } from "./branch.ts";
-import { BAD, fifo, native, newQueue, protocols, refused, useSqs } from "./support.ts";
+import { BAD, fifo, native, protocols, refused, sqsQueue, useSqs } from "./support.ts";
 
 describe.each(protocols)("with native calls, in the %s protocol", (protocol) => {
   const s = useSqs(protocol);
 
   it("attributes are headers, and only JSON objects and arrays are marked as JSON", async () => {
-    const q = await newQueue(s);
+    const q = await sqsQueue(s);
     const { MessageId } = await q.send('{"a":1}', {
       MessageAttributes: { a: { DataType: "String", StringValue: "b" } },
     });
@@ -28,14 +28,14 @@ describe.each(protocols)("with native calls, in the %s protocol", (protocol) => 
   });
 
   it("a forwarded attribute makes no final job of a cohort, and passes the client's check of the digest", async () => {
-    const q = await newQueue(s);
+    const q = await sqsQueue(s);
     const own = { DataType: "String", StringValue: "b" };
     await q.send("a", { MessageAttributes: { own, "cairn-cohort": { ...own, StringValue: '{"total":1,"done":1}' } } });
     expect((await q.next()).MessageAttributes).toEqual({ own });
   });
 
   it("any native message can be received, without the queue's delay", async () => {
-    const q = await newQueue(s, { DelaySeconds: "600" });
+    const q = await sqsQueue(s, { DelaySeconds: "600" });
     const headers = { n: 1.5, b: true, empty: "", "a b": "c", control: "\0", "aws.sqs": '{"types":7}' };
     const messages = [{ body: "a", headers, group: "\0" }, { body: "\0" }, { body: "/w==", bodyEncoding: "base64" }];
     await native(s.url, `POST /queues/${q.name}/messages`, { messages });
@@ -56,7 +56,7 @@ describe.each(protocols)("with native calls, in the %s protocol", (protocol) => 
   });
 
   it("settings are shared, and a native change keeps the attributes", async () => {
-    const q = await newQueue(s, { DelaySeconds: "5" });
+    const q = await sqsQueue(s, { DelaySeconds: "5" });
     await native(s.url, `PUT /queues/${q.name}`, { retentionSeconds: 345_600 });
     await native(s.url, `PATCH /queues/${q.name}`, { leaseSeconds: 7, retentionSeconds: null, partitions: 2 });
     expect(await q.attributes()).toMatchObject({
@@ -77,7 +77,7 @@ describe.each(protocols)("with native calls, in the %s protocol", (protocol) => 
     ["commit", "new"],
     ["rollback", "old"],
   ])("a send and a delete in a branch follow its %s, whatever is purged", async (outcome, left) => {
-    const q = await newQueue(s, fifo);
+    const q = await sqsQueue(s, fifo);
     await q.send("old", { MessageGroupId: "g" });
     const { suffix, verb } = await startBranch(s.url);
     const QueueUrl = q.QueueUrl + suffix;
@@ -94,7 +94,7 @@ describe.each(protocols)("with native calls, in the %s protocol", (protocol) => 
   });
 
   it("a call that can't join its branch does not run outside of it", async () => {
-    const q = await newQueue(s);
+    const q = await sqsQueue(s);
     await q.send("old");
     const { ReceiptHandle } = await q.next({ VisibilityTimeout: 0 });
     const [{ suffix }, ended, fenced] = [await startBranch(s.url), await startBranch(s.url), await startBranch(s.url)];
@@ -118,7 +118,7 @@ describe.each(protocols)("with native calls, in the %s protocol", (protocol) => 
   });
 
   it("headers name a branch too, in which a retry of the SDK sends once", async () => {
-    const q = await newQueue(s);
+    const q = await sqsQueue(s);
     const [branch, other] = [await startBranch(s.url), await startBranch(s.url)];
     const send = async (QueueUrl: string, headers: object) => {
       const fields = { Action: "SendMessage", QueueUrl, MessageBody: "a" };

@@ -14,7 +14,7 @@ import { page } from "../../../scripts/docs/markdown.ts";
 import { usePostgres } from "../../support/postgres.ts";
 import { isFull } from "../../support/suite/size.ts";
 import { script } from "../../system/cli/cairn.ts";
-import { newQueue, useSqs } from "./support.ts";
+import { sqsQueue, useSqs } from "./support.ts";
 
 const s = useSqs();
 const postgres = usePostgres();
@@ -82,7 +82,7 @@ if (isFull)
   });
 
 it("boto3 receives a message of db.transaction, and db.consume one of boto3", async () => {
-  const [orders, receipts, db] = [await newQueue(s), await newQueue(s), await openDatabase()];
+  const [orders, receipts, db] = [await sqsQueue(s), await sqsQueue(s), await openDatabase()];
   await db.transaction((tx) => tx.send(orders.name, { order: 7 }));
   const program = `
 import boto3, json, sys
@@ -104,7 +104,7 @@ message.delete()
 });
 
 it("boto3 signs for the gateway, and keeps the path of its scope", async () => {
-  const q = await newQueue(s);
+  const q = await sqsQueue(s);
   const program = `url = "${s.url}"\n${example("choose-signer")}
 sqs.meta.events.register("before-send", lambda request, **_: print(request.url, request.headers["Authorization"]))
 sqs.send_message(QueueUrl="${q.name}", MessageBody="a")`;

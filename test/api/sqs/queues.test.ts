@@ -1,5 +1,5 @@
 import { describe, expect, it } from "vitest";
-import { BAD, fifo, newQueue, PREFIX, protocols, refused, useSqs } from "./support.ts";
+import { BAD, fifo, PREFIX, protocols, refused, sqsQueue, useSqs } from "./support.ts";
 
 describe.each(protocols)("queues in the %s protocol", (protocol) => {
   const s = useSqs(protocol);
@@ -10,7 +10,7 @@ describe.each(protocols)("queues in the %s protocol", (protocol) => {
   });
 
   it("have the defaults of SQS", async () => {
-    const q = await newQueue(s);
+    const q = await sqsQueue(s);
     const attributes = await q.attributes();
     expect(q.QueueUrl).toBe(`${s.url}/000000000000/${q.name}`);
     expect(attributes).toEqual({
@@ -27,7 +27,7 @@ describe.each(protocols)("queues in the %s protocol", (protocol) => {
       ApproximateNumberOfMessagesDelayed: "0",
       SqsManagedSseEnabled: "true",
     });
-    expect(await (await newQueue(s, { FifoQueue: "True" })).attributes()).toMatchObject({
+    expect(await (await sqsQueue(s, { FifoQueue: "True" })).attributes()).toMatchObject({
       FifoQueue: "true",
       ContentBasedDeduplication: "false",
       DeduplicationScope: "queue",
@@ -36,7 +36,7 @@ describe.each(protocols)("queues in the %s protocol", (protocol) => {
   });
 
   it("change only the given attributes, and return only those asked for", async () => {
-    const q = await newQueue(s, { DelaySeconds: "5", Policy: '{"Id":"<&>"}' });
+    const q = await sqsQueue(s, { DelaySeconds: "5", Policy: '{"Id":"<&>"}' });
     await s.advanceTime(10);
     await q.set({ VisibilityTimeout: "60" });
     const all = await q.attributes();
@@ -51,8 +51,8 @@ describe.each(protocols)("queues in the %s protocol", (protocol) => {
     const warnings = ({ name }: { name: string }) =>
       s.lines.filter((line) => line.includes(name) && line.includes("lower DelaySeconds"));
     const [late, fine] = [
-      await newQueue(s, { DelaySeconds: "120", MessageRetentionPeriod: "60" }),
-      await newQueue(s, { DelaySeconds: "120" }),
+      await sqsQueue(s, { DelaySeconds: "120", MessageRetentionPeriod: "60" }),
+      await sqsQueue(s, { DelaySeconds: "120" }),
     ];
     expect([warnings(late).length, warnings(fine).length]).toEqual([1, 0]);
     await refused(late.send("a"), BAD);
@@ -84,7 +84,7 @@ describe.each(protocols)("queues in the %s protocol", (protocol) => {
   });
 
   it("are created again if all given attributes match", async () => {
-    const q = await newQueue(s, { VisibilityTimeout: "60", DelaySeconds: "1" });
+    const q = await sqsQueue(s, { VisibilityTimeout: "60", DelaySeconds: "1" });
     for (const same of [{}, { DelaySeconds: "1" }, { VisibilityTimeout: "60", MaximumMessageSize: "1048576" }]) {
       expect((await create(q.name, same)).QueueUrl).toBe(q.QueueUrl);
     }
@@ -101,7 +101,7 @@ describe.each(protocols)("queues in the %s protocol", (protocol) => {
   });
 
   it("refuse unknown attributes, and those of FIFO queues on standard ones", async () => {
-    const q = await newQueue(s);
+    const q = await sqsQueue(s);
     for (const name of ["Colour", "constructor", "ContentBasedDeduplication"]) {
       await refused(create("a", { [name]: "true" }), "InvalidAttributeName");
       await refused(q.set({ [name]: "true" }), "InvalidAttributeName");
@@ -113,7 +113,7 @@ describe.each(protocols)("queues in the %s protocol", (protocol) => {
   });
 
   it("refuse invalid values, and stay FIFO queues", async () => {
-    const q = await newQueue(s, fifo);
+    const q = await sqsQueue(s, fifo);
     for (const wrong of [
       { FifoQueue: "false" },
       { VisibilityTimeout: "43201" },
@@ -122,15 +122,15 @@ describe.each(protocols)("queues in the %s protocol", (protocol) => {
     ]) {
       await refused(q.set(wrong), "InvalidAttributeValue");
     }
-    const { arn } = await newQueue(s, fifo);
+    const { arn } = await sqsQueue(s, fifo);
     for (const wrong of [redrive("arn:missing", 1), redrive(q.arn, 1), redrive(arn, 0), { RedrivePolicy: "[" }])
       await refused(q.set(wrong), BAD);
     await refused(create("a", redrive("arn:missing", 1)), BAD);
   });
 
   it("are deleted with their messages, and then don't exist", async () => {
-    const dead = await newQueue(s);
-    const q = await newQueue(s, redrive(dead.arn, 1));
+    const dead = await sqsQueue(s);
+    const q = await sqsQueue(s, redrive(dead.arn, 1));
     await q.send("a");
     await s.sqs.deleteQueue({ QueueUrl: q.QueueUrl });
     await s.advanceTime(60);
@@ -145,7 +145,7 @@ describe.each(protocols)("queues in the %s protocol", (protocol) => {
   });
 
   it("count visible, leased and delayed messages, and a purge takes them all", async () => {
-    const q = await newQueue(s);
+    const q = await sqsQueue(s);
     for (const DelaySeconds of [0, 0, 0, 600, 600, 600]) await q.send("a", { DelaySeconds });
     await q.next();
     expect(await q.counts()).toEqual([2, 1, 3]);
@@ -155,7 +155,7 @@ describe.each(protocols)("queues in the %s protocol", (protocol) => {
   });
 
   it("free the group of many delayed messages in a purge", async () => {
-    const q = await newQueue(s, { ...fifo, DelaySeconds: "900" });
+    const q = await sqsQueue(s, { ...fifo, DelaySeconds: "900" });
     for (let i = 0; i < 40; i++) await q.send(`${i}`, { MessageGroupId: "g" });
     await q.set({ DelaySeconds: "0" });
     await s.sqs.purgeQueue({ QueueUrl: q.QueueUrl });
@@ -164,13 +164,13 @@ describe.each(protocols)("queues in the %s protocol", (protocol) => {
   });
 
   it("give a message alone for its last receive, if its visibility timeout has run out", async () => {
-    const q = await newQueue(s, { ...redrive((await newQueue(s)).arn, 2), VisibilityTimeout: "0" });
+    const q = await sqsQueue(s, { ...redrive((await sqsQueue(s)).arn, 2), VisibilityTimeout: "0" });
     for (const body of ["a", "b"]) await q.send(body);
     expect([await q.bodies(), await q.bodies(), await q.bodies()]).toEqual([["a", "b"], ["a"], ["b"]]);
   });
 
   it("forget deduplication ids and locked groups in a purge", async () => {
-    const q = await newQueue(s, fifo);
+    const q = await sqsQueue(s, fifo);
     const ids = { MessageGroupId: "g", MessageDeduplicationId: "d" };
     await q.send("a", ids);
     await q.next();
@@ -181,8 +181,8 @@ describe.each(protocols)("queues in the %s protocol", (protocol) => {
   });
 
   it.each([2, "2"])("move a message to the dead-letter queue after %j receives", async (count) => {
-    const dead = await newQueue(s);
-    const q = await newQueue(s, { ...redrive(dead.arn, count), VisibilityTimeout: "0" });
+    const dead = await sqsQueue(s);
+    const q = await sqsQueue(s, { ...redrive(dead.arn, count), VisibilityTimeout: "0" });
     const { MessageId } = await q.send("a");
     expect([await q.bodies(), await q.bodies(), await q.bodies()]).toEqual([["a"], ["a"], []]);
     expect(await dead.next()).toMatchObject({
@@ -194,14 +194,14 @@ describe.each(protocols)("queues in the %s protocol", (protocol) => {
   });
 
   it("drop nothing after their RedrivePolicy is removed", async () => {
-    const q = await newQueue(s, { ...redrive((await newQueue(s)).arn, 1), VisibilityTimeout: "0" });
+    const q = await sqsQueue(s, { ...redrive((await sqsQueue(s)).arn, 1), VisibilityTimeout: "0" });
     await q.set({ RedrivePolicy: "" });
     await q.send("a");
     expect([await q.bodies(), await q.bodies(), await q.bodies()]).toEqual([["a"], ["a"], ["a"]]);
   });
 
   it("log who changes, purges or deletes them", async () => {
-    const { QueueUrl, name, send, set } = await newQueue(s);
+    const { QueueUrl, name, send, set } = await sqsQueue(s);
     await send("a");
     await set({ DelaySeconds: "1" });
     await s.sqs.purgeQueue({ QueueUrl });

@@ -3,9 +3,9 @@ import { type CairnService, startCairn } from "../../../local/index.ts";
 import { runService } from "../../../local/service.ts";
 import { fileSources } from "../../../local/triggers/file-source.ts";
 import { onSqlite } from "../../../shared/runtime/sqlite.ts";
-import { BAD, fifo, native, newQueue, protocols, refused, sqsClient, useSqs } from "./support.ts";
+import { BAD, fifo, native, protocols, refused, sqsClient, sqsQueue, useSqs } from "./support.ts";
 
-type Queue = Awaited<ReturnType<typeof newQueue>>;
+type Queue = Awaited<ReturnType<typeof sqsQueue>>;
 
 /** The letter of a body is its group. */
 const sendAll = async (queue: Queue, bodies: string) => {
@@ -21,7 +21,7 @@ afterAll(() => service.stop());
 describe.each(protocols)("with sqsFifoRuns, in the %s protocol", (protocol) => {
   const open = async (attributes: Record<string, string> = fifo) => {
     const sqs = sqsClient(service.url, protocol);
-    return { sqs, queue: await newQueue({ sqs }, attributes), [Symbol.dispose]: () => sqs.destroy() };
+    return { sqs, queue: await sqsQueue({ sqs }, attributes), [Symbol.dispose]: () => sqs.destroy() };
   };
 
   it("a receive returns up to ten messages of a group in order, and no more of it until all are deleted", async () => {
@@ -108,7 +108,7 @@ describe("without the option", () => {
   const plain = useSqs();
 
   it("a FIFO queue has runs once it has maxPerGroup", async () => {
-    const queue = await newQueue(plain, fifo);
+    const queue = await sqsQueue(plain, fifo);
     await sendAll(queue, "a1 a2 a3 a4");
     const [first = {}, ...others] = await queue.receive();
     expect(others).toEqual([]);

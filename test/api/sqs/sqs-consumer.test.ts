@@ -4,7 +4,7 @@ import { expect, it, onTestFinished } from "vitest";
 import { Cairn } from "../../../client/src/index.ts";
 import { withPostgres } from "../../../client/src/postgres.ts";
 import { usePostgres } from "../../support/postgres.ts";
-import { fifo, newQueue, useSqs } from "./support.ts";
+import { fifo, sqsQueue, useSqs } from "./support.ts";
 
 const s = useSqs();
 const postgres = usePostgres();
@@ -19,7 +19,7 @@ function consume(options: ConsumerOptions): { readonly processed: unknown[]; rea
 }
 
 it("sqs-consumer handles a batch, and gets it again after a failure", async () => {
-  const q = await newQueue(s, { VisibilityTimeout: "600" });
+  const q = await sqsQueue(s, { VisibilityTimeout: "600" });
   for (const body of "abc") await q.send(body);
   let attempts = 0;
   const { processed } = consume({
@@ -33,7 +33,7 @@ it("sqs-consumer handles a batch, and gets it again after a failure", async () =
 });
 
 it("sqs-consumer deletes a message that its handler has accepted in a transaction", async () => {
-  const q = await newQueue(s, fifo);
+  const q = await sqsQueue(s, fifo);
   const db = await withPostgres(new Cairn({ url: s.url }), postgres.pool);
   onTestFinished(() => db.stop());
   await postgres.pool.query("create table handled (body text)");

@@ -42,7 +42,7 @@ export function useSqs(protocol = "json"): SqsUnderTest {
 
 export const fifo = { FifoQueue: "true", ContentBasedDeduplication: "true" };
 
-export async function newQueue({ sqs }: Pick<SqsUnderTest, "sqs">, Attributes: Record<string, string> = {}) {
+export async function sqsQueue({ sqs }: Pick<SqsUnderTest, "sqs">, Attributes: Record<string, string> = {}) {
   const name = unique("q") + (Attributes.FifoQueue === undefined ? "" : ".fifo");
   const { QueueUrl = "" } = await sqs.createQueue({ QueueName: name, Attributes });
   const receive = async (more: Partial<ReceiveMessageRequest> = {}): Promise<Message[]> =>

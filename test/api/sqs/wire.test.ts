@@ -1,7 +1,7 @@
 import { describe, expect, it, onTestFinished, vi } from "vitest";
 import { startProxy } from "../../../cli/proxy/proxy.ts";
 import { scopeOfAction } from "../../../shared/api/sqs.ts";
-import { BAD, newQueue, protocols, refused, sqsClient, useSqs } from "./support.ts";
+import { BAD, protocols, refused, sqsClient, sqsQueue, useSqs } from "./support.ts";
 
 const s = useSqs();
 
@@ -19,7 +19,7 @@ const json = (action: string, body: string, url = s.url, headers: object = {}) =
 
 describe("the query protocol", () => {
   it("takes the queue from the path, unless QueueUrl names one", async () => {
-    const [a, b] = [await newQueue(s), await newQueue(s)];
+    const [a, b] = [await sqsQueue(s), await sqsQueue(s)];
     await call(a.QueueUrl, "Action=SendMessage&MessageBody=a+%0D%3C");
     await call(a.QueueUrl, `Action=SendMessage&MessageBody=b&QueueUrl=${b.name}`);
     const { text } = await call(a.QueueUrl, "Action=ReceiveMessage&AttributeName=All");
@@ -35,7 +35,7 @@ describe("the query protocol", () => {
     const proxy = await startProxy({ url: s.url, port: 0 });
     onTestFinished(proxy.close);
     for (const url of [s.url, proxy.baseUrl]) {
-      const q = await newQueue(s);
+      const q = await sqsQueue(s);
       const ask = async (form: string, QueueUrl = q.QueueUrl) =>
         JSON.parse((await call(url, `${form}&QueueUrl=${QueueUrl}`, { accept: "application/json" })).text);
       const receive = async () =>
@@ -57,7 +57,7 @@ describe("the query protocol", () => {
   });
 
   it("begins the common errors with the texts that clients match", async () => {
-    const q = await newQueue(s);
+    const q = await sqsQueue(s);
     const name = `${q.name}.fifo`;
     const messageOf = async (action: string, body: object) =>
       JSON.parse((await json(action, JSON.stringify({ QueueUrl: q.QueueUrl, ...body }))).text).message;
@@ -99,7 +99,7 @@ describe("the query protocol", () => {
   });
 
   it("sorts entries by their numbers", async () => {
-    const q = await newQueue(s);
+    const q = await sqsQueue(s);
     const entries = [10, 1, 2].flatMap((n) =>
       ["Id", "MessageBody"].map((name) => `SendMessageBatchRequestEntry.${n}.${name}=${n}`),
     );
@@ -108,7 +108,7 @@ describe("the query protocol", () => {
   });
 
   it("changes nothing for a link or another web page", async () => {
-    const q = await newQueue(s);
+    const q = await sqsQueue(s);
     const send = `${q.QueueUrl}?Action=SendMessage&MessageBody=`;
     expect((await call(`${s.url}/?Action=ListQueues`)).text).toContain(q.QueueUrl);
     expect(await call(`${send}link`)).toMatchObject({ status: 403, error: "AccessDenied" });
@@ -119,7 +119,7 @@ describe("the query protocol", () => {
 });
 
 it("the JSON protocol leaves out what is empty, and has types of its own for errors", async () => {
-  const queue = `"QueueUrl":"${(await newQueue(s)).name}"`;
+  const queue = `"QueueUrl":"${(await sqsQueue(s)).name}"`;
   for (const action of ["ReceiveMessage", "ListQueueTags", "GetQueueAttributes"])
     expect((await json(action, `{${queue}}`)).text).toBe("{}");
   expect((await json("SendMessage", `{${queue}}`)).text).toContain(
@@ -131,7 +131,7 @@ it("the JSON protocol leaves out what is empty, and has types of its own for err
 });
 
 it("keeps an attribute of any name, and the trace of the request", async () => {
-  const queue = `"QueueUrl":"${(await newQueue(s)).name}"`;
+  const queue = `"QueueUrl":"${(await sqsQueue(s)).name}"`;
   const attributes = '"MessageAttributes":{"__proto__":{"StringValue":"1","DataType":"Number"}}';
   await json("SendMessage", `{${queue},"MessageBody":"a","DelaySeconds":null,${attributes}}`, s.url, {
     "x-amzn-trace-id": "Root=1-b",
@@ -142,7 +142,7 @@ it("keeps an attribute of any name, and the trace of the request", async () => {
 });
 
 it("answers unknown actions, and broken or oversized requests, with errors of SQS", async () => {
-  const q = await newQueue(s);
+  const q = await sqsQueue(s);
   const send = (rest: string) => call(q.QueueUrl, `Action=SendMessage&MessageBody=${rest}`);
   const sendJson = (rest: string) => json("SendMessage", `{"QueueUrl":"${q.name}","MessageBody":${rest}}`);
   const answers = {
@@ -161,7 +161,7 @@ it("answers unknown actions, and broken or oversized requests, with errors of SQ
 });
 
 it("returns fewer messages if their escapes would exceed Lambda's limit, and counts no receive of the others", async () => {
-  const q = await newQueue(s);
+  const q = await sqsQueue(s);
   for (const character of '&&"') await q.send(character.repeat(1024 * 1024));
   for (const escaped of ["&amp;", "&amp;", '"']) {
     const { text } = await call(q.QueueUrl, "Action=ReceiveMessage&MaxNumberOfMessages=10&AttributeName.1=All");
@@ -189,7 +189,7 @@ describe("the path of a scope", () => {
   });
 
   it.each(protocols)("is the endpoint of a client in the %s protocol, and of its queue URLs", async (protocol) => {
-    const q = await newQueue(s);
+    const q = await sqsQueue(s);
     const producer = sqsClient(`${s.url}/sqs/send`, protocol, { signingName: "execute-api" });
     const sending = vi.spyOn(producer.config.requestHandler, "handle");
     const { QueueUrl } = await producer.getQueueUrl({ QueueName: q.name });
@@ -208,7 +208,7 @@ describe("the path of a scope", () => {
   it.each(protocols)("is chosen by cairn proxy in the %s protocol", async (protocol) => {
     const proxy = await startProxy({ url: s.url, port: 0 });
     onTestFinished(proxy.close);
-    const q = await newQueue({ sqs: sqsClient(proxy.baseUrl, protocol) });
+    const q = await sqsQueue({ sqs: sqsClient(proxy.baseUrl, protocol) });
     expect(q.QueueUrl).toBe(`${proxy.baseUrl}/000000000000/${q.name}`);
     await q.send(s.url);
     expect(await q.bodies()).toEqual([s.url]);

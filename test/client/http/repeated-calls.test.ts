@@ -11,7 +11,7 @@ beforeAll(async () => {
 afterAll(() => service.stop());
 
 /** The same queue for two clients. */
-async function newQueue() {
+async function queueOfTwoClients() {
   const name = crypto.randomUUID();
   const open = () => new Cairn({ url: service.url }).queue(name);
   await open().create();
@@ -28,7 +28,7 @@ function loseNextAnswer(inBetween: () => Promise<unknown> = async () => {}) {
 const inAnHour = { inSeconds: 3_600 };
 
 it.for([true, false])("cancel returns %s as the first attempt did, and leaves a newer timer alone", async (wasSet) => {
-  const { queue, other } = await newQueue();
+  const { queue, other } = await queueOfTwoClients();
   if (wasSet) await queue.schedule("k", "old", inAnHour);
   loseNextAnswer(() => other.schedule("k", "new", inAnHour));
 
@@ -38,7 +38,7 @@ it.for([true, false])("cancel returns %s as the first attempt did, and leaves a 
 });
 
 it("purge returns what the first attempt has deleted, and leaves a newer message alone", async () => {
-  const { queue, other } = await newQueue();
+  const { queue, other } = await queueOfTwoClients();
   await Promise.all([queue.send(1), queue.send(2)]);
   loseNextAnswer(() => other.send(3));
 
@@ -48,7 +48,7 @@ it("purge returns what the first attempt has deleted, and leaves a newer message
 });
 
 it("runNow returns how many delays the first attempt has ended", async () => {
-  const { queue } = await newQueue();
+  const { queue } = await queueOfTwoClients();
   const { sequence = "" } = await queue.send(1, { delaySeconds: 3_600 });
   loseNextAnswer();
 

@@ -33,7 +33,7 @@ function onCall(answer: (call: Call) => Promise<Response>): void {
   );
 }
 
-async function newQueue(retryForMs = 30_000) {
+async function retryingQueue(retryForMs = 30_000) {
   const queue = new Cairn({ url: service.baseUrl, retryForMs }).queue(unique());
   await queue.ensure();
   return queue;
@@ -53,7 +53,7 @@ it.each([
   ["a reset", down],
   ["a gateway's 503", async () => new Response("deploying", { status: 503 })],
 ])("a wait keeps its job after %s, although the key was sent again", async (_, fail) => {
-  const queue = await newQueue();
+  const queue = await retryingQueue();
   const [started, finish] = [Promise.withResolvers<void>(), Promise.withResolvers<void>()];
   const handle = ({ body }: { body: unknown }) => {
     started.resolve();
@@ -75,7 +75,7 @@ it.each([
 });
 
 it.each(["outcome", "acquire"])("the retries of an %s count from its failure, each time that it fails", async (of) => {
-  const queue = await newQueue(15_000);
+  const queue = await retryingQueue(15_000);
   const pass = shiftedClock();
   const errors: unknown[] = [];
   const faults: string[] = [];
@@ -102,7 +102,7 @@ it.each(["outcome", "acquire"])("the retries of an %s count from its failure, ea
 });
 
 it("a wait fails once the service has been down for retryForMs, and its signal ends a pause with its reason", async () => {
-  const queue = await newQueue(15_000);
+  const queue = await retryingQueue(15_000);
   await queue.send(1, { key: "k" });
   const pass = shiftedClock();
   let attempts = 0;
@@ -135,7 +135,7 @@ function underBun(limit: number, answer: (call: Call) => Promise<Response>) {
 }
 
 it("under Bun, waiters and consumers leave room for other calls, and those without room still get their jobs", async () => {
-  const [queue, idle] = [await newQueue(), await newQueue()];
+  const [queue, idle] = [await retryingQueue(), await retryingQueue()];
   const keys = Array.from({ length: 12 }, (_, i) => `k${i}`);
   await queue.sendAll(keys.map((key) => ({ body: key, key })));
   const most = underBun(8, (call) => call.pass());
@@ -150,14 +150,14 @@ it("under Bun, waiters and consumers leave room for other calls, and those witho
 });
 
 it("under Bun, a waiter without room pauses between its polls", async () => {
-  const queue = await newQueue();
+  const queue = await retryingQueue();
   await queue.send(1, { key: "k" });
   let polls = 0;
   const most = underBun(2, (call) => {
     if (call.kind === "outcome") polls++;
     return call.pass();
   });
-  await using _ = (await newQueue()).consume(() => {}, { waitSeconds: 20 });
+  await using _ = (await retryingQueue()).consume(() => {}, { waitSeconds: 20 });
   await expect.poll(() => most.waits).toBe(1);
 
   expect(await queue.outcome("k", { waitSeconds: 2 })).toEqual({ state: "pending" });
@@ -165,7 +165,7 @@ it("under Bun, a waiter without room pauses between its polls", async () => {
 });
 
 it("under Bun, calls that are aborted give back their room, whether they run or queue", async () => {
-  const queue = await newQueue();
+  const queue = await retryingQueue();
   let isSilent = true;
   const most = underBun(4, (call) => (isSilent ? new Promise(() => {}) : call.pass()));
   const stopping = new AbortController();

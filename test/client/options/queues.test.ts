@@ -21,16 +21,11 @@ import { optionalNames, type RemovableSetting, unusedSettings } from "../../../s
 import { defaultSettings } from "../../../shared/domain/queue.ts";
 import { unique } from "../../support/names.ts";
 import { useInlineService } from "../support/inline-service.ts";
+import { createdQueue } from "../support/queues.ts";
 import { checkOtherFiles, type Elsewhere, rowsOf, type Table, type Values } from "./table.ts";
 
 const service = useInlineService({ push: { ship() {} } });
 const cairn = (): Cairn => new Cairn({ url: service.baseUrl });
-
-async function newQueue(settings: SomeSettings = {}): Promise<Queue> {
-  const queue = cairn().queue(unique());
-  await queue.create(settings);
-  return queue;
-}
 
 async function settleNext(queue: Queue, settle: (delivery: Delivery) => Promise<void>, name = "any"): Promise<void> {
   for await (const delivery of queue.deliveries({ name, leaseSeconds: 600 })) return await settle(delivery);
@@ -77,7 +72,8 @@ describe("the setting", () => {
     };
     for (const method of ["create", "ensure"] as const) await expectStored(cairn().queue(unique()), method);
     if (onlyForNewQueues.includes(name)) return;
-    for (const method of ["ensure", "change"] as const) await expectStored(await newQueue(before[name]), method);
+    for (const method of ["ensure", "change"] as const)
+      await expectStored(await createdQueue(service, before[name]), method);
   });
 
   /** A second value of each optional setting that has more than one. */
@@ -95,7 +91,7 @@ describe("the setting", () => {
     "%s gets another value from ensure and change, but not from create",
     async (name, other) => {
       for (const method of ["ensure", "change"] as const) {
-        const queue = await newQueue(settings[name as keyof typeof others]);
+        const queue = await createdQueue(service, settings[name as keyof typeof others]);
         await expect(queue.create({ ...before[name], ...other })).rejects.toThrow(`${name} is `);
         await queue[method](other);
         expect(await cairn().connection.call("GET", `/queues/${queue.name}`), method).toMatchObject(other);
@@ -119,7 +115,7 @@ describe("the setting", () => {
       await cairn().queue("dead").create();
       // `ensure` never resumes a queue.
       for (const method of name === "paused" ? (["change"] as const) : (["ensure", "change"] as const)) {
-        const queue = await newQueue(given);
+        const queue = await createdQueue(service, given);
         await queue[method]({ [name]: removals[name] });
         const stored = await cairn().connection.call<object>("GET", `/queues/${queue.name}`);
         expect(Reflect.get(stored, name), method).toBe(Reflect.get(defaultSettings, name));
@@ -158,7 +154,7 @@ describe("the condition", () => {
 
   /** Has both jobs as dead letters. Each comes from the queue that has the name of its consumer. */
   async function deadLetters(): Promise<Queue> {
-    const dead = await newQueue();
+    const dead = await createdQueue(service);
     for (const { body, reason, consumer, ...options } of jobs) {
       const source = cairn().queue(consumer);
       await source.ensure({ deadLetterQueue: dead.name });
@@ -182,7 +178,7 @@ describe("the condition", () => {
   });
 
   it.each(Object.entries(ofRuns))("%s selects runs", async (_, [where, count]) => {
-    const queue = await newQueue();
+    const queue = await createdQueue(service);
     for (const { body, reason, consumer, ...options } of jobs) {
       await queue.send(body, options);
       await settleNext(queue, (delivery) => delivery.release({ delaySeconds: 600, reason }), consumer);
@@ -219,7 +215,7 @@ const ofDelete: Table<DeleteOptions, Check> = {
     await expect(queue.delete({ ifUnused: true })).rejects.toMatchObject({ code: "precondition-failed" });
   },
   async force(queue) {
-    await newQueue({ deadLetterQueue: queue.name });
+    await createdQueue(service, { deadLetterQueue: queue.name });
     await expect(queue.delete()).rejects.toThrow();
     await queue.delete({ force: true });
     await expect(queue.stats()).rejects.toMatchObject({ code: "not-found" });
@@ -248,7 +244,7 @@ describe.each([
   ["delete", ofDelete],
   ["an exchange", ofExchange],
 ])("%s", (_, table) => {
-  it.each(rowsOf<Check>(table))("%s", async (_, check) => check(await newQueue()));
+  it.each(rowsOf<Check>(table))("%s", async (_, check) => check(await createdQueue(service)));
 });
 
 checkOtherFiles("an exchange", ofExchange);

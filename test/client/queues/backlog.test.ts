@@ -1,19 +1,12 @@
 import { expect, it } from "vitest";
-import { Cairn } from "../../../client/src/index.ts";
-import { unique } from "../../support/names.ts";
 import { useService } from "../../support/service.ts";
 import { take } from "../../support/steps/moves.ts";
 import { idsOf } from "../../support/steps/outcomes.ts";
 import { intercept } from "../support/calls.ts";
+import { createdQueue } from "../support/queues.ts";
 
 const service = useService();
 const c = service.client;
-
-async function newQueue() {
-  const queue = new Cairn({ url: service.baseUrl }).queue(unique());
-  await queue.create();
-  return queue;
-}
 
 const all = async <T>(messages: AsyncIterable<T>) => {
   const found = [];
@@ -22,7 +15,7 @@ const all = async <T>(messages: AsyncIterable<T>) => {
 };
 
 it("a queue counts and lists its failing messages, also those that can't be read, and runs or deletes them", async () => {
-  const queue = await newQueue();
+  const queue = await createdQueue(service);
   await queue.send({ item: "tea" });
   await c.enqueue(queue.name, [{ body: "{broken", contentType: "application/json" }]);
   await queue.sendAll([{ body: "leased" }, { body: "reminder", delaySeconds: 600 }]);
@@ -43,7 +36,7 @@ it("a queue counts and lists its failing messages, also those that can't be read
 });
 
 it("the counts say whether they are estimates", async () => {
-  const queue = await newQueue();
+  const queue = await createdQueue(service);
   const counts = await queue.counts();
   expect([counts.exact, Object.values<number>(counts satisfies Record<string, number>)]).toEqual([
     true,
@@ -58,14 +51,14 @@ it("the counts say whether they are estimates", async () => {
 });
 
 it("lists and runs more messages than fit a call", async () => {
-  const queue = await newQueue();
+  const queue = await createdQueue(service);
   for (let i = 0; i < 2; i++) await queue.sendAll(Array(300).fill({ body: 1, delaySeconds: 600 }));
   const delayed = await all(queue.messages({ state: "delayed" }));
   expect(await queue.runNow(delayed.map(({ sequence }) => sequence))).toBe(600);
 });
 
 it("refuses wrong arguments, and does not blame them on the service's age", async () => {
-  const queue = await newQueue();
+  const queue = await createdQueue(service);
   await queue.send("stays");
   for (const options of ["retrying", { state: "failed" }]) {
     await expect(all(queue.messages(options as never))).rejects.toThrow(/needs { state } with one of/);
@@ -77,7 +70,8 @@ it("refuses wrong arguments, and does not blame them on the service's age", asyn
 });
 
 it("redrives chosen dead letters or all, back or to another queue, and counts those that stay", async () => {
-  const [dead, first, second, other] = [await newQueue(), await newQueue(), await newQueue(), await newQueue()];
+  const create = () => createdQueue(service);
+  const [dead, first, second, other] = [await create(), await create(), await create(), await create()];
   for (const [queue, bodies] of [[first, "abc"] as const, [second, "d"] as const]) {
     await queue.change({ deadLetterQueue: dead.name });
     await queue.sendAll([...bodies].map((body) => ({ body })));

@@ -6,7 +6,7 @@ import { useService } from "../../support/service.ts";
 import { intercept } from "../support/calls.ts";
 
 const service = useService();
-const newQueue = (): Queue => new Cairn({ url: service.baseUrl }).queue(unique());
+const uncreatedQueue = (): Queue => new Cairn({ url: service.baseUrl }).queue(unique());
 
 afterEach(() => vi.restoreAllMocks());
 
@@ -16,14 +16,14 @@ const catchWarnings = (): (() => readonly unknown[]) => {
 };
 
 it.each(["create", "ensure", "change"] as const)("%s warns once of a queue that drops messages", async (method) => {
-  const [queue, warnings] = [newQueue(), catchWarnings()];
+  const [queue, warnings] = [uncreatedQueue(), catchWarnings()];
   if (method === "change") await queue.create();
   for (const _ of [1, 2]) await queue[method]({ maxDeliveries: 3 });
   expect(warnings()).toEqual([expect.stringContaining(`queue ${queue.name} has maxDeliveries and no deadLetterQueue`)]);
 });
 
 it("there is no warning while the queue keeps its messages", async () => {
-  const [queue, warnings] = [newQueue(), catchWarnings()];
+  const [queue, warnings] = [uncreatedQueue(), catchWarnings()];
   await queue.create({ maxDeliveries: 0 });
   await queue.ensure({ deadLetterQueue: unique() });
   await queue.ensure({ maxDeliveries: 3 });
@@ -33,7 +33,7 @@ it("there is no warning while the queue keeps its messages", async () => {
 });
 
 it("the handler and onError see which delivery is the last", async () => {
-  const queue = newQueue();
+  const queue = uncreatedQueue();
   await queue.ensure({ maxDeliveries: 3, deadLetterQueue: unique() });
   await queue.send("a");
   const [handled, reported]: [unknown[], unknown[]] = [[], []];
@@ -61,7 +61,7 @@ describe("a consumer's maxDeliveries", () => {
   };
 
   const withMessage = async (settings = {}) => {
-    const queue = newQueue();
+    const queue = uncreatedQueue();
     await queue.ensure(settings);
     await queue.send("a");
     return { queue, warnings: catchWarnings() };

@@ -1,18 +1,13 @@
-import { randomUUID } from "node:crypto";
 import { runInNewContext } from "node:vm";
 import { describe, expect, it } from "vitest";
 import * as z from "zod";
 import { Cairn, type Queue, Reject } from "../../../client/src/index.ts";
 import { decodeBody, encodeMessage } from "../../../client/src/sending/encoding.ts";
 import { useService } from "../../support/service.ts";
+import { createdQueue } from "../support/queues.ts";
 
 const service = useService();
 const connect = () => new Cairn({ url: service.baseUrl });
-const newQueue = async (settings = {}) => {
-  const queue = connect().queue(`q-${randomUUID()}`);
-  await queue.create(settings);
-  return queue;
-};
 const first = async (queue: Queue, options = {}) => {
   for await (const delivery of queue.deliveries(options)) return delivery;
 };
@@ -31,7 +26,7 @@ describe("a body", () => {
     [new DataView(new Uint8Array([0, 1, 2]).buffer, 1), undefined, bytes],
     [runInNewContext("new Uint8Array([1, 2])"), undefined, bytes],
   ])("arrives as it was sent: %o as %s", async (body, contentType, expected) => {
-    const queue = await newQueue();
+    const queue = await createdQueue(service);
     await queue.send(body, { contentType } as object);
 
     expect((await first(queue))?.body).toEqual(expected);
@@ -53,7 +48,7 @@ describe("a body", () => {
   );
 
   it("is checked in the form that its consumer gets", async () => {
-    const [cairn, { name }, due] = [connect(), await newQueue(), new Date()];
+    const [cairn, { name }, due] = [connect(), await createdQueue(service), new Date()];
     const strict = cairn.queue(name, { schema: z.object({ due: z.date() }) });
     await expect(strict.send({ due })).rejects.toThrow("in JSON a date is a string");
     await expect(cairn.transaction((tx) => tx.send(strict, { due }))).rejects.toThrow("in JSON a date is a string");
@@ -64,8 +59,8 @@ describe("a body", () => {
   });
 
   it("with the guide's schema for dates is a date in each handler, and null is none", async () => {
-    const [cairn, dead, due] = [connect(), await newQueue(), new Date()];
-    const untyped = await newQueue({ deadLetterQueue: dead.name });
+    const [cairn, dead, due] = [connect(), await createdQueue(service), new Date()];
+    const untyped = await createdQueue(service, { deadLetterQueue: dead.name });
     const schema = z.object({ due: z.iso.datetime().pipe(z.coerce.date()) });
     const queue = cairn.queue(untyped.name, { schema });
     for (const wrong of [null, 0, new Date(Number.NaN)]) {
@@ -87,7 +82,7 @@ describe("a body", () => {
 
 describe("a message that can't be read", () => {
   it("stays in a queue without a dead-letter queue, and is reported", async () => {
-    const queue = await newQueue({ maxDeliveries: 1 });
+    const queue = await createdQueue(service, { maxDeliveries: 1 });
     await queue.send("coffee", { messageId: "m1" });
     const schema = { "~standard": { version: 1, vendor: "throws", validate: () => JSON.parse("{") } } as const;
     const reported = Promise.withResolvers();
@@ -103,8 +98,8 @@ describe("a message that can't be read", () => {
   });
 
   it("goes to the dead-letter queue, and doesn't end a loop", async () => {
-    const failed = await newQueue();
-    const queue = await newQueue({ deadLetterQueue: failed.name });
+    const failed = await createdQueue(service);
+    const queue = await createdQueue(service, { deadLetterQueue: failed.name });
     const body = { messages: [{ body: '{"a":NaN}', contentType: "application/json" }] };
     await connect().connection.call("POST", `/queues/${queue.name}/messages`, { body });
     await queue.send("good");
@@ -115,8 +110,8 @@ describe("a message that can't be read", () => {
 });
 
 it("a reason may be long, and have half a surrogate pair", async () => {
-  const failed = await newQueue();
-  const queue = await newQueue({ deadLetterQueue: failed.name });
+  const failed = await createdQueue(service);
+  const queue = await createdQueue(service, { deadLetterQueue: failed.name });
   await queue.send(1);
   await using _ = queue.consume(() => Promise.reject(new Reject(`\ud83d${"😀".repeat(600)}`)), {
     waitSeconds: 0,

@@ -34,14 +34,14 @@ export const declareQueue = async (w: World, name: string, choice: number, at: n
         expect(answer.status).toBe(isSame ? 200 : 201);
         expect(answer.body).toEqual({ queue: name, ...settings });
       }
-      if (before === undefined) w.broker.queues.set(name, newQueue(name, settings));
+      if (before === undefined) w.broker.queues.set(name, emptyQueue(name, settings));
     },
   );
 };
 
 export const scopeOf = (queue: string) => ({ isAlone: queue.endsWith(".dead") });
 
-const newQueue = (name: string, settings: Settings): Queue => ({
+const emptyQueue = (name: string, settings: Settings): Queue => ({
   name,
   settings,
   deduplicationIds: new Map(),

@@ -7,14 +7,14 @@ import { callCairn } from "./cairn.ts";
 const service = useService();
 const cairn = (...args: string[]) => callCairn(args, { CAIRN_URL: service.baseUrl });
 
-async function newQueue(name: string) {
+async function queueWithDeadLetters(name: string) {
   const queue = new Cairn({ url: service.baseUrl }).queue(name);
   await queue.ensure({ deadLetterQueue: `${name}-failed` });
   return queue;
 }
 
 it("sends, shows, finds and deletes by a key", async () => {
-  const queue = await newQueue("sync");
+  const queue = await queueWithDeadLetters("sync");
   const key = "page 1&\u001b[2J";
   const flag = `--message-key=${key}`;
   await cairn("send", "sync", "1", flag);
@@ -45,7 +45,7 @@ it("sends, shows, finds and deletes by a key", async () => {
 });
 
 it("counts an emoji as one character of a key", async () => {
-  await newQueue("wide");
+  await queueWithDeadLetters("wide");
   const flag = `--message-key=${"😀".repeat(255)}`;
   await cairn("send", "wide", "1", flag);
   expect(await cairn("purge", "wide", `${flag}😀`)).toMatchObject({ err: expect.stringContaining("1 to 255") });
@@ -53,7 +53,7 @@ it("counts an emoji as one character of a key", async () => {
 });
 
 it("publish tells the routing key from the message's key, and a timer its own", async () => {
-  const queue = await newQueue("mails");
+  const queue = await queueWithDeadLetters("mails");
   await cairn("exchange", "bind", "amq.direct", "mails", "--key=route");
   await cairn("publish", "amq.direct", "1", "--key=route", "--message-key=a");
   await cairn("publish", "amq.direct", "2", "--key=route");
@@ -64,7 +64,7 @@ it("publish tells the routing key from the message's key, and a timer its own", 
 });
 
 it("an empty key, or one with another choice of messages, deletes nothing", async () => {
-  const queue = await newQueue("kept");
+  const queue = await queueWithDeadLetters("kept");
   const { sequence = "" } = await queue.send(1, { key: "a" });
 
   for (const more of [["", "--all"], [""], ["a", "--all"], ["a", sequence], ["a", "--state=delayed"]]) {
@@ -77,7 +77,7 @@ it("an empty key, or one with another choice of messages, deletes nothing", asyn
 });
 
 it("shows the outcome of a job, and exits with 0 only if it is done", async () => {
-  const queue = await newQueue("imports");
+  const queue = await queueWithDeadLetters("imports");
   expect(await cairn("outcome", "imports", "good")).toMatchObject({
     code: 2,
     out: "state  unknown: the key has no job\n",
@@ -103,7 +103,7 @@ it("shows the outcome of a job, and exits with 0 only if it is done", async () =
 });
 
 it("no line break or tab in a user's text leaves its line", async () => {
-  const queue = await newQueue("lines");
+  const queue = await queueWithDeadLetters("lines");
   const text = "a\tb\nFORGED";
   const key = `--message-key=${text}`;
   await cairn("exchange", "create", "lines", "--type=direct");

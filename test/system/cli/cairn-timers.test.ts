@@ -7,14 +7,14 @@ import { callCairn } from "./cairn.ts";
 const service = useService();
 const cairn = (...args: string[]) => callCairn(args, { CAIRN_URL: service.baseUrl });
 
-async function newQueue(name: string) {
+async function queueAndConnection(name: string) {
   const client = new Cairn({ url: service.baseUrl });
   await client.queue(name).create();
   return { queue: client.queue(name), connection: client.connection };
 }
 
 it("sets a body unchanged, lists by pages, and shows users' text without its control characters", async () => {
-  const { queue } = await newQueue("mails");
+  const { queue } = await queueAndConnection("mails");
   const body = '{"id":12345678901234567890}';
   const day = `${new Date().getFullYear() + 2}-01-31`;
   const set = await cairn("timer", "set", "mails", "a", body, `--at=${day}T09:00:00+01:00`, "--group=g", "--json");
@@ -31,7 +31,7 @@ it("sets a body unchanged, lists by pages, and shows users' text without its con
 });
 
 it("takes the usual spellings of times, durations and schedules", async () => {
-  const { queue } = await newQueue("spelled");
+  const { queue } = await queueAndConnection("spelled");
   const set = (...args: string[]) => cairn("timer", "set", "spelled", "a", "1", ...args);
   for (const at of ["2030-01-31 10:00+01", "1896080400000"]) {
     expect((await set("--at", at)).out).toContain("2030-01-31T09:00:00.000Z");
@@ -50,7 +50,7 @@ it("takes the usual spellings of times, durations and schedules", async () => {
 });
 
 it("takes keys of any characters, and shows their control characters as escapes", async () => {
-  await newQueue("keys");
+  await queueAndConnection("keys");
   const [key, shown] = ["../é\u001b\u009b", '"../é\\u001b\\u{9b}"'];
   for (const args of [
     ["set", "keys", key, "1", "--in=1h"],
@@ -63,7 +63,7 @@ it("takes keys of any characters, and shows their control characters as escapes"
 });
 
 it("refuses a wrong time or key with its cause", async () => {
-  const { queue } = await newQueue("wrong");
+  const { queue } = await queueAndConnection("wrong");
   for (const [cause, ...args] of [
     ["exactly one of --at, --in and --cron", "a", "1", "--in=1h", "--cron=* * * * *"],
     ["ambiguous, because it has no time zone", "a", "1", "--at=2099-01-31 09:00"],
@@ -79,7 +79,7 @@ it("refuses a wrong time or key with its cause", async () => {
 });
 
 it("shows which transaction holds a timer, and what its decision would do", async () => {
-  const { queue, connection } = await newQueue("held");
+  const { queue, connection } = await queueAndConnection("held");
   await queue.schedule("a", 1, { inSeconds: 600 });
   await connection.call("POST", "/dtx/1.aa./prepare", {
     body: { timers: [{ queue: "held", key: "a", cancel: true }] },
