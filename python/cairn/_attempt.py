@@ -39,7 +39,7 @@ from ._errors import (
     reason_of,
     warn_once,
 )
-from ._guard import NOT_COMMITTED, Watch, threads_of, watching
+from ._guard import Watch, threads_of, watching
 from ._health import Health
 from ._job import LEASE_ENDED, Lease
 from ._outbox import as_json
@@ -180,16 +180,12 @@ class Attempt:
                 threads_of[db.raw] = self._threads
                 self._prepare(db, self._run_handler(db, call))
                 self._threads.discard(threading.get_ident())
-                # The branch holds the job now, so the end of its lease interrupts nothing.
-                db.commit_watch = self._watch(db)._replace(
-                    lease=Lease({}), may_commit=lambda: not self._threads or self._has_record(db)
-                )
                 self._may_be_committed = True
         finally:
             self.connecting_since = None
             self.has_found_no_connection = self._db is None
         if not self._has_committed():
-            raise RuntimeError(NOT_COMMITTED)
+            raise RuntimeError("the job's transaction has ended without a commit")
 
     def _start(self) -> None:
         """A last step has what its handler has left of the time."""
@@ -207,36 +203,32 @@ class Attempt:
         if not self._threads:
             return True
         with suppress(Exception), self._context.health.transaction() as db:
-            return self._has_record(db)
-        return False
-
-    def _has_record(self, db: Connection) -> bool:
-        """After a deadlock that a listener has caught, MySQL would commit that listener's later rows without it."""
-        with suppress(Exception):
             sql = f"select 1 from {db.prefix}cairn_transactions where gtrid = %(gtrid)s and outcome = 'committed'"
             return db.execute(sql, {"gtrid": self._gtrid}) is not None
         return False
 
-    def _watch(self, db: Connection) -> Watch:
-        return Watch(db.raw, db.handle, db.prefix, db.vendor != "postgresql", self.lease, self._handling.is_strict, [])
-
-    def _run_handler(self, db: Connection, call: Callable[[Any], Any]) -> Any:
+    def _run_handler(self, db: Connection, call: Callable[[Any], Any]) -> dict[str, Any]:
+        """Returns the fields that keep the handler's result."""
         is_strict = self._handling.is_strict
         self._context.database._before_job(is_strict)
         db.protect(is_strict)
         self._start()
-        watch = self._watch(db)
+        watch = Watch(db, self.lease, [])
         with watching(watch):
             result = _call(lambda: call(db.handle))
             if is_strict and (inspect.isawaitable(result) or inspect.isroutine(result)):
                 advice = ": a handler with a last step needs transaction=False" if inspect.isroutine(result) else ""
                 raise TypeError(_NEVER_CALLED.format(type(result).__name__) + advice)
-            # The listeners of a flush can do all that a handler can, so they run under the same protection.
+            # The listeners of a flush or a commit can do all that a handler can, so they run under the same protection.
             db.finish()
+            # A returned object may load its attributes, which a session refuses once its commit has begun.
+            results = self._results(result)
+            if not (watch.refusals or self.lease.interruption):
+                db.before_commit()
             if watch.refusals:
                 raise watch.refusals[0]
             db.unprotect()
-        return result
+        return results
 
     def _claim_end(self) -> None:
         if self._handling.is_strict and time.monotonic() > self.lease.deadline:
@@ -254,9 +246,9 @@ class Attempt:
         kept = _result_of(result) if self._keeps_result else {}
         return {"results": [{"deliveryId": self._delivery["deliveryId"], **kept}]}
 
-    def _prepare(self, db: Connection, result: Any) -> None:
+    def _prepare(self, db: Connection, results: dict[str, Any]) -> None:
         self._claim_end()
-        work = {"accept": [self._delivery["deliveryId"]], **self._results(result)}
+        work = {"accept": [self._delivery["deliveryId"]], **results}
         began = time.time()
         # Cairn refuses if the lease has ended, or the job was cancelled. Otherwise the branch holds the job.
         self._may_be_prepared = True

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import functools
 import os
 import socket
 from abc import ABC, abstractmethod
@@ -10,7 +11,7 @@ from dataclasses import dataclass
 from typing import Any, Callable, ContextManager, Iterator
 
 from ._errors import RetryLater, TooNew, chain_of
-from ._guard import MUST_NOT_COMMIT, Watch, guard_commit, is_autocommit, prefix_for, unwrapped
+from ._guard import MUST_NOT_COMMIT, before_each_call, check_commit, is_autocommit, unwrapped, watch_of
 from ._idle import note_use
 from ._outbox import Row
 
@@ -45,8 +46,8 @@ class Connection:
     handle: Any = None
     # Runs when a handler has returned, and raises if the transaction can't commit.
     finish: Callable[[], None] = lambda: None
-    # Guards the listeners that a library runs before the worker's commit.
-    commit_watch: Watch | None = None
+    # Runs the listeners that a library would otherwise run at the commit, after the last check of the transaction.
+    before_commit: Callable[[], None] = lambda: None
     # It was lost, or leads to a server that takes no writes. It won't be used again.
     is_broken: bool = False
     # A handler has failed on it, and may have left a lock of the session there. It won't be used again either.
@@ -54,20 +55,23 @@ class Connection:
     has_committed: bool = False
     # Its block has not ended, so no other job has the connection.
     is_open: bool = True
-    # It runs a handler of an App.
+    # It runs a handler of an App. For `consume`, a write through another connection only causes a warning.
     is_strict: bool = False
-    _has_cursor: bool = False
+    has_written: bool = False
+    is_committing: bool = False
 
     def __post_init__(self) -> None:
         self.raw = unwrapped(self.raw)
 
     @property
-    def _is_psycopg2(self) -> bool:
+    def is_psycopg2(self) -> bool:
         return any(kind.__module__.startswith("psycopg2") for kind in type(self.raw).__mro__)
 
     def send(self, row: Row) -> None:
+        # A handler's sends go to the worker's outbox, even if it has changed its connection's schema.
+        watch = watch_of(self.raw)
         with advising_on_outbox():
-            self.execute(*row.statement(self.prefix or prefix_for(self.raw), self.vendor))
+            self.execute(*row.statement(self.prefix or (watch.db.prefix if watch else ""), self.vendor))
 
     def protect(self, is_strict: bool) -> None:
         """Marks the transaction, so that `unprotect` fails if it has ended, as MySQL's does silently after a deadlock.
@@ -76,28 +80,19 @@ class Connection:
         whose query PostgreSQL runs at a commit, which then fails. Its price is a snapshot, which holds VACUUM back.
         """
         self.is_strict = is_strict
-        guard_commit(self.raw)
+        before_each_call(self.raw, "commit", functools.partial(check_commit, self.raw))
         if is_autocommit(self.raw):
             # If the application has left only this connection so, the next one works.
             self.is_broken = True
             raise RuntimeError("no transaction began: check that the Engine has no AUTOCOMMIT")
-        self._has_cursor = is_strict and self._is_psycopg2
-        if self._has_cursor:
+        if is_strict and self.is_psycopg2:
             self.execute(f"declare cairn cursor with hold for select current_setting('{MUST_NOT_COMMIT}')", {})
         else:
             self.execute("savepoint cairn", {})
 
-    def check_before_write(self) -> None:
-        """Raises if the transaction has ended unseen by psycopg2, which would then let a write commit at once."""
-        if self._is_psycopg2:
-            self._check("move 0 in cairn" if self._has_cursor else "savepoint cairn_check")
-
     def unprotect(self) -> None:
-        self._check("close cairn" if self._has_cursor else "release savepoint cairn")
-
-    def _check(self, sql: str) -> None:
         try:
-            self.execute(sql, {})
+            self.execute("close cairn" if self.is_strict and self.is_psycopg2 else "release savepoint cairn", {})
         except Exception as error:
             raise RuntimeError(
                 "the job's transaction has ended or failed before its handler returned. Unless the connection was lost,"

@@ -10,7 +10,7 @@ from typing import Any, Callable, Iterator
 from ._consumer import consume_here
 from ._database import Connection, Database, inherited, prefix_of, spoils
 from ._errors import warn_once
-from ._guard import check_statement, note_refusals, unwrapped
+from ._guard import before_each_call, check_statement, note_ending, unwrapped
 from ._idle import expire, idle_seconds, is_stale, note_use
 from ._job import Handler
 from ._outbox import Row, as_json, row_of
@@ -102,7 +102,7 @@ class Django(Database):
             self._close_if_old(connections[self._using])
         connection = connections[self._using]
         _skip_stale_in_pool(connection)
-        note_refusals(connection, "validate_no_atomic_block")
+        before_each_call(connection, "validate_no_atomic_block", lambda: note_ending(connection.connection))
         block = transaction.atomic(self._using)
         db = None
         was_closed = False

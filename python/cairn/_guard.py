@@ -11,37 +11,29 @@ from __future__ import annotations
 import threading
 from contextlib import contextmanager, suppress
 from contextvars import ContextVar
-from typing import Any, Callable, Iterator, NamedTuple
-from weakref import WeakKeyDictionary, WeakSet
+from typing import TYPE_CHECKING, Any, Callable, Iterator, NamedTuple
+from weakref import WeakKeyDictionary
 
 from ._errors import warn_once
 from ._job import Lease
 from ._statements import ending_in, releases_lock, statements_of, writes
 
+if TYPE_CHECKING:
+    from ._database import Connection
+
 MUST_NOT_COMMIT = "a handler must not commit, because the worker does"
-NOT_COMMITTED = "the job's transaction has ended without a commit"
 
 
 class Watch(NamedTuple):
-    # The driver's connection, without a tracer's proxy.
-    raw: Any
-    # What the handler gets as its transaction.
-    handle: Any
-    # Of the tables that the relay reads.
-    prefix: str
-    is_mysql: bool
+    db: Connection
     lease: Lease
-    # Without it, a write through another connection only causes a warning.
-    is_strict: bool
     # Why the attempt must fail, whatever its handler does next.
     refusals: list[Exception]
     allows_other_writes: bool = False
-    # Only during the worker's own commit, before which a library may still run the application's listeners.
-    may_commit: Callable[[], bool] | None = None
 
     def refuse(self, reason: str) -> RuntimeError:
         error = RuntimeError(reason)
-        if self.is_strict:
+        if self.db.is_strict:
             self.refusals.append(error)
         return error
 
@@ -50,8 +42,6 @@ class Watch(NamedTuple):
 current: ContextVar[Watch | None] = ContextVar("cairn_watch", default=None)
 # The threads that have used a driver's connection since its latest job began.
 threads_of: WeakKeyDictionary[Any, set[int]] = WeakKeyDictionary()
-# The attempts that have written rows.
-_writers: WeakSet[Lease] = WeakSet()
 
 
 @contextmanager
@@ -78,6 +68,12 @@ def unwrapped(raw: Any) -> Any:
     return raw
 
 
+def watch_of(raw: Any) -> Watch | None:
+    """The watch of the running handler, if this is its job's connection."""
+    watch = current.get()
+    return watch if watch is not None and watch.db.raw is unwrapped(raw) else None
+
+
 def check_statement(raw: Any, sql: Any) -> None:
     raw = unwrapped(raw)
     if raw in threads_of:
@@ -85,24 +81,26 @@ def check_statement(raw: Any, sql: Any) -> None:
     watch = current.get()
     if watch is None:
         return
-    if raw is watch.raw:
-        statements = statements_of(sql, raw, watch.is_mysql)
-        ending = ending_in(statements, watch.is_mysql)
+    db = watch.db
+    if raw is db.raw:
+        is_mysql = db.vendor != "postgresql"
+        statements = statements_of(sql, raw, is_mysql)
+        ending = ending_in(statements, is_mysql)
         if ending:
             raise watch.refuse(
                 f"a handler must not run {ending}, which would end the job's transaction:"
                 " raise an error to roll back, and use a savepoint to nest"
             )
-        if is_autocommit(raw):
-            raise watch.refuse("a handler must not turn autocommit on, which ends the job's transaction")
-        if watch.is_strict and "savepoint" not in str(sql)[:30].lower():
+        # If psycopg2 has not seen the transaction end, it begins no other, so it also commits each statement.
+        if is_autocommit(raw) or (db.is_psycopg2 and not raw.info.transaction_status):
+            raise watch.refuse("the job's transaction has ended: a handler must not turn autocommit on, or roll back")
+        if db.is_strict and "savepoint" not in str(sql)[:30].lower():
             watch.lease.raise_if_interrupted()
-        if writes(statements):
-            _writers.add(watch.lease)
-        if watch.lease in _writers and releases_lock(statements):
+        db.has_written = db.has_written or writes(statements)
+        if db.has_written and releases_lock(statements):
             warn_once(_EARLY_UNLOCK)
     elif not watch.allows_other_writes and writes(statements_of(sql, raw, "mysql" in str(raw.__class__).lower())):
-        if watch.is_strict:
+        if db.is_strict:
             raise watch.refuse(_OTHER_CONNECTION)
         warn_once(_OTHER_CONNECTION)
 
@@ -117,52 +115,30 @@ def is_autocommit(raw: Any) -> bool:
     return getattr(raw, "_autocommit" if hasattr(raw, "_autocommit") else "autocommit", None) is True
 
 
-def prefix_for(raw: Any) -> str:
-    """A handler's sends go to the worker's outbox, even if it has changed its connection's schema."""
-    watch = current.get()
-    return watch.prefix if watch is not None and watch.raw is raw else ""
-
-
 def check_commit(raw: Any) -> None:
-    """Refuses each commit of a job's connection but the worker's own."""
-    watch = current.get()
-    if watch is not None and watch.raw is unwrapped(raw):
-        if watch.may_commit is not None:
-            # What runs after the commit is not repeated.
-            current.set(None)
-            if not watch.refusals and watch.may_commit():
-                return
-        error = watch.refuse(MUST_NOT_COMMIT if watch.may_commit is None else NOT_COMMITTED)
+    """Refuses a handler's commit of its job's connection."""
+    if watch := watch_of(raw):
+        error = watch.refuse(MUST_NOT_COMMIT)
         # After a failed commit, SQLAlchemy would return the connection to its pool without a rollback.
         with suppress(Exception):
             raw.rollback()
-        raise watch.refusals[0] if watch.refusals else error
+        raise error
 
 
-def guard_commit(raw: Any) -> None:
-    """Makes a driver refuse a handler's `commit()`. The connections of psycopg2 can't be changed."""
-
-    def commit() -> None:
-        check_commit(raw)
-        original()
-
-    if hasattr(raw, "__dict__") and "commit" not in vars(raw):
-        original, raw.commit = raw.commit, commit
+def note_ending(raw: Any) -> None:
+    """Django and psycopg themselves refuse to end the job's transaction, but a handler may catch their error."""
+    if watch := watch_of(raw):
+        watch.refuse("a commit or a rollback is forbidden in a handler: raise an error to roll back")
 
 
-def note_refusals(connection: Any, name: str) -> None:
-    """Makes an error of this method fail the attempt. Django and psycopg refuse to end a transaction themselves."""
+def before_each_call(connection: Any, name: str, check: Callable[[], None]) -> None:
+    """Puts a check in front of a method, once. The connections of psycopg2 can't be changed."""
 
     def method() -> None:
-        try:
-            original()
-        except Exception as error:
-            watch = current.get()
-            if watch is not None and watch.is_strict:
-                watch.refusals.append(error)
-            raise
+        check()
+        original()
 
-    if name not in vars(connection):
+    if hasattr(connection, "__dict__") and name not in vars(connection):
         original = getattr(connection, name)
         setattr(connection, name, method)
 

@@ -46,7 +46,7 @@ def listen() -> None:
 
 def _watch_if_other(session: Any) -> Watch | None:
     watch = current.get()
-    if watch is None or not watch.is_strict or watch.allows_other_writes or session is watch.handle:
+    if watch is None or not watch.db.is_strict or watch.allows_other_writes or session is watch.db.handle:
         return None
     return watch
 

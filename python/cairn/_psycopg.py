@@ -10,7 +10,7 @@ from contextlib import contextmanager
 from typing import Any, Callable, Iterator
 
 from ._database import Connection, Database, advising_on_outbox, inherited, prefix_of
-from ._guard import check_statement, note_refusals
+from ._guard import before_each_call, check_statement, note_ending
 from ._idle import expire, is_stale
 from ._outbox import Row
 
@@ -81,7 +81,7 @@ class Psycopg(Database):
     def _begin(self) -> Iterator[Connection]:
         with self._borrow() as raw:
             db = self._connection(raw)
-            note_refusals(db.raw, "rollback")
+            before_each_call(db.raw, "rollback", functools.partial(note_ending, db.raw))
             had_autocommit = raw.autocommit
             try:
                 # With autocommit, each statement after a handler's raw ROLLBACK would commit.

@@ -13,22 +13,10 @@ from . import _lost_sends as lost_sends
 from . import _other_sessions as other_sessions
 from ._consumer import consume_here
 from ._database import Connection, Database, inherited, prefix_of, spoils
-from ._guard import (
-    MUST_NOT_COMMIT,
-    check_commit,
-    check_statement,
-    current,
-    is_autocommit,
-    threads_of,
-    unwrapped,
-    watching,
-)
+from ._guard import MUST_NOT_COMMIT, check_commit, check_statement, current, is_autocommit, threads_of, watch_of
 from ._idle import is_stale, note_use
 from ._job import Delivery
 from ._outbox import Row, as_json, row_of
-
-# A listener may add objects in each flush. SQLAlchemy's own commit also gives up after this many flushes.
-_MOST_FLUSHES = 100
 
 # The entries of the workers' pools. Unlike a WeakSet, this can be listed while another thread adds to it.
 _entries: WeakKeyDictionary[Any, None] = WeakKeyDictionary()
@@ -134,7 +122,8 @@ class SQLAlchemy(Database):
             with self._sessions() as session, session.begin() as transaction:
                 connection = session.connection()
                 db = self._connection(connection)
-                db.handle, db.finish = session, functools.partial(_finish, db)
+                db.handle, db.finish = session, session.flush
+                db.before_commit = functools.partial(_before_commit, db, transaction)
                 try:
                     yield db
                 finally:
@@ -142,17 +131,16 @@ class SQLAlchemy(Database):
                     is_unfit = db.is_broken or db.is_spoiled or (db.is_strict and is_autocommit(db.raw))
                     if is_unfit and not connection.closed:
                         connection.invalidate()
-                if db.commit_watch is None:
+                if not db.is_committing:
                     # The session's listeners would repeat a job's effects in the worker's own transactions.
                     connection.get_transaction().commit()
                     session.close()
                 else:
-                    # The package has these listeners itself. Any other may use the driver's cursors, unseen by it.
-                    if len(session.dispatch.before_commit) > 1 or len(connection.dispatch.commit) > 2:
+                    # The package has two such listeners. Any other may use the driver's cursors, unseen by the guard.
+                    if len(connection.dispatch.commit) > 2 or session.twophase:
                         threads_of[db.raw].add(threading.get_ident())
                     # If another thread has closed the session, the block would end without a commit or an error.
-                    with watching(db.commit_watch):
-                        transaction.commit()
+                    transaction.commit()
             db.has_committed = True
         except Exception as error:
             # The commit or the rollback has found the connection lost.
@@ -209,18 +197,17 @@ def _statement_of(sql: str, *names: str) -> Any:
 
 def _insert(db: Connection, row: Row) -> None:
     db.send(row)
-    watch = current.get()
     # The worker ends a job's transaction itself.
-    if (watch is None or watch.raw is not db.raw) and db.handle.in_transaction() and not is_autocommit(db.raw):
+    if not watch_of(db.raw) and db.handle.in_transaction() and not is_autocommit(db.raw):
         lost_sends.note_send(db.handle, row.queue)
 
 
 def _on_checkin(raw: Any, entry: Any) -> None:
     note_use(raw)
     _entries[entry] = None
-    watch = current.get()
+    watch = watch_of(raw)
     # A handler has ended its session, and so spoils a connection that the worker no longer has.
-    if watch is not None and watch.is_strict and watch.may_commit is None and watch.raw is unwrapped(raw):
+    if watch and watch.db.is_strict:
         entry.invalidate()
 
 
@@ -242,14 +229,12 @@ def _commits_each_statement(tx: Any) -> bool:
     return False
 
 
-def _finish(db: Connection) -> None:
-    """Writes what a handler has left in its session, and what the listeners of each flush add to it."""
-    session = db.handle
-    for _ in range(_MOST_FLUSHES):
-        if not (session.new or session.dirty or session.deleted):
-            break
-        db.check_before_write()
-        session.flush()
+def _before_commit(db: Connection, transaction: Any) -> None:
+    """Takes the first step of the session's commit, which runs its listeners, and flushes what they add."""
+    db.is_committing = True
+    # With two phases, that step would also end the transaction, which still lacks its commit record.
+    if transaction.is_active and not db.handle.twophase:
+        transaction._prepare_impl()
     other_sessions.discard_changes()
 
 
@@ -289,7 +274,7 @@ def _listen() -> None:
 
     def refuse_commit(session: Any) -> None:
         watch = current.get()
-        if watch and not watch.may_commit and session is watch.handle and not session.in_nested_transaction():
+        if watch and session is watch.db.handle and not watch.db.is_committing and not session.in_nested_transaction():
             raise watch.refuse(f"{MUST_NOT_COMMIT}: call session.flush() instead")
 
     other_sessions.listen()

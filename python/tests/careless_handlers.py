@@ -294,6 +294,8 @@ class Acts:
         before_commit(self.tx.close)
 
     def late_error(self):
+        # A session would refuse the statement itself by then.
+        self.tx = self.tx.connection() if hasattr(db, "sessions") else self.tx
         before_commit(self.caught_error)
 
     def thread(self):

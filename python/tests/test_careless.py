@@ -12,7 +12,7 @@ from support.stage import LIBRARIES, on
 import cairn
 
 DONE = None
-ENDED = "(?i:transaction has ended or failed|closed transaction|can't execute queries|connection is closed|forbidden)"
+ENDED = "(?i:has ended or failed|has ended:|closed transaction|can't execute queries|connection is closed|forbidden)"
 COMMITTED = f"must not commit|{ENDED}"
 OTHER = "another connection"
 LOST = "ended without a commit"
@@ -104,9 +104,9 @@ def ends_of_sessions(is_postgres):
         # A Connection of SQLAlchemy 1.4 has no commit().
         **({"connection_loop": COMMITTED} if hasattr(need("sqlalchemy.engine").Connection, "commit") else {}),
         "late_close": "transaction is closed",
-        "listener_error": LOST if is_postgres else DONE,
-        "listener_deadlock": LOST,
-        "listener_driver": LOST,
+        "listener_error": ENDED if is_postgres else DONE,
+        "listener_deadlock": ENDED,
+        "listener_driver": ENDED,
         "listener_write": OTHER,
         "listeners": DONE,
         "listener_rollback": ENDED,

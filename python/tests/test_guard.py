@@ -1,5 +1,6 @@
 """The guard costs a correct handler nothing: no snapshot, no query, no refusal, and no clash with a tracer."""
 
+import dataclasses
 import traceback
 from contextlib import suppress
 
@@ -41,6 +42,53 @@ def test_postgresql_refuses_a_commit_that_goes_directly_to_psycopg2(stage):
 
     assert "must not commit" in handle(stage, commit)["tea"]
     assert stage.db.items() == []
+
+
+@on("sqlalchemy", "sqlalchemy-psycopg2", "sqlalchemy on mariadb")
+def test_a_flush_and_a_listener_of_the_commit_cost_no_query(stage):
+    from sqlalchemy import Column, String, event, orm
+
+    class Item(orm.declarative_base()):
+        __tablename__ = "items"
+        item = Column(String, primary_key=True)
+
+    statements = []
+
+    def add(body, tx):
+        tx.add(Item(item=body))
+        event.listen(tx, "before_commit", lambda _: tx.add(Item(item="audit")))
+        event.listen(tx.connection(), "before_cursor_execute", lambda *args: statements.append(args[2].split()[0]))
+
+    assert handle(stage, add) == {}
+    assert sorted(stage.db.items()) == ["audit", "tea"]
+    # The last two end the guard's mark, and write the commit record.
+    assert statements in (["INSERT", "INSERT", end, "insert"] for end in ("release", "close"))
+
+
+@on("sqlalchemy")
+def test_a_result_may_load_its_attributes_through_the_session(stage):
+    @dataclasses.dataclass(init=False)
+    class Total:
+        cents: int
+
+        def __init__(self, tx):
+            self.tx = tx
+
+        def __getattr__(self, name):
+            return stage.lib.execute(self.tx, "select 250")[0]
+
+    stage.app.queue("orders").handler(keep_results=True)(lambda job, tx: Total(tx))
+    job = stage.service.send("orders", "tea", key="tea")
+    stage.work()
+    stage.service.until_ended(job)
+    assert job.result["value"] == '{"cents":250}'
+
+
+@on("sqlalchemy on mariadb")
+def test_a_session_may_commit_in_two_phases(stage):
+    stage.lib.sessions.configure(twophase=True)
+    assert handle(stage, lambda body, tx: stage.lib.write(tx, body)) == {}
+    assert stage.db.items() == ["tea"]
 
 
 @pytest.fixture

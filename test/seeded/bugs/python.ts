@@ -537,8 +537,8 @@ export const python: readonly Bug[] = [
     name: "python-handler-holds-snapshot",
     rule: "A handler that only waits holds no snapshot.",
     file: "python/cairn/_database.py",
-    find: "is_strict and self._is_psycopg2",
-    replace: 'is_strict and self.vendor == "postgresql"',
+    find: 'startswith("psycopg2")',
+    replace: 'startswith("psycopg")',
   },
   {
     name: "python-declares-queue-of-other-program",
