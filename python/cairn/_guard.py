@@ -8,6 +8,7 @@ connection. A handler may catch such an error, so it is also noted, and fails th
 
 from __future__ import annotations
 
+import inspect
 import threading
 from contextlib import contextmanager, suppress
 from contextvars import ContextVar
@@ -42,6 +43,8 @@ class Watch(NamedTuple):
 current: ContextVar[Watch | None] = ContextVar("cairn_watch", default=None)
 # The threads that have used a driver's connection since its latest job began.
 threads_of: WeakKeyDictionary[Any, set[int]] = WeakKeyDictionary()
+# A tracer puts a proxy around the driver's connection, but the cursors belong to the connection inside.
+unwrapped: Callable[[Any], Any] = inspect.unwrap
 
 
 @contextmanager
@@ -59,13 +62,6 @@ def at_least_once() -> Iterator[None]:
     watch = current.get()
     with watching(watch and watch._replace(allows_other_writes=True)):
         yield
-
-
-def unwrapped(raw: Any) -> Any:
-    """A tracer puts a proxy around the driver's connection, but the cursors belong to the connection inside."""
-    while hasattr(raw, "__wrapped__"):
-        raw = raw.__wrapped__
-    return raw
 
 
 def watch_of(raw: Any) -> Watch | None:

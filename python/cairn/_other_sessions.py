@@ -44,27 +44,23 @@ def listen() -> None:
     event.listen(Session, "persistent_to_detached", _check_detached)
 
 
-def _watch_if_other(session: Any) -> Watch | None:
+def _note(session: Any, _: Any) -> Watch | None:
+    """Remembers a session whose changes would be lost, and then returns the handler's watch."""
     watch = current.get()
     if watch is None or not watch.db.is_strict or watch.allows_other_writes or session is watch.db.handle:
         return None
+    _used.setdefault(threading.current_thread(), WeakSet()).add(session)
     return watch
 
 
-def _note(session: Any, _: Any) -> None:
-    if _watch_if_other(session):
-        _used.setdefault(threading.current_thread(), WeakSet()).add(session)
-
-
 def _check_added(session: Any, added: Any) -> None:
-    _note(session, added)
-    watch = _watch_if_other(session)
+    watch = _note(session, added)
     # A session on the job's own connection flushes into its transaction.
     if watch and getattr(session.bind, "engine", None) is session.bind:
         watch.refuse(_OTHER_SESSION)
 
 
 def _check_detached(session: Any, detached: Any) -> None:
-    watch = _watch_if_other(session)
+    watch = _note(session, detached)
     if watch and session.is_modified(detached):
         watch.refuse(_OTHER_SESSION)

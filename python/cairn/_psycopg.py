@@ -153,23 +153,17 @@ def _sender_of(tx: Any, kind: type[Any], call: str) -> Any:
 
 
 def _watched(raw: Any) -> Any:
-    raw.cursor_factory = _checking(raw.cursor_factory)
+    """Makes the connection's cursors show their statements to the guard."""
+    base = raw.cursor_factory
+    if not hasattr(base, "_is_checked"):
+        methods = {name: _checked(getattr(base, name)) for name in ("execute", "executemany", "copy", "stream")}
+        raw.cursor_factory = type(base.__name__, (base,), {**methods, "_is_checked": True})
     return raw
 
 
-# OpenTelemetry makes a class for each connection, so the cache needs a bound.
-@functools.lru_cache(maxsize=32)
-def _checking(base: type) -> type:
-    """A class of cursors that show their statements to the guard."""
+def _checked(run: Callable[..., Any]) -> Callable[..., Any]:
+    def method(cursor: Any, *args: Any, **options: Any) -> Any:
+        check_statement(cursor.connection, args[0] if args else options.get("query", options.get("statement")))
+        return run(cursor, *args, **options)
 
-    def checked(run: Callable[..., Any]) -> Callable[..., Any]:
-        def method(cursor: Any, *args: Any, **options: Any) -> Any:
-            check_statement(cursor.connection, args[0] if args else options.get("query", options.get("statement")))
-            return run(cursor, *args, **options)
-
-        return method
-
-    if hasattr(base, "_is_checked"):
-        return base
-    methods = {name: checked(getattr(base, name)) for name in ("execute", "executemany", "copy", "stream")}
-    return type(base.__name__, (base,), {**methods, "_is_checked": True})
+    return method

@@ -250,8 +250,8 @@ export const python: readonly Bug[] = [
     name: "python-guard-misses-proxy",
     rule: "The guard knows a job's connection behind a tracer's proxy.",
     file: "python/cairn/_guard.py",
-    find: 'while hasattr(raw, "__wrapped__"):',
-    replace: "while False:",
+    find: "= inspect.unwrap",
+    replace: "= lambda raw: raw",
   },
   {
     name: "python-runs-statements-after-interruption",
