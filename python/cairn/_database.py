@@ -46,7 +46,7 @@ class Connection:
     handle: Any = None
     # Runs when a handler has returned, and raises if the transaction can't commit.
     finish: Callable[[], None] = lambda: None
-    # Runs the listeners that a library would otherwise run at the commit, after the last check of the transaction.
+    # Runs a library's listeners of the commit early, so that `unprotect` also covers them. It sets `is_committing`.
     before_commit: Callable[[], None] = lambda: None
     # It was lost, or leads to a server that takes no writes. It won't be used again.
     is_broken: bool = False

@@ -126,11 +126,14 @@ class SQLAlchemy(Database):
                 db.before_commit = functools.partial(_before_commit, db, transaction)
                 try:
                     yield db
-                finally:
+                except BaseException:
                     db.is_broken = db.is_broken or connection.invalidated
                     is_unfit = db.is_broken or db.is_spoiled or (db.is_strict and is_autocommit(db.raw))
                     if is_unfit and not connection.closed:
                         connection.invalidate()
+                    # Once the commit has begun, the block's end would only close the session, and tell no listener.
+                    session.rollback()
+                    raise
                 if not db.is_committing:
                     # The session's listeners would repeat a job's effects in the worker's own transactions.
                     connection.get_transaction().commit()

@@ -81,7 +81,22 @@ def test_a_result_may_load_its_attributes_through_the_session(stage):
     job = stage.service.send("orders", "tea", key="tea")
     stage.work()
     stage.service.until_ended(job)
-    assert job.result["value"] == '{"cents":250}'
+    assert job.result["value"] == '{"cents": 250}'
+
+
+@on("sqlalchemy")
+def test_a_sessions_listeners_hear_of_a_rollback_after_its_commit_has_begun(stage):
+    from sqlalchemy import event
+
+    heard = []
+
+    def refuse_record(body, tx):
+        stage.lib.execute(tx, "alter table cairn_transactions add check (outcome <> 'committed') not valid")
+        for name in ("before_commit", "after_commit", "after_rollback"):
+            event.listen(tx, name, lambda _, name=name: heard.append(name))
+
+    assert "violates check" in handle(stage, refuse_record)["tea"]
+    assert heard == ["before_commit", "after_rollback"]
 
 
 @on("sqlalchemy on mariadb")
