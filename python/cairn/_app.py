@@ -24,7 +24,7 @@ from . import _outcomes, _worker
 from ._bodies import BodyType
 from ._cron import Crons
 from ._database import Database
-from ._functions import USUAL_DELIVERIES, Tasks, Transaction
+from ._functions import USUAL_DELIVERIES, Tasks
 from ._job import Job, Lease, call_as
 from ._outbox import Row, SendOptions, camel_case, integer, queue_name, row_of, short_text
 from ._plan import Handling, Plan, check_handler, check_options, lease_seconds_of
@@ -151,10 +151,11 @@ class Queue(Generic[T]):
         self._crons = Crons(app._service, name)
         self._tasks: Tasks | None = None
 
+    # Version 0.9 took any `tx`, and its programs must still pass a type checker.
     @overload
     def send(self, body: T, /, **options: Unpack[SendOptions]) -> None: ...
     @overload
-    def send(self, tx: Transaction, body: T, /, **options: Unpack[SendOptions]) -> None: ...
+    def send(self, tx: Any, body: T, /, **options: Unpack[SendOptions]) -> None: ...
     def send(self, *args: Any, **options: Any) -> None:
         """Sends a job if and only if the transaction `tx` commits. With Django, leave out `tx`.
 
@@ -165,7 +166,7 @@ class Queue(Generic[T]):
     @overload
     async def asend(self, body: T, /, **options: Unpack[SendOptions]) -> None: ...
     @overload
-    async def asend(self, tx: Transaction, body: T, /, **options: Unpack[SendOptions]) -> None: ...
+    async def asend(self, tx: Any, body: T, /, **options: Unpack[SendOptions]) -> None: ...
     async def asend(self, *args: Any, **options: Any) -> None:
         """Like `send`, for an AsyncSession, an AsyncConnection, or async code of Django."""
         await self._app._database._asend(*self._outgoing(args, options))

@@ -337,7 +337,11 @@ async def use(tx: sqlite3.Connection, other: sqlite3.Cursor) -> None:
     mail.send(tx, 1)  # wrong
     mail.send("not a session", "a")  # wrong
     mail.options(countdown=1)  # wrong
-    orders.send("not a session", 1)  # wrong
+    orders.send(tx, "1")  # wrong
+
+async def written_for_0_9(unknown: object, optional: "sqlite3.Connection | None") -> None:
+    orders.send(unknown, 1)
+    await orders.asend(optional, 1)
 """
 
 

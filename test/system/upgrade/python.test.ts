@@ -11,12 +11,8 @@ import { fixture, type Release, since } from "./releases.ts";
 
 const pinned = (release: Release): PythonInterface => JSON.parse(String(fixture(release, "python.json")));
 
-/** A send's transaction had the type Any. The type of each value that a send accepts still fits, as the changelog says. */
-const TYPED_TRANSACTION = ["cairn.Queue.asend takes no Any as tx", "cairn.Queue.send takes no Any as tx"];
-
 it.each(since("10fb16d4"))("the package has the names, signatures, options and flags of commit %s", (release) => {
-  const breaks = pythonBreaks(pinned(release), pythonInterfaceOf(today));
-  expect(breaks).toEqual(release === "10fb16d4" ? TYPED_TRANSACTION : []);
+  expect(pythonBreaks(pinned(release), pythonInterfaceOf(today))).toEqual([]);
 });
 
 describe("after edits of the package of 0.9.0", () => {
