@@ -80,6 +80,9 @@ def work(apps: Sequence[App], queues: Sequence[str] | None, drain_seconds: float
         sys.exit(1)
     except (CairnError, RuntimeError, TypeError, ValueError) as error:
         sys.exit(f"the worker can't start: {error}")
+    except KeyboardInterrupt:
+        # Only a running worker handles Ctrl-C itself. Before and after that, there is no job to drain.
+        log.info("the worker stops")
     _exit_soon(0)
 
 

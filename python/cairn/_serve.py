@@ -139,7 +139,7 @@ class _Child:
         for app, token in zip(self._apps, self._former_tokens):
             app._service._url, app._service._token = None, token
         for name, value in self._former_variables.items():
-            os.environ.pop(name)
+            os.environ.pop(name, None)
             os.environ.update({} if value is None else {name: value})
 
     def _keep(self) -> None:

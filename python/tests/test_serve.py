@@ -160,6 +160,25 @@ def test_a_child_that_fails_at_its_first_start_ends_the_worker(stage, starts, mo
     assert len(starts()) == 1
 
 
+def test_ctrl_c_while_the_child_starts_ends_both_quietly(stage):
+    source = f"""
+        import sys
+        sys.path.insert(0, {str(PYTHON / "server")!r})
+        import cairn_jobs_server
+
+        child = "import os; input(); print('starting as', os.getpid(), flush=True); input()"
+        cairn_jobs_server.worker_service = lambda: [sys.executable, "-S", "-c", child]
+        app.queue("orders").handler(lambda job, tx: None)
+    """
+    worker = stage.start(source, "-m", "cairn", "--serve", "jobs")
+    worker.until_said("starting as")
+    worker.signal(signal.SIGINT)
+
+    assert worker.wait() == 0, worker.output
+    assert "Traceback" not in worker.output
+    assert not is_running(re.search(r"starting as (\d+)", worker.output)[1])
+
+
 @pytest.mark.nightly
 @on("sqlalchemy on mariadb", "django on mariadb")
 def test_it_refuses_mysql(stage, starts):
