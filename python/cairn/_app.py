@@ -27,7 +27,7 @@ from ._database import Database
 from ._functions import USUAL_DELIVERIES, Tasks
 from ._job import Job, Lease, call_as
 from ._outbox import Row, SendOptions, camel_case, integer, queue_name, row_of, short_text
-from ._plan import Handling, Plan, check_handler, check_options, lease_seconds_of
+from ._plan import Handling, Plan, RetryDelay, check_handler, check_options, lease_seconds_of
 from ._service import Service, Signer
 from ._trace import trace_headers
 
@@ -90,6 +90,8 @@ class App:
         """
         name = queue_name(name)
         known = QueueSettings.__annotations__
+        if "retry_delay_seconds" in settings:
+            raise TypeError("retry_delay_seconds is an option of a handler: give it to the queue's handler(…)")
         for setting in settings.keys() - known.keys():
             raise TypeError(f"a queue has no setting {setting!r}: use one of {', '.join(known)}")
         if settings and not declare:
@@ -106,6 +108,7 @@ class App:
         concurrency: int = 1,
         lease_seconds: int = 30,
         timeout_seconds: float | None = None,
+        retry_delay_seconds: RetryDelay = None,
         keep_results: bool = False,
         transaction: bool = True,
         declare: bool = True,
@@ -114,9 +117,14 @@ class App:
         """Defines a queue for any number of functions, which share its threads, and returns their decorator.
 
         The arguments are those of `queue` and of `Queue.handler`. Each function may have its own `transaction`,
-        `timeout_seconds`, `max_deliveries` and `keep_results`.
+        `timeout_seconds`, `retry_delay_seconds`, `max_deliveries` and `keep_results`.
         """
-        usual = {"transaction": transaction, "timeout_seconds": timeout_seconds, "keep_results": keep_results}
+        usual = {
+            "transaction": transaction,
+            "timeout_seconds": timeout_seconds,
+            "retry_delay_seconds": retry_delay_seconds,
+            "keep_results": keep_results,
+        }
         check_options(usual)
         queue = self.queue(name, declare=declare, **settings)
         tasks = Tasks(queue, usual)
@@ -216,6 +224,7 @@ class Queue(Generic[T]):
         concurrency: int = 1,
         lease_seconds: int = 30,
         timeout_seconds: float | None = None,
+        retry_delay_seconds: RetryDelay = None,
         keep_results: bool = False,
         transaction: bool = True,
     ) -> Callable[[Callable[Concatenate[Job[T], ...], R]], Callable[Concatenate[Job[T], ...], R]]: ...
@@ -227,6 +236,7 @@ class Queue(Generic[T]):
         concurrency: int = 1,
         lease_seconds: int = 30,
         timeout_seconds: float | None = None,
+        retry_delay_seconds: RetryDelay = None,
         keep_results: bool = False,
         transaction: bool = True,
     ) -> Any:
@@ -235,12 +245,18 @@ class Queue(Generic[T]):
         The job is removed if and only if the handler's transaction commits. A worker runs `concurrency` handlers at
         once, each on a thread. If it dies, its jobs return after `lease_seconds`. An attempt fails after
         `timeout_seconds`, which is 15 minutes by default. With `keep_results`, `outcome` has what the handler returns.
+        `retry_delay_seconds` is the pause after a failed attempt: a number, or a function of `(job, error)`.
 
         With `transaction=False`, the handler takes only `(job)`, commits as it likes, and runs at least once. If it
         returns a function, that last step gets the transaction, and commits exactly once.
         """
         _check_threads(concurrency, lease_seconds)
-        options: Any = {"transaction": transaction, "timeout_seconds": timeout_seconds, "keep_results": keep_results}
+        options = {
+            "transaction": transaction,
+            "timeout_seconds": timeout_seconds,
+            "retry_delay_seconds": retry_delay_seconds,
+            "keep_results": keep_results,
+        }
         check_options(options)
         names = ("job", "tx") if transaction and self._app._database._passes_transaction else ("job",)
 

@@ -43,7 +43,7 @@ from ._guard import Watch, threads_of, watching
 from ._health import Health
 from ._job import LEASE_ENDED, Lease
 from ._outbox import as_json
-from ._plan import NOT_A_HANDLER, Handling, Plan, is_last_step
+from ._plan import NOT_A_HANDLER, Handling, Plan, RetryDelay, is_last_step, seconds_to_retry
 from ._quarantine import Quarantine
 from ._redo_log import digest_of, identity_of
 from ._service import FORMAT_ID, Service
@@ -110,6 +110,7 @@ class Attempt:
         self._has_started = self._may_be_prepared = self._may_be_committed = False
         self._keeps_result = self._has_spent_attempts = False
         self._task = ""
+        self._retry_delay: RetryDelay = None
         self._most_attempts: int = lease.delivery.get("declared", {}).get("maxDeliveries", 0)
 
     def claim(self) -> bool:
@@ -146,6 +147,7 @@ class Attempt:
         plan = self._handling.plan(self.lease)
         self.timeout_seconds = plan.timeout_seconds or self.timeout_seconds
         self._keeps_result = plan.keep_results
+        self._retry_delay = plan.retry_delay_seconds
         self._task = plan.name and f" ({plan.name})"
         if self._delivery.get("alone"):
             log.warning("message %s of %s%s may have killed its last worker", *self._names, self._task)
@@ -363,7 +365,11 @@ class Attempt:
         elif self._has_spent_attempts and not self._may_be_prepared:
             self._reject(error)
         else:
-            self._back_off(error)
+            seconds = seconds_to_retry(self._retry_delay, self.lease, error)
+            if seconds is None:
+                self._back_off(error)
+            else:
+                self.give_back(delaySeconds=seconds, reason=reason_of(error))
             if self._delivery.get("lastDelivery"):
                 self._tell_end(error)
 

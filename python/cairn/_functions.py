@@ -36,7 +36,7 @@ from ._errors import TooNew, Unreadable
 from ._job import Job, Lease, call_as
 from ._outbox import Row, SendOptions, row_of, short_text
 from ._outcomes import Outcome
-from ._plan import Plan, check_handler, check_options
+from ._plan import Plan, RetryDelay, check_handler, check_options
 from ._trace import trace_headers
 
 if TYPE_CHECKING:
@@ -76,6 +76,7 @@ class FunctionOptions(TypedDict, total=False):
     transaction: bool
     timeout_seconds: Optional[float]
     max_deliveries: int
+    retry_delay_seconds: RetryDelay
     keep_results: bool
     cron: str
     time_zone: str

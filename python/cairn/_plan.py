@@ -4,11 +4,12 @@ from __future__ import annotations
 
 import functools
 import inspect
+import math
 from dataclasses import dataclass
-from typing import Any, Callable, Mapping, Optional, TypedDict
+from typing import Any, Callable, Mapping, Optional, TypedDict, Union
 
-from ._errors import LONGEST_DELAY_SECONDS
-from ._job import Lease
+from ._errors import LONGEST_DELAY_SECONDS, log
+from ._job import Job, Lease
 from ._outbox import integer
 
 NOT_A_HANDLER = (
@@ -17,6 +18,9 @@ NOT_A_HANDLER = (
 # The service's limit.
 _MOST_DELIVERIES = 1000
 
+# The pause after a failed attempt, or a function that takes the job and its error. None is the usual backoff.
+RetryDelay = Union[float, Callable[[Job[Any], BaseException], Optional[float]], None]
+
 
 class TaskOptions(TypedDict, total=False):
     """What a single function or task can choose."""
@@ -24,6 +28,7 @@ class TaskOptions(TypedDict, total=False):
     transaction: bool
     timeout_seconds: Optional[float]
     max_deliveries: int
+    retry_delay_seconds: RetryDelay
 
 
 @dataclass(frozen=True)
@@ -38,6 +43,7 @@ class Plan:
     # For these two, None is the queue's.
     timeout_seconds: float | None = None
     max_deliveries: int | None = None
+    retry_delay_seconds: RetryDelay = None
     keep_results: bool = False
     # Of the function or task, for the log.
     name: str = ""
@@ -65,6 +71,38 @@ def check_options(options: Mapping[str, Any]) -> None:
         raise TypeError(f"transaction must be True or False, not {options['transaction']!r}")
     if "max_deliveries" in options:
         integer(1, _MOST_DELIVERIES, "max_deliveries", options["max_deliveries"])
+    _check_retry_delay(options.get("retry_delay_seconds"))
+
+
+def _check_retry_delay(delay: Any) -> None:
+    if callable(delay):
+        try:
+            inspect.signature(delay).bind("job", "error")
+        except (TypeError, ValueError) as error:
+            raise TypeError(f"a function for retry_delay_seconds must take (job, error): {error}") from None
+        if inspect.iscoroutinefunction(delay):
+            raise TypeError("a function for retry_delay_seconds must not be async, because nothing awaits it")
+    elif delay is not None and not (_is_seconds(delay) and delay <= LONGEST_DELAY_SECONDS):
+        raise ValueError(
+            f"retry_delay_seconds must be a number from 0 to {LONGEST_DELAY_SECONDS} (12 hours), not {delay!r}."
+            " For pauses that grow, give a function, as in lambda job, error: 60 * job.attempt"
+        )
+
+
+def seconds_to_retry(delay: RetryDelay, lease: Lease, error: BaseException) -> int | None:
+    """Never raises, because the job must return even if the user's function fails. None is the usual backoff."""
+    try:
+        seconds = delay(lease.job or Job(None, lease), error) if callable(delay) else delay
+        if seconds is not None and not _is_seconds(seconds):
+            raise ValueError(f"it must return a number from 0, or None, not {seconds!r}")
+        return None if seconds is None else math.ceil(min(seconds, LONGEST_DELAY_SECONDS))
+    except Exception:
+        log.exception("the function for retry_delay_seconds has failed, so the job gets the usual pause")
+        return None
+
+
+def _is_seconds(value: Any) -> bool:
+    return isinstance(value, (int, float)) and not isinstance(value, bool) and value >= 0
 
 
 def check_handler(handler: Any) -> None:

@@ -54,7 +54,8 @@ _HAS_METADATA = any(field.name == "metadata" for field in dataclasses.fields(Tas
 
 _OF_DATABASE = ("using", "schema")
 _OF_APP = ("url", "token", "sign")
-_OF_WORKER = ("concurrency", "lease_seconds", "timeout_seconds", "transaction", "tasks", "crons")
+_OF_TASK = ("transaction", "timeout_seconds", "retry_delay_seconds")
+_OF_WORKER = ("concurrency", "lease_seconds", "tasks", "crons", *_OF_TASK)
 _OF_CRON = ("cron", "task", "args", "kwargs", "time_zone")
 
 
@@ -73,7 +74,7 @@ class Backend(BaseTaskBackend):
         super().__init__(alias, params)
         self._database = Django(**self._options(*_OF_DATABASE))
         try:
-            check_options(self._options("transaction", "timeout_seconds"))
+            check_options(self._options(*_OF_TASK))
             for path, options in _mapping("tasks", self.options.get("tasks", {})).items():
                 check_options(_mapping(f"the options of {path}", options, tuple(TaskOptions.__annotations__)))
             _mapping("crons", self.options.get("crons", {}))

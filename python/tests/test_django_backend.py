@@ -103,6 +103,15 @@ def test_a_task_can_differ_from_its_backend(stage, service, project):
     assert [one.return_value for one in chores.finished if not one.errors] == [[None, 1]]
 
 
+def test_a_task_has_the_pause_of_its_backend_or_its_own(stage, service, project):
+    own = {"chores.strict": {"retry_delay_seconds": lambda job, error: 60 * job.attempt}}
+    chores = project(default={"max_deliveries": 1, "retry_delay_seconds": 5, "tasks": own})
+    chores.fail.enqueue("never")
+    chores.strict.enqueue("never")
+    run_all(stage, chores)
+    assert [call["delaySeconds"] for call in service.sent("release")] == [5, 60]
+
+
 def test_backends_that_share_a_queue_keep_their_own_options(stage, service, project):
     chores = project(default={"max_deliveries": 1}, loose={"transaction": False, "max_deliveries": 2})
     for _ in range(3):
@@ -180,6 +189,7 @@ def test_crons_run_tasks_in_the_projects_time_zone(stage, service, project):
     [
         ({"transaction": "no"}, "transaction must be True or False"),
         ({"tasks": {"chores.pair": {"retries": 1}}}, "can't have 'retries'"),
+        ({"retry_delay_seconds": -1}, "retry_delay_seconds must be a number"),
         ({"tasks": {"chores.missing": {}}}, "missing"),
         ({"crons": ["chores.pair"]}, "crons must be a dict"),
         ({"crons": {"chores.pair": "daily"}}, "needs five fields"),

@@ -1,0 +1,74 @@
+"""The option `retry_delay_seconds`."""
+
+import asyncio
+import math
+
+import pytest
+
+import cairn
+
+pytestmark = pytest.mark.usefixtures("clock")
+
+
+def fail(*_):
+    raise ValueError("no paper")
+
+
+def pauses(service):
+    return [body.get("delaySeconds", "usual") for body in service.sent("release")]
+
+
+def test_a_handler_has_its_own_pause_and_still_uses_up_its_attempts(stage, service):
+    stage.app.queue("orders", max_deliveries=2).handler(retry_delay_seconds=6.5)(fail)
+    job = service.send("orders", "tea")
+    stage.work()
+    service.until_ended(job)
+    assert pauses(service) == [7, 7]
+    assert not any("backoff" in body for body in service.sent("release"))
+    assert (job.state, job.attempts, "no paper" in job.reason) == ("failed", 2, True)
+
+
+def test_a_function_has_the_pause_of_its_queue_or_its_own(stage, service):
+    task = stage.app.tasks(max_deliveries=1, retry_delay_seconds=5)
+    task(lambda tx: fail(), name="inherits").send_now()
+    task(lambda: fail(), name="hasty", transaction=False, retry_delay_seconds=0).send_now()
+    task(lambda tx: fail(), name="usual", retry_delay_seconds=None).send_now()
+    stage.relay()
+    stage.work()
+    service.until_ended("default")
+    assert pauses(service) == [5, 0, "usual"]
+
+
+def test_a_function_chooses_the_pause_and_its_mistakes_lose_no_job(stage, service, caplog):
+    choices = {"fixed": 3, "long": math.inf, "none": None, "wrong": "soon"}
+    seen = []
+
+    def choose(job, error):
+        seen.append((job.attempt, str(error)))
+        return choices[job.body]
+
+    stage.app.queue("orders", max_deliveries=1).handler(retry_delay_seconds=choose)(fail)
+    for body in [*choices, "missing"]:
+        service.send("orders", body)
+    stage.work()
+    service.until_ended("orders")
+    assert pauses(service) == [3, 43_200, "usual", "usual", "usual"]
+    assert seen == [(1, "no paper")] * 5
+    assert caplog.text.count("the function for retry_delay_seconds has failed") == 2
+
+
+@pytest.mark.parametrize(
+    ("delay", "text"),
+    [
+        *[(wrong, "must be a number from 0 to 43200") for wrong in (-1, 43_201, math.nan, True, "60", [1, 2])],
+        (lambda attempt: 1, r"must take \(job, error\)"),
+        (asyncio.sleep, "must not be async"),
+    ],
+)
+def test_refuses_a_wrong_pause(delay, text):
+    app = cairn.App(cairn.Psycopg("unused"))
+    for define in (app.tasks, app.tasks("other"), app.queue("orders").handler):
+        with pytest.raises((TypeError, ValueError), match=f"retry_delay_seconds {text}"):
+            define(retry_delay_seconds=delay)
+    with pytest.raises(TypeError, match="give it to the queue's handler"):
+        app.queue("mails", retry_delay_seconds=1)
