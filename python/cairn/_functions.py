@@ -11,6 +11,7 @@ import functools
 import inspect
 import os
 import re
+import secrets
 import sys
 import types
 from contextlib import suppress
@@ -54,6 +55,8 @@ R = TypeVar("R")
 
 # Those of a declared queue.
 USUAL_DELIVERIES = 20
+# With a colon and 12 random characters, an id has the 40 that the command's tables show.
+_LABEL_LENGTH = 27
 _IS_TRANSACTION = re.compile(r"^_*(tx|session|conn|connection|db|)\s|Session|Connection")
 
 
@@ -235,6 +238,8 @@ class Task(Generic[P, R]):
 
     def _row_of(self, args: tuple[Any, ...], kwargs: dict[str, Any]) -> Row:
         options = dict(self._send_options)
+        if options.get("message_id") is None:
+            options["message_id"] = named_id(self.name)
         for option in ("key", "deduplication_id"):
             if options.get(option) is not None:
                 options[option] = self._own(option, options[option])
@@ -291,6 +296,19 @@ def allow_deliveries(queue: Queue[Any], name: str, count: int) -> None:
         if settings.get("deadLetterQueue", "") is None:
             raise ValueError(f"{name} can't have max_deliveries, because a queue without dead letters retries for ever")
         settings["maxDeliveries"] = max(count, settings.get("maxDeliveries", USUAL_DELIVERIES))
+
+
+def named_id(name: str) -> str:
+    """A new id for a job of this function. Cairn's history keeps no bodies, so only the id can show the function."""
+    return label_of(name) + secrets.token_urlsafe(9)
+
+
+@functools.lru_cache(maxsize=None)
+def label_of(name: str) -> str:
+    """A long name loses its modules first. The rest is ASCII, because an id may go into a header of HTTP."""
+    while len(name) > _LABEL_LENGTH and "." in name:
+        name = name.partition(".")[2]
+    return re.sub(r"[^A-Za-z0-9_.-]", "_", name[:_LABEL_LENGTH]) + ":"
 
 
 def _hint_of(parameter: inspect.Parameter, hint: Any) -> Any:

@@ -23,7 +23,7 @@ from django.utils.module_loading import import_string
 from ._app import App, Queue
 from ._django import Django
 from ._errors import RetryLater, TooNew, Unreadable, warn_once
-from ._functions import USUAL_DELIVERIES, allow_deliveries
+from ._functions import USUAL_DELIVERIES, allow_deliveries, named_id
 from ._job import Job, Lease, call_as
 from ._outbox import as_json, row_of
 from ._plan import Plan, TaskOptions, check_options, is_last_step
@@ -55,14 +55,15 @@ _HAS_METADATA = any(field.name == "metadata" for field in dataclasses.fields(Tas
 _OF_DATABASE = ("using", "schema")
 _OF_APP = ("url", "token", "sign")
 _OF_TASK = ("transaction", "timeout_seconds", "retry_delay_seconds")
-_OF_WORKER = ("concurrency", "lease_seconds", "tasks", "crons", *_OF_TASK)
+_OF_WORKER = ("concurrency", "lease_seconds", "tasks", "crons", "named_ids", *_OF_TASK)
 _OF_CRON = ("cron", "task", "args", "kwargs", "time_zone")
 
 
 class Backend(BaseTaskBackend):
     """OPTIONS has the arguments of `Django`, `App`, `App.queue` and `Queue.handler`, such as "concurrency".
 
-    "tasks" maps a task's path to its own options, and "crons" maps it to a cron expression.
+    "tasks" maps a task's path to its own options, and "crons" maps it to a cron expression. With "named_ids", the id of
+    a result begins with its task's name, which `cairn runs` and the console then show.
     """
 
     supports_defer = True
@@ -77,6 +78,8 @@ class Backend(BaseTaskBackend):
             check_options(self._options(*_OF_TASK))
             for path, options in _mapping("tasks", self.options.get("tasks", {})).items():
                 check_options(_mapping(f"the options of {path}", options, tuple(TaskOptions.__annotations__)))
+            if not isinstance(self.options.get("named_ids", False), bool):
+                raise TypeError(f"named_ids must be True or False, not {self.options['named_ids']!r}")
             _mapping("crons", self.options.get("crons", {}))
             self._app_for(self.queues or ["default"], [self])
         except (TypeError, ValueError) as error:
@@ -86,7 +89,9 @@ class Backend(BaseTaskBackend):
         self.validate_task(task)
         if not isinstance(getattr(sys.modules.get(task.func.__module__), task.func.__qualname__, None), Task):
             raise InvalidTask(f"a worker would not find the task {task.module_path}: define it with @task in a module")
-        result = self._result(task, str(uuid.uuid4()), args, kwargs, timezone.now())
+        # A program for version 0.9 may store the ids as UUIDs.
+        result_id = named_id(task.module_path) if self.options.get("named_ids") else str(uuid.uuid4())
+        result = self._result(task, result_id, args, kwargs, timezone.now())
         options = {
             "message_id": result.id,
             # Without USE_TZ, Django's times are local.

@@ -22,6 +22,7 @@ from ._bodies import BodyType
 from ._database import Connection, advising_on_outbox
 from ._django import Django
 from ._errors import Reject
+from ._functions import label_of
 from ._guard import MUST_NOT_COMMIT
 from ._job import Delivery, Lease
 from ._lost_sends import forget_send
@@ -221,6 +222,8 @@ class _Outbox:
         if (queue is None or queue._tasks) and isinstance(body, dict) and {"task", "args", "kwargs"} <= body.keys():
             function = queue._tasks._functions.get(body["task"]) if queue and queue._tasks else None
             body = function._type.read(delivery) if function else body
+            if job.options.get("message_id", "").startswith(label_of(str(body["task"]))):
+                del job.options["message_id"]
             job = SentJob(name, body, job.options, body["task"], body["args"], body["kwargs"])
             queue = queue or self._queue_of_tasks(name)
         return _Row(number, queue, delivery, job)

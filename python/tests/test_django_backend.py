@@ -3,6 +3,7 @@
 import datetime
 import importlib
 import sys
+import uuid
 from types import SimpleNamespace
 
 import pytest
@@ -112,6 +113,16 @@ def test_a_task_has_the_pause_of_its_backend_or_its_own(stage, service, project)
     assert [call["delaySeconds"] for call in service.sent("release")] == [5, 60]
 
 
+def test_an_id_is_a_uuid_unless_the_backend_names_its_task_there(stage, service, project):
+    chores = project(default={}, named={"named_ids": True})
+    plain, named = chores.pair.enqueue(), chores.pair.using(backend="named").enqueue()
+    run_all(stage, chores)
+    assert uuid.UUID(plain.id)
+    assert named.id.startswith("chores.pair:")
+    assert [job.fields["messageId"] for job in service.jobs] == [plain.id, named.id]
+    assert {result.id for result in chores.finished} == {plain.id, named.id}
+
+
 def test_backends_that_share_a_queue_keep_their_own_options(stage, service, project):
     chores = project(default={"max_deliveries": 1}, loose={"transaction": False, "max_deliveries": 2})
     for _ in range(3):
@@ -190,6 +201,7 @@ def test_crons_run_tasks_in_the_projects_time_zone(stage, service, project):
         ({"transaction": "no"}, "transaction must be True or False"),
         ({"tasks": {"chores.pair": {"retries": 1}}}, "can't have 'retries'"),
         ({"retry_delay_seconds": -1}, "retry_delay_seconds must be a number"),
+        ({"named_ids": "yes"}, "named_ids must be True or False"),
         ({"tasks": {"chores.missing": {}}}, "missing"),
         ({"crons": ["chores.pair"]}, "crons must be a dict"),
         ({"crons": {"chores.pair": "daily"}}, "needs five fields"),

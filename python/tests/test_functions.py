@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 import datetime
 import decimal
+import re
 import threading
 import uuid
 from dataclasses import dataclass
@@ -24,6 +25,13 @@ if TYPE_CHECKING:
 @dataclass
 class Line:
     price: decimal.Decimal
+
+
+def outbox_without_ids(stage):
+    return [
+        (queue, body, {name: value for name, value in options.items() if name != "messageId"})
+        for queue, body, options in stage.outbox()
+    ]
 
 
 def offline_tasks(**options):
@@ -67,7 +75,7 @@ def test_with_django_nothing_takes_a_transaction(stage, service):
         note.send("a")
     need("asgiref.sync").async_to_sync(note.asend)(item="b")
     need("asgiref.sync").async_to_sync(note.asend_now)("c")
-    assert stage.outbox()[0] == ("default", {"task": "note", "args": [], "kwargs": {"item": "a"}}, {})
+    assert outbox_without_ids(stage)[0] == ("default", {"task": "note", "args": [], "kwargs": {"item": "a"}}, {})
     stage.relay()
     stage.work()
     service.until_ended("default")
@@ -82,7 +90,7 @@ def test_send_now_commits_at_once(stage):
     ping.options(priority=0).send_now(1)
     orders.send_now(2, group="g")
     need("asgiref.sync").async_to_sync(orders.asend_now)(3)
-    assert stage.outbox() == [
+    assert outbox_without_ids(stage) == [
         ("default", {"task": "ping", "args": [], "kwargs": {"number": 1}}, {"priority": 0}),
         ("orders", 2, {"group": "g"}),
         ("orders", 3, {}),
@@ -97,14 +105,39 @@ def test_sends_from_async_code(stage):
             await ping.options(delay_seconds=5).asend(tx, 1)
 
     asyncio.run(send())
-    assert stage.outbox() == [("default", {"task": "ping", "args": [], "kwargs": {"number": 1}}, {"delaySeconds": 5})]
+    assert outbox_without_ids(stage) == [
+        ("default", {"task": "ping", "args": [], "kwargs": {"number": 1}}, {"delaySeconds": 5})
+    ]
 
 
 def test_a_function_with_options_can_send_again(stage):
     unique = stage.app.tasks()(lambda tx: None, name="ping").options(key=1)
     for _ in range(2):
         unique.send_now()
-    assert [options for _, _, options in stage.outbox()] == [{"key": "ping:1"}] * 2
+    assert [options for _, _, options in outbox_without_ids(stage)] == [{"key": "ping:1"}] * 2
+
+
+@pytest.mark.parametrize(
+    ("name", "label"),
+    [
+        ("shop.jobs.bill", "shop.jobs.bill"),
+        ("warehouse.accounts.tasks.notify_users", "accounts.tasks.notify_users"),
+        ("search.tasks.insert_or_update_object_task", "insert_or_update_object_tas"),
+        ("grüße an", "gr__e_an"),
+    ],
+)
+def test_the_id_of_a_job_shows_its_function(stage, name, label):
+    from cairn.testing import sent_jobs
+
+    function = stage.app.tasks()(lambda tx: None, name=name).options(priority=1)
+    function.send_now()
+    function.options(message_id=None).send_now()
+    function.options(message_id="mine").send_now()
+    first, second, own = (options["messageId"] for _, _, options in stage.outbox())
+    assert all(re.fullmatch(rf"{label}:[\w-]{{12}}", one) for one in (first, second))
+    assert (first != second, own) == (True, "mine")
+    with stage.lib.begin() as tx:
+        assert [job.options.get("message_id") for job in sent_jobs(stage.app, tx)] == [None, None, "mine"]
 
 
 def test_a_key_counts_only_within_its_function(stage, service):
@@ -115,7 +148,7 @@ def test_a_key_counts_only_within_its_function(stage, service):
     halve.options(key=18).send_now(4)
     halve.options(deduplication_id=1).send_now(4)
     halve.send_now(4)
-    assert [options for _, _, options in stage.outbox()] == [
+    assert [options for _, _, options in outbox_without_ids(stage)] == [
         {"key": "double:17", "group": "g"},
         {"key": "halve:17", "group": "g"},
         {"key": "halve:18"},
