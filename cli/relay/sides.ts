@@ -4,6 +4,7 @@ import { withoutPasswords } from "../../local/database-url.ts";
 import { dialects } from "../../local/relay/databases.ts";
 import { reasonsOf, warnOfIgnoredSchema } from "../../local/relay/errors.ts";
 import type { Source } from "../../local/relay/loop.ts";
+import { resetsOf } from "../../local/relay/resets.ts";
 import { troublesOf } from "../../local/relay/troubles.ts";
 import { Failure } from "../failure.ts";
 import { printableLine } from "../output.ts";
@@ -52,6 +53,7 @@ export const withSides = async (
         open: (options) => pool.open(cairn, { ...options, ...schema }),
         listen: pool.listen,
         noteTrouble: troublesOf(cairn, database, given.schema),
+        resets: resetsOf(cairn, pool, kind),
       });
     } finally {
       await endsWithin(CLOSE_MS, pool.end()).catch(() => {});

@@ -13,6 +13,7 @@ import { withinMs } from "../within.ts";
 import { dialects } from "./databases.ts";
 import { reasonsOf, warnOfIgnoredSchema } from "./errors.ts";
 import { keepRelaying, type Source, USUAL_PACE } from "./loop.ts";
+import { resetsOf } from "./resets.ts";
 import { troublesOf } from "./troubles.ts";
 
 /** With `CLOSE_MS`, as long as the calls of push targets may delay a stop. Rows that remain wait for the next start. */
@@ -46,6 +47,7 @@ function startRelay(database: RelayedDatabase, host: RelayHost, onState: (isUp: 
       open: (options) => pool.open(cairn, { ...options, ...(schema !== undefined && { schema }) }),
       listen: pool.listen,
       noteTrouble: troublesOf(cairn, url, schema),
+      resets: resetsOf(cairn, pool, url.kind),
     };
     const onStart = (): void => log(`Cairn relays from ${name}`, "info");
     const { signal } = stopping;

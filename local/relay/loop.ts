@@ -13,6 +13,7 @@ import type { Kind } from "../database-url.ts";
 import { printableLine } from "../printable.ts";
 import type { OpenOptions, Pool, Relayed } from "./databases.ts";
 import { explain, isMissingTable, isOutage, reasonsOf } from "./errors.ts";
+import type { Resets } from "./resets.ts";
 import type { NoteTrouble } from "./troubles.ts";
 import { WakeUps } from "./wake-ups.ts";
 
@@ -32,6 +33,7 @@ export interface Source {
   open(options: OpenOptions): Promise<Relayed>;
   readonly listen: Pool["listen"];
   readonly noteTrouble: NoteTrouble;
+  readonly resets: Resets;
 }
 
 /** What differs between a relay that is a process and one inside the service. */
@@ -71,6 +73,7 @@ export const keepRelaying = async (source: Source, { pollMs, recoverSeconds }: P
       if (db === undefined) {
         const options = { createTables: true, recoverEverySeconds: recoverSeconds, onError };
         db = await unlessAborted(signal, source.open(options));
+        void source.resets.noteOpened(db, (line, level) => owner.log(printableLine(`${source.databaseUrl}: ${line}`), level));
         const isFirst = !state.wasUp;
         state.noteUp();
         if (isFirst) {
@@ -88,6 +91,7 @@ export const keepRelaying = async (source: Source, { pollMs, recoverSeconds }: P
       if (owner.mayGiveUp && !state.wasUp && !isOutage(error)) throw error;
       state.noteDown(error);
       if (db !== undefined && state.lacksTablesForMs >= REOPEN_MS) {
+        source.resets.noteLost(db);
         await db.stop({ withinMs: owner.stopMs }).catch(onError);
         db = undefined;
       } else await pause(db === undefined && !isOutage(error) ? RETRY_REFUSED_MS : RETRY_MS, signal);

@@ -1,6 +1,8 @@
 // tags: slow
 /** A relay whose database is reset, refused or out of reach, and what Cairn then shows. */
 import { describe, expect, it } from "vitest";
+import type { OutboxPage } from "../../../client/src/api.ts";
+import type { Cairn } from "../../../client/src/index.ts";
 import { flavours } from "../../support/needs/mysql.ts";
 import { outboxesOf } from "../../support/steps/outboxes.ts";
 import { isFull } from "../../support/suite/size.ts";
@@ -11,6 +13,11 @@ import { insert, startRelaying } from "./relaying-service.ts";
 
 const newPostgres = useDatabase("postgres");
 const nameOf = (url: string): string => new URL(url).pathname.slice(1);
+/** The digests of the databases whose relay has promised to return. */
+const relaysOf = async ({ connection }: Cairn): Promise<(string | undefined)[]> => {
+  const { outboxes } = await connection.call<OutboxPage>("GET", "/outboxes");
+  return outboxes.filter(({ relay }) => relay !== undefined).map(({ digest }) => digest);
+};
 const expectShown = (url: string, text: string) =>
   expect
     .poll(() => callCairn(["queues", "--url", url]), LONG)
@@ -43,8 +50,40 @@ describe.each(["postgres", ...flavours.slice(0, isFull ? undefined : 1)] as cons
     await insert(database, ["2"], kind === "postgres" ? "cairn_outbox" : `${name}.cairn_outbox`);
     await service.arrived("1", "2");
     await expectOver(service.baseUrl);
+    await service.said(kind === "postgres" ? "has forgotten its former outbox" : "run `cairn relay forget");
+    await expect.poll(() => relaysOf(service.cairn), LONG).toHaveLength(kind === "postgres" ? 1 : 2);
     expect(await service.stop()).toBe(0);
   });
+});
+
+it.each([
+  ["its schema was dropped", () => ["drop schema public cascade", "create schema public"], true],
+  ["its schema was renamed", () => ["alter schema public rename to old", "create schema public"], false],
+  [
+    "it was renamed",
+    (name: string) => [
+      `alter database ${name} allow_connections false`,
+      `select pg_terminate_backend(pid, 5000) from pg_stat_activity where datname = '${name}'`,
+      `alter database ${name} rename to ${name}_old`,
+      `create database ${name}`,
+    ],
+    false,
+  ],
+])("a database's former id is forgotten only if its outbox is gone: %s", async (title, statementsFor, isGone) => {
+  const [admin, database] = [await newPostgres(), await newPostgres()];
+  const { cairn, baseUrl: url } = await startRelaying([]);
+  const relay = startRelay({ DATABASE_URL: database.url, CAIRN_URL: url });
+  await expect.poll(() => relaysOf(cairn), LONG).toHaveLength(1);
+  const [former] = await relaysOf(cairn);
+  // The relay has noted its database long before it has handed a row over.
+  await insert(database, ["1"]);
+  await expect.poll(() => database.query("select id from cairn_outbox"), LONG).toEqual([]);
+
+  const session = title.includes("schema") ? database : admin;
+  for (const statement of statementsFor(nameOf(database.url))) await session.query(statement);
+  await untilSaid(relay, isGone ? `has forgotten its former outbox (${former})` : `cairn relay forget ${former}`);
+  await expect.poll(() => relaysOf(cairn), LONG).toHaveLength(isGone ? 1 : 2);
+  expect((await relaysOf(cairn)).includes(former)).toBe(!isGone);
 });
 
 it.each([
