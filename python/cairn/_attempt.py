@@ -166,12 +166,16 @@ class Attempt:
         with self._context.database._outside_transaction():
             result = _call(lambda: plan.call(self.lease, None))
         if is_last_step(result):
-            self._run_in_transaction(lambda tx: plan.finish(result, tx))
+            self._run_in_transaction(lambda tx: self._run_last_step(plan, result, tx))
             return
         if inspect.isawaitable(result):
             raise TypeError(_NEVER_CALLED.format(type(result).__name__))
         self._claim_end()
         self.acceptance = {"deliveryIds": [self._delivery["deliveryId"]], **self._results(result)}
+
+    def _run_last_step(self, plan: Plan, step: Any, tx: Any) -> Any:
+        with self._context.database._in_last_step(tx):
+            return plan.finish(step, tx)
 
     def _run_in_transaction(self, call: Callable[[Any], Any]) -> None:
         self.lease.raise_if_interrupted()

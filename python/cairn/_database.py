@@ -6,7 +6,7 @@ import functools
 import os
 import socket
 from abc import ABC, abstractmethod
-from contextlib import contextmanager, suppress
+from contextlib import contextmanager, nullcontext, suppress
 from dataclasses import dataclass
 from typing import Any, Callable, ContextManager, Iterator
 
@@ -176,6 +176,10 @@ class Database(ABC):
     def _outside_transaction(self) -> Iterator[None]:
         """Does around a handler without the worker's transaction what a framework does around a request."""
         yield
+
+    def _in_last_step(self, tx: Any) -> ContextManager[None]:
+        """Surrounds the function that such a handler has returned."""
+        return nullcontext()
 
     def _start_worker(self) -> None:
         self._prepare_worker(self._owner != os.getpid())

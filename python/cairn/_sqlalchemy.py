@@ -6,9 +6,10 @@ import functools
 import threading
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager
-from typing import Any, Callable, Iterator
+from typing import Any, Callable, ContextManager, Iterator
 from weakref import WeakKeyDictionary
 
+from . import _last_steps as last_steps
 from . import _lost_sends as lost_sends
 from . import _other_sessions as other_sessions
 from ._consumer import consume_here
@@ -159,6 +160,7 @@ class SQLAlchemy(Database):
     @contextmanager
     def _outside_transaction(self) -> Iterator[None]:
         _replace_stale()
+        last_steps.begin_handler()
         remove = getattr(self._sessions, "remove", None)
         try:
             yield
@@ -169,6 +171,9 @@ class SQLAlchemy(Database):
         finally:
             if remove is not None:
                 remove()
+
+    def _in_last_step(self, tx: Any) -> ContextManager[None]:
+        return last_steps.checking(tx)
 
     def _connection(self, session: Any) -> Connection:
         from sqlalchemy import engine
@@ -281,6 +286,7 @@ def _listen() -> None:
             raise watch.refuse(f"{MUST_NOT_COMMIT}: call session.flush() instead")
 
     other_sessions.listen()
+    last_steps.listen()
     event.listen(Engine, "before_cursor_execute", check)
     event.listen(Engine, "commit", check_connection_commit)
     event.listen(Session, "before_commit", refuse_commit)
