@@ -73,7 +73,9 @@ export const keepRelaying = async (source: Source, { pollMs, recoverSeconds }: P
       if (db === undefined) {
         const options = { createTables: true, recoverEverySeconds: recoverSeconds, onError };
         db = await unlessAborted(signal, source.open(options));
-        void source.resets.noteOpened(db, (line, level) => owner.log(printableLine(`${source.databaseUrl}: ${line}`), level));
+        void source.resets.noteOpened(db, (line, level) =>
+          owner.log(printableLine(`${source.databaseUrl}: ${line}`), level),
+        );
         const isFirst = !state.wasUp;
         state.noteUp();
         if (isFirst) {

@@ -57,8 +57,9 @@ def test_warns_if_and_only_if_a_change_is_lost(stage, service, caplog, session, 
     stage.db.query("create table parcels as select 1 as id, 'old' as label")
     sessions = orm.scoped_session(stage.lib.sessions) if session == "scoped" else stage.lib.sessions
     app, others = cairn.App(cairn.SQLAlchemy(sessions)), []
+    orders = app.queue("orders", max_deliveries=1)
 
-    @app.queue("orders", max_deliveries=1).handler(transaction=False)
+    @orders.handler(transaction=False)
     def handle(job):
         others.append(sessions())
         parcel = others[0].get(Parcel, 1)

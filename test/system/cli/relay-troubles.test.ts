@@ -1,9 +1,12 @@
 // tags: slow
 /** A relay whose database is reset, refused or out of reach, and what Cairn then shows. */
-import { describe, expect, it } from "vitest";
+import pg from "pg";
+import { describe, expect, it, onTestFinished, vi } from "vitest";
 import type { OutboxPage } from "../../../client/src/api.ts";
 import type { Cairn } from "../../../client/src/index.ts";
+import { resetsOf } from "../../../local/relay/resets.ts";
 import { flavours } from "../../support/needs/mysql.ts";
+import { startPostgres } from "../../support/servers/postgres.ts";
 import { outboxesOf } from "../../support/steps/outboxes.ts";
 import { isFull } from "../../support/suite/size.ts";
 import { emptyService } from "../console/support.ts";
@@ -84,6 +87,36 @@ it.each([
   await untilSaid(relay, isGone ? `has forgotten its former outbox (${former})` : `cairn relay forget ${former}`);
   await expect.poll(() => relaysOf(cairn), LONG).toHaveLength(isGone ? 1 : 2);
   expect((await relaysOf(cairn)).includes(former)).toBe(!isGone);
+});
+
+it.each([
+  ["the address now leads to another server", { isOtherServer: true, lostId: "old", newId: "new" }],
+  ["a backup with the same id was restored", { isOtherServer: false, lostId: "old", newId: "old" }],
+  ["the lost database was a copy", { isOtherServer: false, lostId: undefined, newId: "new" }],
+])("a relay forgets no id if %s", async (_, { isOtherServer, lostId, newId }) => {
+  const database = await newPostgres();
+  await database.query("create table cairn_outbox ()");
+  let query = database.query;
+  const call = vi.fn();
+  const resets = resetsOf(
+    { connection: { call } } as never,
+    { rows: (text: string) => query(text) } as never,
+    "postgres",
+  );
+  const having = (id?: string) => ({ databaseId: async () => id ?? Promise.reject(new Error("a copy")) }) as never;
+  await resets.noteOpened(having("old"), () => {});
+
+  if (isOtherServer) {
+    const server = await startPostgres();
+    onTestFinished(server.stop);
+    const pool = new pg.Pool(server.connection).on("error", () => {});
+    onTestFinished(() => pool.end());
+    query = async (text) => (await pool.query(text)).rows;
+  } else await query("drop table cairn_outbox");
+  resets.noteLost(having(lostId));
+  await resets.noteOpened(having(newId), () => {});
+
+  expect(call).not.toHaveBeenCalled();
 });
 
 it.each([

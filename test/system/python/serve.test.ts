@@ -76,6 +76,45 @@ it("the service outlasts the drain if it gets the worker's signal, and ends with
   await expect.poll(processes, LONG).toEqual([]);
 });
 
+it("Ctrl-C while the service starts ends the worker quietly, and leaves no process", async () => {
+  const { start, ready, processes } = await newProject(wheels.PATH, await newDatabase());
+  for (const waitMs of isFull ? [0, 100, 200, 300, 400, 600] : [0]) {
+    const worker = start();
+    await expect.poll(worker.service, { ...LONG, interval: 10 }).toBeDefined();
+    await sleep(waitMs);
+
+    expect(await worker.kill("SIGINT")).toBe(0);
+    expect(worker.output()).not.toMatch(/Traceback|ERROR/);
+    expect(processes()).toEqual([]);
+  }
+  expect(await (await ready()).kill("SIGTERM")).toBe(0);
+});
+
+it("`cairn runs` shows the function of each run, and a retry has that function's pause", async () => {
+  const database = await newDatabase();
+  const { folder, ready, succeed, expectRows } = await newProject(wheels.PATH, database);
+  const source = `
+import cairn
+from served import app
+
+task = app.tasks("mails")
+
+@task(retry_delay_seconds=lambda job, error: 0 if job.attempt < 12 else None)
+def greet(tx):
+    assert cairn.current_job().attempt == 12
+    tx.execute("insert into items values ('greeted')")
+`;
+  writeFileSync(join(folder, "mails.py"), source);
+  await ready("cairn-worker --serve mails:app");
+  await succeed("python -c 'import mails; mails.greet.send_now()'");
+
+  // With the usual pauses, twelve attempts would take half an hour.
+  await expectRows("greeted");
+  await expect
+    .poll(() => succeed(`cairn runs mails --database ${database.url}`), LONG)
+    .toMatch(/done +mails\.greet:[\w-]{12} +12 .*failed +mails\.greet:/s);
+});
+
 /** A worker that is killed in a commit leaves its job for half a minute. The gate's slow jobs make that rare. */
 const [KILLS, ITEMS_EACH, JOB_MS] = isFull ? [20, 40, 20] : [2, 12, 300];
 
