@@ -8,6 +8,7 @@ Only a transaction's first send is noted, because whatever undoes that one also 
 from __future__ import annotations
 
 import asyncio
+import atexit
 import functools
 import sys
 import weakref
@@ -19,14 +20,25 @@ from ._errors import warn_once
 
 
 class _Send:
+    """Warns when it leaves `_sends` unexplained, which also happens if nothing ever closes the connection."""
+
+    is_explained = False
+    # How many of the open savepoints began after the send.
+    later_savepoints = 0
+    task: weakref.ref[Any] | None = None
+
     def __init__(self, connection: Any, queue: str) -> None:
-        # It also runs if nothing ever closes the connection.
-        self.warn = weakref.finalize(connection, warn_once, _LOST.format(queue))
-        # How many of the open savepoints began after the send.
-        self.later_savepoints = 0
-        self.task: weakref.ref[Any] | None = None
-        with suppress(RuntimeError, TypeError):
-            self.task = weakref.ref(asyncio.current_task())
+        self.queue = queue
+        if connection.dialect.is_async:
+            with suppress(RuntimeError, TypeError):
+                self.task = weakref.ref(asyncio.current_task())
+
+    def warn(self) -> None:
+        if not self.is_explained:
+            self.is_explained = True
+            warn_once(_LOST.format(self.queue))
+
+    __del__ = warn
 
 
 _sends: weakref.WeakKeyDictionary[Any, _Send] = weakref.WeakKeyDictionary()
@@ -39,6 +51,7 @@ def listen() -> None:
 
     for name, listener in _LISTENERS.items():
         event.listen(engine.Engine, name, listener)
+    atexit.register(_sends.clear)
 
 
 def note_send(connection: Any, queue: str) -> None:
@@ -47,8 +60,9 @@ def note_send(connection: Any, queue: str) -> None:
 
 
 def forget_send(connection: Any, *_: Any) -> None:
-    if connection in _sends:
-        _sends.pop(connection).warn.detach()
+    send = _sends.pop(connection, None)
+    if send is not None:
+        send.is_explained = True
 
 
 def _on_rollback(connection: Any, *_: Any) -> None:
@@ -58,7 +72,7 @@ def _on_rollback(connection: Any, *_: Any) -> None:
         is_closing = any(frame.f_code.co_name == "_do_close" for frame in _callers(sys._getframe()))
         if is_closing and not connection.invalidated and not _has_failed(send):
             send.warn()
-        send.warn.detach()
+        send.is_explained = True
 
 
 def _on_savepoint(connection: Any, *_: Any) -> None:

@@ -76,9 +76,10 @@ def row_of(queue: str, body: str | bytes, options: Mapping[str, Any], trace: Map
     headers = fields.get("headers", {})
     if trace and "traceparent" not in headers and _fits({**headers, **trace}):
         fields["headers"] = {**headers, **trace}
+    text = as_json(fields) if fields else "{}"
     if isinstance(body, bytes):
-        return Row(name, base64.b64encode(body).decode(), as_json(fields), True)
-    return Row(name, body, as_json(fields), False)
+        return Row(name, base64.b64encode(body).decode(), text, True)
+    return Row(name, body, text, False)
 
 
 def as_json(value: Any) -> str:

@@ -188,7 +188,11 @@ class SQLAlchemy(Database):
         connection = session if isinstance(session, engine.Connection) else session.connection()
 
         def execute(sql: str, values: dict[str, str]) -> Any:
-            result = connection.execute(_statement_of(sql, *values), values)
+            # Most drivers take our placeholders as they are, which saves SQLAlchemy's work on the statement.
+            if values and connection.dialect.paramstyle == "pyformat":
+                result = connection.exec_driver_sql(sql, values)
+            else:
+                result = connection.execute(_statement_of(sql, *values), values)
             return result.first() if result.returns_rows else None
 
         vendor = connection.dialect.name
