@@ -15,10 +15,9 @@ import { lineOf } from "../support/table.ts";
 
 /** 0.9.0 */
 const RELEASE = "10fb16d4";
-const ROUNDS = 5;
 const QUIET_JOBS = 20;
 const SENDERS = 8;
-const SENDING_SECONDS = 3;
+const SENDING_SECONDS = 1;
 
 /** One version: its service with a relay, on a database of its own. */
 interface Side {
@@ -31,16 +30,19 @@ interface Side {
 interface Program {
   /** The next line that it prints. */
   line(): Promise<string>;
-  /** Closes its input, which a sender waits for. */
+  /** Lets a busy sender begin a round. */
   go(): void;
   stop(): void;
 }
 
+/** Returns its values. A figure is the median of those of all rounds. */
+type Round = () => Promise<readonly number[]>;
+
 interface Figure {
   readonly name: string;
   readonly unit: string;
-  /** The values of one round. The figure is the median of those of all rounds. */
-  measure(side: Side): Promise<readonly number[]>;
+  readonly rounds: number;
+  prepare(side: Side): Promise<Round>;
   readonly target: string;
   isMet(today: number, release: number): boolean;
 }
@@ -49,16 +51,19 @@ const figures: readonly Figure[] = [
   {
     name: "wait from a quiet commit to its handler",
     unit: "ms",
-    measure: quietWaits,
+    rounds: 5,
+    prepare: async (side) => () => quietWaits(side),
     target: "at most 25 ms",
     isMet: (today) => today <= 25,
   },
   {
     name: "rate of eight busy senders",
     unit: "a second",
-    measure: busyRate,
-    target: "no lower, within 10 % of noise",
-    isMet: (today, release) => today >= 0.9 * release,
+    // Even on a quiet machine, two rounds may differ by a tenth.
+    rounds: 61,
+    prepare: busyRate,
+    target: "no lower, within 5 % of noise",
+    isMet: (today, release) => today >= 0.95 * release,
   },
 ];
 
@@ -76,10 +81,11 @@ export async function besideRelease(
   print(lineOf(widths));
   let isMet = true;
   for (const figure of figures) {
-    const runs = sides.map((side) => ({ side, values: [] as number[] }));
-    for (let round = 0; round < ROUNDS; round++) {
-      for (const { side, values } of round % 2 === 0 ? runs : runs.toReversed())
-        values.push(...(await figure.measure(side)));
+    const runs = await Promise.all(
+      sides.map(async (side) => ({ run: await figure.prepare(side), values: [] as number[] })),
+    );
+    for (let round = 0; round < figure.rounds; round++) {
+      for (const { run, values } of round % 2 === 0 ? runs : runs.toReversed()) values.push(...(await run()));
     }
     const [today = Number.NaN, release = Number.NaN] = runs.map(({ values }) => median(values));
     const cells = [today, release].map((value) => `${value.toFixed(value < 100 ? 1 : 0)} ${figure.unit}`);
@@ -115,7 +121,7 @@ async function startSide(admin: pg.Pool, defer: Defer, database: string, root?: 
     const lines = createInterface(child.stdout)[Symbol.asyncIterator]();
     return {
       line: async () => (await lines.next()).value ?? Promise.reject(new Error(`${args[0]} of workers.py has ended`)),
-      go: () => child.stdin.end(),
+      go: () => child.stdin.write("\n"),
       stop: () => child.kill(),
     };
   };
@@ -140,13 +146,15 @@ async function quietWaits({ cairn, start }: Side): Promise<readonly number[]> {
 }
 
 /** Each sender is a process. While they send, the relay hands their jobs over, but no worker takes them. */
-async function busyRate({ cairn, pool, start }: Side): Promise<readonly number[]> {
+async function busyRate({ cairn, pool, start }: Side): Promise<Round> {
   const queue = await cairn.queue(newName()).declare();
   const senders = Array.from({ length: SENDERS }, () => start(queue.name, "busy_sender", `${SENDING_SECONDS}`));
   for (const sender of senders) await sender.line();
-  for (const sender of senders) sender.go();
-  let commits = 0;
-  for (const sender of senders) commits += Number(await sender.line());
-  while ((await pool.query("select from cairn_outbox limit 1")).rowCount) await sleep(100);
-  return [commits / SENDING_SECONDS];
+  return async () => {
+    for (const sender of senders) sender.go();
+    let commits = 0;
+    for (const sender of senders) commits += Number(await sender.line());
+    while ((await pool.query("select from cairn_outbox limit 1")).rowCount) await sleep(100);
+    return [commits / SENDING_SECONDS];
+  };
 }

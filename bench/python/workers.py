@@ -78,12 +78,12 @@ def quiet_sender(count):
 def busy_sender(duration):
     send(0)
     print("ready")
-    sys.stdin.read()
-    count, end = 0, time.monotonic() + float(duration)
-    while time.monotonic() < end:
-        send(count)
-        count += 1
-    print(count)
+    for _ in sys.stdin:
+        count, end = 0, time.monotonic() + float(duration)
+        while time.monotonic() < end:
+            send(count)
+            count += 1
+        print(count)
 
 
 def celery(pool, count):
