@@ -34,9 +34,6 @@ export interface ReconcileOptions extends PlaceWanted {
   readonly acceptLosses?: true;
 }
 
-const NOT_EXACT =
-  "with a store in DynamoDB, a job from around the time of the backup may still commit twice: check your rows of that time";
-
 export async function reconcile(options: ReconcileOptions): Promise<void> {
   const { from = [], since, dryRun = false, acceptLosses = false } = options;
   const urls = from.map((url) => parseDatabaseUrl(url, ["postgres", "mysql"], (rule) => misuse(`--from must ${rule}`)));
@@ -57,14 +54,13 @@ export async function reconcile(options: ReconcileOptions): Promise<void> {
         if (logs[i]?.some(({ ids }) => ids.some(({ storeId }) => storeIds.includes(storeId)))) continue;
         report.problem(`${shown} has no tables of Cairn that know this store: check the URL, and its user's rights.`);
       }
-      const run = { store, hold, storeIds, ledger, report, replay: new Replay(opened, ledger, hold.sinceMs) };
+      const run = { store, hold, storeIds, ledger, report, replay: new Replay(opened, ledger) };
       const inDoubt = await survey(run, logs.flat());
       const mayGoOn = !report.show("read", "lost", "inDoubt", "handled", "open") || acceptLosses;
       if (hold.isNew) print(`This store is new, so it gets only the open jobs of the last ${REACH_HOURS} hours.\n`);
       if (dryRun) print("This was a dry run, which has changed nothing.\n");
       else if (mayGoOn && (await repair(run, inDoubt, acceptLosses))) {
         await endHold(store, Date.now());
-        if (!opened.hasSnapshots && !hold.isNew) process.stderr.write(`cairn: warning: ${NOT_EXACT}\n`);
         print("The store is reconciled, and no longer held. Start the service.\n");
         return print(
           logs

@@ -6,7 +6,7 @@
  * them. So all writes pass through this class, which checks each new job at once, before it can absorb a later send with its key.
  */
 import { bodyOf, type Target, type Work } from "../../client/src/coordinator/branch.ts";
-import { digestOf } from "../../client/src/coordinator/redo-log.ts";
+import { digestOf, isUnique } from "../../client/src/coordinator/redo-log.ts";
 import { prepareBody, workOf } from "../../shared/api/requests/branches.ts";
 import { findDeletedQueue, QueueCache, RecentlyCheckedBranches } from "../../shared/broker/core/context.ts";
 import { settleMatching } from "../../shared/broker/core/dead-letters.ts";
@@ -40,27 +40,23 @@ export interface StoredJob {
   readonly index: number;
   readonly messageId: string;
   readonly digest: string;
-  /** The repair of a table puts the last jobs of transactions back if they are missing, even those that were handled before the backup. */
-  readonly mayBePutBack: boolean;
+  /** The job may still be in a torn backup, or have been put back by its repair, although the store has its handler's commit. */
+  readonly mayBeStale: boolean;
 }
 
 export class Replay {
   readonly context: RoutingContext;
   /** The queues with a handled job that can't be removed, because a branch holds it. */
   readonly heldByOthers = new Set<string>();
+  /** Whether the backup has read its records at different moments, as DynamoDB's does. */
+  readonly isTorn: boolean;
   readonly #ledger: Ledger;
-  readonly #backupAtMs: number;
   /** The batches and timers that were written since the last check. */
   readonly #written = new Map<string, Key>();
   readonly #exists = new Map<string, boolean>();
   #behindMs = 0;
 
-  /** `backupAtMs`: the store had no newer job before its restore. */
-  constructor(
-    { store, hasSnapshots, isOnlyService }: OpenedStore,
-    ledger: Ledger,
-    backupAtMs = Number.POSITIVE_INFINITY,
-  ) {
+  constructor({ store, hasSnapshots, isOnlyService }: OpenedStore, ledger: Ledger, isTorn = !hasSnapshots) {
     const noCommandQueue = (): Promise<never> => Promise.reject(new Error("a repair has no command queue"));
     const watched: Store = {
       read: (...given) => store.read(...given),
@@ -73,7 +69,7 @@ export class Replay {
       },
     };
     this.#ledger = ledger;
-    this.#backupAtMs = backupAtMs;
+    this.isTorn = isTorn;
     this.context = {
       store: watched,
       now: () => Date.now() - this.#behindMs,
@@ -87,7 +83,7 @@ export class Replay {
     };
   }
 
-  /** The jobs of a batch that have not ended. */
+  /** The jobs of a batch that have not ended. For a torn backup, the ledger notes them. */
   async jobsOf(batch: MessageBatch): Promise<readonly StoredJob[]> {
     const indexes = [...batch.states.keys()].filter((index) => batch.states[index]?.state !== "settled");
     const messages = await loadMessages(this.context, batch.payload, indexes);
@@ -96,12 +92,8 @@ export class Replay {
       if (message === undefined) return [];
       const messageId = idOf(batch, index, message);
       const digest = digestOfStored(batch.key.name, message, messageId, batch.createdAtMs);
-      return {
-        index,
-        messageId,
-        digest,
-        mayBePutBack: !this.context.hasSnapshots && batch.createdAtMs > this.#backupAtMs,
-      };
+      if (this.isTorn) this.#ledger.addStored(digest);
+      return { index, messageId, digest, mayBeStale: this.isTorn && isUnique(message.properties) };
     });
   }
 
@@ -113,8 +105,8 @@ export class Replay {
       const timer = timerAt(keyOf(item));
       if (timer !== undefined) await this.#skipHandledFirings(readTimerState(timer, item));
       if (batch === undefined) return;
-      const handled = (await this.jobsOf(batch)).filter(({ digest, mayBePutBack }) =>
-        mayBePutBack ? this.#ledger.wasHandled(digest) : this.#ledger.mustGo(digest),
+      const handled = (await this.jobsOf(batch)).filter(({ digest, mayBeStale }) =>
+        mayBeStale ? this.#ledger.wasHandled(digest) : this.#ledger.mustGo(digest),
       );
       if (handled.length === 0) return;
       const queue =

@@ -3,6 +3,8 @@
  *
  * No time can say which those are, because clocks differ, and a backup takes a while. So this reads the commit records from a little
  * before the backup, and asks the store for the branch of each. A record is written after its prepare, so the store has all older ones.
+ *
+ * A backup of DynamoDB is torn: it may have any part of the last transactions. So for those, each single job is looked up.
  */
 import { type Addressed, sizeOf, type Work } from "../../client/src/coordinator/branch.ts";
 import { digestOf, readLog, UNNAMED } from "../../client/src/coordinator/redo-log.ts";
@@ -11,13 +13,13 @@ import { pagesOf } from "../../shared/broker/core/paging.ts";
 import { loadDatabases } from "../../shared/broker/restore/hold.ts";
 import { listBranches } from "../../shared/broker/transactions/list.ts";
 import { packOf } from "../../shared/domain/pack.ts";
-import { type Hold, MAX_SKEW_MS, REACH_HOURS } from "../../shared/domain/restore.ts";
+import { type Hold, MAX_SKEW_MS, REACH_HOURS, USUAL_SKEW_MS } from "../../shared/domain/restore.ts";
 import type { Xid } from "../../shared/domain/xid.ts";
 import { readBranch } from "../../shared/records/branch.ts";
 import { readOutcome } from "../../shared/records/expiring.ts";
 import { branchKey, outcomeKey } from "../../shared/records/keys.ts";
 import type { ScannableStore, Store } from "../../shared/store/port.ts";
-import type { Ledger } from "./ledger.ts";
+import type { Ledger, Lost } from "./ledger.ts";
 import type { CommitRecord, Log } from "./logs.ts";
 import { batchOf, type Replay } from "./replay.ts";
 import type { Report } from "./report.ts";
@@ -84,14 +86,17 @@ export async function survey(run: Reconciling, logs: readonly Log[]): Promise<re
 }
 
 /** What is left to do of a lost transaction. The store must still see a handled job that has a deduplication id or a cohort. */
-export function workLeftOf(record: CommitRecord, ledger: Ledger): Work {
+export function workLeftOf(record: Lost, ledger: Ledger): Work {
   const { sent = [], timers = [] } = readLog(record) ?? {};
-  const isOver = ({ target, message }: Addressed): boolean =>
-    "queue" in target &&
-    message.deduplicationId === undefined &&
-    message.cohort === undefined &&
-    ledger.wasHandled(digestOf({ ...message, queue: target.queue }));
-  return { accepted: [], sent: sent.filter((one) => !isOver(one)), timers };
+  const isLeft = ({ target, message }: Addressed): boolean => {
+    if (!("queue" in target)) return !record.isPartial;
+    const digest = digestOf({ ...message, queue: target.queue });
+    if (ledger.isStored(digest)) return false;
+    if (message.deduplicationId !== undefined || message.cohort !== undefined) return !record.isPartial;
+    // A job with a key may be missing because another has absorbed it.
+    return !ledger.wasHandled(digest) && !(record.isPartial && message.key !== undefined);
+  };
+  return { accepted: [], sent: sent.filter(isLeft), timers: record.isPartial ? [] : timers };
 }
 
 /** The log of each database, by its id. */
@@ -118,7 +123,7 @@ async function matchDatabases(
 }
 
 async function sortOut(
-  { store, ledger, report }: Reconciling,
+  { store, hold, ledger, replay, report }: Reconciling,
   log: Log,
   records: readonly CommitRecord[],
   fromMs: number,
@@ -131,6 +136,8 @@ async function sortOut(
     report.count("read");
     const logged = readLog(record);
     for (const digest of logged?.handled ?? []) ledger.addHandled(digest, !own[i]);
+    const isTorn = replay.isTorn && Math.abs(record.atMs - hold.sinceMs) <= USUAL_SKEW_MS;
+    if (own[i] && isTorn && !repeated[i]) ledger.addLost({ ...record, isPartial: 1 });
     if (own[i] || record.atMs < fromMs) continue;
     report.count("lost");
     if (logged === undefined) {
@@ -142,7 +149,7 @@ async function sortOut(
     } else if (logged.handled.includes(UNNAMED)) {
       report.problem(`${log.shown} has accepted jobs by their delivery's id alone, so they run again.`, "transactions");
     }
-    if (record.sent !== null && !repeated[i]) ledger.addLost(record);
+    if (record.sent !== null && !repeated[i]) ledger.addLost({ ...record, isPartial: 0 });
   }
 }
 
@@ -169,9 +176,9 @@ async function findKnown(
 async function findHandled({ store, ledger, replay, report }: Reconciling): Promise<void> {
   for await (const items of pagesOf(store)) {
     for (const batch of items.flatMap((item) => batchOf(item) ?? [])) {
-      for (const { messageId, digest, mayBePutBack } of await replay.jobsOf(batch)) {
+      for (const { messageId, digest, mayBeStale } of await replay.jobsOf(batch)) {
         report.count("stored");
-        const found = mayBePutBack && ledger.wasHandled(digest) ? "handled" : ledger.addFound(digest);
+        const found = mayBeStale && ledger.wasHandled(digest) ? "handled" : ledger.addFound(digest);
         if (found === "handled") report.count("handled");
         if (found !== "unclear") continue;
         const jobs = `Several jobs on ${batch.key.name} have the id ${JSON.stringify(messageId)} and the same time`;
@@ -186,7 +193,8 @@ async function findTargets({ hold, ledger, replay, report }: Reconciling): Promi
   for (const record of ledger.lost()) {
     const left = workLeftOf(record, ledger);
     if (record.atMs < hold.unsureUntilMs) {
-      if (sizeOf(left) > 0) report.problem("The store has forgotten whether it has the oldest sends.", "transactions");
+      if (sizeOf(left) > 0 && !record.isPartial)
+        report.problem("The store has forgotten whether it has the oldest sends.", "transactions");
       continue;
     }
     const { missing, work } = await replay.withoutMissing(left);

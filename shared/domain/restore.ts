@@ -33,6 +33,9 @@ export const REACH_HOURS = 46;
 /** A backup may read records up to a minute before or after its nominal time, as AWS documents. */
 export const MAX_SKEW_MS = 120_000;
 
+/** The usual skew ("much less than a second"), plus the clock differences of the writers. */
+export const USUAL_SKEW_MS = 5_000;
+
 /** Time enough to repair the application's data. Afterwards a restore is no reason for a warning. */
 const RECENT_MS = 7 * 86_400_000;
 

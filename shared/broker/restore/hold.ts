@@ -88,9 +88,13 @@ export const endHold = async (store: Store, nowMs: number): Promise<void> => {
 
 export const isOutcome = ({ sk }: { readonly sk?: unknown }): boolean => sk === "OUTCOME";
 
-/** Only the deletion is put off. For all readers but `cairn reconcile`, the outcome expires as usual. */
+/**
+ * Only the deletion is put off. For all readers but `cairn reconcile`, the outcome expires as usual. It loses its list of jobs, which
+ * the repair of a later backup would otherwise put back, although they may have been handled long before.
+ */
 export const keptLonger = (outcome: Item, nowMs: number): Item => ({
   ...outcome,
+  ops: [],
   ttl: Math.ceil(nowMs / 1_000) + KEPT_SECONDS,
 });
 

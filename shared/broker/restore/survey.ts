@@ -2,7 +2,7 @@ import type { Branch } from "../../domain/branch.ts";
 import { BRANCH_TIMEOUT_SECONDS_MAX, REMEMBERED_SECONDS } from "../../domain/limits.ts";
 import { type BatchKey, indexesHeldBy, type MessageBatch } from "../../domain/message-batch.ts";
 import type { TimerOperation } from "../../domain/operation.ts";
-import { MAX_SKEW_MS } from "../../domain/restore.ts";
+import { MAX_SKEW_MS, USUAL_SKEW_MS } from "../../domain/restore.ts";
 import type { TimerHold, TimerState } from "../../domain/timer.ts";
 import { parseXid, type Xid } from "../../domain/xid.ts";
 import { readAllHolds, readBatch, type StoredHold } from "../../records/batch.ts";
@@ -13,9 +13,6 @@ import { batchKeyAt } from "../../records/queue-changes.ts";
 import { readTimerState } from "../../records/timer.ts";
 import type { Item } from "../../records/write.ts";
 import { timerOperation } from "../transactions/timer-holds.ts";
-
-/** The usual skew ("much less than a second"), plus the clock differences of the writers. */
-const USUAL_SKEW_MS = 5_000;
 
 /** The messages of one batch that a branch holds. */
 export interface Held extends StoredHold {

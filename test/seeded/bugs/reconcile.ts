@@ -44,14 +44,14 @@ export const reconcile: readonly Bug[] = [
     name: "reconcile-skips-deduplication-id",
     rule: "A handled job's deduplication id still absorbs the later sends.",
     file: survey,
-    find: "message.deduplicationId === undefined &&",
+    find: "message.deduplicationId !== undefined ||",
     replace: "",
   },
   {
     name: "reconcile-skips-cohort-member",
     rule: "A cohort counts the lost jobs that were handled.",
     file: survey,
-    find: "message.cohort === undefined &&",
+    find: "|| message.cohort !== undefined",
     replace: "",
   },
   {

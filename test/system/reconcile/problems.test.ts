@@ -3,7 +3,6 @@
 import { join } from "node:path";
 import pg from "pg";
 import { expect, it } from "vitest";
-import { pagesOf } from "../../../shared/broker/core/paging.ts";
 import { loadHold } from "../../../shared/broker/restore/hold.ts";
 import { digestOf } from "../../../shared/telemetry/database-ids.ts";
 import { usePostgres } from "../../support/postgres.ts";
@@ -42,13 +41,7 @@ async function begin(kind: StoreKind = "sqlite", before?: (site: Site, app: Appl
     await site.kill();
     return messages.map(({ body }) => JSON.parse(body)).join(" ");
   };
-  const records = async (): Promise<unknown> => {
-    let items: unknown;
-    await site.inStore(async (store) => {
-      items = await Array.fromAsync(pagesOf(store));
-    });
-    return items;
-  };
+  const { records } = site;
   /** The command names the problem, and changes nothing. */
   const refuses = async (problem: string, args = site.reconciling()): Promise<string> => {
     const before = await records();
@@ -223,6 +216,11 @@ it("removes a job that was handled before the backup, and that the repair of a t
     await site.passTime(HOURS);
   });
   await site.restore(backup);
+  await site.succeeds(...site.reconciling());
+  expect(await jobs()).toBe("b");
+
+  // The newest records of this backup are those of the repair.
+  await site.restore(await site.backUp());
   await site.succeeds(...site.reconciling());
   expect(await jobs()).toBe("b");
 });

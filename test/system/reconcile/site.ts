@@ -18,7 +18,7 @@ import { raiseLevel } from "../../../shared/broker/core/level.ts";
 import { forEachConcurrently } from "../../../shared/broker/core/lists.ts";
 import { pagesOf } from "../../../shared/broker/core/paging.ts";
 import { keyOf } from "../../../shared/records/keys.ts";
-import { put, remove } from "../../../shared/records/write.ts";
+import { type Item, put, remove } from "../../../shared/records/write.ts";
 import type { ScannableStore } from "../../../shared/store/port.ts";
 import { startProxy } from "../../support/http/proxy.ts";
 import type { PostgresUnderTest } from "../../support/postgres.ts";
@@ -85,7 +85,8 @@ export async function onPostgres(
 export async function openSite(kind: StoreKind, postgres: PostgresUnderTest) {
   const folder = newFolder();
   const engine = kind === "dynamodb" ? await startTableEngine(newFolder()) : undefined;
-  const proxy = await startProxy("http://127.0.0.1:1");
+  // It gets its target when the service starts.
+  const proxy = await startProxy("");
   const clock = pathToFileURL(join(import.meta.dirname, "clock.ts"));
   const aws = { AWS_REGION: "us-east-1", AWS_ACCESS_KEY_ID: "local", AWS_SECRET_ACCESS_KEY: "local" };
   const env = {
@@ -124,15 +125,12 @@ export async function openSite(kind: StoreKind, postgres: PostgresUnderTest) {
     async dynamodb(_, time) {
       const wasRunning = service !== undefined;
       await site.kill();
-      let items: Awaited<ReturnType<typeof all>> = [];
-      const all = async (store: ScannableStore) => (await Array.fromAsync(pagesOf(store))).flat();
-      await inStore(async (store) => {
-        do items = await all(store);
-        while (!isDeepStrictEqual(items, await all(store)));
-      });
+      let items: readonly Item[];
+      do items = await site.records();
+      while (!isDeepStrictEqual(items, await site.records()));
       if (wasRunning) await site.start();
       return async (options) => {
-        await inStore((store) => forEachConcurrently(items, (item) => store.commit([put(keyOf(item), item)])));
+        await site.fill(items);
         if (options?.onlyCopies) return;
         const repaired = await site.run("store", "repair", ...flags(), "--backup-time", time);
         expect(repaired).toMatchObject({ err: "", out: expect.stringContaining("repaired;") });
@@ -147,6 +145,15 @@ export async function openSite(kind: StoreKind, postgres: PostgresUnderTest) {
     closers: [] as (() => Promise<unknown>)[],
     flags,
     inStore,
+    async records(): Promise<readonly Item[]> {
+      let items: readonly Item[] = [];
+      await inStore(async (store) => {
+        items = (await Array.fromAsync(pagesOf(store))).flat();
+      });
+      return items;
+    },
+    fill: (items: readonly Item[]): Promise<void> =>
+      inStore((store) => forEachConcurrently(items, (item) => store.commit([put(keyOf(item), item)]))),
     log: (): string => service?.output() ?? "",
     now: (): number => Date.now() + aheadMs,
     run: (...args: readonly string[]): Promise<Ran> => runCairn(args, env),
@@ -155,7 +162,7 @@ export async function openSite(kind: StoreKind, postgres: PostgresUnderTest) {
       expect(ran, ran.out).toEqual({
         code: 0,
         out: ran.out,
-        err: expect.stringMatching(/^(cairn: (so far,|warning: with a store in DynamoDB,) .*\n)*$/),
+        err: expect.stringMatching(/^(cairn: so far, .*\n)*$/),
       });
       return ran.out;
     },
