@@ -117,7 +117,9 @@ export class Replay {
         const settled = handled
           .map(({ index }) => index)
           .filter((i) => states[i] !== "held" && states[i] !== "settled");
-        if (handled.some(({ index }) => states[index] === "held")) this.heldByOthers.add(queue.name);
+        // Any other job is held by its handler's own branch, whose commit removes it.
+        const held = handled.filter(({ index, digest }) => states[index] === "held" && this.#ledger.mustGo(digest));
+        if (held.length > 0) this.heldByOthers.add(queue.name);
         const extraWrites = settled.some((i) => states[i] === "delayed") ? [voidSpan(context, batch.key)] : [];
         const intent = { indexes: settled, endsDelivery: false, outcome: "done" } as const;
         return { settled, dead: [], dropped: 0, extraWrites, intent };
