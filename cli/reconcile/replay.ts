@@ -105,18 +105,20 @@ export class Replay {
       const timer = timerAt(keyOf(item));
       if (timer !== undefined) await this.#skipHandledFirings(readTimerState(timer, item));
       if (batch === undefined) return;
-      const handled = (await this.jobsOf(batch)).filter(({ digest, mayBeStale }) =>
+      const jobs = await this.jobsOf(batch);
+      const handled = jobs.filter(({ digest, mayBeStale }) =>
         mayBeStale ? this.#ledger.wasHandled(digest) : this.#ledger.mustGo(digest),
       );
-      if (handled.length === 0) return;
+      // The end of a batch deletes its bodies, and a torn backup may have only that half. Such a job would hold up its group.
+      const isBodiless = this.isTorn && jobs.length === 0;
+      const indexes = isBodiless ? [...batch.states.keys()] : handled.map(({ index }) => index);
+      if (indexes.length === 0) return;
       const queue =
         (await context.queues.findGeneration(context, batch.key)) ?? (await findDeletedQueue(context.store, batch.key));
       if (queue === undefined) return;
       await settleMatching(context, queue, batch, (states) => {
         // That includes a job whose last lease has run out, and which would become a dead letter.
-        const settled = handled
-          .map(({ index }) => index)
-          .filter((i) => states[i] !== "held" && states[i] !== "settled");
+        const settled = indexes.filter((i) => states[i] !== "held" && states[i] !== "settled");
         // Any other job is held by its handler's own branch, whose commit removes it.
         const held = handled.filter(({ index, digest }) => states[index] === "held" && this.#ledger.mustGo(digest));
         if (held.length > 0) this.heldByOthers.add(queue.name);

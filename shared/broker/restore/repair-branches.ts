@@ -1,6 +1,7 @@
 import { type Branch, type BranchOutcome, open } from "../../domain/branch.ts";
 import { holdForBranch, indexesHeldBy, releaseMessages } from "../../domain/message-batch.ts";
 import type { Operation, Remove } from "../../domain/operation.ts";
+import { packOf } from "../../domain/pack.ts";
 import type { Xid } from "../../domain/xid.ts";
 import { readBatch, writeBatch } from "../../records/batch.ts";
 import { readBlock } from "../../records/branch.ts";
@@ -10,11 +11,13 @@ import { batchId, batchKey, blockKey, partitionNamed } from "../../records/keys.
 import type { Item } from "../../records/write.ts";
 import { batchesOf } from "../core/batches.ts";
 import type { Context } from "../core/context.ts";
+import { mapConcurrently } from "../core/lists.ts";
 import { addsOf } from "../transactions/plan-apply.ts";
 import {
   type BranchEnd,
   type FoundBranch,
   finishBranch,
+  hasPayload,
   holdsOf,
   outcomeItemOf,
   ownDeduplicationKeys,
@@ -91,6 +94,20 @@ export class BranchRepair {
       this.#report(xid, problem);
     }
     const end = await this.#findEnd(branch, operations);
+    // The repair of packs rolls such a part back.
+    if (end === undefined && state.name === "prepared" && packOf(xid) === undefined) {
+      const hasBodies = await mapConcurrently(
+        operations,
+        async (one) => one.kind !== "add" || hasPayload(this.#context, one),
+      );
+      if (hasBodies.includes(false)) {
+        // Its commit would enqueue messages that no consumer can get, and that hold up their groups.
+        this.#report(xid, `is prepared, but the backup lacks some of its bodies; ${MAY_LACK_MESSAGES}`);
+        const kept = operations.filter((_, i) => hasBodies[i]);
+        const found = { branch, isStored: true, adds: [], isEndRecorded: false };
+        return this.#matchHolds(await replaceOperations(this.#context, this.#survey, found, kept, state), kept);
+      }
+    }
     // The end of a branch deletes its blocks.
     const isComplete = !isDecided && state.name !== "heuristic" && !blocks.includes(undefined);
     if (end === undefined && isComplete) return this.#matchHolds(branch, operations);

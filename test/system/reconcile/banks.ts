@@ -1,6 +1,6 @@
 /**
  * Two banks pay each other through restores of Cairn. A transfer is a row and a job, and its credit is a row and a further job, the
- * receipt. Each account is a group, so its credits must also keep their order.
+ * receipt. Each account is a group, so its credits must also keep their order, except after a torn backup.
  */
 import { expect } from "vitest";
 import { wait } from "../../support/poll.ts";
@@ -10,7 +10,14 @@ const ACCOUNTS = 3;
 /** A bank with an outbox could go on paying through all outages, and the other would never catch up. */
 const MOST_OPEN = 30;
 /** What happens in a round besides the loss of the store. */
-export type Twist = "none" | "older backup" | "early start" | "killed command" | "30 hours" | "no backup";
+export type Twist =
+  | "none"
+  | "older backup"
+  | "early start"
+  | "killed command"
+  | "30 hours"
+  | "no backup"
+  | "torn backup";
 
 export async function payThrough(site: Site, banks: readonly Application[], twists: readonly Twist[]): Promise<void> {
   const queues = banks.flatMap((_, i) => [`credits-${i}`, `receipts-${i}`]);
@@ -102,7 +109,7 @@ export async function payThrough(site: Site, banks: readonly Application[], twis
   let older: Backup | undefined;
   for (const twist of twists) {
     await work();
-    const backup = await site.backUp();
+    const backup = await (twist === "torn backup" ? site.backUpTorn() : site.backUp());
     await work();
     if (twist === "30 hours") {
       await traffic.stop();
@@ -134,7 +141,9 @@ export async function payThrough(site: Site, banks: readonly Application[], twis
   for (const i of banks.keys()) {
     const paid = await entries(i, "transfer", "account, n");
     expect(paid.length).toBeGreaterThan(twists.length);
-    expect(await entries(1 - i, "credit", "account, place")).toEqual(paid);
+    expect(await entries(1 - i, "credit", twists.includes("torn backup") ? "account, n" : "account, place")).toEqual(
+      paid,
+    );
     expect(await entries(i, "receipt", "account, n")).toEqual(paid);
   }
 }

@@ -1,6 +1,6 @@
 /** A service that is backed up, lost and restored as the manual says, while its clients keep one address. */
 import { execFile, spawn } from "node:child_process";
-import { randomBytes } from "node:crypto";
+import { randomBytes, randomInt } from "node:crypto";
 import { once } from "node:events";
 import { renameSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
@@ -17,10 +17,11 @@ import { startTableEngine } from "../../../local/storage/table-engine.ts";
 import { raiseLevel } from "../../../shared/broker/core/level.ts";
 import { forEachConcurrently } from "../../../shared/broker/core/lists.ts";
 import { pagesOf } from "../../../shared/broker/core/paging.ts";
-import { keyOf } from "../../../shared/records/keys.ts";
+import { keyOf, keyText } from "../../../shared/records/keys.ts";
 import { type Item, put, remove } from "../../../shared/records/write.ts";
 import type { ScannableStore } from "../../../shared/store/port.ts";
 import { startProxy } from "../../support/http/proxy.ts";
+import { wait } from "../../support/poll.ts";
 import type { PostgresUnderTest } from "../../support/postgres.ts";
 import { type Service, startService } from "../../support/servers/service.ts";
 import { bundled, compileCache, type Ran, runCairn } from "../cli/cairn.ts";
@@ -58,6 +59,9 @@ export const depthOf = async ({ cairn }: Site, queue: string): Promise<number> =
   const { available, leased, held } = await cairn.queue(queue).stats();
   return available + leased + held;
 };
+
+const itemsOf = async (store: ScannableStore): Promise<readonly Item[]> =>
+  (await Array.fromAsync(pagesOf(store))).flat();
 
 export const ADD_LOG = "alter table cairn_transactions add jobs text, add sent text";
 
@@ -109,6 +113,11 @@ export async function openSite(kind: StoreKind, postgres: PostgresUnderTest) {
   const tool = (name: string, ...args: readonly string[]) =>
     promisify(execFile)(process.env.POSTGRES_BIN ? join(process.env.POSTGRES_BIN, name) : name, args);
 
+  const repairTable = async (time: string): Promise<void> => {
+    const repaired = await site.run("store", "repair", ...flags(), "--backup-time", time);
+    expect(repaired).toMatchObject({ err: "", out: expect.stringContaining("repaired;") });
+  };
+
   const backUps: Record<StoreKind, (file: string, time: string) => Promise<Backup["restore"]>> = {
     async sqlite(file) {
       await site.succeeds("backup", file, ...flags());
@@ -121,7 +130,7 @@ export async function openSite(kind: StoreKind, postgres: PostgresUnderTest) {
         expect(await site.run("reconcile", ...flags(), "--since", time)).toMatchObject({ code: 2, err: "" });
       };
     },
-    // A scan takes longer than DynamoDB's backups are out of step, so the service stops for it.
+    // The service stops for this backup, which is therefore not torn.
     async dynamodb(_, time) {
       const wasRunning = service !== undefined;
       await site.kill();
@@ -131,9 +140,7 @@ export async function openSite(kind: StoreKind, postgres: PostgresUnderTest) {
       if (wasRunning) await site.start();
       return async (options) => {
         await site.fill(items);
-        if (options?.onlyCopies) return;
-        const repaired = await site.run("store", "repair", ...flags(), "--backup-time", time);
-        expect(repaired).toMatchObject({ err: "", out: expect.stringContaining("repaired;") });
+        if (!options?.onlyCopies) await repairTable(time);
       };
     },
   };
@@ -148,7 +155,7 @@ export async function openSite(kind: StoreKind, postgres: PostgresUnderTest) {
     async records(): Promise<readonly Item[]> {
       let items: readonly Item[] = [];
       await inStore(async (store) => {
-        items = (await Array.fromAsync(pagesOf(store))).flat();
+        items = await itemsOf(store);
       });
       return items;
     },
@@ -210,6 +217,19 @@ export async function openSite(kind: StoreKind, postgres: PostgresUnderTest) {
       const atMs = site.now();
       return { atMs, restore: await backUps[kind](join(folder, newName()), new Date(atMs).toISOString()) };
     },
+    /** As DynamoDB takes one: the service keeps running, and each record is from one of three moments. */
+    async backUpTorn(): Promise<Backup> {
+      const atMs = site.now();
+      const scans: ReadonlyMap<string, Item>[] = [];
+      await inStore(async (store) => {
+        for (; scans.length < 3; await wait(80)) {
+          scans.push(new Map((await itemsOf(store)).map((item) => [keyText(keyOf(item)), item])));
+        }
+      });
+      const keys = new Set(scans.flatMap((scan) => [...scan.keys()]));
+      const items = [...keys].flatMap((key) => scans[randomInt(scans.length)]?.get(key) ?? []);
+      return { atMs, restore: () => site.fill(items).then(() => repairTable(new Date(atMs).toISOString())) };
+    },
     async restore(backup: Backup): Promise<void> {
       await site.lose();
       await backup.restore();
@@ -224,8 +244,7 @@ export async function openSite(kind: StoreKind, postgres: PostgresUnderTest) {
     /** Deletes the expired records of the stopped store, as a service does after a minute, and DynamoDB at any time. */
     expire: (): Promise<void> =>
       inStore(async (store) => {
-        const items = (await Array.fromAsync(pagesOf(store))).flat();
-        const expired = items.filter(({ ttl }) => Number(ttl) * 1_000 <= site.now());
+        const expired = (await itemsOf(store)).filter(({ ttl }) => Number(ttl) * 1_000 <= site.now());
         await forEachConcurrently(expired, (item) => store.commit([remove(keyOf(item))]));
       }),
   };

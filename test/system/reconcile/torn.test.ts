@@ -13,19 +13,23 @@ it.each(["before", "after"] as const)(
     const site = await openSite("dynamodb", postgres);
     const { db } = await onPostgres(site, postgres);
     const [jobs, replies] = [await site.cairn.queue("jobs").declare(), await site.cairn.queue("replies").declare()];
+    // This one has its body in a record of its own.
+    await jobs.send("x".repeat(5_000));
     await jobs.send("job");
+    await site.passTime(60);
     const before = await site.records();
-    const time = new Date().toISOString();
+    const time = new Date(site.now()).toISOString();
     // Together, they are too large for the outcome, from which the repair of a table would put them back.
     const bodies = ["a", "b"].map((letter) => letter.repeat(300));
     const consumer = db.consume(
       "jobs",
-      async (_, tx) => {
-        for (const body of bodies) await tx.send("replies", body);
+      async (job, tx) => {
+        for (const body of job.body === "job" ? bodies : []) await tx.send("replies", body);
       },
       { waitSeconds: 1 },
     );
     await expect.poll(async () => (await replies.stats()).available).toBe(2);
+    await expect.poll(() => depthOf(site, "jobs")).toBe(0);
     await consumer.stop();
     await site.kill();
     const after = await site.records();

@@ -3,6 +3,7 @@ import { describe, it } from "vitest";
 import { useMysql } from "../../support/mysql.ts";
 import { flavours } from "../../support/needs/mysql.ts";
 import { usePostgres } from "../../support/postgres.ts";
+import { itInRelease } from "../../support/suite/release-only.ts";
 import { isFull } from "../../support/suite/size.ts";
 import { payThrough, type Twist } from "./banks.ts";
 import { onMysql } from "./mysql.ts";
@@ -18,9 +19,20 @@ const kinds: readonly StoreKind[] = isFull ? ["sqlite", "postgres", "dynamodb"] 
 describe.each(flavours.slice(0, 1))("with one bank on PostgreSQL and one on %s", (flavour) => {
   const mysql = useMysql(flavour);
 
-  it.each(kinds)("each transfer is credited once and in order, through restores of a store in %s", async (kind) => {
+  const pay = async (kind: StoreKind, twists: readonly Twist[]): Promise<void> => {
     const site = await openSite(kind, postgres);
     const options = { recoverEverySeconds: 2 };
     await payThrough(site, [await onPostgres(site, postgres, options), await onMysql(site, mysql, options)], twists);
-  });
+  };
+
+  it.each(kinds)("each transfer is credited once and in order, through restores of a store in %s", (kind) =>
+    pay(kind, twists),
+  );
+
+  itInRelease("each transfer is credited once, through restores of torn backups of DynamoDB", () =>
+    pay(
+      "dynamodb",
+      Array.from({ length: 20 }, () => "torn backup"),
+    ),
+  );
 });

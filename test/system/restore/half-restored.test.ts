@@ -137,6 +137,20 @@ const expectOnce = async (
   expect(await call.store.read(capacityKey(to))).toMatchObject({ m: capacity - added.length });
 };
 
+it("a prepared branch loses the messages whose bodies the backup lacks, and is reported", async () => {
+  const world = await newWorld();
+  const { call, session, xid, to } = world;
+  await doWork(world, works["takes and adds"]);
+  await prepared(call, session, xid);
+  const store = new MemoryStore(world.store.items.filter(({ pk }) => !String(pk).startsWith(`PAYLOAD#${xid}`)));
+
+  expect(await repaired({ store, changes: [] }, xid)).toBe(true);
+
+  await commitBranch(callOn(store), xid, undefined, false);
+  expect(await counts(callOn(store), to)).toMatchObject({ available: 3 });
+  await expectOnce(callOn(store), world, works["takes and adds"], "commit", true);
+});
+
 describe("A table restored from a backup taken during", () => {
   const rows = Object.entries(verbs).flatMap(([name, how]) =>
     Object.entries(works).map(([does, work]) => [`${name} branch that ${does}`, how, work] as const),
