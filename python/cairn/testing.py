@@ -14,6 +14,7 @@ import inspect
 import json
 import re
 import uuid
+import warnings
 from contextlib import contextmanager, suppress
 from typing import Any, Callable, Iterator, Sequence
 
@@ -79,7 +80,11 @@ def run_jobs(
     done: list[SentJob] = []
     most = None
     while True:
-        due = [(outbox, row) for outbox in outboxes for row in outbox.new_rows() if row.can_run(delayed)]
+        rows = [(outbox, row) for outbox in outboxes for row in outbox.new_rows()]
+        for _, row in rows if app is None else ():
+            if row.queue is None and row.job.task:
+                warnings.warn(f"{row.job.task} has not run: name its app, as in run_jobs(app)", stacklevel=2)
+        due = [(outbox, row) for outbox, row in rows if row.can_run(delayed)]
         if not due:
             return done
         most = most or len(due) + _MOST_FOLLOWERS

@@ -187,12 +187,16 @@ TESTS = """
     from django.core.management import call_command
     from django.db import transaction
     from django.tasks import signals, task
-    from django.test import TestCase, TransactionTestCase
+    from django.test import TestCase, TransactionTestCase, override_settings
 
     app = cairn.App(cairn.Django())
     labels = app.queue("labels", bytes)
     labels.handler(lambda job: pick.enqueue(len(job.body)).status)
     seen = []
+
+    @app.tasks("packs")
+    def pack():
+        pass
 
     @task(queue_name="picks")
     def pick(order, fails=False):
@@ -213,6 +217,11 @@ TESTS = """
             self.assertEqual(run_jobs(), [])
             self.assertEqual([job.queue for job in run_jobs(app)], ["labels", "picks"])
             self.assertEqual(seen, [2, "SUCCESSFUL"])
+
+        @override_settings(TASKS={"default": {"BACKEND": "cairn.tasks.Backend", "QUEUES": ["picks"]}})
+        def test_a_forgotten_app(self):
+            pack.send()
+            self.assertWarnsMessage(UserWarning, "pack has not run: name its app", run_jobs)
 
         def test_migrations(self):
             call_command("makemigrations", check=True, dry_run=True, verbosity=0)
@@ -243,7 +252,7 @@ def test_a_project_of_django_tests_its_tasks_in_a_fresh_database(servers, python
     for name, source in {"settings": SETTINGS, "shop/__init__": "", "shop/tests": TESTS}.items():
         (tmp_path / f"{name}.py").write_text(textwrap.dedent(source))
     tests = python("-m", "django", "test", "--noinput", DJANGO_SETTINGS_MODULE="settings", DATABASE=database)
-    assert "Ran 6 tests" in "".join(tests.lines())
+    assert "Ran 7 tests" in "".join(tests.lines())
 
 
 @on("sqlalchemy")
