@@ -116,8 +116,11 @@ class Consumer:
         try:
             while not stop.is_set():
                 try:
-                    outages = health.outages
+                    outages, was_down = health.outages, health.is_down
                     self._check_health()
+                    # If connections are scarce, this check has just taken the one that another queue's job waits for.
+                    if was_down and outages:
+                        self._close_connections()
                     attempt = self._poll()
                     if self._last_error[0]:
                         log.info("the worker consumes from %s again", self._handling.queue)

@@ -123,6 +123,19 @@ def test_idle_threads_give_up_their_connections_at_a_limit(stage, service, queue
     assert stage.db.items() == ["a", "b"]
 
 
+@on("psycopg")
+def test_after_a_refused_connection_an_idle_thread_frees_that_of_its_check(stage, service, caplog):
+    role = f"limited_{uuid.uuid4().hex}"
+    stage.db.query(f"create role {role} login connection limit 0 in role pg_read_all_data, pg_write_all_data")
+    app = cairn.App(cairn.Psycopg(f"{stage.db.url}?user={role}"))
+    app.queue("orders").handler(lambda job, tx: None)
+    stage.work(app)
+    until(lambda: "cannot consume from orders" in caplog.text)
+    stage.db.query(f"alter role {role} connection limit 1")
+    until(lambda: service.sent("receive"))
+    until(lambda: not stage.db.query(f"select 1 from pg_stat_activity where usename = '{role}'"))
+
+
 def test_a_job_that_may_have_killed_a_worker_runs_beside_no_last_attempt_of_any_queue(stage, service):
     running, overlaps = set(), []
 
