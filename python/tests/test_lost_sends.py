@@ -34,6 +34,7 @@ ENDS = {
     "send commit send": True,
     "send rollback send": True,
     "send begin_nested savepoint.rollback": True,
+    "send begin_nested begin_nested savepoint.commit savepoint.rollback": True,
     "begin_nested send": True,
     "begin_nested send savepoint.commit": True,
     "begin_nested send savepoint.commit begin_nested savepoint.rollback": True,

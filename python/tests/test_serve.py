@@ -162,10 +162,12 @@ def test_a_child_that_fails_at_its_first_start_ends_the_worker(stage, starts, mo
 
 def test_ctrl_c_while_the_child_starts_ends_both_quietly(stage):
     source = f"""
-        import sys
+        import signal, sys
         sys.path.insert(0, {str(PYTHON / "server")!r})
         import cairn_jobs_server
 
+        # A shell's background job, which this run may be, inherits an ignored SIGINT.
+        signal.signal(signal.SIGINT, signal.default_int_handler)
         child = "import os; input(); print('starting as', os.getpid(), flush=True); input()"
         cairn_jobs_server.worker_service = lambda: [sys.executable, "-S", "-c", child]
         app.queue("orders").handler(lambda job, tx: None)
