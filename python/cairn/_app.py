@@ -24,6 +24,7 @@ from . import _outcomes, _worker
 from ._bodies import BodyType
 from ._cron import Crons
 from ._database import Database
+from ._errors import CairnError, log
 from ._functions import USUAL_DELIVERIES, Tasks
 from ._job import Job, Lease, call_as
 from ._outbox import Row, SendOptions, camel_case, integer, queue_name, row_of, short_text
@@ -155,6 +156,8 @@ class Queue(Generic[T]):
         self._app = app
         self._body = body
         self._settings = settings
+        # Settings that nobody has asked for, and that only a new queue can get.
+        self._if_new: dict[str, Any] = {}
         self._handling: Handling | None = None
         self._crons = Crons(app._service, name)
         self._tasks: Tasks | None = None
@@ -308,7 +311,15 @@ class Queue(Generic[T]):
         """Creates the queue, or gives it its settings. A worker does this at its start, if its token has `manage`."""
         if self._settings is None:
             raise TypeError(f"the queue {self.name} has declare=False: declare it in the program that has its settings")
-        self._app._service.call("PATCH", f"/queues/{self.name}", {**self._settings, "declare": True})
+        path, settings = f"/queues/{self.name}", {**self._settings, "declare": True}
+        try:
+            self._app._service.call("PATCH", path, {**self._if_new, **settings})
+        except CairnError as error:
+            if error.code != "invalid-argument" or not self._if_new:
+                raise
+            self._app._service.call("PATCH", path, settings)
+            names = " and ".join(self._if_new)
+            log.warning("the queue %s was created with other %s, or none, and keeps them", self.name, names)
 
     def outcome(self, key: Any, wait_seconds: float = 20) -> _outcomes.Outcome:
         """Waits for the end of the key's newest job that has reached Cairn. Call it after your commit."""

@@ -140,7 +140,8 @@ class Tasks:
             raise Unreadable("the job names no function: give functions a queue of their own")
         task = self._functions.get(body["task"])
         if task is None:
-            raise TooNew(f"this worker has no function {body['task']}: import its module, or give it its former name")
+            advice = "import its module, or give it its former name. Django's own tasks need a queue of their own"
+            raise TooNew(f"this worker has no function {body['task']}: {advice}")
         return self.queue._plan_of(lease, task._run, {**task._options, "name": task.name})
 
 

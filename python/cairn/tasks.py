@@ -125,11 +125,9 @@ class Backend(BaseTaskBackend):
             # Those that declare the queue must agree.
             declaring = [one for one in sharing if one.options.get("declare", True)]
             if self in declaring:
-                of_queue = {
-                    "priorities": 3,
-                    **{key: value for one in declaring for key, value in one._of_queue().items()},
-                }
+                of_queue = {key: value for one in declaring for key, value in one._of_queue().items()}
             queue = app.queue(name, **of_queue)
+            queue._if_new = {"priorities": 3}
             for backend in sharing:
                 backend._allow_deliveries(queue, has_company=len(sharing) > 1)
             plan = functools.partial(self._plan, queue, {backend.alias: backend for backend in sharing})

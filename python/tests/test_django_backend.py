@@ -8,6 +8,7 @@ from types import SimpleNamespace
 
 import pytest
 from support import need, until
+from support.server import refusal
 from support.stage import on
 
 pytestmark = on("django")
@@ -102,6 +103,15 @@ def test_a_task_can_differ_from_its_backend(stage, service, project):
     assert stage.db.items() == ["first", "kept default", "kept default", "last"]
     assert [job.attempts for job in service.jobs] == [2, 3, 1]
     assert [one.return_value for one in chores.finished if not one.errors] == [[None, 1]]
+
+
+def test_a_worker_takes_over_a_queue_that_an_app_has_created_without_priorities(stage, service, project, caplog):
+    service.intercept("declare", lambda call, _: refusal(400, "invalid-argument"))
+    chores = project(default={})
+    chores.pair.enqueue()
+    run_all(stage, chores)
+    assert [call.body.get("priorities") for call in service.calls if call.step == "declare"] == [3, None]
+    assert "the queue default was created with other priorities, or none" in caplog.text
 
 
 def test_a_task_has_the_pause_of_its_backend_or_its_own(stage, service, project):
