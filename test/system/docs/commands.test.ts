@@ -35,7 +35,9 @@ describe("the commands of docs/protocol/http-api.md", () => {
   const there = (text: string) => [...names].reduce((changed, [its, own]) => changed.replaceAll(own, its), text);
 
   it("returns the responses of the page, also after the kill", async () => {
-    const steps = ["Send, receive, accept", "Prepare a transaction, and kill the server"].flatMap((title) => stepsOf(section(tour, title), speaks));
+    const steps = ["Send, receive, accept", "Prepare a transaction, and kill the server"].flatMap((title) =>
+      stepsOf(section(tour, title), speaks),
+    );
     expect(steps.filter(({ command, says }) => speaks(command) && says === undefined)).toEqual([]);
     expect(steps.map(({ command }) => command)).toContain("kill -9 %1");
     for (const { command, says = "" } of steps) {

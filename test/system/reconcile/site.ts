@@ -227,7 +227,9 @@ export async function openSite(kind: StoreKind, postgres: PostgresUnderTest) {
         }
       });
       const keys = new Set(scans.flatMap((scan) => [...scan.keys()]));
-      const items = [...keys].flatMap((key) => scans[randomInt(scans.length)]?.get(key) ?? []);
+      const items = [...keys]
+        .map((key) => scans[randomInt(scans.length)]?.get(key))
+        .filter((item) => item !== undefined);
       return { atMs, restore: () => site.fill(items).then(() => repairTable(new Date(atMs).toISOString())) };
     },
     async restore(backup: Backup): Promise<void> {
