@@ -25,7 +25,7 @@ from ._bodies import BodyType
 from ._cron import Crons
 from ._database import Database
 from ._errors import CairnError, log
-from ._functions import USUAL_DELIVERIES, Tasks
+from ._functions import USUAL_DELIVERIES, Tasks, Transaction
 from ._job import Job, Lease, call_as
 from ._outbox import Row, SendOptions, camel_case, integer, queue_name, row_of, short_text
 from ._plan import Handling, Plan, RetryDelay, check_handler, check_options, lease_seconds_of
@@ -33,10 +33,18 @@ from ._service import Service, Signer
 from ._trace import trace_headers
 
 if TYPE_CHECKING:
-    from typing_extensions import Concatenate, Unpack
+    from typing_extensions import Concatenate, TypeAlias, Unpack
 
 T = TypeVar("T")
 R = TypeVar("R")
+
+# A queue of version 0.9 took any `tx`, and its programs must still pass mypy. So its type is narrow only for those who
+# name this constant in mypy's option `always_true`.
+CAIRN_STRICT_TX = False
+if not CAIRN_STRICT_TX:
+    _Tx: TypeAlias = Any
+else:
+    _Tx: TypeAlias = Transaction  # type: ignore[misc]
 
 # One call renews the leases of all jobs of a queue.
 _MOST_THREADS = 500
@@ -162,11 +170,10 @@ class Queue(Generic[T]):
         self._crons = Crons(app._service, name)
         self._tasks: Tasks | None = None
 
-    # Version 0.9 took any `tx`, and its programs must still pass a type checker.
     @overload
     def send(self, body: T, /, **options: Unpack[SendOptions]) -> None: ...
     @overload
-    def send(self, tx: Any, body: T, /, **options: Unpack[SendOptions]) -> None: ...
+    def send(self, tx: _Tx, body: T, /, **options: Unpack[SendOptions]) -> None: ...
     def send(self, *args: Any, **options: Any) -> None:
         """Sends a job if and only if the transaction `tx` commits. With Django, leave out `tx`.
 
@@ -177,7 +184,7 @@ class Queue(Generic[T]):
     @overload
     async def asend(self, body: T, /, **options: Unpack[SendOptions]) -> None: ...
     @overload
-    async def asend(self, tx: Any, body: T, /, **options: Unpack[SendOptions]) -> None: ...
+    async def asend(self, tx: _Tx, body: T, /, **options: Unpack[SendOptions]) -> None: ...
     async def asend(self, *args: Any, **options: Any) -> None:
         """Like `send`, for an AsyncSession, an AsyncConnection, or async code of Django."""
         await self._app._database._asend(*self._outgoing(args, options))

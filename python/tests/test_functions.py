@@ -373,20 +373,23 @@ async def use(tx: sqlite3.Connection, other: sqlite3.Cursor) -> None:
     orders.send(tx, "1")  # wrong
 
 async def written_for_0_9(unknown: object, optional: "sqlite3.Connection | None") -> None:
-    orders.send(unknown, 1)
-    await orders.asend(optional, 1)
+    orders.send(unknown, 1)  # wrong if strict
+    await orders.asend(optional, 1)  # wrong if strict
 """
 
 
-def test_a_type_checker_sees_a_wrong_argument_or_transaction(python, tmp_path):
+@pytest.mark.parametrize("is_strict", [False, True])
+def test_a_type_checker_sees_a_wrong_argument_or_transaction(python, tmp_path, is_strict):
     need("mypy")
     (tmp_path / "typed.py").write_text(TYPED)
     package = str(Path(cairn.__file__).parent.parent)
     options = ["--strict", "--no-site-packages", "--follow-imports=silent", "--cache-dir=/dev/null"]
+    options += ["--always-true=CAIRN_STRICT_TX"] * is_strict
+    marks = ("# wrong", "# wrong if strict") if is_strict else "# wrong"
     mypy = python("-m", "mypy", *options, "typed.py", MYPYPATH=package)
     mypy.wait()
     found = {int(line.split(":")[1]) for line in mypy.output.splitlines() if ": error:" in line}
-    assert found == {i for i, line in enumerate(TYPED.splitlines(), 1) if line.endswith("# wrong")}, mypy.output
+    assert found == {i for i, line in enumerate(TYPED.splitlines(), 1) if line.endswith(marks)}, mypy.output
 
 
 def test_a_function_with_few_attempts_does_not_lower_those_of_the_others(service):
