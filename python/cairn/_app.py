@@ -44,7 +44,7 @@ CAIRN_STRICT_TX = False
 if not CAIRN_STRICT_TX:
     _Tx: TypeAlias = Any
 else:
-    _Tx: TypeAlias = Transaction  # type: ignore[misc]
+    _Tx: TypeAlias = Transaction  # type: ignore[no-redef, misc]
 
 # One call renews the leases of all jobs of a queue.
 _MOST_THREADS = 500

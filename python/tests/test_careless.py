@@ -137,6 +137,8 @@ def notes_after(stage, service, bodies, **env):
         service.send("orders", body, group="all")
     worker = stage.start("", "-m", "cairn", "careless_handlers", HAS_ODD_POOL="yes", **env)
     service.until_ended("orders")
+    # The thread that reads the output may be behind.
+    worker.until_said(f"attempt 1 at {list(bodies)[-1]!r}")
     done = sorted(service.bodies("orders", "done"))
     assert stage.db.items() == sorted(body for _, body, _ in stage.outbox()) == done
     return sorted(note for (note,) in stage.db.query("select note from notes")), worker.output
