@@ -37,7 +37,7 @@ export function openLedger() {
       void addLost.run(gtrid, atMs, jobs, sent, isPartial),
     /** The oldest first. */
     lost: (): Iterable<Lost> => inOrder.iterate() as Iterable<unknown> as Iterable<Lost>,
-    /** `isLost`: the store doesn't have the transaction that has handled the job. */
+    /** `isLost`: the store lacks the transaction that has handled the job, or may lack that part of it. */
     addHandled: (digest: string, isLost: boolean): void => void addHandled.run(digest, Number(isLost)),
     wasHandled: (digest: string): boolean => handled.get(digest) !== undefined,
     addStored: (digest: string): void => void addStored.run(digest),

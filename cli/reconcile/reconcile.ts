@@ -54,7 +54,8 @@ export async function reconcile(options: ReconcileOptions): Promise<void> {
         if (logs[i]?.some(({ ids }) => ids.some(({ storeId }) => storeIds.includes(storeId)))) continue;
         report.problem(`${shown} has no tables of Cairn that know this store: check the URL, and its user's rights.`);
       }
-      const run = { store, hold, storeIds, ledger, report, replay: new Replay(opened, ledger) };
+      const replay = new Replay(opened, ledger, opened.hasSnapshots ? undefined : hold.sinceMs);
+      const run = { store, hold, storeIds, ledger, report, replay };
       const inDoubt = await survey(run, logs.flat());
       const mayGoOn = !report.show("read", "lost", "inDoubt", "handled", "open") || acceptLosses;
       if (hold.isNew) print(`This store is new, so it gets only the open jobs of the last ${REACH_HOURS} hours.\n`);

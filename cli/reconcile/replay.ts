@@ -6,7 +6,7 @@
  * them. So all writes pass through this class, which checks each new job at once, before it can absorb a later send with its key.
  */
 import { bodyOf, type Target, type Work } from "../../client/src/coordinator/branch.ts";
-import { digestOf, isUnique } from "../../client/src/coordinator/redo-log.ts";
+import { digestOf } from "../../client/src/coordinator/redo-log.ts";
 import { prepareBody, workOf } from "../../shared/api/requests/branches.ts";
 import { findDeletedQueue, QueueCache, RecentlyCheckedBranches } from "../../shared/broker/core/context.ts";
 import { settleMatching } from "../../shared/broker/core/dead-letters.ts";
@@ -40,23 +40,23 @@ export interface StoredJob {
   readonly index: number;
   readonly messageId: string;
   readonly digest: string;
-  /** The job may still be in a torn backup, or have been put back by its repair, although the store has its handler's commit. */
-  readonly mayBeStale: boolean;
+  /** The repair of a table puts the last jobs of transactions back if they are missing, even those that were handled before the backup. */
+  readonly mayBePutBack: boolean;
 }
 
 export class Replay {
   readonly context: RoutingContext;
   /** The queues with a handled job that can't be removed, because a branch holds it. */
   readonly heldByOthers = new Set<string>();
-  /** Whether the backup has read its records at different moments, as DynamoDB's does. */
-  readonly isTorn: boolean;
+  /** The time of a backup that has read its records at different moments, as DynamoDB's does. Undefined for a snapshot. */
+  readonly tornAtMs: number | undefined;
   readonly #ledger: Ledger;
   /** The batches and timers that were written since the last check. */
   readonly #written = new Map<string, Key>();
   readonly #exists = new Map<string, boolean>();
   #behindMs = 0;
 
-  constructor({ store, hasSnapshots, isOnlyService }: OpenedStore, ledger: Ledger, isTorn = !hasSnapshots) {
+  constructor({ store, hasSnapshots, isOnlyService }: OpenedStore, ledger: Ledger, tornAtMs?: number) {
     const noCommandQueue = (): Promise<never> => Promise.reject(new Error("a repair has no command queue"));
     const watched: Store = {
       read: (...given) => store.read(...given),
@@ -69,7 +69,7 @@ export class Replay {
       },
     };
     this.#ledger = ledger;
-    this.isTorn = isTorn;
+    this.tornAtMs = tornAtMs;
     this.context = {
       store: watched,
       now: () => Date.now() - this.#behindMs,
@@ -92,8 +92,13 @@ export class Replay {
       if (message === undefined) return [];
       const messageId = idOf(batch, index, message);
       const digest = digestOfStored(batch.key.name, message, messageId, batch.createdAtMs);
-      if (this.isTorn) this.#ledger.addStored(digest);
-      return { index, messageId, digest, mayBeStale: this.isTorn && isUnique(message.properties) };
+      if (this.tornAtMs !== undefined) this.#ledger.addStored(digest);
+      return {
+        index,
+        messageId,
+        digest,
+        mayBePutBack: batch.createdAtMs > (this.tornAtMs ?? Number.POSITIVE_INFINITY),
+      };
     });
   }
 
@@ -106,11 +111,11 @@ export class Replay {
       if (timer !== undefined) await this.#skipHandledFirings(readTimerState(timer, item));
       if (batch === undefined) return;
       const jobs = await this.jobsOf(batch);
-      const handled = jobs.filter(({ digest, mayBeStale }) =>
-        mayBeStale ? this.#ledger.wasHandled(digest) : this.#ledger.mustGo(digest),
+      const handled = jobs.filter(({ digest, mayBePutBack }) =>
+        mayBePutBack ? this.#ledger.wasHandled(digest) : this.#ledger.mustGo(digest),
       );
       // The end of a batch deletes its bodies, and a torn backup may have only that half. Such a job would hold up its group.
-      const isBodiless = this.isTorn && jobs.length === 0;
+      const isBodiless = this.tornAtMs !== undefined && jobs.length === 0;
       const indexes = isBodiless ? [...batch.states.keys()] : handled.map(({ index }) => index);
       if (indexes.length === 0) return;
       const queue =

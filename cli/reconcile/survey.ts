@@ -123,7 +123,7 @@ async function matchDatabases(
 }
 
 async function sortOut(
-  { store, hold, ledger, replay, report }: Reconciling,
+  { store, ledger, replay, report }: Reconciling,
   log: Log,
   records: readonly CommitRecord[],
   fromMs: number,
@@ -135,8 +135,10 @@ async function sortOut(
   for (const [i, record] of records.entries()) {
     report.count("read");
     const logged = readLog(record);
-    for (const digest of logged?.handled ?? []) ledger.addHandled(digest, !own[i]);
-    const isTorn = replay.isTorn && Math.abs(record.atMs - hold.sinceMs) <= USUAL_SKEW_MS;
+    const isTorn = replay.tornAtMs !== undefined && Math.abs(record.atMs - replay.tornAtMs) <= USUAL_SKEW_MS;
+    // A torn backup may have the handler's outcome, and still its job.
+    const mayHaveJobs = !own[i] || (isTorn && own[i] === "committed");
+    for (const digest of logged?.handled ?? []) ledger.addHandled(digest, mayHaveJobs);
     if (own[i] && isTorn && !repeated[i]) ledger.addLost({ ...record, isPartial: 1 });
     if (own[i] || record.atMs < fromMs) continue;
     report.count("lost");
@@ -153,32 +155,32 @@ async function sortOut(
   }
 }
 
-/** For each record, whether the store has that branch or its commit. A part may be in a pack. An expired outcome counts, too. */
+/** For each record, what the store has of its branch, if anything. A part may be in a pack. An expired outcome counts, too. */
 async function findKnown(
   store: Store,
   records: readonly CommitRecord[],
   xidFor: (gtrid: string) => Xid,
-): Promise<boolean[]> {
+): Promise<readonly ("prepared" | "committed" | undefined)[]> {
   const namesOf = ({ gtrid }: CommitRecord): readonly Xid[] => [xidFor(gtrid), packOf(xidFor(gtrid)) ?? []].flat();
   const xids = [...new Set(records.flatMap(namesOf))];
   const [branches, outcomes] = await Promise.all([
     store.readAll(xids.map(branchKey)),
     store.readAll(xids.map(outcomeKey)),
   ]);
-  const known = xids.filter((_, i) => {
-    const [branch, outcome] = [branches[i], outcomes[i]];
-    if (branch !== undefined) return "preparedAtMs" in readBranch(branch).state;
-    return outcome !== undefined && readOutcome(outcome).outcome === "committed";
-  });
-  return records.map((record) => namesOf(record).some((xid) => known.includes(xid)));
+  const stateOf = (xid: Xid): "prepared" | "committed" | undefined => {
+    const [branch, outcome] = [branches[xids.indexOf(xid)], outcomes[xids.indexOf(xid)]];
+    if (branch !== undefined) return "preparedAtMs" in readBranch(branch).state ? "prepared" : undefined;
+    return outcome !== undefined && readOutcome(outcome).outcome === "committed" ? "committed" : undefined;
+  };
+  return records.map((record) => namesOf(record).map(stateOf).find(Boolean));
 }
 
 async function findHandled({ store, ledger, replay, report }: Reconciling): Promise<void> {
   for await (const items of pagesOf(store)) {
     for (const batch of items.flatMap((item) => batchOf(item) ?? [])) {
-      for (const { messageId, digest, mayBeStale } of await replay.jobsOf(batch)) {
+      for (const { messageId, digest, mayBePutBack } of await replay.jobsOf(batch)) {
         report.count("stored");
-        const found = mayBeStale && ledger.wasHandled(digest) ? "handled" : ledger.addFound(digest);
+        const found = mayBePutBack && ledger.wasHandled(digest) ? "handled" : ledger.addFound(digest);
         if (found === "handled") report.count("handled");
         if (found !== "unclear") continue;
         const jobs = `Several jobs on ${batch.key.name} have the id ${JSON.stringify(messageId)} and the same time`;

@@ -49,10 +49,6 @@ export const digestOf = (job: Job): string => {
   return hash.digest("hex").slice(0, 20);
 };
 
-/** Whether no other job can have its digest. Call it with the id that the sender has chosen, if any. */
-export const isUnique = ({ messageId, headers = {} }: Omit<Job, "queue">): boolean =>
-  messageId === undefined || MARK in headers || "cairn-timer" in headers;
-
 /** Gives each message a new mark, even if a handler has passed on that of its own job. Call it before the prepare. */
 export const withMarks = (work: Work): Work => ({
   ...work,

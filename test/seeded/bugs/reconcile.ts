@@ -71,15 +71,15 @@ export const reconcile: readonly Bug[] = [
   {
     name: "reconcile-keeps-stale-job",
     rule: "A torn backup may have a job beside the outcome of its handler.",
-    file: replay,
-    find: "this.isTorn && isUnique(message.properties)",
+    file: survey,
+    find: 'isTorn && own[i] === "committed"',
     replace: "false",
   },
   {
     name: "reconcile-keeps-job-without-body",
     rule: "A torn backup may have a job that has ended, without its body.",
     file: replay,
-    find: "this.isTorn && jobs.length === 0",
+    find: "this.tornAtMs !== undefined && jobs.length === 0",
     replace: "false",
   },
   {
