@@ -46,9 +46,10 @@ it("the page explains what `queues` says about a broken service, and its command
   const [first, ...steps] = stepsOf(text, (command) => command.startsWith("npm run"));
   const found = await shell.type(`${first?.command} --old 0s`);
   const explained = [...text.matchAll(/^### "(.+)"/gm)].map(([, problem = ""]) => problem);
-  expect(explained).toHaveLength(9);
-  // The table of this service throttles nothing.
-  for (const problem of explained.filter((one) => !one.startsWith("throttled"))) expect(found).toContain(problem);
+  expect(explained).toHaveLength(10);
+  // This service is not held, and its table throttles nothing.
+  for (const problem of explained.filter((one) => !/^(throttled|This store is held)/.test(one)))
+    expect(found).toContain(problem);
   for (const { command, says } of steps) expect(await shell.type(await withoutNpm(command)), command).toContain(says);
 
   expect((await c.listQueues()).body.queues).toMatchObject([

@@ -36,7 +36,7 @@ const failures: readonly Scene[] = [
   {
     name: "the backoff grows with the attempts, after an error of the handler or of the commit",
     async play({ send, start, c, schema, counts, rows }) {
-      await schema.refuseDuplicatesAtCommit();
+      await schema.refuseDuplicatesAtCommit("b 11");
       await schema.admin.query("insert into orders (item) values ('b 11')");
       await send({ name: "a", fail: "no milk" });
       await send({ name: "b" });
@@ -99,7 +99,7 @@ const failures: readonly Scene[] = [
     name: "a deferred constraint is a failure with its error",
     maxDeliveries: 1,
     async play(stage) {
-      await stage.schema.refuseDuplicatesAtCommit();
+      await stage.schema.refuseDuplicatesAtCommit("a 1");
       await stage.send({ name: "a", sql: "insert into orders (item) values ('a 1')" });
       await stage.send({ name: "b" });
       stage.start();

@@ -79,11 +79,13 @@ async function newSchema(name: string, server: Settings): Promise<Schema> {
       return change("set global read_only = on", undo);
     },
     // No constraint can be deferred, but the commit record is written after the prepare, too.
-    refuseDuplicatesAtCommit: () =>
+    // The trigger locks the rows that it reads. With the index, those are only the item's.
+    refuseDuplicatesAtCommit: (item) =>
       admin.query(`${driver.tables}
+        ${item === undefined ? "" : "create index items on orders (item);"}
         create trigger no_duplicates before insert on cairn_transactions for each row begin
           if new.outcome = 'committed' then
-            if (select count(*) > count(distinct item) from orders) then
+            if (select count(*) > count(distinct item) from orders ${item === undefined ? "" : `where item = '${item}'`}) then
               signal sqlstate '23000' set message_text = 'duplicate key';
             end if;
           end if;

@@ -40,7 +40,7 @@ export interface Schema {
   /** On MySQL, this applies to the whole server. */
   refuseWrites(): Promise<Undo>;
   /** A transaction with two equal items fails after its prepare, with "duplicate key". */
-  refuseDuplicatesAtCommit(): Promise<unknown>;
+  refuseDuplicatesAtCommit(onlyItem?: string): Promise<unknown>;
 }
 
 export const { useSqlServer } = await (isPostgres ? import("./postgres-server.ts") : import("./mysql-server.ts"));
