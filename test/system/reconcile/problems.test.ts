@@ -3,12 +3,22 @@
 import { join } from "node:path";
 import pg from "pg";
 import { expect, it } from "vitest";
+import { xidOf } from "../../../client/src/xid-format.ts";
 import { loadHold } from "../../../shared/broker/restore/hold.ts";
 import { digestOf } from "../../../shared/telemetry/database-ids.ts";
 import { usePostgres } from "../../support/postgres.ts";
 import { runCairn } from "../cli/cairn.ts";
 import { newFolder } from "../disk/rig.ts";
-import { type Application, depthOf, newDatabase, onPostgres, openSite, type Site, type StoreKind } from "./site.ts";
+import {
+  type Application,
+  depthOf,
+  newDatabase,
+  newName,
+  onPostgres,
+  openSite,
+  type Site,
+  type StoreKind,
+} from "./site.ts";
 
 const postgres = usePostgres();
 const HOURS = 3_600;
@@ -218,11 +228,30 @@ it("removes a job that was handled before the backup, and that the repair of a t
   await site.restore(backup);
   await site.succeeds(...site.reconciling());
   expect(await jobs()).toBe("b");
+});
+
+it("doesn't put a job back that an earlier repair has committed and removed, long after it was handled", async () => {
+  let xid = "";
+  const { site, app, backup, jobs } = await begin("dynamodb", async ({ cairn }, { db, query }) => {
+    const gtrid = (await db.databaseId()) + newName().slice(1).repeat(2);
+    xid = xidOf(gtrid);
+    const enqueue = [{ queue: "jobs", messages: [{ body: '"in doubt"' }] }];
+    await cairn.connection.call("POST", `/dtx/${xid}/prepare`, { body: { enqueue } });
+    await query(`insert into cairn_transactions (gtrid, outcome, jobs) values ('${gtrid}', 'committed', '')`);
+  });
+  await site.cairn.connection.call("POST", `/dtx/${xid}/commit`, { body: {} });
+  const consumer = app.db.consume("jobs", () => {}, { waitSeconds: 1 });
+  await expect.poll(() => depthOf(site, "jobs")).toBe(0);
+  await consumer.stop();
+  await site.kill();
+  await site.passTime(HOURS);
+  await site.restore(backup);
+  await site.succeeds(...site.reconciling());
 
   // The newest records of this backup are those of the repair.
   await site.restore(await site.backUp());
   await site.succeeds(...site.reconciling());
-  expect(await jobs()).toBe("b");
+  expect(await jobs()).toBe("");
 });
 
 it("doesn't send a job again whose transaction the store has only forgotten", async () => {

@@ -2,6 +2,7 @@
 /** A backup of DynamoDB reads each record at another moment, so it may have a transaction's outcome without its jobs, or the reverse. */
 import { expect, it } from "vitest";
 import { batchOf } from "../../../cli/reconcile/replay.ts";
+import { numbered } from "../../support/names.ts";
 import { usePostgres } from "../../support/postgres.ts";
 import { depthOf, onPostgres, openSite } from "./site.ts";
 
@@ -19,16 +20,16 @@ it.each(["before", "after"] as const)(
     await site.passTime(60);
     const before = await site.records();
     const time = new Date(site.now()).toISOString();
-    // Together, they are too large for the outcome, from which the repair of a table would put them back.
-    const bodies = ["a", "b"].map((letter) => letter.repeat(300));
+    // Each group has a batch. So many don't fit into the outcome, from which the repair of a table would put them back.
+    const bodies = numbered(20);
     const consumer = db.consume(
       "jobs",
       async (job, tx) => {
-        for (const body of job.body === "job" ? bodies : []) await tx.send("replies", body);
+        for (const body of job.body === "job" ? bodies : []) await tx.send("replies", body, { group: body });
       },
       { waitSeconds: 1 },
     );
-    await expect.poll(async () => (await replies.stats()).available).toBe(2);
+    await expect.poll(async () => (await replies.stats()).available).toBe(bodies.length);
     await expect.poll(() => depthOf(site, "jobs")).toBe(0);
     await consumer.stop();
     await site.kill();
