@@ -49,14 +49,18 @@ def listen() -> None:
     """Once for all engines, and before they are in use. Adding listeners to each connection would slow every send."""
     from sqlalchemy import engine, event
 
+    has_events = getattr(engine.Engine, "_has_events", True)
     for name, listener in _LISTENERS.items():
         event.listen(engine.Engine, name, listener)
+    # With this flag, each statement of the application looks for listeners. So only a connection that sends gets it.
+    engine.Engine._has_events = has_events
     atexit.register(_sends.clear)
 
 
 def note_send(connection: Any, queue: str) -> None:
     if connection not in _sends:
         _sends[connection] = _Send(connection, queue)
+        connection._has_events = True
 
 
 def forget_send(connection: Any, *_: Any) -> None:

@@ -85,6 +85,25 @@ def test_warns_of_a_scoped_session_unless_its_request_has_failed(stage, warns):
     assert not warns(request, ValueError("no paper"))
 
 
+def test_a_process_that_only_sends_warns_although_its_other_statements_look_for_no_listeners(python):
+    need("sqlalchemy")
+    source = """if True:
+        import cairn, sqlalchemy.orm
+        engine = sqlalchemy.create_engine("sqlite://")
+        sessions = sqlalchemy.orm.sessionmaker(engine)
+        resets = cairn.App(cairn.SQLAlchemy(sessions)).queue("resets")
+        cairn.create_outbox(engine)
+        with sessions.begin() as tx:
+            resets.send(tx, 1)
+        print("committed, with events:", engine._has_events)
+        with sessions() as tx:
+            resets.send(tx, 2)
+    """
+    committed, warning = python("-c", source).lines()
+    assert committed == "committed, with events: False"
+    assert "a job for resets is lost" in warning
+
+
 def test_warns_of_a_session_that_nothing_closes(stage, warns):
     assert warns(lambda: (stage.lib.database.send(stage.lib.sessions(), "resets", 1), gc.collect()))
 
