@@ -79,10 +79,11 @@ def busy_sender(duration):
     send(0)
     print("ready")
     for _ in sys.stdin:
-        count, end = 0, time.monotonic() + float(duration)
-        while time.monotonic() < end:
+        # After a pause, the first sends are those of a quiet sender, so they don't count.
+        count, start = 0, time.monotonic() + 0.25
+        while (now := time.monotonic()) < start + float(duration):
             send(count)
-            count += 1
+            count += now >= start
         print(count)
 
 
