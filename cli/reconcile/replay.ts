@@ -124,7 +124,7 @@ export class Replay {
       await settleMatching(context, queue, batch, (states) => {
         // That includes a job whose last lease has run out, and which would become a dead letter.
         const settled = indexes.filter((i) => states[i] !== "held" && states[i] !== "settled");
-        // Any other job is held by its handler's own branch, whose commit removes it.
+        // If the store has the handler's branch, that branch holds the job, and its commit will remove it.
         const held = handled.filter(({ index, digest }) => states[index] === "held" && this.#ledger.mustGo(digest));
         if (held.length > 0) this.heldByOthers.add(queue.name);
         const extraWrites = settled.some((i) => states[i] === "delayed") ? [voidSpan(context, batch.key)] : [];

@@ -4,7 +4,7 @@
  * No time can say which those are, because clocks differ, and a backup takes a while. So this reads the commit records from a little
  * before the backup, and asks the store for the branch of each. A record is written after its prepare, so the store has all older ones.
  *
- * A backup of DynamoDB is torn: it may have any part of the last transactions. So for those, each single job is looked up.
+ * A backup of DynamoDB is torn: it may contain only a part of each of the last transactions. So the survey looks up each of their jobs.
  */
 import { type Addressed, sizeOf, type Work } from "../../client/src/coordinator/branch.ts";
 import { digestOf, readLog, UNNAMED } from "../../client/src/coordinator/redo-log.ts";
@@ -136,7 +136,7 @@ async function sortOut(
     report.count("read");
     const logged = readLog(record);
     const isTorn = replay.tornAtMs !== undefined && Math.abs(record.atMs - replay.tornAtMs) <= USUAL_SKEW_MS;
-    // A torn backup may have the handler's outcome, and still its job.
+    // A torn backup may contain both a handler's outcome and the job that it has handled.
     const mayHaveJobs = !own[i] || (isTorn && own[i] === "committed");
     for (const digest of logged?.handled ?? []) ledger.addHandled(digest, mayHaveJobs);
     if (own[i] && isTorn && !repeated[i]) ledger.addLost({ ...record, isPartial: 1 });

@@ -94,7 +94,7 @@ export class BranchRepair {
       this.#report(xid, problem);
     }
     const end = await this.#findEnd(branch, operations);
-    // The repair of packs rolls such a part back.
+    // A prepared branch may lack bodies. If it is a part of a pack, `PackRepair` rolls it back instead.
     if (end === undefined && state.name === "prepared" && packOf(xid) === undefined) {
       const hasBodies = await mapConcurrently(
         operations,
