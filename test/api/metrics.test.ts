@@ -72,7 +72,8 @@ describe("the metrics", () => {
   });
 
   test("have the capacity of each call by its route, and its conflicts", async () => {
-    const { client } = await inLambda();
+    const one = await inLambda();
+    const { client } = one;
     const queue = await newQueue(client);
     written = "";
     const { wru, rru } = (await client.enqueue(queue, [{ body: "a" }])).receipt;
@@ -80,7 +81,16 @@ describe("the metrics", () => {
 
     await client.enqueue(queue, [{ body: "b" }, { body: "c" }]);
     const { deliveries } = (await client.acquire(queue, { maxMessages: 3 })).body;
+    // The last two messages share a record. Neither accept writes it before both have read it.
+    const bothHaveRead = Promise.withResolvers<void>();
+    let writes = 0;
+    one.onCall = async ({ operation }, next) => {
+      if (/Get|Query/.test(operation)) return next();
+      if (++writes === 2) bothHaveRead.resolve();
+      return bothHaveRead.promise.then(next);
+    };
     await Promise.all(deliveries.slice(1).map(({ deliveryId }) => client.accept([deliveryId])));
+    one.onCall = undefined;
     expect(metrics()).toContainEqual({ Conflicts: 1 });
   });
 

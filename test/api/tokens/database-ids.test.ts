@@ -1,3 +1,4 @@
+// tags: not-on-postgres-store
 /** Who learns a database's id, and who is named for an alarm. */
 import { expect, test } from "vitest";
 import { xidOf, xidPrefixOf } from "../../../client/src/xid-format.ts";
