@@ -1,16 +1,17 @@
-/** The CPU time that loading a function takes, compared with the functions that the same routes have in a release. */
+/** The CPU time that loading each function takes, compared with the last release. */
 import { execFileSync } from "node:child_process";
 import { mkdtempSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { pathToFileURL } from "node:url";
 import { bundleFunctions } from "../cdk/bundle.ts";
-import { functionNames, routesByFunction } from "../cdk/functions.ts";
+import { functionNames } from "../cdk/functions.ts";
+import { lastRelease } from "../test/system/upgrade/releases.ts";
 import { checkOut } from "./support/release.ts";
+import { isMet, type Limit, mediansOf, untilClear } from "./support/rounds.ts";
 
-const RELEASE = "36adadd";
 const MOST_RATIO = 1.2;
-const PAIRS = 15;
+const isFastEnough: Limit = ({ base, today }) => today <= MOST_RATIO * base;
 
 /** Returns whether all functions are within the limit. */
 export async function measureColdStarts(print: (line: string) => void): Promise<boolean> {
@@ -18,19 +19,21 @@ export async function measureColdStarts(print: (line: string) => void): Promise<
   try {
     const released = await bundleRelease(folder);
     await bundleFunctions(join(folder, "current"));
-    print(`CPU time of loading a function in a new process, and its highest ratio to a function of ${RELEASE}.`);
-    const ratios = functionNames.map((lambda) => {
-      const files = routesByFunction.get(lambda)?.map((route) => route.lambda) ?? [lambda];
-      const former = files.filter((file) => released.includes(file));
-      // What the release doesn't have is compared with its commit.
-      const { ms, ratio, file } = (former.length > 0 ? former : ["dtx/commit"])
-        .map((file) => ({ file, ...compare(join(folder, "current", lambda), join(folder, "released", file)) }))
-        .reduce((a, b) => (b.ratio > a.ratio ? b : a));
-      const verdict = ratio > MOST_RATIO ? `, which is above ${MOST_RATIO}` : "";
-      print(`${lambda.padEnd(24)}${ms.toFixed(0).padStart(4)} ms  ${ratio.toFixed(2)} × ${file}${verdict}`);
-      return ratio;
-    });
-    return ratios.every((ratio) => ratio <= MOST_RATIO);
+    print(`CPU time of loading a function in a new process, and its ratio to the same function of ${lastRelease}.`);
+    let areMet = true;
+    for (const lambda of functionNames) {
+      // A new function is compared with the one that commits.
+      const former = released.includes(lambda) ? lambda : "api/commit";
+      const pairs = await untilClear(
+        { base: () => loadMs(join(folder, "released", former)), today: () => loadMs(join(folder, "current", lambda)) },
+        [isFastEnough],
+      );
+      const { today, ratio } = mediansOf(pairs);
+      const verdict = isMet(pairs, isFastEnough) ? "" : `, which is above ${MOST_RATIO}`;
+      print(`${lambda.padEnd(24)}${today.toFixed(0).padStart(4)} ms  ${ratio.toFixed(2)}${verdict}`);
+      areMet &&= verdict === "";
+    }
+    return areMet;
   } finally {
     rmSync(folder, { recursive: true, force: true });
   }
@@ -38,20 +41,12 @@ export async function measureColdStarts(print: (line: string) => void): Promise<
 
 /** Bundles the release's sources with its own script and the installed packages. Returns the names of its functions. */
 async function bundleRelease(folder: string): Promise<readonly string[]> {
-  const load = checkOut(RELEASE, folder);
+  const load = checkOut(lastRelease, folder);
   await (await load<{ bundleFunctions: typeof bundleFunctions }>("cdk/bundle.ts")).bundleFunctions(
     join(folder, "released"),
   );
-  return (await load<{ lambdas: readonly string[] }>("cdk/functions.ts")).lambdas;
+  return (await load<{ functionNames: readonly string[] }>("cdk/functions.ts")).functionNames;
 }
-
-/** Medians of pairs. The two loads of a pair follow each other, so that other work on the machine slows both alike. */
-function compare(current: string, released: string): { readonly ms: number; readonly ratio: number } {
-  const pairs = Array.from({ length: PAIRS }, () => [loadMs(current), loadMs(released)] as const);
-  return { ms: median(pairs.map(([ms]) => ms)), ratio: median(pairs.map(([ms, releasedMs]) => ms / releasedMs)) };
-}
-
-const median = (values: readonly number[]): number => values.toSorted((a, b) => a - b)[values.length >> 1] ?? 0;
 
 /** Without the start of Node, which would make each ratio look better. */
 function loadMs(bundle: string): number {

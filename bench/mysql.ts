@@ -1,64 +1,59 @@
-/** Compares a row and a message with two plain rows, on each installed server, in rounds that take turns. */
+/** Compares a row and a message with the last release and with two plain rows, on each installed server. */
 import { createPool, type Pool } from "mysql2/promise";
 import { Cairn } from "../client/src/index.ts";
 import { withMysql } from "../client/src/mysql.ts";
 import { type Flavour, flavours, howToInstall } from "../test/support/needs/mysql.ts";
 import { startMysql } from "../test/support/servers/mysql.ts";
-import { filled, median, repeat } from "./peers/contest.ts";
-import { order, startOnFile } from "./peers/stage.ts";
-import { stopOnInterrupt } from "./support/interrupt.ts";
+import { filled, repeat } from "./peers/contest.ts";
+import { type Defer, order, startOnFile, withStops } from "./peers/stage.ts";
+import { loadLastRelease } from "./support/last-release.ts";
+import { compareRates, headOf, RATE_WIDTHS, type Rates } from "./support/rates-beside-release.ts";
+import { lineOf } from "./support/table.ts";
 
 const CALLERS = 20;
 /** Of all callers, in each round. */
-const TRANSACTIONS = 2_000;
-const WARM_UP_ROUNDS = 2;
-const ROUNDS = 7;
-const LEAST_RATIO = 0.6;
+const TRANSACTIONS = 1_000;
 
 const INSERT = "insert into orders (item) values (?)";
 
-/** False if the transactions with a message are too slow. */
-export async function measureMysql(print: (line: string) => void): Promise<boolean> {
-  if (flavours.length === 0) throw new Error(`no server is installed: ${howToInstall.mariadb}`);
-  print(`Transactions a second: ${CALLERS} callers, with the hand-over, medians of ${ROUNDS} rounds\n`);
-  let isMet = true;
-  for (const flavour of flavours) {
-    const rounds = await measureOn(flavour);
-    const ratios = rounds.map(({ plain, sending }) => sending / plain);
-    const rate = (way: keyof Round): number => Math.round(median(rounds.map((round) => round[way])));
-    const range = `${Math.min(...ratios).toFixed(2)} to ${Math.max(...ratios).toFixed(2)}`;
-    print(
-      `${flavour}: two rows ${rate("plain")}, a row and a message ${rate("sending")}, ratio ${median(ratios).toFixed(2)} (${range})`,
-    );
-    isMet &&= median(ratios) >= LEAST_RATIO;
-  }
-  if (!isMet) print(`\nA ratio is below ${LEAST_RATIO}.`);
-  return isMet;
+/** A client with its own service. */
+interface Version {
+  readonly cairn: Cairn;
+  readonly withMysql: typeof withMysql;
+  /** For the client's tables. Each service needs its own. */
+  readonly schema: string;
 }
 
-type Round = Record<"plain" | "sending", number>;
-
-async function measureOn(flavour: Flavour): Promise<readonly Round[]> {
-  const server = await startMysql(flavour);
-  const service = await startOnFile();
-  const pool = createPool({ ...server.connection, connectionLimit: CALLERS + 4 });
-  const stop = stopOnInterrupt(async () => void (await Promise.all([service.stop(), pool.end().finally(server.stop)])));
-  try {
-    await pool.query("create table orders (id bigint auto_increment primary key, item text not null)");
-    const cairn = new Cairn({ url: service.baseUrl });
-    const rounds: Round[] = [];
-    for (let round = -WARM_UP_ROUNDS; round < ROUNDS; round++) {
-      const rates = { plain: 0, sending: 0 };
-      const ways = ["plain", "sending"] as const;
-      for (const way of round % 2 === 0 ? ways : ways.toReversed()) {
-        rates[way] = await (way === "plain" ? twoRows(pool) : rowAndMessage(cairn, pool));
-      }
-      if (round >= 0) rounds.push(rates);
-    }
-    return rounds;
-  } finally {
-    await stop();
+/** Prints a table in Markdown. False if today's transactions are slower than those of the last release. */
+export async function measureMysql(print: (line: string) => void): Promise<boolean> {
+  if (flavours.length === 0) throw new Error(`no server is installed: ${howToInstall.mariadb}`);
+  print(lineOf(RATE_WIDTHS, ["server", ...headOf("two rows")]));
+  print(lineOf(RATE_WIDTHS));
+  let areMet = true;
+  for (const flavour of flavours) {
+    const { cells, isMet } = await withStops(async (defer) => compareRates(await startOn(flavour, defer)));
+    print(lineOf(RATE_WIDTHS, [flavour, ...cells]));
+    areMet &&= isMet;
   }
+  return areMet;
+}
+
+async function startOn(flavour: Flavour, defer: Defer): Promise<Rates> {
+  const server = await startMysql(flavour);
+  defer(server.stop);
+  const pool = createPool({ ...server.connection, connectionLimit: CALLERS + 4 });
+  defer(() => pool.end());
+  await pool.query("create table orders (id bigint auto_increment primary key, item text not null)");
+  const { root, released, load } = await loadLastRelease(defer);
+  const [former, current] = [await startOnFile(root), await startOnFile()];
+  defer(() => Promise.all([former.stop(), current.stop()]));
+  const base = {
+    cairn: new released.Cairn({ url: former.baseUrl }),
+    withMysql: (await load<Pick<Version, "withMysql">>("client/src/mysql.ts")).withMysql,
+    schema: "released",
+  };
+  const today = { cairn: new Cairn({ url: current.baseUrl }), withMysql, schema: "today" };
+  return { base: () => rowAndMessage(base, pool), today: () => rowAndMessage(today, pool), other: () => twoRows(pool) };
 }
 
 const twoRows = (pool: Pool): Promise<number> =>
@@ -71,9 +66,9 @@ const twoRows = (pool: Pool): Promise<number> =>
     connection.release();
   });
 
-async function rowAndMessage(cairn: Cairn, pool: Pool): Promise<number> {
+async function rowAndMessage({ cairn, withMysql, schema }: Version, pool: Pool): Promise<number> {
   const queue = await filled({ cairn }, 0);
-  const db = await withMysql(cairn, pool, { recoverEverySeconds: 0 });
+  const db = await withMysql(cairn, pool, { schema, recoverEverySeconds: 0 });
   const rate = await rateOf(
     () => db.transaction((tx) => tx.query(INSERT, [order.item]).then(() => tx.send(queue, order))),
     () => db.flush(),

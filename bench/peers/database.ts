@@ -1,58 +1,66 @@
-/** Compares a service whose store is in the application's PostgreSQL with one on SQLite. */
+/** Compares a service whose store is in the application's PostgreSQL with the last release, and with a service on SQLite. */
 import type pg from "pg";
 import { type Service, startService } from "../../test/support/servers/service.ts";
+import { loadLastRelease } from "../support/last-release.ts";
+import { compareRates, headOf, RATE_WIDTHS } from "../support/rates-beside-release.ts";
 import { lineOf } from "../support/table.ts";
-import { type Contest, chosen, type Measure, scaled } from "./contest.ts";
+import { chosen, type Measure, scaled } from "./contest.ts";
 import { peaksOf } from "./memory.ts";
-import { run } from "./peers.ts";
 import { queueContests } from "./queues.ts";
-import { newName, type Stage, startStage, withStops } from "./stage.ts";
+import { type Defer, metered, newName, type Stage, startStage, withStops } from "./stage.ts";
 import { transactionContests } from "./transactions.ts";
 
 interface DatabaseOptions {
   /** Only the rows whose name matches this regular expression. */
   readonly only?: string | undefined;
   readonly scale?: number;
-  readonly rounds?: number;
-}
-
-/** Its second way is compared with its first. */
-interface Row {
-  readonly name: string;
-  readonly target: { readonly least: number } | { readonly most: number };
-  readonly contest: (inDatabase: Stage) => Omit<Contest, "name">;
+  readonly mostRounds?: number;
 }
 
 const BACKLOG = 20_000;
-const WIDTHS = [12, 30, 30, 5, 20];
+/** For ten times the backlog. */
+const MOST_MEMORY_RATIO = 1.5;
 
-/** Prints a table in Markdown. False if a row misses its target. */
+/** Prints a table in Markdown, and the memory below it. False if a limit is missed. */
 export const measureDatabase = (
   print: (line: string) => void,
-  { only, scale = 1, rounds = 5 }: DatabaseOptions,
+  { only, scale = 1, mostRounds }: DatabaseOptions,
 ): Promise<boolean> =>
   withStops(async (defer) => {
-    const wanted = chosen(rows, only);
+    const wanted = chosen([...works, { name: "memory" }], only).map(({ name }) => name);
     // Each has a PostgreSQL of its own, because an outbox belongs to one store.
-    const [onFile, inDatabase] = [await startStage(scale, defer), await startStage(scale, defer, startBeside)];
-    print(lineOf(WIDTHS, ["work", "base", "result", "ratio", "target"]));
-    print(lineOf(WIDTHS));
+    const onFile = await startStage(scale, defer);
+    const inDatabase = await startStage(scale, defer, startBeside);
+    const released = await startReleased(scale, defer);
+    print(lineOf(RATE_WIDTHS, ["work", ...headOf("SQLite")]));
+    print(lineOf(RATE_WIDTHS));
     let areMet = true;
-    for (const { name, target, contest } of wanted) {
-      const { unit, ways } = contest(inDatabase);
-      const results = await run(onFile, { name, unit, ways }, rounds);
-      const ratio = Number(results[1]?.value) / Number(results[0]?.value);
-      const [isMet, bound] =
-        "least" in target ? [ratio >= target.least, `≥ ${target.least}`] : [ratio <= target.most, `≤ ${target.most}`];
-      const figures = results.map(({ way, value }) => `${way}: ${Math.round(value).toLocaleString("en")} ${unit}`);
-      print(lineOf(WIDTHS, [name, ...figures, ratio.toFixed(2), isMet ? bound : `${bound}: missed`]));
+    for (const { name, measure } of works.filter((work) => wanted.includes(work.name))) {
+      const rateOn = (stage: Stage) => async () => (await measure(stage)).value;
+      const rates = { base: rateOn(released), today: rateOn(inDatabase), other: rateOn(onFile) };
+      const { cells, isMet } = await compareRates(rates, mostRounds);
+      print(lineOf(RATE_WIDTHS, [name, ...cells]));
       areMet &&= isMet;
     }
-    return areMet;
+    return wanted.includes("memory") ? (await measureMemory(print, inDatabase)) && areMet : areMet;
   });
 
-/** A new store in the pool's database. */
-const startBeside = ({ options: { user, host, port, database } }: pg.Pool): Promise<Service> =>
+const measureMemory = async (print: (line: string) => void, stage: Stage): Promise<boolean> => {
+  const peakWith = async (backlog: number): Promise<number> => {
+    const messages = scaled(stage, backlog);
+    const { service } = await peaksOf(messages, () => startBeside(stage.pool));
+    print(`The service needs ${service.toFixed(0)} MB for a backlog of ${messages.toLocaleString("en")}.`);
+    return service;
+  };
+  print("");
+  const small = await peakWith(BACKLOG);
+  const isMet = (await peakWith(10 * BACKLOG)) <= MOST_MEMORY_RATIO * small;
+  if (!isMet) print(`That is more than ${MOST_MEMORY_RATIO} times as much.`);
+  return isMet;
+};
+
+/** A new store in the pool's database. `root` is the folder of another version's code. */
+const startBeside = ({ options: { user, host, port, database } }: pg.Pool, root?: string): Promise<Service> =>
   startService({
     env: {
       CAIRN_DATABASE: `postgres://${user}@${host}:${port}/${database}`,
@@ -60,46 +68,28 @@ const startBeside = ({ options: { user, host, port, database } }: pg.Pool): Prom
       DYNAMODB_ENDPOINT: undefined,
       SQS_ENDPOINT: undefined,
     },
+    ...(root && { root }),
   });
 
-/** One way of a contest with the peers, on both stores. `share` of its messages keeps the whole run below four minutes. */
-const rate = (contest: string, way: string, share: number): Row["contest"] => {
-  const measure = [...transactionContests, ...queueContests].find(({ name }) => name === contest)?.ways[way];
-  if (measure === undefined) throw new Error(`the contest "${contest}" has no way "${way}"`);
-  return (inDatabase) => ({
-    unit: "a second",
-    ways: {
-      SQLite: (onFile) => measure({ ...onFile, scale: onFile.scale * share }),
-      PostgreSQL: ({ scale }) => measure({ ...inDatabase, scale: scale * share }),
-    },
-  });
+/** The client and the service of the last release. */
+const startReleased = async (scale: number, defer: Defer): Promise<Stage> => {
+  const { root, released } = await loadLastRelease(defer);
+  const stage = await startStage(scale, defer);
+  const service = await startBeside(stage.pool, root);
+  defer(service.stop);
+  return { ...stage, ...metered(new released.Cairn({ url: service.baseUrl })), withPostgres: released.withPostgres };
 };
 
-const memory: Row["contest"] = (inDatabase) => ({
-  unit: "MB",
-  ways: Object.fromEntries(
-    [BACKLOG, 10 * BACKLOG].map((size): [string, Measure] => {
-      const messages = scaled(inDatabase, size);
-      return [
-        `backlog of ${messages.toLocaleString("en")}`,
-        async () => ({ value: (await peaksOf(messages, () => startBeside(inDatabase.pool))).service }),
-      ];
-    }),
-  ),
-});
+/** One way of a contest with the peers. With `share` of its messages, a round takes about half a second. */
+const wayOf = (contest: string, way: string, share: number): Measure => {
+  const measure = [...transactionContests, ...queueContests].find(({ name }) => name === contest)?.ways[way];
+  if (measure === undefined) throw new Error(`the contest "${contest}" has no way "${way}"`);
+  return (stage) => measure({ ...stage, scale: stage.scale * share });
+};
 
-const rows: readonly Row[] = [
-  { name: "outbox", target: { least: 0.9 }, contest: rate("a row and a message, 20 at once", "Cairn, outbox", 1) },
-  { name: "plain sends", target: { least: 0.8 }, contest: rate("plain send, 32 at once", "Cairn", 0.5) },
-  {
-    name: "batches",
-    target: { least: 0.6 },
-    contest: rate("take 100 messages and write their rows, 2 at once", "Cairn", 0.6),
-  },
-  {
-    name: "db.consume",
-    target: { least: 0.5 },
-    contest: rate("take a message and write a row, 20 at once", "Cairn", 0.5),
-  },
-  { name: "memory", target: { most: 1.5 }, contest: memory },
+const works: readonly { readonly name: string; readonly measure: Measure }[] = [
+  { name: "outbox", measure: wayOf("a row and a message, 20 at once", "Cairn, outbox", 0.5) },
+  { name: "plain sends", measure: wayOf("plain send, 32 at once", "Cairn", 0.25) },
+  { name: "batches", measure: wayOf("take 100 messages and write their rows, 2 at once", "Cairn", 0.3) },
+  { name: "db.consume", measure: wayOf("take a message and write a row, 20 at once", "Cairn", 0.25) },
 ];

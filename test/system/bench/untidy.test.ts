@@ -2,11 +2,11 @@
 import { expect, it } from "vitest";
 import { expectOnce } from "../../../bench/peers/ledger.ts";
 import { cases } from "../../../bench/untidy/cases.ts";
-import { measureUntidy, missedBy } from "../../../bench/untidy/untidy.ts";
+import { measureUntidy, missedIn } from "../../../bench/untidy/untidy.ts";
 
 it("runs each untidy application with the last release and with today's code, and loses no message", async () => {
   const lines: string[] = [];
-  await measureUntidy((line) => lines.push(line), { rounds: 1, ms: 100 });
+  await measureUntidy((line) => lines.push(line), { mostRounds: 1, ms: 100 });
 
   expect(lines.slice(2)).toEqual(cases.map(({ name }) => expect.stringMatching(`^\\| ${name} +\\| \\d.*(met|missed)`)));
 });
@@ -18,7 +18,7 @@ it.each([
   [100, 221, 200, ["p99"]],
   [100, Number.NaN, Number.NaN, []],
 ])("judges %d a second and a p99 of %d ms, beside 100 and %d ms", (perSecond, p99Ms, releasedMs, missed) => {
-  expect(missedBy({ perSecond, p99Ms }, { perSecond: 100, p99Ms: releasedMs })).toEqual(missed);
+  expect(missedIn([{ today: { perSecond, p99Ms }, base: { perSecond: 100, p99Ms: releasedMs } }])).toEqual(missed);
 });
 
 it("notices a message that is lost, doubled or unknown", () => {
