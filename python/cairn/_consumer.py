@@ -66,6 +66,8 @@ class Consumer:
         self._threads: set[threading.Thread] = set()
         # Those whose handlers still run, although their jobs were given back, and whether each has a connection.
         self._abandoned: dict[threading.Thread, bool] = {}
+        # Each of them keeps a thread and a connection, so only as many are replaced as the queue has threads.
+        self._spare_threads = threading.Semaphore(handling.concurrency)
         # Those whose commit is overdue, which nothing can interrupt.
         self._stuck: set[Attempt] = set()
         self._checking_since: float | None = None
@@ -308,8 +310,7 @@ class Consumer:
                     self._stuck |= {attempt} & self._attempts
                 return
             attempt.fail(timeout)
-            # Each handler that hangs keeps a thread and a connection, so their number needs a bound.
-            while len(self._abandoned) > self._handling.concurrency and not self._context.stop.wait(1):
+            while not self._spare_threads.acquire(blocking=False) and not self._context.stop.wait(1):
                 pass
             self.work()
 
@@ -354,7 +355,8 @@ class Consumer:
                 self._close_connections()
                 with self._lock:
                     self._threads.discard(thread)
-                    self._abandoned.pop(thread, None)
+                    if self._abandoned.pop(thread, None) is not None:
+                        self._spare_threads.release()
 
         # A handler that hangs must not keep the process alive.
         thread = threading.Thread(target=run, name=WORKING + self._handling.queue, daemon=True)

@@ -61,6 +61,27 @@ def test_goes_on_if_a_handler_that_hung_returns(stage, service, clock, until_log
     worker.stop()
 
 
+def test_has_a_thread_again_for_each_handler_that_returns(stage, service, clock, until_logged):
+    started, back = [], threading.Event()
+    orders = stage.app.queue("orders", max_deliveries=1)
+
+    @orders.handler(concurrency=2, timeout_seconds=5, transaction=False)
+    def handle(job):
+        started.append(job.body)
+        if job.body != "healthy":
+            (back if job.body == "returns" else stage.over).wait()
+
+    stage.work(drain_seconds=0)
+    for count, bodies in [(2, ["hangs", "returns"]), (4, ["hangs", "hangs"])]:
+        jobs = [service.send("orders", body) for body in bodies]
+        until(lambda: len(started) == count)  # noqa: B023
+        clock.advance(6)
+        service.until_ended(*jobs)
+    until_logged("orders lacks")
+    back.set()
+    service.until_ended(service.send("orders", "healthy"))
+
+
 @on("django")
 def test_ends_if_the_callbacks_of_all_commits_hang(stage, service, clock, until_logged):
     from django.db import transaction

@@ -166,7 +166,7 @@ export const python: readonly Bug[] = [
     name: "python-replaces-threads-without-bound",
     rule: "A worker replaces only as many hanging threads as its concurrency.",
     file: "python/cairn/_consumer.py",
-    find: "while len(self._abandoned) > self._handling.concurrency and",
+    find: "while not self._spare_threads.acquire(blocking=False) and",
     replace: "while False and",
   },
   {
