@@ -18,6 +18,7 @@ import {
   sqlKinds,
   useBenches,
 } from "../support/benches.ts";
+import type { Rule } from "../support/calls.ts";
 import { type Work, withoutWaiting } from "../support/kinds.ts";
 import { loadOrms } from "../support/orms.ts";
 import { down, intercept, never } from "../support/shop.ts";
@@ -59,19 +60,29 @@ async function strike(bench: Bench, fault: Fault) {
   await bench.expectEnd("abcd");
 }
 
-/** The client gives up soon only during the fault. On a busy machine it would otherwise abandon a real receive, and its leases. */
+/**
+ * The client gives up soon only during the fault. On a busy machine it would otherwise abandon a real receive, and its leases.
+ *
+ * A pushed function's first report may be about the commit of an earlier job. If the fault ended before the function's probe, only a
+ * recovery would repeat that commit, and these consumers have none.
+ */
 const ofCairn =
   (answer: () => Promise<Response>): Fault =>
-  async ({ service, cairn: { connection } }) => {
+  async ({ service, cairn: { connection }, isPushed }) => {
     const { retryForMs } = connection;
+    let isProbed = false;
     Object.assign(connection, { retryForMs: 0 });
-    answers.set(service.url, answer);
-    return () => {
+    answers.set(service.url, ({ path, body }) => {
+      isProbed ||= path.endsWith("/prepare") && body === "";
+      return answer();
+    });
+    return async () => {
+      if (isPushed) await expect.poll(() => isProbed, patiently).toBe(true);
       Object.assign(connection, { retryForMs });
       answers.delete(service.url);
     };
   };
-const answers = new Map<string, () => Promise<Response>>();
+const answers = new Map<string, Rule>();
 
 const problem = (status: number, fields: object) => async () =>
   Response.json({ detail: "a fault", ...fields }, { status });
@@ -83,7 +94,7 @@ together.each([
   ["unable to write", 3, ofCairn(problem(503, { code: "unavailable", retryable: true }))],
   ["answering 500", 4, ofCairn(problem(500, { code: "internal-error", retryable: false }))],
 ])("Cairn is %s", async (_, turn, fault) => {
-  intercept(({ origin = "" }) => answers.get(origin)?.());
+  intercept((call) => answers.get(call.origin ?? "")?.(call));
   await forEach(some(allKinds, turn, 3), {}, (bench) => strike(bench, fault));
 });
 

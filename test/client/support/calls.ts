@@ -3,7 +3,7 @@ import { type MockInstance, vi } from "vitest";
 import type { exchange } from "../../../client/src/http/transport.ts";
 import { onTestFinished, runningTest } from "./side-by-side.ts";
 
-type Rule = (call: {
+export type Rule = (call: {
   origin?: string;
   path: string;
   body: string;
