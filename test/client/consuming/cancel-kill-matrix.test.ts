@@ -12,7 +12,7 @@ import { faults, roundsOf, scenariosOf, useKills } from "../support/kills.ts";
 import { type Database, run as runKind, type Work } from "../support/kinds.ts";
 import { handOver, type Shop } from "../support/shop.ts";
 import { byDialect, isPostgres } from "../support/sql/database.ts";
-import type { Scenario } from "../support/victim.ts";
+import type { Reached, Scenario } from "../support/victim.ts";
 
 const { service, newShop, run } = await useKills();
 const dynamo = useDynamo();
@@ -56,6 +56,13 @@ const fill = async ({ cairn }: Shop, one: Scenario): Promise<void> => {
   await cairn.queue(one.item).sendAll(othersOf(one).map((body) => ({ body })));
 };
 
+/** Cancels the job unless the killed process has done that. If the service dies during a cancel, only the outcome has the answer. */
+const answerOf = async ({ cairn }: Shop, { item }: Scenario, reached: Reached | undefined): Promise<string> => {
+  const queue = cairn.queue(item);
+  const answer = reached?.cancelAnswer ?? (await queue.cancelJob("job"));
+  return answer === "none" && (await queue.outcome("job", { waitSeconds: 0 })).cancelled ? "cancelled" : answer;
+};
+
 /** Empties the queue, and returns whether the job was delivered again. */
 const finish = async ({ cairn, quick }: Shop, db: Database, { item }: Scenario): Promise<boolean> => {
   const queue = cairn.queue<string>(item);
@@ -81,8 +88,7 @@ it("a cancelled job leaves nothing, and any other commits once, if the process, 
     const some = waiting.splice(0, 70);
     await Promise.all(some.map((one) => fill(shop, one)));
     const reached = await run(shop, { steps, env: dynamo.env }, some);
-    for (const [at, one] of some.entries())
-      answers.set(one, reached[at]?.cancelAnswer ?? (await cairn.queue(one.item).cancelJob("job")));
+    for (const [at, one] of some.entries()) answers.set(one, await answerOf(shop, one, reached[at]));
   }
 
   await Promise.all([shop.waitForLocks(), service.restart(anHourAhead)]);
@@ -147,11 +153,7 @@ if (isFull && isPostgres)
       const some = waiting.splice(0, 40);
       for (const { item } of some) for (const name of [item, `${item}-out`]) await cairn.queue(name).create();
       const reached = await run(shop, store, some);
-      await Promise.all(
-        some.map(async (one, at) =>
-          answers.set(one, reached[at]?.cancelAnswer ?? (await cairn.queue(one.item).cancelJob("job"))),
-        ),
-      );
+      await Promise.all(some.map(async (one, at) => answers.set(one, await answerOf(shop, one, reached[at]))));
     }
 
     await Promise.all([shop.waitForLocks(), service.restart(anHourAhead)]);

@@ -146,7 +146,8 @@ export const killsOn = (newShop: ReturnType<typeof useShops>, restart: () => Pro
       if (Array.isArray(message)) reached = message;
       if (message !== "restart") return;
       await inTurn(restart);
-      if (child.connected) child.send("restarted");
+      // The process may have killed itself by now.
+      child.send("restarted", () => {});
     });
     expect(await new Promise((ended) => child.once("close", (_, signal) => ended(signal)))).toBe("SIGKILL");
     // How many calls end the parts of a pack depends on the machine.
