@@ -1,5 +1,4 @@
 /** What a call has read at its beginning no longer holds when it acts. */
-import { setTimeout } from "node:timers/promises";
 import { expect, it } from "vitest";
 import { bind } from "../../../shared/broker/exchanges/exchanges.ts";
 import { deleteQueue } from "../../../shared/broker/queues/queues.ts";
@@ -8,6 +7,7 @@ import { detachSession } from "../../../shared/broker/sessions/sessions.ts";
 import { doWork } from "../../../shared/broker/transactions/one-call-work.ts";
 import { commitBranch, rollbackBranch, startBranch } from "../../../shared/broker/transactions/verbs.ts";
 import { putDelivered } from "../../../shared/records/group.ts";
+import { batchPk } from "../../../shared/records/keys.ts";
 import {
   accepted,
   answered,
@@ -150,14 +150,29 @@ it("a queue that was to be deleted only if it is unused stays when it is bound a
   });
 });
 
-it("a queue that was to be deleted only if it is empty stays when a message is being stored", async () => {
-  const call = table.call();
-  const queue = await declared(call);
-  let deleting: Promise<unknown> = Promise.resolve();
-  before("TransactWriteItems", async () => {
-    deleting = deleteQueue(table.call(), queue.name, { ifEmpty: true, ifUnused: false });
-    await Promise.race([deleting, setTimeout(50)]);
-  });
-  await put(call, queue, ["a"]);
-  expect(await deleting).toMatchObject({ refusal: "precondition-failed" });
-});
+it.each([1, 2, 3])(
+  "a queue that was to be deleted only if it is empty stays when a message is stored after read %i of its messages",
+  async (reads) => {
+    const [call, deleter] = [table.call(), table.call()];
+    const queue = await declared(call);
+    const mayStore = Promise.withResolvers<void>();
+    const query = deleter.store.query.bind(deleter.store);
+    let left = reads;
+    deleter.store.query = async (wanted) => {
+      const page = await query(wanted);
+      if (wanted.pk === batchPk({ ...queue, partition: 0 }) && --left === 0) {
+        mayStore.resolve();
+        await putting;
+      }
+      return page;
+    };
+    let deleting: Promise<unknown> | undefined;
+    before("TransactWriteItems", () => {
+      deleting = deleteQueue(deleter, queue.name, { ifEmpty: true, ifUnused: false });
+      return Promise.race([deleting, mayStore.promise]);
+    });
+    const putting = put(call, queue, ["a"]);
+    await putting;
+    expect(await deleting).toMatchObject({ refusal: "precondition-failed" });
+  },
+);
