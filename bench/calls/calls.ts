@@ -9,16 +9,20 @@ import { promisify } from "node:util";
 import type { ConnectionOptions } from "../../client/src/http/connection.ts";
 import { certificateIn, OTHER_HOST, onOtherHost } from "../../test/support/http/other-host.ts";
 import { lastRelease } from "../../test/system/upgrade/releases.ts";
-import { median } from "../peers/contest.ts";
 import { startOnFile, withStops } from "../peers/stage.ts";
 import { loadLastRelease } from "../support/last-release.ts";
+import { mediansOf, type Pair } from "../support/rounds.ts";
 import { lineOf } from "../support/table.ts";
 import type { Plan } from "./caller.ts";
 
 const MOST_RATIO = 1.2;
-const WIDTHS = [34, 12, 10, 9, 10];
+const WIDTHS = [34, 12, 9, 10, 10];
 
-/** Prints a table in Markdown, and returns whether calls to another host cost about as much as those to loopback. */
+/**
+ * Prints a table in Markdown. Returns whether each kind of call costs about as much as with the last release, and whether plain
+ * HTTP to another host costs about as much as loopback. HTTPS has no such limit, because a call to loopback is neither encrypted
+ * nor signed, and the cost of that work depends on the machine.
+ */
 export const measureCalls = (print: (line: string) => void, { calls = 150, rounds = 51 } = {}): Promise<boolean> =>
   withStops(async (defer) => {
     const { root } = await loadLastRelease(defer);
@@ -38,21 +42,18 @@ export const measureCalls = (print: (line: string) => void, { calls = 150, round
       "other host, HTTPS with a token": { url, token: "bench" },
       "other host, HTTPS signed for AWS": { url, credentials: { accessKeyId: "bench", secretAccessKey: "bench" } },
     };
-    const measure = async (folder: string): Promise<readonly number[]> => {
-      const plan: Plan = { client: join(folder, "client/src/index.ts"), ways: Object.values(ways), calls, rounds };
-      const args = [join(import.meta.dirname, "caller.ts"), JSON.stringify(plan)];
-      const { stdout } = await promisify(execFile)(process.execPath, args, { env: { NODE_EXTRA_CA_CERTS: file } });
-      return (JSON.parse(stdout) as number[][]).map(median);
-    };
-    const [released, today] = [await measure(root), await measure(join(import.meta.dirname, "../.."))];
-    print(lineOf(WIDTHS, ["service", `${lastRelease}, µs`, "× loopback", "today, µs", "× loopback"]));
+    const main = "client/src/index.ts";
+    const clients = { base: join(root, main), today: join(import.meta.dirname, "../..", main) };
+    const plan: Plan = { clients, ways: Object.values(ways), calls, rounds };
+    const args = [join(import.meta.dirname, "caller.ts"), JSON.stringify(plan)];
+    const { stdout } = await promisify(execFile)(process.execPath, args, { env: { NODE_EXTRA_CA_CERTS: file } });
+    const rows = (JSON.parse(stdout) as Pair[][]).map(mediansOf);
+    const [loopback = Number.NaN, plainHttp = Number.NaN] = rows.map(({ today }) => today);
+    print(lineOf(WIDTHS, ["service", `${lastRelease}, µs`, "today, µs", `× ${lastRelease}`, "× loopback"]));
     print(lineOf(WIDTHS));
-    for (const [i, name] of Object.keys(ways).entries()) {
-      const cells = [released, today].flatMap((us) => [
-        Number(us[i]).toFixed(0),
-        (Number(us[i]) / Number(us[0])).toFixed(2),
-      ]);
-      print(lineOf(WIDTHS, [name, ...cells]));
+    for (const [i, { base, today, ratio }] of rows.entries()) {
+      const cells = [base.toFixed(), today.toFixed(), ratio.toFixed(2), (today / loopback).toFixed(2)];
+      print(lineOf(WIDTHS, [String(Object.keys(ways)[i]), ...cells]));
     }
-    return Math.max(...today) <= MOST_RATIO * Number(today[0]);
+    return plainHttp <= MOST_RATIO * loopback && rows.every(({ ratio }) => ratio <= MOST_RATIO);
   });
