@@ -36,6 +36,13 @@ class CountedClient extends pg.Client {
       counts.connections = Math.max(counts.connections, storeClients.add(this).size);
     });
     this.once("end", () => storeClients.delete(this));
+    // The successor of a connection that the store has closed may be ready a moment before the server confirms that.
+    this.end = new Proxy(this.end, {
+      apply(end, client, given) {
+        storeClients.delete(client);
+        return Reflect.apply(end, client, given);
+      },
+    });
   }
 }
 
