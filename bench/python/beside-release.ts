@@ -44,7 +44,8 @@ interface Figure {
   readonly rounds: number;
   prepare(side: Side): Promise<Round>;
   readonly target: string;
-  isMet(today: number, release: number): boolean;
+  /** `ratio` is the median of the ratios within each round, because the machine's speed changes within seconds. */
+  isMet(today: number, ratio: number): boolean;
 }
 
 const figures: readonly Figure[] = [
@@ -63,7 +64,7 @@ const figures: readonly Figure[] = [
     rounds: 61,
     prepare: busyRate,
     target: "no lower, within 5 % of noise",
-    isMet: (today, release) => today >= 0.95 * release,
+    isMet: (_, ratio) => ratio >= 0.95,
   },
 ];
 
@@ -76,21 +77,23 @@ export async function besideRelease(
   defer(() => rm(folder, { recursive: true, force: true }));
   checkOut(RELEASE, folder, ["cli", "python"]);
   const sides = [await startSide(pool, defer, "today"), await startSide(pool, defer, "release", folder)];
-  const widths = [40, 16, 16, 30];
-  print(lineOf(widths, ["median", "today", `release ${RELEASE}`, "target"]));
+  const widths = [40, 16, 16, 5, 30];
+  print(lineOf(widths, ["median", "today", `release ${RELEASE}`, "ratio", "target"]));
   print(lineOf(widths));
   let isMet = true;
   for (const figure of figures) {
     const runs = await Promise.all(
-      sides.map(async (side) => ({ run: await figure.prepare(side), values: [] as number[] })),
+      sides.map(async (side) => ({ run: await figure.prepare(side), rounds: [] as (readonly number[])[] })),
     );
     for (let round = 0; round < figure.rounds; round++) {
-      for (const { run, values } of round % 2 === 0 ? runs : runs.toReversed()) values.push(...(await run()));
+      for (const { run, rounds } of round % 2 === 0 ? runs : runs.toReversed()) rounds.push(await run());
     }
-    const [today = Number.NaN, release = Number.NaN] = runs.map(({ values }) => median(values));
+    const [today = Number.NaN, release = Number.NaN] = runs.map(({ rounds }) => median(rounds.flat()));
+    const [ofToday = [], ofRelease = []] = runs.map(({ rounds }) => rounds.map(median));
+    const ratio = median(ofToday.map((value, round) => value / Number(ofRelease[round])));
     const cells = [today, release].map((value) => `${value.toFixed(value < 100 ? 1 : 0)} ${figure.unit}`);
-    print(lineOf(widths, [figure.name, ...cells, figure.target]));
-    isMet &&= figure.isMet(today, release);
+    print(lineOf(widths, [figure.name, ...cells, ratio.toFixed(2), figure.target]));
+    isMet &&= figure.isMet(today, ratio);
   }
   return isMet;
 }
