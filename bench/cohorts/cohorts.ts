@@ -4,6 +4,7 @@ import { chosen, median, scaled } from "../peers/contest.ts";
 import { upTo } from "../peers/ledger.ts";
 import { startPool, withStops } from "../peers/stage.ts";
 import { type Remote, startRemote } from "../support/commands.ts";
+import { type Limit, MOST_ROUNDS, untilClear } from "../support/rounds.ts";
 import { lineOf } from "../support/table.ts";
 import { finalDelaysMs, type Order } from "./crowd.ts";
 import type { Commands } from "./instance.ts";
@@ -20,7 +21,8 @@ const WAITING_COHORTS = 300;
 const CROWD = 3_000;
 const IDLE_SECONDS = 20;
 
-const MOST_COST_RATIO = 1.1;
+/** What a job in a cohort may cost, as a multiple of a plain one. Its cohort's id and its record's tally add bytes and units. */
+const MOST_RATIOS = { statements: 1.1, databaseMs: 1.1, cpuMs: 1.1, walBytes: 1.2, wru: 1.3, rru: 1.4 } as const;
 const MOST_FINAL_DELAY_MS = 3_000;
 const MOST_ADDED_STATEMENTS = 20;
 /** Margins for the noise in figures that should be equal. */
@@ -63,34 +65,45 @@ const onPostgres = async (report: Report): Promise<void> => {
   const measure = (hasCohort: boolean) =>
     withApplication(async (run, takeLoad) => {
       // This import also warms the process up.
-      const tenth = await run("measureImport", Math.ceil(jobs / 10), hasCohort);
+      const { heapMb: tenthHeapMb } = await run("measureImport", Math.ceil(jobs / 10), hasCohort);
       await takeLoad();
-      return { tenth, ...(await run("measureImport", jobs, hasCohort)), ...(await takeLoad()) };
+      return { tenthHeapMb, ...(await run("measureImport", jobs, hasCohort)), ...(await takeLoad()) };
     });
-  const plain = await measure(false);
-  const cohort = await measure(true);
+  type Figures = Awaited<ReturnType<typeof measure>>;
   const costs = [
     ["statements", "statements"],
     ["walBytes", "WAL bytes"],
     ["databaseMs", "ms in the database"],
     ["cpuMs", "ms of the process's CPU"],
   ] as const;
+  const limits = costs.map(
+    ([cost]): Limit<Figures> =>
+      ({ base, today }) =>
+        today[cost] <= MOST_RATIOS[cost] * base[cost],
+  );
+  const pairs = await untilClear(
+    { base: () => measure(false), today: () => measure(true) },
+    limits,
+    scaled(report, MOST_ROUNDS),
+  );
+  const plain = (name: keyof Figures): number => median(pairs.map(({ base }) => base[name]));
+  const cohort = (name: keyof Figures): number => median(pairs.map(({ today }) => today[name]));
   for (const [cost, name] of costs) {
     report.row(
       `PostgreSQL, one of ${textOf(jobs)} jobs: ${name}`,
-      plain[cost] / jobs,
-      cohort[cost] / jobs,
-      (MOST_COST_RATIO * plain[cost]) / jobs,
+      plain(cost) / jobs,
+      cohort(cost) / jobs,
+      (MOST_RATIOS[cost] * plain(cost)) / jobs,
     );
   }
-  report.row("live heap with a tenth of them, MB", plain.tenth.heapMb, cohort.tenth.heapMb);
+  report.row("live heap with a tenth of them, MB", plain("tenthHeapMb"), cohort("tenthHeapMb"));
   report.row(
     "live heap with all of them, MB",
-    plain.heapMb,
-    cohort.heapMb,
-    HEAP_MARGIN * Math.max(plain.heapMb, cohort.tenth.heapMb),
+    plain("heapMb"),
+    cohort("heapMb"),
+    HEAP_MARGIN * Math.max(plain("heapMb"), cohort("tenthHeapMb")),
   );
-  report.row("from the last of them to the final job, ms", undefined, cohort.delayMs);
+  report.row("from the last of them to the final job, ms", undefined, cohort("delayMs"));
 };
 
 /** Each record has one tally, so the size of a send matters, and the size of the cohort hardly does. */
@@ -107,7 +120,7 @@ const onAws = async (report: Report): Promise<void> => {
     const cohort = await unitsOf(shape, true);
     for (const unit of ["wru", "rru"] as const) {
       const name = `AWS, one of ${textOf(shape.jobs)} jobs, ${perSend} a send, ${perAcquire} an acquire: ${unit.toUpperCase()}`;
-      report.row(name, plain[unit], cohort[unit], jobs === JOBS ? MOST_COST_RATIO * plain[unit] : undefined);
+      report.row(name, plain[unit], cohort[unit], jobs === JOBS ? MOST_RATIOS[unit] * plain[unit] : undefined);
     }
   }
 };

@@ -78,7 +78,8 @@ const commands = {
     const delays: number[] = [];
     onReport = ({ timer }) => void delays.push(Date.now() - Number(timer?.scheduledAt));
     const firstMs = Date.now() + 2_000;
-    for (const n of upTo(timers)) await reports.schedule(`timer-${n}`, n, { at: new Date(firstMs + n * 130) });
+    const gapMs = 100 + 1_000 / timers;
+    for (const n of upTo(timers)) await reports.schedule(`timer-${n}`, n, { at: new Date(firstMs + n * gapMs) });
     while (delays.length < timers) await sleep(100);
     return delays;
   },
