@@ -4,7 +4,7 @@ import { chosen, median, scaled } from "../peers/contest.ts";
 import { upTo } from "../peers/ledger.ts";
 import { startPool, withStops } from "../peers/stage.ts";
 import { type Remote, startRemote } from "../support/commands.ts";
-import { type Limit, MOST_ROUNDS, untilClear } from "../support/rounds.ts";
+import { MOST_ROUNDS, mediansOf, untilClear } from "../support/rounds.ts";
 import { lineOf } from "../support/table.ts";
 import { finalDelaysMs, type Order } from "./crowd.ts";
 import type { Commands } from "./instance.ts";
@@ -17,6 +17,7 @@ interface Report {
 }
 
 const JOBS = 100_000;
+const JOBS_PER_ROUND = 10_000;
 const WAITING_COHORTS = 300;
 const CROWD = 3_000;
 const IDLE_SECONDS = 20;
@@ -36,6 +37,7 @@ export const measureCohorts = async (print: (line: string) => void, only = "", s
   const parts = chosen(
     [
       { name: "postgres", measure: onPostgres },
+      { name: "times", measure: inRounds },
       { name: "aws", measure: onAws },
       { name: "waiting", measure: whileWaiting },
       { name: "crowd", measure: inCrowd },
@@ -65,46 +67,63 @@ const onPostgres = async (report: Report): Promise<void> => {
   const measure = (hasCohort: boolean) =>
     withApplication(async (run, takeLoad) => {
       // This import also warms the process up.
-      const { heapMb: tenthHeapMb } = await run("measureImport", Math.ceil(jobs / 10), hasCohort);
+      const tenth = await run("measureImport", Math.ceil(jobs / 10), hasCohort);
       await takeLoad();
-      return { tenthHeapMb, ...(await run("measureImport", jobs, hasCohort)), ...(await takeLoad()) };
+      return { tenth, ...(await run("measureImport", jobs, hasCohort)), ...(await takeLoad()) };
     });
-  type Figures = Awaited<ReturnType<typeof measure>>;
-  const costs = [
+  const plain = await measure(false);
+  const cohort = await measure(true);
+  const counts = [
     ["statements", "statements"],
     ["walBytes", "WAL bytes"],
-    ["databaseMs", "ms in the database"],
-    ["cpuMs", "ms of the process's CPU"],
   ] as const;
-  const limits = costs.map(
-    ([cost]): Limit<Figures> =>
-      ({ base, today }) =>
-        today[cost] <= MOST_RATIOS[cost] * base[cost],
-  );
-  const pairs = await untilClear(
-    { base: () => measure(false), today: () => measure(true) },
-    limits,
-    scaled(report, MOST_ROUNDS),
-  );
-  const plain = (name: keyof Figures): number => median(pairs.map(({ base }) => base[name]));
-  const cohort = (name: keyof Figures): number => median(pairs.map(({ today }) => today[name]));
-  for (const [cost, name] of costs) {
+  for (const [count, name] of counts) {
     report.row(
       `PostgreSQL, one of ${textOf(jobs)} jobs: ${name}`,
-      plain(cost) / jobs,
-      cohort(cost) / jobs,
-      (MOST_RATIOS[cost] * plain(cost)) / jobs,
+      plain[count] / jobs,
+      cohort[count] / jobs,
+      (MOST_RATIOS[count] * plain[count]) / jobs,
     );
   }
-  report.row("live heap with a tenth of them, MB", plain("tenthHeapMb"), cohort("tenthHeapMb"));
+  report.row("live heap with a tenth of them, MB", plain.tenth.heapMb, cohort.tenth.heapMb);
   report.row(
     "live heap with all of them, MB",
-    plain("heapMb"),
-    cohort("heapMb"),
-    HEAP_MARGIN * Math.max(plain("heapMb"), cohort("tenthHeapMb")),
+    plain.heapMb,
+    cohort.heapMb,
+    HEAP_MARGIN * Math.max(plain.heapMb, cohort.tenth.heapMb),
   );
-  report.row("from the last of them to the final job, ms", undefined, cohort("delayMs"));
+  report.row("from the last of them to the final job, ms", undefined, cohort.delayMs);
 };
+
+/** Noise changes times, so they come from many short imports in one process. */
+const inRounds = (report: Report): Promise<void> =>
+  withApplication(async (run, takeLoad) => {
+    const jobs = scaled(report, JOBS_PER_ROUND);
+    const measure = async (hasCohort: boolean) => ({
+      ...(await run("measureImport", jobs, hasCohort)),
+      ...(await takeLoad()),
+    });
+    const times = [
+      ["databaseMs", "ms in the database"],
+      ["cpuMs", "ms of the process's CPU"],
+    ] as const;
+    // This import warms the process up.
+    await measure(true);
+    const pairs = await untilClear(
+      { base: () => measure(false), today: () => measure(true) },
+      times.map(
+        ([time]) =>
+          ({ base, today }) =>
+            today[time] <= MOST_RATIOS[time] * base[time],
+      ),
+      scaled(report, MOST_ROUNDS),
+    );
+    for (const [time, name] of times) {
+      const { base, ratio } = mediansOf(pairs.map(({ base, today }) => ({ base: base[time], today: today[time] })));
+      const plain = base / jobs;
+      report.row(`PostgreSQL, one of ${textOf(jobs)} jobs: ${name}`, plain, ratio * plain, MOST_RATIOS[time] * plain);
+    }
+  });
 
 /** Each record has one tally, so the size of a send matters, and the size of the cohort hardly does. */
 const shapes: readonly Shape[] = [
