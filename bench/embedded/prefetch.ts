@@ -1,7 +1,8 @@
 /** The README's example with and without `outbox` and `prefetch`, beside pg-boss with single fetches and with its best batch size. */
-import { chosen, median } from "../peers/contest.ts";
+import { chosen, median, scaled } from "../peers/contest.ts";
 import { upTo } from "../peers/ledger.ts";
 import { withStops } from "../peers/stage.ts";
+import { isMet, type Limit, MOST_ROUNDS, mediansOf, type Pair, untilClear } from "../support/rounds.ts";
 import { lineOf } from "../support/table.ts";
 import { type EmbeddedOptions, inProcesses, ratioOf } from "./embedded.ts";
 import { importRateOf } from "./import.ts";
@@ -12,8 +13,8 @@ type Way = Pick<Setup, "way" | "outbox" | "prefetch" | "batchSize">;
 
 interface Row {
   readonly name: string;
-  /** With both options, as a multiple of pg-boss's rate with single fetches. */
-  readonly leastRatio?: number;
+  /** Whether the row is also compared with the last release. */
+  readonly hasTarget: boolean;
   /** Returns jobs a second. */
   measure(application: Application, way: Way, jobs: number): Promise<number>;
   /** The size of a run, given the rate of the run before it. */
@@ -31,7 +32,15 @@ const RUN_SECONDS = { alone: 3, concurrent: 8 };
 const TRIAL_JOBS = 300;
 /** For each process, before the first row. V8 needs them to optimize the code that runs once for each round. */
 const WARM_UP_ORDERS = 1_500;
-const MOST_QUIET_TRIPS = 28;
+const PROCESSES = 4;
+/** With both options, as a multiple of the last release's rate. The ratios to pg-boss have no limit, because they depend on the machine. */
+const LEAST_RATIO = 0.9;
+const ROUND_SECONDS = 2;
+/** With the outbox, each job of a quiet application gets a hand-over of its own. */
+const QUIET = [
+  { name: "defaults", way: DEFAULTS, mostTrips: 28 },
+  { name: "both options", way: OPTIONS, mostTrips: 45 },
+] as const;
 const MOST_IDLE_MS = 50;
 
 const HEAD = [
@@ -40,9 +49,10 @@ const HEAD = [
   "× its best batch",
   "× defaults",
   "× both options",
+  "× the last release",
   "target",
 ];
-const WIDTHS = [36, 17, 16, 10, 14, 14];
+const WIDTHS = [36, 17, 16, 10, 14, 18, 14];
 
 /** Prints tables in Markdown. False if a row misses its target. */
 export const measurePrefetch = (
@@ -52,27 +62,37 @@ export const measurePrefetch = (
   withStops(async (defer) => {
     const wanted = chosen([...rows, { name: "quiet" }], only);
     const application = await startApplication(scale, defer);
-    const warming = { ...inProcesses(4), atOnce: 12, orders: 4 * WARM_UP_ORDERS, isBacklog: false };
+    // Each version has processes of its own, because Cairn changes the pool that it is given.
+    const released = { ...application, instance: (number: number) => application.instance(PROCESSES + number) };
+    const warming = { ...inProcesses(PROCESSES), atOnce: 12, orders: PROCESSES * WARM_UP_ORDERS, isBacklog: false };
+    await rateOf(released, "the last release", { ...warming, outbox: true, prefetch: true });
     for (const { way, ...options } of [SINGLE, OPTIONS]) await rateOf(application, way, { ...warming, ...options });
     let areMet = true;
-    const judge = (target: string, isMet: boolean): string => {
-      areMet &&= isMet;
-      return isMet ? target : `${target}: missed`;
+    const judge = (target: string, isReached: boolean): string => {
+      areMet &&= isReached;
+      return isReached ? target : `${target}: missed`;
     };
     print(lineOf(WIDTHS, HEAD));
     print(lineOf(WIDTHS));
     for (const row of rows.filter((one) => wanted.includes(one))) {
-      const { cells, ratio } = await compare(application, row, rounds);
-      const target = row.leastRatio ? judge(`≥ ${row.leastRatio}`, ratio >= row.leastRatio) : "";
-      print(lineOf(WIDTHS, [row.name, ...cells, target]));
+      const { cells, rate } = await compare(application, row, rounds);
+      const pairs = row.hasTarget && (await besideRelease({ base: released, today: application }, row, rate));
+      const verdict = pairs
+        ? [mediansOf(pairs).ratio.toFixed(2), judge(`≥ ${LEAST_RATIO}`, isMet(pairs, keepsUp))]
+        : [];
+      print(lineOf(WIDTHS, [row.name, ...cells, ...verdict]));
     }
     if (!wanted.some(({ name }) => name === "quiet")) return areMet;
-    for (const [name, { way, ...options }] of Object.entries({ defaults: DEFAULTS, "both options": OPTIONS })) {
+    for (const {
+      name,
+      way: { way, ...options },
+      mostTrips,
+    } of QUIET) {
       const layout = { ...inProcesses(1), ...options };
       const trips = await quietTripsOf(application, way, layout);
       const ms = await latencyOf(application, way, layout);
       print(
-        `${name}: ${trips.toFixed(1)} round trips for an order at three a second (${judge(`≤ ${MOST_QUIET_TRIPS}`, trips <= MOST_QUIET_TRIPS)})`,
+        `${name}: ${trips.toFixed(1)} round trips for an order at three a second (${judge(`≤ ${mostTrips}`, trips <= mostTrips)})`,
       );
       print(
         `${name}: ${ms.toFixed()} ms from a send to an idle handler (${judge(`≤ ${MOST_IDLE_MS}`, ms <= MOST_IDLE_MS)})`,
@@ -81,11 +101,29 @@ export const measurePrefetch = (
     return areMet;
   });
 
+const keepsUp: Limit = ({ base, today }) => today >= LEAST_RATIO * base;
+
+/** Both versions use `embedCairn` with both options. `rate` gives the size of a round. */
+const besideRelease = async ({ base, today }: Pair<Application>, row: Row, rate: number): Promise<readonly Pair[]> => {
+  const jobs = Math.ceil(rate * ROUND_SECONDS);
+  const release: Way = { ...OPTIONS, way: "the last release" };
+  // Today's processes have already warmed up with this row.
+  await row.measure(base, release, row.jobsAt(rate));
+  return untilClear(
+    {
+      base: () => row.measure(base, release, jobs),
+      today: () => row.measure(today, { ...OPTIONS, way: "embedCairn" }, jobs),
+    },
+    [keepsUp],
+    scaled(today, MOST_ROUNDS),
+  );
+};
+
 const compare = async (
   application: Application,
   row: Row,
   rounds: number,
-): Promise<{ readonly cells: readonly string[]; readonly ratio: number }> => {
+): Promise<{ readonly cells: readonly string[]; readonly rate: number }> => {
   const lastRates = new Map<Way, number>();
   const lastRateOf = (way: Way): number => Number(lastRates.get(way));
   for (const way of [SINGLE, ...BATCHES, DEFAULTS, OPTIONS])
@@ -107,13 +145,13 @@ const compare = async (
     defaults.toFixed(2),
     ratio.toFixed(2),
   ];
-  return { cells, ratio };
+  return { cells, rate: lastRateOf(OPTIONS) };
 };
 
-const orderRows = (name: string, shape: Omit<Load, "isBacklog" | "orders">, leastRatio: number): readonly Row[] =>
+const orderRows = (name: string, shape: Omit<Load, "isBacklog" | "orders">): readonly Row[] =>
   [true, false].map((isBacklog) => ({
     name: `${name}; ${isBacklog ? "backlog" : "side by side"}`,
-    leastRatio,
+    hasTarget: true,
     jobsAt: (rate) => Math.ceil(rate * RUN_SECONDS[shape.atOnce > 1 ? "concurrent" : "alone"]),
     measure: async (application, { way, ...options }, orders) =>
       (await rateOf(application, way, { ...shape, ...options, orders, isBacklog })).value,
@@ -122,10 +160,10 @@ const orderRows = (name: string, shape: Omit<Load, "isBacklog" | "orders">, leas
 const busy = { sendersAtOnce: 8, atOnce: 12 };
 
 const rows: readonly Row[] = [
-  ...orderRows("plain; 1; 1 + 1", { ...inProcesses(1), atOnce: 1 }, 1.3),
-  ...orderRows("plain; 1; 8 + 12", { ...inProcesses(1), ...busy }, 1.3),
-  ...orderRows("plain; 4; 8 + 12", { ...inProcesses(4), ...busy }, 1.2),
-  ...orderRows("keys; 1; 8 + 12", { ...inProcesses(1), ...busy, hasKeys: true }, 1),
-  ...orderRows("keys; 4; 8 + 12", { ...inProcesses(4), ...busy, hasKeys: true }, 0.7),
-  { name: "an import of 5,000 rows", jobsAt: () => 5_000, measure: importRateOf },
+  ...orderRows("plain; 1; 1 + 1", { ...inProcesses(1), atOnce: 1 }),
+  ...orderRows("plain; 1; 8 + 12", { ...inProcesses(1), ...busy }),
+  ...orderRows("plain; 4; 8 + 12", { ...inProcesses(4), ...busy }),
+  ...orderRows("keys; 1; 8 + 12", { ...inProcesses(1), ...busy, hasKeys: true }),
+  ...orderRows("keys; 4; 8 + 12", { ...inProcesses(4), ...busy, hasKeys: true }),
+  { name: "an import of 5,000 rows", hasTarget: false, jobsAt: () => 5_000, measure: importRateOf },
 ];

@@ -24,7 +24,7 @@ it("compares prefetch with the defaults and with pg-boss, and handles each job o
   await measurePrefetch((line) => lines.push(line), { only: "keys; 4.*backlog|import|quiet", scale: 0.02, rounds: 1 });
 
   expect(lines.slice(2)).toEqual([
-    expect.stringMatching(/^\| keys; 4.*\(\d+\) +(\| [\d.]+ +){2}\| ≥ 0.7/),
+    expect.stringMatching(/^\| keys; 4.*\(\d+\) +(\| [\d.]+ +){3}\| ≥ 0.9/),
     expect.stringMatching(/^\| an import.*\(\d+\) +(\| [\d.]+ +){2}\|/),
     ...Array(4).fill(expect.stringMatching(/: [\d.]+ (round trips|ms)/)),
   ]);
