@@ -201,7 +201,10 @@ class _Handler(BaseHTTPRequestHandler):
         self.server.owner._sockets.append(self.connection)
 
     def serve(self) -> None:
-        url, text = urlsplit(self.path), self.rfile.read(int(self.headers["Content-Length"] or 0))
+        length = int(self.headers["Content-Length"] or 0)
+        url, text = urlsplit(self.path), self.rfile.read(length)
+        if len(text) < length:
+            raise ConnectionError("the caller closed its connection before it had sent the whole body")
         body = json.loads(text) if text else None
         call = Call(self.command, url.path, dict(parse_qsl(url.query)), self.headers, body, self.client_address[1])
         answer = self.server.owner._serve(call)
