@@ -5,6 +5,8 @@ import { Unanswered } from "./pool.ts";
 const PROBE_EVERY_MS = 1_000;
 /** On a disk that is almost full, some writes succeed. One success is therefore no sign that the trouble is over. */
 const GOOD_PROBES = 3;
+/** The SQLSTATE of a write in a read-only transaction. */
+const READ_ONLY = "25006";
 
 /** Follows an outage from the first failed statement to its end, even if no caller writes any more. */
 export class Availability {
@@ -19,6 +21,7 @@ export class Availability {
   doubts = 0;
   #isDoubtful = false;
   readonly #write: (needsRoom: boolean) => Promise<unknown>;
+  readonly #reconnect: () => void;
   /** The codes of its causes so far. The one that lasts may come last, as a wrong password does after a restart. */
   readonly #causes = new Set<unknown>();
   #probe: Promise<void> | undefined;
@@ -26,9 +29,10 @@ export class Availability {
   #probesToPass = 0;
   #isStopped = false;
 
-  /** `write` commits something. Its errors have been through `note`. */
-  constructor(write: (needsRoom: boolean) => Promise<unknown>) {
+  /** `write` commits something. Its errors have been through `note`. `reconnect` replaces all connections. */
+  constructor(write: (needsRoom: boolean) => Promise<unknown>, reconnect: () => void = () => {}) {
     this.#write = write;
+    this.#reconnect = reconnect;
   }
 
   /** Takes the error of the driver, and returns the one for the caller. */
@@ -83,6 +87,8 @@ export class Availability {
     clearInterval(this.#probing);
     this.#probing = undefined;
     this.outage = undefined;
+    // A session keeps the `default_transaction_read_only` with which it began, and the probe has tried only one of them.
+    if (this.#causes.has(READ_ONLY)) this.#reconnect();
     this.#causes.clear();
     // What was read during the outage may be wrong, too.
     if (this.#isDoubtful) this.doubts++;
@@ -107,7 +113,7 @@ function outageOf(cause: unknown): Outage {
     case "53100":
       return new DiskFull("the disk of Cairn's database is full: free some space there, and try again", { cause });
     // The second is a standby's answer to READ WRITE.
-    case "25006":
+    case READ_ONLY:
     case "0A000":
       return new Outage("Cairn's database is read-only: try again when it takes writes", { cause });
     default:

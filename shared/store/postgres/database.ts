@@ -73,8 +73,10 @@ export class Database {
     // The probe takes the lock of a write to the records, so that it fails as those do behind VACUUM FULL or REINDEX.
     const probe = (needsRoom: boolean): string => `LOCK ${this.schema}.records IN ROW EXCLUSIVE MODE;
       UPDATE ${this.schema}.store SET probe = ${needsRoom ? FILLER : "NULL"}`;
-    this.availability = new Availability((needsRoom) =>
-      this.#use("probe", (loan) => this.#transact(loan, BEGIN, TO_TRANSACT, (_, end) => end(probe(needsRoom)))),
+    this.availability = new Availability(
+      (needsRoom) =>
+        this.#use("probe", (loan) => this.#transact(loan, BEGIN, TO_TRANSACT, (_, end) => end(probe(needsRoom)))),
+      () => this.pool.renew(),
     );
   }
 

@@ -51,7 +51,7 @@ interface Connection {
   state: "opening" | "idle" | "lent" | "abandoned" | "closing";
   /** Of its last caller. */
   purpose?: Purpose;
-  /** It is broken, or may lead to a server that is no longer the primary. */
+  /** It is broken, may have outdated settings, or may lead to a server that is no longer the primary. */
   isStale: boolean;
   /** Ends the state. */
   timer?: NodeJS.Timeout;
@@ -104,9 +104,9 @@ export class Pool {
     }
   }
 
-  /** Replaces the open connections, because the database's address may now lead to another server. */
+  /** Replaces the connections, because the database's address may now lead to another server, or new sessions get other settings. */
   renew(): void {
-    for (const connection of this.#in("idle", "lent")) this.#markStale(connection);
+    for (const connection of this.#in("opening", "idle", "lent")) this.#markStale(connection);
   }
 
   /** Stops waiting for answers. Once the database takes writes, it has ended those statements, and the network has lost the answers. */

@@ -1,8 +1,10 @@
 // tags: slow nightly-on-newest-postgres needs-time
 /** A database that takes no writes costs retries, and no messages. */
+import pg from "pg";
 import { expect, onTestFinished, test } from "vitest";
 import { put } from "../../../shared/records/write.ts";
 import { Availability, sqlStateOf } from "../../../shared/store/postgres/availability.ts";
+import { Database } from "../../../shared/store/postgres/database.ts";
 import { Stalled, Unanswered } from "../../../shared/store/postgres/pool.ts";
 import { startStandby } from "../../support/servers/postgres.ts";
 import { bodiesOf, expectOk, newQueue } from "../../support/steps/moves.ts";
@@ -78,6 +80,26 @@ test("a database that is read-only", async () => {
         database.sql("SELECT pg_terminate_backend(pid, 60000) FROM pg_stat_activity WHERE datname = 'locked'"),
       );
   await survives(service, /read-only/, lock, () => database.sql("ALTER DATABASE locked RESET ALL"));
+});
+
+test("a connection that began read-only is not used for a write after the outage", async () => {
+  await database.sql("CREATE DATABASE unlocked");
+  const url = database.url.replace(/postgres$/, "unlocked");
+  await (await database.open("cairn", url)).close();
+  await database.sql("ALTER DATABASE unlocked SET default_transaction_read_only = on");
+  const direct = new Database(() => new pg.Client(url), "cairn_service");
+  onTestFinished(() => direct.close());
+  const write = () => direct.write("UPDATE store SET probe = NULL");
+  await expect(write()).rejects.toThrow("read-only");
+
+  // This caller keeps its connection, so the probe passes on another.
+  const endOutage = async () => {
+    await database.sql("ALTER DATABASE unlocked RESET ALL");
+    await expect.poll(() => direct.availability.findOutage()).toBeUndefined();
+  };
+  await direct.pool.use("read", endOutage, expect.unreachable as () => never);
+
+  await expect(write()).resolves.toEqual([]);
 });
 
 test("a database that is full, although small rows still fit", async () => {

@@ -103,3 +103,20 @@ it("only the first caller waits for a slow connection: neither a later one nor t
   expect(await after(6_000, read())).toBe("failed");
   expect(await after(6_000, pool.close())).toBeUndefined();
 });
+
+it("a connection that was still opening is replaced with the others", async () => {
+  const clients: Client[] = [];
+  const connected = Promise.withResolvers<void>();
+  const pool = new Pool(() => {
+    const client = Object.assign(newClient(), { connect: () => connected.promise });
+    clients.push(client);
+    return client;
+  });
+  onTestFinished(() => pool.close());
+
+  const used = pool.use("read", async (_, client) => clients.indexOf(client), expect.unreachable as () => never);
+  pool.renew();
+  connected.resolve();
+
+  expect(await used).toBe(1);
+});
