@@ -8,12 +8,18 @@ const reach = (step: string): void => void (step === killAt && process.kill(proc
 
 // The database's COMMIT lies between Cairn's prepare and Cairn's commit.
 const ordinaryFetch = globalThis.fetch;
+/** The xid of the job that makes the instance die. An earlier job's commit may be sent while that job still runs. */
+let fatalXid: string | undefined;
 globalThis.fetch = async (url, request) => {
   // The commits of one event share a call.
   const isShared = String(url).endsWith("/dtx") && request?.method === "POST";
-  if (isShared || String(url).endsWith("/commit")) reach("after COMMIT");
+  const isCommit = isShared || String(url).endsWith("/commit");
+  if (isCommit && fatalXid !== undefined && `${url} ${request?.body}`.includes(fatalXid)) reach("after COMMIT");
   const response = await ordinaryFetch(url, request);
-  if (String(url).endsWith("/prepare")) reach("before COMMIT");
+  if (String(url).endsWith("/prepare") && killAt !== undefined) {
+    fatalXid ??= String(url).split("/").at(-2);
+    reach("before COMMIT");
+  }
   return response;
 };
 
