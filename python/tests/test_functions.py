@@ -259,7 +259,9 @@ def test_a_new_function_argument_or_value_waits_for_a_newer_worker_with_its_only
     changed.send_now()
     stage.relay()
     old = stage.work()
-    until(lambda: service.end_delays() or (len(service.sent("release")) > 6 and stage.db.items()))
+    # Without their delays, the three jobs that it doesn't know would always come before the last one.
+    until(stage.db.items)
+    until(lambda: service.end_delays() or len(service.sent("release")) > 6)
     old.stop()
     assert caplog.text.count("waits up to an hour for a newer worker, because this worker has no function new") == 1
     stage.work(newer)
