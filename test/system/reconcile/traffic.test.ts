@@ -5,6 +5,7 @@ import { flavours } from "../../support/needs/mysql.ts";
 import { usePostgres } from "../../support/postgres.ts";
 import { itInRelease } from "../../support/suite/release-only.ts";
 import { isFull } from "../../support/suite/size.ts";
+import { LONG_LIMIT_MS } from "../../support/suite/time-limit.ts";
 import { payThrough, type Twist } from "./banks.ts";
 import { onMysql } from "./mysql.ts";
 import { onPostgres, openSite, type StoreKind } from "./site.ts";
@@ -15,8 +16,10 @@ const twists: readonly Twist[] = isFull
   ? [...usual, ...usual, "no backup", ...usual, "30 hours", "none", "none", ...usual]
   : ["killed command"];
 const kinds: readonly StoreKind[] = isFull ? ["sqlite", "postgres", "dynamodb"] : ["sqlite"];
+/** Beside the other files of a full run, twenty restores take over ten minutes. */
+const limit = isFull ? { timeout: 3 * LONG_LIMIT_MS } : {};
 
-describe.each(flavours.slice(0, 1))("with one bank on PostgreSQL and one on %s", (flavour) => {
+describe.each(flavours.slice(0, 1))("with one bank on PostgreSQL and one on %s", limit, (flavour) => {
   const mysql = useMysql(flavour);
 
   const pay = async (kind: StoreKind, twists: readonly Twist[]): Promise<void> => {
