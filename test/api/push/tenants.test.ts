@@ -1,4 +1,4 @@
-// tags: slow not-on-postgres-store
+// tags: nightly not-on-postgres-store
 /** The circuit breakers of a queue with tenants. All times are simulated. */
 import { setTimeout as sleep } from "node:timers/promises";
 import { describe, expect, test } from "vitest";

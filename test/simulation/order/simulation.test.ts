@@ -7,7 +7,7 @@ import { backlogs } from "./backlogs.ts";
 import { play } from "./play.ts";
 
 /** `SEED` is one number, or a range such as 20-40. */
-const [FIRST = 1, LAST = FIRST] = process.env.SEED?.split("-").map(Number) ?? [1, isFull ? 40 : 4];
+const [FIRST = 1, LAST = FIRST] = process.env.SEED?.split("-").map(Number) ?? [1, isFull ? 40 : 2];
 
 const cases = (["group", "session"] as const).flatMap((order) =>
   Object.entries(backlogs).map((one) => [order, ...one] as const),

@@ -6,7 +6,7 @@ import { filesWith } from "./tags.ts";
 it("a gate with the nightly files exceeds the budget", () => {
   const nightly = filesWith("nightly").map((file) => ({ file, project: "slow" }));
 
-  expect(problemsOf([...gate, ...nightly])).toEqual([expect.stringContaining("its budget is 1800 s")]);
+  expect(problemsOf([...gate, ...nightly])).toEqual([expect.stringContaining("its budget is 1440 s")]);
 });
 
 it("a gate needs a test of each guarantee", () => {

@@ -9,7 +9,8 @@ import { type FileRun, secondsOf } from "./durations.ts";
 import { filesOn } from "./repeats.ts";
 import { allFiles, filesWith, repeats, root } from "./tags.ts";
 
-const BUDGET_SECONDS = 30 * 60;
+/** The gate must end within 30 minutes, also on a shared machine that is a quarter slower than when the durations were recorded. */
+const BUDGET_SECONDS = (30 * 60) / 1.25;
 
 /** What `.ci/run` takes apart from vitest's files: installations, the check, the site, pytest, and the list of the full run. */
 const OTHER_SECONDS = 510;

@@ -1,4 +1,4 @@
-// tags: slow needs-time
+// tags: nightly
 /** A few files, run from the shell of a user. `whole-run.test.ts` runs all of `npm test` there. */
 import { expect, it } from "vitest";
 import { withoutSettings } from "../servers/shell-settings.ts";

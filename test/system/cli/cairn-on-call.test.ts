@@ -1,4 +1,4 @@
-// tags: slow
+// tags: nightly
 /** What failed, retrying it, and what ran: each in one command. */
 import { expect, it, vi } from "vitest";
 import { showFailures } from "../../../cli/history/failures.ts";

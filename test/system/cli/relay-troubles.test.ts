@@ -1,4 +1,4 @@
-// tags: slow
+// tags: nightly
 /** A relay whose database is reset, refused or out of reach, and what Cairn then shows. */
 import pg from "pg";
 import { describe, expect, it, onTestFinished, vi } from "vitest";

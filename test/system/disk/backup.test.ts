@@ -1,4 +1,4 @@
-// tags: slow needs-time
+// tags: nightly
 import { randomBytes } from "node:crypto";
 import { existsSync, readdirSync, readFileSync, rmSync, statSync, symlinkSync, writeFileSync } from "node:fs";
 import { join } from "node:path";

@@ -1,4 +1,4 @@
-// tags: slow needs-time
+// tags: nightly
 /** Three instances with `embedCairn` share one PostgreSQL. A service dies with its application, and its store restarts with the rows. */
 import { describe, expect, it } from "vitest";
 import {

@@ -1,4 +1,4 @@
-// tags: slow needs-pgbouncer
+// tags: nightly needs-pgbouncer
 /** What `embedCairn` promises to the application around it. `packages/embedded.test.ts` has what only a packed package can show. */
 import { AsyncLocalStorage } from "node:async_hooks";
 import { mkdtempSync, rmSync } from "node:fs";

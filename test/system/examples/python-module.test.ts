@@ -1,4 +1,4 @@
-// tags: slow needs-python
+// tags: nightly needs-python
 /** `send` and `consume` of the Python package. `python.test.ts` has the kills, and `python/tests/` the rest of the package. */
 import { mkdtempSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";

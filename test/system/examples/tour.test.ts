@@ -1,4 +1,4 @@
-// tags: slow needs-time
+// tags: nightly
 import { execFile } from "node:child_process";
 import { readFile } from "node:fs/promises";
 import { promisify } from "node:util";

@@ -1,4 +1,4 @@
-// tags: slow needs-time needs-pgbouncer
+// tags: nightly needs-pgbouncer
 /** What an operator does to the database while traffic runs. The tests mostly wait for timeouts, so they run side by side. */
 import assert from "node:assert/strict";
 import { spawn } from "node:child_process";

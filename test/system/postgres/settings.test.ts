@@ -1,4 +1,4 @@
-// tags: slow needs-pgbouncer nightly-on-newest-postgres
+// tags: nightly needs-pgbouncer nightly-on-newest-postgres
 /** The store's settings apply to each of its statements, and to nothing else. */
 import pg from "pg";
 import { afterAll, describe, expect, onTestFinished, test, vi } from "vitest";

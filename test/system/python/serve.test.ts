@@ -1,4 +1,4 @@
-// tags: slow needs-python needs-pythons
+// tags: nightly needs-python needs-pythons
 /** `cairn-worker --serve`, from the two wheels. `python/tests/test_serve.py` has what needs no Node. */
 import { execFileSync } from "node:child_process";
 import { chmodSync, chownSync, cpSync, mkdirSync, readFileSync, writeFileSync } from "node:fs";

@@ -1,4 +1,4 @@
-// tags: slow
+// tags: nightly
 /** With replicas, one record of 400 KB has all writes of a transaction. */
 
 import { expect, test } from "vitest";

@@ -1,4 +1,4 @@
-// tags: slow needs-time
+// tags: nightly
 /** An application moves from the last release's `cairn start --database` or `embedCairn` to today's `embedCairn`, without a stop. */
 import { mkdtempSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
