@@ -44,10 +44,10 @@ describe("a response keeps the order of a lane", () => {
 
   it("if the body of the earlier message can't be read", async () => {
     const queue = await withRetryBehindFirst({ first: "first ".repeat(1_000) });
-    process.onCall = async (_, next) => {
-      const result = await next();
-      if (JSON.stringify({ result }).length > 6_000) throw new Unavailable("too fast");
-      return result;
+    // Only this body is too large for its batch's record.
+    process.onCall = async ({ input }, next) => {
+      if (JSON.stringify(input).includes("PAYLOAD#")) throw new Unavailable("too fast");
+      return next();
     };
     expect((await c.acquire(queue, { maxMessages: 10 })).status).toBe(503);
     process.onCall = undefined;
