@@ -78,7 +78,7 @@ async function bundle(folder: string, chunks: string, entryPoints: { in: string;
     splitting: true,
     minify: true,
     platform: "node",
-    target: "node24",
+    target: "node26",
     format: "esm",
     // The SDK's ESM builds are bundled to 325 KB, its CommonJS builds (the default) to 516 KB.
     mainFields: ["module", "main"],

@@ -11,10 +11,7 @@ import {
 } from "../shared/resources.ts";
 
 /** The routes of each function behind the API. */
-export const routesByFunction: ReadonlyMap<string, readonly DescribedRoute[]> = new Map(
-  // The package also runs on Node 20, which has no `Map.groupBy`.
-  routes.map(functionOf).map((lambda) => [lambda, routes.filter((route) => functionOf(route) === lambda)]),
-);
+export const routesByFunction: ReadonlyMap<string, readonly DescribedRoute[]> = Map.groupBy(routes, functionOf);
 
 /**
  * The routes that had another function in an earlier release, with that function. An update changes its code before it switches the

@@ -14,7 +14,7 @@ await build({
   bundle: true,
   external: ["aws-cdk-lib", "constructs"],
   platform: "node",
-  target: "node20",
+  target: "node26",
   format: "cjs",
   define: { "import.meta.url": "moduleUrl" },
   banner: { js: 'const moduleUrl = require("node:url").pathToFileURL(__filename).href;' },

@@ -116,7 +116,7 @@ function functionForTable(scope: Construct, { table, key, ttlAttribute, prefix }
     description: "Finishes interrupted transactions between a table and Cairn",
     code: Code.fromAsset(functionsFolder),
     handler: "recover-table.handler",
-    runtime: Runtime.NODEJS_24_X,
+    runtime: Runtime.NODEJS_26_X,
     architecture: Architecture.ARM_64,
     memorySize: 256,
     timeout: Duration.minutes(1),

@@ -76,7 +76,7 @@ program.hook("preAction", (_, command) => {
 });
 
 try {
-  const problem = nodeProblem(22, 13);
+  const problem = nodeProblem();
   if (problem !== undefined) throw new Failure([problem]);
   if (process.argv.length > 2) await program.parseAsync();
   else {

@@ -14,7 +14,7 @@ await build({
   splitting: true,
   minify: true,
   platform: "node",
-  target: "node22",
+  target: "node26",
   format: "esm",
   mainFields: ["module", "main"],
   plugins: [builtConsole],

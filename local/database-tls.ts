@@ -47,9 +47,10 @@ const isJsonObject = (text: string): boolean => {
   }
 };
 
-/** Before 22.15, Node knows only its own authorities. */
-export const systemAuthorities = (): string[] | undefined =>
-  tls.getCACertificates && [...new Set([...tls.getCACertificates(), ...tls.getCACertificates("system")])];
+/** Node's own authorities, and those of the operating system. */
+export const systemAuthorities = (): string[] => [
+  ...new Set([...tls.getCACertificates(), ...tls.getCACertificates("system")]),
+];
 
 /** What to do about a driver's error, if it is one of TLS. */
 export const tlsAdviceFor = (kind: Kind, error: string): string | undefined =>

@@ -11,7 +11,7 @@ import { type Guest, startGuest } from "./guest/service.ts";
 import { shareGuest } from "./guest/sharing.ts";
 import { callInProcess, IN_PROCESS_URL } from "./http/in-process.ts";
 import { mount } from "./http/mount.ts";
-import { sqliteNodeProblem } from "./node-version.ts";
+import { nodeProblem } from "./node-version.ts";
 import { inMemory } from "./storage/memory.ts";
 import { openPostgres } from "./storage/postgres/open.ts";
 import { withinMs } from "./within.ts";
@@ -96,7 +96,7 @@ export async function embed(
 }
 
 function checkOptions(caller: Caller, options: EmbedOptions): void {
-  const problem = sqliteNodeProblem();
+  const problem = nodeProblem();
   if (problem !== undefined) throw new Error(`${caller}: ${problem}`);
   const { history = "all", log = () => {}, allowFsyncOff = false, retryForMs = 0 } = options;
   const wrong = (rule: string, value: unknown): TypeError => new TypeError(`${rule}, not ${inspect(value)}`);

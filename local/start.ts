@@ -1,7 +1,7 @@
 import { Tokens } from "./access/tokens.ts";
 import { loopbackNames } from "./http/web-pages.ts";
 import { logLine, logStart, setLogFormat } from "./log-line.ts";
-import { sqliteNodeProblem } from "./node-version.ts";
+import { nodeProblem } from "./node-version.ts";
 import { runService } from "./service.ts";
 import { helpText, readArguments, readLogFormat, readSettings, type Settings, type StartOptions } from "./settings.ts";
 import { onShutdown, type Running } from "./shutdown.ts";
@@ -29,7 +29,7 @@ export async function start(options: StartOptions = {}): Promise<void> {
     const format = readLogFormat(process.env, options, process.stderr.isTTY);
     setLogFormat(format);
     if (format === "json") logWarnings(logLine);
-    const problem = sqliteNodeProblem();
+    const problem = nodeProblem();
     if (problem !== undefined) throw new StartFailure(problem);
     const settings = readSettings(process.env, options);
     const tokens = settings.tokenFile === undefined ? undefined : await Tokens.open(settings.tokenFile, logLine);

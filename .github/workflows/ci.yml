@@ -13,7 +13,7 @@ jobs:
     timeout-minutes: 45
     # The tests use Debian's PostgreSQL, Chromium and clients of SQS.
     container:
-      image: node:24-bookworm
+      image: node:26-bookworm
       # Tests kill processes and wait for their end, so orphans must be reaped. Chromium needs the shared memory.
       options: --init --shm-size=1g
     steps:
@@ -22,7 +22,7 @@ jobs:
           persist-credentials: false
           # A test runs the last release beside today's code.
           fetch-depth: 0
-      # With it, the commands install the newest PostgreSQL, version 15 if Debian has another, Redis, Node 22, actionlint, ruff and mypy from conda-forge.
+      # With it, the commands install the newest PostgreSQL, version 15 if Debian has another, Redis, actionlint, ruff and mypy from conda-forge.
       - uses: mamba-org/setup-micromamba@v3
         with:
           init-shell: none
@@ -49,7 +49,7 @@ jobs:
           persist-credentials: false
       - uses: actions/setup-node@v5
         with:
-          node-version: 24
+          node-version: 26
       - run: npm run first
       # GitHub sets CI. With it, the tests that need a missing program would fail, instead of being left out.
       - run: |

@@ -24,7 +24,7 @@ jobs:
           persist-credentials: false
       - uses: actions/setup-node@v5
         with:
-          node-version: 24
+          node-version: 26
       - run: docker compose up --detach
       - name: Wait for any answer
         run: curl --silent --show-error --max-time 5 --retry 30 --retry-delay 1 --retry-all-errors "$DYNAMODB_ENDPOINT"

@@ -21,7 +21,7 @@ jobs:
           persist-credentials: false
       - uses: actions/setup-node@v5
         with:
-          node-version: 24
+          node-version: 26
       # A failure prints the seed that replays it.
       - run: npm run simulate -- --minutes 30
 
@@ -47,7 +47,7 @@ jobs:
     timeout-minutes: 90
     # The same machine and programs as in ci.yml.
     container:
-      image: node:24-bookworm
+      image: node:26-bookworm
       options: --init --shm-size=1g
     steps:
       - uses: actions/checkout@v5

@@ -1,5 +1,4 @@
 import { dataDirOf } from "../../local/as-typed.ts";
-import { sqliteNodeProblem } from "../../local/node-version.ts";
 import { fileOf } from "../../local/storage/data-folder.ts";
 import { isInEngine } from "../../local/storage/engine-files.ts";
 import { Failure } from "../failure.ts";
@@ -21,8 +20,6 @@ export interface Folder {
 
 /** Throws `Failure` if the service keeps its table elsewhere: it then has such a file, too, but without the messages. */
 export function folderOf(wanted: FolderWanted): Folder {
-  const problem = sqliteNodeProblem();
-  if (problem !== undefined) throw new Failure([problem]);
   const dataDir = dataDirOf(wanted.data || process.env.CAIRN_DATA);
   const table = tableOf(wanted.table);
   if (process.env.DYNAMODB_ENDPOINT?.trim() && !wanted.data) {

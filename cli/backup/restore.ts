@@ -1,7 +1,6 @@
 import { existsSync, statSync } from "node:fs";
 import { resolve } from "node:path";
 import { pathAsMeant } from "../../local/as-typed.ts";
-import { sqliteNodeProblem } from "../../local/node-version.ts";
 import { oneLine } from "../../local/start-failure.ts";
 import { makePrivateFolder, tryLock } from "../../local/storage/data-folder.ts";
 import type { DatabasePlace } from "../../local/storage/postgres/connect.ts";
@@ -41,8 +40,6 @@ export const restore = (name: string, wanted: FolderWanted): Promise<void> =>
 const FIRST_DATABASE_LEVEL = 3;
 
 async function restoreToDatabase(backup: string, database: DatabasePlace): Promise<void> {
-  const problem = sqliteNodeProblem();
-  if (problem !== undefined) throw new Failure([problem]);
   checkBackup(backup);
   const [schema, { reopened, level }] = await copyToDatabase(backup, database, async (copy) => ({
     reopened: await reopen(copy),

@@ -1,7 +1,6 @@
 import { existsSync } from "node:fs";
 import { dirname } from "node:path";
 import type { DynamoDBClient } from "@aws-sdk/client-dynamodb";
-import { sqliteNodeProblem } from "../../local/node-version.ts";
 import { oneLine, StartFailure } from "../../local/start-failure.ts";
 import { awsEnvironment, setEnvironment } from "../../local/storage/credentials.ts";
 import { tryLock } from "../../local/storage/data-folder.ts";
@@ -25,8 +24,6 @@ let ownEngine: Promise<string> | undefined;
 /** The tables of a local service with replicas, and those of the first release, are in the table engine of their folder. */
 export const reach = async ({ table, at }: Place): Promise<Place> => {
   if (!("file" in at)) return { table, at };
-  const problem = sqliteNodeProblem();
-  if (problem !== undefined) throw new Failure([problem]);
   const dataDir = dirname(at.file);
   try {
     if (isInEngine(dataDir, table)) {

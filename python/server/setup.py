@@ -20,7 +20,7 @@ class BuildWithService(build_py):
         if not script.is_file():
             sys.exit("cairn-jobs-server can't be built from its folder alone: use a clone of Cairn, or its git URL")
         if shutil.which(node) is None:
-            sys.exit("building cairn-jobs-server needs Node and npm: install Node 24 from https://nodejs.org")
+            sys.exit("building cairn-jobs-server needs Node and npm: install Node 26 from https://nodejs.org")
         # An editable installation uses the package where it is.
         package = Path(HERE if getattr(self, "editable_mode", False) else self.build_lib, "cairn_jobs_server")
         # npm is beside its Node.

@@ -215,7 +215,7 @@ def test_it_says_how_to_get_a_wheel_that_is_missing_or_has_another_version(serve
 
 @pytest.mark.parametrize(
     ("version", "problem"),
-    [(None, "no `node` on the PATH"), ("v22.17.1", "is 22.17"), ("v23.11.0", "is 23.11"), ("oops", "gives 'oops'")],
+    [(None, "no `node` on the PATH"), ("v24.19.1", "is 24.19"), ("v25.9.0", "is 25.9"), ("oops", "gives 'oops'")],
 )
 def test_it_says_how_to_get_node(server, monkeypatch, tmp_path, version, problem):
     monkeypatch.setenv("PATH", str(tmp_path))
@@ -223,7 +223,7 @@ def test_it_says_how_to_get_node(server, monkeypatch, tmp_path, version, problem
         write_node(tmp_path / "node", version)
 
     assert problem in refusal_of()
-    assert "install Node 24 from https://nodejs.org" in refusal_of()
+    assert "install Node 26 from https://nodejs.org" in refusal_of()
     with pytest.raises(SystemExit, match=f"cairn: .*{problem}"):
         server.main()
 
@@ -232,7 +232,7 @@ def test_cairn_node_comes_before_the_path(server, monkeypatch, tmp_path):
     monkeypatch.setenv("CAIRN_NODE", str(tmp_path / "mine"))
     assert "mine, which is no program" in refusal_of()
 
-    write_node(tmp_path / "mine", "v22.18.0")
+    write_node(tmp_path / "mine", "v26.0.0")
     assert server.worker_service()[0] == str(tmp_path / "mine")
 
 

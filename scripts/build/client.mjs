@@ -1,4 +1,4 @@
-// Builds the client: `node scripts/build/client.mjs <folder> [its name in imports]`. This is JavaScript because the client is packed on Node 20, too.
+// Builds the client: `node scripts/build/client.mjs <folder> [its name in imports]`.
 //
 // The code exists once, as CommonJS in `cjs/`, and the ES modules only export it again. So a process that both imports and requires
 // the client has one `CairnError`. The types exist twice, because an adapter must see its ORM's types in the format of its user.
@@ -38,7 +38,8 @@ for (const { "cairn-source": source } of Object.values(require("../../client/pac
 
 /** @param {string} source */
 function commonJsOf(source) {
-  const { code } = transformSync(source, { loader: "ts", format: "cjs", platform: "node", target: "node20" });
+  // The client also runs outside Node, such as on Cloudflare Workers.
+  const { code } = transformSync(source, { loader: "ts", format: "cjs", platform: "node", target: "es2022" });
   // In a user's bundle that is an ES module, `require` can't load the modules of Node.
   return code.replaceAll(/require\(("node:[\w/]+")\)/g, "(process.getBuiltinModule?.($1) ?? $&)");
 }

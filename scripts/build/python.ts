@@ -31,7 +31,7 @@ const common = {
   minifyWhitespace: true,
   metafile: true,
   platform: "node",
-  target: "node22",
+  target: "node26",
   logLevel: "warning",
 } as const;
 

@@ -1,4 +1,4 @@
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { expect, it } from "vitest";
 import * as z from "zod";
 import { Reject } from "../../client/src/index.ts";
@@ -22,7 +22,7 @@ it("a long message leaves room for the cause and a frame, and splits no characte
   expect(Buffer.byteLength(reason)).toBeLessThanOrEqual(1_024);
 });
 
-it("anything that can be thrown has a reason within 1 KB", () => {
+it("anything that can be thrown has a reason within 1 KB", async () => {
   const circle = new Error("again");
   circle.cause = circle;
   const { proxy, revoke } = Proxy.revocable({}, {});
@@ -30,7 +30,7 @@ it("anything that can be thrown has a reason within 1 KB", () => {
   const check = (thrown: unknown) => expect(Buffer.byteLength(reasonOf(thrown))).toBeLessThanOrEqual(1_024);
 
   for (const thrown of [circle, proxy, Object.create(null), Symbol("x"), "x".repeat(5_000)]) check(thrown);
-  fc.assert(fc.property(fc.anything(), (thrown) => void check(thrown)));
+  await fc.assert(fc.property(fc.anything(), (thrown) => void check(thrown)));
   expect([reasonOf("text"), reasonOf(undefined), reasonOf({ code: 7 })]).toEqual(["text", "undefined", "{ code: 7 }"]);
 });
 

@@ -1,4 +1,4 @@
-import fc from "fast-check";
+import * as fc from "fast-check";
 import type { SessionRef } from "../../shared/domain/session.ts";
 import { parseXid, type Xid } from "../../shared/domain/xid.ts";
 

@@ -1,5 +1,5 @@
 /** Test files share a process: each must leave it as it found it. */
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { afterAll, aroundAll, vi } from "vitest";
 import { removeAssemblies } from "./suite/assemblies.ts";
 // A module that imports `setTimeout` keeps the one that it found, so these two must have replaced it before any is loaded.

@@ -1,4 +1,4 @@
-import fc from "fast-check";
+import * as fc from "fast-check";
 
 /** A mutation that survives so many histories would survive some more: there are thousands of mutations. */
 const RUNS = 20;

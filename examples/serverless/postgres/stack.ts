@@ -21,7 +21,7 @@ export class PostgresShopStack extends Stack {
       cairn.grantTransactionManager(role);
       return new NodejsFunction(this, name, {
         entry: fileURLToPath(new URL(`functions/${name}.ts`, import.meta.url)),
-        runtime: Runtime.NODEJS_24_X,
+        runtime: Runtime.NODEJS_26_X,
         memorySize: 512,
         timeout: Duration.seconds(30),
         environment: { CAIRN_URL: cairn.baseUrl, DATABASE_URL: databaseUrl },

@@ -11,7 +11,7 @@ import sys
 __version__ = "0.10.0"
 
 _GET_NODE = (
-    "install Node 24 from https://nodejs.org or with your package manager, and put it on the PATH, or name its program"
+    "install Node 26 from https://nodejs.org or with your package manager, and put it on the PATH, or name its program"
     " in CAIRN_NODE"
 )
 
@@ -54,8 +54,6 @@ def _node() -> str:
         said = (answer.stdout + answer.stderr).decode(errors="replace").strip()[:200]
         raise RuntimeError(f"`{node} --version` gives {said!r}, which is no version of Node: {_GET_NODE}")
     major, minor = map(int, found.groups())
-    if (major, minor) < (22, 18) or major == 23:
-        raise RuntimeError(
-            f"Cairn's service needs Node 24, or Node 22 from 22.18 on, but {node} is {major}.{minor}: {_GET_NODE}"
-        )
+    if major < 26:
+        raise RuntimeError(f"Cairn's service needs Node 26 or later, but {node} is {major}.{minor}: {_GET_NODE}")
     return os.path.abspath(node)

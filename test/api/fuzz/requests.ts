@@ -2,7 +2,7 @@
  * Requests to every route, made from the OpenAPI document: valid ones, and valid ones with something wrong in them. A text
  * in « » stands for what only the running test knows, or for JSON that no value can be (`resolve`).
  */
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { openApiDocument } from "../../../scripts/openapi/document.ts";
 
 export interface FuzzedRequest {

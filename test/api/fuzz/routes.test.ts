@@ -1,5 +1,5 @@
 /** Sends all kinds of requests to every route. None may be answered with a 5xx. */
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { expect, test } from "vitest";
 import { raiseLevel } from "../../../shared/broker/core/level.ts";
 import { send } from "../../support/http/http.ts";
@@ -41,7 +41,7 @@ test("no request gets a 5xx response", { timeout }, async () => {
   const one = await service.process("one");
   console.log(`fuzz: FUZZ_SEED=${seed}`);
   let count = 0;
-  const property = fc.asyncProperty(requests, async (request) => {
+  const property = fc.property(requests, async (request) => {
     count += 1;
     await ask(one, request);
   });

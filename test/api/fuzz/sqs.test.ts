@@ -1,6 +1,6 @@
 // tags: nightly
 /** Sends valid calls of SQS with some parameters replaced, and some of their text damaged. */
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { expect, test } from "vitest";
 import { scopeOfAction } from "../../../shared/api/sqs.ts";
 import { isXmlText } from "../../../shared/edge/sqs/text.ts";
@@ -78,7 +78,7 @@ const parameters = fc.record({
   TagKeys: listOf(oneOf("a")),
 });
 
-function formOf(name: string, value: unknown): readonly [string, string][] {
+function formOf(name: string, value: unknown): [string, string][] {
   if (value === undefined) return [];
   if (typeof value !== "object" || value === null) return [[name, String(value)]];
   const singular = name.replace(/^Entries$/, "SendMessageBatchRequestEntry").replace(/s$/, "");
@@ -107,7 +107,7 @@ test.each(protocols)(
     await createQueues();
     const succeeded = new Set<string>();
     let handle = "";
-    const property = fc.asyncProperty(actions, parameters, damages, fc.nat(), async (Action, given, damage, place) => {
+    const property = fc.property(actions, parameters, damages, fc.nat(), async (Action, given, damage, place) => {
       const whole =
         protocol === "json" ? JSON.stringify(given) : String(new URLSearchParams(formOf("", { Action, ...given })));
       const at = place % whole.length;

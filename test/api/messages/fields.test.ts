@@ -1,5 +1,5 @@
 import { randomBytes } from "node:crypto";
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { describe, expect, it } from "vitest";
 import { useApi } from "../../support/api.ts";
 import type { BrowsedMessage, Delivery, MessageInput } from "../../support/http/shapes.ts";
@@ -195,7 +195,7 @@ describe("bodies", () => {
 
   it("any messages at all come back as they were sent", async () => {
     await fc.assert(
-      fc.asyncProperty(fc.array(anyMessage, { minLength: 1, maxLength: 12 }), async (messages) => {
+      fc.property(fc.array(anyMessage, { minLength: 1, maxLength: 12 }), async (messages) => {
         await roundTrip(messages);
       }),
       { numRuns: 15 },

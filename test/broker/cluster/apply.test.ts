@@ -1,4 +1,4 @@
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { describe, expect, it } from "vitest";
 import { applyImages, Fenced } from "../../../shared/broker/cluster/apply-changes.ts";
 import { appliedChangesPk, shards, storeKey } from "../../../shared/records/keys.ts";
@@ -48,7 +48,7 @@ describe("what a replica is fed with", () => {
 
   it("comes to the same in any order, again and again, from two at once", async () => {
     await fc.assert(
-      fc.asyncProperty(livesOf, fc.infiniteStream(fc.nat()), async (lives, draws) => {
+      fc.property(livesOf, fc.iterator(fc.nat()), async (lives, draws) => {
         const shuffled = (all: readonly Item[]): readonly Item[] =>
           all
             .map((one) => [draws.next().value ?? 0, one] as const)

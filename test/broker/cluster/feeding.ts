@@ -1,5 +1,5 @@
 /** Histories of records on a primary, as the images that its stream would bring, and what must come of them. */
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { type MessageBatch, settleMessages } from "../../../shared/domain/message-batch.ts";
 import { batchItem } from "../../../shared/records/batch.ts";
 import { appliedChangesPk, batchKey, settingsKey, shards } from "../../../shared/records/keys.ts";

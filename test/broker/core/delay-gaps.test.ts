@@ -1,6 +1,6 @@
 // tags: slow
 /** Delayed messages that alternate with consumed ones. Rules: `shared/domain/delay-index.ts`. */
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { describe, expect, it, vi } from "vitest";
 import { countRecords } from "../../../bench/delays.ts";
 import { buildBatches } from "../../../shared/broker/core/batches.ts";
@@ -370,7 +370,7 @@ it("a consumer gets the oldest message that is due and first in its group, whate
     early: fc.array(fc.tuple(fc.nat(60), fc.boolean()), { maxLength: 2 }),
   });
   let withGaps = 0;
-  const property = fc.asyncProperty(fc.array(step, { minLength: 14, maxLength: 14 }), async (steps) => {
+  const property = fc.property(fc.array(step, { minLength: 14, maxLength: 14 }), async (steps) => {
     const q = await open();
     const { now } = q.call();
     const waiting: { body: string; group: string | undefined; dueAtMs: number; position: number }[] = [];
@@ -391,7 +391,7 @@ it("a consumer gets the oldest message that is due and first in its group, whate
           : q.runNow(one.position));
       }
       table.wait(waitSeconds * 1000);
-      for (let at = 0; at >= 0; ) {
+      for (let at = 0; at >= 0;) {
         at = waiting.findIndex(
           (one) => one.dueAtMs <= now() && (!one.group || one === waiting.find(({ group }) => group === one.group)),
         );

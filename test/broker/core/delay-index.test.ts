@@ -1,4 +1,4 @@
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { describe, expect, it, vi } from "vitest";
 import { submitMessages } from "../../../shared/broker/async/submit.ts";
 import { buildBatches } from "../../../shared/broker/core/batches.ts";
@@ -159,7 +159,7 @@ it("a consumer gets the oldest message that is due and first in its group, whate
     receives: fc.nat(25),
   });
   let indexed = 0;
-  const property = fc.asyncProperty(fc.array(step, { minLength: 12, maxLength: 12 }), async (steps) => {
+  const property = fc.property(fc.array(step, { minLength: 12, maxLength: 12 }), async (steps) => {
     const { now } = table.call();
     const queue = await declared(table.call());
     let waiting: { body: string; group: string | undefined; dueAtMs: number }[] = [];

@@ -1,5 +1,5 @@
 /** Acquire, and the checks of the delivered messages and their order. */
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { expect } from "vitest";
 import type * as shapes from "../../support/http/shapes.ts";
 import { process, queue, rarely, someone, steps } from "./command.ts";

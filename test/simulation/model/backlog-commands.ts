@@ -1,5 +1,5 @@
 /** The worker that executes commands, and the calls that read their results. */
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { expect } from "vitest";
 import { expectOk } from "../../support/steps/moves.ts";
 import { process, rarely, steps } from "./command.ts";

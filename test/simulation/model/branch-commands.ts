@@ -1,5 +1,5 @@
 /** The calls on branches. */
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { expect } from "vitest";
 import type { Answer } from "../../support/http/http.ts";
 import type { XaAnswer } from "../../support/http/shapes.ts";

@@ -1,6 +1,6 @@
 // tags: nightly
 /** In histories of the whole API, a member rarely ends in an unusual way. These have only steps that add or remove messages. */
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { expect, it, vi } from "vitest";
 import { useInProcessService } from "../../support/in-process.ts";
 import { acquire } from "./acquire-commands.ts";
@@ -56,7 +56,7 @@ it("the counts of a cohort match the reference broker, however its members end",
   const choices = eachChoice.filter(removesMessages);
   for (const [seed, choice] of [...choices, ...choices, ...choices].entries()) {
     if (seed >= choices.length && reached.size === ENDS.length) break;
-    for (const [beginning, commands] of fc.sample(history, { seed, numRuns: 1, unbiased: true })) {
+    for (const [beginning, commands] of await fc.sample(history, { seed, numRuns: 1, plugins: [fc.unbiased()] })) {
       const w = new World(processes, clock, seed);
       try {
         await begin(w, { ...beginning, queues: [choice, choice, choice, 0, 0], isCrowded: false, hasCohorts: true });

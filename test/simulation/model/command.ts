@@ -1,5 +1,5 @@
 /** Building blocks for the steps of a history. */
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { checkCohorts } from "./cohort-checks.ts";
 import type { Who, World } from "./world.ts";
 

@@ -1,5 +1,5 @@
 /** The calls on exchanges and their bindings. */
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { expect } from "vitest";
 import type { BindingInput } from "../../support/http/shapes.ts";
 import { expectOk } from "../../support/steps/moves.ts";
@@ -181,7 +181,7 @@ export const list = steps(
   async (w, p) => {
     const name = w.exchanges[p.exchange] ?? "";
     const result: BindingInput[] = [];
-    for (let cursor: string | undefined; ; ) {
+    for (let cursor: string | undefined; ;) {
       const answer = await w.client(p.at).listBindings(name, { limit: p.limit, cursor });
       w.note(`list bindings ${name}`, answer);
       if (w.isRefused(answer, w.broker.exchanges.has(name) ? undefined : "not-found")) return;

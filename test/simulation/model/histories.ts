@@ -3,7 +3,7 @@
  * `MODEL_SEED` selects them, and `MODEL_PATH` repeats the one that a failure has printed. Two test files run half of them
  * each, in parallel. CI runs only the first.
  */
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { afterAll, beforeAll, expect, test } from "vitest";
 import { type InProcess, useInProcessService } from "../../support/in-process.ts";
 import { begin, beginnings, command, drain } from "./run.ts";
@@ -53,7 +53,7 @@ const play = async (
   let runs = 0;
   let steps = 0;
   let shrinks = -1;
-  const property = fc.asyncProperty(
+  const property = fc.property(
     beginnings,
     fc.commands([command], { maxCommands: STEPS, size: "max", ...replayPath() }),
     async (beginning, commands) => {

@@ -1,5 +1,5 @@
 /** The calls on queues: declare, delete, purge, stats, list and browse. */
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { expect } from "vitest";
 import type { QueueStats } from "../../support/http/shapes.ts";
 import { browseAll, expectOk } from "../../support/steps/moves.ts";

@@ -1,5 +1,5 @@
 /** Redrive: moves dead letters back to their original queues, or to another queue. */
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { expect } from "vitest";
 import { browseAll } from "../../support/steps/moves.ts";
 import { process, steps } from "./command.ts";

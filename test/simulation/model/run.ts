@@ -1,5 +1,5 @@
 /** A run of the model: the initial state, the possible steps, and the cleanup. */
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { expect } from "vitest";
 import { expectOk } from "../../support/steps/moves.ts";
 import { acquire, acquireMessages, take, waitInCrowd } from "./acquire-commands.ts";
@@ -135,7 +135,7 @@ const drainQueue = async (w: World, name: string): Promise<void> => {
   await w.syncDeadLetters(name);
   const queue = w.queue(name);
   if (queue === undefined) return;
-  for (let last = -1; last !== 0; ) {
+  for (let last = -1; last !== 0;) {
     waitInCrowd(w, queue);
     const { deliveries } = expectOk(await w.client(0).acquire(name, { maxMessages: 500, settle: "none" }));
     take(w, queue, deliveries, 500, undefined, undefined);

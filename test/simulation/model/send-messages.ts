@@ -2,7 +2,7 @@
  * Common part of all steps that send messages: to a queue or an exchange; immediately, in a branch, or as a command of a
  * session. Transient messages go through the command queue, and reach their queues when the worker runs.
  */
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { expect } from "vitest";
 import type { Client } from "../../support/http/client.ts";
 import type { Answer } from "../../support/http/http.ts";

@@ -1,5 +1,5 @@
 /** The calls on sessions, recovery, and clock changes. */
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { expect } from "vitest";
 import type { InDoubt, RecoveryReport } from "../../support/http/shapes.ts";
 import { expectOk } from "../../support/steps/moves.ts";

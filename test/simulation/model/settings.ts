@@ -1,5 +1,5 @@
 /** Queue settings. There is no combination of rules whose result would be undefined. */
-import fc from "fast-check";
+import * as fc from "fast-check";
 import type { QueueSettings } from "../../support/http/shapes.ts";
 import { contractDefaults } from "../../support/settings.ts";
 

@@ -1,5 +1,5 @@
 /** The calls that settle deliveries or extend their leases, for current and old deliveries. */
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { expect } from "vitest";
 import type { Client } from "../../support/http/client.ts";
 import type { Answer } from "../../support/http/http.ts";

@@ -1,6 +1,6 @@
 // tags: slow
 /** The histories of the model on DynamoDB's store, while scheduled jobs tear their reads and crash. `histories.ts` explains the variables. */
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { expect, it } from "vitest";
 import { isFull } from "../../support/suite/size.ts";
 import { acquire } from "./acquire-commands.ts";
@@ -37,7 +37,11 @@ it(`the responses in ${RUNS} histories with torn reads match the reference broke
   const note = (tear: string, hasCrashed: boolean) => reached.add(hasCrashed ? `${tear} after a crash` : tear);
   for (let seed = firstSeed; seed < firstSeed + RUNS; seed++) {
     const isOfCohorts = seed % 4 !== 0;
-    const histories = fc.sample(historyOf(isOfCohorts ? ofCohorts : command), { seed, numRuns: 1, unbiased: true });
+    const histories = await fc.sample(historyOf(isOfCohorts ? ofCohorts : command), {
+      seed,
+      numRuns: 1,
+      plugins: [fc.unbiased()],
+    });
     for (const [beginning, commands] of histories) {
       await playTorn(seed, note, async (w) => {
         await begin(w, isOfCohorts ? { ...beginning, isCrowded: false, hasCohorts: true } : beginning);

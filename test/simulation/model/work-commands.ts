@@ -1,5 +1,5 @@
 /** Prepares and one-phase commits with the whole work of a branch. */
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { expect } from "vitest";
 import { acquireMessages, acquiring } from "./acquire-commands.ts";
 import { checkVerdict, syncDeadLettersOf } from "./branch-commands.ts";

@@ -97,7 +97,7 @@ class Connection {
 
   constructor(socket: Socket, closed: () => void) {
     this.#socket = socket;
-    socket.on("data", (chunk) => this.#take(chunk));
+    socket.on("data", (chunk: Buffer) => this.#take(chunk));
     socket.on("error", (error) => this.#fail(error));
     socket.on("close", () => {
       closed();

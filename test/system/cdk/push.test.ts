@@ -29,7 +29,7 @@ function shopApp() {
   const ship = new LambdaFunction(shop, "Ship", {
     code: Code.fromInline("exports.handler = async () => {}"),
     handler: "index.handler",
-    runtime: Runtime.NODEJS_24_X,
+    runtime: Runtime.NODEJS_26_X,
     timeout: Duration.seconds(90),
     role: new Role(shop, "Role", { assumedBy: new ServicePrincipal("lambda.amazonaws.com") }),
     environment: { CAIRN_URL: cairn.baseUrl },

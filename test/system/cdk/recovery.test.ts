@@ -29,7 +29,7 @@ new CairnRecovery(onTable, "Recovery", { cairn, table, ...options });
 const own = new LambdaFunction(onPostgres, "Own", {
   code: Code.fromInline("//"),
   handler: "index.handler",
-  runtime: Runtime.NODEJS_24_X,
+  runtime: Runtime.NODEJS_26_X,
 });
 new CairnRecovery(onPostgres, "Recovery", { cairn, function: own });
 const templates = [Template.fromStack(onTable), Template.fromStack(onPostgres)] as const;

@@ -158,10 +158,10 @@ describe("each function", () => {
   ]);
 
   test.each(all)(
-    "%s runs on Node 24 and Arm, traced, with its timeout, and knows the table and where it may send",
+    "%s runs on Node 26 and Arm, traced, with its timeout, and knows the table and where it may send",
     (description, _id, fn) => {
       expect(fn.Properties).toMatchObject({
-        Runtime: "nodejs24.x",
+        Runtime: "nodejs26.x",
         Architectures: ["arm64"],
         Timeout: { [dispatcher]: 900, "push/resources": 120 }[description] ?? 30,
         TracingConfig: { Mode: "Active" },

@@ -3,7 +3,7 @@ import { readdirSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { expect, it, onTestFinished } from "vitest";
 import { startCairn } from "../../../local/index.ts";
-import { sqliteNodeProblem } from "../../../local/node-version.ts";
+import { nodeProblem } from "../../../local/node-version.ts";
 import { newFolder } from "../disk/rig.ts";
 import { runCairn } from "./cairn.ts";
 
@@ -18,51 +18,30 @@ function pretend(value: string): void {
   onTestFinished(() => void Object.defineProperty(process.versions, "node", { value: own }));
 }
 
-const adviceOn = (version: string): string =>
-  `can't run on Node ${version}: install the newest Node 24, or Node 22 from 22.18 on`;
-const advice = adviceOn("22.13.0");
+const advice = "can't run on Node 24.19.0: install Node 26 or later";
 
-it.each(["start --port 0", "backup FILE", "restore FILE", "store status", "store identify table:cairn"])(
-  "cairn %s asks for Node 22.18 before it opens a file",
+it.each(["start --port 0", "backup FILE", "restore FILE", "store status", "store identify table:cairn", "queues"])(
+  "cairn %s asks for Node 26 before it opens a file",
   async (line) => {
     const folder = newFolder();
     writeFileSync(join(folder, "cairn.sqlite"), "");
     const args = line.split(" ").map((word) => (word === "FILE" ? join(folder, "backup") : word));
-    const { code, err } = await runOn("22.13.0", args, { CAIRN_DATA: folder });
+    const { code, err } = await runOn("24.19.0", args, { CAIRN_DATA: folder });
     expect([code, err, readdirSync(folder)]).toEqual([1, expect.stringContaining(advice), ["cairn.sqlite"]]);
   },
 );
 
-it.each(["20.19.0", "23.11.0"])("cairn start names a Node that can run the service, on Node %s", async (version) => {
-  expect(await runOn(version, ["start", "--port", "0"], { CAIRN_DATA: newFolder() })).toMatchObject({
-    code: 1,
-    err: expect.stringContaining(adviceOn(version)),
-  });
-});
-
-it("the other commands run from Node 22.13", async () => {
-  const service = await startCairn();
-  onTestFinished(() => service.stop());
-  const env = { CAIRN_URL: service.url };
-  expect(await runOn("22.13.0", ["queues"], env)).toMatchObject({ code: 0, err: "" });
-  expect(await runOn("22.12.0", ["queues"], env)).toMatchObject({
-    code: 1,
-    err: expect.stringContaining(adviceOn("22.12.0")),
-  });
-});
-
-it("startCairn asks for Node 22.18", async () => {
-  pretend("22.13.0");
+it("startCairn asks for Node 26", async () => {
+  pretend("24.19.0");
   await expect(startCairn()).rejects.toThrow(advice);
 });
 
 it.each([
-  ["20.19.0", false],
-  ["22.17.1", false],
-  ["22.18.0", true],
-  ["23.11.0", false],
-  ["24.0.0", true],
-])("Node %s can open a data folder: %s", (version, can) => {
+  ["8.17.0", false],
+  ["25.9.0", false],
+  ["26.0.0", true],
+  ["100.0.0", true],
+])("Node %s can run Cairn: %s", (version, can) => {
   pretend(version);
-  expect(sqliteNodeProblem() === undefined).toBe(can);
+  expect(nodeProblem() === undefined).toBe(can);
 });

@@ -1,5 +1,5 @@
 // tags: nightly
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { describe, expect, test } from "vitest";
 import { batchesOf, messageOf, type Piece, pieceOf, piecesOf, requestsOf } from "../../../examples/lines/lines.ts";
 import { prove } from "../../../examples/lines/proof.ts";
@@ -49,8 +49,8 @@ const anyFile = fc.oneof(
 );
 
 describe("lines", () => {
-  test("equal the file when joined, also as messages", () => {
-    fc.assert(
+  test("equal the file when joined, also as messages", async () => {
+    await fc.assert(
       fc.property(anyFile, (bytes) => {
         const back = piecesOf(bytes).map((piece) => pieceOf(JSON.parse(JSON.stringify(messageOf(piece)))).bytes);
         expect(Buffer.concat(back)).toEqual(Buffer.from(bytes));

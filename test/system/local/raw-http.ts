@@ -38,7 +38,7 @@ export function exchange(port: number, wanted: Exchange): Promise<Answer> {
       socket.write(wanted.raw ?? `${head.join("\r\n")}\r\n\r\n`);
       if (body.length > 0) socket.write(body);
     });
-    socket.on("data", (chunk) => chunks.push(chunk));
+    socket.on("data", (chunk: Buffer) => chunks.push(chunk));
     socket.on("error", reject);
     socket.on("close", () => resolve(parse(Buffer.concat(chunks))));
   });

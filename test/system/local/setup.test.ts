@@ -133,7 +133,7 @@ test("installs Node with micromamba if this one is too old, and says where it is
   const without = await end(launch(["script.mjs"], PATH));
   expect([without.code, without.stderr]).toEqual([
     1,
-    `cairn: this can't run on Node ${process.versions.node}: install the newest Node 99 from https://nodejs.org, or Node 22 from 99 on\n`,
+    `cairn: this can't run on Node ${process.versions.node}: install Node 99 or later from https://nodejs.org\n`,
   ]);
   await fakeProgram("micromamba", `mkdir -p "$4/bin"; ln -s "${process.execPath}" "$4/bin/node"`);
   const installed = await end(launch(["script.mjs"], PATH));
@@ -144,9 +144,8 @@ test("installs Node with micromamba if this one is too old, and says where it is
 
 test.each([
   ["20.19.0", 1],
-  ["22.17.1", 1],
-  ["22.18.0", 7],
-  ["23.11.0", 1],
+  ["25.9.0", 1],
+  ["26.0.0", 7],
 ])("without micromamba, a start on Node %s ends with %i", async (version, code) => {
   await writeFile(
     join(clone, "pretend.cjs"),
@@ -157,9 +156,7 @@ test.each([
   const ended = await end(spawn(process.execPath, args, { cwd: clone, env }));
 
   expect(ended.code).toBe(code);
-  expect(ended.stderr).toContain(
-    code === 1 ? "Node 24 from https://nodejs.org, or Node 22 from 22.18 on" : "installing",
-  );
+  expect(ended.stderr).toContain(code === 1 ? "Node 26 or later from https://nodejs.org" : "installing");
 });
 
 test("installs Node again after npm has deleted the one that runs the setup", async () => {

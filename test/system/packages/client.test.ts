@@ -1,7 +1,7 @@
 // tags: nightly
 /** `cairn-client` in an empty project, from its tarball. */
 import { readdirSync } from "node:fs";
-import { delimiter, join } from "node:path";
+import { join } from "node:path";
 import { build } from "esbuild";
 import { beforeAll, expect, it } from "vitest";
 import manifest from "../../../client/package.json" with { type: "json" };
@@ -37,12 +37,10 @@ import { withPostgres } from "cairn-client/postgres";
 ${roundTrip}
 roundTrip(typeof withPostgres).then(console.log);`;
 
-it("the client works from its built files alone, on the machine's own Node, which may be as old as 20", async () => {
+it("the client works from its built files alone", async () => {
   project.write("send.mjs", program);
-  const [ours, ...others] = (project.env.PATH ?? "").split(delimiter);
-  const path = [...others, ours].join(delimiter);
 
-  expect(await project.run("env", `PATH=${path}`, "node", "send.mjs")).toBe("function\n");
+  expect(await project.run("node", "send.mjs")).toBe("function\n");
   const files = readdirSync(join(project.folder, "node_modules/cairn-client"));
   expect(files.sort()).toEqual(["LICENSE", "README.md", "dist", "package.json"]);
 });

@@ -11,8 +11,8 @@ export const repository: string = fileURLToPath(new URL("../../../", import.meta
 /** Only the users' projects need these, so the repository does not install them. */
 export const jest = "jest@30.5.2";
 export const newestNpm = "npm@12.2.3";
-export const workerd = "workerd@1.20261217.1";
-export const linters: readonly string[] = ["publint@0.3.25", "@arethetypeswrong/cli@0.18.5"];
+export const workerd = "workerd@1.20270101.1";
+export const linters: readonly string[] = ["publint@0.3.25", "@arethetypeswrong/cli@0.18.6"];
 export const frameworks: readonly string[] = [
   "express@5.3.0",
   "@types/express@5.0.6",
@@ -38,7 +38,7 @@ export class Project {
   /** Without what npm and vitest have added for this repository. */
   readonly env: NodeJS.ProcessEnv;
 
-  constructor(folder: string, node: string = process.execPath) {
+  constructor(folder: string) {
     this.folder = folder;
     mkdirSync(folder, { recursive: true });
     const added =
@@ -46,7 +46,7 @@ export class Project {
     const paths = (process.env.PATH ?? "").split(delimiter).filter((path) => !path.includes("node_modules"));
     this.env = {
       ...Object.fromEntries(Object.entries(process.env).filter(([name]) => !added.test(name))),
-      PATH: [dirname(node), ...paths].join(delimiter),
+      PATH: [dirname(process.execPath), ...paths].join(delimiter),
       NO_COLOR: "1",
     };
   }

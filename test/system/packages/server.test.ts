@@ -50,19 +50,6 @@ async function withNpm12(project: Project): Promise<Project> {
   return project;
 }
 
-/** The oldest Node that the package supports. Only CI must have the micromamba that installs it. */
-async function node22(): Promise<string> {
-  const prefix = join(folder, "node-22");
-  try {
-    await copy.run("micromamba", "create", "--yes", "--prefix", prefix, "--channel", "conda-forge", "nodejs=22");
-    return join(prefix, "bin/node");
-  } catch (error) {
-    if (process.env.CI || !String(error).includes("spawn micromamba ENOENT")) throw error;
-    process.stderr.write(`Without micromamba, the package is tested on ${process.version} instead of Node 22.\n`);
-    return process.execPath;
-  }
-}
-
 async function urlIn({ output }: Started): Promise<string> {
   await expect.poll(output, { timeout: 200_000 }).toMatch(/listens on \S+\n|^cairn: /m);
   expect(output()).toContain("listens on");
@@ -106,9 +93,9 @@ const usersTest = `test("delivers after the delay", async () => {
 
 const sources = [
   {
-    name: "the README's commands, on Node 22",
+    name: "the README's commands",
     database: "tarball",
-    open: async (path: string) => new Project(path, await node22()),
+    open: async (path: string) => new Project(path),
     commands: asInReadme,
   },
   {

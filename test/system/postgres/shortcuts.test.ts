@@ -1,7 +1,7 @@
 // tags: slow nightly-on-newest-postgres
 /** While an old snapshot is open, reads skip the deleted batches of a partition, and never one that exists. */
 import { join } from "node:path";
-import fc from "fast-check";
+import * as fc from "fast-check";
 import pg from "pg";
 import { afterAll, describe, expect, onTestFinished, test } from "vitest";
 import type { openPostgres, PostgresStorage } from "../../../local/storage/postgres/open.ts";
@@ -123,7 +123,7 @@ test("each range has exactly its records, whichever batches arrive late, stay or
     keepsOneOf: fc.integer({ min: 1, max: 3 }),
     reads: fc.array(fc.tuple(position, position, limit), { minLength: 4 }),
   });
-  for (const [round, { added, keepsOneOf, reads }] of fc.sample(step, { seed: 1, numRuns: 20 }).entries()) {
+  for (const [round, { added, keepsOneOf, reads }] of (await fc.sample(step, { seed: 1, numRuns: 20 })).entries()) {
     // Each process adds half, while a shortcut is being taken.
     await Promise.all([
       round % 4 === 0 && churn(one, 3_000 + 100 * round),

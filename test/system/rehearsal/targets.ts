@@ -48,7 +48,7 @@ export const inlineFunction = (scope: Construct, id: string, handler: string, pr
   new LambdaFunction(scope, id, {
     code: Code.fromInline(`exports.handler = ${handler};`),
     handler: "index.handler",
-    runtime: Runtime.NODEJS_24_X,
+    runtime: Runtime.NODEJS_26_X,
     timeout: Duration.seconds(30),
     role: new Role(scope, `${id}Role`, { assumedBy: new ServicePrincipal("lambda.amazonaws.com") }),
     ...props,

@@ -92,7 +92,7 @@ function addShop(shop: Stack, cairn: Cairn) {
   const ship = new LambdaFunction(shop, "Ship", {
     code: Code.fromInline("//"),
     handler: "index.handler",
-    runtime: Runtime.NODEJS_24_X,
+    runtime: Runtime.NODEJS_26_X,
     environment: { CAIRN_URL: cairn.baseUrl },
   });
   cairn.grantConsumer(ship);

@@ -1,4 +1,4 @@
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { describe, expect, it } from "vitest";
 import {
   applyTimeouts,
@@ -129,8 +129,8 @@ describe("applyTimeouts", () => {
   const anyFate = fc.constantFrom<Fate>("alive", "detached", "dead");
   const anyTime = fc.constantFrom(startedMs, deadlineMs - 1, deadlineMs, deadlineMs + 1);
 
-  it("changes nothing when it is called again at the same time", () => {
-    fc.assert(
+  it("changes nothing when it is called again at the same time", async () => {
+    await fc.assert(
       fc.property(anySituation, anyFate, anyFate, anyTime, (situation, ofHere, ofOther, atMs) => {
         const met = applyTimeouts(branchIn(situation), fates(ofHere, ofOther), atMs);
         expect(applyTimeouts(met, fates(ofHere, ofOther), atMs)).toBe(met);
@@ -138,8 +138,8 @@ describe("applyTimeouts", () => {
     );
   });
 
-  it("removes the associations of ended sessions, unless the branch is prepared or decided", () => {
-    fc.assert(
+  it("removes the associations of ended sessions, unless the branch is prepared or decided", async () => {
+    await fc.assert(
       fc.property(anySituation, anyFate, anyFate, anyTime, (situation, ofHere, ofOther, atMs) => {
         const fate = fates(ofHere, ofOther);
         const met = applyTimeouts(branchIn(situation), fate, atMs);
@@ -148,8 +148,8 @@ describe("applyTimeouts", () => {
     );
   });
 
-  it("never changes the operations, the deadline or the incarnation", () => {
-    fc.assert(
+  it("never changes the operations, the deadline or the incarnation", async () => {
+    await fc.assert(
       fc.property(anySituation, anyFate, anyTime, (situation, fate, atMs) => {
         const branch = branchIn(situation);
         const { state, associations, version, ...kept } = applyTimeouts(branch, fates(fate), atMs);

@@ -1,10 +1,10 @@
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { expect, it } from "vitest";
 import { addRun, addSums, emptySums, percentile } from "../../../shared/domain/chart.ts";
 
-it("a percentile of merged minutes is within about 9 % of the true one", () => {
+it("a percentile of merged minutes is within about 9 % of the true one", async () => {
   const minute = fc.array(fc.integer({ min: 0, max: 1e9 }), { minLength: 1, maxLength: 80 });
-  fc.assert(
+  await fc.assert(
     fc.property(fc.array(minute, { minLength: 1 }), fc.constantFrom(50, 99), (minutes, percent) => {
       const total = emptySums();
       for (const times of minutes) {

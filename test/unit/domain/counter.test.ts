@@ -1,4 +1,4 @@
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { describe, expect, it } from "vitest";
 import {
   addCounters,
@@ -20,8 +20,8 @@ describe("64-bit counters", () => {
     expect(counterDistance(4n, COUNTER_MAX)).toBe(COUNTER_MAX - 4n);
   });
 
-  it("return to a value by adding the distance to it", () => {
-    fc.assert(
+  it("return to a value by adding the distance to it", async () => {
+    await fc.assert(
       fc.property(counters, counters, (from, by) => {
         expect(counterDistance(from, addCounters(from, by))).toBe(by);
       }),
@@ -45,8 +45,8 @@ describe("64-bit counters", () => {
     expect(parseCounter(text)).toBe(value);
   });
 
-  it("parse what String() prints", () => {
-    fc.assert(fc.property(counters, (value) => parseCounter(String(value)) === value));
+  it("parse what String() prints", async () => {
+    await fc.assert(fc.property(counters, (value) => parseCounter(String(value)) === value));
   });
 });
 
@@ -67,16 +67,16 @@ describe("serial numbers", () => {
     expect(compareSerials(a, b)).toBe(order);
   });
 
-  it("are later than a number that is less than 2^63 below", () => {
-    fc.assert(
+  it("are later than a number that is less than 2^63 below", async () => {
+    await fc.assert(
       fc.property(counters, fc.bigInt({ min: 1n, max: half - 1n }), (from, by) => {
         expect(compareSerials(addCounters(from, by), from)).toBe(1);
       }),
     );
   });
 
-  it("compare symmetrically", () => {
-    fc.assert(
+  it("compare symmetrically", async () => {
+    await fc.assert(
       fc.property(
         fc.oneof(
           fc.tuple(counters, counters),

@@ -1,4 +1,4 @@
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { describe, expect, it } from "vitest";
 import { deliveryId, parseDelivery } from "../../../shared/domain/delivery.ts";
 import { names, tokens } from "../../support/arbitraries.ts";
@@ -17,36 +17,36 @@ const deliveries = fc.record({
 const idOf = (text: string): string => Buffer.from(text).toString("base64url");
 
 describe("a delivery id", () => {
-  it("parses back to its delivery", () => {
-    fc.assert(
+  it("parses back to its delivery", async () => {
+    await fc.assert(
       fc.property(deliveries, (delivery) => {
         expect(parseDelivery(deliveryId(delivery))).toEqual(delivery);
       }),
     );
   });
 
-  it("can be used in a header or a path", () => {
-    fc.assert(fc.property(deliveries, (delivery) => /^[\w-]+$/.test(deliveryId(delivery))));
+  it("can be used in a header or a path", async () => {
+    await fc.assert(fc.property(deliveries, (delivery) => /^[\w-]+$/.test(deliveryId(delivery))));
   });
 
-  it("is invalid with a surplus character", () => {
-    fc.assert(
+  it("is invalid with a surplus character", async () => {
+    await fc.assert(
       fc.property(deliveries, fc.constantFrom("x", "=", "A", "-"), (delivery, surplus) => {
         expect(parseDelivery(deliveryId(delivery) + surplus)).not.toEqual(delivery);
       }),
     );
   });
 
-  it("differs for different deliveries", () => {
-    fc.assert(
+  it("differs for different deliveries", async () => {
+    await fc.assert(
       fc.property(deliveries, deliveries, (a, b) => {
         expect(deliveryId(a) === deliveryId(b)).toBe(JSON.stringify(a) === JSON.stringify(b));
       }),
     );
   });
 
-  it("is undefined for any other text, and parsing never throws", () => {
-    fc.assert(
+  it("is undefined for any other text, and parsing never throws", async () => {
+    await fc.assert(
       fc.property(fc.oneof(fc.string(), fc.base64String(), fc.string().map(idOf)), (text) => {
         expect(parseDelivery(text)).toBeUndefined();
       }),

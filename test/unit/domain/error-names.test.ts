@@ -1,5 +1,5 @@
 /** The name of a group is a filter: today's, and one that was saved with version 0.5.0. */
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { expect, it } from "vitest";
 import { errorOf } from "../../../shared/domain/error-names.ts";
 import { titleOf } from "../../../shared/domain/error-titles.ts";
@@ -75,7 +75,7 @@ it("a name that was saved with version 0.5.0 selects exactly what it did", () =>
   expect(SAVED.map(([error]) => [error, selected(all, { error })])).toEqual(SAVED);
 });
 
-it("each name selects exactly what it has counted, even over several pages", () => {
+it("each name selects exactly what it has counted, even over several pages", async () => {
   const check = (pages: readonly (readonly string[])[]): void => {
     const all = pages.flat();
     for (const [error, groups] of Map.groupBy(groupsOf(pages), (group) => group.error)) {
@@ -86,11 +86,14 @@ it("each name selects exactly what it has counted, even over several pages", () 
     }
   };
   const [plain, caused] = ["failed", "failed\ncaused by x"];
-  fc.assert(fc.property(anyPages, check), { numRuns: 60, examples: [[[[plain, caused]]], [[[plain], [caused]]]] });
+  await fc.assert(fc.property(anyPages, check), {
+    numRuns: 60,
+    examples: [[[[plain, caused]]], [[[plain], [caused]]]],
+  });
 });
 
-it("a filter takes each title, and none is a name of version 0.5.0", () => {
-  fc.assert(
+it("a filter takes each title, and none is a name of version 0.5.0", async () => {
+  await fc.assert(
     fc.property(fc.oneof(anyReason, fc.string({ unit: "binary", maxLength: 500, size: "max" })), (reason) => {
       const title = titleOf(reason);
       expect(title.length).toBeLessThanOrEqual(TEXT_LENGTH);

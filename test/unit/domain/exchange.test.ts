@@ -1,4 +1,4 @@
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { describe, expect, it } from "vitest";
 import { type BindingArguments, sameArguments, standardExchange } from "../../../shared/domain/exchange.ts";
 
@@ -39,8 +39,8 @@ describe("sameArguments", () => {
     expect(sameArguments(b, a)).toBe(are);
   });
 
-  it("treats names of built-in object properties as ordinary names", () => {
-    fc.assert(
+  it("treats names of built-in object properties as ordinary names", async () => {
+    await fc.assert(
       fc.property(fc.constantFrom("toString", "constructor"), fc.string(), (name, value) => {
         const a: BindingArguments = { [name]: value };
         expect(sameArguments(a, { other: value })).toBe(false);

@@ -1,4 +1,4 @@
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { expect, it } from "vitest";
 import { checkLanes } from "../../../shared/domain/enqueue.ts";
 import { laneOfMessage, laneOfPartition, sortedByLaneAndTenant } from "../../../shared/domain/lanes.ts";
@@ -61,8 +61,8 @@ it("a search reads no partition of a lane together with one of another", () => {
   expect([0, 4_159, 10_000, 34_159].map(laneOfPartition)).toEqual([0, 0, 1, 3]);
 });
 
-it("a sequence names one place in one lane", () => {
-  fc.assert(
+it("a sequence names one place in one lane", async () => {
+  await fc.assert(
     fc.property(fc.constantFrom(...partitionsOf(grown)), fc.nat(), (partition, position) => {
       expect(placeOf(grown, wireSequence(grown, { ...partition, position }))).toEqual({ ...partition, position });
     }),

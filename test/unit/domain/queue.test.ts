@@ -1,4 +1,4 @@
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { describe, expect, it } from "vitest";
 import { fnv1a } from "../../../shared/domain/name.ts";
 import {
@@ -73,8 +73,8 @@ describe("partitions", () => {
     expect(numbers(partitionsOf(grown))).toEqual([0, 1, 192, 193, 194, 320, 321, 322, 323, 324]);
   });
 
-  it("are selected by the session, or at random without one, among those that get new messages", () => {
-    fc.assert(
+  it("are selected by the session, or at random without one, among those that get new messages", async () => {
+    await fc.assert(
       fc.property(fc.string(), fc.nat(), fc.integer({ min: 1, max: 64 }), (session, any, partitions) => {
         expect(partitionFor(queueOf(partitions), hashOfSession(session, any))).toBe(fnv1a(session) % partitions);
         expect(partitionFor(queueOf(partitions), hashOfSession(undefined, any))).toBe(any % partitions);

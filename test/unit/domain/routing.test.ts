@@ -1,4 +1,4 @@
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { describe, expect, it } from "vitest";
 import type { Binding, BindingArguments } from "../../../shared/domain/exchange.ts";
 import { routeOf } from "../../../shared/domain/routing.ts";
@@ -26,8 +26,8 @@ const wordsOf = (key: string): string[] => (key === "" ? [] : key.split("."));
 const key = (words: readonly string[]) => fc.array(fc.constantFrom(...words), { maxLength: 5 }).map((w) => w.join("."));
 
 describe("a topic exchange", () => {
-  it("routes by the patterns, to each queue once", () => {
-    fc.assert(
+  it("routes by the patterns, to each queue once", async () => {
+    await fc.assert(
       fc.property(fc.array(key(["a", "b", "*", "#", ""])), key(["a", "b", "c", ""]), (patterns, routingKey) => {
         const bindings = patterns.map((pattern, i) => binding(`q${i % 3}`, pattern));
         const expected = new Set(
@@ -49,11 +49,11 @@ describe("a topic exchange", () => {
 
 describe("a headers exchange", () => {
   const value = fc.constantFrom<string | number | boolean>("1", 1, true, false, "");
-  const headers = fc.dictionary(fc.constantFrom("a", "b", "__proto__", "toString"), value);
+  const headers = fc.dictionary(fc.constantFrom<string>("a", "b", "__proto__", "toString"), value);
 
-  it("requires all arguments or any; null accepts any value", () => {
+  it("requires all arguments or any; null accepts any value", async () => {
     const given = fc.dictionary(fc.constantFrom("a", "b", "x-other", "toString"), fc.option(value));
-    fc.assert(
+    await fc.assert(
       fc.property(headers, given, fc.constantFrom("all", "any", undefined), (brought, wanted, match) => {
         const terms = Object.entries(wanted).filter(([name]) => !name.startsWith("x-"));
         const isThere = ([name, one]: (typeof terms)[number]) =>

@@ -1,4 +1,4 @@
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { describe, expect, it } from "vitest";
 import { DETACHED_RANGES, SESSION_REMEMBERED_SECONDS } from "../../../shared/domain/limits.ts";
 import {
@@ -120,8 +120,8 @@ describe("the list of all sessions", () => {
   const seconds = fc.integer({ min: 1, max: 86_400 });
   const steps = fc.array(fc.record({ call: fc.constantFrom(attach, renew, close), seconds, waitMs: fc.nat(10 ** 9) }));
 
-  it("names a session as long as it is remembered, and is written at most once a week", () => {
-    fc.assert(
+  it("names a session as long as it is remembered, and is written at most once a week", async () => {
+    await fc.assert(
       fc.property(steps, (all) => {
         let [session, atMs, writtenMs] = [attached, nowMs, nowMs];
         for (const { call, seconds: timeout, waitMs } of all) {
@@ -162,8 +162,8 @@ describe("close", () => {
 const endings = fc.array(fc.constantFrom("detached", "expired", "resumed"), { minLength: 1, maxLength: 60 });
 
 describe("the fate of an epoch", () => {
-  it("is detached after a detach, dead after an expiry or a new attach, and alive for the current one", () => {
-    fc.assert(
+  it("is detached after a detach, dead after an expiry or a new attach, and alive for the current one", async () => {
+    await fc.assert(
       fc.property(endings, (how) => {
         let session = attached;
         for (const ending of how) {

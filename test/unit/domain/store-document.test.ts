@@ -1,4 +1,4 @@
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { describe, expect, it } from "vitest";
 import { storeStatusDocument } from "../../../shared/api/status-document.ts";
 import { parseWith } from "../../../shared/api/validation.ts";
@@ -42,11 +42,11 @@ describe("a status document", () => {
     expect(document.members[0]).toMatchObject({ told: "5" });
   });
 
-  it("parses back to the same status", () => {
+  it("parses back to the same status", async () => {
     expect(parseStatus(JSON.parse(JSON.stringify(document)))).toStrictEqual({ status: good });
     const replica: StoreStatus = { ...good, role: "replica", storeId: "x".repeat(255) };
     expect(parseStatus(statusDocument(replica))).toStrictEqual({ status: replica });
-    fc.assert(
+    await fc.assert(
       fc.property(manyCandidates, (list) => {
         for (const { status: of } of list)
           expect(parseStatus(JSON.parse(JSON.stringify(statusDocument(of))))).toEqual({ status: of });

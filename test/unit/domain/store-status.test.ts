@@ -1,4 +1,4 @@
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { describe, expect, it } from "vitest";
 import { COUNTER_MAX } from "../../../shared/domain/counter.ts";
 import {
@@ -260,11 +260,11 @@ describe("an orderly shutdown", () => {
 });
 
 describe("any stores", () => {
-  it("are compared independently of their order", () => {
+  it("are compared independently of their order", async () => {
     const shuffled = manyCandidates.chain((list) =>
       fc.tuple(fc.constant(list), fc.shuffledSubarray([...list], { minLength: list.length })),
     );
-    fc.assert(
+    await fc.assert(
       fc.property(shuffled, ([list, other]) => {
         const byName = (of: Identified, order: typeof list) =>
           Object.fromEntries(of.verdicts.map((verdict, i) => [order[i]?.name, verdict]));
@@ -275,8 +275,8 @@ describe("any stores", () => {
     );
   });
 
-  it("each get a verdict, and together a best store or groups of candidates", () => {
-    fc.assert(
+  it("each get a verdict, and together a best store or groups of candidates", async () => {
+    await fc.assert(
       fc.property(manyCandidates, (list) => {
         const found = identify(list);
         expect(found.verdicts).toHaveLength(list.length);
@@ -295,8 +295,8 @@ describe("any stores", () => {
     );
   });
 
-  it("keep their best store when a losing one is removed", () => {
-    fc.assert(
+  it("keep their best store when a losing one is removed", async () => {
+    await fc.assert(
       fc.property(manyCandidates, (list) => {
         const found = identify(list);
         fc.pre(found.outcome !== "not-comparable");

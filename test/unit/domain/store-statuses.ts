@@ -1,5 +1,5 @@
 /** Store statuses for tests, and arbitrary ones. */
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { COUNTER_MAX } from "../../../shared/domain/counter.ts";
 import type { Candidate, StoreStatus } from "../../../shared/domain/store-status.ts";
 

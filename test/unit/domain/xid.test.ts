@@ -1,4 +1,4 @@
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { describe, expect, it } from "vitest";
 import { parseXid, xidParts } from "../../../shared/domain/xid.ts";
 
@@ -40,8 +40,8 @@ describe("an xid", () => {
     expect(parseXid(text)).toBeUndefined();
   });
 
-  it("splits into its parts without loss", () => {
-    fc.assert(
+  it("splits into its parts without loss", async () => {
+    await fc.assert(
       fc.property(formatIds, gtrids, bquals, (formatId, gtrid, bqual) => {
         const xid = parseXid(`${formatId}.${gtrid}.${bqual}`);
         expect(xid).toBe(`${formatId}.${gtrid}.${bqual}`);
@@ -50,9 +50,9 @@ describe("an xid", () => {
     );
   });
 
-  it("equals another exactly if all three parts are equal", () => {
+  it("equals another exactly if all three parts are equal", async () => {
     const parts = fc.tuple(fc.nat(3), fc.constantFrom("00", "0000", "01"), fc.constantFrom("", "00", "01"));
-    fc.assert(
+    await fc.assert(
       fc.property(parts, parts, (a, b) => {
         expect(parseXid(a.join(".")) === parseXid(b.join("."))).toBe(a.every((part, i) => part === b[i]));
       }),

@@ -1,4 +1,4 @@
-import fc from "fast-check";
+import * as fc from "fast-check";
 import type { BatchKey, Hold, MessageBatch, MessageState, Payload } from "../../../shared/domain/message-batch.ts";
 import { batchId } from "../../../shared/records/keys.ts";
 import { epochs, names, sessionRefs, times, tokens, xids } from "../../support/arbitraries.ts";

@@ -1,4 +1,4 @@
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { describe, expect, it } from "vitest";
 import {
   indexesHeldBy,
@@ -28,21 +28,21 @@ import { plain, stored } from "./stored.ts";
 const asStored = (batch: MessageBatch): Item => stored(batchKey(batch.key), batchItem(batch));
 
 describe("a batch's record", () => {
-  it("reads back as the batch that was written", () => {
-    fc.assert(
+  it("reads back as the batch that was written", async () => {
+    await fc.assert(
       fc.property(runs, (batch) => {
         expect(plain(readBatch(asStored(batch), batch.key))).toEqual(plain(batch));
       }),
     );
   });
 
-  it("has the batch's position in its key", () => {
-    fc.assert(fc.property(runs, (batch) => positionOf(asStored(batch)) === batch.key.position));
+  it("has the batch's position in its key", async () => {
+    await fc.assert(fc.property(runs, (batch) => positionOf(asStored(batch)) === batch.key.position));
   });
 
-  it("sorts by position", () => {
+  it("sorts by position", async () => {
     const positions = fc.nat(Number.MAX_SAFE_INTEGER);
-    fc.assert(
+    await fc.assert(
       fc.property(runs, positions, positions, (batch, a, b) => {
         const sk = (position: number) => batchKey({ ...batch.key, position }).sk;
         expect(sk(a) < sk(b)).toBe(a < b);
@@ -93,8 +93,8 @@ describe("a hold of a branch that has ended", () => {
       "a",
       (batch: MessageBatch, indexes: readonly number[]) => releaseMessages(batch, indexes, 0),
     ],
-  ] as const)("reads as %s", (_, word, transition) => {
-    fc.assert(
+  ] as const)("reads as %s", async (_, word, transition) => {
+    await fc.assert(
       fc.property(withHolds, (batch) => {
         for (const incarnation of Object.keys(batch.holds)) {
           const read = readBatch(decided(batch, incarnation, word), batch.key);
@@ -105,8 +105,8 @@ describe("a hold of a branch that has ended", () => {
     );
   });
 
-  it("is merged into the states by the next write of the batch", () => {
-    fc.assert(
+  it("is merged into the states by the next write of the batch", async () => {
+    await fc.assert(
       fc.property(withHolds, fc.constantFrom("s" as const, "a" as const), (batch, word) => {
         for (const incarnation of Object.keys(batch.holds)) {
           const read = readBatch(decided(batch, incarnation, word), batch.key);
@@ -153,8 +153,8 @@ describe("a hold of a branch that has ended", () => {
 });
 
 describe("writing a batch", () => {
-  it("deletes it with its last message, at the version that was read", () => {
-    fc.assert(
+  it("deletes it with its last message, at the version that was read", async () => {
+    await fc.assert(
       fc.property(runs, (batch) => {
         const after = settleMessages(batch, [...batch.states.keys()]);
         expect(writeBatch(batch, after)).toEqual({
@@ -166,8 +166,8 @@ describe("writing a batch", () => {
     );
   });
 
-  it("replaces it while it has unsettled messages", () => {
-    fc.assert(
+  it("replaces it while it has unsettled messages", async () => {
+    await fc.assert(
       fc.property(
         runs.filter((batch) => unsettledCount(batch) > 0),
         (batch) => {
@@ -211,8 +211,8 @@ describe("writing a batch", () => {
       return write.kind === "put" ? { ...write.item, ...write.key } : undefined;
     };
 
-    it("changes these alone, so that changes of different messages don't conflict", () => {
-      fc.assert(
+    it("changes these alone, so that changes of different messages don't conflict", async () => {
+      await fc.assert(
         fc.property(available, fc.constantFrom(...changes), fc.constantFrom(...changes), (batch, first, second) => {
           const item = asStored(batch);
           // Both callers have read the same record.
@@ -226,8 +226,8 @@ describe("writing a batch", () => {
       );
     });
 
-    it("refuses a second change of the same message, and a replacement by a caller that has not seen the change", () => {
-      fc.assert(
+    it("refuses a second change of the same message, and a replacement by a caller that has not seen the change", async () => {
+      await fc.assert(
         fc.property(available, fc.constantFrom(...changes), fc.constantFrom(...changes), (batch, first, second) => {
           const item = asStored(batch);
           const [a, b] = [readBatch(item, batch.key), readBatch(item, batch.key)];
@@ -239,8 +239,8 @@ describe("writing a batch", () => {
       );
     });
 
-    it("refuses the change of a message whose record was replaced since", () => {
-      fc.assert(
+    it("refuses the change of a message whose record was replaced since", async () => {
+      await fc.assert(
         fc.property(available, fc.constantFrom(...changes), (batch, change) => {
           const item = asStored(batch);
           const [a, b] = [readBatch(item, batch.key), readBatch(item, batch.key)];
@@ -251,8 +251,8 @@ describe("writing a batch", () => {
     });
   });
 
-  it("fails for a new batch if its key is in use", () => {
-    fc.assert(
+  it("fails for a new batch if its key is in use", async () => {
+    await fc.assert(
       fc.property(runs, (batch) => {
         expect(putNewBatch(batch)).toEqual({
           kind: "put",

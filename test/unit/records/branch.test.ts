@@ -1,4 +1,4 @@
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { describe, expect, it } from "vitest";
 import type { Association, Branch, BranchState } from "../../../shared/domain/branch.ts";
 import type { Operation } from "../../../shared/domain/operation.ts";
@@ -74,16 +74,16 @@ const branches: fc.Arbitrary<Branch> = fc.record({
 const asStored = (branch: Branch): Item => stored(branchKey(branch.xid), branchItem(branch));
 
 describe("a branch's record", () => {
-  it("reads back as the branch that was written", () => {
-    fc.assert(
+  it("reads back as the branch that was written", async () => {
+    await fc.assert(
       fc.property(branches, (branch) => {
         expect(plain(readBranch(asStored(branch)))).toEqual(plain(branch));
       }),
     );
   });
 
-  it("is created only if no other branch has the xid", () => {
-    fc.assert(
+  it("is created only if no other branch has the xid", async () => {
+    await fc.assert(
       fc.property(branches, (branch) => {
         expect(putNewBranch(branch)).toEqual({
           kind: "put",
@@ -95,16 +95,16 @@ describe("a branch's record", () => {
     );
   });
 
-  it("has no state details and no blocks for a small open branch", () => {
-    const [branch] = fc.sample(branches, { numRuns: 1, seed: 1 });
+  it("has no state details and no blocks for a small open branch", async () => {
+    const [branch] = await fc.sample(branches, { numRuns: 1, seed: 1 });
     if (branch === undefined) throw new Error("the arbitrary gives a branch");
     const item = branchItem({ ...branch, state: { name: "open" }, blocks: [] });
     expect(Object.keys(item).sort()).toEqual(["as", "by", "dl", "inc", "n", "ob", "op", "ops", "to", "v", "wk"]);
     expect(item.ob).toBe(operationBytes(branch.operations.map(operationValue)));
   });
 
-  it("is changed only at the version and incarnation that were read", () => {
-    fc.assert(
+  it("is changed only at the version and incarnation that were read", async () => {
+    await fc.assert(
       fc.property(branches, (branch) => {
         const require = [
           { is: "equal", path: ["inc"], value: branch.incarnation },
@@ -140,8 +140,8 @@ describe("a branch's record", () => {
     ["operations that are no list", { ops: "none" }],
     ["an operation that is none", { ops: [{ j: "{}" }] }],
     ["no count of messages", { n: undefined }],
-  ])("with %s is unreadable", (_, broken, problem = "") => {
-    const [branch] = fc.sample(branches, { numRuns: 1, seed: 1 });
+  ])("with %s is unreadable", async (_, broken, problem = "") => {
+    const [branch] = await fc.sample(branches, { numRuns: 1, seed: 1 });
     if (branch === undefined) throw new Error("the arbitrary gives a branch");
     const good = asStored({ ...branch, state: { name: "open" } });
     expect(readBranch(good).xid).toBe(branch.xid);
@@ -154,8 +154,8 @@ describe("a branch's record", () => {
 describe("a block of operations", () => {
   const lists: fc.Arbitrary<readonly Operation[]> = fc.array(operations, { maxLength: 10 });
 
-  it("reads back under the version that the branch had", () => {
-    fc.assert(
+  it("reads back under the version that the branch had", async () => {
+    await fc.assert(
       fc.property(branches, lists, (branch, list) => {
         const write = putBlock(branch, list);
         expect(write.key).toEqual(blockKey(branch.xid, branch.incarnation, branch.version));
@@ -165,8 +165,8 @@ describe("a block of operations", () => {
     );
   });
 
-  it("is in the branch's shard, outside the range that lists branches", () => {
-    fc.assert(
+  it("is in the branch's shard, outside the range that lists branches", async () => {
+    await fc.assert(
       fc.property(branches, fc.nat(), (branch, block) => {
         const key = blockKey(branch.xid, branch.incarnation, block);
         expect(key.pk).toBe(branchKey(branch.xid).pk);
@@ -175,8 +175,8 @@ describe("a block of operations", () => {
     );
   });
 
-  it("is not stored again once a part of it was applied", () => {
-    fc.assert(
+  it("is not stored again once a part of it was applied", async () => {
+    await fc.assert(
       fc.property(branches, lists, (branch, list) => {
         const item = { ops: list.map(operationValue) };
         const key = blockKey(branch.xid, branch.incarnation, 7);

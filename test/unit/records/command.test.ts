@@ -1,4 +1,4 @@
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { describe, expect, it } from "vitest";
 import type { ReplyTo, Request } from "../../../shared/domain/command.ts";
 import { REMEMBERED_SECONDS, SESSION_REMEMBERED_SECONDS } from "../../../shared/domain/limits.ts";
@@ -65,8 +65,8 @@ const asStored = (command: Omit<StoredCommand, "progress">, more: Item = {}): It
 };
 
 describe("a command's record", () => {
-  it("reads back as the command that was stored, without progress", () => {
-    fc.assert(
+  it("reads back as the command that was stored, without progress", async () => {
+    await fc.assert(
       fc.property(commands, (command) => {
         const progress = command.kind === "settle" ? { outcomes: {} } : {};
         expect(plain(readCommand(asStored(command)))).toEqual(plain({ ...command, progress }));
@@ -74,8 +74,8 @@ describe("a command's record", () => {
     );
   });
 
-  it("may lack the locks that newer versions added", () => {
-    fc.assert(
+  it("may lack the locks that newer versions added", async () => {
+    await fc.assert(
       fc.property(commands, (command) => {
         const read = readCommand(asStored(command, { l: JSON.stringify([command.locks.queues]) }));
         expect(read.locks).toEqual({ queues: command.locks.queues, names: [], routes: [], changes: [] });
@@ -84,8 +84,8 @@ describe("a command's record", () => {
     );
   });
 
-  it("is created only if its id is not in use", () => {
-    fc.assert(
+  it("is created only if its id is not in use", async () => {
+    await fc.assert(
       fc.property(commands, (command) => {
         expect(putCommand(command)).toMatchObject({
           kind: "put",
@@ -96,8 +96,8 @@ describe("a command's record", () => {
     );
   });
 
-  it("sorts by id", () => {
-    fc.assert(
+  it("sorts by id", async () => {
+    await fc.assert(
       fc.property(ids, ids, (a, b) => {
         const [first, second] = [commandKey("s", a).sk, commandKey("s", b).sk];
         expect(first < second).toBe(a < b);
@@ -143,7 +143,7 @@ describe("a command's record", () => {
     });
   });
 
-  it("saves the outcomes of each batch once, and reads them back", () => {
+  it("saves the outcomes of each batch once, and reads them back", async () => {
     const outcomes: readonly SettleOutcome[] = ["ok", "lease-lost", "locked", "not-found"];
     expect(saveOutcomes(one, "3", outcomes)).toEqual({
       kind: "update",
@@ -154,7 +154,7 @@ describe("a command's record", () => {
         { is: "lacks", path: ["o", "3"] },
       ],
     });
-    fc.assert(
+    await fc.assert(
       fc.property(commands, (command) => {
         const more = { a: Uint8Array.of(9), x: "1.aa.", o: { 0: "ok", 3: outcomes.join(",") } };
         expect(plain(readCommand(asStored(command, more)).progress)).toEqual({
@@ -189,8 +189,8 @@ describe("a command's record", () => {
 });
 
 describe("a completion's record", () => {
-  it("reads back, and expires after a day, or with the session's record", () => {
-    fc.assert(
+  it("reads back, and expires after a day, or with the session's record", async () => {
+    await fc.assert(
       fc.property(names, ids, fc.constantFrom(...audiences), times, (session, id, replyTo, nowMs) => {
         const write = putCompletion({ session, id, replyTo }, Uint8Array.of(1, 2, 3), nowMs);
         expect(write).toMatchObject({ kind: "put", key: completionKey(session, id), require: [] });

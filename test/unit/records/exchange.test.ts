@@ -1,4 +1,4 @@
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { describe, expect, it } from "vitest";
 import type { Exchange } from "../../../shared/domain/exchange.ts";
 import { defaultSettings, type Queue } from "../../../shared/domain/queue.ts";
@@ -62,8 +62,8 @@ describe("an exchange's record", () => {
     ]);
   });
 
-  it("reads back as it was written", () => {
-    fc.assert(
+  it("reads back as it was written", async () => {
+    await fc.assert(
       fc.property(exchanges, (made) => {
         expect(readExchange(made.name, itemOf(createExchange(made, undefined, 9)[0]))).toEqual(made);
       }),
@@ -156,10 +156,10 @@ describe("a binding's records", () => {
     expect(removeBinding(exchange, binding)).toEqual([counted, ...gone]);
   });
 
-  it("read back with any binding key", () => {
+  it("read back with any binding key", async () => {
     const given = fc.dictionary(tokens, fc.oneof(fc.string(), fc.integer(), fc.boolean(), fc.constant(null)));
     const keys = fc.oneof(fc.string(), fc.constantFrom("", "#", "a.#", "#.#", "*#"));
-    fc.assert(
+    await fc.assert(
       fc.property(exchanges, names, tokens, keys, given, (of, name, generation, bound, args) => {
         const [, , one, two] = putBinding(of, { ...queue, name, generation }, bound, args, undefined);
         const rest = { exchange: of.name, key: bound, queue: { name, generation }, generation: of.generation };

@@ -1,5 +1,5 @@
 import { randomInt } from "node:crypto";
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { describe, expect, it } from "vitest";
 import { outcomes, type Run } from "../../../shared/domain/history.ts";
 import { CONSUMER_NAME_LENGTH, CONSUMERS_PER_BATCH, HISTORY, TEXT_LENGTH } from "../../../shared/domain/limits.ts";
@@ -15,7 +15,7 @@ const recordOf = (runs: readonly [Run, ...Run[]]): Item => {
 };
 
 describe("a record of the history", () => {
-  it("reads back as the runs that were written", () => {
+  it("reads back as the runs that were written", async () => {
     const [text, ms] = [fc.string({ unit: "grapheme" }), fc.nat()];
     const endedAtMs = fc.nat(999).map((within) => SECOND_MS + within);
     const run = fc.record(
@@ -37,7 +37,7 @@ describe("a record of the history", () => {
       },
       { requiredKeys: ["outcome", "messageId", "enqueuedAtMs", "endedAtMs"] },
     );
-    fc.assert(
+    await fc.assert(
       fc.property(run, fc.array(run), (first, others) => {
         expect(readRuns(recordOf([first, ...others]))).toEqual([first, ...others]);
       }),

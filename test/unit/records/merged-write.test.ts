@@ -1,4 +1,4 @@
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { expect, it } from "vitest";
 import { applyUpdates, meetsCondition } from "../../../shared/records/evaluate.ts";
 import { MergedWrite } from "../../../shared/records/merged-write.ts";
@@ -39,7 +39,7 @@ const merge = (writes: readonly Write[], known?: Item) => {
   return { taken, write: merged.toWrite() };
 };
 
-it("a merged write that succeeds does what its writes do one after the other", () => {
+it("a merged write that succeeds does what its writes do one after the other", async () => {
   let merges = 0;
   const property = fc.property(record, fc.array(write, { minLength: 2, maxLength: 4 }), (item, writes) => {
     const { taken, write } = merge(writes);
@@ -48,7 +48,7 @@ it("a merged write that succeeds does what its writes do one after the other", (
     expect(result).toEqual(taken.reduce(after, item));
     merges += taken.length - 1;
   });
-  fc.assert(property, { numRuns: 5_000, seed: Number(process.env.SEED ?? 1) });
+  await fc.assert(property, { numRuns: 5_000, seed: Number(process.env.SEED ?? 1) });
   expect(merges).toBeGreaterThan(1_000);
 });
 

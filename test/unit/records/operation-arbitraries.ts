@@ -1,4 +1,4 @@
-import fc from "fast-check";
+import * as fc from "fast-check";
 import type { Payload } from "../../../shared/domain/message-batch.ts";
 import type { Add, Operation, Remove } from "../../../shared/domain/operation.ts";
 import { names, tokens } from "../../support/arbitraries.ts";

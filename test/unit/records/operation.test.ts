@@ -1,4 +1,4 @@
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { describe, expect, it } from "vitest";
 import type { Operation } from "../../../shared/domain/operation.ts";
 import { Unreadable } from "../../../shared/records/item-reader.ts";
@@ -10,8 +10,8 @@ import { plain, stored } from "./stored.ts";
 const key = { pk: "TPL#00", sk: "XID#1.00." };
 
 describe("an operation", () => {
-  it("reads back as it was written", () => {
-    fc.assert(
+  it("reads back as it was written", async () => {
+    await fc.assert(
       fc.property(operations, (operation) => {
         const item = stored(key, { op: operationValue(operation) });
         expect(plain(readOperation(item, item.op ?? null))).toEqual(plain(operation));
@@ -80,8 +80,8 @@ describe("an operation", () => {
     }
   });
 
-  it("has about the size that DynamoDB bills", () => {
-    fc.assert(
+  it("has about the size that DynamoDB bills", async () => {
+    await fc.assert(
       fc.property(operations, (operation) => {
         const value = operationValue(operation) as { j: string; b?: Uint8Array };
         expect(operationBytes([value])).toBeGreaterThanOrEqual(Buffer.byteLength(value.j) + (value.b?.length ?? 0));

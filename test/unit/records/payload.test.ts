@@ -1,4 +1,4 @@
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { describe, expect, it } from "vitest";
 import { PAYLOAD_CHUNK_BYTES } from "../../../shared/domain/limits.ts";
 import type { DeadLetter, Message, Properties } from "../../../shared/domain/message.ts";
@@ -81,8 +81,8 @@ const inChunks = (list: readonly Message[]) => {
 };
 
 describe("messages in a payload", () => {
-  it("read back as they were written, inline", () => {
-    fc.assert(
+  it("read back as they were written, inline", async () => {
+    await fc.assert(
       fc.property(lists, (list) => {
         const read = decode({ kind: "inline", bytes: Buffer.concat(list.map(encodeMessage)) }, new Map());
         expect(read.size).toBe(list.length);
@@ -92,8 +92,8 @@ describe("messages in a payload", () => {
     );
   });
 
-  it("read back as they were written, in chunks that fit into a record", () => {
-    fc.assert(
+  it("read back as they were written, in chunks that fit into a record", async () => {
+    await fc.assert(
       fc.property(lists, (list) => {
         const { chunks, payload } = inChunks(list);
         expect(chunks.every(({ bytes }) => bytes.length <= PAYLOAD_CHUNK_BYTES)).toBe(true);
@@ -105,8 +105,8 @@ describe("messages in a payload", () => {
     );
   });
 
-  it("can be read from only their own chunks", () => {
-    fc.assert(
+  it("can be read from only their own chunks", async () => {
+    await fc.assert(
       fc.property(lists, fc.nat(11), (list, any) => {
         const index = any % list.length;
         const { chunks, payload, firsts } = inChunks(list);

@@ -1,4 +1,4 @@
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { describe, expect, it } from "vitest";
 import { applyUpdates } from "../../../shared/records/evaluate.ts";
 import { journalKey, markCommitted, putJournal, readJournal } from "../../../shared/records/replication/journal.ts";
@@ -112,9 +112,9 @@ describe("the deletions of a transaction", () => {
     });
   });
 
-  it("read back as the deleted keys", () => {
+  it("read back as the deleted keys", async () => {
     const key = fc.record({ pk: fc.string({ minLength: 1 }), sk: fc.string({ minLength: 1 }) });
-    fc.assert(
+    await fc.assert(
       fc.property(fc.array(key), (deleted) => {
         expect(readDeletions(itemOf(putDeletions("id", deleted, { version: version })))).toEqual(deleted);
       }),
@@ -181,8 +181,8 @@ describe("a journal", () => {
     });
   });
 
-  it("reads back all writes except checks, without conditions", () => {
-    fc.assert(
+  it("reads back all writes except checks, without conditions", async () => {
+    await fc.assert(
       fc.property(fc.array(writes, { maxLength: 6 }), fc.array(fc.string(), { maxLength: 3 }), (all, after) => {
         const read = readJournal(itemOf(putJournal({ commit: "c", version: version, writes: all, after })));
         const kept = all.filter(({ kind }) => kind !== "check").map((write) => ({ ...write, require: [] }));

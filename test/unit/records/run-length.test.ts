@@ -1,4 +1,4 @@
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { describe, expect, it } from "vitest";
 import { decodeRanges, decodeRunLength, encodeRanges, encodeRunLength } from "../../../shared/records/item-reader.ts";
 
@@ -27,8 +27,8 @@ describe("encoded lists", () => {
     expect(decodeRanges(packed)).toEqual(indexes);
   });
 
-  it("read back as they were written", () => {
-    fc.assert(
+  it("read back as they were written", async () => {
+    await fc.assert(
       fc.property(fc.array(fc.nat(3)), fc.uniqueArray(fc.nat(99)), (values, indexes) => {
         const ascending = indexes.toSorted((a, b) => a - b);
         expect(decodeRunLength(encodeRunLength(values))).toEqual(values);

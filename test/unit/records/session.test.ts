@@ -1,4 +1,4 @@
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { describe, expect, it } from "vitest";
 import { SESSION_REMEMBERED_SECONDS } from "../../../shared/domain/limits.ts";
 import type { Session } from "../../../shared/domain/session.ts";
@@ -36,16 +36,16 @@ const asStored = (session: Session): Item => {
 };
 
 describe("a session's record", () => {
-  it("reads back as the session that was written", () => {
-    fc.assert(
+  it("reads back as the session that was written", async () => {
+    await fc.assert(
       fc.property(sessions, (session) => {
         expect(readSession(session.name, asStored(session))).toEqual(session);
       }),
     );
   });
 
-  it("expires only after the time for which epochs are remembered", () => {
-    fc.assert(
+  it("expires only after the time for which epochs are remembered", async () => {
+    await fc.assert(
       fc.property(sessions, (session) => {
         const { ttl } = asStored({ ...session, name: "worker" });
         const overSeconds = session.expiresAtMs / 1000 + SESSION_REMEMBERED_SECONDS;
@@ -54,8 +54,8 @@ describe("a session's record", () => {
     );
   });
 
-  it("is created, or replaced at the version that was read", () => {
-    fc.assert(
+  it("is created, or replaced at the version that was read", async () => {
+    await fc.assert(
       fc.property(sessions, (session) => {
         const common = { key: { pk: `SESSION#${session.name}`, sk: "STATE" } };
         expect(writeState(undefined, session)).toMatchObject({
@@ -104,8 +104,8 @@ describe("a session's record", () => {
     expect(alive.kind === "update" && alive.change).toStrictEqual({ set: set("attached"), remove: [["ttl"]] });
   });
 
-  it("is written with an entry in the list of sessions only if that must be kept longer", () => {
-    fc.assert(
+  it("is written with an entry in the list of sessions only if that must be kept longer", async () => {
+    await fc.assert(
       fc.property(sessions, (session) => {
         const later = { ...session, listedUntilMs: session.listedUntilMs + 1 };
         expect(writeSession(session, session)).toHaveLength(1);
@@ -123,8 +123,8 @@ describe("a session's record", () => {
     );
   });
 
-  it("leaves out commands and detached epochs if there are none", () => {
-    const [some] = fc.sample(sessions, { numRuns: 1, seed: 1 });
+  it("leaves out commands and detached epochs if there are none", async () => {
+    const [some] = await fc.sample(sessions, { numRuns: 1, seed: 1 });
     if (some === undefined) throw new Error("the arbitrary gives a session");
     const none = { commands: 0, completedThrough: 0, isIndexed: false, detachedEpochs: [], state: "attached" } as const;
     const item = asStored({ ...some, ...none });
@@ -132,8 +132,8 @@ describe("a session's record", () => {
     expect(readSession(some.name, item)).toEqual({ ...some, ...none });
   });
 
-  it("starts with the attributes of existing commands only", () => {
-    fc.assert(
+  it("starts with the attributes of existing commands only", async () => {
+    await fc.assert(
       fc.property(sessions, (session) => {
         const item = asStored(session);
         expect(["nc", "dt", "cl"].map((attribute) => attribute in item)).toEqual([

@@ -1,4 +1,4 @@
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { describe, expect, it } from "vitest";
 import { COUNTER_MAX } from "../../../shared/domain/counter.ts";
 import { queueId } from "../../../shared/domain/queue.ts";
@@ -88,8 +88,8 @@ describe("the store's record", () => {
     expect(readStore(setBy(write))).toEqual({ ...nothing, storeId: "s1" });
   });
 
-  it("reads back its configuration, and replaces only the one that was read", () => {
-    fc.assert(
+  it("reads back its configuration, and replaces only the one that was read", async () => {
+    await fc.assert(
       fc.property(configurations, configurations, (before, configuration) => {
         const first = setConfiguration(null, before);
         expect(first.require).toEqual([{ is: "lacks", path: ["cc"] }]);
@@ -104,8 +104,8 @@ describe("the store's record", () => {
     );
   });
 
-  it("records a shutdown if the configuration is unchanged, and deletes it with the next one", () => {
-    fc.assert(
+  it("records a shutdown if the configuration is unchanged, and deletes it with the next one", async () => {
+    await fc.assert(
       fc.property(configurations, counters, words, (configuration, changeCounter, shutdownId) => {
         const shutdown = { shutdownId, changeCounter };
         const write = setShutdown(configuration, shutdown);
@@ -163,8 +163,8 @@ describe("the store's record", () => {
     });
   });
 
-  it("reads back the listed queues with their times", () => {
-    fc.assert(
+  it("reads back the listed queues with their times", async () => {
+    await fc.assert(
       fc.property(names, times, (name, nowMs) => {
         const write = absorbCounters(readStore(undefined), { name, generation: "g" }, [], nowMs);
         expect(readStore(setBy(write)).absorbedQueues).toEqual(new Map([[`${name}#g`, nowMs]]));
@@ -241,8 +241,8 @@ describe("the store's record", () => {
     });
   });
 
-  it("marks a replica as joining until it has its configuration", () => {
-    fc.assert(
+  it("marks a replica as joining until it has its configuration", async () => {
+    await fc.assert(
       fc.property(configurations, (configuration) => {
         const joining = setBy(setJoining(), setBy(setConfiguration(null, configuration)));
         expect(readStore(joining)).toEqual({ ...nothing, configuration, isJoining: true });
@@ -251,8 +251,8 @@ describe("the store's record", () => {
     );
   });
 
-  it("pauses calls if the configuration is unchanged, until the next one", () => {
-    fc.assert(
+  it("pauses calls if the configuration is unchanged, until the next one", async () => {
+    await fc.assert(
       fc.property(configurations, times, (configuration, untilMs) => {
         const write = setPause(configuration, untilMs);
         expect(write.require).toEqual(setConfiguration(configuration, configuration).require);

@@ -6,7 +6,7 @@ test.each([
   ["docs/operations/configuration.md", "/push.md#", "/posh.md#", "docs/guides/posh.md does not exist"],
   ["docs/operations/configuration.md", "/embedded.md)", "/embedded.md#no)", "docs/guides/embedded.md has no heading"],
   ["CONTRIBUTING.md", "npm run test:all", "npm run test:none", "package.json has no script test:none"],
-  ["docs/operations/configuration.md", "| 22.18", "| 22.17", "row 1 must have: cairn-server |  | 22.18"],
+  ["docs/operations/configuration.md", "| 26 ", "| 24 ", "row 1 must have: cairn-server |  | 26"],
   ["docs/operations/configuration.md", "| `PORT`", "| `PART`", "row 1 must have: PORT"],
   ["docs/guides/push.md", "npx --no -- cairn start", "npx cairn start", "npx may download a stranger's package"],
   ["README.md", "./cairn-server-*.tgz", "cairn-server", "cairn-server on npm is not ours"],

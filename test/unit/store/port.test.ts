@@ -4,7 +4,7 @@ import { mkdtemp, rm } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import type { DynamoDBClient } from "@aws-sdk/client-dynamodb";
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { afterAll, beforeAll, describe, expect, it } from "vitest";
 import { awsEnvironment, setEnvironment } from "../../../local/storage/credentials.ts";
 import { ensureTable } from "../../../local/storage/table.ts";
@@ -214,7 +214,7 @@ const calls: fc.Arbitrary<Call> = fc.oneof(
 describe(`DynamoDB and ${postgres ? "PostgreSQL" : "SQLite"}`, () => {
   it("return the same results at the same cost, and the table of the simulations returns them too", async () => {
     await fc.assert(
-      fc.asyncProperty(fc.array(calls, { minLength: 5, maxLength: 40, size: "max" }), async (history) => {
+      fc.property(fc.array(calls, { minLength: 5, maxLength: 40, size: "max" }), async (history) => {
         await empty();
         const simulated = newSimulated();
         for (const call of history) {

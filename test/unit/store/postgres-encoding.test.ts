@@ -1,4 +1,4 @@
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { expect, it } from "vitest";
 import type { Item } from "../../../shared/records/write.ts";
 import { decodeItem, encodeItem } from "../../../shared/store/postgres/encoding.ts";
@@ -13,7 +13,7 @@ it("writes and reads the bytes that databases have", () => {
   expect(decodeItem(stored)).toEqual(item);
 });
 
-it("returns each value as it was, whatever the names in a map are", () => {
+it("returns each value as it was, whatever the names in a map are", async () => {
   const names = fc.oneof(fc.constantFrom("__proto__", "constructor", "toJSON", "0", ""), fc.string());
   const { map } = fc.letrec((tie) => ({
     value: fc.oneof(
@@ -30,7 +30,7 @@ it("returns each value as it was, whatever the names in a map are", () => {
       ? [Object.prototype.toString.call(value), Object.entries(value).map(([name, one]) => [name, entries(one)])]
       : value;
 
-  fc.assert(
+  await fc.assert(
     fc.property(map, (item) => void expect(entries(decodeItem(encodeItem(item as Item)))).toEqual(entries(item))),
   );
 });
