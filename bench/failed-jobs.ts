@@ -99,7 +99,7 @@ async function fail(
 ): Promise<void> {
   for (let n = 0; n < jobs; n += SENT_AT_ONCE) {
     await queue.sendAll(Array.from({ length: SENT_AT_ONCE }, (_, i) => ({ body: order, ...options?.(n + i) })));
-    for (let left = SENT_AT_ONCE; left > 0; ) {
+    for (let left = SENT_AT_ONCE; left > 0;) {
       const body = { maxMessages: left, leaseSeconds: 600 };
       const path = `/queues/${queue.name}/deliveries`;
       const { deliveries } = await connection.call<{ deliveries: Delivery[] }>("POST", path, { body });

@@ -75,7 +75,7 @@ const accepting: Row = {
 
 /** Waits until the workers have finished: nothing was spent for a while. */
 const spentWhenIdle = async (spent: () => Units): Promise<Units> => {
-  for (let last = spent(); ; ) {
+  for (let last = spent(); ;) {
     await sleep(300);
     const now = spent();
     if (now.wru === last.wru && now.rru === last.rru) return now;
@@ -85,7 +85,7 @@ const spentWhenIdle = async (spent: () => Units): Promise<Units> => {
 
 /** Waits for `count` messages and accepts them. */
 const drain = async (c: Client, queue: string, count: number): Promise<void> => {
-  for (let left = count; left > 0; ) {
+  for (let left = count; left > 0;) {
     const some = await c.acquire(queue, left);
     if (some.length > 0) await c.accept(some);
     else await sleep(20);

@@ -47,7 +47,7 @@ const handlers = (count: number, what: string, handleWith: Handle, group?: strin
     const startMs = performance.now();
     const cost = await costOfEach(service, async () => {
       const working = new Set<Promise<unknown>>();
-      for (let left = MESSAGES; left > 0; ) {
+      for (let left = MESSAGES; left > 0;) {
         if (working.size === count) await Promise.race(working);
         for (const delivery of await c.acquire(queue, count - working.size, 5)) {
           const work: Promise<unknown> = handle(delivery).then(() => working.delete(work));

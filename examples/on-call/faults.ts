@@ -12,13 +12,7 @@ import { drizzle } from "drizzle-orm/sqlite-proxy";
 import { z } from "zod";
 
 export type FaultName =
-  | "chargeCard"
-  | "readCharge"
-  | "renderReceipt"
-  | "storeOrder"
-  | "applyDiscount"
-  | "readAnswer"
-  | "postEvent";
+  "chargeCard" | "readCharge" | "renderReceipt" | "storeOrder" | "applyDiscount" | "readAnswer" | "postEvent";
 
 export interface Faults {
   /** Each rejects, for any order. */

@@ -44,7 +44,7 @@ export async function playYesterday(stage: Stage, isBrief: boolean): Promise<Unf
     await call(stage, "PUT", `/queues/reports/timers/${key}`, { cron, message: encoded({ body: { report: key } }) });
   }
   let hung: readonly string[] = [];
-  for (let ago = DAY_MINUTES; ago > 0; ) {
+  for (let ago = DAY_MINUTES; ago > 0;) {
     // These are the steps of the console's charts for a day and for an hour.
     const minutes = ago > 60 || isBrief ? 30 : 1;
     // The first short step also does the work of its half hour so far.

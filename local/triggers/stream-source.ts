@@ -107,7 +107,7 @@ export class StreamSource {
 
   async #describe(StreamArn: string): Promise<readonly Shard[]> {
     const all: Shard[] = [];
-    for (let ExclusiveStartShardId: string | undefined; ; ) {
+    for (let ExclusiveStartShardId: string | undefined; ;) {
       const { StreamDescription } = await this.#streams.describeStream({ StreamArn, ExclusiveStartShardId });
       all.push(...(StreamDescription?.Shards ?? []));
       ExclusiveStartShardId = StreamDescription?.LastEvaluatedShardId;

@@ -297,7 +297,7 @@ const nextOfGroup = ({ line, end }: Entry): Entry | undefined => line?.[indexIn(
 /** Of the first entry from this position on. */
 export const indexIn = (sorted: readonly Entry[], position: number): number => {
   let low = 0;
-  for (let high = sorted.length; low < high; ) {
+  for (let high = sorted.length; low < high;) {
     const middle = (low + high) >>> 1;
     if ((sorted[middle] as Entry).position < position) low = middle + 1;
     else high = middle;

@@ -81,13 +81,7 @@ export interface Candidate {
 }
 
 export type StoreComparison =
-  | "best"
-  | "equal"
-  | "older configuration"
-  | "fewer changes"
-  | "never in a cluster"
-  | "empty"
-  | "not comparable";
+  "best" | "equal" | "older configuration" | "fewer changes" | "never in a cluster" | "empty" | "not comparable";
 
 /**
  * Why stores cannot be compared.

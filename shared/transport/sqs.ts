@@ -71,7 +71,7 @@ export class SqsCommandQueue implements CommandQueue {
 
   async #sendAll(messages: readonly QueuedMessage[]): Promise<void> {
     let waiting = messages.map(entryOf);
-    for (let failedRounds = 0; waiting.length > 0; ) {
+    for (let failedRounds = 0; waiting.length > 0;) {
       const batch = nextBatch(waiting);
       const failed = new Set((await this.#sendBatch(batch)).map(({ Id }) => Number(Id)));
       const sent = new Set(batch.filter((_, at) => !failed.has(at)));

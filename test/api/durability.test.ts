@@ -218,7 +218,7 @@ describe("who waits for the store", () => {
     const toSecond: string[] = [];
     atRandomSpeed(one);
     await whileWorking(one, async () => {
-      for (let at = 0; at < sent.length; ) {
+      for (let at = 0; at < sent.length;) {
         const some = sent.slice(at, at + 1 + Math.floor(Math.random() * 9));
         at += some.length;
         if (Math.random() < 0.5) deferred(await s.later.enqueue(both, some.map(transient)));

@@ -44,7 +44,7 @@ const timerRecords = async () => (await allRecords(service.store())).filter(({ p
 
 async function listed(queue: string, prefix: string, limit: number): Promise<string[]> {
   const found: string[] = [];
-  for (let next = ""; ; ) {
+  for (let next = ""; ;) {
     const page = expectOk(await timersOn(c, queue).list(`?prefix=${encodeURIComponent(prefix)}&limit=${limit}${next}`));
     found.push(...page.timers.map(({ key }) => key));
     if (page.cursor === undefined) return found;

@@ -70,8 +70,7 @@ describe("programs for 0.7.0 and 0.8.0 both compile", () => {
 
   it("if they query with the derived tx of within, or pass it one of Prisma 8", () => {
     type Derived =
-      | Parameters<Pooled["within"]>[0]
-      | Parameters<ReturnType<typeof postgres.outboxOf<pg.PoolClient>>["within"]>[0];
+      Parameters<Pooled["within"]>[0] | Parameters<ReturnType<typeof postgres.outboxOf<pg.PoolClient>>["within"]>[0];
     type OfPrisma8 = {
       invalidated: boolean;
       raw: { sql: unknown };

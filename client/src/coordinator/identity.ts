@@ -136,7 +136,7 @@ export class Identity {
 
   /** A database without an id for this store, such as one whose tables were truncated, gets a new one, without `adopt()` or `resume()`. */
   async #lookIn(storeId: string, options?: CallOptions): Promise<Found> {
-    for (let row = await this.#table.read(storeId, newId()); ; ) {
+    for (let row = await this.#table.read(storeId, newId()); ;) {
       const { id } = row;
       const session = await ifExists(this.#connection.call<Session>("GET", sessionOf(id), options));
       const epoch = Number(session?.epoch ?? 0);

@@ -49,7 +49,7 @@ export class KeyTurns {
 
 export const waitForTurn = async ({ begun }: Turn, mostMs: number, { signal, helpHolders }: Waiter): Promise<void> => {
   if (begun === undefined) return;
-  for (const untilMs = Date.now() + Math.min(mostMs, TURN_MS); Date.now() < untilMs; ) {
+  for (const untilMs = Date.now() + Math.min(mostMs, TURN_MS); Date.now() < untilMs;) {
     if (await unlessAborted(signal, endsWithin(HELP_EVERY_MS, begun))) return;
     await helpHolders?.();
   }

@@ -147,7 +147,7 @@ class Run {
 
   async untilDone(): Promise<void> {
     try {
-      for (let pauseMs = FIRST_PAUSE_MS; !this.#isTimeUp(); ) {
+      for (let pauseMs = FIRST_PAUSE_MS; !this.#isTimeUp();) {
         const hasProgress = await this.#step(pauseMs);
         if (hasProgress === undefined) return;
         pauseMs = hasProgress ? FIRST_PAUSE_MS : Math.min(pauseMs * 2, LONGEST_PAUSE_MS);

@@ -209,7 +209,7 @@ const MAX_QUIET_WAIT_MS = 2_000;
 const waitUntilQuiet = async (replica: ScannableStore): Promise<void> => {
   const count = async () => changesApplied((await replica.query({ pk: appliedChangesPk })).items);
   let last = await count();
-  for (const endMs = performance.now() + MAX_QUIET_WAIT_MS; performance.now() < endMs; ) {
+  for (const endMs = performance.now() + MAX_QUIET_WAIT_MS; performance.now() < endMs;) {
     await sleep(QUIET_MS);
     const current = await count();
     if (current === last) return;

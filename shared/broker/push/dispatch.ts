@@ -9,7 +9,7 @@ const MIN_POLLING_MS = 1_000;
 /** Pushes the messages of a queue until none is due soon. Returns at once if another dispatcher does that. */
 export const dispatch = async (run: DispatcherRun, queue: string): Promise<void> => {
   const pump = new Pump(run, queue);
-  for (let pollUntilMs = 0; ; ) {
+  for (let pollUntilMs = 0; ;) {
     const ownership = await pump.step((context) => Ownership.take(context, queue));
     if (ownership === undefined) return;
     await pump.work(ownership, pollUntilMs);

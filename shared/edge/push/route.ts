@@ -35,7 +35,7 @@ export const callRoute = async (
     const waitSeconds = Math.max(1, Math.ceil((endMs - Date.now()) / 1000));
     return postSigned(webhooks, webhookOf(route), post, waitSeconds, (response) => invokedOf(response, id, seconds));
   };
-  for (let sent = messages; ; ) {
+  for (let sent = messages; ;) {
     const outcomes = await callFunction({ region, invoke }, route.function, sent, seconds, suspects, PUSH_ROUTE_BYTES);
     const tooMany = outcomes.filter((outcome) => outcome === TOO_LARGE).length;
     // A message has failed only if it is too large alone.

@@ -25,7 +25,7 @@ async function queuesWith(calls: readonly (readonly MessageInput[])[], settings:
 /** A consumer whose process ends at the message "2". Returns the bodies that it has handled. */
 async function consumeWithCrashes(queue: string, maxMessages: number) {
   const handled: string[] = [];
-  for (let idle = 0; idle < 2; ) {
+  for (let idle = 0; idle < 2;) {
     const deliveries = await take(c, queue, maxMessages);
     idle = deliveries.length === 0 ? idle + 1 : 0;
     if (deliveries.length === 0 || deliveries.some(({ body }) => body === "2")) service.wait(31_000);
@@ -59,7 +59,7 @@ describe("a message that ends its consumer's process is the only dead letter", (
   it("behind so many leased messages that consumers share a list", async () => {
     const slow = Array.from({ length: 120 }, () => [{ body: "slow" }]);
     const { queue, failed } = await queuesWith([...slow, ...oneByOne(30)]);
-    for (let leased = 0; leased < 120; ) leased += (await take(c, queue, 120 - leased, 43_200)).length;
+    for (let leased = 0; leased < 120;) leased += (await take(c, queue, 120 - leased, 43_200)).length;
     expect(await consumeWithCrashes(queue, 30)).toHaveLength(29);
     expect(shown(await drain(c, failed))).toEqual(["2"]);
   });

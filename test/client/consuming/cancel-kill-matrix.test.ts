@@ -84,7 +84,7 @@ it("a cancelled job leaves nothing, and any other commits once, if the process, 
   await dynamo.createTable("items");
   const races = STORES.flatMap(racesOn);
   const answers = new Map<Scenario, string>();
-  for (const waiting = [...races]; waiting.length > 0; ) {
+  for (const waiting = [...races]; waiting.length > 0;) {
     const some = waiting.splice(0, 70);
     await Promise.all(some.map((one) => fill(shop, one)));
     const reached = await run(shop, { steps, env: dynamo.env }, some);
@@ -98,7 +98,7 @@ it("a cancelled job leaves nothing, and any other commits once, if the process, 
   await Promise.all([onSql.recover(), onDynamo.recover()]);
   expect((await shop.call("GET", "/dtx")).branches, "in doubt after the recovery").toEqual([]);
   const returned = new Set<Scenario>();
-  for (const waiting = [...races]; waiting.length > 0; )
+  for (const waiting = [...races]; waiting.length > 0;)
     await Promise.all(
       waiting.splice(0, 10).map(async (one) => {
         if (await finish(shop, one.on === "sql" ? onSql : onDynamo, one)) returned.add(one);
@@ -149,7 +149,7 @@ if (isFull && isPostgres)
         ),
     );
     const answers = new Map<Scenario, string>();
-    for (const waiting = [...races]; waiting.length > 0; ) {
+    for (const waiting = [...races]; waiting.length > 0;) {
       const some = waiting.splice(0, 40);
       for (const { item } of some) for (const name of [item, `${item}-out`]) await cairn.queue(name).create();
       const reached = await run(shop, store, some);
@@ -161,7 +161,7 @@ if (isFull && isPostgres)
     expect((await shop.call("GET", "/dtx")).branches, "in doubt after the recovery").toEqual([]);
     const db = await shop.open();
     const returned = new Set<Scenario>();
-    for (const waiting = [...races]; waiting.length > 0; )
+    for (const waiting = [...races]; waiting.length > 0;)
       await Promise.all(waiting.splice(0, 10).map(async (one) => (await finish(shop, db, one)) && returned.add(one)));
 
     const rows = await shop.items();

@@ -20,7 +20,7 @@ const upTo = (length: number) => Array.from({ length }, (_, n) => n);
 
 async function browse({ call, name }: Shop): Promise<number[]> {
   const all: number[] = [];
-  for (let next = ""; ; ) {
+  for (let next = ""; ;) {
     const { messages, cursor } = await call("GET", `/queues/${name}/messages?limit=500${next}`);
     all.push(...messages.map(({ body }: { body: string }) => Number.parseInt(JSON.parse(body), 10)));
     if (cursor === undefined) return all;

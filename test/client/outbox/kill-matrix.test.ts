@@ -186,7 +186,7 @@ it.concurrent.each(shared("before", "after"))(
     });
     const db = await open({ outbox: true }, pool);
     const sent: number[] = [];
-    for (let isStruck = true; isStruck; ) {
+    for (let isStruck = true; isStruck;) {
       await admin.query(insertInOutbox, [name, String(sent.length), '{"group":"g"}']);
       left = sent.push(sent.length) - 1;
       await db.flush().catch(() => {});

@@ -89,7 +89,7 @@ class SortedArrays {
   #find({ pk, sk }: Key) {
     const rows = this.#partitions.get(pk) ?? [];
     let at = 0;
-    for (let high = rows.length; at < high; ) {
+    for (let high = rows.length; at < high;) {
       const middle = (at + high) >> 1;
       if ((rows[middle] as Row).sk < sk) at = middle + 1;
       else high = middle;

@@ -141,7 +141,7 @@ export const finishSoak = async (service: ServiceUnderSoak, to: Recorder, caller
 const endCommands = async (service: ServiceUnderSoak, to: Recorder, { who }: Caller): Promise<void> => {
   for (const name of senders) {
     const path = `/sessions/${name}/sync`;
-    for (let isOpen = true; isOpen; ) {
+    for (let isOpen = true; isOpen;) {
       const response = (await certainly(to, { method: "POST", path, body: { waitSeconds: 20 } })) as {
         open: unknown[];
       };
@@ -150,7 +150,7 @@ const endCommands = async (service: ServiceUnderSoak, to: Recorder, { who }: Cal
   }
   await service.untilQuiet();
   for (const name of senders) {
-    for (let [after, isWhole] = ["0", false]; !isWhole; ) {
+    for (let [after, isWhole] = ["0", false]; !isWhole;) {
       const response = await completions(to, who, name, after, true);
       if (response === undefined || "refused" in response)
         throw new Error(`reading the completions of ${name} got no response`);
@@ -195,7 +195,7 @@ class SoakedService implements ServiceUnderSoak {
 
   /** Waits until the command queue is empty, including messages that a worker has received. */
   async untilQuiet(): Promise<void> {
-    for (let isQuiet = false; !isQuiet; ) {
+    for (let isQuiet = false; !isQuiet;) {
       isQuiet = (await countQueued(this.#engines?.sqsEndpoint ?? "")) === 0;
       if (!isQuiet) await sleep(250);
     }

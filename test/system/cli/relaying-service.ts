@@ -35,7 +35,7 @@ export async function startRelaying(
   await cairn.queue("orders").ensure();
   const bodies = async (): Promise<string[]> => {
     const all: string[] = [];
-    for (let query = "limit=100"; ; ) {
+    for (let query = "limit=100"; ;) {
       const page = await cairn.connection.call<{ messages: { body: string }[]; cursor?: string }>(
         "GET",
         `/queues/orders/messages?${query}`,

@@ -169,7 +169,7 @@ describe("responses match docs/openapi.json:", () => {
     documented("exchanges/unbind", await later.unbind(exchange, { queue }));
     documented("exchanges/delete", await later.deleteExchange(exchange));
     // The worker may complete the command before the first request.
-    for (let status = 200; status === 200; ) {
+    for (let status = 200; status === 200;) {
       await Promise.all(Array.from({ length: 10 }, () => later.enqueue(queue, [{ body: "5" }])));
       const synced = await s.sync(name, 0);
       documented("sessions/sync", synced);

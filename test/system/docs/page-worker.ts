@@ -278,5 +278,5 @@ for (;;) {
   const receive = () => call(quote("POST /queues/QUEUE/deliveries"), "deliveries", wanted, 1).catch(() => undefined);
   const answer = (await mayReceive()) ? await receive() : undefined;
   if (answer === undefined) await sleep(1_000);
-  for (let next = answer?.deliveries[0]; next !== undefined; ) next = await work(next);
+  for (let next = answer?.deliveries[0]; next !== undefined;) next = await work(next);
 }

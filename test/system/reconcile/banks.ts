@@ -11,13 +11,7 @@ const ACCOUNTS = 3;
 const MOST_OPEN = 30;
 /** What happens in a round besides the loss of the store. */
 export type Twist =
-  | "none"
-  | "older backup"
-  | "early start"
-  | "killed command"
-  | "30 hours"
-  | "no backup"
-  | "torn backup";
+  "none" | "older backup" | "early start" | "killed command" | "30 hours" | "no backup" | "torn backup";
 
 export async function payThrough(site: Site, banks: readonly Application[], twists: readonly Twist[]): Promise<void> {
   const queues = banks.flatMap((_, i) => [`credits-${i}`, `receipts-${i}`]);

@@ -245,7 +245,7 @@ export class OutboxTable implements Outbox {
   /** Yields the ids of one page at a time, in ascending order. Rows that are sent later are left out. */
   async *#idsWhere(query: Query, condition: string): AsyncGenerator<readonly string[]> {
     const newest = (await query(`select max(id) as id from ${this.name}`)).rows[0]?.id ?? "0";
-    for (let after: string | undefined = "0"; after !== undefined; ) {
+    for (let after: string | undefined = "0"; after !== undefined;) {
       const { rows }: Result = await query(
         `select id from ${this.name} where id > ${after} and id <= ${newest} and ${condition} order by id limit ${PAGE_ROWS}`,
       );

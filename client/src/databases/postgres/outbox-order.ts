@@ -156,7 +156,7 @@ export class OutboxOrder<Tx> {
     const { coordinator, records } = this.#parts;
     const earlier = coordinator.endings.unfinishedIn(groups);
     let cause: unknown;
-    for (const untilMs = performance.now() + EARLIER_MS; performance.now() < untilMs; ) {
+    for (const untilMs = performance.now() + EARLIER_MS; performance.now() < untilMs;) {
       try {
         if (await endsWithin(LOOK_EVERY_MS, unlessAborted(signal, coordinator.endings.finishAll(earlier)))) return;
       } catch (error) {

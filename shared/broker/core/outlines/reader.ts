@@ -217,7 +217,7 @@ class OutlineReader extends PartitionReader {
     const reads = this.#newReads();
     let end = NEVER;
     let tail: Positions | undefined;
-    for (let round = 0; outline.status === "open"; ) {
+    for (let round = 0; outline.status === "open";) {
       const plan = this.#plan(position, Math.min(end, tail?.to ?? NEVER), limit, reads);
       const unread = plan.wanted.filter((entry) => !reads.found.has(entry) || checkAtMsOf(entry) <= this.beganAtMs);
       const tenants = this.#unknownTenantsOf(unread);

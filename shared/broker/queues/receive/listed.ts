@@ -27,7 +27,7 @@ interface Listed {
 /** Leases messages of a list, and of those that replace it, until one is used up. */
 export const leaseListed = async (search: Search, first: PickList): Promise<Listed> => {
   const { context, progress, partition, reader } = search;
-  for (let usedList = first; ; ) {
+  for (let usedList = first; ;) {
     const { messagesLeft } = progress;
     // Each pick may begin a series. If the first series are short, single messages fill the response.
     const wanted = progress.leased.length === 0 ? Math.ceil(messagesLeft / seriesLength(progress)) : messagesLeft;
