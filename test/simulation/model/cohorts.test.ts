@@ -56,7 +56,7 @@ it("the counts of a cohort match the reference broker, however its members end",
   const choices = eachChoice.filter(removesMessages);
   for (const [seed, choice] of [...choices, ...choices, ...choices].entries()) {
     if (seed >= choices.length && reached.size === ENDS.length) break;
-    for (const [beginning, commands] of await fc.sample(history, { seed, numRuns: 1, plugins: [fc.unbiased()] })) {
+    for (const [beginning, commands] of await fc.sample(fc.noBias(history), { seed, numRuns: 1 })) {
       const w = new World(processes, clock, seed);
       try {
         await begin(w, { ...beginning, queues: [choice, choice, choice, 0, 0], isCrowded: false, hasCohorts: true });

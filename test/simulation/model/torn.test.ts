@@ -37,11 +37,7 @@ it(`the responses in ${RUNS} histories with torn reads match the reference broke
   const note = (tear: string, hasCrashed: boolean) => reached.add(hasCrashed ? `${tear} after a crash` : tear);
   for (let seed = firstSeed; seed < firstSeed + RUNS; seed++) {
     const isOfCohorts = seed % 4 !== 0;
-    const histories = await fc.sample(historyOf(isOfCohorts ? ofCohorts : command), {
-      seed,
-      numRuns: 1,
-      plugins: [fc.unbiased()],
-    });
+    const histories = await fc.sample(fc.noBias(historyOf(isOfCohorts ? ofCohorts : command)), { seed, numRuns: 1 });
     for (const [beginning, commands] of histories) {
       await playTorn(seed, note, async (w) => {
         await begin(w, isOfCohorts ? { ...beginning, isCrowded: false, hasCohorts: true } : beginning);
