@@ -60,8 +60,7 @@ export class Activity implements Metrics {
   }
 
   countRequest(matched: Route | undefined, status: number, seconds: number): void {
-    const requests = this.#requests.get(matched) ?? noRequests();
-    this.#requests.set(matched, requests);
+    const requests = this.#requests.getOrInsertComputed(matched, noRequests);
     requests.byStatus.set(status, (requests.byStatus.get(status) ?? 0) + 1);
     for (const bucket of requests.buckets) if (seconds <= bucket.bound) bucket.count++;
     requests.seconds += seconds;

@@ -43,8 +43,7 @@ export function localSenders(
       const region = /^sqs\.([\w-]+)\.amazonaws\.com/.exec(hostname)?.[1];
       // Only AWS gets the user's credentials.
       const identity = region === undefined ? { region: "us-east-1", credentials: madeUp() } : { region };
-      const queueAt = endpoints.get(endpoint) ?? sqsQueues({ endpoint, ...identity });
-      endpoints.set(endpoint, queueAt);
+      const queueAt = endpoints.getOrInsertComputed(endpoint, () => sqsQueues({ endpoint, ...identity }));
       return queueAt(url);
     },
   };

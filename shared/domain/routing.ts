@@ -87,11 +87,7 @@ const nodeFor = (root: Node, words: readonly string[]): Node => {
   for (const word of words) {
     if (word === "*") node = node.one ??= newNode();
     else if (word === "#") node = node.many ??= newNode();
-    else {
-      const next = node.next.get(word) ?? newNode();
-      node.next.set(word, next);
-      node = next;
-    }
+    else node = node.next.getOrInsertComputed(word, newNode);
   }
   return node;
 };

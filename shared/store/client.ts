@@ -96,9 +96,7 @@ const clients = new Map<string, DynamoDBClient>();
 /** One client for each endpoint and region, so that stores share connections. */
 export const clientFor = (endpoint: string | undefined, region: string | undefined): DynamoDBClient => {
   const name = `${endpoint} ${region}`;
-  const client = clients.get(name) ?? tableClient(endpoint, region);
-  clients.set(name, client);
-  return client;
+  return clients.getOrInsertComputed(name, () => tableClient(endpoint, region));
 };
 
 /** The SDK sets the base before it asks for each pause. */
@@ -126,11 +124,8 @@ export interface Troubles {
 
 const troubles = new WeakMap<DynamoDBClient, Troubles>();
 
-const troublesOf = (client: DynamoDBClient): Troubles => {
-  const known = troubles.get(client) ?? { throttles: 0, throttled: [], retries: 0 };
-  troubles.set(client, known);
-  return known;
-};
+const troublesOf = (client: DynamoDBClient): Troubles =>
+  troubles.getOrInsertComputed(client, () => ({ throttles: 0, throttled: [], retries: 0 }));
 
 /** Enough to find the queues. More are noticed by the next calls. */
 const THROTTLED_KEYS = 100;

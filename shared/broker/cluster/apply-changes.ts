@@ -119,11 +119,7 @@ const recordCommits = (replica: Store, images: readonly Item[], recorded: Set<st
 
 const commitsIn = (images: readonly Item[]): readonly SeenCommit[] => {
   const byId = new Map<string, SeenCommit>();
-  const seen = (commit: string): SeenCommit => {
-    const known = byId.get(commit) ?? { commit, isCommitted: false };
-    byId.set(commit, known);
-    return known;
-  };
+  const seen = (commit: string): SeenCommit => byId.getOrInsertComputed(commit, () => ({ commit, isCommitted: false }));
   for (const image of images) {
     const journal = readJournal(image);
     if (journal !== undefined) {

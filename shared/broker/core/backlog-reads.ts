@@ -32,8 +32,7 @@ const lines = new WeakMap<Context["queues"], Line>();
 export const readInTurn = async <T>(context: Context, progress: number, read: () => Promise<T>): Promise<T> => {
   // In AWS, which has no wake-ups, each call has its own process.
   if (progress === 0 || context.wakeUps === undefined) return read();
-  const line = lines.get(context.queues) ?? { running: 0, waiting: new Set() };
-  lines.set(context.queues, line);
+  const line = lines.getOrInsertComputed(context.queues, () => ({ running: 0, waiting: new Set() }));
   if (line.running < AT_ONCE) line.running++;
   else await waitIn(line, context, progress);
   return read().finally(() => passOn(line));

@@ -66,8 +66,7 @@ export const addUpRuns = async (
   for await (const item of recordsIn(context, queue, sinceMs, untilMs)) {
     if (isLate(context)) return "late";
     const atMs = stepOf(msOfRecord(item));
-    const sums = minutes.get(atMs) ?? emptySums();
-    minutes.set(atMs, sums);
+    const sums = minutes.getOrInsertComputed(atMs, emptySums);
     for (const run of tryRead(() => readRuns(item)) ?? []) addRun(sums, run);
   }
   return minutes;

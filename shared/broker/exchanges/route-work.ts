@@ -77,9 +77,7 @@ const routeAll = async (
   const queues = new Map<string, Promise<Queue | undefined>>();
   const findOnce = (name: string) => {
     // No partition counter is touched before the commit, which would reveal that a queue was deleted.
-    const queue = queues.get(name) ?? context.queues.findCurrent(context, name);
-    queues.set(name, queue);
-    return queue;
+    return queues.getOrInsertComputed(name, () => context.queues.findCurrent(context, name));
   };
   const parts = splitWhile(
     enqueue,

@@ -64,8 +64,7 @@ export class Reads {
     const distinct = new Map<string, Range & { readonly found: Content[] }>();
     const results = ranges.map((range) => {
       const name = `${range.pk} ${range.sk} ${range.below} ${range.limit}`;
-      const read = distinct.get(name) ?? { ...range, found: [] };
-      distinct.set(name, read);
+      const read = distinct.getOrInsertComputed(name, () => ({ ...range, found: [] }));
       return { status: "fulfilled", value: read.found } as const;
     });
     const reads = [...distinct.values()];

@@ -126,9 +126,7 @@ export class Outlines {
   }
 
   #accountOf(name: string, nowMs: number): Account {
-    const account = this.#accounts.get(name) ?? { ...NEW_ACCOUNT, openedAtMs: nowMs };
-    this.#accounts.set(name, account);
-    return account;
+    return this.#accounts.getOrInsertComputed(name, () => ({ ...NEW_ACCOUNT, openedAtMs: nowMs }));
   }
 
   /** `log` must be from before the first read of the outline. */

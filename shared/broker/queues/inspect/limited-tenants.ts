@@ -36,8 +36,7 @@ export class LimitedTenants {
   count({ batch, states }: BatchWithStates): void {
     const limit = batch.maxPerTenant ?? this.#queue.settings.maxPerTenant;
     if (batch.tenantId === undefined || limit === undefined) return;
-    const tally = this.#tallies.get(batch.tenantId) ?? { running: 0, waiting: 0 };
-    this.#tallies.set(batch.tenantId, tally);
+    const tally = this.#tallies.getOrInsertComputed(batch.tenantId, () => ({ running: 0, waiting: 0 }));
     tally.running += states.filter(isOut).length;
     tally.waiting += states.filter((state) => state === "available").length;
     if (tally.waiting > 0) tally.first ??= { batch, states, limit };

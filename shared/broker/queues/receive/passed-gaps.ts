@@ -204,9 +204,9 @@ export class PassedGaps {
     const doubtful = passed.filter((one) => mayHideEarlier(one.#withSpans(), sentAtMs));
     const inGaps = doubtful.map((one) => {
       if (one === this && from > 0) return this.#looks.get(this) ?? this.#readGaps(this.#end, from);
-      const look = this.#looks.get(one) ?? one.#readGaps(one === this ? this.#end : Number.MAX_SAFE_INTEGER);
-      this.#looks.set(one, look);
-      return look;
+      return this.#looks.getOrInsertComputed(one, () =>
+        one.#readGaps(one === this ? this.#end : Number.MAX_SAFE_INTEGER),
+      );
     });
     return [...inGaps, ...passed.flatMap((one) => one.#readSkipped())];
   }
