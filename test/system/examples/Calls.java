@@ -14,6 +14,8 @@ public final class Calls {
     var xid = new Id(7, new byte[] {7}, new byte[0]);
     try (var cairn = new CairnXAResource(url, "calls");
         var input = new Scanner(System.in)) {
+      // One branch lasts for a whole test, which takes more than the default minute on a busy machine.
+      cairn.setTransactionTimeout(3600);
       while (input.hasNextLine()) {
         try {
           switch (input.nextLine()) {
