@@ -25,7 +25,7 @@ const compilerOptions = {
   noUncheckedIndexedAccess: true,
   exactOptionalPropertyTypes: true,
   verbatimModuleSyntax: true,
-  target: "es2024",
+  target: "es2025",
   types: ["node"],
   skipLibCheck: true,
   noEmit: true,
@@ -33,7 +33,7 @@ const compilerOptions = {
   module: "preserve",
   experimentalDecorators: true,
   // For Cairn's source, which stands in for its built types.
-  lib: ["es2024", "esnext.array", "dom"],
+  lib: ["esnext", "dom"],
   customConditions: ["cairn-source"],
   allowImportingTsExtensions: true,
 };
