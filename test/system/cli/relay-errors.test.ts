@@ -24,6 +24,8 @@ it("a running relay outlasts a migration that hides its table", async () => {
   await database.query("alter table hidden rename to cairn_outbox");
 
   await expectHandedOver("after");
+  // A hand-over may succeed before the relay's next probe does.
+  await untilSaid(relay, "can use");
   expect(await relay.kill("SIGTERM")).toBe(0);
   const log = relay.output().replace(/^Cairn relays from .*\n/, "");
   expect(log).toMatch(
