@@ -26,7 +26,8 @@ afterAll(async () => {
 });
 
 beforeEach(async () => {
-  await page.addInitScript('window.clicks = 0; addEventListener("click", () => window.clicks++, true)');
+  // If a link moves under its pointer, Playwright stops that click at the window, and clicks again.
+  await page.addInitScript('window.clicks = 0; document.addEventListener("click", () => window.clicks++, true)');
   await open(served.baseUrl);
 });
 
