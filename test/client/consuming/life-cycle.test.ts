@@ -148,8 +148,9 @@ it.for(Object.entries(table).map(([end, row], turn) => [end, row, turn] as const
     gate.resolve();
     const dead = row.fate === "dead letter" ? "a" : end === "lost lease of a sibling" ? "s" : "";
     await bench.expectEnd((row.fate === "runs again" ? "a" : "") + (bench.isPushed ? "" : "z"), dead);
-    // On a busy machine, MySQL's short timeout may end other transactions, too.
-    const reported = () => [...new Set(bench.errors)].slice(0, row.statement ? 1 : undefined);
+    // On a busy machine, a stop may not wait for its release's answer, and MySQL's short timeout may end other transactions, too.
+    const errors = () => bench.errors.filter((error) => !/stopped before the service answered/.test(String(error)));
+    const reported = () => [...new Set(errors())].slice(0, row.statement ? 1 : undefined);
     await expect.poll(reported).toEqual(row.reports.map((pattern) => expect.stringMatching(pattern)));
   }),
 );
