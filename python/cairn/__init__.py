@@ -18,7 +18,7 @@ from ._service import FORMAT_ID, Request
 from ._sqlalchemy import SQLAlchemy
 from ._tables import alembic_filter, create_outbox
 
-__version__ = "0.10.0"
+__version__ = "0.11.0"
 
 __all__ = [
     "FORMAT_ID",
