@@ -2,14 +2,17 @@
  * The modules of the release that write its data. They have the types of today's modules, so the type check says when one of them has
  * moved, and the script keeps fitting the next release. Today's code only starts the servers and makes the calls.
  */
+import { join } from "node:path";
 import { checkOut } from "../../bench/support/release.ts";
 
 export type Code = Awaited<ReturnType<typeof loadCode>>;
 
 /** Puts the commit's sources into an empty folder, and imports them from there. */
 export async function loadCode(commit: string, folder: string) {
-  const load = checkOut(commit, folder, ["python"]);
+  const load = checkOut(commit, folder, ["cli", "python"]);
   return {
+    /** The folder of its Python package. */
+    python: join(folder, "python"),
     client: await load<typeof import("../../client/src/index.ts")>("client/src/index.ts"),
     postgres: await load<typeof import("../../client/src/postgres.ts")>("client/src/postgres.ts"),
     mysql: await load<typeof import("../../client/src/mysql.ts")>("client/src/mysql.ts"),
@@ -29,5 +32,16 @@ export async function loadCode(commit: string, folder: string) {
     ...(await load<typeof import("../../shared/records/cursor.ts")>("shared/records/cursor.ts")),
     ...(await load<typeof import("../../shared/records/keys.ts")>("shared/records/keys.ts")),
     ...(await load<typeof import("../../shared/records/queue.ts")>("shared/records/queue.ts")),
+    ...(await load<typeof import("../../shared/records/session.ts")>("shared/records/session.ts")),
+    ...(await load<typeof import("../../shared/records/store.ts")>("shared/records/store.ts")),
+    ...(await load<typeof import("../../shared/domain/restore.ts")>("shared/domain/restore.ts")),
+    ...(await load<typeof import("../../shared/domain/session.ts")>("shared/domain/session.ts")),
+    ...(await load<typeof import("../../shared/broker/restore/after-snapshot.ts")>(
+      "shared/broker/restore/after-snapshot.ts",
+    )),
+    ...(await load<typeof import("../../shared/broker/restore/hold.ts")>("shared/broker/restore/hold.ts")),
+    ...(await load<typeof import("../../shared/broker/restore/repair.ts")>("shared/broker/restore/repair.ts")),
+    ...(await load<typeof import("../../cli/reconcile/reconcile.ts")>("cli/reconcile/reconcile.ts")),
+    ...(await load<typeof import("../../cli/redo-log/switch.ts")>("cli/redo-log/switch.ts")),
   };
 }

@@ -1,4 +1,6 @@
 /** Lets the release's service and client do all the work in each kind of store, and collects what they have written. */
+import { mkdtempSync } from "node:fs";
+import { join } from "node:path";
 import { createPool } from "mysql2/promise";
 import pg from "pg";
 import { withStops } from "../../bench/peers/stage.ts";
@@ -7,9 +9,11 @@ import { type Client, clientOf } from "../support/http/client.ts";
 import { startMysql } from "../support/servers/mysql.ts";
 import { startPostgres, urlOf } from "../support/servers/postgres.ts";
 import { expectOk } from "../support/steps/moves.ts";
+import { HELD } from "../system/upgrade/releases.ts";
 import type { Code } from "./code.ts";
 import type { Files } from "./files.ts";
-import { START_MS, type Stage } from "./stage.ts";
+import { twoLosses } from "./held/losses.ts";
+import { type Given, type Serve, START_MS, type Stage, type Story, type Work } from "./stage.ts";
 import { type NewStore, newFile, newPostgresStore, newTable } from "./stores.ts";
 import { allWork } from "./work/all.ts";
 
@@ -22,26 +26,48 @@ export const dataFiles = (code: Code, scratch: string): Promise<Files> =>
     defer(mysqlServer.stop);
     const [postgres, mysql] = [new pg.Pool(postgresServer.connection), createPool(mysqlServer.connection)];
     for (const pool of [postgres, mysql]) defer(() => pool.end());
-    const files = {};
-    for (const open of [
-      () => newFile(code, scratch),
-      () => newTable(code, scratch),
-      () => newPostgresStore(code, urlOf(postgresServer)),
-    ]) {
-      await postgres.query("drop schema public cascade; create schema public");
-      Object.assign(files, await fill(open, { code, postgres, mysql }));
+    const urls = { postgres: urlOf(postgresServer), mysql: mysqlServer.url };
+    const given = { code, postgres, mysql, urls };
+    const files: Record<string, string | Buffer> = {};
+    for (const [folder, story] of Object.entries(stories)) {
+      for (const open of [newFile, newTable, () => newPostgresStore(code, urls.postgres)]) {
+        await postgres.query("drop schema if exists public, cairn_service cascade; create schema public");
+        const [tables] = await mysql.query({ sql: "show tables", rowsAsArray: true });
+        for (const table of Object.values(tables)) await mysql.query(`drop table ${table}`);
+        const clock = setClock(folder === HELD ? realNow() : START_MS);
+        const store = await open(code, mkdtempSync(join(scratch, "store-")));
+        console.log(`writing the ${folder === HELD ? "held " : ""}${store.kind}`);
+        const kept = { ...given, ...clock, deliveries: {}, jobs: {}, answers: {}, files: {} };
+        const serve: Serve = (...works) => serveFor(works, store, kept);
+        const facts = await story(serve, store, kept);
+        const written: Files = { ...(await store.finish(facts)), ...kept.files };
+        for (const [name, content] of Object.entries(written)) files[folder + name] = content;
+      }
     }
     return files;
   });
 
+/** By their folders. */
+const stories: Readonly<Record<string, Story>> = { "": (serve) => serve(...allWork), [HELD]: twoLosses };
+
 const realNow = Date.now;
 
-async function fill(open: () => Promise<NewStore>, given: Pick<Stage, "code" | "postgres" | "mysql">): Promise<Files> {
-  let aheadMs = START_MS - realNow();
+function setClock(startMs: number): Pick<Stage, "wait" | "stopClock"> {
+  let aheadMs = startMs - realNow();
   let stoppedAtMs: number | undefined;
   Date.now = () => stoppedAtMs ?? realNow() + aheadMs;
-  const { kind, storage, finish } = await open();
-  console.log(`writing the ${kind}`);
+  return {
+    wait: (seconds) => {
+      aheadMs += seconds * 1_000;
+      stoppedAtMs = undefined;
+    },
+    stopClock: () => {
+      stoppedAtMs = Date.now();
+    },
+  };
+}
+
+async function serveFor(works: readonly Work[], { kind, storage }: NewStore, given: Given): Promise<object> {
   // An outline would take the place of the quiet pick list.
   process.env.CAIRN_OUTLINE_MB = kind === "SQLite file" ? "0" : "";
   const { url, runSchedule, stop } = await given.code.runService(
@@ -61,24 +87,13 @@ async function fill(open: () => Promise<NewStore>, given: Pick<Stage, "code" | "
     url,
     c: clientOf((path, request) => fetch(url + path, request)),
     store: storage.store(),
-    deliveries: {},
-    jobs: {},
-    answers: {},
-    files: {},
-    wait: (seconds) => {
-      aheadMs += seconds * 1_000;
-      stoppedAtMs = undefined;
-    },
-    stopClock: () => {
-      stoppedAtMs = Date.now();
-    },
     runSchedule,
   };
   const doAll = async (): Promise<object> => {
-    for (const work of allWork) await work(stage);
+    for (const work of works) await work(stage);
     return factsOf(stage);
   };
-  return { ...(await finish(await doAll().finally(stop))), ...stage.files };
+  return doAll().finally(stop);
 }
 
 /** Gives the worker no message. */

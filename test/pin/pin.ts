@@ -2,25 +2,18 @@
 import { execFileSync } from "node:child_process";
 import { existsSync, mkdirSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
-import { join, resolve } from "node:path";
+import { dirname, join, resolve } from "node:path";
 import { Command } from "commander";
 import { dropSettings } from "../support/servers/shell-settings.ts";
 import { releases } from "../system/upgrade/releases.ts";
 import { loadCode } from "./code.ts";
 import { dataFiles } from "./data.ts";
-import { declarationFiles } from "./declarations.ts";
-import { type Files, gzip, jsonLines } from "./files.ts";
-import { pythonInterfaceOf } from "./python.ts";
-import { templateFiles } from "./templates.ts";
 
 const root = join(import.meta.dirname, "../..");
 const list = "test/system/upgrade/releases.ts";
 
-const git = (...args: readonly string[]): Buffer =>
-  execFileSync("git", args, { cwd: root, stdio: "pipe", maxBuffer: Number.POSITIVE_INFINITY });
-
 const program: Command = new Command("npm run pin --")
-  .description(`Writes the data and interfaces of a commit to test/support/fixtures/, and adds it to ${list}.`)
+  .description(`Writes the data of a commit to test/support/fixtures/, and adds it to ${list}.`)
   .argument("<commit>", "the commit of the release")
   .option("--into <folder>", "writes to this new folder instead, and leaves the list of releases as it is")
   .parse();
@@ -37,25 +30,21 @@ const scratch = mkdtempSync(join(tmpdir(), "cairn-pin-"));
 process.once("exit", () => rmSync(scratch, { recursive: true, force: true }));
 const sources = join(scratch, "sources");
 mkdirSync(sources);
-const code = await loadCode(commit, sources);
-const files: Files = {
-  "openapi.json.gz": gzip(git("show", `${commit}:docs/openapi.json`)),
-  "python.json": jsonLines(pythonInterfaceOf(sources)),
-  ...declarationFiles(sources, join(scratch, "declarations")),
-  ...(await templateFiles(sources)),
-  ...(await dataFiles(code, scratch)),
-};
+const files = await dataFiles(await loadCode(commit, sources), scratch);
 
 // Only now, so that a run that fails leaves nothing behind.
-mkdirSync(target, { recursive: true });
-for (const [name, content] of Object.entries(files)) writeFileSync(join(target, name), content);
+for (const [name, content] of Object.entries(files)) {
+  mkdirSync(dirname(join(target, name)), { recursive: true });
+  writeFileSync(join(target, name), content);
+}
 if (into === undefined && !releases.some((release) => release === commit)) addToReleases();
 console.log(`wrote ${Object.keys(files).length} files to ${target}`);
 
 /** The first eight digits, which name the folder. */
 function hashOf(name: string): string {
   try {
-    return String(git("rev-parse", "--verify", "--end-of-options", `${name}^{commit}`)).slice(0, 8);
+    const args = ["rev-parse", "--verify", "--end-of-options", `${name}^{commit}`];
+    return String(execFileSync("git", args, { cwd: root, stdio: "pipe" })).slice(0, 8);
   } catch {
     return program.error(`${name} is not a commit of this clone: check the name, or run git fetch --unshallow`);
   }

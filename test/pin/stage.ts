@@ -10,6 +10,7 @@ import { expectOk, take } from "../support/steps/moves.ts";
 import { allRecords } from "../support/tables/all-records.ts";
 import type { Kind } from "../system/upgrade/releases.ts";
 import type { Code } from "./code.ts";
+import type { NewStore } from "./stores.ts";
 
 /**
  * The release's service on a new store. It has no worker and no schedule, so commands stay pending, and timers don't fire. It pushes
@@ -25,6 +26,7 @@ export interface Stage {
   /** Empty databases for the release's client. */
   readonly postgres: Pool;
   readonly mysql: MysqlPool;
+  readonly urls: Readonly<Record<"postgres" | "mysql", string>>;
   /** The ids of deliveries that the tests settle, and of jobs that they wait for, by a name that they know. */
   readonly deliveries: Record<string, string>;
   readonly jobs: Record<string, string>;
@@ -42,7 +44,16 @@ export interface Stage {
 /** Writes records that the tests in `test/system/upgrade/` expect. It uses queues of its own, and throws if a call fails. */
 export type Work = (stage: Stage) => Promise<void>;
 
-/** Each store begins at this time. */
+/** What stays the same when the service starts again. */
+export type Given = Omit<Stage, "kind" | "url" | "c" | "store" | "runSchedule">;
+
+/** Starts the service, does the work, and stops it. Returns what the service has said last. */
+export type Serve = (...works: readonly Work[]) => Promise<object>;
+
+/** All that happens to one store. Returns the result of its last `serve`. */
+export type Story = (serve: Serve, store: NewStore, given: Given) => Promise<object>;
+
+/** Each store begins at this time, except a held one. */
 export const START_MS = Date.parse("2025-01-01T00:00:00Z");
 
 /** In seconds. Leases and delays last so long, because the tests expect the counts that the release gave last. */

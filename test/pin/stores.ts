@@ -4,6 +4,7 @@ import { readFileSync, realpathSync } from "node:fs";
 import { dirname, join } from "node:path";
 import { DatabaseSync } from "node:sqlite";
 import { DynamoDB } from "@aws-sdk/client-dynamodb";
+import type { PlaceWanted } from "../../cli/store/place.ts";
 import type { Storage } from "../../local/service.ts";
 import { awsEnvironment, setEnvironment } from "../../local/storage/credentials.ts";
 import { startTableEngine } from "../../local/storage/table-engine.ts";
@@ -17,6 +18,10 @@ import { type Files, gzip, jsonLines } from "./files.ts";
 export interface NewStore {
   readonly kind: Kind;
   readonly storage: Omit<Storage, "sources">;
+  /** For the release's commands. */
+  readonly place: PlaceWanted;
+  /** Does what the manual's commands do to a restored store of this kind. */
+  reopen(backupAtMs: number): Promise<unknown>;
   /** Closes the store, after the service has stopped. `facts` are the service's last answers. */
   finish(facts: object): Promise<Files>;
 }
@@ -28,11 +33,17 @@ export async function newFile(code: Code, folder: string): Promise<NewStore> {
   const finish = async (facts: object): Promise<Files> => {
     storage.close();
     const file = new DatabaseSync(path);
-    file.exec("vacuum");
+    // A command of the release may have left its connection open, and then closing this one doesn't empty the log.
+    file.exec("vacuum; pragma wal_checkpoint(truncate)");
     file.close();
     return { "cairn.sqlite.gz": gzip(readFileSync(path)), "sqlite.json": jsonLines(facts) };
   };
-  return { kind: "SQLite file", storage, finish };
+  // `cairn backup` and `cairn restore`
+  const reopen = async (backupAtMs: number): Promise<unknown> => {
+    await storage.store().commit([code.setRestore(code.backupAt(backupAtMs))]);
+    return code.reopenSnapshot(storage.store(), Date.now());
+  };
+  return { kind: "SQLite file", storage, place: { data: folder }, reopen, finish };
 }
 
 export async function newTable(code: Code, folder: string): Promise<NewStore> {
@@ -56,7 +67,10 @@ export async function newTable(code: Code, folder: string): Promise<NewStore> {
     void stop();
     return { "table.json": jsonLines({ ...facts, queued, items }) };
   };
-  return { kind: "table", storage: { ...table, commandQueue: () => commandQueue }, finish };
+  // `cairn store repair --backup-time`
+  const reopen = (backupAtMs: number) => code.repair({ store: table.store(), now: Date.now }, backupAtMs);
+  const storage = { ...table, commandQueue: () => commandQueue };
+  return { kind: "table", storage, place: { endpoint }, reopen, finish };
 }
 
 /** Commands for `psql`, and a setting that PostgreSQL 16 and older don't know. */
@@ -70,7 +84,9 @@ export async function newPostgresStore(code: Code, url: string): Promise<NewStor
     const dump = execFileSync(join(postgresPrograms(), "pg_dump"), flags, { maxBuffer: Number.POSITIVE_INFINITY });
     return { "store.sql.gz": gzip(String(dump).replace(NOT_PORTABLE, "")), "store.json": jsonLines(facts) };
   };
-  return { kind: "store in PostgreSQL", storage, finish };
+  // The first step of `cairn reconcile --since`
+  const reopen = (backupAtMs: number) => code.reopenSnapshot(storage.store(), Date.now(), backupAtMs);
+  return { kind: "store in PostgreSQL", storage, place: { database: url }, reopen, finish };
 }
 
 /** Only `initdb` and `postgres` may be on the PATH, as links. */

@@ -3,7 +3,7 @@ import { causes } from "./causes.ts";
 import { clientOnMysql, clientOnPostgres } from "./clients.ts";
 import { cohorts } from "./cohorts.ts";
 import { declaredQueue, pausedRoute } from "./declared.ts";
-import { heartbeats } from "./heartbeats.ts";
+import { heartbeats, namedSender, trouble } from "./heartbeats.ts";
 import { deflatedRuns, history, namedConsumers } from "./history.ts";
 import { displacedJobs, keys, largeAnswer, rememberedAnswers, rememberedDeletion } from "./keys.ts";
 import { bodies, delays, failures, groups, limits, pendingCommands, preparedBranches } from "./messages.ts";
@@ -27,6 +27,7 @@ export const allWork: readonly Work[] = [
   timers,
   wideTimers,
   heartbeats,
+  namedSender,
   bodies,
   limits,
   groups,
@@ -68,4 +69,5 @@ export const allWork: readonly Work[] = [
   sharedToken,
   quietList,
   pendingCommands,
+  trouble,
 ];

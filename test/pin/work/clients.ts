@@ -7,9 +7,9 @@ import { declare, type Stage, until, type Work } from "../stage.ts";
 import { leaveOutbox } from "./client-outbox.ts";
 import { leavePack, PACK_TABLES, packs } from "./client-packs.ts";
 
-const ORDERS = "create table orders (item text);";
+export const ORDERS = "create table orders (item text);";
 
-const quietly = { recoverEverySeconds: 0, onError() {} };
+export const quietly = { recoverEverySeconds: 0, onError() {} };
 
 export const clientOnPostgres: Work = async (stage) => {
   const { c, code, url, postgres } = stage;
@@ -45,8 +45,7 @@ export const clientOnPostgres: Work = async (stage) => {
 export const clientOnMysql: Work = async (stage) => {
   const { c, code, url, mysql } = stage;
   if (stage.kind !== "SQLite file") return;
-  const tables = `${code.mysql.tables()}\n${ORDERS}\n`;
-  for (const statement of tables.split(";\n").filter(Boolean)) await mysql.query(statement);
+  const tables = await createInMysql(stage);
   const open = () => code.mysql.withMysql(new code.client.Cairn({ url }), mysql, quietly);
   await declare(c, { "mysql-timers": {} });
 
@@ -67,8 +66,15 @@ export const clientOnMysql: Work = async (stage) => {
   stage.files["mysql.sql"] = tables + (await mysqlDump(mysql));
 };
 
+/** Returns the statements. */
+export async function createInMysql({ code, mysql }: Stage): Promise<string> {
+  const tables = `${code.mysql.tables()}\n${ORDERS}\n`;
+  for (const statement of tables.split(";\n").filter(Boolean)) await mysql.query(statement);
+  return tables;
+}
+
 /** The first finishes. The branches of the others stay prepared, one with a commit record, and one without. */
-async function threeOrders(
+export async function threeOrders(
   { c }: Stage,
   network: Network,
   order: (item: string, signal: AbortSignal) => Promise<void>,

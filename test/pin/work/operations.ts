@@ -8,6 +8,7 @@ export const restore: Work = async ({ c, code, store }) => {
   // This call gives the store its id.
   expectOk(await c.storeStatus());
   await code.endRestore(store, await code.beginRestore(store, 0, START_MS - HOUR * 1_000), START_MS);
+  await code.endHold(store, START_MS);
 };
 
 /** A queue's consumers have collided, and the sweep has stopped at that queue. */

@@ -174,6 +174,7 @@ describe.each(copiesSince("7dbf3cb1"))("a %s that commit %s wrote", (kind, relea
       backupAt: "2024-12-31T23:00:00.000Z",
       isExact: true,
       restoredAt: "2025-01-01T00:00:00.000Z",
+      ...(since("7e63cfae").includes(release) && { isReconciled: true }),
     });
     expect(expectOk(await c.listQueues({ prefix: "exhausted" })).queues).toMatchObject([
       { droppedAfterDeliveries: { messages: "1" } },

@@ -8,9 +8,9 @@ import { usePostgres } from "../../support/postgres.ts";
 import { startService } from "../../support/servers/service.ts";
 import { openApplication, patiently } from "../embedded/instances.ts";
 import { useRelease } from "./release-code.ts";
-import { lastRelease } from "./releases.ts";
+import { lastWithInterfaces } from "./releases.ts";
 
-const old = useRelease(lastRelease);
+const old = useRelease(lastWithInterfaces);
 const postgres = usePostgres("fsync=on");
 
 /** A module for `--push`, and the bodies that it has got. */

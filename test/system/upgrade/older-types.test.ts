@@ -5,7 +5,7 @@ import { join } from "node:path";
 import { gunzipSync } from "node:zlib";
 import ts from "typescript";
 import { expect, it } from "vitest";
-import { releases as all, fixture, fixturePath } from "./releases.ts";
+import { fixture, fixturePath, withInterfaces } from "./releases.ts";
 import { typeBreaks } from "./type-breaks.ts";
 
 type Edit = readonly [title: string, from: string, to: string];
@@ -31,7 +31,7 @@ const compatible: readonly Edit[] = [
   ["a problem's code", '"no-route"', '"no-route" | "new"'],
 ];
 
-const releases = all.slice(0, -1);
+const releases = withInterfaces.slice(0, -1);
 const edits = [...breaking, ...compatible];
 const released = fixturePath("64775ed", "client");
 const client = join(import.meta.dirname, "../../../client");

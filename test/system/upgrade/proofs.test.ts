@@ -4,9 +4,9 @@ import { expect, it } from "vitest";
 import { isSuccess } from "../../../client/src/http/proofs.ts";
 import today from "../../../docs/openapi.json" with { type: "json" };
 import type { Json } from "./openapi-breaks.ts";
-import { fixture, releases } from "./releases.ts";
+import { fixture, withInterfaces } from "./releases.ts";
 
-const documents = releases.map((one): [string, Json] => [
+const documents = withInterfaces.map((one): [string, Json] => [
   one,
   JSON.parse(String(gunzipSync(fixture(one, "openapi.json.gz")))),
 ]);

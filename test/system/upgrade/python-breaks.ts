@@ -1,4 +1,4 @@
-/** Finds the changes of the Python package that would break a program. `test/pin/python_interface.py` describes a version of it. */
+/** Finds the changes of the Python package that would break a program. `python_interface.py` describes a version of it. */
 
 /** Each public name, option and flag. */
 export type PythonInterface = Readonly<Record<string, Entry>>;

@@ -4,14 +4,14 @@ import { cpSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from "node:f
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { describe, expect, it, onTestFinished } from "vitest";
-import { pythonInterfaceOf } from "../../pin/python.ts";
 import { type PythonInterface, pythonBreaks } from "./python-breaks.ts";
+import { pythonInterfaceOf } from "./python-interface.ts";
 import { today, useRelease } from "./release-code.ts";
-import { fixture, type Release, since } from "./releases.ts";
+import { fixture, lastWithInterfaces, type Release } from "./releases.ts";
 
 const pinned = (release: Release): PythonInterface => JSON.parse(String(fixture(release, "python.json")));
 
-it.each(since("10fb16d4"))("the package has the names, signatures, options and flags of commit %s", (release) => {
+it.each([lastWithInterfaces])("the package has the names, signatures, options and flags of commit %s", (release) => {
   expect(pythonBreaks(pinned(release), pythonInterfaceOf(today))).toEqual([]);
 });
 

@@ -1,4 +1,4 @@
-/** The releases whose data and interfaces are in `test/support/fixtures/`, the newest last. `npm run pin` adds one. */
+/** The releases whose data is in `test/support/fixtures/`, the newest last. `npm run pin` adds one. */
 import { readFileSync } from "node:fs";
 import { join } from "node:path";
 import { fileURLToPath } from "node:url";
@@ -14,6 +14,7 @@ export const releases = [
   "14567f25",
   "5e856ea7",
   "10fb16d4",
+  "7e63cfae",
 ] as const;
 
 export type Release = (typeof releases)[number];
@@ -21,8 +22,12 @@ export type Release = (typeof releases)[number];
 /** This release and all later ones. */
 export const since = (first: Release): readonly Release[] => releases.slice(releases.indexOf(first));
 
-/** It must be able to run beside today's code. */
 export const lastRelease = releases.at(-1) as Release;
+
+/** The newest release whose interfaces are pinned, and whose code the tests run beside today's. Later ones have only their data. */
+export const lastWithInterfaces: Release = "10fb16d4";
+
+export const withInterfaces: readonly Release[] = releases.slice(0, releases.indexOf(lastWithInterfaces) + 1);
 
 /** `LAST_FIXTURES` names a folder of `npm run pin -- --into`, which then takes the place of the last release's. */
 const folderOf = (release: Release): string =>
@@ -45,3 +50,9 @@ export const clientTables: Readonly<Record<Kind, string>> = {
   table: "postgres-of-table.sql",
   "store in PostgreSQL": "postgres-of-store.sql",
 };
+
+/** From 7e63cfae on, a release has this folder, with a held store of each kind. Its files have the same names as those beside it. */
+export const HELD = "held/";
+
+/** Each held store also has a database in MySQL. */
+export const mysqlTables = (kind: Kind): string => clientTables[kind].replace("postgres", "mysql");

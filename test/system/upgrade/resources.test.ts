@@ -8,7 +8,7 @@ import { CfnResource, type Stack } from "aws-cdk-lib";
 import { Queue } from "aws-cdk-lib/aws-sqs";
 import { expect, it } from "vitest";
 import { type Resource, testApp } from "../cdk/synthesized.ts";
-import { fixture, type Release, releases } from "./releases.ts";
+import { fixture, type Release, withInterfaces } from "./releases.ts";
 import { apps } from "./stacks.ts";
 import { FIXED_PROPERTIES, pinnableIn } from "./template-parts.ts";
 
@@ -30,7 +30,7 @@ const lostIn = (stack: Stack, pinned: Pinned): Pinned => {
 const stacks: Record<string, Stack> = Object.assign({}, ...Object.values(apps).map((make) => make()));
 
 it.each(
-  releases.flatMap((commit) =>
+  withInterfaces.flatMap((commit) =>
     Object.entries(pinnedBy(commit)).map(([name, pinned]) => [name, commit, pinned] as const),
   ),
 )("the stack %s keeps the stateful resources and the exports of commit %s", (name, _commit, pinned) => {

@@ -28,66 +28,79 @@ export const copiesSince = (first: Release): readonly (readonly [Kind, Release])
 /** Starts the servers that all kinds of stores need, for the tests of a file. */
 export function useCopies() {
   const [tables, postgres] = [useInProcessService("dynamodb"), usePostgres("fsync=on")];
-  const serve = (kind: Kind, release: Release) =>
+  const copy = (kind: Kind, release: Release, folder = ""): Promise<Copy> =>
     kind === "store in PostgreSQL"
-      ? servePostgresCopy(release, postgres)
-      : serveCopy(release, kind === "table" ? tables : undefined);
-  return { serve, postgres };
+      ? copyToPostgres(release, postgres, folder)
+      : copyOf(release, kind === "table" ? tables : undefined, folder);
+  return { copy, serve: (kind: Kind, release: Release) => copy(kind, release).then(serve), postgres };
 }
 
 /** Serves a copy of a release's SQLite file, or of its table in `tables`. */
-export const serveCopy = (release: Release, tables?: InProcessService) =>
-  serve(release, tables ? "table.json" : "sqlite.json", async (clock, old) => {
-    const folder = mkdtempSync(join(tmpdir(), "cairn-upgrade-"));
-    const path = join(folder, "cairn.sqlite");
-    if (tables) await serveOldTable(tables, old);
-    else writeFileSync(path, gunzipSync(fixture(release, "cairn.sqlite.gz")));
-    const file = onSqlite(path, clock);
-    const table = tables ? onDynamodb(tables.tableName, undefined, tables.table) : {};
-    const close = async () => {
-      file.close();
-      rmSync(folder, { recursive: true });
-    };
-    return { ...file, ...table, sources: fileSources(file.queues), close };
-  });
+export const serveCopy = (release: Release, tables?: InProcessService) => copyOf(release, tables).then(serve);
 
 /** Serves a copy of a release's store in PostgreSQL, with that release's SQL functions. The server needs `fsync=on`. */
 export const servePostgresCopy = (release: Release, postgres: PostgresUnderTest) =>
-  serve(release, "store.json", async (clock) => {
-    // The dump changes the settings of its session, so it gets a connection of its own.
-    const loader = new pg.Client(postgres.url);
-    await loader.connect();
-    const dump = gunzipSync(fixture(release, "store.sql.gz"));
-    // Commands follow the clock of the database, which may be behind that of the dump.
-    const makeDue = "update cairn_service.commands set visible_at = least(visible_at, now())";
-    await loader.query(`drop schema if exists cairn_service cascade; ${dump}; ${makeDue}`).finally(() => loader.end());
-    return openPostgres({ url: postgres.url, setting: "the copy's URL", table: "cairn" }, () => {}, clock);
-  });
+  copyToPostgres(release, postgres).then(serve);
 
-type Open = (
-  clock: () => number,
-  old: Parameters<typeof serveOldTable>[1],
-) => Promise<Storage & { close(): Promise<void> }>;
+interface Copy extends ReturnType<typeof factsOf> {
+  /** The options that name it for a command. */
+  readonly flags: readonly string[];
+  open(): Promise<Storage & { close(): Promise<void> }>;
+}
 
-/** The clock begins two seconds after the data was written. Timers fire only in `runSchedule`. */
-async function serve(release: Release, factsFile: string, open: Open) {
-  const old = JSON.parse(String(fixture(release, factsFile)));
+/** The clock begins two seconds after the data was written. */
+function factsOf(release: Release, file: string) {
+  const old = JSON.parse(String(fixture(release, file)));
   let aheadMs = Date.parse(old.writtenAt) + 2_000 - Date.now();
-  const storage = await open(() => Date.now() + aheadMs, old);
+  const wait = (seconds: number) => {
+    aheadMs += seconds * 1_000;
+  };
+  return { old, wait, clock: () => Date.now() + aheadMs };
+}
+
+async function copyOf(release: Release, tables: InProcessService | undefined, folder = ""): Promise<Copy> {
+  const facts = factsOf(release, folder + (tables ? "table.json" : "sqlite.json"));
+  const data = mkdtempSync(join(tmpdir(), "cairn-upgrade-"));
+  onTestFinished(() => rmSync(data, { recursive: true }));
+  const path = join(data, "cairn.sqlite");
+  if (tables) await serveOldTable(tables, facts.old);
+  else writeFileSync(path, gunzipSync(fixture(release, `${folder}cairn.sqlite.gz`)));
+  const open: Copy["open"] = async () => {
+    const file = onSqlite(path, facts.clock);
+    const table = tables ? onDynamodb(tables.tableName, undefined, tables.table) : {};
+    return { ...file, ...table, sources: fileSources(file.queues), close: async () => file.close() };
+  };
+  const flags = tables ? ["--endpoint", tables.endpoint, "--table", tables.tableName] : ["--data", data];
+  return { ...facts, flags, open };
+}
+
+async function copyToPostgres(release: Release, { url }: PostgresUnderTest, folder = ""): Promise<Copy> {
+  const facts = factsOf(release, `${folder}store.json`);
+  // The dump changes the settings of its session, so it gets a connection of its own.
+  const loader = new pg.Client(url);
+  await loader.connect();
+  const dump = gunzipSync(fixture(release, `${folder}store.sql.gz`));
+  // Commands follow the clock of the database, which may be behind that of the dump.
+  const makeDue = "update cairn_service.commands set visible_at = least(visible_at, now())";
+  await loader.query(`drop schema if exists cairn_service cascade; ${dump}; ${makeDue}`).finally(() => loader.end());
+  const open = () => openPostgres({ url, setting: "the copy's URL", table: "cairn" }, () => {}, facts.clock);
+  return { ...facts, flags: ["--database", url], open };
+}
+
+/** Serves the copy until `stop`, or until the test ends. Timers fire only in `runSchedule`. */
+export async function serve({ old, wait, open }: Copy) {
+  const storage = await open();
   const pushed: unknown[] = [];
   const push = { pushed: async ({ Records }: { Records: unknown[] }) => void pushed.push(...Records) };
-  const { url, runSchedule, stop } = await runService(storage, {
+  const service = await runService(storage, {
     push,
     secrets: { CAIRN_SECRET_SHOP: secret },
     scheduleSeconds: 0,
     log() {},
   });
-  onTestFinished(async () => {
-    await stop();
-    await storage.close();
-  });
-  const wait = (seconds: number) => {
-    aheadMs += seconds * 1_000;
-  };
-  return { c: client(url), url, old, pushed, wait, runSchedule, store: storage.store };
+  let stopped: Promise<void> | undefined;
+  const stop = (): Promise<void> => (stopped ??= service.stop().then(() => storage.close()));
+  onTestFinished(stop);
+  const { url, runSchedule } = service;
+  return { c: client(url), url, old, pushed, wait, runSchedule, store: storage.store, stop };
 }

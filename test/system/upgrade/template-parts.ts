@@ -1,4 +1,4 @@
-/** The parts of a template that are pinned. `npm run pin` takes them from a release, and the tests from today's stacks. */
+/** The parts of a template that were pinned up to 0.9.0. The tests take them from today's stacks. */
 import type { Stack } from "aws-cdk-lib";
 import { Template } from "aws-cdk-lib/assertions";
 import { type Resource, referenced, resourcesOf } from "../cdk/synthesized.ts";

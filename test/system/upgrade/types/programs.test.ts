@@ -5,7 +5,7 @@ import { join } from "node:path";
 import { afterAll, beforeAll, describe, expect, it } from "vitest";
 import { itInRelease } from "../../../support/suite/release-only.ts";
 import { today } from "../release-code.ts";
-import { lastRelease, type Release, since } from "../releases.ts";
+import { lastWithInterfaces, type Release, withInterfaces } from "../releases.ts";
 import { withoutExceptions } from "./exceptions.ts";
 import { generateProgram } from "./program.ts";
 import { compile, type Failure, type Statement, type Version, writeVersion } from "./versions.ts";
@@ -59,15 +59,18 @@ async function expectToCompile(release: Release): Promise<void> {
   expect(needless).toEqual([]);
 }
 
-it.each([lastRelease])("the program for %s compiles, with and without exactOptionalPropertyTypes", expectToCompile);
+it.each([lastWithInterfaces])(
+  "the program for %s compiles, with and without exactOptionalPropertyTypes",
+  expectToCompile,
+);
 
-itInRelease.each(since("14567f25").slice(0, -1))(
+itInRelease.each(withInterfaces.slice(withInterfaces.indexOf("14567f25"), -1))(
   "the program for %s compiles, but for its exceptions",
   expectToCompile,
 );
 
-it(`the program for ${lastRelease} imports each path of that release`, async () => {
-  const { version } = await programsFor(lastRelease);
+it(`the program for ${lastWithInterfaces} imports each path of that release`, async () => {
+  const { version } = await programsFor(lastWithInterfaces);
   const adapters = ["drizzle", "knex", "kysely", "pglite", "postgres_js", "prisma", "sequelize", "typeorm"];
   expect(version.modules).toEqual(["client", "postgres", "mysql", "dynamodb", ...adapters, "server"]);
 });

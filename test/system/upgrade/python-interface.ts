@@ -1,8 +1,8 @@
 /** What programs can use of the Python package. */
 import { execFileSync } from "node:child_process";
 import { join } from "node:path";
-import { programOf } from "../support/needs/python.ts";
-import type { PythonInterface } from "../system/upgrade/python-breaks.ts";
+import { programOf } from "../../support/needs/python.ts";
+import type { PythonInterface } from "./python-breaks.ts";
 
 /** `sources` has the folder `python`. */
 export function pythonInterfaceOf(sources: string): PythonInterface {
