@@ -16,10 +16,10 @@ import { drain, expectXa, newQueue } from "../../support/steps/moves.ts";
 import { packBody, packXids } from "../../support/steps/packs.ts";
 import { allRecords } from "../../support/tables/all-records.ts";
 import { useRelease } from "../upgrade/release-code.ts";
-import { lastRelease } from "../upgrade/releases.ts";
+import { lastWithInterfaces } from "../upgrade/releases.ts";
 import { useDatabase } from "./rig.ts";
 
-const released = useRelease(lastRelease);
+const released = useRelease(lastWithInterfaces);
 const database = await useDatabase("shared_preload_libraries=pg_stat_statements");
 await database.sql("CREATE EXTENSION pg_stat_statements");
 

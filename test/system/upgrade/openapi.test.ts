@@ -3,12 +3,12 @@ import { readFileSync } from "node:fs";
 import { gunzipSync } from "node:zlib";
 import { expect, it } from "vitest";
 import { type Json, openApiBreaks } from "./openapi-breaks.ts";
-import { fixture, type Release, releases, since } from "./releases.ts";
+import { fixture, type Release, since, withInterfaces } from "./releases.ts";
 
 const documentOf = (release: Release): Json => JSON.parse(String(gunzipSync(fixture(release, "openapi.json.gz"))));
 const released = documentOf("64775ed");
 
-it.each(releases)("the API keeps what commit %s described", (release) => {
+it.each(withInterfaces)("the API keeps what commit %s described", (release) => {
   const today = JSON.parse(readFileSync(new URL("../../../docs/openapi.json", import.meta.url), "utf8"));
   // A reject has the status `kept` only with `drop: false`, which 64775ed does not take.
   const kept = "post /deliveries/reject 200.application/json.outcomes[].status: more values";

@@ -9,14 +9,14 @@ import { formerFunctionOf } from "../../../cdk/functions.ts";
 import { isAudited } from "../../../shared/api/description.ts";
 import { routes } from "../../../shared/api/routes.ts";
 import { type Resource, referenced, resourcesOf, testApp } from "../cdk/synthesized.ts";
-import { fixture, releases } from "./releases.ts";
+import { fixture, withInterfaces } from "./releases.ts";
 import { type Wiring, wiringsOf } from "./template-parts.ts";
 
 const template = Template.fromStack(testApp({ sqs: true }).stack);
 const resources: Record<string, Resource | undefined> = template.toJSON().Resources;
 const current = wiringsOf(template);
 
-describe.each(releases.slice(1))("after commit %s", (release) => {
+describe.each(withInterfaces.slice(1))("after commit %s", (release) => {
   const released: readonly Wiring[] = JSON.parse(String(fixture(release, "routes.json")));
 
   it("each route keeps its logical id, because an API can't have a route twice", () => {
