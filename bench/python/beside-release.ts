@@ -8,13 +8,12 @@ import { setTimeout as sleep } from "node:timers/promises";
 import pg from "pg";
 import { Cairn } from "../../client/src/index.ts";
 import { programOf } from "../../test/support/needs/python.ts";
+import { lastRelease } from "../../test/system/upgrade/releases.ts";
 import { type Defer, newName, startOnFile } from "../peers/stage.ts";
 import { percentile } from "../support/rate.ts";
 import { checkOut } from "../support/release.ts";
 import { lineOf } from "../support/table.ts";
 
-/** 0.9.0 */
-const RELEASE = "10fb16d4";
 const QUIET_JOBS = 20;
 const SENDERS = 8;
 const SENDING_SECONDS = 1;
@@ -75,10 +74,10 @@ export async function besideRelease(
 ): Promise<boolean> {
   const folder = await mkdtemp(join(tmpdir(), "cairn-release-"));
   defer(() => rm(folder, { recursive: true, force: true }));
-  checkOut(RELEASE, folder, ["cli", "python"]);
+  checkOut(lastRelease, folder, ["cli", "python"]);
   const sides = [await startSide(pool, defer, "today"), await startSide(pool, defer, "release", folder)];
   const widths = [40, 16, 16, 5, 30];
-  print(lineOf(widths, ["median", "today", `release ${RELEASE}`, "ratio", "target"]));
+  print(lineOf(widths, ["median", "today", `release ${lastRelease}`, "ratio", "target"]));
   print(lineOf(widths));
   let isMet = true;
   for (const figure of figures) {
