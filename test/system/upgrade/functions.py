@@ -5,8 +5,9 @@ import sys
 import threading
 from decimal import Decimal
 
-import cairn
 import psycopg
+
+import cairn
 
 url = os.environ["DATABASE_URL"]
 app = cairn.App(cairn.Psycopg(url))
