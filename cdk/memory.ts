@@ -1,5 +1,5 @@
 import { Token } from "aws-cdk-lib";
-import { functionNames, lambdas, routesByFunction } from "./functions.ts";
+import { functionNames, lambdas, parseCount, routesByFunction } from "./functions.ts";
 
 /**
  * Megabytes by function; the default is 1,024. Lambda assigns CPU in proportion: 1,769 MB is one vCPU, the most that a single
@@ -21,17 +21,27 @@ const memory: Readonly<Record<string, number>> = {
   health: 256,
 };
 
+/** The smallest default, which the function of `CairnRecovery` has, too. */
+export const LEAST_MEGABYTES = 256;
+
 /** A function gets the most that one of its routes needs. A route that `given` doesn't name needs what its function has. */
-export function memoryOf(lambda: string, given: Readonly<Record<string, number>>): number {
-  const ofFunction = given[lambda] ?? memory[lambda] ?? 1_024;
+export function memoryOf(lambda: string, given: Readonly<Record<string, number>>, most = Infinity): number {
+  const ofFunction = given[lambda] ?? Math.min(memory[lambda] ?? 1_024, most);
   const sizes = routesByFunction.get(lambda)?.map((route) => given[route.lambda] ?? ofFunction) ?? [ofFunction];
   // A parameter of the template can't be compared.
   return sizes.find(Token.isUnresolved) ?? Math.max(...sizes);
 }
 
-export function checkMemoryNames(given: Readonly<Record<string, number>>): void {
+export function checkMemory(given: Readonly<Record<string, number>>, most: number | undefined): void {
+  const limit = parseCount("maxMemoryMegabytes", most, LEAST_MEGABYTES) ?? Infinity;
   const names = new Set([...functionNames, ...lambdas]);
-  const unknown = Object.keys(given).find((name) => !names.has(name));
-  if (unknown === undefined) return;
-  throw new Error(`memoryMegabytes: there is no function ${unknown}, only ${[...names].join(", ")}`);
+  for (const [name, size] of Object.entries(given)) {
+    if (!names.has(name))
+      throw new Error(`memoryMegabytes: there is no function ${name}, only ${[...names].join(", ")}`);
+    if (size > limit) {
+      throw new Error(
+        `memoryMegabytes gives ${name} ${size} MB, but maxMemoryMegabytes is ${limit}: change one of them`,
+      );
+    }
+  }
 }

@@ -18,6 +18,7 @@ describe("a trial that is given the options of the ordinary stack", () => {
       removalPolicy: RemovalPolicy.RETAIN,
       deletionProtection: true,
       reservedConcurrency: 50,
+      maxMemoryMegabytes: 3_008,
       metrics: true,
       dashboard: true,
       tracing: true,
@@ -57,6 +58,11 @@ describe("a trial that is given the options of the ordinary stack", () => {
       expect(Properties).toHaveProperty("LoggingConfig.LogGroup.Ref");
     }
     expect(JSON.stringify(template)).not.toContain("logs:CreateLogGroup");
+  });
+
+  it("has no function that a new account would refuse as too large", () => {
+    const sizes = resourcesOf(template, "AWS::Lambda::Function").map(([, { Properties }]) => Properties.MemorySize);
+    expect(new Set(sizes)).toEqual(new Set([256, 512]));
   });
 
   it("pays only for the two background tasks", () => {
