@@ -8,6 +8,7 @@ import { isRefusal } from "../../shared/domain/refusal.ts";
 import { pushDispatcher, resourceProvider } from "../../shared/resources.ts";
 import { addFirstLevel } from "./first-level.ts";
 import { type Deployment, HandlerFunction } from "./handler-function.ts";
+import { deployInTurns } from "./in-turns.ts";
 import { MessageTable } from "./message-table.ts";
 
 /** The names of secrets, by the origin that they may be used for. */
@@ -89,6 +90,7 @@ export class Push extends Construct {
     });
     // A setting may need the level.
     if (this.firstLevel !== undefined) resource.node.addDependency(this.firstLevel);
+    deployInTurns(resource.stack);
     return resource;
   }
 }
