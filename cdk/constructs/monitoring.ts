@@ -11,6 +11,7 @@ import {
   Metric,
   TreatMissingData,
 } from "aws-cdk-lib/aws-cloudwatch";
+import type { IFunction } from "aws-cdk-lib/aws-lambda";
 import { Construct } from "constructs";
 import { OLD_ROW_SECONDS } from "../../shared/domain/limits.ts";
 import type { AnyTable } from "../existing-table.ts";
@@ -20,6 +21,8 @@ export interface MonitoringProps {
   readonly table: AnyTable;
   readonly api: HttpApi;
   readonly commandQueue: CommandQueue;
+  /** The functions that no caller waits for, and that no queue repeats. */
+  readonly background: readonly IFunction[];
   /** The ARN that is notified when an alarm begins, and when it ends. */
   readonly alarmTarget: string | undefined;
   readonly dashboard: boolean;
@@ -29,6 +32,8 @@ const HOUR_SECONDS = 3_600;
 const ASK_QUEUES = ". `cairn queues` names the database, and says what to do";
 /** A first deployment creates the alarms long before the functions that report to them. */
 const WARM_UP_MINUTES = 30;
+/** Single errors are normal, and are repeated. A deployment with few calls may not have an error in each minute. */
+const LASTING_ERRORS = { threshold: 1, periods: 5, among: 15 };
 
 interface AlarmWanted {
   /** A heading below "Alarms" in `docs/operations/troubleshooting.md`. */
@@ -37,6 +42,8 @@ interface AlarmWanted {
   readonly threshold: number;
   /** Consecutive periods above the threshold. */
   readonly periods?: number;
+  /** With this, they need not be consecutive, but only among so many. */
+  readonly among?: number;
   readonly missing?: TreatMissingData;
   /** Continues the alarm's description. */
   readonly advice?: string;
@@ -44,8 +51,9 @@ interface AlarmWanted {
 
 /** A dashboard, and alarms for what only a person can repair. `docs/operations/troubleshooting.md` says what to do about each alarm. */
 export class Monitoring extends Construct {
-  constructor(scope: Construct, id: string, { table, api, commandQueue, alarmTarget, dashboard }: MonitoringProps) {
+  constructor(scope: Construct, id: string, props: MonitoringProps) {
     super(scope, id);
+    const { table, api, commandQueue, background, alarmTarget, dashboard } = props;
     const { tableName } = table;
     const { "failed-commands": failedCommands } = commandQueue.byName;
     const period = Duration.minutes(1);
@@ -68,6 +76,15 @@ export class Monitoring extends Construct {
       statistic: "Sum",
       period,
     });
+    const errors = Object.fromEntries(background.map((each, i) => [`errors${i}`, each.metricErrors()]));
+    // In a sum, a metric without a value counts as 0.
+    const failedRuns = new MathExpression({
+      expression: Object.keys(errors).join(" + "),
+      usingMetrics: errors,
+      period,
+    });
+    const failedCalls = ofApi("5xx", "Sum");
+    const deadLetters = own("DeadLetters", "Maximum");
     const oldestMessage = own("OldestMessageSeconds", "Maximum");
     const inDoubtSeconds = own("InDoubtSeconds", "Maximum");
     const dropped = own("DroppedAfterDeliveries", "Sum");
@@ -98,6 +115,9 @@ export class Monitoring extends Construct {
         advice: ASK_QUEUES,
       },
       { title: "Rows set aside", metric: own("SetAsideRows", "Maximum"), threshold: 1, advice: ASK_QUEUES },
+      { title: "Dead letters", metric: deadLetters, threshold: 1 },
+      { title: "Calls failing", metric: failedCalls, ...LASTING_ERRORS },
+      { title: "Background task failing", metric: failedRuns, ...LASTING_ERRORS },
       // Short peaks are normal: calls are repeated, and queues get more partitions.
       { title: "Table throttled", metric: throttles, threshold: 1, periods: 10 },
       { title: "Functions throttled", metric: throttledFunctions, threshold: 1, periods: 3 },
@@ -121,7 +141,7 @@ export class Monitoring extends Construct {
           graph("Transactions in doubt | age in seconds", [own("InDoubtBranches", "Maximum")], [inDoubtSeconds]),
           graph(
             "Dead letters, and drops after the last delivery | failing subscriptions",
-            [own("DeadLetters", "Maximum"), dropped],
+            [deadLetters, dropped],
             [own("FailingSubscriptions", "Maximum")],
           ),
         ],
@@ -141,7 +161,7 @@ export class Monitoring extends Construct {
           graph("Read units by route", [highest("Route", "ReadUnits", "Sum")]),
         ],
         [
-          graph("Calls", [ofApi("Count", "Sum"), ofApi("4xx", "Sum"), ofApi("5xx", "Sum")]),
+          graph("Calls", [ofApi("Count", "Sum"), ofApi("4xx", "Sum"), failedCalls]),
           graph("Latency in ms", [ofApi("Latency", "p50"), ofApi("Latency", "p99")]),
         ],
       ],
@@ -149,7 +169,7 @@ export class Monitoring extends Construct {
   }
 
   private addAlarm(
-    { title, metric, threshold, periods = 1, missing, advice = "" }: AlarmWanted,
+    { title, metric, threshold, periods = 1, among, missing, advice = "" }: AlarmWanted,
     target: string | undefined,
   ): void {
     const alarm = new Alarm(
@@ -160,7 +180,8 @@ export class Monitoring extends Construct {
         metric,
         threshold,
         comparisonOperator: ComparisonOperator.GREATER_THAN_OR_EQUAL_TO_THRESHOLD,
-        evaluationPeriods: periods,
+        evaluationPeriods: among ?? periods,
+        ...(among !== undefined && { datapointsToAlarm: periods }),
         treatMissingData: missing ?? TreatMissingData.NOT_BREACHING,
       },
     );
