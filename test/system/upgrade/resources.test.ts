@@ -7,6 +7,7 @@ import { isDeepStrictEqual } from "node:util";
 import { CfnResource, type Stack } from "aws-cdk-lib";
 import { Queue } from "aws-cdk-lib/aws-sqs";
 import { expect, it } from "vitest";
+import { CairnStack } from "../../../cdk/stack.ts";
 import { type Resource, testApp } from "../cdk/synthesized.ts";
 import { fixture, type Release, releases } from "./releases.ts";
 import { apps } from "./stacks.ts";
@@ -24,7 +25,9 @@ const identityOf = (resource: Resource | undefined): unknown[] => [
 
 const lostIn = (stack: Stack, pinned: Pinned): Pinned => {
   const current = pinnableIn(stack);
-  return pinned.filter((old) => !isDeepStrictEqual(identityOf(old), identityOf(current[old.id])));
+  // Only an app with the construct can import its exports, and a clone's stack has none.
+  const needed = pinned.filter(({ Type }) => Type !== "Output" || !(stack instanceof CairnStack));
+  return needed.filter((old) => !isDeepStrictEqual(identityOf(old), identityOf(current[old.id])));
 };
 
 const stacks: Record<string, Stack> = Object.assign({}, ...Object.values(apps).map((make) => make()));
