@@ -15,6 +15,11 @@ export function offerToOtherStacks(scope: Construct, attributes: readonly string
   }
 }
 
+/** `cdk deploy` prints all outputs, and a clone's app has no stack that uses these. The CDK still adds those that a stack refers to. */
+export function withdrawOffers(stack: Stack): void {
+  for (const id of ["Exports", "Publish"]) stack.node.tryRemoveChild(id);
+}
+
 const isOutput = (construct: Construct): construct is CfnOutput => construct instanceof CfnOutput;
 
 /** A nested stack can't export. */

@@ -379,9 +379,10 @@ describe("the command queue", () => {
   });
 });
 
-test("the outputs contain the API's URL and the table's name", () => {
+test("the outputs are only the API's URL, the table's name and the dispatcher's role", () => {
   const outputs = template.toJSON().Outputs as Record<string, { Value: unknown }>;
 
+  expect(Object.keys(outputs)).toEqual(["ApiUrl", "TableName", "DispatcherRoleArn"]);
   expect(referenced(outputs.ApiUrl?.Value)).toBe(resourcesOf(template, "AWS::ApiGatewayV2::Api")[0]?.[0]);
   expect(JSON.stringify(outputs.ApiUrl?.Value)).toMatch(/\{"Ref":"AWS::URLSuffix"\}\]\]\}$/);
   expect(outputs.TableName?.Value).toEqual({ Ref: tableId });

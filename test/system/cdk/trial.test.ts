@@ -33,8 +33,6 @@ describe("a trial that is given the options of the ordinary stack", () => {
 
   it("has names of its own", () => {
     expect(stack.stackName).toBe("CairnTrial-demo");
-    const exported = Object.values(template.findOutputs("*")).flatMap((output) => output.Export?.Name ?? []);
-    expect(new Set(exported.map((name) => name.split(":")[0]))).toEqual(new Set(["CairnTrial-demo"]));
     const fixedNames = Object.values<Resource>(template.toJSON().Resources)
       .flatMap(({ Properties }) => Object.entries(Properties))
       // A policy's name counts only within its role, and a stage's within its API.
