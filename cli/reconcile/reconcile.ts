@@ -61,6 +61,8 @@ export async function reconcile(options: ReconcileOptions): Promise<void> {
       if (hold.isNew) print(`This store is new, so it gets only the open jobs of the last ${REACH_HOURS} hours.\n`);
       if (dryRun) print("This was a dry run, which has changed nothing.\n");
       else if (mayGoOn && (await repair(run, inDoubt, acceptLosses))) {
+        // Within the hold, so that a failure makes the operator repeat the command.
+        await opened.table?.letExpire();
         await endHold(store, Date.now());
         print("The store is reconciled, and no longer held. Start the service.\n");
         return print(

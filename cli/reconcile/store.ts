@@ -10,12 +10,23 @@ import { PostgresStore, tableIn } from "../../shared/store/postgres/store.ts";
 import { databaseOf, inDatabase } from "../database.ts";
 import { Failure } from "../failure.ts";
 import { type PlaceWanted, placeOf } from "../store/place.ts";
-import { openKnownTable, openTable, reach, reading, setCredentials, whileStopped } from "../store/tables.ts";
+import type { RestoredTable } from "../store/restored-table.ts";
+import {
+  openKnownTable,
+  openRestored,
+  openTable,
+  reach,
+  reading,
+  setCredentials,
+  whileStopped,
+} from "../store/tables.ts";
 
 export interface OpenedStore {
   readonly store: ScannableStore;
   readonly hasSnapshots: boolean;
   readonly isOnlyService: boolean;
+  /** Only in DynamoDB. */
+  readonly table?: RestoredTable | undefined;
 }
 
 /** `mayCreate`: a data folder or a schema that is missing gets a new store. */
@@ -50,7 +61,12 @@ export async function withStore(
   const isFile = "file" in place.at;
   await reading(`table ${place.table}`, () =>
     whileStopped(place, async () =>
-      work({ store: await openKnownTable(place), hasSnapshots: isFile, isOnlyService: isFile }),
+      work({
+        store: await openKnownTable(place),
+        hasSnapshots: isFile,
+        isOnlyService: isFile,
+        table: openRestored(place),
+      }),
     ),
   );
 }

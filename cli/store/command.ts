@@ -92,8 +92,9 @@ export function addStoreCommands(program: CairnCommand): void {
   onTable("repair")
     .explain(
       "Repairs a table restored from a backup, before a service uses it.",
-      `It finishes transactions that are only partly in the backup, and lists those that it can't finish. It keeps prepared
-      transactions, rolls back the others, and ends all sessions.`,
+      `It waits until the restore has ended. It finishes transactions that are only partly in the backup, and lists those that
+      it can't finish. It keeps prepared transactions, rolls back the others, and ends all sessions. Then it turns on the
+      table's backups, its deletion protection, and unless the store is held, its time to live.`,
     )
     .option("--backup-time <TIME>", "such as 2025-11-30T09:30:00Z; default: that of its newest message", pastTime)
     .action(async (options: Options) => (await verbs()).repairStore(options, options.backupTime));

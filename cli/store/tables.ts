@@ -1,6 +1,6 @@
 import { existsSync } from "node:fs";
 import { dirname } from "node:path";
-import type { DynamoDBClient } from "@aws-sdk/client-dynamodb";
+import { DynamoDB, type DynamoDBClient } from "@aws-sdk/client-dynamodb";
 import { oneLine, StartFailure } from "../../local/start-failure.ts";
 import { awsEnvironment, setEnvironment } from "../../local/storage/credentials.ts";
 import { tryLock } from "../../local/storage/data-folder.ts";
@@ -17,6 +17,7 @@ import { SqliteStore, SqliteTable } from "../../shared/store/sqlite.ts";
 import { SqliteFile } from "../../shared/store/sqlite-file.ts";
 import { Failure } from "../failure.ts";
 import { missingTable, type Place } from "./place.ts";
+import { RestoredTable } from "./restored-table.ts";
 
 /** A command has one data folder. */
 let ownEngine: Promise<string> | undefined;
@@ -51,10 +52,17 @@ export const openTable = ({ table, at }: Place): ScannableStore =>
     ? new SqliteStore(new SqliteTable(new SqliteFile(at.file)))
     : new DynamoStore(notingEndpoints(clientFor(at.endpoint, at.region)), table);
 
+/** Undefined for a file, which has no settings. */
+export const openRestored = ({ table, at }: Place): RestoredTable | undefined => {
+  if ("file" in at) return undefined;
+  const requestHandler = { connectionTimeout: 3_000, requestTimeout: 10_000, throwOnRequestTimeout: true };
+  return new RestoredTable(notingEndpoints(new DynamoDB({ ...at, requestHandler })), table);
+};
+
 /** Where the request went that has failed with an error. Only the SDK knows all settings that choose it. */
 const endpoints = new WeakMap<object, string>();
 
-const notingEndpoints = (client: DynamoDBClient): DynamoDBClient => {
+const notingEndpoints = <Client extends DynamoDBClient>(client: Client): Client => {
   client.middlewareStack.add(
     (next) => (args) =>
       next(args).catch((error: object) => {

@@ -26,7 +26,7 @@ import { Failure } from "../failure.ts";
 import { jsonOf, print, printableLine } from "../output.ts";
 import { connect } from "../service/service.ts";
 import { locationFrom, namesOnlyService, type Place, type PlaceWanted, placeBeside, placeOf } from "./place.ts";
-import { openKnownTable, openTable, reach, reading, setCredentials, whileStopped } from "./tables.ts";
+import { openKnownTable, openRestored, openTable, reach, reading, setCredentials, whileStopped } from "./tables.ts";
 
 export const showStatus = async (wanted: PlaceWanted, isJson: boolean): Promise<void> => {
   const shown = (document: Pick<StatusDocument, "restore">): string => {
@@ -107,8 +107,13 @@ export const promoteStore = (wanted: PlaceWanted, incomplete: boolean): Promise<
   });
 
 /** The exit code is 2 if the operator has to check something. */
-export const repairStore = (wanted: PlaceWanted, backupAtMs: number | undefined): Promise<void> =>
-  onTable(wanted, async ({ context, place }) => {
+export const repairStore = async (wanted: PlaceWanted, backupAtMs: number | undefined): Promise<void> => {
+  const place = await reachTable(wanted);
+  const restored = openRestored(place);
+  await reading(`table ${place.table}`, async () => restored?.untilRestored());
+  await onPlace(place, async ({ context }) => {
+    // After the repair, nothing shows that the store has had replicas.
+    if ((await readConfiguration(context.store))?.role === "primary") await restored?.addStream();
     const { finished, reports, ...reopened } = await whileStopped(place, () => repair(context, backupAtMs));
     const lines = [
       `repaired; transactions finished: ${finished.length}, records to check: ${reports.length}`,
@@ -116,8 +121,11 @@ export const repairStore = (wanted: PlaceWanted, backupAtMs: number | undefined)
       ...reports.map((report) => `check     ${printableLine(report)}`),
     ];
     if (reports.length > 0) process.exitCode = 2;
-    return lines.map((line) => `${line}\n`).join("") + reopenedText(reopened);
+    // First, because a setting may fail, and a second repair doesn't report the same.
+    print(lines.map((line) => `${line}\n`).join("") + reopenedText(reopened));
+    return (await restored?.complete(reopened.hold !== undefined)) ?? "";
   });
+};
 
 export const upgradeStore = (wanted: PlaceWanted, level: number): Promise<void> =>
   onStore(wanted, async ({ context, place }) => {
@@ -142,7 +150,10 @@ interface OpenedTable {
 }
 
 /** Prints the text that `work` returns. */
-const onTable = async (wanted: PlaceWanted, work: (table: OpenedTable) => Promise<string>): Promise<void> => {
+const onTable = async (wanted: PlaceWanted, work: (table: OpenedTable) => Promise<string>): Promise<void> =>
+  onPlace(await reachTable(wanted), work);
+
+const reachTable = async (wanted: PlaceWanted): Promise<Place> => {
   if (databaseOf(wanted) !== undefined) {
     throw new Failure([
       "CAIRN_DATABASE is set, but only status and upgrade work on a store in PostgreSQL: name another store with --data, --endpoint or --region",
@@ -151,6 +162,10 @@ const onTable = async (wanted: PlaceWanted, work: (table: OpenedTable) => Promis
   if (namesOnlyService(wanted)) process.stderr.write(`cairn: ${WITHOUT_SERVICE}\n`);
   const place = await reach(placeOf(wanted));
   setCredentials([place]);
+  return place;
+};
+
+const onPlace = async (place: Place, work: (table: OpenedTable) => Promise<string>): Promise<void> => {
   const text = await reading(`table ${place.table}`, async () =>
     work({
       context: { store: await openKnownTable(place), now: Date.now },

@@ -84,7 +84,7 @@ async function create(client: DynamoDB, name: string, wanted: TableWanted): Prom
 }
 
 /** An enabled stream stays unchanged: enabling it again creates a new stream, and replicas would start over. */
-async function enableStream(client: DynamoDB, name: string): Promise<void> {
+export async function enableStream(client: DynamoDB, name: string): Promise<void> {
   await enableOnce(
     () => streamIsOn(client, name),
     () => client.updateTable({ TableName: name, StreamSpecification: stream }),
@@ -112,7 +112,7 @@ async function streamIsOn(client: DynamoDB, name: string): Promise<boolean> {
   return StreamEnabled;
 }
 
-const enableTimeToLive = (client: DynamoDB, TableName: string): Promise<void> =>
+export const enableTimeToLive = (client: DynamoDB, TableName: string): Promise<void> =>
   enableOnce(
     async () => {
       const { TimeToLiveDescription } = await client.describeTimeToLive({ TableName });

@@ -8,7 +8,6 @@ import { parseExistingTable } from "../../../cdk/existing-table.ts";
 import { parseCount } from "../../../cdk/functions.ts";
 import { parseReplicas } from "../../../cdk/replicas.ts";
 import { blocks, page, section } from "../../../scripts/docs/markdown.ts";
-import { table } from "../../../shared/resources.ts";
 import { resourcesOf, synthesized, testApp } from "./synthesized.ts";
 
 const commands = blocks(
@@ -69,10 +68,6 @@ const checks: readonly (readonly [RegExp, (command: string) => void])[] = [
     },
   ],
   [
-    /^aws dynamodb update-time-to-live /,
-    (command) => expect(command).toContain(`AttributeName=${table.timeToLiveAttribute}`),
-  ],
-  [
     /^aws dynamodb update-table .*--stream-specification /,
     (command) => {
       const [, view] = /StreamViewType=(\w+)/.exec(command) ?? [];
@@ -81,20 +76,11 @@ const checks: readonly (readonly [RegExp, (command: string) => void])[] = [
       expect(created?.Properties.StreamSpecification).toEqual({ StreamViewType: view });
     },
   ],
-  [
-    /^aws dynamodb (update-continuous-backups|update-table .*--deletion-protection-enabled)/,
-    () => {
-      const [[, created] = []] = resourcesOf(template, "AWS::DynamoDB::GlobalTable");
-      expect(created?.Properties.Replicas).toMatchObject([
-        { DeletionProtectionEnabled: true, PointInTimeRecoverySpecification: { PointInTimeRecoveryEnabled: true } },
-      ]);
-    },
-  ],
 ];
 
 /** These name nothing of the templates, or only what a command before them has printed. */
 const general = [
-  /^aws dynamodb (restore-table-to-point-in-time|wait table-exists|describe-table) /,
+  /^aws dynamodb (restore-table-to-point-in-time|describe-table) /,
   /^aws lambda (put|delete)-function-concurrency --function-name \$name/,
   /^(for name in (\$\((dispatcher|others)\) ?){2}; do|done|export AWS_REGION=\S+)$/,
   /^cairn /,
