@@ -4,7 +4,7 @@ import { build, type Plugin } from "esbuild";
 import { functionOf } from "../shared/api/route.ts";
 import { routes as allRoutes } from "../shared/api/routes.ts";
 import { functionsFolder } from "./constructs/handler-function.ts";
-import { formerFunctionOf, functionNames, lambdas } from "./functions.ts";
+import { functionNames, lambdas } from "./functions.ts";
 
 const root = fileURLToPath(new URL("../", import.meta.url));
 
@@ -25,9 +25,7 @@ const sharedFunctions: Plugin = {
     onResolve({ filter: /^shared-function:/ }, ({ path }) => ({ path, namespace: "generated" }));
     onLoad({ filter: /./, namespace: "generated" }, ({ path }) => {
       const name = path.slice(path.indexOf(":") + 1);
-      const routes = allRoutes.filter(
-        (route) => functionOf(route) === name || formerFunctionOf.get(route.call) === name,
-      );
+      const routes = allRoutes.filter((route) => functionOf(route) === name);
       const lines = [
         'import { byRoute } from "./shared/edge/http/by-route.ts";',
         ...routes.map(({ lambda }, i) => `import { handler as handler${i} } from "./lambdas/${lambda}.ts";`),

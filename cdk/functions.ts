@@ -13,12 +13,6 @@ import {
 /** The routes of each function behind the API. */
 export const routesByFunction: ReadonlyMap<string, readonly DescribedRoute[]> = Map.groupBy(routes, functionOf);
 
-/**
- * The routes that had another function in an earlier release, with that function. An update changes its code before it switches the
- * route, so it must still serve the route, or calls would fail in between.
- */
-export const formerFunctionOf: ReadonlyMap<string, string> = new Map([["GET /queues/{queue}/outcomes", "api/write"]]);
-
 const others: readonly string[] = [
   sqsFunction,
   ...schedules,
@@ -37,7 +31,7 @@ export const lambdas: readonly string[] = [...routes.map(({ lambda }) => lambda)
 
 /** Many waiting acquires must not use up the account's concurrent executions, which these functions need too. */
 export const completesTransactions = (lambda: string): boolean =>
-  lambda === "schedule/recovery" || routes.some((route) => route.completes && functionOf(route) === lambda);
+  lambda === "schedule/recovery" || routes.some((route) => route.reserved === lambda);
 
 /** `dtx/get-timeout` becomes `DtxGetTimeout`. */
 export const constructId = (lambda: string): string =>

@@ -16,7 +16,7 @@ export interface Description {
   readonly sends?: true;
   /** See `Route`. Without these two, the route shares a function with the others that have its rights. */
   readonly alone?: true;
-  readonly completes?: true;
+  readonly reserved?: NonNullable<Route["reserved"]>;
   /** See `isAudited`. */
   readonly audited?: true;
   /** See `confirmsResults`. */

@@ -23,18 +23,20 @@ export interface Route {
   readonly sends?: true;
   /** In AWS the route has a function of its own, because it needs other memory than the routes with its rights. */
   readonly alone?: true;
-  /** Completing or recovering a transaction needs this call, so `reservedConcurrency` covers it. It must never wait for long. */
-  readonly completes?: true;
+  /**
+   * Completing or recovering a transaction needs this call, so `reservedConcurrency` covers its function. It must never wait for long.
+   * `api/recovery` is the recovery Lambda: it replays the prepared xids, and a flood of commits can't use up its executions.
+   */
+  readonly reserved?: "api/commit" | "api/recovery";
 }
 
 /**
- * The function that serves a route in AWS. Routes with the same rights share one. Those that complete transactions are apart from
- * the others, because a function's reserved concurrency is also its limit.
+ * The function that serves a route in AWS. Routes with the same rights share one. Those that complete or recover transactions are
+ * apart from the others, because a function's reserved concurrency is also its limit.
  */
-export const functionOf = ({ lambda, tableAccess, sends, alone, completes }: Route): string => {
+export const functionOf = ({ lambda, tableAccess, sends, alone, reserved }: Route): string => {
   if (alone || tableAccess === "none" || tableAccess === "scan") return lambda;
-  if (tableAccess === "read" && !sends) return completes ? "api/recover" : "api/read";
-  return completes ? "api/commit" : "api/write";
+  return reserved ?? (tableAccess === "read" && !sends ? "api/read" : "api/write");
 };
 
 type Scopes = readonly [Scope, ...Scope[]];

@@ -29,7 +29,7 @@ export const branchRoutes = {
     call: "GET /dtx/{xid}",
     confirms: true,
     scopes: ["transact", "operate"],
-    completes: true,
+    reserved: "api/commit",
     summary: "Get a branch, or the outcome of a completed one",
     description: "Lists at most 10,000 operations; `more` means that there are others.",
     responses: { 200: ["The branch, or for 24 h after completion its outcome.", "branch"] },
@@ -89,7 +89,7 @@ export const branchRoutes = {
   "dtx/commit": {
     call: "POST /dtx/{xid}/commit",
     scopes: ["transact", "operate"],
-    completes: true,
+    reserved: "api/commit",
     body: commitBody,
     summary: "Commit a branch, in one phase or after a prepare",
     description: [
@@ -107,7 +107,7 @@ export const branchRoutes = {
   "dtx/rollback": {
     call: "POST /dtx/{xid}/rollback",
     scopes: ["transact", "operate"],
-    completes: true,
+    reserved: "api/commit",
     body: rollbackBody,
     summary: "Roll a branch back",
     description: [
@@ -129,7 +129,7 @@ export const branchRoutes = {
   "dtx/forget": {
     call: "POST /dtx/{xid}/forget",
     scopes: ["transact", "operate"],
-    completes: true,
+    reserved: "api/commit",
     audited: true,
     summary: "Forget a heuristically completed branch",
     description: anyCaller,
@@ -140,7 +140,7 @@ export const branchRoutes = {
   "dtx/heuristic": {
     call: "POST /dtx/{xid}/heuristic",
     scopes: ["operate"],
-    completes: true,
+    reserved: "api/commit",
     body: heuristicBody,
     summary: "Commit or roll back a prepared branch as an operator",
     description: `${anyCaller} The decision is applied at once. The branch stays listed until it is forgotten. \`reason\` is optional.`,

@@ -6,7 +6,7 @@ export const branchListRoutes = {
     call: "GET /dtx",
     confirms: true,
     scopes: ["transact", "operate"],
-    completes: true,
+    reserved: "api/recovery",
     tableAccess: "read",
     query: recoverQuery,
     summary: "List branches",
@@ -22,7 +22,7 @@ export const recoveryRoutes = {
   recovery: {
     call: "POST /recovery",
     scopes: ["transact", "operate"],
-    completes: true,
+    reserved: "api/recovery",
     audited: true,
     body: recoveryBody,
     summary: "Recover the whole store, page by page",

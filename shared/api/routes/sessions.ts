@@ -22,7 +22,7 @@ export const sessionRoutes = {
     call: "PUT /sessions/{session}",
     scopes: clients,
     // Before the client recovers, it attaches and reads a session, to detect copies of its database.
-    completes: true,
+    reserved: "api/recovery",
     sends: true,
     body: sessionBody,
     summary: "Attach, resume or keep alive a session",
@@ -38,7 +38,7 @@ export const sessionRoutes = {
   "sessions/get": {
     call: "GET /sessions/{session}",
     scopes: [...clients, "operate"],
-    completes: true,
+    reserved: "api/recovery",
     tableAccess: "read",
     summary: "Get a session",
     description:

@@ -14,7 +14,7 @@ export const storeRoutes = {
   "store/status": {
     call: "GET /store/status",
     scopes: ["transact", "operate"],
-    completes: true,
+    reserved: "api/commit",
     summary: "Get the store's status",
     description: [
       "Fields that don't apply are null: those about a cluster if the store is in none (`role` is then `primary` and `members` is empty), and those about an orderly shutdown if there was none.",

@@ -32,13 +32,6 @@ test("Lambda can load the handler of every function", () => {
   expect(loaded.trim().split("\n")).toEqual(functionNames);
 });
 
-test("a function still serves a route that an update has yet to switch to its new function", () => {
-  const entry = /\["GET \/queues\/\{queue\}\/outcomes",[\w$]+\]/;
-  const serves = (lambda: string) => entry.test(readFileSync(join(folder, `${lambda}.mjs`), "utf8"));
-
-  expect(["api/write", "api/commit"].filter(serves)).toEqual(["api/write"]);
-});
-
 /** The file and all that it imports, except on demand. */
 function loadedBy(file: string, found = new Set<string>()): ReadonlySet<string> {
   if (found.has(file)) return found;

@@ -84,12 +84,23 @@ describe("the API", () => {
     );
   });
 
+  test("has one function for recovery, which serves nothing else", () => {
+    const served = apiRoutes.filter((route) => functionBehind(route).Properties.Handler === "api/recovery.handler");
+
+    expect(served.map((route) => route.Properties.RouteKey).toSorted()).toEqual([
+      "GET /dtx",
+      "GET /sessions/{session}",
+      "POST /recovery",
+      "PUT /sessions/{session}",
+    ]);
+  });
+
   test("has eight functions", () => {
     expect([...new Set(apiRoutes.map((route) => functionBehind(route).Properties.Handler))].toSorted()).toEqual(
       [
         "api/commit",
         "api/read",
-        "api/recover",
+        "api/recovery",
         "api/write",
         "exchanges/publish",
         "health",
@@ -110,7 +121,7 @@ describe("the API", () => {
 
     expect(deployed?.Properties.Handler).toBe(`${functionOf(route)}.handler`);
     expect(actions).toEqual(expect.arrayContaining(needed));
-    if (route.tableAccess === "write" || route.sends) return;
+    if (route.tableAccess === "write" || route.sends || route.reserved === "api/recovery") return;
     expect(actions.filter((action) => !/^(logs|xray):/.test(action)).toSorted()).toEqual(needed.toSorted());
   });
 
@@ -204,7 +215,7 @@ describe("each function", () => {
     expect(reserved(reserving).sort()).toEqual([
       "Every 1 minute: schedule/recovery: 5",
       "Routes of the API: api/commit: 5",
-      "Routes of the API: api/recover: 5",
+      "Routes of the API: api/recovery: 5",
     ]);
     expect(() => parseCount("reservedConcurrency", "many")).toThrow(/whole number from 1/);
   });
@@ -248,11 +259,12 @@ describe("each function", () => {
   };
   const expected = new Map<string, readonly string[]>([
     ["health", granted.none],
-    ...["api/read", "api/recover"].map((lambda) => [lambda, granted.read] as const),
+    ["api/read", granted.read],
     ...schedules.map((schedule) => [schedule.lambda, granted[schedule.tableAccess]] as const),
     ...[
       "api/write",
       "api/commit",
+      "api/recovery",
       "queues/acquire",
       "queues/outcome",
       "exchanges/publish",

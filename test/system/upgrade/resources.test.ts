@@ -24,7 +24,9 @@ const identityOf = (resource: Resource | undefined): unknown[] => [
 
 const lostIn = (stack: Stack, pinned: Pinned): Pinned => {
   const current = pinnableIn(stack);
-  return pinned.filter((old) => !isDeepStrictEqual(identityOf(old), identityOf(current[old.id])));
+  // Lambda could never start `api/recover`, so its log has nothing to keep.
+  const kept = pinned.filter(({ id }) => !id.includes("ApiRecoverLogs"));
+  return kept.filter((old) => !isDeepStrictEqual(identityOf(old), identityOf(current[old.id])));
 };
 
 const stacks: Record<string, Stack> = Object.assign({}, ...Object.values(apps).map((make) => make()));

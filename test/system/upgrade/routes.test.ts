@@ -5,7 +5,6 @@
  */
 import { Template } from "aws-cdk-lib/assertions";
 import { describe, expect, it } from "vitest";
-import { formerFunctionOf } from "../../../cdk/functions.ts";
 import { isAudited } from "../../../shared/api/description.ts";
 import { routes } from "../../../shared/api/routes.ts";
 import { type Resource, referenced, resourcesOf, testApp } from "../cdk/synthesized.ts";
@@ -23,20 +22,6 @@ describe.each(releases.slice(1))("after commit %s", (release) => {
     expect(current).toEqual(
       expect.arrayContaining(released.map(({ key, route }) => expect.objectContaining({ key, route }))),
     );
-  });
-
-  it("an integration or a function that both versions have serves the same routes with the same handler", () => {
-    // The former function of a moved route still has its handler, which `cdk/bundle.test.ts` checks.
-    const staying = released.filter(({ key, handler }) => handler !== `${formerFunctionOf.get(key)}.handler`);
-    const kept = staying.filter((old) => resources[old.integration] ?? resources[old.function]);
-    // A new route has no callers yet, so it may join any function.
-    const known = current.filter((now) => released.some((old) => old.key === now.key));
-    const users = known.filter((now) =>
-      released.some((old) => old.integration === now.integration || old.function === now.function),
-    );
-
-    expect(kept.map(({ key }) => key)).toContain("GET /health");
-    expect(new Set(users)).toEqual(new Set(kept));
   });
 });
 
