@@ -61,10 +61,6 @@ public final class CairnXAResource implements XAResource, AutoCloseable {
   private volatile String branch;
   /** The latest branch, if it must not commit. */
   private volatile String failedBranch;
-  /** Whether the service that has answered last can choose the delay of a retry. Version 0.8 can't. */
-  private volatile boolean hasBackoff;
-  /** The delay for such an older service. It is 0 until the latest branch has received a message. */
-  private volatile int retrySeconds;
 
   /** Attaches the session. That rolls back what an earlier process has left unprepared under this name. */
   public CairnXAResource(String url, String session) throws XAException {
@@ -84,15 +80,13 @@ public final class CairnXAResource implements XAResource, AutoCloseable {
     work("/queues/" + encode(queue) + "/messages", Map.of("messages", List.of(Map.of("body", body))));
   }
 
-  /** Returns the body of the next message, after a wait of up to 20 s. A commit removes the message, and a rollback returns it with a delay. */
+  /** Returns the body of the next message, after a wait of up to 20 s. A commit removes the message, and a rollback returns it. */
   public Optional<String> receive(String queue, int waitSeconds) throws XAException {
     var deliveries = work("/queues/" + encode(queue) + "/deliveries", Map.of("waitSeconds", waitSeconds)).getAsJsonArray("deliveries");
     if (deliveries.isEmpty()) return Optional.empty();
     var delivery = deliveries.get(0).getAsJsonObject();
-    double seconds = Math.pow(2, delivery.get("deliveryCount").getAsInt() - 1);
-    retrySeconds = Math.max(retrySeconds, (int) Math.min(seconds, delivery.has("declared") ? 3600 : 300));
     // From the accept on, the branch holds the message, however long the work takes. Before it, the lease can end.
-    work("/deliveries/accept", Map.of("deliveryIds", List.of(text(delivery, "deliveryId")), "failIfLost", true));
+    work("/deliveries/accept", Map.of("deliveryIds", List.of(text(delivery, "deliveryId"))));
     return Optional.of(text(delivery, "body"));
   }
 
@@ -111,23 +105,14 @@ public final class CairnXAResource implements XAResource, AutoCloseable {
     answer.orThrow();
     branch = nameOf(xid);
     failedBranch = null;
-    if (flags == TMNOFLAGS) retrySeconds = 0;
   }
 
   @Override
   public void end(Xid xid, int flags) throws XAException {
     boolean isCurrent = nameOf(xid).equals(branch);
     boolean fail = flags == TMFAIL || (isCurrent && nameOf(xid).equals(failedBranch));
-    // A branch that ends as failed returns its messages at once. So one that has any ends as usual, and is then rolled back.
-    boolean backsOff = fail && isCurrent && retrySeconds > 0;
-    if (backsOff) failedBranch = branch;
     if (isCurrent) branch = null;
-    var answer = verb(xid, "end", Map.of("fail", fail && !backsOff, "suspend", flags == TMSUSPEND && !fail), inSession());
-    if (backsOff && (answer.code() == XA_OK || (answer.isRepeat && answer.code() == XAER_PROTO))) {
-      if (flags == TMFAIL) rollback(xid);
-      else rollBackIfFailed(xid);
-      return;
-    }
+    var answer = verb(xid, "end", Map.of("fail", fail, "suspend", flags == TMSUSPEND && !fail), inSession());
     // An end that has arrived is refused the second time. If the branch can't commit, the prepare says so.
     if (answer.isRepeat && answer.code() == XAER_PROTO && !fail) return;
     if (flags == TMFAIL && (answer.isRollback() || (answer.isRepeat && answer.code() == XAER_PROTO))) return;
@@ -154,9 +139,7 @@ public final class CairnXAResource implements XAResource, AutoCloseable {
 
   @Override
   public void rollback(Xid xid) throws XAException {
-    var answer = hasBackoff ? verb(xid, "rollback", Map.of("backoff", true), Map.of()) : null;
-    // During an upgrade, both versions may answer at one address.
-    if (answer == null || answer.is("invalid-argument")) answer = verb(xid, "rollback", Map.of("delaySeconds", retrySeconds), Map.of());
+    var answer = verb(xid, "rollback", Map.of(), Map.of());
     if (!answer.isRollback() && answer.code() != XAER_NOTA) answer.orThrow();
   }
 
@@ -212,7 +195,7 @@ public final class CairnXAResource implements XAResource, AutoCloseable {
     return attached;
   }
 
-  /** Work does not renew a session. If it has expired all the same, the next start attaches it again. */
+  /** The application may make no call for a long time. If the session has expired all the same, the next start attaches it again. */
   private void renew() {
     call("PUT", "/sessions/" + encode(session), Map.of(), inSession());
   }
@@ -268,7 +251,6 @@ public final class CairnXAResource implements XAResource, AutoCloseable {
           var parsed = objectOf(response.body());
           if (isFromCairn(method, path, status, parsed)) {
             answer = new Answer(status, parsed, attempt > 0);
-            hasBackoff = List.of(response.headers().firstValue("Cairn-Features").orElse("").split(", *")).contains("backoff");
             if (status != 429 && status < 500) break;
           } else {
             answer = Answer.none(describeForeign(response));

@@ -43,7 +43,7 @@ async function prepareTwoBranches(stage: Stage): Promise<void> {
     say(`Branch ${xid} dequeues an order, enqueues its bill, and is prepared.`);
     await stage.call("POST", `/dtx/${xid}/start`, {}, session);
     const deliveryIds = await lease(stage, "orders", session);
-    await stage.call("POST", "/deliveries/accept", { deliveryIds, failIfLost: true }, { ...session, xid });
+    await stage.call("POST", "/deliveries/accept", { deliveryIds }, { ...session, xid });
     await enqueue(stage, "bills", [`bill ${i + 1}`], { ...session, xid });
     await stage.call("POST", `/dtx/${xid}/end`, {}, session);
     await stage.call("POST", `/dtx/${xid}/prepare`);

@@ -1,20 +1,38 @@
 /**
- * A release or a rollback with `backoff` gives each message the delay of its own attempt and queue.
- *
- * An asynchronous release and a large rollback are stored first, and version 0.8 may finish them. It ignores `backoff`, and gives all
- * messages the stored `delaySeconds`. So that field has the longest of their delays, and the caller's own value moves into `backoff`.
+ * How long a message waits after a release or a rollback. Without a pause, a message that keeps failing would use up its attempts
+ * within seconds, and keep its consumer from all others. So unless the caller names a delay, each message gets the backoff of its own
+ * attempt and queue. Only its first failure is free: many rollbacks have nothing to do with the message, such as that after a deadlock.
  */
 import { backOffSeconds } from "../../client/src/retry-policy.ts";
 import type { Queue } from "./queue.ts";
 
+/** Commands and the decisions of large branches store it: don't rename its fields. */
 export interface Backoff {
   /** The caller's `delaySeconds`. */
   readonly leastSeconds: number;
+  /** A message returns at once after its first attempt. */
+  readonly skipsFirst?: true;
 }
 
-/** From the fields of a request. */
-export const backoffOf = (isWanted: boolean | undefined, leastSeconds = 0): { readonly backoff?: Backoff } =>
-  isWanted ? { backoff: { leastSeconds } } : {};
+/** The fields of a release or a rollback that choose the delay. */
+export interface DelayRequest {
+  readonly delaySeconds?: number | undefined;
+  readonly backoff?: boolean | undefined;
+  readonly countDelivery?: boolean | undefined;
+}
+
+/** A delivery that doesn't count has not failed, so by default it returns at once. */
+export const delayOf = ({
+  delaySeconds,
+  backoff,
+  countDelivery = true,
+}: DelayRequest): { readonly delaySeconds: number; readonly backoff?: Backoff } => {
+  if (delaySeconds === undefined && backoff === undefined && countDelivery) {
+    return { delaySeconds: 0, backoff: { leastSeconds: 0, skipsFirst: true } };
+  }
+  const leastSeconds = delaySeconds ?? 0;
+  return { delaySeconds: leastSeconds, ...(backoff && { backoff: { leastSeconds } }) };
+};
 
 /**
  * The delay after each attempt on this queue, which may have been deleted. Messages that share `jitter`, a number from 0 to below 1,
@@ -24,13 +42,7 @@ export const delaysOn =
   (queue: Queue | undefined, delay: number | Backoff, jitter: number) =>
   (attempt: number): number => {
     if (typeof delay === "number") return delay;
+    if (delay.skipsFirst && attempt <= 1) return 0;
     const seconds = backOffSeconds(attempt, queue?.settings.declared === true, () => jitter);
     return Math.max(seconds, delay.leastSeconds);
   };
-
-/** The `delaySeconds` to store for version 0.8. */
-export const longestDelay = (
-  backoff: Backoff,
-  messages: readonly { readonly queue: Queue | undefined; readonly attempt: number }[],
-): number =>
-  Math.max(backoff.leastSeconds, ...messages.map(({ queue, attempt }) => delaysOn(queue, backoff, 0)(attempt)));

@@ -1,5 +1,5 @@
 /** Deliveries that fail. Rules: `docs/guides/retries.md`. */
-import type { MessageState } from "./message-batch.ts";
+import { deliveriesOf, type MessageState } from "./message-batch.ts";
 
 /** Why the last failed delivery of a message has failed, in the words of its consumer. */
 export interface Failure {
@@ -10,11 +10,8 @@ export interface Failure {
 }
 
 /**
- * Whether the next delivery of an available message is its last one, and the one before may have ended its consumer's process.
- * That takes along all messages that the process has, so only a delivery of one message shows which is the cause.
- * `isAnyFailureSuspect`: also if the consumer has released the message.
+ * Whether the next delivery of an available message is its last one, after others have failed. A crash or a rollback takes along all
+ * messages that a consumer has, so only a delivery of one message shows which is the cause.
  */
-export const mustBeAlone = (stored: MessageState, maxDeliveries: number, isAnyFailureSuspect: boolean): boolean =>
-  (stored.state === "leased" || (stored.state === "available" && isAnyFailureSuspect)) &&
-  stored.deliveries > 0 &&
-  stored.deliveries === maxDeliveries - 1;
+export const mustBeAlone = (stored: MessageState, maxDeliveries: number): boolean =>
+  deliveriesOf(stored) > 0 && deliveriesOf(stored) === maxDeliveries - 1;

@@ -159,6 +159,10 @@ export const renew = (session: Session, timeoutSeconds: number, nowMs: number): 
   ...lifetime(session, nowMs + timeoutSeconds * 1000),
 });
 
+/** Whether a call at this epoch should extend the session's life. Waiting for half of it to pass spares nearly all calls that write. */
+export const needsRenewal = (session: Session, epoch: number, nowMs: number): boolean =>
+  isAliveAt(session, epoch, nowMs) && session.expiresAtMs - nowMs <= (session.timeoutSeconds * 1000) / 2;
+
 /** Ends the current epoch. If the session is still alive this is a detach, and the epoch is recorded as detached. */
 export const close = (session: Session, nowMs: number): Session => {
   const isDetach = isAliveAt(session, session.epoch, nowMs);

@@ -60,6 +60,8 @@ export const branchRoutes = {
     scopes: ["transact"],
     body: endBody,
     summary: "End or suspend an association",
+    description:
+      "With `fail`, the messages that the branch has accepted return as after a rollback that names no delay.",
     headers: ["Session!"],
     responses: {
       200: ["Ended. With XA_RBROLLBACK or XA_RBTIMEOUT the branch can only be rolled back.", "verb"],

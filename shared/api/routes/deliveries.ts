@@ -14,7 +14,7 @@ export const deliveryRoutes = {
     summary: "Accept deliveries",
     description: [
       "Removes the messages from their queues. With `Xid` they are removed when the branch commits; the session must be actively associated with it.",
-      "A branch can commit without a delivery that it could not accept, and that message is then delivered again. `failIfLost` prevents this: `errors` names the lost deliveries, and the branch can only be rolled back. Release the other deliveries of the call, which may still be leased.",
+      "If a branch can't accept a delivery, the call is refused with `delivery-lost`: `errors` names the lost deliveries, and the branch can only be rolled back. Release the other deliveries of the call, which may still be leased.",
       whoSettles,
     ],
     headers: ["Session", "Xid", "Prefer"],

@@ -34,7 +34,7 @@ import {
 import { notifyWorker } from "../core/notify-worker.ts";
 import { pollWithBackoff } from "../core/paging.ts";
 import { decompress, deletePayloads, storeChunks } from "../core/payloads.ts";
-import { loadSession } from "../core/sessions.ts";
+import { loadCaller } from "../core/sessions.ts";
 
 export interface CommandToStore {
   readonly session: SessionRef;
@@ -70,7 +70,7 @@ export const storeCommand = async (context: Context, call: CommandToStore): Prom
   let isPayloadUsed = false;
   try {
     return await retryOnConflict(context, async () => {
-      const session = await loadSession(context, ref.name);
+      const session = await loadCaller(context, ref);
       const fenced = fence(session, ref, context.now());
       if (fenced !== undefined) return fenced;
       if (session === undefined) throw new Error("the fence refuses an unknown session");

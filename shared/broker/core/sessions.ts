@@ -5,8 +5,17 @@ import {
   type MessageBatch,
 } from "../../domain/message-batch.ts";
 import type { Queue } from "../../domain/queue.ts";
-import type { Refusal } from "../../domain/refusal.ts";
-import { close, fence, isAliveAt, mayHaveOpenCommands, type Session, type SessionRef } from "../../domain/session.ts";
+import { ignoreUnavailable, type Refusal } from "../../domain/refusal.ts";
+import {
+  close,
+  fence,
+  isAliveAt,
+  mayHaveOpenCommands,
+  needsRenewal,
+  renew,
+  type Session,
+  type SessionRef,
+} from "../../domain/session.ts";
 import { commandIdOf, readCommand, type StoredCommand } from "../../records/command.ts";
 import { commandKey, commandPrefix, sessionKey } from "../../records/keys.ts";
 import { readSession, writeSession } from "../../records/session.ts";
@@ -21,8 +30,18 @@ export const loadSession = async (context: Context, name: string): Promise<Sessi
   return item && readSession(name, item);
 };
 
+/** Reads the session that a call names, and keeps it alive. The caller must still `fence` it. */
+export const loadCaller = async (context: Context, { name, epoch }: SessionRef): Promise<Session | undefined> => {
+  const session = await loadSession(context, name);
+  if (session === undefined || !needsRenewal(session, epoch, context.now())) return session;
+  const renewed = renew(session, session.timeoutSeconds, context.now());
+  // After a conflict, another call has renewed the session or ended it. After an outage, the next call tries again.
+  const commit = await context.store.commit(writeSession(session, renewed)).catch(ignoreUnavailable);
+  return commit?.done ? renewed : session;
+};
+
 export const fenceCall = async (context: Context, ref: SessionRef | undefined): Promise<Refusal | undefined> =>
-  ref && fence(await loadSession(context, ref.name), ref, context.now());
+  ref && fence(await loadCaller(context, ref), ref, context.now());
 
 /**
  * Reads sessions by name. Closes expired ones first, so that a keep-alive from a process with a slower clock cannot revive them

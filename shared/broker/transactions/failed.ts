@@ -1,8 +1,6 @@
-import { longestDelay } from "../../domain/backoff.ts";
 import type { Branch } from "../../domain/branch.ts";
 import { MESSAGES_PER_CALL } from "../../domain/limits.ts";
-import { attemptOf, indexesHeldBy, messageStateAt, type Redelivery } from "../../domain/message-batch.ts";
-import { type Queue, queueId } from "../../domain/queue.ts";
+import { indexesHeldBy } from "../../domain/message-batch.ts";
 import { ignoreUnavailable } from "../../domain/refusal.ts";
 import { readBatch } from "../../records/batch.ts";
 import { batchKey } from "../../records/keys.ts";
@@ -18,21 +16,6 @@ import { loadOperations } from "./stored.ts";
  */
 export const recordRollbackReason = async (context: Context, branch: Branch, reason: string): Promise<void> =>
   recordFailures(context, (await firstHeld(context, branch).catch(ignoreUnavailable)) ?? [], reason);
-
-/** What the decision of a large rollback stores: see `domain/backoff.ts`. It looks only at the first messages, so that it takes little time. */
-export const storedRedelivery = async (
-  context: Context,
-  branch: Branch,
-  queues: ReadonlyMap<string, Queue>,
-  redelivery: Redelivery | undefined,
-): Promise<Redelivery | undefined> => {
-  if (redelivery?.backoff === undefined) return redelivery;
-  const messages = (await firstHeld(context, branch)).map(({ batch, index }) => ({
-    queue: queues.get(queueId(batch.key)),
-    attempt: attemptOf(messageStateAt(batch, index)),
-  }));
-  return { ...redelivery, delaySeconds: longestDelay(redelivery.backoff, messages) };
-};
 
 const firstHeld = async (context: Context, branch: Branch): Promise<readonly MessageOfBatch[]> => {
   const removals = [...removalsOf(await loadOperations(context, branch)).values()].slice(0, MESSAGES_PER_CALL);

@@ -97,28 +97,14 @@ describe("deliveries in a branch", () => {
     await acceptAll(s.within(xid), [delivery, delivery]);
     const ids = [delivery.deliveryId];
     const inOther = await begin(s, other);
-    for (const outcome of [await inOther.accept(ids), await s.accept(ids), await s.release(ids), await s.reject(ids)])
+    expect((await inOther.accept(ids)).problem?.errors).toMatchObject([{ message: "locked" }]);
+    for (const outcome of [await s.accept(ids), await s.release(ids), await s.reject(ids)])
       expect(expectOk(outcome).outcomes).toMatchObject([{ status: "locked" }]);
     await endAndPrepare(s, xid);
     expect(expectOk(await s.accept(ids)).outcomes).toMatchObject([{ status: "locked" }]);
     expect(await countsOf(s, queue)).toEqual({ available: 0, leased: 0, held: 1 });
     expectXa(await s.commit(xid), "XA_OK");
     expect(expectOk(await s.accept(ids)).outcomes).toMatchObject([{ status: "not-found" }]);
-    expectXa(await s.end(other), "XA_OK");
-    expectXa(await s.commit(other, { onePhase: true }), "XA_OK");
-  });
-
-  it("one whose lease is over is lease-lost and not enlisted", async () => {
-    const s = await newSession(service.client);
-    const queue = await declared(["the message"]);
-    const xid = newXid();
-    const [delivery] = await take(await begin(s, xid), queue, 1, 10);
-    service.wait(10_300);
-    const answer = await s.within(xid).accept([delivery?.deliveryId ?? ""]);
-    expect(expectOk(answer).outcomes).toMatchObject([{ status: "lease-lost" }]);
-    expectXa(await s.end(xid), "XA_OK");
-    expectXa(await s.commit(xid, { onePhase: true }), "XA_OK");
-    expect(await bodiesOf(s, queue)).toEqual(["the message"]);
   });
 
   it("a rollback counts the delivery, and one that was delivered maxDeliveries times is dead-lettered", async () => {

@@ -85,6 +85,37 @@ describe("a message that ends its consumer's process is the only dead letter", (
   });
 });
 
+describe.each([
+  ["in one record", [numbers(5)]],
+  ["in records of their own", numbers(5).map((message) => [message])],
+])("a message that fails its whole batch, %s, is the only dead letter", (_, calls) => {
+  const rollBack = async (caller: Client, accept: string[]) => {
+    const xid = newXid();
+    expectOk(await caller.prepare(xid, { accept }));
+    expectOk(await caller.rollback(xid));
+  };
+  const release = async (caller: Client, ids: string[]) => void expectOk(await caller.release(ids));
+
+  it.each([
+    ["after rollbacks", rollBack, false],
+    ["after rollbacks in a session", rollBack, true],
+    ["after releases", release, false],
+  ])("%s", async (_, fail, hasSession) => {
+    const { queue, failed } = await queuesWith(calls);
+    const caller = hasSession ? await newSession(c) : c;
+    const attempts = [];
+    for (let i = 0; i < 7; i++) {
+      const deliveries = await take(caller, queue, 10);
+      if (deliveries.some(({ body }) => body === "2")) await fail(caller, idsOf(deliveries));
+      else await acceptAll(caller, deliveries);
+      attempts.push(shown(deliveries).join());
+      service.wait(2_100);
+    }
+    expect(attempts).toEqual(["0,1,2,3,4", "0,1,2,3,4", "0", "1", "2", "3", "4"]);
+    expect(shown(await drain(c, failed))).toEqual(["2"]);
+  });
+});
+
 describe("a delivery is alone", () => {
   it("in its place in the order", async () => {
     const { queue } = await queuesWith([numbers(4)], { maxDeliveries: 2 });

@@ -1,4 +1,4 @@
-/** With `backoff`, the service chooses the delay of each message that a release or a rollback returns. */
+/** By default, and with `backoff`, the service chooses the delay of each message that a release or a rollback returns. */
 import { afterEach, beforeAll, describe, expect, it, vi } from "vitest";
 import type { Client } from "../../support/http/client.ts";
 import { type InProcess, useInProcessService } from "../../support/in-process.ts";
@@ -110,6 +110,73 @@ describe.each(Object.entries(ways))("%s with backoff", (_, giveBack) => {
   });
 });
 
+const inBranch = async (ids: string[], groups = 0, settings = {}) => {
+  const [session, xid] = [await newSession(c), newXid()];
+  const work = await begin(session, xid);
+  expectOk(await work.accept(ids));
+  const messages = Array.from({ length: groups }, (_, i) => ({ body: "never", group: `g${i}` }));
+  if (groups > 0) expectOk(await work.enqueue(await newQueue(c, [], settings), messages), 201);
+  return { session, xid, work };
+};
+
+const endAsFailed = (groups: number) => async (ids: string[]) => {
+  const { session, xid } = await inBranch(ids, groups);
+  expectXa(await session.end(xid, { fail: true }), "XA_RBROLLBACK");
+};
+
+const meetFullQueue = (finish: (xid: string) => ReturnType<Client["prepare"]>) => async (ids: string[]) => {
+  const { session, xid } = await inBranch(ids, 2, { maxMessages: 1 });
+  expectXa(await session.end(xid), "XA_OK");
+  expect((await finish(xid)).problem).toMatchObject({ xa: "XA_RBROLLBACK" });
+};
+
+/** These can't name a delay. */
+const failures: typeof ways = {
+  "an end with fail": endAsFailed(0),
+  "an end with fail of a large branch": endAsFailed(100),
+  "a prepare that meets a full queue": meetFullQueue((xid) => c.prepare(xid)),
+  "a one-phase commit that meets a full queue": meetFullQueue((xid) => c.commit(xid, { onePhase: true })),
+  "a lost accept": async (ids) => {
+    const lost = idsOf(await take(c, await newQueue(c, ["lost"])));
+    expectOk(await c.accept(lost));
+    expectRefused(await (await inBranch(ids)).work.accept(lost), "delivery-lost");
+  },
+};
+
+describe("without a delay", () => {
+  it.each(Object.entries({ ...ways, ...failures }))("%s pauses after each failure but the first", async (_, fail) => {
+    const queue = await declaredQueue(c);
+    const ids = await takeAtAttempts(c, queue, [4, 1, 2, 14]);
+    expect(await delaysAfter([queue], () => fail(ids, {}))).toEqual([{ 2: 2, 4: 8, 14: 3_600 }]);
+    expect(await take(c, queue)).toMatchObject([{ body: "1", deliveryCount: 2 }]);
+  });
+
+  describe.each([{ delaySeconds: 0 }, { countDelivery: false }])("but with %j", (options) => {
+    it.each(Object.entries(ways))("%s makes no pause", async (_, giveBack) => {
+      const queue = await declaredQueue(c);
+      await giveBack(await takeAtAttempts(c, queue, [8, 9]), options);
+      expect(await bodiesOf(c, queue)).toEqual(["8", "9"]);
+    });
+  });
+
+  it("the branch of a session that has ended makes no pause, as its leases don't", async () => {
+    const queue = await declaredQueue(c);
+    const { session } = await inBranch(await takeAtAttempts(c, queue, [8]));
+    expectOk(await c.attach(String(session.context.session)));
+    expect(await bodiesOf(c, queue)).toEqual(["8"]);
+  });
+
+  it("a message that pauses holds up its group, and no other message", async () => {
+    const queue = await declaredQueue(c);
+    const ids = await takeAtAttempts(c, queue, [9], "g");
+    expectOk(await c.enqueue(queue, [{ body: "next", group: "g" }, { body: "other" }]), 201);
+    await rollBack(ids, {});
+    expect(await drain(c, queue)).toMatchObject([{ body: "other" }]);
+    service.wait(257_000);
+    expect(await drain(c, queue)).toMatchObject([{ body: "9" }, { body: "next" }]);
+  });
+});
+
 it("a rollback gives 99 messages of a batch another delay than its first, and they can be settled later", async () => {
   const queue = await declaredQueue(c);
   const ids = await takeAtAttempts(c, queue, [1, ...Array(99).fill(7)]);
@@ -138,7 +205,7 @@ it("a rollback releases a hold that its read has not shown yet", async () => {
 
 it("a delivery that is ahead gets the delay of its deliveryCount", async () => {
   const queue = await declaredQueue(c);
-  expectOk(await c.release(await takeAtAttempts(c, queue, [2, 3])));
+  expectOk(await c.release(await takeAtAttempts(c, queue, [2, 3]), { delaySeconds: 0 }));
   const taken = await takeAhead(c, queue);
   expect(taken.at(-1)).toMatchObject({ ahead: true, deliveryCount: 4 });
   expect(await delaysAfter([queue], () => c.release(idsOf(taken), { backoff: true }))).toEqual([{ 2: 4, 3: 8 }]);

@@ -112,7 +112,7 @@ describe("a message with a group", () => {
       expectOk(await c[end](xid));
       const after = await take(c, queue, 10);
       expect(bodies(after)).toEqual([next]);
-      await c.release(idsOf(after));
+      await c.release(idsOf(after), { delaySeconds: 0 });
     }
   });
 

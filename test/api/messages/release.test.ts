@@ -32,7 +32,7 @@ describe("release", () => {
     for (let delivery = 1; delivery <= 5; delivery += 1) {
       const [again] = await take(c, queue);
       expect(again).toMatchObject({ deliveryCount: delivery, redelivered: delivery > 1 });
-      await c.release(idsOf(again === undefined ? [] : [again]));
+      await c.release(idsOf(again === undefined ? [] : [again]), { delaySeconds: 0 });
     }
   });
 

@@ -78,8 +78,8 @@ describe("the last failure", () => {
     const queue = await newQueue(c, ["a", "b"]);
     await fail(queue, "first", {});
     const beforeMs = service.now();
-    await fail(queue, "second", {});
-    await c.release(idsOf(await take(c, queue)));
+    await fail(queue, "second", { delaySeconds: 0 });
+    await c.release(idsOf(await take(c, queue)), { delaySeconds: 0 });
     const expected = { reason: "second", deliveryCount: 2, failedAt: expect.any(String) };
     const [first, second] = (await c.browse(queue)).body.messages;
     expect([first?.lastFailure, second?.lastFailure]).toEqual([expected, undefined]);
@@ -156,7 +156,7 @@ it("the list of queues says how often one of the oldest messages was delivered",
   const queue = await newQueue(c, ["a", "b"]);
   const most = [];
   for (let i = 0; i < 3; i++) {
-    await fail(queue, "again", {});
+    await fail(queue, "again", { delaySeconds: 0 });
     most.push((await c.listQueues({ prefix: queue })).body.queues[0]?.mostDeliveries);
   }
   expect(most).toEqual([undefined, 2, 3]);

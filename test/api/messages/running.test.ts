@@ -90,7 +90,7 @@ describe("a job that is cancelled while it runs", () => {
     expect(await c.prepare(newXid(), { accept: [id] })).toMatchObject({ problem });
     expect(await c.commit(newXid(), { onePhase: true, accept: [id] })).toMatchObject({ problem });
     const branch = await begin(await newSession(c), newXid());
-    expect(expectOk(await branch.accept([id]))).toMatchObject(refused);
+    expect((await branch.accept([id])).problem?.errors).toEqual([{ path: "deliveryIds[0]", message: "cancelled" }]);
   });
 
   it.for(["accept", "release", "reject"] as const)(

@@ -92,6 +92,7 @@ describe("outcomes", () => {
     expect(await availableOn(c, letters)).toEqual([0]);
     const ids = idsOf(again === undefined ? [] : [again]);
     expectOutcomes(await verb(ids), ids, [status]);
+    service.wait(2_100);
     expect(bodies(await take(c, queue))).toEqual([status === "released" ? "a" : "b"]);
   });
 
@@ -120,20 +121,9 @@ describe("outcomes", () => {
     const [one, other] = [await begin(s, newXid()), await begin(s, newXid())];
     const ids = idsOf(await take(c, queue));
     expectOutcomes(await one.accept(ids), ids, ["accepted"]);
-    expectOutcomes(await other.accept(ids), ids, ["locked"]);
+    expect((await other.accept(ids)).problem?.errors).toMatchObject([{ message: "locked" }]);
     expectOutcomes(await one.accept([...ids, ...ids]), [...ids, ...ids], ["accepted", "accepted"]);
     expect(await countsOf(c, queue)).toEqual({ available: 0, leased: 0, held: 1 });
-  });
-
-  it("a lost lease is lost in a branch too", async () => {
-    const s = await newSession(c);
-    const queue = await newQueue(c, ["a", "b"]);
-    const branch = await begin(s, newXid());
-    const lost = idsOf(await take(c, queue, 1, 10));
-    const kept = idsOf(await take(c, queue, 1, 60));
-    service.wait(10_100);
-    expectOutcomes(await branch.accept([...lost, ...kept]), [...lost, ...kept], ["lease-lost", "accepted"]);
-    expect(await bodiesOf(c, queue)).toEqual(["a"]);
   });
 
   it("release, reject and extend in a branch are refused, and do nothing", async () => {

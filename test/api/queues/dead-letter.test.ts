@@ -101,7 +101,7 @@ describe("a message delivered maxDeliveries times", () => {
       const [a] = await take(c, queue);
       expect(a).toMatchObject({ body: "a", deliveryCount: delivery });
       const ids = idsOf(a === undefined ? [] : [a]);
-      expectOutcomes(await c.release(ids), ids, ["released"]);
+      expectOutcomes(await c.release(ids, { delaySeconds: 0 }), ids, ["released"]);
     }
     expect(await browseAll(c, letters)).toMatchObject([{ body: "a", deadLetter: { queue, deliveryCount: 3 } }]);
     expect(await bodiesOf(c, queue)).toEqual(["b"]);
@@ -190,7 +190,7 @@ describe("a message delivered maxDeliveries times", () => {
 
   it("without a limit it comes back for ever", async () => {
     const { queue } = await withLetters(["a"], { maxDeliveries: 0 });
-    for (let i = 0; i < 12; i += 1) await c.release(idsOf(await take(c, queue)));
+    for (let i = 0; i < 12; i += 1) await c.release(idsOf(await take(c, queue)), { delaySeconds: 0 });
     expect(await take(c, queue)).toMatchObject([{ deliveryCount: 13 }]);
   });
 

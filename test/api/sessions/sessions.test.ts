@@ -1,5 +1,6 @@
 import { describe, expect, it } from "vitest";
 import { useApi } from "../../support/api.ts";
+import type { Client } from "../../support/http/client.ts";
 import { newXid, unique } from "../../support/names.ts";
 import {
   acceptAll,
@@ -14,6 +15,7 @@ import {
   stateOf,
   take,
 } from "../../support/steps/moves.ts";
+import { idsOf } from "../../support/steps/outcomes.ts";
 
 const service = useApi();
 const c = service.client;
@@ -151,7 +153,38 @@ describe("keep alive", () => {
     expect(expectOk(answer, 200).epoch).toBe(1);
   });
 
-  it("is the only thing that renews", async () => {
+  const calls: Record<string, (s: Client, queue: string) => Promise<{ status: number }>> = {
+    "a send": (s, queue) => s.enqueue(queue, [{ body: "a" }]),
+    "an asynchronous request": (s) => s.with({ prefersAsync: true }).declare(unique()),
+    "a receive that finds nothing": async (s) => s.acquire(await newQueue(c)),
+    "an accept": async (s) => s.accept(idsOf(await take(c, await newQueue(c, ["a"])))),
+    "a prepare with its work": (s, queue) => s.prepare(newXid(), { enqueue: [{ queue, messages: [{ body: "a" }] }] }),
+    "work in a branch": async (s, queue) => (await begin(s, newXid())).enqueue(queue, [{ body: "a" }]),
+  };
+
+  it.each(Object.entries(calls))(
+    "is not needed beside %s, and the session still expires without it",
+    async (_, call) => {
+      const [s, queue] = [await newSession(c, 100), await newQueue(c)];
+      for (let i = 0; i < 6; i++) {
+        service.wait(40_000);
+        expect((await call(s, queue)).status).toBeLessThan(300);
+      }
+      service.wait(100_100);
+      expectRefused(await s.acquire(queue), "session-fenced");
+    },
+  );
+
+  it("is no effect of a call with an older epoch", async () => {
+    const old = await newSession(c, 100);
+    const session = old.context.session ?? "";
+    const { expiresAt } = expectOk(await c.attach(session));
+    service.wait(200_000);
+    expectRefused(await old.acquire(await newQueue(c)), "session-fenced");
+    expect(expectOk(await c.getSession(session)).expiresAt).toBe(expiresAt);
+  });
+
+  it("costs the calls in the first half of the timeout nothing", async () => {
     const s = await newSession(c, 60);
     const session = s.context.session ?? "";
     const { expiresAt } = expectOk(await c.getSession(session));

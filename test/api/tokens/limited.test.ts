@@ -242,7 +242,7 @@ test("each request field of these routes is known to the check of rights", () =>
   // If a new field names a queue, an exchange, a session or a branch, check it in `shared/edge/http/rights.ts`, and try it above.
   const checked =
     "accept commit commit.xid deliveryIds enqueue enqueue.exchange enqueue.queue parts prepare timers timers.queue xid xidPrefix";
-  const harmless = `at backoff countDelivery cron cursor delaySeconds drop enqueue.mandatory enqueue.messages enqueue.routingKey failIfLost
+  const harmless = `at backoff countDelivery cron cursor delaySeconds drop enqueue.mandatory enqueue.messages enqueue.routingKey
     inSeconds inSteps key leaseSeconds limit mandatory maxMessages maxPerGroup message message.at message.body message.bodyEncoding
     message.contentType message.correlationId message.deduplicationId message.delaySeconds message.deliveryMode message.group
     message.headers message.key message.maxPerTenant message.messageId message.priority message.replyTo message.tenant message.ttlSeconds messages onePhase reason routingKey settle

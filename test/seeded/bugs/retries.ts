@@ -61,9 +61,9 @@ export const retries: readonly Bug[] = [
   {
     name: "retry-push-shares-last-call",
     rule: "A message that ends a function's process takes no other to the dead-letter queue.",
-    file: "shared/broker/push/pump.ts",
-    find: 'releasesAfterCrash: "function" in push.target',
-    replace: "releasesAfterCrash: false",
+    file: "shared/domain/failure.ts",
+    find: "deliveriesOf(stored) > 0 &&",
+    replace: 'stored.state === "leased" &&',
   },
   {
     name: "retry-reason-of-other-message",

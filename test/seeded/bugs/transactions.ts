@@ -11,7 +11,7 @@ export const transactions: readonly Bug[] = [
   },
   {
     name: "lost-delivery-leaves-branch-open",
-    rule: "With failIfLost, a branch that could not accept a delivery cannot commit.",
+    rule: "A branch that could not accept a delivery cannot commit.",
     file: "shared/broker/transactions/enlist.ts",
     find: "[writeBranch(branch, failed)]",
     replace: "[]",

@@ -50,7 +50,7 @@ export const acquireMessages = async (
   w.note(`acquire ${name}${callerText(by, xid)} ${JSON.stringify(how)} → ${result}`);
   const clash = xid !== undefined && isRemoving ? "command-invalid" : undefined;
   const isOut = xid !== undefined && w.activeBranch(xid, by) === undefined;
-  const expected = w.broker.fence(by) ?? clash ?? (isOut ? "illegal-state" : undefined);
+  const expected = w.broker.admit(by) ?? clash ?? (isOut ? "illegal-state" : undefined);
   if (w.isRefused(answer, expected ?? (found === undefined ? "not-found" : undefined)) || found === undefined) return;
   const leaseMs = isRemoving ? undefined : (leaseSeconds || found.settings.leaseSeconds) * 1000;
   take(w, found, answer.body.deliveries, maxMessages, leaseMs, by, xid !== undefined);
@@ -82,12 +82,11 @@ export const take = (
   const met = [...new Set(deliveries.map(partitionOf))];
   const order = met.flatMap((partition) => available.filter((m) => m.partition === partition));
   const isSuspect = (m: Message | undefined) =>
-    leaseMs !== undefined &&
-    m?.deliveries === found.settings.maxDeliveries - 1 &&
-    m.deliveries > 0 &&
-    (isInBranch || m.hasLeaseRunOut === true);
+    leaseMs !== undefined && m?.deliveries === found.settings.maxDeliveries - 1 && m.deliveries > 0;
   const isAlone = isSuspect(order[0]);
-  expect(deliveries.map(({ alone }) => alone)).toEqual(isAlone ? [true] : deliveries.map(() => undefined));
+  const mayHaveCrashed = isInBranch || order[0]?.hasLeaseRunOut === true;
+  const marks = isAlone ? [mayHaveCrashed || undefined] : deliveries.map(() => undefined);
+  expect(deliveries.map(({ alone }) => alone)).toEqual(marks);
   expect(order.slice(1, deliveries.length).some(isSuspect), "a suspect is not alone").toBe(false);
   // The search may have gone on in any partition that it had not met.
   const rest = Map.groupBy(available, (m) => m.partition).entries();

@@ -63,7 +63,8 @@ const startBranch = async (
 ): Promise<void> => {
   const answer = await w.client(at, by).start(xid, flags);
   w.note(tell("start", xid, by, flags), answer);
-  const refusal = by === undefined ? "command-invalid" : w.broker.fence(by);
+  const isPlain = !flags.join && !flags.resume;
+  const refusal = by === undefined ? "command-invalid" : isPlain ? w.broker.fence(by) : w.broker.admit(by);
   checkVerdict(w, xid, answer, refusal ?? w.broker.start(xid, by ?? nobody, flags));
 };
 
@@ -97,7 +98,7 @@ const endBranch = async (
 ): Promise<void> => {
   const answer = await w.client(at, by).end(xid, flags);
   w.note(tell("end", xid, by, flags), answer);
-  const refusal = by === undefined ? "command-invalid" : w.broker.fence(by);
+  const refusal = by === undefined ? "command-invalid" : w.broker.admit(by);
   checkVerdict(w, xid, answer, refusal ?? w.broker.end(xid, by ?? nobody, flags));
 };
 
@@ -141,7 +142,7 @@ export const completeBranch = async (w: World, xid: string, verb: Verb, by?: Ref
   w.note(tell(verb, xid, by), answer);
   const known = w.broker.branches.get(xid);
   const isRepeated = known === undefined || (verb === "prepare" && known.state === "prepared");
-  checkVerdict(w, xid, answer, w.broker.fence(by) ?? w.broker.complete(xid, verb));
+  checkVerdict(w, xid, answer, w.broker.admit(by) ?? w.broker.complete(xid, verb));
   if (answer.problem === undefined) expect(answer.body.remembered).toBe(isRepeated ? true : undefined);
 };
 

@@ -13,6 +13,10 @@ const isRepeatable: readonly Verb[] = ["commit", "onePhase", "rollback"];
 const withoutDeadLetter: readonly v.End[] = ["accepted", "purged", "evicted", "moved", "retention"];
 const byQueue = (adds: Branch["adds"]) =>
   new Map([...Map.groupBy(adds, ({ queue }) => queue)].map(([queue, of]) => [queue, of.map(({ message }) => message)]));
+/** The default delay after a failure, without its jitter. */
+export const pauseAfter = ({ deliveries }: Message): number =>
+  deliveries < 2 ? 0 : Math.min(2 ** (deliveries - 1), 300) * 1000;
+
 export class Broker {
   readonly queues = new Map<string, Queue>();
   readonly deleted: Queue[] = [];
@@ -60,10 +64,15 @@ export class Broker {
   }
 
   /** Discards the branch's operations. The messages that it held return to their positions. */
-  #abort(b: Branch, state: Branch["state"]): void {
+  #abort(b: Branch, state: Branch["state"], hasFailed = false): void {
     b.state = state;
-    for (const { message } of b.removes.splice(0)) this.free(message);
+    for (const { message } of b.removes.splice(0)) this.free(message, hasFailed ? pauseAfter(message) : 0);
     b.adds.length = 0;
+  }
+
+  fail(b: Branch): void {
+    this.#abort(b, "rollback-only", true);
+    this.settle();
   }
 
   free(m: Message, delayMs = 0, hasLeaseRunOut = false): void {
@@ -113,6 +122,16 @@ export class Broker {
   fence(by: Ref | undefined): Refused {
     if (by === undefined || this.sessionFate(by) === "alive") return undefined;
     return this.sessions.has(by.name) ? "session-fenced" : "not-found";
+  }
+
+  /** The same for a call that keeps its session alive. */
+  admit(by: Ref | undefined): Refused {
+    const refusal = this.fence(by);
+    const session = by && refusal === undefined ? this.sessions.get(by.name) : undefined;
+    if (session && session.expiresAtMs - this.nowMs <= session.timeoutSeconds * 500) {
+      session.expiresAtMs = this.nowMs + session.timeoutSeconds * 1000;
+    }
+    return refusal;
   }
 
   available(queue: Queue): readonly Message[] {
@@ -257,7 +276,7 @@ export class Broker {
     }
     b.associations = b.associations.filter((a) => a !== mine);
     if (b.state === "timed-out") return TIMED_OUT;
-    if (b.state === "open" && how.fail) this.#abort(b, "rollback-only");
+    if (b.state === "open" && how.fail) this.fail(b);
     this.settle();
     return b.state === "open" ? OK : ROLLED_BACK;
   }
@@ -288,8 +307,7 @@ export class Broker {
       (verb === "prepare" || verb === "onePhase") &&
       !this.#evict(byQueue(b.adds.filter(({ queue }) => queue.deletedAtMs === undefined)))
     ) {
-      this.#abort(b, "rollback-only");
-      this.settle();
+      this.fail(b);
       const verdict = refused(ROLLED_BACK);
       return verb === "prepare" ? verdict : this.#endBranch(xid, "rolled-back", false, verdict);
     }
@@ -345,7 +363,7 @@ export class Broker {
   }
 
   #apply(b: Branch, outcome: string): void {
-    if (outcome === "rolled-back") this.#abort(b, b.state);
+    if (outcome === "rolled-back") this.#abort(b, b.state, !b.state.startsWith("heur"));
     for (const { queue, message } of b.removes.splice(0)) this.leave(queue, [message], "accepted");
     for (const [queue, messages] of byQueue(b.adds.splice(0))) {
       if (queue.deletedAtMs !== undefined) {

@@ -1,6 +1,6 @@
 /** A run of the model: the initial state, the possible steps, and the cleanup. */
 import * as fc from "fast-check";
-import { expect } from "vitest";
+import { expect, vi } from "vitest";
 import { expectOk } from "../../support/steps/moves.ts";
 import { acquire, acquireMessages, take, waitInCrowd } from "./acquire-commands.ts";
 import * as backlog from "./backlog-commands.ts";
@@ -79,6 +79,8 @@ export const command: fc.Arbitrary<Command> = fc.oneof(
 type Beginning = typeof beginnings extends fc.Arbitrary<infer T> ? T : never;
 
 export const begin = async (w: World, beginning: Beginning): Promise<void> => {
+  // Without jitter, the model knows when each pause ends.
+  vi.spyOn(Math, "random").mockClear().mockReturnValue(0);
   if (beginning.hasCohorts) await beginCohorts(w);
   // Dead-letter queues come last in the list, and must exist first.
   for (const [i, choice] of [...beginning.queues.entries()].toReversed()) {

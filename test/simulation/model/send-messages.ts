@@ -91,7 +91,7 @@ export const sendMessages = async (w: World, p: SendStep): Promise<void> => {
     return;
   }
   const isCommand = p.isLater && by !== undefined && p.xid === undefined;
-  const hasLiveSession = p.xid === undefined && by !== undefined && w.broker.fence(by) === undefined;
+  const hasLiveSession = p.xid === undefined && by !== undefined && w.broker.admit(by) === undefined;
   const messages = p.drafts.map((draft) => inputOf(w, p, draft, isCommand));
   const body = { messages, ...p.body };
   const headers = idempotency === undefined ? {} : { "idempotency-key": idempotency };
@@ -120,7 +120,7 @@ export const sendMessages = async (w: World, p: SendStep): Promise<void> => {
   const answer = await call(w.client(p.at, by, p.xid));
   w.note(`${said}${callerText(by, p.xid)}`, answer);
   const isOut = p.xid !== undefined && w.activeBranch(p.xid, by) === undefined;
-  const refusal = w.broker.fence(by) ?? refusalFor(sendCall) ?? (isOut ? "illegal-state" : undefined);
+  const refusal = w.broker.admit(by) ?? refusalFor(sendCall) ?? (isOut ? "illegal-state" : undefined);
   if (applyAndCompare(w, { ...sendCall, isKeyed: p.key > 0 }, answer, refusal)) remember(answer);
 };
 

@@ -42,7 +42,7 @@ export const sendLater = async <T>(
   if (!w.backlog.canAdd(by.name, scope)) await work(w);
   const answer: Answer<unknown> = await call(w.client(at, by).later);
   w.note(`later by ${by.name}@${by.epoch}: ${said}`, answer);
-  if (w.isRefused(answer, w.broker.fence(by))) return undefined;
+  if (w.isRefused(answer, w.broker.admit(by))) return undefined;
   expect(deferred(answer)).toBe(String(w.backlog.add(by, scope, "session", check as Check<never>)));
   return answer;
 };

@@ -19,6 +19,7 @@ import {
   steps,
   worker,
 } from "./command.ts";
+import { pauseAfter } from "./reference.ts";
 import { sendLater } from "./send.ts";
 import type { Branch, Message, Ref } from "./values.ts";
 import { callerText, type Given, shortBody, type World } from "./world.ts";
@@ -95,15 +96,16 @@ const acceptAll = async (
 
 export const release = steps(
   "release",
-  { at: process, who: someone, picks, delaySeconds: fc.constantFrom(0, 0, 5, 30), isLater },
+  { at: process, who: someone, picks, delaySeconds: fc.constantFrom(undefined, 0, 0, 5, 30), isLater },
   async (w, { at, who, picks, delaySeconds, isLater }) => {
     const call = { word: "released", at, by: w.ref(who), given: ofOneQueue(picked(w, picks)), isLater };
     await settle(
       w,
       call,
-      (c, ids) => c.release(ids, { delaySeconds }),
+      (c, ids) => c.release(ids, delaySeconds === undefined ? {} : { delaySeconds }),
       (done) => {
-        for (const { message } of deliveriesOf(done)) w.broker.free(message, delaySeconds * 1000);
+        for (const { message } of deliveriesOf(done))
+          w.broker.free(message, delaySeconds === undefined ? pauseAfter(message) : delaySeconds * 1000);
         w.broker.settle();
       },
     );
@@ -220,8 +222,15 @@ const settle = async (
   const answer = await call(w.client(at, by, xid), ids);
   const statuses = answer.problem?.code ?? answer.body.outcomes.map(({ status }) => status).join(" ");
   w.note(`${word}${callerText(by, xid)} ${result.join(" ")} → ${statuses}`);
-  if (w.isRefused(answer, w.broker.fence(by) ?? refusal)) return;
-  effect(checkOutcomes(w, given, expectOk(answer), word, w.activeBranch(xid, by)));
+  const branch = w.activeBranch(xid, by);
+  const allowed = given.map(({ delivery }) => w.broker.allowedOutcomes(delivery, branch));
+  const mayBeLost = allowed.some((outcomes) => outcomes.some((outcome) => outcome !== "ok"));
+  const mustBeLost = allowed.some((outcomes) => !outcomes.includes("ok"));
+  const isLost = branch !== undefined && (mustBeLost || (mayBeLost && answer.problem !== undefined));
+  const expected = w.broker.admit(by) ?? refusal ?? (isLost ? "delivery-lost" : undefined);
+  if (branch !== undefined && expected === "delivery-lost") w.broker.fail(branch);
+  if (w.isRefused(answer, expected)) return;
+  effect(checkOutcomes(w, given, expectOk(answer), word, branch));
 };
 
 /** Checks the outcomes, and returns the settled deliveries. Without a response, these are the ones that must succeed. */

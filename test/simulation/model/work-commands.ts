@@ -88,7 +88,7 @@ const send = async (w: World, at: number, xid: string, call: WorkCall, by: Retur
   const outcomes = given.map(({ delivery }) => w.broker.allowedOutcomes(delivery, undefined));
   const deliveries = given.map(({ delivery }) => delivery);
   const expected =
-    w.broker.fence(by) ??
+    w.broker.admit(by) ??
     w.broker.bringWork(xid, verb, { text: JSON.stringify(work), queue, adds, deliveries }, by?.name);
   checkVerdict(w, xid, answer, expected);
   if (answer.problem === undefined) expect(answer.body.remembered).toBe(isRepeated ? true : undefined);

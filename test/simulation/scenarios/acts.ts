@@ -88,7 +88,6 @@ export const acceptAndAcquire = (queue: string, maxMessages: number): Act =>
   call("POST /queues/{queue}/deliveries", (c, { ids }) =>
     c.call("POST", `/queues/${queue}/deliveries`, { body: { accept: ids, maxMessages } }),
   );
-export const acceptOrFail: Act = call("POST /deliveries/accept", (c, { ids }) => c.accept(ids, { failIfLost: true }));
 export const release: Act = call("POST /deliveries/release", (c, { ids }) => c.release(ids));
 export const releaseLater: Act = call("POST /deliveries/release", (c, { ids }) => c.release(ids, { delaySeconds: 55 }));
 export const fail: Act = call("POST /deliveries/release", (c, { ids }) =>

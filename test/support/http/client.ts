@@ -193,7 +193,7 @@ function exchangeCalls(call: Call) {
 
 function deliveryCalls(call: Call) {
   return {
-    accept: (deliveryIds: readonly string[], more: { failIfLost?: boolean } & Pick<Work, "results"> = {}) =>
+    accept: (deliveryIds: readonly string[], more: Pick<Work, "results"> = {}) =>
       call<Settled>("POST", "/deliveries/accept", { body: { deliveryIds, ...more } }),
     release: (
       deliveryIds: readonly string[],

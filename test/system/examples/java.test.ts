@@ -51,7 +51,6 @@ beforeEach(async () => {
 interface Reply {
   readonly status: number;
   readonly body: string;
-  readonly features?: string;
 }
 
 interface Call {
@@ -86,7 +85,7 @@ async function shop(
     seen.add(name);
     const forward = async () => {
       const answer = await fetch(service.baseUrl + url, { method, headers, body: body || null });
-      return { status: answer.status, body: await answer.text(), features: `${answer.headers.get("cairn-features")}` };
+      return { status: answer.status, body: await answer.text() };
     };
     const kill = async () => {
       child?.kill("SIGKILL");
@@ -95,7 +94,7 @@ async function shop(
     };
     const reply = await intercept({ name, isFirst, body, forward, kill });
     if (reply === undefined) response.destroy();
-    else response.writeHead(reply.status, { "cairn-features": reply.features ?? "" }).end(reply.body);
+    else response.writeHead(reply.status).end(reply.body);
   }).listen(0, "127.0.0.1");
   await once(proxy, "listening");
   onTestFinished(() => {
@@ -202,28 +201,18 @@ it("writes one row for a message whose first lease is lost", async () => {
   expect(late).toEqual({ exit: 1, stdout: expect.stringContaining("can't be accepted any more") });
 });
 
-it.each([
-  ["today's service", [{ backoff: true }]],
-  ["version 0.8", [{ delaySeconds: 1_024 }]],
-  ["version 0.8 beside today's", [{ backoff: true }, { delaySeconds: 1_024 }]],
-])("declares its queue, and backs off after a refused row, on %s", async (version, expected) => {
+it("declares its queue, and backs off after a refused row", async () => {
   await postgres.pool.query("alter table shipments add constraint no_tea check (item <> 'tea')");
   onTestFinished(async () => {
     await postgres.pool.query("alter table shipments drop constraint no_tea");
     await endDelays();
   });
   await enqueueBodies(c, "orders", ["tea"]);
-  for (let attempt = 1; attempt < 11; attempt++) expectOk(await c.release(idsOf(await take(c, "orders"))));
-  const [startMs, rollbacks] = [Date.now(), [] as unknown[]];
-  const { exit } = await shop("ship", async ({ name, body, forward }) => {
-    if (name === "rollback") rollbacks.push(JSON.parse(body));
-    if (version !== "today's service" && body.includes("backoff")) {
-      return { status: 400, body: JSON.stringify({ code: "invalid-argument", detail: "backoff", retryable: false }) };
-    }
-    return { ...(await forward()), ...(version === "version 0.8" && { features: "declare" }) };
-  });
+  for (let attempt = 1; attempt < 11; attempt++)
+    expectOk(await c.release(idsOf(await take(c, "orders")), { delaySeconds: 0 }));
+  const startMs = Date.now();
 
-  expect([exit, rollbacks]).toEqual([1, expected]);
+  expect((await shop("ship")).exit).toBe(1);
   expect((await delayedOn(c, "orders")).tea).toBeGreaterThanOrEqual(startMs + 768_000);
   expect(expectOk(await c.getQueue("orders"))).toMatchObject({ declared: true });
 });
@@ -241,7 +230,8 @@ it("the resource backs off when a branch fails, and commits none whose rollback 
   };
   onTestFinished(endDelays);
   await enqueueBodies(c, "orders", ["a", "b", "c"]);
-  for (let attempt = 1; attempt < 11; attempt++) expectOk(await c.release(idsOf(await take(c, "orders", 3))));
+  for (let attempt = 1; attempt < 11; attempt++)
+    expectOk(await c.release(idsOf(await take(c, "orders", 3)), { delaySeconds: 0 }));
 
   expect(await codesOf("fail", "rollback")).toEqual([0, 0]);
   proxy.rule = (call) => call.endsWith("/messages") && { status: 502 };
@@ -250,7 +240,7 @@ it("the resource backs off when a branch fails, and commits none whose rollback 
   let rollbacks = 0;
   proxy.rule = (call) =>
     (call.endsWith("/messages") || (call.endsWith("/rollback") && ++rollbacks <= 7)) && { status: 502 };
-  expect(await codesOf("send", "end", "prepare")).toEqual([-7, -7, 100]);
+  expect(await codesOf("send", "end", "prepare")).toEqual([-7, 100, 100]);
   expect(Object.keys(await delayedOn(c, "orders"))).toEqual(["a", "b", "c"]);
 });
 

@@ -336,7 +336,7 @@ describe("a receive delivers a job that it has leased, and then meets on a page 
     await send(queue, [{ body: "next", key: "k", tenant: "b" }]);
     // One receive in twelve reads both partitions at once, and begins with that of the next job.
     for (let round = 0; round < 100; round++) {
-      expectOk(await c.release(idsOf(running)));
+      expectOk(await c.release(idsOf(running), { delaySeconds: 0 }));
       running = await take(c, queue, 2);
       expect(running).toMatchObject([{ body: "first", deliveryCount: round + 2 }]);
     }

@@ -5,7 +5,6 @@ import type { QueueSettings } from "../../../support/http/shapes.ts";
 import {
   accept,
   acceptAndAcquire,
-  acceptOrFail,
   acquire,
   attach,
   endLeases,
@@ -137,11 +136,10 @@ const races: readonly Scenario[] = [
   orders("accept in branch / accept in another branch", inBranches, [hold, inBranch(accept, Y)]),
   orders("accept in branch / the same again", inBranches, [hold, hold]),
   orders("accept in branch / release", inBranches, [hold, release]),
-  orders("accept with failIfLost / release", inBranches, [inBranch(acceptOrFail), release]),
   orders(
-    "accept with failIfLost, of a lost delivery / enqueue in the same branch",
+    "accept in branch, of a lost delivery / enqueue in the same branch",
     [inBranches, endLeases("q")],
-    [inBranch(acceptOrFail), inBranch(enqueue("q"))],
+    [hold, inBranch(enqueue("q"))],
   ),
   orders("accept in branch / end of the lease", inBranches, [hold, endLeases("q")]),
   orders("accept in branch / lease expiry, and an acquire", inBranches, [hold, expiry]),

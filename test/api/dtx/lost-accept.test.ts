@@ -19,7 +19,6 @@ import {
 } from "../../support/steps/moves.ts";
 
 const service = useApi();
-const failIfLost = true;
 
 /** An active branch, and a queue whose first message is leased for 5 s. */
 async function leasedForBranch(bodies = ["a"]) {
@@ -41,10 +40,10 @@ it.each([
   service.wait(6_000);
   await takeOver(scene);
 
-  const { problem } = await work.accept(ids, { failIfLost });
+  const { problem } = await work.accept(ids);
 
   expect(problem).toMatchObject({ status: 409, code: "delivery-lost", errors: [{ path: "deliveryIds[0]", message }] });
-  expectRefused(await work.accept(ids, { failIfLost }), "illegal-state");
+  expectRefused(await work.accept(ids), "illegal-state");
   expectXa(await s.end(xid), "XA_RBROLLBACK");
   expectOther(await s.prepare(xid), "rollback-only", "XA_RBROLLBACK");
   expectOther(await s.commit(xid, { onePhase: true }), "rolled-back", "XA_RBROLLBACK");
@@ -57,7 +56,7 @@ it("the failed branch gives back what it held at once, sends nothing, and leaves
   const valid = await take(c, queue, 1, 300);
   expectOk(await c.release(ids));
 
-  const { problem } = await work.accept([...valid.map(({ deliveryId }) => deliveryId), ...ids], { failIfLost });
+  const { problem } = await work.accept([...valid.map(({ deliveryId }) => deliveryId), ...ids]);
 
   expect(problem?.errors).toEqual([{ path: "deliveryIds[1]", message: "lease-lost" }]);
   expect(await countsOf(c, queue)).toEqual({ available: 2, leased: 1, held: 0 });
@@ -74,7 +73,7 @@ it("a lost delivery behind more batches than one transaction holds fails the bra
   const valid = (await take(c, queue, 100, 300)).map(({ deliveryId }) => deliveryId);
   service.wait(6_000);
 
-  const { problem } = await work.accept([...valid, ...ids], { failIfLost });
+  const { problem } = await work.accept([...valid, ...ids]);
 
   expect(problem?.errors).toEqual([{ path: "deliveryIds[100]", message: "lease-lost" }]);
   const { available, held } = await countsOf(c, queue);
@@ -84,26 +83,10 @@ it("a lost delivery behind more batches than one transaction holds fails the bra
 it("a valid delivery is accepted, also by a repeated call after the time of its lease", async () => {
   const { c, s, queue, xid, work, ids } = await leasedForBranch();
   for (const _ of [1, 2]) {
-    expect(expectOk(await work.accept(ids, { failIfLost })).outcomes).toMatchObject([{ status: "accepted" }]);
+    expect(expectOk(await work.accept(ids)).outcomes).toMatchObject([{ status: "accepted" }]);
     service.wait(6_000);
   }
   await endAndPrepare(s, xid);
   expectXa(await s.commit(xid), "XA_OK");
   expect(await bodiesOf(c, queue)).toEqual([]);
-});
-
-it("without the flag, a lost delivery is an outcome, and the branch commits", async () => {
-  const { s, xid, work, ids } = await leasedForBranch();
-  service.wait(6_000);
-  expect(expectOk(await work.accept(ids)).outcomes).toMatchObject([{ status: "lease-lost" }]);
-  await endAndPrepare(s, xid);
-  expectXa(await s.commit(xid), "XA_OK");
-});
-
-it("outside a branch, the flag is refused and nothing is accepted", async () => {
-  const { c, s, queue, ids } = await leasedForBranch();
-  for (const caller of [c, s.with({ prefersAsync: true })]) {
-    expectRefused(await caller.accept(ids, { failIfLost }), "command-invalid");
-  }
-  expect(await countsOf(c, queue)).toMatchObject({ leased: 1 });
 });
