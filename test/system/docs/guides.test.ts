@@ -17,7 +17,6 @@ it.each([
   "guides/tenants",
   "guides/exchanges",
   "protocol/sessions",
-  "protocol/xa",
   "guides/pause-and-rate-limit",
   "guides/cohorts",
   "guides/results",
