@@ -25,9 +25,12 @@ const identityOf = (resource: Resource | undefined): unknown[] => [
 
 const lostIn = (stack: Stack, pinned: Pinned): Pinned => {
   const current = pinnableIn(stack);
-  // Only an app with the construct can import its exports, and a clone's stack has none.
-  const needed = pinned.filter(({ Type }) => Type !== "Output" || !(stack instanceof CairnStack));
-  return needed.filter((old) => !isDeepStrictEqual(identityOf(old), identityOf(current[old.id])));
+  const kept = pinned
+    // Lambda could never start `api/recover`, so its log has nothing to keep.
+    .filter(({ id }) => !id.includes("ApiRecoverLogs"))
+    // Only an app with the construct can import its exports, and a clone's stack has none.
+    .filter(({ Type }) => Type !== "Output" || !(stack instanceof CairnStack));
+  return kept.filter((old) => !isDeepStrictEqual(identityOf(old), identityOf(current[old.id])));
 };
 
 const stacks: Record<string, Stack> = Object.assign({}, ...Object.values(apps).map((make) => make()));
