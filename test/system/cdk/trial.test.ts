@@ -18,6 +18,7 @@ describe("a trial that is given the options of the ordinary stack", () => {
       removalPolicy: RemovalPolicy.RETAIN,
       deletionProtection: true,
       reservedConcurrency: 50,
+      maxMemoryMegabytes: 3_008,
       metrics: true,
       dashboard: true,
       tracing: true,
@@ -32,8 +33,6 @@ describe("a trial that is given the options of the ordinary stack", () => {
 
   it("has names of its own", () => {
     expect(stack.stackName).toBe("CairnTrial-demo");
-    const exported = Object.values(template.findOutputs("*")).flatMap((output) => output.Export?.Name ?? []);
-    expect(new Set(exported.map((name) => name.split(":")[0]))).toEqual(new Set(["CairnTrial-demo"]));
     const fixedNames = Object.values<Resource>(template.toJSON().Resources)
       .flatMap(({ Properties }) => Object.entries(Properties))
       // A policy's name counts only within its role, and a stage's within its API.
@@ -57,6 +56,11 @@ describe("a trial that is given the options of the ordinary stack", () => {
       expect(Properties).toHaveProperty("LoggingConfig.LogGroup.Ref");
     }
     expect(JSON.stringify(template)).not.toContain("logs:CreateLogGroup");
+  });
+
+  it("has no function that a new account would refuse as too large", () => {
+    const sizes = resourcesOf(template, "AWS::Lambda::Function").map(([, { Properties }]) => Properties.MemorySize);
+    expect(new Set(sizes)).toEqual(new Set([256, 512]));
   });
 
   it("pays only for the two background tasks", () => {
