@@ -102,3 +102,17 @@ describe("a consumer's maxDeliveries", () => {
     expect(warnings()).toEqual([expect.stringContaining(`a consumer of queue ${queue.name} has rejected a message`)]);
   });
 });
+
+it("a release without a delay pauses a job that fails again, so that a loop doesn't use up its attempts", async () => {
+  const queue = await uncreatedQueue().declare();
+  await queue.send("poison");
+  for await (const delivery of queue.deliveries()) {
+    if (delivery.deliveryCount < 10) await delivery.release({ delaySeconds: 0 });
+    else {
+      await delivery.release();
+      break;
+    }
+  }
+
+  expect(await Array.fromAsync(queue.jobs({ state: "retrying" }))).toHaveLength(1);
+});
