@@ -71,7 +71,8 @@ async function bundle(folder: string, chunks: string, entryPoints: { in: string;
     entryPoints,
     outdir: folder,
     outExtension: { ".js": ".mjs" },
-    chunkNames: `${chunks}/[hash]`,
+    // No folder may have a handler's name: for `api/write.handler`, Lambda would import `api/write/` instead of `api/write.mjs`.
+    chunkNames: `chunks/${chunks}/[hash]`,
     bundle: true,
     splitting: true,
     minify: true,
