@@ -1,11 +1,11 @@
-// tags: nightly
-import { execFileSync } from "node:child_process";
+// tags: nightly needs-lambda
 import { mkdtempSync, readFileSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join, resolve } from "node:path";
-import { afterAll, beforeAll, expect, test } from "vitest";
+import { afterAll, beforeAll, expect, onTestFinished, test } from "vitest";
 import { bundleFunctions } from "../../../cdk/bundle.ts";
 import { functionNames } from "../../../cdk/functions.ts";
+import { Execution } from "../rehearsal/aws/execution.ts";
 
 const folder = mkdtempSync(join(tmpdir(), "cairn-bundle-"));
 beforeAll(() => bundleFunctions(folder));
@@ -21,15 +21,12 @@ test.each(functionNames)("a cold start of %s loads the SDK, and nothing for one 
   expect(code.includes("CronPattern")).toBe(lambda === "schedule/wake");
 });
 
-test("Lambda can load the handler of every function", () => {
-  const program = `for (const lambda of ${JSON.stringify(functionNames)}) {
-    const { handler } = await import(${JSON.stringify(folder)} + "/" + lambda + ".mjs");
-    if (typeof handler === "function") console.log(lambda);
-  }`;
-  const env = { CAIRN_TABLE: "cairn", AWS_REGION: "eu-central-1" };
-  const loaded = execFileSync(process.execPath, ["--input-type=module", "--eval", program], { env, encoding: "utf8" });
+test.each(functionNames)("AWS's runtime client can load %s", async (lambda) => {
+  const execution = new Execution();
+  onTestFinished(() => execution.stop());
+  const env = { AWS_REGION: "eu-central-1", LAMBDA_TASK_ROOT: folder, _HANDLER: `${lambda}.handler` };
 
-  expect(loaded.trim().split("\n")).toEqual(functionNames);
+  await expect(execution.start(env, console.error)).resolves.toBeUndefined();
 });
 
 /** The file and all that it imports, except on demand. */

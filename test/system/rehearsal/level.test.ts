@@ -1,4 +1,4 @@
-// tags: nightly
+// tags: nightly needs-lambda
 import { type App, Stack } from "aws-cdk-lib";
 import { Queue } from "aws-cdk-lib/aws-sqs";
 import { expect, test } from "vitest";

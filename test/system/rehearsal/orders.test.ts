@@ -1,4 +1,4 @@
-// tags: nightly
+// tags: nightly needs-lambda
 import { setTimeout as sleep } from "node:timers/promises";
 import { Stack } from "aws-cdk-lib";
 import { expect, test } from "vitest";

@@ -4,6 +4,7 @@ import { setTimeout as sleep } from "node:timers/promises";
 import { bundled } from "../cli/cairn.ts";
 import { type Account, openAccount } from "./aws/account.ts";
 import type { Assembly } from "./aws/assembly.ts";
+import { inNetwork } from "./aws/execution.ts";
 import { callApi } from "./aws/gateway.ts";
 import { ADMINISTRATOR } from "./aws/iam.ts";
 import { environmentOf } from "./aws/lambda.ts";
@@ -86,10 +87,9 @@ export class Rehearsal {
   async cairn(role: string, ...args: readonly string[]): Promise<string> {
     const script = await bundled();
     const env = { ...environmentOf(role, this.account.port), CAIRN_URL: this.#api.attributes.ApiEndpoint };
-    const network = new URL("aws/network.mjs", import.meta.url).href;
     const options = { env, signal: this.#ended };
     return new Promise((resolve, reject) => {
-      const child = execFile(process.execPath, ["--import", network, script, ...args], options, (error, out, err) =>
+      const child = execFile(process.execPath, [...inNetwork, script, ...args], options, (error, out, err) =>
         error === null ? resolve(out) : reject(new Error(`cairn ${args.join(" ")} failed:\n${out}${err}`)),
       );
       // `cairn verify` survives the usual signal, to clean up.

@@ -1,4 +1,4 @@
-// tags: nightly
+// tags: nightly needs-lambda
 import { type App, Stack } from "aws-cdk-lib";
 import { expect, test, vi } from "vitest";
 import { Cairn } from "../../../cdk/index.ts";

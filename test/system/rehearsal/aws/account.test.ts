@@ -1,4 +1,4 @@
-// tags: nightly
+// tags: nightly needs-lambda
 /** The rehearsal itself: what it lets pass proves nothing unless it behaves like AWS. */
 import { CfnOutput, CustomResource, Duration, Stack } from "aws-cdk-lib";
 import { HttpApi, HttpMethod } from "aws-cdk-lib/aws-apigatewayv2";
@@ -105,7 +105,14 @@ describe("Lambda", () => {
     }));
 
   test.each([
-    ["runs out of time", "() => new Promise(() => {})", { timeout: Duration.seconds(1) }, "timed out after 1 s"],
+    [
+      "runs out of time",
+      "() => new Promise(() => setInterval(() => {}))",
+      { timeout: Duration.seconds(1) },
+      "timed out",
+    ],
+    ["waits for nothing that keeps Node alive", "() => new Promise(() => {})", {}, "Runtime exited with code 0"],
+    ["takes a callback", "(event, context, callback) => callback()", {}, "CallbackHandlerDeprecated"],
     ["needs a package that Lambda lacks", 'async () => require("zod")', {}, "Cannot find module 'zod'"],
     ["calls an unknown host", 'async () => void (await fetch("https://other.invalid"))', {}, "no such host"],
   ])("fails the rehearsal if a function %s", async (_, handler, props, reason) => {

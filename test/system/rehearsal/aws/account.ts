@@ -45,7 +45,7 @@ export interface Account extends Services {
 export async function openAccount(executions: number): Promise<Account> {
   const folder = await mkdtemp(join(tmpdir(), "cairn-account-"));
   const [tables, queues] = await Promise.all([startTableEngine(folder, false), startQueueEngine()]);
-  // It never closes an idle connection, which a busy thread might be about to use.
+  // It never closes an idle connection, which a busy or frozen function might be about to use.
   const server = createServer({ keepAliveTimeout: 0 }, async (incoming, response) => {
     const requestId = randomUUID();
     response.setHeader("apigw-requestid", requestId);
@@ -67,21 +67,17 @@ export async function openAccount(executions: number): Promise<Account> {
     sqs: new SQS({ ...direct, endpoint: queues.endpoint, useQueueUrlAsEndpoint: false }),
     sites: new Map(),
   };
-  const log: string[] = [];
-  const lines = new BroadcastChannel(`log-${port}`);
-  lines.onmessage = ({ data }) => log.push(String(data));
 
   const stop = async (): Promise<void> => {
     await services.lambda.stop();
     await Promise.all([...state.resources.values()].map((resource) => resource.stop?.()));
-    lines.close();
     server.close().closeAllConnections();
     services.dynamodb.destroy();
     services.sqs.destroy();
     await Promise.all([tables.stop(), queues.stop()]);
     await rm(folder, { recursive: true });
   };
-  return { ...services, cloudFormation: new CloudFormation(services), port, log, stop };
+  return { ...services, cloudFormation: new CloudFormation(services), port, log: services.lambda.log, stop };
 }
 
 async function replyTo(services: Services, incoming: IncomingMessage, requestId: string): Promise<Reply> {

@@ -5,18 +5,20 @@ import { devNull } from "node:os";
 import { join } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
 import { fileURLToPath } from "node:url";
-import { Workers } from "../../../../local/push/workers.ts";
+import { Execution } from "./execution.ts";
 import type { Iam } from "./iam.ts";
 import { type Deployed, REGION, type State } from "./state.ts";
 
 interface FunctionProperties {
   readonly Code: { readonly S3Key?: string; readonly ZipFile?: string };
   readonly Handler: string;
+  readonly Runtime: string;
   readonly Role: string;
   readonly Timeout?: number;
+  readonly MemorySize?: number;
   readonly Environment?: { readonly Variables?: Readonly<Record<string, string>> };
   readonly ReservedConcurrentExecutions?: number;
-  readonly LoggingConfig?: { readonly LogGroup?: string };
+  readonly LoggingConfig?: { readonly LogGroup?: string; readonly LogFormat?: string };
 }
 
 type LambdaFunction = Deployed<FunctionProperties>;
@@ -28,18 +30,22 @@ export type Invoked =
 
 export const FUNCTION = "AWS::Lambda::Function";
 
-/** Runs each execution in a thread of its own, one call at a time. */
+const METRIC_OR_INFO = /"_aws"|\bINFO\b/;
+
+/** Runs each execution in a process of its own, one call at a time. */
 export class Lambda {
   throttles = 0;
   /** The most calls that have run at the same time. */
   peak = 0;
+  /** The errors and warnings that the functions have logged. */
+  readonly log: string[] = [];
   readonly #state: State;
   readonly #iam: Iam;
   readonly #options: LambdaOptions;
   readonly #running: LambdaFunction[] = [];
   /** An updated function is another key, and so starts cold. */
-  readonly #idle = new Map<LambdaFunction, Workers[]>();
-  readonly #executions: Workers[] = [];
+  readonly #idle = new Map<LambdaFunction, Execution[]>();
+  readonly #executions: Execution[] = [];
   readonly #unpacked = new Map<string, Promise<string>>();
   readonly #stopping = new AbortController();
 
@@ -114,25 +120,25 @@ export class Lambda {
     this.#idle.set(target, idle);
     const execution = idle.pop() ?? (await this.#start(target));
     const { Timeout = 3 } = target.properties;
-    const facts = {
-      functionName: target.ref,
-      invokedFunctionArn: target.attributes.Arn,
-      awsRequestId: randomUUID(),
-      deadlineMs: Date.now() + Timeout * 1_000,
+    const headers = {
+      "Lambda-Runtime-Aws-Request-Id": randomUUID(),
+      "Lambda-Runtime-Invoked-Function-Arn": String(target.attributes.Arn),
+      "Lambda-Runtime-Deadline-Ms": String(Date.now() + Timeout * 1_000),
+      "Lambda-Runtime-Trace-Id": `Root=1-00000000-${"1".repeat(24)};Parent=${"2".repeat(16)};Sampled=0`,
     };
     const timeout = AbortSignal.timeout(Timeout * 1_000);
     try {
-      return await execution.invoke(JSON.stringify(event), facts, timeout);
+      return await execution.invoke(event, headers, timeout);
     } catch (error) {
       throw timeout.aborted ? `timed out after ${Timeout} s` : error;
     } finally {
-      if (!timeout.aborted) idle.push(execution);
+      if (!execution.hasEnded) idle.push(execution);
     }
   }
 
   /** A cold start does not count towards the timeout. */
-  async #start(target: LambdaFunction): Promise<Workers> {
-    const { Handler, Role, Environment, LoggingConfig } = target.properties;
+  async #start(target: LambdaFunction): Promise<Execution> {
+    const { Handler, Runtime, Role, Environment, LoggingConfig, MemorySize = 128 } = target.properties;
     const role = this.#state.find("AWS::IAM::Role", Role)?.ref ?? Role;
     const logGroup = this.#state.find("AWS::Logs::LogGroup", LoggingConfig?.LogGroup ?? "")?.attributes.Arn;
     // Without these, Lambda runs the function and loses its log.
@@ -141,15 +147,23 @@ export class Lambda {
     const env = {
       ...Environment?.Variables,
       ...environmentOf(role, this.#options.port),
+      AWS_EXECUTION_ENV: `AWS_Lambda_${Runtime}`,
       AWS_LAMBDA_FUNCTION_NAME: target.ref,
+      AWS_LAMBDA_FUNCTION_VERSION: "$LATEST",
+      AWS_LAMBDA_FUNCTION_MEMORY_SIZE: String(MemorySize),
+      AWS_LAMBDA_LOG_GROUP_NAME: LoggingConfig?.LogGroup ?? `/aws/lambda/${target.ref}`,
+      AWS_LAMBDA_LOG_STREAM_NAME: randomUUID(),
+      AWS_LAMBDA_LOG_FORMAT: LoggingConfig?.LogFormat,
+      TZ: ":UTC",
       LAMBDA_TASK_ROOT: await this.#unpack(target),
       _HANDLER: Handler,
     };
     this.#stopping.signal.throwIfAborted();
-    const runtime = new URL("runtime.mjs", import.meta.url).href;
-    const execution = new Workers(runtime, env, (error) => this.#failed(`${target.stack}/${target.id}`, String(error)));
+    const execution = new Execution();
     this.#executions.push(execution);
-    await execution.warmUp(new AbortController().signal);
+    await execution.start(env, (line) => {
+      if (!METRIC_OR_INFO.test(line)) this.log.push(`${target.ref}: ${line}`);
+    });
     return execution;
   }
 

@@ -1,5 +1,5 @@
 /**
- * Loaded first in each thread or process that runs in the rehearsal. It leads every connection to the rehearsal's server, without TLS
+ * Loaded first in each process that runs in the rehearsal. It leads every connection to the rehearsal's server, without TLS
  * and without a DNS lookup. So the code uses AWS's real addresses, needs no setting of an endpoint, and can reach nothing else.
  * JavaScript, because the removal of types would slow down each cold start.
  */
@@ -10,6 +10,9 @@ const server = { host: "127.0.0.1", port: Number(process.env.REHEARSAL_PORT), no
 const { connect } = net.Socket.prototype;
 
 net.Socket.prototype.connect = function (...args) {
+  // The runtime client reports a failed start with Node's own HTTP.
+  const [{ host, port }] = args.flat();
+  if (`${host}:${port}` === process.env.AWS_LAMBDA_RUNTIME_API) return connect.apply(this, args);
   const onConnect = args.flat().filter((argument) => typeof argument === "function");
   return connect.call(this, server, ...onConnect);
 };
