@@ -1,26 +1,33 @@
 import { execFile } from "node:child_process";
 import { randomUUID } from "node:crypto";
 import { setTimeout as sleep } from "node:timers/promises";
+import { endsWithin } from "../../../client/src/waiting.ts";
 import { bundled } from "../cli/cairn.ts";
 import { type Account, openAccount } from "./aws/account.ts";
 import type { Assembly } from "./aws/assembly.ts";
 import { inNetwork } from "./aws/execution.ts";
 import { callApi } from "./aws/gateway.ts";
 import { ADMINISTRATOR } from "./aws/iam.ts";
-import { environmentOf } from "./aws/lambda.ts";
+import { environmentOf, type Quotas } from "./aws/lambda.ts";
 import { REGION } from "./aws/state.ts";
 import { RULE, runRule } from "./aws/triggers.ts";
 
-export interface Options {
-  /** The account's limit of concurrent executions. Default: 1,000. */
-  readonly executions?: number;
+export interface Options extends Partial<Quotas> {
   /** Problems that the test provokes. */
   readonly tolerated?: RegExp;
 }
 
+interface Ran {
+  /** The exit code, or the signal. */
+  readonly ending: number | string | null;
+  readonly out: string;
+  readonly err: string;
+}
+
 /** Runs `work` in an empty account. Fails at the first problem there, without waiting for its consequences. */
 export async function rehearse(work: (rehearsal: Rehearsal) => Promise<unknown>, options: Options = {}): Promise<void> {
-  const account = await openAccount(options.executions ?? 1_000);
+  const { executions = 1_000, megabytes = 10_240 } = options;
+  const account = await openAccount({ executions, megabytes });
   const ending = new AbortController();
   const problem = new Promise<never>((_, reject) => {
     account.state.report = (text) => options.tolerated?.test(text) || reject(new Error(text));
@@ -83,18 +90,26 @@ export class Rehearsal {
     return JSON.parse(reply.body.toString() || "null");
   }
 
-  /** Runs the command `cairn` against the API, with the rights of a role. Returns what it has printed. */
-  async cairn(role: string, ...args: readonly string[]): Promise<string> {
-    const script = await bundled();
-    const env = { ...environmentOf(role, this.account.port), CAIRN_URL: this.#api.attributes.ApiEndpoint };
-    const options = { env, signal: this.#ended };
-    return new Promise((resolve, reject) => {
-      const child = execFile(process.execPath, [...inNetwork, script, ...args], options, (error, out, err) =>
-        error === null ? resolve(out) : reject(new Error(`cairn ${args.join(" ")} failed:\n${out}${err}`)),
+  /** Runs a program of Node against the API, with the rights of a role. */
+  run(role: string, args: readonly string[], more: NodeJS.ProcessEnv = {}): Promise<Ran> {
+    const env = { ...environmentOf(role, this.account.port), CAIRN_URL: this.#api.attributes.ApiEndpoint, ...more };
+    return new Promise((resolve) => {
+      const child = execFile(process.execPath, [...inNetwork, ...args], { env }, (_, out, err) =>
+        resolve({ ending: child.signalCode ?? child.exitCode, out, err }),
       );
       // `cairn verify` survives the usual signal, to clean up.
       this.#ended.addEventListener("abort", () => child.kill("SIGKILL"));
     });
+  }
+
+  /** Runs `cairn verify`, which must pass. Returns the steps that it has skipped. */
+  async verify(role: string): Promise<readonly unknown[]> {
+    const verifying = this.run(role, [await bundled(), "verify", "--json", "--timeout", "4m"]);
+    // Otherwise its timer would wait up to a minute.
+    while (!(await endsWithin(2_000, verifying))) await this.runSchedules();
+    const { ending, out, err } = await verifying;
+    if (ending !== 0) throw new Error(`cairn verify failed:\n${out}${err}`);
+    return JSON.parse(out).steps.filter(({ result }: { result: string }) => result !== "ok");
   }
 
   /** Runs each schedule now, besides its runs at its rate. */

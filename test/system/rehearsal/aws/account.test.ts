@@ -5,9 +5,11 @@ import { HttpApi, HttpMethod } from "aws-cdk-lib/aws-apigatewayv2";
 import { HttpLambdaIntegration } from "aws-cdk-lib/aws-apigatewayv2-integrations";
 import { AttributeType, Table } from "aws-cdk-lib/aws-dynamodb";
 import { PolicyStatement } from "aws-cdk-lib/aws-iam";
+import { Code } from "aws-cdk-lib/aws-lambda";
 import { Topic } from "aws-cdk-lib/aws-sns";
 import { Queue } from "aws-cdk-lib/aws-sqs";
 import { describe, expect, test } from "vitest";
+import { Project, useFolder } from "../../packages/project.ts";
 import { type Rehearsal, rehearse } from "../rehearsal.ts";
 import { useSynthesis } from "../synthesize.ts";
 import { inlineFunction } from "../targets.ts";
@@ -15,6 +17,7 @@ import { isAllowed, type Statement } from "./policy.ts";
 import { jsonReply } from "./request.ts";
 
 const synthesize = useSynthesis();
+const folder = useFolder();
 const inStack = (add: (stack: Stack) => unknown) => synthesize((app) => add(new Stack(app, "Test")));
 
 describe("a policy", () => {
@@ -103,6 +106,32 @@ describe("Lambda", () => {
         { result: 2 },
       ]);
     }));
+
+  test("refuses a function with more memory than the account allows", async () => {
+    const assembly = inStack((stack) => inlineFunction(stack, "One", "async () => {}", { memorySize: 513 }));
+
+    await expect(rehearse((rehearsal) => rehearsal.deploy(assembly), { megabytes: 512 })).rejects.toThrow(
+      "at most 512",
+    );
+  });
+
+  test("can't start a function whose file has a folder of the same name beside it", async () => {
+    const project = new Project(folder);
+    for (const file of ["alone.mjs", "beside.mjs", "beside/chunk.mjs"])
+      project.write(file, "export const handler = async () => {};");
+    const assembly = inStack((stack) => {
+      for (const name of ["alone", "beside"])
+        inlineFunction(stack, name, "", { code: Code.fromAsset(folder), handler: `${name}.handler` });
+    });
+
+    await rehearse(async (rehearsal) => {
+      await rehearsal.deploy(assembly);
+
+      expect(await rehearsal.account.lambda.failedStarts()).toEqual({
+        "beside.handler": expect.stringContaining("ERR_UNSUPPORTED_DIR_IMPORT"),
+      });
+    });
+  });
 
   test.each([
     [

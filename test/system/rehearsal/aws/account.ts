@@ -15,7 +15,7 @@ import { CloudFormation } from "./cloudformation.ts";
 import { callAws } from "./endpoints.ts";
 import { callApi } from "./gateway.ts";
 import { Iam } from "./iam.ts";
-import { Lambda } from "./lambda.ts";
+import { Lambda, type Quotas } from "./lambda.ts";
 import { jsonReply, type Request } from "./request.ts";
 import { REGION, State } from "./state.ts";
 
@@ -41,8 +41,8 @@ export interface Account extends Services {
   stop(): Promise<void>;
 }
 
-/** An empty account. `executions` is its limit of concurrent executions. */
-export async function openAccount(executions: number): Promise<Account> {
+/** An empty account. */
+export async function openAccount(quotas: Quotas): Promise<Account> {
   const folder = await mkdtemp(join(tmpdir(), "cairn-account-"));
   const [tables, queues] = await Promise.all([startTableEngine(folder, false), startQueueEngine()]);
   // It never closes an idle connection, which a busy or frozen function might be about to use.
@@ -61,7 +61,7 @@ export async function openAccount(executions: number): Promise<Account> {
   const services: Services = {
     state,
     iam,
-    lambda: new Lambda(state, iam, { executions, port, folder }),
+    lambda: new Lambda(state, iam, { ...quotas, port, folder }),
     engines: { dynamodb: tables.endpoint, sqs: queues.endpoint },
     dynamodb: new DynamoDB({ ...direct, endpoint: tables.endpoint }),
     sqs: new SQS({ ...direct, endpoint: queues.endpoint, useQueueUrlAsEndpoint: false }),

@@ -39,6 +39,8 @@ export class Lambda {
   peak = 0;
   /** The errors and warnings that the functions have logged. */
   readonly log: string[] = [];
+  /** Gets each call that has returned, with its function's `Handler`. */
+  observe: (handler: string, event: unknown, result: unknown) => void = () => {};
   readonly #state: State;
   readonly #iam: Iam;
   readonly #options: LambdaOptions;
@@ -63,6 +65,10 @@ export class Lambda {
     return this.#running.length === 0;
   }
 
+  get quotas(): Quotas {
+    return this.#options;
+  }
+
   /** The executions that functions without a reservation share. */
   get unreserved(): number {
     return this.#state
@@ -84,7 +90,9 @@ export class Lambda {
     }
     this.peak = Math.max(this.peak, this.#running.push(target));
     try {
-      return { kind: "returned", result: await this.#run(target, event) };
+      const result = await this.#run(target, event);
+      this.observe(target.properties.Handler, event, result);
+      return { kind: "returned", result };
     } catch (error) {
       return this.#failed(`${target.stack}/${target.id}`, String(Object(error).stack ?? error));
     } finally {
@@ -102,6 +110,19 @@ export class Lambda {
       if (invoked.kind !== "throttled" || Date.now() + pauseMs > untilMs) return invoked;
       await sleep(pauseMs, undefined, { ref: false });
     }
+  }
+
+  /** Starts each deployed function once, and calls none. Returns why it can't start, by its handler. */
+  async failedStarts(): Promise<Readonly<Record<string, string>>> {
+    const failed: Record<string, string> = {};
+    for (const target of this.#state.all<FunctionProperties>(FUNCTION)) {
+      try {
+        await (await this.#start(target)).stop();
+      } catch (error) {
+        failed[target.properties.Handler] = String(error);
+      }
+    }
+    return failed;
   }
 
   async stop(): Promise<void> {
@@ -182,9 +203,14 @@ export class Lambda {
   }
 }
 
-interface LambdaOptions {
-  /** The account's limit. */
+export interface Quotas {
+  /** The account's limit of concurrent executions. */
   readonly executions: number;
+  /** The most memory that a function may have. */
+  readonly megabytes: number;
+}
+
+interface LambdaOptions extends Quotas {
   /** Of the rehearsal's server. */
   readonly port: number;
   /** An empty folder. */
@@ -192,6 +218,9 @@ interface LambdaOptions {
 }
 
 const reservedFor = ({ properties }: LambdaFunction): number | undefined => properties.ReservedConcurrentExecutions;
+
+/** Where code that has loaded `network.mjs` finds a database of the test, at that database's port. */
+export const DATABASE_HOST = "database.invalid";
 
 /** For code that has loaded `network.mjs`, and calls as this role. */
 export const environmentOf = (role: string, port: number): Record<string, string> => ({

@@ -1,6 +1,7 @@
 /**
  * Loaded first in each process that runs in the rehearsal. It leads every connection to the rehearsal's server, without TLS
  * and without a DNS lookup. So the code uses AWS's real addresses, needs no setting of an endpoint, and can reach nothing else.
+ * Only the host `database.invalid` keeps its port, so that it leads to the test's own database.
  * JavaScript, because the removal of types would slow down each cold start.
  */
 import net from "node:net";
@@ -10,11 +11,12 @@ const server = { host: "127.0.0.1", port: Number(process.env.REHEARSAL_PORT), no
 const { connect } = net.Socket.prototype;
 
 net.Socket.prototype.connect = function (...args) {
+  const [first, second] = args.flat();
+  const { host, port } = typeof first === "object" ? first : { port: first, host: second };
   // The runtime client reports a failed start with Node's own HTTP.
-  const [{ host, port }] = args.flat();
-  if (`${host}:${port}` === process.env.AWS_LAMBDA_RUNTIME_API) return connect.apply(this, args);
+  const isDirect = host === "database.invalid" || `${host}:${port}` === process.env.AWS_LAMBDA_RUNTIME_API;
   const onConnect = args.flat().filter((argument) => typeof argument === "function");
-  return connect.call(this, server, ...onConnect);
+  return connect.call(this, isDirect ? { ...server, port } : server, ...onConnect);
 };
 
 tls.connect = (...args) => {

@@ -77,6 +77,8 @@ const queue: ResourceType = {
 const lambdaFunction: ResourceType = {
   put(services, wanted, old) {
     refuseAny(wanted, "Layers", "VpcConfig");
+    const { megabytes } = services.lambda.quotas;
+    if (Number(wanted.properties.MemorySize) > megabytes) throw new Error(`MemorySize must be at most ${megabytes}`);
     const reserved = (resource?: Wanted): number => Number(resource?.properties.ReservedConcurrentExecutions ?? 0);
     const more = reserved(wanted) - reserved(old);
     if (more > 0 && services.lambda.unreserved - more < 100) throw new Error("100 executions must stay unreserved");
@@ -86,7 +88,12 @@ const lambdaFunction: ResourceType = {
 
 const role: ResourceType = {
   put(services, wanted) {
-    refuseAny(wanted, "ManagedPolicyArns", "PermissionsBoundary");
+    refuseAny(wanted, "PermissionsBoundary");
+    // The CDK's default role has this policy of AWS, which allows only to write logs.
+    const other = [wanted.properties.ManagedPolicyArns ?? []]
+      .flat()
+      .find((arn) => !String(arn).endsWith(":policy/service-role/AWSLambdaBasicExecutionRole"));
+    if (other !== undefined) throw unknown(`the policy ${other}`);
     return named("RoleName", (name) => `arn:aws:iam::${ACCOUNT}:role/${name}`)(services, wanted);
   },
 };
