@@ -10,6 +10,7 @@ import { usePostgres } from "../../support/postgres.ts";
 import type { Assembly } from "../rehearsal/aws/assembly.ts";
 import { DATABASE_HOST } from "../rehearsal/aws/lambda.ts";
 import { rehearse } from "../rehearsal/rehearsal.ts";
+import { withoutPayments } from "../rehearsal/shop.ts";
 import { useSynthesis } from "../rehearsal/synthesize.ts";
 
 const postgres = usePostgres();
@@ -27,13 +28,6 @@ function synthesizeShop(): Assembly {
   );
 }
 
-function withoutQueues(assembly: Assembly): Assembly {
-  const copy = structuredClone(assembly);
-  const resources = copy.templates.Shop?.Resources ?? {};
-  for (const [id, { Type }] of Object.entries(resources)) if (Type.startsWith("Custom::")) delete resources[id];
-  return copy;
-}
-
 test("the recovery finishes an order that was placed while Cairn refused its message", async () => {
   const assembly = synthesizeShop();
   await postgres.pool.query(readFileSync("examples/serverless/postgres/tables.sql", "utf8"));
@@ -41,20 +35,20 @@ test("the recovery finishes an order that was placed while Cairn refused its mes
 
   await rehearse(
     async (rehearsal) => {
-      await rehearsal.deploy(withoutQueues(assembly));
+      await rehearsal.deploy(assembly);
       const order = (item: string) =>
         rehearsal.account.lambda.invoke(rehearsal.output("Shop", "OrderFunction"), { id: "o'1", item });
-      expect(await order("coffee")).toMatchObject({ kind: "returned" });
-      expect(await order("tea")).toMatchObject({ error: expect.stringContaining("duplicate key") });
-      expect(await rows("select id from cairn.cairn_outbox")).toHaveLength(1);
-      await rehearsal.deploy(assembly);
+      await withoutPayments(rehearsal, async () => {
+        expect(await order("coffee")).toMatchObject({ kind: "returned" });
+        expect(await order("tea")).toMatchObject({ error: expect.stringContaining("duplicate key") });
+        expect(await rows("select id from cairn.cairn_outbox")).toHaveLength(1);
+      });
       await rehearsal.runSchedules();
 
       await expect
         .poll(() => rows("select id, item, payments from orders join receipts on order_id = id"), { timeout: 200_000 })
         .toEqual([{ id: "o'1", item: "coffee", payments: 1 }]);
     },
-    // On a slow machine, the schedule runs the recovery before the queues exist.
     { tolerated: /^Shop\/(order\w+ failed: .*duplicate key|recovery\w+ failed)/ },
   );
 });

@@ -4,7 +4,7 @@ import { readFileSync } from "node:fs";
 import { join } from "node:path";
 import { beforeAll, describe, expect, test } from "vitest";
 import settings from "../../../cdk.json" with { type: "json" };
-import type { Deliveries, QueueWithStats } from "../../../client/src/api.ts";
+import type { Deliveries } from "../../../client/src/api.ts";
 import { usePostgres } from "../../support/postgres.ts";
 import { isFull } from "../../support/suite/size.ts";
 import { copyRepository, type Project, repository, useFolder } from "../packages/project.ts";
@@ -86,8 +86,8 @@ describe("the trial, in a new account", () => {
       const { rows } = await postgres.pool.query("select body from lines order by id");
       expect(rows.map(({ body }) => body)).toEqual(lines);
       expect(await drain(rehearsal, "read")).toEqual(lines);
-      expect(await rehearsal.call<QueueWithStats>("GET /queues/unread")).toMatchObject({
-        stats: { available: 0, leased: 0, held: 0 },
+      expect(await rehearsal.call("GET /queues/unread")).toMatchObject({
+        stats: { available: "0", leased: "0", held: "0" },
       });
       expect(await rehearsal.call("GET /dtx?state=prepared")).toEqual({ branches: [] });
     }));

@@ -12,6 +12,7 @@ import { copyRepository, Project, repository, useFolder } from "../packages/proj
 import { type Assembly, readAssembly } from "./aws/assembly.ts";
 import { DATABASE_HOST, FUNCTION } from "./aws/lambda.ts";
 import { type Rehearsal, rehearse } from "./rehearsal.ts";
+import { withoutPayments } from "./shop.ts";
 
 const GUIDE = "docs/guides/serverless.md";
 const REFERENCE = "docs/reference/push.md";
@@ -86,25 +87,29 @@ test("this file knows each function of the manual", () => {
 test.each([[[GUIDE]], [[GUIDE, REFERENCE]]])("the functions of %j take orders, pay them and recover", async (pages) => {
   const assembly = await synthesize(pages.flatMap(functionsIn));
 
-  await rehearse(async (rehearsal) => {
-    await rehearsal.deploy(assembly);
-    expect(await rehearsal.account.lambda.failedStarts()).toEqual({});
-    const receipts = async () =>
-      (await rehearsal.call<MessagePage>("GET /queues/receipts/messages")).messages.map(({ body }) => body);
-    // Without its queue, the first job stays in the outbox until a recovery.
-    const { push } = await rehearsal.call<{ push: { target: object } }>("GET /queues/payments");
-    await rehearsal.call("DELETE /queues/payments");
-    await invoke(rehearsal, "order", { id: "1" });
-    expect((await postgres.pool.query("select from cairn.cairn_outbox")).rowCount).toBe(1);
-    await rehearsal.call("PATCH /queues/payments", { declare: true, push: { target: push.target } });
-    await invoke(rehearsal, "recovery", {});
-    await rehearsal.until("the first receipt", async () => (await receipts()).length > 0);
-    await invoke(rehearsal, "order", { id: "2" });
-    await rehearsal.until("the second receipt", async () => (await receipts()).length > 1);
+  await rehearse(
+    async (rehearsal) => {
+      await rehearsal.deploy(assembly);
+      expect(await rehearsal.account.lambda.failedStarts()).toEqual({});
+      const receipts = async () =>
+        (await rehearsal.call<MessagePage>("GET /queues/receipts/messages")).messages.map(({ body }) => body);
+      await withoutPayments(rehearsal, async () => {
+        await invoke(rehearsal, "order", { id: "1" });
+        expect((await postgres.pool.query("select from cairn.cairn_outbox")).rowCount).toBe(1);
+      });
+      expect(await invoke(rehearsal, "recovery", {})).toMatchObject({ kind: "returned" });
+      await rehearsal.until("the first receipt", async () => (await receipts()).length > 0);
+      await invoke(rehearsal, "order", { id: "2" });
+      await rehearsal.until("the second receipt", async () => (await receipts()).length > 1);
 
-    expect(await receipts()).toEqual(['{"order":"1"}', '{"order":"2"}']);
-    expect((await postgres.pool.query("select payments from orders")).rows).toEqual([{ payments: 1 }, { payments: 1 }]);
-  });
+      expect(await receipts()).toEqual(['{"order":"1"}', '{"order":"2"}']);
+      expect((await postgres.pool.query("select payments from orders")).rows).toEqual([
+        { payments: 1 },
+        { payments: 1 },
+      ]);
+    },
+    { tolerated: /^Shop\/recovery\w+ failed/ },
+  );
 });
 
 test("the guide's handler for an SQS trigger takes a pushed job", async () => {

@@ -16,3 +16,11 @@ export async function countFinished({ account: { state, dynamodb } }: Rehearsal)
     .flatMap(({ Items = [] }) => Items)
     .filter(({ payments, receipts }) => payments?.N === "1" && receipts?.N === "1").length;
 }
+
+/** During `work`, Cairn refuses each job for `payments`, so that it stays in the outbox. A scheduled recovery may fail then. */
+export async function withoutPayments(rehearsal: Rehearsal, work: () => Promise<void>): Promise<void> {
+  const { push } = await rehearsal.call<{ push: { target: object } }>("GET /queues/payments");
+  await rehearsal.call("DELETE /queues/payments");
+  await work();
+  await rehearsal.call("PATCH /queues/payments", { declare: true, push: { target: push.target } });
+}
