@@ -15,6 +15,7 @@ import { useSynthesis } from "../synthesize.ts";
 import { inlineFunction } from "../targets.ts";
 import { isAllowed, type Statement } from "./policy.ts";
 import { jsonReply } from "./request.ts";
+import { REGION } from "./state.ts";
 
 const synthesize = useSynthesis();
 const folder = useFolder();
@@ -143,6 +144,14 @@ describe("Lambda", () => {
     ["waits for nothing that keeps Node alive", "() => new Promise(() => {})", {}, "Runtime exited with code 0"],
     ["takes a callback", "(event, context, callback) => callback()", {}, "CallbackHandlerDeprecated"],
     ["needs a package that Lambda lacks", 'async () => require("zod")', {}, "Cannot find module 'zod'"],
+    [
+      "signs a call of an API wrongly",
+      `async () => void (await fetch("https://a.execute-api.${REGION}.amazonaws.com", {
+        headers: { authorization: "SignedHeaders=host;x-amz-date, Signature=0", "x-amz-date": "20270101T000000Z" },
+      }))`,
+      {},
+      "the signature of GET / is wrong",
+    ],
     ["calls an unknown host", 'async () => void (await fetch("https://other.invalid"))', {}, "no such host"],
   ])("fails the rehearsal if a function %s", async (_, handler, props, reason) => {
     const assembly = inStack((stack) => inlineFunction(stack, "One", handler, { ...props, functionName: "one" }));

@@ -17,7 +17,8 @@ import { callApi } from "./gateway.ts";
 import { Iam } from "./iam.ts";
 import { Lambda, type Quotas } from "./lambda.ts";
 import { jsonReply, type Request } from "./request.ts";
-import { REGION, State } from "./state.ts";
+import { checkSignature } from "./signature.ts";
+import { REGION, SECRET_KEY, State } from "./state.ts";
 
 export interface Services {
   readonly state: State;
@@ -57,7 +58,7 @@ export async function openAccount(quotas: Quotas): Promise<Account> {
 
   const state = new State();
   const iam = new Iam(state);
-  const direct = { region: REGION, credentials: { accessKeyId: "local", secretAccessKey: "local" } };
+  const direct = { region: REGION, credentials: { accessKeyId: "local", secretAccessKey: SECRET_KEY } };
   const services: Services = {
     state,
     iam,
@@ -85,7 +86,10 @@ async function replyTo(services: Services, incoming: IncomingMessage, requestId:
   const [, apiId, service] = new RegExp(`^(?:(\\w+)\\.)?([\\w-]+)\\.${REGION}\\.amazonaws\\.com$`).exec(host) ?? [];
   try {
     const request = Object.assign(incoming, { body: await buffer(incoming), requestId });
-    if (service === "execute-api") return await callApi(services, apiId ?? "", request);
+    if (service === "execute-api") {
+      await checkSignature(services, request);
+      return await callApi(services, apiId ?? "", request);
+    }
     if (service !== undefined) return await callAws(services, service, request);
     const site = services.sites.get(host);
     if (site === undefined) throw new Error("the account has no such host");

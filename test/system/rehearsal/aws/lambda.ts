@@ -7,7 +7,7 @@ import { setTimeout as sleep } from "node:timers/promises";
 import { fileURLToPath } from "node:url";
 import { Execution } from "./execution.ts";
 import type { Iam } from "./iam.ts";
-import { type Deployed, REGION, type State } from "./state.ts";
+import { type Deployed, REGION, SECRET_KEY, type State } from "./state.ts";
 
 interface FunctionProperties {
   readonly Code: { readonly S3Key?: string; readonly ZipFile?: string };
@@ -226,7 +226,7 @@ export const DATABASE_HOST = "database.invalid";
 export const environmentOf = (role: string, port: number): Record<string, string> => ({
   AWS_REGION: REGION,
   AWS_ACCESS_KEY_ID: role,
-  AWS_SECRET_ACCESS_KEY: "rehearsal",
+  AWS_SECRET_ACCESS_KEY: SECRET_KEY,
   AWS_SESSION_TOKEN: "rehearsal",
   // The developer's own settings must not apply.
   AWS_CONFIG_FILE: devNull,

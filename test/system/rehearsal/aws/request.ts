@@ -8,7 +8,7 @@ export interface Request extends Incoming {
   readonly requestId: string;
 }
 
-/** The access key of a request that is signed for this service and region. The signature itself is not checked. */
+/** The access key of a request that is signed for this service and region. */
 export function callerOf({ headers }: Request, service: string): string {
   const scope = new RegExp(`Credential=([^/]+)/\\d{8}/${REGION}/${service}/`);
   return scope.exec(String(headers.authorization))?.[1] ?? `a caller without a signature for ${service}`;

@@ -2,6 +2,8 @@
 export const ACCOUNT = "000000000000";
 /** Not the default of any client. */
 export const REGION = "eu-west-1";
+/** All callers sign with it. */
+export const SECRET_KEY = "rehearsal";
 
 export const arnOf = (service: string, resource: string): string =>
   `arn:aws:${service}:${REGION}:${ACCOUNT}:${resource}`;
