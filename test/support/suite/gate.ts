@@ -13,7 +13,7 @@ import { allFiles, filesWith, repeats, root } from "./tags.ts";
 const BUDGET_SECONDS = (30 * 60) / 1.25;
 
 /** What `.ci/run` takes apart from vitest's files: installations, the check, the site, pytest, and the list of the full run. */
-const OTHER_SECONDS = 510;
+const OTHER_SECONDS = 520;
 
 /** How many files run at a time. Slow files often wait for a timeout or a lease, so it takes more of them to keep two cores busy. */
 export const WORKERS = { quick: 3, slow: 4, all: 6 } as const;
