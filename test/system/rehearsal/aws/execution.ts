@@ -43,6 +43,8 @@ export class Execution {
       cwd: env.LAMBDA_TASK_ROOT,
       env: { ...env, AWS_LAMBDA_RUNTIME_API: `127.0.0.1:${port}` },
       stdio: ["ignore", "pipe", "pipe"],
+      // If a group has a frozen process when its shell exits, the kernel sends SIGHUP to all its members.
+      detached: true,
     });
     this.#process = child;
     for (const input of [child.stdout, child.stderr]) createInterface({ input }).on("line", log);
