@@ -16,6 +16,7 @@ import { withoutPayments } from "./shop.ts";
 
 const GUIDE = "docs/guides/serverless.md";
 const REFERENCE = "docs/reference/push.md";
+const HANDLER = /^export (const|(async )?function) handler\b|^def (lambda_)?handler\(event/m;
 
 const folder = useFolder();
 const project = new Project(join(folder, "project"));
@@ -25,7 +26,11 @@ const codeIn = (path: string, pattern: RegExp): readonly string[] =>
   blocks(page(path))
     .map(({ lines }) => lines.join("\n"))
     .filter((code) => pattern.test(code));
-const functionsIn = (path: string) => programsIn(page(path)).filter(({ file }) => file?.startsWith("functions/"));
+/** Each names its file in its first line, except the guide's first. */
+const functionsIn = (path: string) =>
+  programsIn(page(path))
+    .filter(({ language, code }) => language === "ts" && HANDLER.test(code))
+    .map(({ file = "functions/order.ts", code }) => ({ file, code }));
 const stack = codeIn(GUIDE, /\baddFunction\b/).join("\n");
 const [forSqs = ""] = codeIn(GUIDE, /^\/\/ handler\.mjs/);
 
@@ -47,11 +52,8 @@ beforeEach(async () => {
 });
 
 /** With the flags of a new CDK project. A later function replaces an earlier one with the same file. */
-async function synthesize(
-  functions: readonly { file: string | undefined; code: string }[],
-  constructs = stack,
-): Promise<Assembly> {
-  for (const { file = "", code } of functions) project.write(file, code);
+async function synthesize(functions: readonly { file: string; code: string }[], constructs = stack): Promise<Assembly> {
+  for (const { file, code } of functions) project.write(file, code);
   project.write(
     "app.mts",
     `import { App, Stack } from "aws-cdk-lib";
@@ -75,9 +77,7 @@ test("this file knows each function of the manual", () => {
   const pages = globSync(["README.md", "{cdk,cli,client,python}/README.md", "{docs,examples}/**/*.md"], {
     cwd: repository,
   });
-  const shown = pages.flatMap((path) =>
-    codeIn(path, /^export (const|(async )?function) handler\b|^def (lambda_)?handler\(event/m),
-  );
+  const shown = pages.flatMap((path) => codeIn(path, HANDLER));
 
   expect(shown.toSorted()).toEqual(
     [...[GUIDE, REFERENCE].flatMap(functionsIn).map(({ code }) => code), forSqs].toSorted(),
