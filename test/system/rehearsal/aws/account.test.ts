@@ -1,20 +1,24 @@
-// tags: nightly
+// tags: nightly needs-lambda
 /** The rehearsal itself: what it lets pass proves nothing unless it behaves like AWS. */
 import { CfnOutput, CustomResource, Duration, Stack } from "aws-cdk-lib";
 import { HttpApi, HttpMethod } from "aws-cdk-lib/aws-apigatewayv2";
 import { HttpLambdaIntegration } from "aws-cdk-lib/aws-apigatewayv2-integrations";
 import { AttributeType, Table } from "aws-cdk-lib/aws-dynamodb";
 import { PolicyStatement } from "aws-cdk-lib/aws-iam";
+import { Code } from "aws-cdk-lib/aws-lambda";
 import { Topic } from "aws-cdk-lib/aws-sns";
 import { Queue } from "aws-cdk-lib/aws-sqs";
 import { describe, expect, test } from "vitest";
+import { Project, useFolder } from "../../packages/project.ts";
 import { type Rehearsal, rehearse } from "../rehearsal.ts";
 import { useSynthesis } from "../synthesize.ts";
 import { inlineFunction } from "../targets.ts";
 import { isAllowed, type Statement } from "./policy.ts";
 import { jsonReply } from "./request.ts";
+import { REGION } from "./state.ts";
 
 const synthesize = useSynthesis();
+const folder = useFolder();
 const inStack = (add: (stack: Stack) => unknown) => synthesize((app) => add(new Stack(app, "Test")));
 
 describe("a policy", () => {
@@ -104,9 +108,50 @@ describe("Lambda", () => {
       ]);
     }));
 
+  test("refuses a function with more memory than the account allows", async () => {
+    const assembly = inStack((stack) => inlineFunction(stack, "One", "async () => {}", { memorySize: 513 }));
+
+    await expect(rehearse((rehearsal) => rehearsal.deploy(assembly), { megabytes: 512 })).rejects.toThrow(
+      "at most 512",
+    );
+  });
+
+  test("can't start a function whose file has a folder of the same name beside it", async () => {
+    const project = new Project(folder);
+    for (const file of ["alone.mjs", "beside.mjs", "beside/chunk.mjs"])
+      project.write(file, "export const handler = async () => {};");
+    const assembly = inStack((stack) => {
+      for (const name of ["alone", "beside"])
+        inlineFunction(stack, name, "", { code: Code.fromAsset(folder), handler: `${name}.handler` });
+    });
+
+    await rehearse(async (rehearsal) => {
+      await rehearsal.deploy(assembly);
+
+      expect(await rehearsal.account.lambda.failedStarts()).toEqual({
+        "beside.handler": expect.stringContaining("ERR_UNSUPPORTED_DIR_IMPORT"),
+      });
+    });
+  });
+
   test.each([
-    ["runs out of time", "() => new Promise(() => {})", { timeout: Duration.seconds(1) }, "timed out after 1 s"],
+    [
+      "runs out of time",
+      "() => new Promise(() => setInterval(() => {}))",
+      { timeout: Duration.seconds(1) },
+      "timed out",
+    ],
+    ["waits for nothing that keeps Node alive", "() => new Promise(() => {})", {}, "Runtime exited with code 0"],
+    ["takes a callback", "(event, context, callback) => callback()", {}, "CallbackHandlerDeprecated"],
     ["needs a package that Lambda lacks", 'async () => require("zod")', {}, "Cannot find module 'zod'"],
+    [
+      "signs a call of an API wrongly",
+      `async () => void (await fetch("https://a.execute-api.${REGION}.amazonaws.com", {
+        headers: { authorization: "SignedHeaders=host;x-amz-date, Signature=0", "x-amz-date": "20270101T000000Z" },
+      }))`,
+      {},
+      "the signature of GET / is wrong",
+    ],
     ["calls an unknown host", 'async () => void (await fetch("https://other.invalid"))', {}, "no such host"],
   ])("fails the rehearsal if a function %s", async (_, handler, props, reason) => {
     const assembly = inStack((stack) => inlineFunction(stack, "One", handler, { ...props, functionName: "one" }));

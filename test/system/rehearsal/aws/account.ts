@@ -15,9 +15,10 @@ import { CloudFormation } from "./cloudformation.ts";
 import { callAws } from "./endpoints.ts";
 import { callApi } from "./gateway.ts";
 import { Iam } from "./iam.ts";
-import { Lambda } from "./lambda.ts";
+import { Lambda, type Quotas } from "./lambda.ts";
 import { jsonReply, type Request } from "./request.ts";
-import { REGION, State } from "./state.ts";
+import { checkSignature } from "./signature.ts";
+import { REGION, SECRET_KEY, State } from "./state.ts";
 
 export interface Services {
   readonly state: State;
@@ -41,11 +42,11 @@ export interface Account extends Services {
   stop(): Promise<void>;
 }
 
-/** An empty account. `executions` is its limit of concurrent executions. */
-export async function openAccount(executions: number): Promise<Account> {
+/** An empty account. */
+export async function openAccount(quotas: Quotas): Promise<Account> {
   const folder = await mkdtemp(join(tmpdir(), "cairn-account-"));
   const [tables, queues] = await Promise.all([startTableEngine(folder, false), startQueueEngine()]);
-  // It never closes an idle connection, which a busy thread might be about to use.
+  // It never closes an idle connection, which a busy or frozen function might be about to use.
   const server = createServer({ keepAliveTimeout: 0 }, async (incoming, response) => {
     const requestId = randomUUID();
     response.setHeader("apigw-requestid", requestId);
@@ -57,31 +58,27 @@ export async function openAccount(executions: number): Promise<Account> {
 
   const state = new State();
   const iam = new Iam(state);
-  const direct = { region: REGION, credentials: { accessKeyId: "local", secretAccessKey: "local" } };
+  const direct = { region: REGION, credentials: { accessKeyId: "local", secretAccessKey: SECRET_KEY } };
   const services: Services = {
     state,
     iam,
-    lambda: new Lambda(state, iam, { executions, port, folder }),
+    lambda: new Lambda(state, iam, { ...quotas, port, folder }),
     engines: { dynamodb: tables.endpoint, sqs: queues.endpoint },
     dynamodb: new DynamoDB({ ...direct, endpoint: tables.endpoint }),
     sqs: new SQS({ ...direct, endpoint: queues.endpoint, useQueueUrlAsEndpoint: false }),
     sites: new Map(),
   };
-  const log: string[] = [];
-  const lines = new BroadcastChannel(`log-${port}`);
-  lines.onmessage = ({ data }) => log.push(String(data));
 
   const stop = async (): Promise<void> => {
     await services.lambda.stop();
     await Promise.all([...state.resources.values()].map((resource) => resource.stop?.()));
-    lines.close();
     server.close().closeAllConnections();
     services.dynamodb.destroy();
     services.sqs.destroy();
     await Promise.all([tables.stop(), queues.stop()]);
     await rm(folder, { recursive: true });
   };
-  return { ...services, cloudFormation: new CloudFormation(services), port, log, stop };
+  return { ...services, cloudFormation: new CloudFormation(services), port, log: services.lambda.log, stop };
 }
 
 async function replyTo(services: Services, incoming: IncomingMessage, requestId: string): Promise<Reply> {
@@ -89,7 +86,10 @@ async function replyTo(services: Services, incoming: IncomingMessage, requestId:
   const [, apiId, service] = new RegExp(`^(?:(\\w+)\\.)?([\\w-]+)\\.${REGION}\\.amazonaws\\.com$`).exec(host) ?? [];
   try {
     const request = Object.assign(incoming, { body: await buffer(incoming), requestId });
-    if (service === "execute-api") return await callApi(services, apiId ?? "", request);
+    if (service === "execute-api") {
+      await checkSignature(services, request);
+      return await callApi(services, apiId ?? "", request);
+    }
     if (service !== undefined) return await callAws(services, service, request);
     const site = services.sites.get(host);
     if (site === undefined) throw new Error("the account has no such host");
