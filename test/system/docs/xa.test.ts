@@ -12,7 +12,7 @@ import { page } from "../../../scripts/docs/markdown.ts";
 import { client } from "../../support/http/client.ts";
 import { startProxy } from "../../support/http/proxy.ts";
 import { startService } from "../../support/servers/service.ts";
-import { bodiesOf, enqueueBodies, expectOk } from "../../support/steps/moves.ts";
+import { bodiesOf, countsOf, enqueueBodies, expectOk } from "../../support/steps/moves.ts";
 import { programsIn } from "./programs.ts";
 
 const [manager, inSeveralCalls] = programsIn(page("docs/protocol/xa.md"));
@@ -86,6 +86,6 @@ it("an order that the database refuses pauses, while the manager bills those beh
     ["tea", "coffee"],
     ["tea", "coffee"],
   ]);
-  expect(expectOk(await c.browse("orders")).messages).toMatchObject([{ body: "" }]);
+  expect(await countsOf(c, "orders")).toEqual({ available: 1, leased: 0, held: 0 });
   expect(await bodiesOf(c, "orders.dead-letters")).toEqual([]);
 });

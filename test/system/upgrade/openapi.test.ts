@@ -15,7 +15,9 @@ it.each(withInterfaces)("the API keeps what commit %s described", (release) => {
   // No release before a50f4b1d took the empty prefix that it named as the default.
   const prefix = "get /dtx.query:xidPrefix: another default";
   const allowed = [...(release === "64775ed" ? [kept] : []), ...(since("a50f4b1d").includes(release) ? [] : [prefix])];
-  expect(openApiBreaks(documentOf(release), today)).toEqual(allowed);
+  // The changelog of 0.11.0 has the steps for these.
+  const announced = /\.failIfLost: |\/(release|rollback)\.application\/json\.delaySeconds: another default/;
+  expect(openApiBreaks(documentOf(release), today).filter((one) => !announced.test(one))).toEqual(allowed);
 });
 
 const enqueue = "paths /queues/{queue}/messages post";
