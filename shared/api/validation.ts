@@ -69,13 +69,17 @@ const firstErrors = (issues: readonly z.core.$ZodIssue[], at: string, schema: z.
     .flatMap((issue) => fieldErrorsOf(issue, at, schema))
     .slice(0, ERRORS_PER_ANSWER);
 
+const REMOVED: ReadonlyMap<string, string> = new Map([
+  ["failIfLost", "has been removed, because a lost accept now always fails its branch: leave it out"],
+]);
+
 const fieldErrorsOf = (issue: z.core.$ZodIssue, at: string, schema: z.core.$ZodType): readonly FieldError[] => {
   const path = joinPath(at, issue.path);
   if (issue.code === "unrecognized_keys") {
     const known = fieldsAt(schema, issue.path);
     return issue.keys.slice(0, ERRORS_PER_ANSWER).map((key) => ({
       path: joinPath(path, [key]),
-      message: `is not a known field${known.includes(key) ? "" : didYouMean(key, known)}`,
+      message: REMOVED.get(key) ?? `is not a known field${known.includes(key) ? "" : didYouMean(key, known)}`,
     }));
   }
   if (issue.code === "invalid_union") {

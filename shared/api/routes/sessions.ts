@@ -27,7 +27,7 @@ export const sessionRoutes = {
     body: sessionBody,
     summary: "Attach, resume or keep alive a session",
     description: [
-      "Without `Session-Epoch` this attaches a new session, or resumes an existing one: the epoch goes up by one, older epochs are fenced, and recovery handles the branches they left. With the current `Session-Epoch` it is a keep-alive: it renews the expiry. So does a call with the headers `Session` and `Session-Epoch`, other than a plain start, once half of the timeout has passed.",
+      "Without `Session-Epoch` this attaches a new session, or resumes an existing one: the epoch goes up by one, older epochs are fenced, and recovery handles the branches they left. With the current `Session-Epoch` it is a keep-alive: it renews the expiry. So does a send, an acquire, a settlement, a command or a verb other than a plain start, if it has the session's headers, once half of the timeout has passed.",
       "`timeoutSeconds` defaults to 300 on an attach and stays unchanged on a keep-alive. If a `Session` header names another session than the path does, `Session-Epoch` belongs to that one and is ignored here.",
       "With an `Idempotency-Key`, a repeated attach returns the epoch of the first one, and doesn't raise it again. A keep-alive ignores that header.",
     ],

@@ -90,3 +90,10 @@ it("a valid delivery is accepted, also by a repeated call after the time of its 
   expectXa(await s.commit(xid), "XA_OK");
   expect(await bodiesOf(c, queue)).toEqual([]);
 });
+
+it("a manager that still sends failIfLost is told to leave it out, and keeps its lease", async () => {
+  const { c, queue, work, ids } = await leasedForBranch();
+  const { problem } = await work.call("POST", "/deliveries/accept", { body: { deliveryIds: ids, failIfLost: true } });
+  expect(problem).toMatchObject({ code: "invalid-argument", detail: expect.stringContaining("leave it out") });
+  expect(await countsOf(c, queue)).toEqual({ available: 0, leased: 1, held: 0 });
+});

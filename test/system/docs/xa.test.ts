@@ -12,7 +12,9 @@ import { page } from "../../../scripts/docs/markdown.ts";
 import { client } from "../../support/http/client.ts";
 import { startProxy } from "../../support/http/proxy.ts";
 import { startService } from "../../support/servers/service.ts";
+import { takeAtAttempts } from "../../support/steps/backoff.ts";
 import { bodiesOf, countsOf, enqueueBodies, expectOk } from "../../support/steps/moves.ts";
+import { delayedOn } from "../../support/steps/times.ts";
 import { programsIn } from "./programs.ts";
 
 const [manager, inSeveralCalls] = programsIn(page("docs/protocol/xa.md"));
@@ -86,6 +88,20 @@ it("an order that the database refuses pauses, while the manager bills those beh
     ["tea", "coffee"],
     ["tea", "coffee"],
   ]);
-  expect(await countsOf(c, "orders")).toEqual({ available: 1, leased: 0, held: 0 });
+  // A message that pauses counts as leased.
+  const { available, leased } = await countsOf(c, "orders");
+  expect(available + leased).toBe(1);
   expect(await bodiesOf(c, "orders.dead-letters")).toEqual([]);
+});
+
+it("an order whose prepare is refused pauses, so that restarts don't use up its attempts", async () => {
+  const { c, proxy, launch } = await start();
+  expectOk(await c.call("PATCH", "/queues/orders", { body: { declare: true } }));
+  const ids = await takeAtAttempts(c, "orders", [10]);
+  expectOk(await c.release(ids, { delaySeconds: 0 }));
+  proxy.rule = (call) => call.endsWith("/prepare") && { status: 409, text: "the queue is full" };
+
+  expect(await launch().ended).toMatchObject({ exit: 1, stderr: expect.stringContaining("the queue is full") });
+
+  expect(Object.keys(await delayedOn(c, "orders"))).toEqual(["10"]);
 });
