@@ -41,7 +41,8 @@ const failures: readonly Scene[] = [
       await send({ name: "a", fail: "no milk" });
       await send({ name: "b" });
       const neighbour = idsOf(await take(c, "jobs", 1));
-      for (let attempt = 1; attempt < 11; attempt++) expectOk(await c.release(idsOf(await take(c, "jobs", 2))));
+      for (let attempt = 1; attempt < 11; attempt++)
+        expectOk(await c.release(idsOf(await take(c, "jobs", 2)), { delaySeconds: 0 }));
       expectOk(await c.release(neighbour, { countDelivery: false }));
       const startMs = Date.now();
       start();
