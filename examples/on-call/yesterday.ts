@@ -103,7 +103,7 @@ async function suffer(
   );
   const reason = await provoke(stage, fault, 48_000 - ago);
   for (let attempt = 1; attempt <= (isRejected ? 1 : 3); attempt++) {
-    const deliveryIds = await take(stage, queue);
+    const deliveryIds = await takeAll(stage, queue);
     stage.pass(2_000 + 1_000 * random());
     const verb = isRejected ? "reject" : "release";
     await call(stage, "POST", `/deliveries/${verb}`, { deliveryIds, reason });
@@ -168,6 +168,12 @@ async function take(stage: Stage, queue: QueueName, maxMessages = 500): Promise<
   const body = { maxMessages, leaseSeconds: LEASE_SECONDS };
   const { deliveries } = await call<Deliveries>(stage, "POST", `/queues/${queue}/deliveries`, body);
   return deliveries.flatMap(({ deliveryId }) => deliveryId ?? []);
+}
+
+/** One call isn't enough, because each last attempt comes alone. */
+async function takeAll(stage: Stage, queue: QueueName): Promise<readonly string[]> {
+  const ids = await take(stage, queue);
+  return ids.length === 0 ? [] : [...ids, ...(await takeAll(stage, queue))];
 }
 
 /** Calls the service as one of three workers. */

@@ -29,6 +29,8 @@ export interface Options {
   readonly outdated?: "epoch" | "lease" | "incarnation" | "attempt";
   /** Delays: the result if the whole request is late. Undefined if the service cannot know that it is outdated. */
   readonly expected?: string;
+  /** Delays: the records that such a late request still changes. Default: none. */
+  readonly changes?: readonly string[];
   /** Delays: other results that it may have if it was already running. */
   readonly ifHeld?: readonly string[];
 }

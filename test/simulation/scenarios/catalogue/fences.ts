@@ -150,6 +150,9 @@ const settles: readonly (readonly [string, Act])[] = [
 const lease = leased("q", 2, 10);
 const ofSession = inSession(lease, "t");
 
+/** The accept only makes its branch rollback-only. */
+const failsBranch = { expected: "delivery-lost", changes: [`TPL#02 XID#${X} has another v, op, st, w`] };
+
 /** A request that was already running may only know the old state of the messages. */
 const oldLease = (
   ending: string,
@@ -161,8 +164,9 @@ const oldLease = (
   settles.map(([how, request]) =>
     delays(`${how}: ${ending}`, [attach(), attach("t"), start(), queue("q", [2], dead), leasing], request, overtaking, {
       outdated: "lease",
-      expected: `${status}, ${status}`,
-      ifHeld: ["lease-lost, lease-lost"],
+      ...(how === "in a branch"
+        ? failsBranch
+        : { expected: `${status}, ${status}`, ifHeld: ["lease-lost, lease-lost"] }),
       tolerates,
     }),
   );

@@ -1,4 +1,4 @@
-/** Holds a request before it begins, and at each of its calls, while the second actor makes it outdated. The references change nothing. */
+/** Holds a request before it begins, and at each of its calls, while the second actor makes it outdated. The references change only what the scenario names. */
 import { changesBetween, changesButCounters } from "../../../support/tables/table-changes.ts";
 import type { Step } from "../../scheduler/scheduler.ts";
 import { judge, type Outcome, type Tolerance } from "../judge.ts";
@@ -9,9 +9,9 @@ import { accessesOf, hasEffect, keyOf, textOfCall } from "./footprint.ts";
 
 /** Returns the number of places where it was held. */
 export const tryDelays = async (scene: Scene): Promise<number> => {
-  const { expected, ifHeld = [], tolerates = [] } = scene.scenario;
+  const { expected, ifHeld = [], changes = [], tolerates = [] } = scene.scenario;
   const results = expected === undefined ? ifHeld : [expected, ...ifHeld];
-  const references = results.map((result) => ({ responses: [[result]], changes: [] }));
+  const references = results.map((result) => ({ responses: [[result]], changes }));
   let wasRefused = false;
   for (let index = expected === undefined ? 1 : 0; ; index++) {
     const calls: Step[] = [];
