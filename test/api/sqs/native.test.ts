@@ -117,6 +117,18 @@ describe.each(protocols)("with native calls, in the %s protocol", (protocol) => 
     expect(await q.bodies()).toEqual(["old"]);
   });
 
+  it("a branch whose delete has come too late can't commit its send", async () => {
+    const q = await sqsQueue(s);
+    await q.send("old");
+    const { ReceiptHandle } = await q.next({ VisibilityTimeout: 0 });
+    const { suffix, verb } = await startBranch(s.url);
+    const QueueUrl = q.QueueUrl + suffix;
+    await q.send("new", { QueueUrl });
+    await refused(s.sqs.deleteMessage({ QueueUrl, ReceiptHandle }), BAD);
+    expect(await verb("end")).toMatchObject({ xa: "XA_RBROLLBACK" });
+    expect(await q.bodies()).toEqual(["old"]);
+  });
+
   it("headers name a branch too, in which a retry of the SDK sends once", async () => {
     const q = await sqsQueue(s);
     const [branch, other] = [await startBranch(s.url), await startBranch(s.url)];
