@@ -123,6 +123,9 @@ export const drain = async (w: World): Promise<void> => {
     await branches.completeBranch(w, xid, "rollback");
     expect(w.broker.branches.has(xid)).toBe(false);
   }
+  // The rollbacks have made some messages pause.
+  w.advance(ALL_OVER_SECONDS);
+  w.note(`${ALL_OVER_SECONDS} s pass`);
   for (const name of w.queues) {
     await drainQueue(w, name);
     if (w.queue(name) !== undefined) await queues.checkStats(w, name, 0);
