@@ -33,8 +33,8 @@ export const earlyPacks: readonly Bug[] = [
     name: "early-pack-last-attempt-joins",
     rule: "A last attempt never joins a round.",
     file: "shared/broker/queues/receive/claim.ts",
-    find: "= progress.call.ahead ?",
-    replace: "= false ?",
+    find: 'if (call.settle === "none") return -1;',
+    replace: 'if (call.settle === "none" || call.ahead) return -1;',
   },
   {
     name: "early-pack-any-bytes",
