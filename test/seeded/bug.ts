@@ -3,6 +3,8 @@ import ts from "typescript";
 /** A fault of one line that the tests must notice. */
 export interface Bug {
   readonly name: string;
+  /** The number in `test/guarantees.md` of the guarantee that depends on the rule, if one does. */
+  readonly guarantee?: number;
   /** What holds without the bug, and not with it. */
   readonly rule: string;
   readonly file: string;
