@@ -86,7 +86,7 @@ export const afterBackup: Step = async ({ name, commit }, stage) => {
   await commit(async (tx) => {
     await tx.accept(job);
     await tx.schedule(later, "set", "set", { inSeconds: HOUR });
-    await tx.cancel(later, "cancelled");
+    await tx.cancelTimer(later, "cancelled");
     await tx.schedule(`${name}-yearly`, "yearly", "yearly", { cron: "0 0 1 1 *" });
   });
 };

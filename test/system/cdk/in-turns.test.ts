@@ -9,7 +9,7 @@ const NEW_ACCOUNT_EXECUTIONS = 10;
 
 function newShop(): { readonly cairn: Cairn; readonly shop: Stack } {
   const app = emptyApp();
-  const cairn = new Cairn(new Stack(app, "Messages"), "Cairn", { metrics: false, formerLogs: false });
+  const cairn = new Cairn(new Stack(app, "Messages"), "Cairn", { metrics: false });
   return { cairn, shop: new Stack(app, "Shop") };
 }
 
