@@ -110,7 +110,7 @@ export const jobs: readonly Bug[] = [
     name: "history-tx-done-at-prepare",
     guarantee: 44,
     rule: "A run is done at the commit, and not at the prepare.",
-    file: "shared/broker/transactions/one-call-work.ts",
+    file: "shared/broker/dtx/work/one-call-work.ts",
     find: 'if (commit.done) return "done";',
     replace:
       'if (commit.done) { const input = { ...branch, operations, removals: (await import("./plan-apply.ts")).removalsOf(operations), queues: await loadQueues(context, operations) }; (await (await import("./ended-runs.ts")).describeRemovals(context, input, { outcome: "done" }))(input); return "done"; }',
