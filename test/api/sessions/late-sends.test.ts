@@ -1,4 +1,4 @@
-/** Each way to send must note its session. `test/broker/queues/receive/late-messages.test.ts` has the ways in which a search can pass a send. */
+/** Each way to send must note its session. `test/broker/queues/search/late-messages.test.ts` has the ways in which a search can pass a send. */
 import { expect, it } from "vitest";
 import { enqueueApart } from "../../../bench/load/backlog.ts";
 import { MANY_PASSED } from "../../../shared/domain/pick-list.ts";

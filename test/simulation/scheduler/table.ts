@@ -47,7 +47,7 @@ export class Table {
     return this.#partitions.get(pk)?.[0] ?? [];
   }
 
-  /** Leaves abandoned sessions. Callers are meant to see that those are forgotten, and `broker/core/idle-records.test.ts` tests it. */
+  /** Leaves abandoned sessions. Callers are meant to see that those are forgotten, and `broker/messages/idle-records.test.ts` tests it. */
   deleteExpired(nowMs: number): void {
     for (const row of this.rows()) {
       if (Number(row.item.ttl) * 1000 <= nowMs && row.item.st !== "attached") this.#replace(row, undefined);

@@ -2,7 +2,7 @@ import { expect, it } from "vitest";
 import { filesThatNeedDynoxide } from "./dynoxide.ts";
 
 const always = ["test/unit/store/port.test.ts", "test/client/consuming/attempts.test.ts"];
-const byDefault = ["test/broker/core/contention.test.ts", "test/support/in-process.test.ts"];
+const byDefault = ["test/broker/base/contention.test.ts", "test/support/in-process.test.ts"];
 
 it.each([
   ["", [...always, ...byDefault]],

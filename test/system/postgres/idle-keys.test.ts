@@ -1,5 +1,5 @@
 // tags: slow
-/** A running service deletes the records of idle keys. `test/broker/core/idle-records.test.ts` shows which ones. */
+/** A running service deletes the records of idle keys. `test/broker/messages/idle-records.test.ts` shows which ones. */
 import { mkdtemp, rm } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { join } from "node:path";

@@ -8,7 +8,7 @@ import { answered } from "../../../support/steps/branches.ts";
 import { shareList } from "../../../support/steps/crowd.ts";
 import { declared, messageOf, put } from "../../../support/steps/messages.ts";
 import { answerLost, useTable } from "../../../support/tables/table.ts";
-import { bodiesOf, nobody } from "../../core/outlines/scene.ts";
+import { bodiesOf, nobody } from "../../messages/backlog/outlines/scene.ts";
 
 const table = useTable("dynamodb");
 

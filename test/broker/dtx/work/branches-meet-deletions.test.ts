@@ -1,8 +1,8 @@
 import { beforeEach, describe, expect, it } from "vitest";
-import type { Client } from "../../support/http/client.ts";
-import { useInProcessService } from "../../support/in-process.ts";
-import { newXid, unique } from "../../support/names.ts";
-import { twoProcesses } from "../../support/processes.ts";
+import type { Client } from "../../../support/http/client.ts";
+import { useInProcessService } from "../../../support/in-process.ts";
+import { newXid, unique } from "../../../support/names.ts";
+import { twoProcesses } from "../../../support/processes.ts";
 import {
   acceptAll,
   begin,
@@ -17,7 +17,7 @@ import {
   newQueues,
   newSession,
   take,
-} from "../../support/steps/moves.ts";
+} from "../../../support/steps/moves.ts";
 
 const service = useInProcessService();
 

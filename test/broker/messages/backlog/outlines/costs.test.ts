@@ -1,9 +1,9 @@
 /** Which partitions get an outline, and what it costs in reads and memory. */
 import { describe, expect, it } from "vitest";
-import { Outlines } from "../../../../shared/broker/messages/backlog/outlines/outlines.ts";
-import { purge } from "../../../../shared/broker/queues/settle/purge.ts";
-import { accept, release } from "../../../../shared/broker/queues/settle/settle.ts";
-import { ForcedOutlines } from "../../../support/forced-outlines.ts";
+import { Outlines } from "../../../../../shared/broker/messages/backlog/outlines/outlines.ts";
+import { purge } from "../../../../../shared/broker/queues/settle/purge.ts";
+import { accept, release } from "../../../../../shared/broker/queues/settle/settle.ts";
+import { ForcedOutlines } from "../../../../support/forced-outlines.ts";
 import { bodiesOf, later, settling, stuck, useScenes } from "./scene.ts";
 
 const { table, backlog, scene } = useScenes();

@@ -1,13 +1,13 @@
 import { setImmediate as tick } from "node:timers/promises";
 import { expect, it } from "vitest";
-import type { Context } from "../../../shared/broker/base/context.ts";
+import type { Context } from "../../../../shared/broker/base/context.ts";
 import {
   areTurnsTaken,
   NoTurn,
   readInTurn,
   withLargePagesInTurn,
-} from "../../../shared/broker/messages/backlog/reads.ts";
-import type { Query } from "../../../shared/store/port.ts";
+} from "../../../../shared/broker/messages/backlog/reads.ts";
+import type { Query } from "../../../../shared/store/port.ts";
 
 function newService() {
   const clock = { ms: 0 };

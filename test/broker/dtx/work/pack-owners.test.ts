@@ -1,17 +1,17 @@
 /** Each message of a pack belongs to one part. Where that is not known, the service must fail instead of guessing. */
 import { describe, expect, it } from "vitest";
-import { type GivenPart, Packing } from "../../../shared/broker/dtx/work/pack.ts";
-import { type Delivery, parseDelivery } from "../../../shared/domain/delivery.ts";
-import type { QueueTarget } from "../../../shared/domain/enqueue.ts";
-import type { Operation } from "../../../shared/domain/operation.ts";
-import type { Xid } from "../../../shared/domain/xid.ts";
-import { readBatch, writeBatch } from "../../../shared/records/batch.ts";
-import { batchKey, branchKey } from "../../../shared/records/keys.ts";
-import { type Item, put, type Write } from "../../../shared/records/write.ts";
-import { useInProcessService } from "../../support/in-process.ts";
-import { bodiesOf, countsOf, expectOk, expectXa, newQueue, take } from "../../support/steps/moves.ts";
-import { idsOf } from "../../support/steps/outcomes.ts";
-import { packBody, packXids } from "../../support/steps/packs.ts";
+import { type GivenPart, Packing } from "../../../../shared/broker/dtx/work/pack.ts";
+import { type Delivery, parseDelivery } from "../../../../shared/domain/delivery.ts";
+import type { QueueTarget } from "../../../../shared/domain/enqueue.ts";
+import type { Operation } from "../../../../shared/domain/operation.ts";
+import type { Xid } from "../../../../shared/domain/xid.ts";
+import { readBatch, writeBatch } from "../../../../shared/records/batch.ts";
+import { batchKey, branchKey } from "../../../../shared/records/keys.ts";
+import { type Item, put, type Write } from "../../../../shared/records/write.ts";
+import { useInProcessService } from "../../../support/in-process.ts";
+import { bodiesOf, countsOf, expectOk, expectXa, newQueue, take } from "../../../support/steps/moves.ts";
+import { idsOf } from "../../../support/steps/outcomes.ts";
+import { packBody, packXids } from "../../../support/steps/packs.ts";
 
 describe("the prepare of a pack", () => {
   const batch = { name: "a", generation: "g", partition: 0, position: 0 };

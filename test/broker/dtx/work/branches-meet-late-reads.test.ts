@@ -1,7 +1,7 @@
 import { type AttributeValue, ScanCommand } from "@aws-sdk/client-dynamodb";
 import { describe, expect, it } from "vitest";
-import { useInProcessService } from "../../support/in-process.ts";
-import { newXid } from "../../support/names.ts";
+import { useInProcessService } from "../../../support/in-process.ts";
+import { newXid } from "../../../support/names.ts";
 import {
   acceptAll,
   begin,
@@ -12,8 +12,8 @@ import {
   newQueue,
   newSession,
   take,
-} from "../../support/steps/moves.ts";
-import { answerLost } from "../../support/tables/table.ts";
+} from "../../../support/steps/moves.ts";
+import { answerLost } from "../../../support/tables/table.ts";
 
 const service = useInProcessService("dynamodb");
 

@@ -1,20 +1,20 @@
 // tags: nightly-on-dynamodb
 /** Rounds on an older store, after a late write, and while a cancel waits for them. */
 import { expect, it } from "vitest";
-import { commitBranch, rollbackBranch } from "../../../shared/broker/dtx/verbs.ts";
-import { cancelByKey } from "../../../shared/broker/queues/by-key.ts";
-import { acquire } from "../../../shared/broker/queues/receive/acquire.ts";
-import { release } from "../../../shared/broker/queues/settle/settle.ts";
-import { executeWork } from "../../../shared/broker/send/route-work.ts";
-import { submitMessages } from "../../../shared/broker/send/submit.ts";
-import type { Delivered } from "../../../shared/domain/delivery.ts";
-import type { Xid } from "../../../shared/domain/xid.ts";
-import type { ScannableStore } from "../../../shared/store/port.ts";
-import { answered } from "../../support/steps/branches.ts";
-import { counts, declared, messageOf, put } from "../../support/steps/messages.ts";
-import { packXids } from "../../support/steps/packs.ts";
-import { aroundStore } from "../../support/tables/around-store.ts";
-import { useTable } from "../../support/tables/table.ts";
+import { commitBranch, rollbackBranch } from "../../../../shared/broker/dtx/verbs.ts";
+import { cancelByKey } from "../../../../shared/broker/queues/by-key.ts";
+import { acquire } from "../../../../shared/broker/queues/receive/acquire.ts";
+import { release } from "../../../../shared/broker/queues/settle/settle.ts";
+import { executeWork } from "../../../../shared/broker/send/route-work.ts";
+import { submitMessages } from "../../../../shared/broker/send/submit.ts";
+import type { Delivered } from "../../../../shared/domain/delivery.ts";
+import type { Xid } from "../../../../shared/domain/xid.ts";
+import type { ScannableStore } from "../../../../shared/store/port.ts";
+import { answered } from "../../../support/steps/branches.ts";
+import { counts, declared, messageOf, put } from "../../../support/steps/messages.ts";
+import { packXids } from "../../../support/steps/packs.ts";
+import { aroundStore } from "../../../support/tables/around-store.ts";
+import { useTable } from "../../../support/tables/table.ts";
 
 const table = useTable();
 const outside = { session: undefined, xid: undefined };

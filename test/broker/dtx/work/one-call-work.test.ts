@@ -1,9 +1,9 @@
 import { expect, it } from "vitest";
-import { useInProcessService } from "../../support/in-process.ts";
-import { newXid, unique } from "../../support/names.ts";
-import { expectOk, expectRefused, expectXa, newQueue, take } from "../../support/steps/moves.ts";
-import { allRecords } from "../../support/tables/all-records.ts";
-import { changesButCounters } from "../../support/tables/table-changes.ts";
+import { useInProcessService } from "../../../support/in-process.ts";
+import { newXid, unique } from "../../../support/names.ts";
+import { expectOk, expectRefused, expectXa, newQueue, take } from "../../../support/steps/moves.ts";
+import { allRecords } from "../../../support/tables/all-records.ts";
+import { changesButCounters } from "../../../support/tables/table-changes.ts";
 
 const service = useInProcessService();
 

@@ -1,15 +1,15 @@
 import { expect, it } from "vitest";
-import { commitBranch, rollbackBranch } from "../../../shared/broker/dtx/verbs.ts";
-import { release } from "../../../shared/broker/queues/settle/settle.ts";
-import { executeWork } from "../../../shared/broker/send/route-work.ts";
-import type { Delivery } from "../../../shared/domain/delivery.ts";
-import { leaseMessages, type MessageBatch } from "../../../shared/domain/message-batch.ts";
-import type { Xid } from "../../../shared/domain/xid.ts";
-import { readAllHolds, writeBatch } from "../../../shared/records/batch.ts";
-import { batchKey } from "../../../shared/records/keys.ts";
-import { answered, freshXid } from "../../support/steps/branches.ts";
-import { counts, declared, put, reread, take } from "../../support/steps/messages.ts";
-import { type TestCall, useTable } from "../../support/tables/table.ts";
+import { commitBranch, rollbackBranch } from "../../../../shared/broker/dtx/verbs.ts";
+import { release } from "../../../../shared/broker/queues/settle/settle.ts";
+import { executeWork } from "../../../../shared/broker/send/route-work.ts";
+import type { Delivery } from "../../../../shared/domain/delivery.ts";
+import { leaseMessages, type MessageBatch } from "../../../../shared/domain/message-batch.ts";
+import type { Xid } from "../../../../shared/domain/xid.ts";
+import { readAllHolds, writeBatch } from "../../../../shared/records/batch.ts";
+import { batchKey } from "../../../../shared/records/keys.ts";
+import { answered, freshXid } from "../../../support/steps/branches.ts";
+import { counts, declared, put, reread, take } from "../../../support/steps/messages.ts";
+import { type TestCall, useTable } from "../../../support/tables/table.ts";
 
 const table = useTable();
 
