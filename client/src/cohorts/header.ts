@@ -14,7 +14,7 @@ const COUNTS = ["total", "pending", "done", "failed", "removed"] as const;
 /** Whether a final job with these counts may have to wait for its cohort when it is retried. Any other keeps its place in its group. */
 export const hasJobsToAwait = ({ failed, pending }: CohortCounts): boolean => failed + pending > 0;
 
-/** Undefined unless these are the headers of a final job. Version 0.8 let any sender store any text there. */
+/** Undefined unless these are the headers of a final job. A stored message may have any text there. */
 export const finalCountsIn = (headers: Headers | undefined): FinalCounts | undefined => {
   const json = headers?.[COHORT_HEADER];
   if (typeof json !== "string") return undefined;

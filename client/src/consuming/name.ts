@@ -3,7 +3,7 @@ import { hostname } from "node:os";
 /** The service keeps no more. */
 const NAME_LENGTH = 64;
 
-/** Names a consumer in the history. It is a header, because an older service would refuse a field that it doesn't know. */
+/** Names a consumer in the history. */
 export const consumerHeader = (name: unknown = defaultName()): Readonly<Record<string, string>> => {
   if (typeof name !== "string" || name.trim() === "" || name.length > NAME_LENGTH || /[\p{Cc}\p{Cs}]/u.test(name)) {
     throw new TypeError(

@@ -92,8 +92,8 @@ export class Identity {
       this.#remember(found);
       this.refuseCopy();
       if (!(await this.#table.takeTurn(this.id))) return;
-      // One turn must raise the epoch only once, although a proxy may repeat any PUT. The key ensures that. A service before
-      // version 0.6 ignores the key, so the client doesn't repeat the call.
+      // One turn must raise the epoch only once, although a proxy may repeat any PUT. The key ensures that.
+      // The client doesn't repeat the call, because the next recovery takes another turn.
       await this.#connection.call("PUT", sessionOf(this.id), {
         ...options,
         body: { timeoutSeconds: 1 },

@@ -2,7 +2,7 @@
  * What a queue or an exchange can send besides its bodies' type `T`. `Accepted` is the input of its schema, and `Named` is that input
  * if the program has given it as a type argument.
  *
- * An inferred input would change the types in programs for version 0.4, which send the schema's output. So it is inferred only if the
+ * A program may send the schema's output, such as the body of a job that it has received. So the input is inferred only if the
  * schema would refuse that output. An input of the type `unknown` is ignored, because any body would then compile.
  */
 export type OtherInput<T, Named, Accepted> = unknown extends Accepted

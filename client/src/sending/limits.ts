@@ -38,7 +38,7 @@ export const isShortText = (value: unknown): value is string =>
 
 /**
  * The service counts in whole seconds. Rounding up makes no delay, lease or lifetime shorter than was asked for.
- * A negative delay has passed, and becomes 0 here because older services refuse it.
+ * A negative delay has passed, and becomes 0.
  */
 export const withWholeSeconds = <T extends object>(fields: T): T => {
   let rounded = fields;

@@ -177,7 +177,7 @@ it.concurrent.each(eachVerb([...passing, ...others]))("each shared %s %s", (stru
 );
 
 const refusals: [string, Answer][] = [
-  ["is refused by an older service", problem(400, "invalid-argument", false)],
+  ["is refused as invalid", problem(400, "invalid-argument", false)],
   ["is refused for its token", problem(401, "unauthorized", false)],
   ["gets a proxy's 403", page(403)],
 ];

@@ -68,7 +68,7 @@ it("a lost answer of a shared call sends nothing twice", async () => {
   expect((await bodies()).sort()).toEqual(items);
 });
 
-it.each([403, 404, 405])("after a %i of an older service or policy, branches call alone", async (status) => {
+it.each([403, 404, 405])("after a %i of a proxy or a policy, branches call alone", async (status) => {
   const { sendAll, paths, bodies } = await stage(async () => new Response("{}", { status }));
   await sendAll();
   await sendAll();

@@ -197,22 +197,6 @@ describe("a hand-over", () => {
     expect(errors).toEqual([expect.stringContaining(`queue ${missing} wait in the outbox`)]);
   });
 
-  it("keeps a row with a key while the service doesn't know that field", async () => {
-    const { db, send, bodies } = await start();
-    const errors = [{ path: "enqueue[0].messages[0].key", message: "is not a known field" }];
-    const problem = { code: "invalid-argument", detail: "a field is wrong", retryable: false, errors };
-    const upgrade = intercept(
-      ({ body }) =>
-        body.includes('"key":') &&
-        Promise.resolve(Response.json(problem, { status: 400, headers: { "cairn-features": "filters" } })),
-    );
-    await send(1, { key: "a" });
-    await expect(db.flush()).rejects.toThrow("waiting: this service is too old for this client");
-    upgrade();
-
-    await expect.poll(bodies).toEqual([1]);
-  });
-
   it("fills a queue to its limit, and continues when there is room", async () => {
     const { name, db, add, call, bodies } = await start({ maxMessages: 7 });
     await add("body", `n from ${series(1, 10)}`);

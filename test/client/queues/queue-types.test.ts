@@ -108,7 +108,7 @@ describe("the type of a result", () => {
   });
 });
 
-describe("a program for version 0.4, where a queue had one type parameter,", () => {
+describe("a program that names only the type of the bodies", () => {
   it("sends the output of a schema", () => {
     const mail: Mail = { tries: 1, at: new Date() };
     expectTypeOf(mails.send).toBeCallableWith(mail);

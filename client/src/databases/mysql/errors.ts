@@ -7,7 +7,6 @@ export const DUPLICATE_COLUMN = 1060;
 export const DUPLICATE_KEY = 1062;
 export const SYNTAX_ERROR = 1064;
 export const UNKNOWN_THREAD = 1094;
-export const TABLE_ACCESS_DENIED = 1142;
 export const LOCK_WAIT_TIMEOUT = 1205;
 export const NO_SUCH_SAVEPOINT = 1305;
 export const TRANSACTION_IN_PROGRESS = 1568;
