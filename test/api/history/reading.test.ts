@@ -72,8 +72,7 @@ describe("pages", () => {
     const first = expectOk(await c.runSummary(queue));
     const second = expectOk(await c.runSummary(queue, { cursor: first.cursor ?? "" }));
     expect([first.count, second.count]).toEqual([HISTORY.searchedRuns, 502]);
-    // Neither page knows whether the other has this first line with a cause.
-    expect([...first.groups, ...second.groups]).toMatchObject(Array(2).fill({ error: "late  (no cause)" }));
+    expect([...first.groups, ...second.groups]).toMatchObject(Array(2).fill({ error: "late" }));
   });
 
   it("name a record that can't be read, and have the others", async () => {

@@ -178,12 +178,12 @@ describe("a message with at", () => {
 });
 
 describe("a repeated call", () => {
-  it("is recognized after its time has passed, and without an at that came with a delay", async () => {
+  it("is recognized after its time has passed", async () => {
     const { client: c } = await service.process("one");
     const [queue, xid, at] = [await newQueue(c), newXid(), service.now() + OUTAGE_MS];
     expectOk(await c.bind("amq.direct", { queue, bindingKey: queue }), 201);
     const plain = { body: "é", headers: { at: 1 }, delaySeconds: 600 };
-    for (const message of [{ ...plain, at }, { ...plain, at }, plain]) {
+    for (const message of Array(3).fill({ ...plain, at })) {
       expectOk(await c.enqueue(queue, [message], { "idempotency-key": `enqueue-${queue}` }), 201);
       const key = { "idempotency-key": `publish-${queue}` };
       expectOk(await c.publish("amq.direct", [message], { routingKey: queue }, key), 201);

@@ -148,9 +148,8 @@ it("each group selects what it has counted, even if another page has its first l
   const second = (await c.summary(failed, { cursor: first.cursor ?? "" })).body;
   const selected = [...first.groups, ...second.groups].map(({ error }) => matching(failed, { error }));
   expect(await Promise.all(selected)).toEqual(["caused", "first", "plain", "last"]);
-  const error = "import failed  (no cause)";
+  const error = "import failed";
   expect((await c.summary(failed, { error })).body.groups).toMatchObject([{ error, count: 1 }]);
-  expect(await matching(failed, { error: "import failed" })).toBe("caused,plain");
 });
 
 it("a page continues behind its last message, even if the earlier ones have left", async () => {

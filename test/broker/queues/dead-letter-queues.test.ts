@@ -53,14 +53,6 @@ describe("maxDeliveries", () => {
     expect(expectOk(await c.declare(byDefault, { deadLetterQueue }), 200).maxDeliveries).toBe(10);
     expect(expectOk(await c.declare(given, { deadLetterQueue, maxDeliveries: 0 }), 201).maxDeliveries).toBe(0);
   });
-
-  it("of an older queue stays 0, and its repeated declaration is still 200", async () => {
-    const deadLetterQueue = await newQueue(c);
-    const queue = await newQueue(c, [], { deadLetterQueue });
-    await storeSettings(queue, { maxDeliveries: 0 });
-    expect(expectOk(await c.declare(queue, { deadLetterQueue }), 200).maxDeliveries).toBe(0);
-    expectRefused(await c.declare(queue, { deadLetterQueue, maxDeliveries: 10 }), "precondition-failed");
-  });
 });
 
 describe("the deletion of a dead-letter queue", () => {

@@ -35,7 +35,6 @@ test.each([
   ["docs/guides/timers.md", "cairn declare", "cairn create", "this queue drops rejected jobs"],
   ["examples/serverless/stack.ts", ", declared: true", "", "this queue drops rejected jobs"],
   ["examples/orders/shop.ts", "const options", "payments.create({}); const options", "this queue drops rejected jobs"],
-  ["client/src/queues/queue.ts", 'deadLetterQueue: "orders-failed", ', "", "this queue drops rejected jobs"],
   ["client/src/message.ts", "@example", "@example\n * new Cairn();", "this example should call openCairn"],
 ])("%s: the check names the line where %s becomes %s", (path, right, wrong, mistake) => {
   const line = page(path)

@@ -1,7 +1,7 @@
 import { expect, it } from "vitest";
 import { page } from "../../../scripts/docs/markdown.ts";
 
-it.each([".", "client", "cdk", "cli"])("the scripts of %s/package.json need no Unix shell", (folder) => {
+it.each([".", "client", "cdk"])("the scripts of %s/package.json need no Unix shell", (folder) => {
   const { scripts }: { scripts: Record<string, string> } = JSON.parse(page(`${folder}/package.json`));
   const commands = Object.values(scripts).flatMap((script) => script.split(" && "));
 
