@@ -73,5 +73,5 @@ export const replicaFeed = { lambda: "stream/replicate", batchSize: 100 };
 /** The function that pushes the messages of one queue, for as long as Lambda allows. */
 export const pushDispatcher = { lambda: "push/dispatch", timeoutSeconds: 900 };
 
-/** Only in AWS: the function behind the constructs `CairnQueue`, `CairnSubscription` and `CairnSchedule`. It also sets the level of a new table. */
+/** Only in AWS: the function behind the constructs `CairnQueue`, `CairnSubscription` and `CairnSchedule`. */
 export const resourceProvider = { lambda: "push/resources", timeoutSeconds: 120 };

@@ -4,7 +4,7 @@ import { HELD_DETAIL } from "./domain/restore.ts";
 import type { Call } from "./edge/http/parsing.ts";
 import { type Submitted, submitResponse } from "./edge/http/responses/results.ts";
 import { type HttpHandler, httpHandler } from "./edge/http/route.ts";
-import { openCall, openCallWithoutTable } from "./runtime/invocation.ts";
+import { openCall, openCallToRead, openCallWithoutTable } from "./runtime/invocation.ts";
 import type { CallScope } from "./runtime/service.ts";
 
 type Run<D extends Description, Result> = (context: CallScope, call: Call<D>) => Promise<Result | Refusal>;
@@ -21,9 +21,8 @@ export function route<D extends Description>(
   run: Run<D, object | undefined>,
   respond?: (result: unknown, call: Call<D>) => object | undefined,
 ): HttpHandler {
-  const open = description.tableAccess === "none" ? openCallWithoutTable : openCall;
   return httpHandler(
-    open,
+    openerOf(description),
     description,
     unlessHeld(description, respond === undefined ? run : responding(run, respond)),
   );
@@ -33,10 +32,15 @@ export function route<D extends Description>(
 export const submitRoute = <D extends Description>(description: D, submit: Run<D, Submitted>): HttpHandler =>
   httpHandler(openCall, description, unlessHeld(description, responding(submit, submitResponse)));
 
+const openerOf = ({ call, tableAccess = "write" }: Description): typeof openCall => {
+  if (tableAccess === "none") return openCallWithoutTable;
+  return tableAccess === "write" && !call.startsWith("GET ") ? openCall : openCallToRead;
+};
+
 const unlessHeld = <D extends Description, Result>(description: D, run: Run<D, Result>): Run<D, Result> => {
   if (isAnsweredInHold(description)) return run;
   return (context, call) =>
-    context.level.isHeld ? Promise.resolve(refuse("unavailable", HELD_DETAIL)) : run(context, call);
+    context.format.isHeld ? Promise.resolve(refuse("unavailable", HELD_DETAIL)) : run(context, call);
 };
 
 const responding =

@@ -145,7 +145,7 @@ const inRound = async <T>(
   const senders = await Promise.all(senderNumbers.map(instance));
   const handlers = await Promise.all(handlerNumbers.map(instance));
   const all = [...new Set([...senders, ...handlers])];
-  // Each version has a store of its own, at its newest level.
+  // Each version has a store of its own.
   const table = way.toLowerCase().replaceAll(/\W/g, "");
   const setup = { ...options, way, table, releaseRoot, payments: newName(), receipts: newName() };
   // The jobs of earlier rounds would slow pg-boss down.

@@ -10,7 +10,6 @@ import { PgBoss } from "pg-boss";
 import { Cairn } from "../../client/src/index.ts";
 import { withPostgres } from "../../client/src/postgres.ts";
 import { freePort } from "../../local/storage/free-port.ts";
-import { NEWEST_LEVEL } from "../../shared/domain/level.ts";
 import { startPostgres } from "../../test/support/servers/postgres.ts";
 import { type Service, startService } from "../../test/support/servers/service.ts";
 import { stopOnInterrupt } from "../support/interrupt.ts";
@@ -44,7 +43,7 @@ export const newName = (): string => `q${randomUUID().slice(0, 8)}`;
 /** 277 bytes as JSON, and about 10 more with its number. */
 export const order = { item: "coffee", note: "x".repeat(250) };
 
-/** A new store, which has the highest level. `root` is the folder of another version's code. */
+/** A new store. `root` is the folder of another version's code. */
 export const startOnFile = (root?: string, env: Readonly<Record<string, string>> = {}): Promise<Service> =>
   startService({ env: { DYNAMODB_ENDPOINT: undefined, SQS_ENDPOINT: undefined, ...env }, ...(root && { root }) });
 
@@ -91,9 +90,6 @@ export const startStage = async (
   defer(() => boss.stop({ graceful: false }));
   let redis: ReturnType<Stage["redis"]> | undefined;
   const { cairn, used } = metered(new Cairn({ url: service.baseUrl }));
-  // At a lower level, the client would silently do without its optimizations.
-  const { level } = await cairn.connection.call<{ readonly level: number }>("GET", "/store/status");
-  if (level !== NEWEST_LEVEL) throw new Error(`the new store has level ${level} instead of ${NEWEST_LEVEL}`);
   return { cairn, withPostgres, used, pool, boss, scale, redis: () => (redis ??= startRedis(defer)) };
 };
 

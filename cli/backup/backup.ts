@@ -2,6 +2,7 @@ import { existsSync, lstatSync, realpathSync, statSync } from "node:fs";
 import { dirname, resolve } from "node:path";
 import { pathAsMeant } from "../../local/as-typed.ts";
 import { hasRecords } from "../../local/storage/engine-files.ts";
+import { loadFormat } from "../../shared/broker/base/format.ts";
 import { type KnownDatabase, loadDatabases } from "../../shared/broker/restore/hold.ts";
 import { backupAt } from "../../shared/domain/restore.ts";
 import { setRestore } from "../../shared/records/store.ts";
@@ -43,6 +44,7 @@ export const backUp = (name: string, wanted: FolderWanted, mayReplace: boolean):
 
 /** Notes the time in the copy, because a file's own time changes when it is copied. Returns the databases that the copy knows. */
 async function noteTime(store: Store, begunAtMs: number): Promise<readonly KnownDatabase[]> {
+  await loadFormat(store);
   await store.commit([setRestore(backupAt(begunAtMs))]);
   return loadDatabases(store);
 }

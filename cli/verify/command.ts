@@ -16,8 +16,8 @@ export function addVerifyCommand(program: CairnCommand): void {
   serviceCommand(program, "verify")
     .explain(
       "Checks that a deployment works, and shows its latency, and in AWS its cost.",
-      `Tries messages, transactions, keys, timers and the settings of queues on queues of its own, and removes them. Prints
-      the store's level, and never raises it. Needs the scopes manage, send, receive and transact, and names a missing permission.`,
+      `Tries messages, transactions, keys, timers and the settings of queues on queues of its own, and removes them.
+      Needs the scopes manage, send, receive and transact, and names a missing permission.`,
     )
     .option("--timeout <TIME>", "for the whole run; the clean-up gets a quarter of it; default: 3m", secondsOf)
     .action(async function (this: CairnCommand, { timeout = 180, json, url, region }: Options): Promise<void> {

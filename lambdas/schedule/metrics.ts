@@ -4,11 +4,11 @@ import { loadRestore } from "../../shared/broker/restore/backup-time.ts";
 import { listOutboxes, reportOutbox } from "../../shared/broker/sessions/outboxes.ts";
 import { HELD_TEXT, isRecentRestore } from "../../shared/domain/restore.ts";
 import { scheduled } from "../../shared/edge/triggers.ts";
-import { openCall } from "../../shared/runtime/invocation.ts";
+import { openCallToRead } from "../../shared/runtime/invocation.ts";
 import { logProblem } from "../../shared/telemetry/log.ts";
 
 /** Reports how many messages and commands wait, and for how long. */
-export const handler = scheduled(openCall, async (context) => {
+export const handler = scheduled(openCallToRead, async (context) => {
   const { metrics } = context;
   if (metrics === undefined) return;
   const [backlogs, commands, restore, databases] = await Promise.all([
@@ -26,7 +26,7 @@ export const handler = scheduled(openCall, async (context) => {
   if (restore !== undefined && isRecentRestore(restore, context.now())) {
     metrics.report({ RestoredBackupTimestamp: restore.backupAtMs / 1_000 });
   }
-  if (context.level.isHeld) {
+  if (context.format.isHeld) {
     metrics.report({ HeldStore: 1 });
     logProblem(HELD_TEXT, {});
   }

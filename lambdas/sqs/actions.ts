@@ -10,7 +10,7 @@ const isAnsweredInHold = (action: Action): boolean =>
   ["read", "manage"].includes(scopeOfAction[action]) && action !== "DeleteQueue";
 
 export const handler = sqsHandler(openCall, (context, call) =>
-  context.level.isHeld && !isAnsweredInHold(call.action)
+  context.format.isHeld && !isAnsweredInHold(call.action)
     ? Promise.resolve(refuse("unavailable", HELD_DETAIL))
     : actions[call.action](context, call),
 );

@@ -29,7 +29,7 @@ export async function reachOwnEngine(dataDir: string): Promise<string> {
   const lock = tryLock(dataDir);
   if (lock === undefined) {
     if (existsSync(endpointFile(dataDir))) return readFileSync(endpointFile(dataDir), "utf8");
-    throw new StartFailure(`an older version of Cairn is running on the data folder ${dataDir}: stop it first`);
+    throw new StartFailure(`another process of Cairn is using the data folder ${dataDir}: stop it first`);
   }
   process.once("exit", () => lock.close());
   const engine = await startOwnEngine(dataDir, []);

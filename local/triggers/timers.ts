@@ -24,11 +24,11 @@ export function startTimers(service: Service, log: Log): Running {
   const ticks = repeat(periodMs, () =>
     withLog(log, async () => {
       if (clockStepMs() < 0) cursor = "";
-      await service.checkLevel();
+      await service.checkFormat("write");
       const call = service.openCall(() => timeoutMs);
       try {
         // A timer of a held store may have been cancelled after the backup.
-        if (call.level.isHeld) return;
+        if (call.format.isHeld) return;
         const lateSeconds = await fireTimers(call, looks.begin);
         call.metrics?.report({ OverdueTimerSeconds: lateSeconds ?? 0 });
         if (cursor === undefined) return;

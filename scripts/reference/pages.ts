@@ -164,7 +164,7 @@ function entryOf(member: DeclarationReflection, owner: Exported, writer: Writer)
   if (member.signatures !== undefined) return sentences(`${callOf(member, writer)}.`, summaryOf(member));
   const { description, byDefault } = explanationOf(member);
   const type = linkedType(member.type, writer.urlOf).replace("|undefined`", "`");
-  // The name, the description and the default show these. A field is `any` only so that older programs still compile.
+  // The name, the description and the default show these.
   const shown = /^`(string|number|boolean|object|unknown|any)`$/.test(type) ? "" : `: ${type}`;
   if (!hasOptions(owner)) return sentences(`**${nameOf(member)}**${shown}.`, description);
   return `**${member.name}**${shown}. ${description} ${byDefault === undefined ? "Required." : `Default: ${byDefault}.`}`;

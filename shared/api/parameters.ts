@@ -126,7 +126,7 @@ export const responseHeaders = {
   },
   "Cairn-Features": {
     description:
-      "The features of this service that version 0.3 lacks, separated by commas. Version 0.3 has no such header.",
+      "The features of this service, separated by commas. Only `billed-waits` differs between services: it says that the service runs in Lambda, which bills a call that waits.",
     schema: { type: "string" },
   },
   "Preference-Applied": {

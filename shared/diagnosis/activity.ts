@@ -29,7 +29,7 @@ export const activityOf = async (
   return hasLeases(later) || later.settled !== stats.settled ? "consuming" : undefined;
 };
 
-export const hasLeases = ({ leased, delayed = "0" }: QueueWithStats["stats"]): boolean => leased !== delayed;
+export const hasLeases = ({ leased, delayed }: QueueWithStats["stats"]): boolean => leased !== delayed;
 
 /** Whether a transaction that is still open, or was prepared so long ago, may hold messages of the queue. */
 const mayBeHeldUp = async (service: Api, queue: string, seconds: number): Promise<boolean> => {

@@ -98,15 +98,12 @@ export const keyedState = ({ state, ...message }: KeyedMessages["messages"][numb
   return message.availableAt === undefined ? state : messageState(message, nowMs);
 };
 
-/** "1 available, 2 leased, 3 delayed (1 for a retry), 0 held by transactions". An older service counts no delays. */
+/** "1 available, 2 leased, 3 delayed (1 for a retry), 0 held by transactions". */
 export const countsLine = (
   { available, behindGroup, leased, delayed, retrying, held }: QueueWithStats["stats"],
   terms = API_TERMS,
 ): string => {
-  const waiting =
-    delayed === undefined
-      ? `${leased} ${terms.leased} or delayed`
-      : `${Number(leased) - Number(delayed)} ${terms.leased}, ${delayed} delayed${retrying === "0" ? "" : ` (${retrying} for a retry)`}`;
+  const waiting = `${Number(leased) - Number(delayed)} ${terms.leased}, ${delayed} delayed${retrying === "0" ? "" : ` (${retrying} for a retry)`}`;
   const behind = behindGroup === undefined ? "" : ` (${behindGroup} behind their group)`;
   return `${available} ${terms.available}${behind}, ${waiting}, ${held} held by transactions`;
 };

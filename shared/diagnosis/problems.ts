@@ -159,7 +159,7 @@ const describe: Readonly<
     if (listed.push !== undefined || isHeldBack(state)) return undefined;
     // Dead letters wait for an operator.
     if (deliverable(stats) === 0 || sources.length > 0) return undefined;
-    // An older service doesn't say whether they only wait for a failing message of their group.
+    // They may only wait for a failing message of their group.
     const hint = failing?.state !== "delayed" ? ": start one" : "";
     if (stats?.tenantsAtLimit !== undefined) return waitingForLimits(stats, terms);
     // If the consumers hang, their leases are the problem.
@@ -221,7 +221,7 @@ const isHeldBack = ({ listed: { paused, rateLimit, oldestAgeSeconds }, stats }: 
 export const rateText = ({ messages, seconds }: NonNullable<ListedQueue["rateLimit"]>): string =>
   `${messages} in ${seconds} s`;
 
-/** ", the longest running for 3 h". It is empty if the leases are from version 0.4, which stored no start. */
+/** ", the longest running for 3 h". It is empty if the stored leases have no start. */
 export const longestRun = (leases: readonly Lease[], nowMs: number): string => {
   const [first] = leases.flatMap(({ leasedAt }) => leasedAt ?? []).toSorted();
   return first === undefined ? "" : `, ${leases.length > 1 ? "the longest " : ""}running for ${age(first, nowMs)}`;

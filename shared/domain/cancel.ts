@@ -1,7 +1,7 @@
 /**
  * A job that is cancelled while it runs can't leave at once, because the next job of its key would then run beside its handler. So it
  * keeps its lease under another token, which refuses each accept, prepare and renewal. It also gets a retention that has long ended, so
- * it is removed when that lease ends. Version 0.4 obeys both of these, although it knows nothing of cancels.
+ * it is removed when that lease ends.
  */
 import { cancelledToken } from "./lease-token.ts";
 import type { MessageBatch } from "./message-batch.ts";

@@ -17,7 +17,7 @@ export const withoutCounts = (message: Message): Message => {
   return { body: message.body, properties: { ...message.properties, headers } };
 };
 
-/** Undefined unless it is a final job. Version 0.8 kept a forwarded header, even in a message that no timer can have sent. */
+/** Undefined unless it is a final job. A stored message may have a forwarded header, even if no timer can have sent it. */
 export const countsOfFinalJob = ({ body, properties }: Message): FinalCounts | undefined => {
   const { headers, cohort, deduplicationId } = properties;
   const fitsTimer = cohort === undefined && deduplicationId === undefined && body.length <= TIMER_BODY_BYTES;

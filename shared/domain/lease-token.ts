@@ -1,6 +1,6 @@
 /**
- * The token of a lease has eight random bytes, and then four with the time at which its delivery began. That time is not a field of the
- * lease, because version 0.4 would drop such a field when it renews the lease. The four bytes count milliseconds, and wrap every 49 days.
+ * The token of a lease has eight random bytes, and then four with the time at which its delivery began.
+ * The four bytes count milliseconds, and wrap every 49 days.
  */
 
 export const TOKEN_RANDOM_BYTES = 8;
@@ -16,7 +16,7 @@ export const leaseToken = (random: Uint8Array, nowMs: number): string => {
   return Buffer.concat([random, time]).toString("base64url");
 };
 
-/** When the delivery began, or undefined for a token of version 0.4. `laterMs` is any time in the 49 days after that, such as now. */
+/** When the delivery began, or undefined for a stored token without that time. `laterMs` is any time in the 49 days after that, such as now. */
 export const leasedAtMs = (token: string, laterMs: number): number | undefined => {
   if (token.length < TOKEN_LENGTH) return undefined;
   const wrappedMs = Buffer.from(token, "base64url").readUInt32BE(TOKEN_RANDOM_BYTES);

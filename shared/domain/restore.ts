@@ -51,7 +51,7 @@ export const estimateBackup = (known: Restore | undefined, newestMs: number): Re
   if (known === undefined || newestMs > (known.restoredAtMs ?? Number.POSITIVE_INFINITY)) {
     return { backupAtMs: newestMs, isExact: false, restoredAtMs: null };
   }
-  // Older versions keep this record as it is when they restore a store, use it, and back it up again.
+  // The record may be from an earlier backup, if that was copied back by hand, used, and backed up again.
   const isExact = known.isExact && known.restoredAtMs === null && newestMs <= known.backupAtMs + MAX_SKEW_MS;
   return { backupAtMs: known.backupAtMs, isExact, restoredAtMs: null };
 };

@@ -28,7 +28,7 @@ export interface StoredCommand {
   /** The epoch that sent the command. It is executed even if the session has a newer epoch. */
   readonly epoch: number;
   readonly id: number;
-  /** 0 if an older version stored it. */
+  /** 0 if the record lacks it. */
   readonly storedAtMs: number;
   readonly replyTo: ReplyTo;
   readonly kind: Request["kind"];

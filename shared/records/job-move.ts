@@ -1,6 +1,6 @@
 /**
  * Where a redrive has put a job that had not ended, so that a caller who waits for the job can follow it. It is a record beside that
- * of the job's result, because version 0.4 takes any result without a failure for a success.
+ * of the job's result.
  */
 import { REMEMBERED_SECONDS } from "../domain/limits.ts";
 import type { MessageBatch } from "../domain/message-batch.ts";

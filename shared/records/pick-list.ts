@@ -81,7 +81,7 @@ const readGaps = (gaps: Item): Gaps => ({
   skipped: "s" in gaps ? (list(gaps, "s") as Pairs).map(([from, to]) => ({ from, to })) : [],
 });
 
-/** In a list of version 0.6, any position may be a gap. A quiet one doesn't say when they were read. */
+/** In a stored list without its gaps, any position may be a gap. A quiet one doesn't say when they were read. */
 const unknownGaps = (item: Item): Gaps => ({
   ranges: [{ from: 0, to: integer(item, "e") }],
   readAtMs: "q" in item ? 0 : integer(item, "at"),

@@ -1,5 +1,6 @@
 /** Finds the service that a handler works for. Handlers keep nothing, so any number of services can share them. */
 
+import type { Intent } from "../broker/base/format.ts";
 import type { DispatcherRun } from "../broker/push/pump.ts";
 import { functionSeconds } from "../resources.ts";
 import type { Targets } from "../transport/port.ts";
@@ -17,10 +18,12 @@ export interface Invocation {
   readonly endOfWait?: AbortSignal;
 }
 
-export const openCall = async (invocation: Invocation): Promise<CallScope> =>
-  (await checkedService(invocation)).openCall(() => invocation.getRemainingTimeInMillis(), invocation.endOfWait);
+export const openCall = (invocation: Invocation): Promise<CallScope> => openChecked(invocation, "write");
 
-/** For a function that has no right to read the table, and so can't check its level. */
+/** Leaves an older format as it is: the function may have no right to write, and a mere look must not lock out a running version. */
+export const openCallToRead = (invocation: Invocation): Promise<CallScope> => openChecked(invocation, "read");
+
+/** For a function that has no right to read the table, and so can't check its format. */
 export const openCallWithoutTable = async (invocation: Invocation): Promise<CallScope> =>
   (await serviceFor(invocation)).openCall(() => invocation.getRemainingTimeInMillis());
 
@@ -28,7 +31,7 @@ export const openFeed = async (invocation: Invocation): Promise<FeedScope> =>
   (invocation.feed ?? (await feedInLambda()))();
 
 export const openDispatcher = async (invocation: Invocation): Promise<DispatcherRun> => {
-  const service = await checkedService(invocation);
+  const service = await checkedService(invocation, "write");
   return {
     open: () => service.openCall(() => functionSeconds * 1000),
     remainingMs: () => invocation.getRemainingTimeInMillis(),
@@ -36,9 +39,14 @@ export const openDispatcher = async (invocation: Invocation): Promise<Dispatcher
   };
 };
 
-const checkedService = async (invocation: Invocation): Promise<Service> => {
+const openChecked = async (invocation: Invocation, intent: Intent): Promise<CallScope> => {
+  const service = await checkedService(invocation, intent);
+  return service.openCall(() => invocation.getRemainingTimeInMillis(), invocation.endOfWait);
+};
+
+const checkedService = async (invocation: Invocation, intent: Intent): Promise<Service> => {
   const service = await serviceFor(invocation);
-  await service.checkLevel();
+  await service.checkFormat(intent);
   return service;
 };
 

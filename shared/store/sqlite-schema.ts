@@ -42,7 +42,7 @@ export const openStatements = (connection: DatabaseSync): Statements => {
 };
 
 /**
- * Older versions read no level and ignore `user_version`, but they fail when `records` is a view. After a rename alone they would
+ * A version that reads no format ignores `user_version`, too, but it fails when `records` is a view. After a rename alone it would
  * create an empty table, so call this in a transaction.
  */
 export const fence = (connection: DatabaseSync): void => {

@@ -4,7 +4,7 @@
  */
 import { createHash } from "node:crypto";
 
-/** It has the form of an id, so `cairn relay forget` of version 0.9 passes it on. */
+/** It has the form of an id, and `cairn relay forget` takes either. */
 export const digestOf = (id: string): string =>
   createHash("sha256").update(`database ${id}`).digest("hex").slice(0, 16);
 

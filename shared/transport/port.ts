@@ -65,7 +65,7 @@ export interface Idle {
 
 /**
  * `message`: one may be available now. `commit`: messages were settled, which only matters to those that wait for their group
- * or their tenant's limit. `settings`: the queue was changed or deleted. Older services take that for `message`.
+ * or their tenant's limit. `settings`: the queue was changed or deleted.
  */
 export type WakeCause = "message" | "commit" | "settings";
 

@@ -40,7 +40,7 @@ describe("GET /store/status", () => {
     const status = await statusNow();
     expect(status).toEqual({
       storeId: expect.stringMatching(/^[0-9a-f-]{36}$/),
-      level: 1,
+      format: 1,
       clusterId: null,
       changeCounter: "0",
       configChange: null,

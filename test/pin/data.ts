@@ -107,9 +107,9 @@ function silentSource(): MessageSource {
 /** What the service says last. */
 async function factsOf({ c, deliveries, jobs, answers }: Stage): Promise<object> {
   const queues = await queuesOf(c);
-  const { storeId, changeCounter, level } = expectOk(await c.storeStatus());
+  const { storeId, changeCounter, format } = expectOk(await c.storeStatus());
   const writtenAt = new Date(Date.now()).toISOString();
-  return { writtenAt, storeId, level, changeCounter, deliveries, jobs, answers, queues };
+  return { writtenAt, storeId, format, changeCounter, deliveries, jobs, answers, queues };
 }
 
 /** The worker changes these as soon as a service starts. */

@@ -29,7 +29,7 @@ export interface NewStore {
 export async function newFile(code: Code, folder: string): Promise<NewStore> {
   const path = join(folder, "cairn.sqlite");
   const storage = code.onSqlite(path, Date.now);
-  await code.raiseLevel({ store: storage.store(), now: Date.now });
+  await code.raiseFormat({ store: storage.store(), now: Date.now });
   const finish = async (facts: object): Promise<Files> => {
     storage.close();
     const file = new DatabaseSync(path);
@@ -55,7 +55,7 @@ export async function newTable(code: Code, folder: string): Promise<NewStore> {
   const TimeToLiveSpecification = { AttributeName: "ttl", Enabled: false };
   await new DynamoDB({ endpoint }).updateTimeToLive({ TableName: "cairn", TimeToLiveSpecification });
   const table = code.onDynamodb("cairn", endpoint);
-  await code.raiseLevel({ store: table.store(), now: Date.now });
+  await code.raiseFormat({ store: table.store(), now: Date.now });
   const queued: QueuedMessage[] = [];
   const commandQueue = {
     send: async (messages: readonly QueuedMessage[]) => void queued.push(...messages),

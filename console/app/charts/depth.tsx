@@ -4,7 +4,7 @@ import { number } from "../parts.tsx";
 interface Sample {
   readonly atMs: number;
   readonly depth: number;
-  /** All messages so far. An older service doesn't say. */
+  /** All messages so far. */
   readonly enqueued?: number | undefined;
 }
 

@@ -1,5 +1,6 @@
 /** From a URL to a database that can keep a store. No error shows a password. */
 import type { Client, ClientConfig } from "pg";
+import { NewerFormat } from "../../../shared/domain/format.ts";
 import { Outage } from "../../../shared/domain/refusal.ts";
 import { isStoreMissing, sqlStateOf } from "../../../shared/store/postgres/availability.ts";
 import { Database } from "../../../shared/store/postgres/database.ts";
@@ -75,6 +76,7 @@ export async function connect<T>(place: DatabasePlace, prepare: (connected: Conn
     return await prepare({ database, shown, hasStore: layout !== undefined, newClient });
   } catch (error) {
     await database.close();
+    if (error instanceof NewerFormat) throw new StartFailure(`cannot use ${shown}: ${error.message}`);
     if (!(error instanceof Outage)) throw error;
     throw new StartFailure(`cannot use ${shown}: ${reasonOf(error)}. ${adviceFor(error, database, role)}`);
   }

@@ -1,8 +1,9 @@
 /** The table, the command queue and the wake-ups in a PostgreSQL database, which several services may share. */
 import { otherWritersSql, warnOfOpenTables } from "../../../client/src/databases/postgres/exposure.ts";
-import { NEWEST_LEVEL } from "../../../shared/domain/level.ts";
+import { loadFormat } from "../../../shared/broker/base/format.ts";
+import { FORMAT } from "../../../shared/domain/format.ts";
 import { DiskFull, ignoreUnavailable, Outage } from "../../../shared/domain/refusal.ts";
-import { putLevel } from "../../../shared/records/level.ts";
+import { putFormat } from "../../../shared/records/format.ts";
 import { sqlStateOf } from "../../../shared/store/postgres/availability.ts";
 import type { Database, Send } from "../../../shared/store/postgres/database.ts";
 import { functionsSql, putSql } from "../../../shared/store/postgres/functions.ts";
@@ -51,7 +52,9 @@ export const openPostgres = (
   connect(place, async (connected) => {
     const { database, shown, hasStore } = connected;
     if (!place.allowFsyncOff) await refuseFsyncOff(database, shown);
-    if (!hasStore) await createAtNewestLevel(database, clock());
+    if (!hasStore) await createWithFormat(database, clock());
+    // Before anything else writes to the schema.
+    await loadFormat(new PostgresStore(tableIn(database)));
     await renewFunctions(database).catch((error: unknown) => warnOfOldFunctions(connected, error, log));
     // A role may have no access to the catalog, which is no reason to fail.
     await warnOfOtherWriters(database).catch(ignoreUnavailable);
@@ -63,9 +66,8 @@ export const openPostgres = (
     return storageOf(connected, watch, log, clock, place);
   });
 
-/** No older code can be using a new schema. */
-export function createAtNewestLevel(database: Database, nowMs: number): Promise<unknown> {
-  const { key, item } = putLevel(NEWEST_LEVEL, undefined, nowMs);
+export function createWithFormat(database: Database, nowMs: number): Promise<unknown> {
+  const { key, item } = putFormat(FORMAT, undefined, nowMs);
   return createStore(database, (send) => send(putSql(database.schema, [rowOf({ ...item, ...key })])));
 }
 

@@ -19,7 +19,7 @@ const dayFieldsOf = (expression: string): readonly string[] =>
 const needsBoth = (days: readonly string[]): boolean => days.some((field) => field.startsWith("*"));
 
 /**
- * Before version 0.4, either day field was always enough, so a stored timer may be due on a day that its expression excludes. This
+ * A stored timer may have been planned with either day field being enough, and so be due on a day that its expression excludes. This
  * moves it to the first real occurrence after that, and returns the same timer if it is right.
  */
 export const onMatchingDay = (timer: Timer): Timer => {

@@ -68,7 +68,7 @@ export function createStore(database: Database, fill: (send: Send) => Promise<un
 }
 
 /**
- * Gives a schema of an earlier version today's functions and their triggers. They have the same results, so that version keeps working.
+ * Gives today's functions and their triggers to a schema that lacks them. They have the same results, and are only faster.
  * Writes wait while this waits for its lock, so it gives up soon: later than autovacuum yields, which takes a second.
  */
 export async function renewFunctions(database: Database): Promise<void> {

@@ -21,8 +21,8 @@ export interface Options {
   readonly audit?: Audit;
   /** It makes so many calls that it gets fewer orders, and its reads share the faults. */
   readonly isLarge?: true;
-  /** A process reads the store's level before its first call, as in production. Otherwise it assumes the lowest until it needs more. */
-  readonly checksLevel?: true;
+  /** A process reads the store's format before its first call, as in production. */
+  readonly checksFormat?: true;
   /** Orders: the processes have not cached the settings of the queues. */
   readonly isCold?: true;
   /** Delays: the part of the request that becomes outdated. */

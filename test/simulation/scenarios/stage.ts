@@ -47,8 +47,8 @@ const dispatcher: Dispatcher = { ring: async () => {}, check: async () => undefi
 /** A new process in the same world. */
 export const newStage = (world: World & Pick<Stage, "scene" | "hasSnapshots">): Stage => {
   const { hasSnapshots = false } = world;
-  const { checksLevel = false } = world.scene.scenario;
-  const process = new Process(world, { dispatcher, hasSnapshots, checksLevel });
+  const { checksFormat = false } = world.scene.scenario;
+  const process = new Process(world, { dispatcher, hasSnapshots, checksFormat });
   return { ...world, process, client: clientOf(process.fetch), ids: [...world.scene.ids] };
 };
 

@@ -38,6 +38,19 @@ async function deployed() {
   };
 }
 
+test("the deletion of a resource whose type the stack no longer has succeeds", async () => {
+  const aws = new Deployment(async () => []);
+  onTestFinished(() => aws.close());
+  const { url: ResponseURL, requests } = await startReceiver((response) => response.end());
+  const handler = await handlersOf({ service: aws.service() })("push/resources");
+  const resource = { ResourceType: "Custom::CairnFirstLevel", ResourceProperties: { Table: "t", TableId: "Table" } };
+  const ids = { StackId: "arn/Cairn/1", RequestId: "1", LogicalResourceId: "PushFirstLevel", PhysicalResourceId: "t" };
+
+  await handler({ RequestType: "Delete", ResponseURL, ...resource, ...ids }, contextOf("push/resources", 30_000));
+
+  expect(requests.map(({ body }) => JSON.parse(String(body)))).toEqual([{ Status: "SUCCESS", ...ids }]);
+});
+
 describe("CairnQueue", () => {
   const existing = { deadLetterQueue: "failed", maxDeliveries: 4, retentionSeconds: 600, maxMessages: 9 };
 

@@ -21,11 +21,9 @@ const pointedAt = (template: Template, tableName: string): string => {
 describe("a stack on an existing table", () => {
   const template = Template.fromStack(testApp({ existingTable: { tableName: "restored" } }).stack);
 
-  test("creates no table, sets no level, and is otherwise unchanged", () => {
-    const withoutEvents = (key: string, value: { Action: string }[]) =>
-      key === "Statement" ? value.filter(({ Action }) => Action !== "cloudformation:DescribeStackEvents") : value;
-    const { Resources, ...rest } = JSON.parse(pointedAt(synthesized(), "restored"), withoutEvents);
-    const others = Object.entries(Resources).filter(([id]) => !/^(Table|PushFirstLevel)[0-9A-F]{8}$/.test(id));
+  test("creates no table, and is otherwise unchanged", () => {
+    const { Resources, ...rest } = JSON.parse(pointedAt(synthesized(), "restored"));
+    const others = Object.entries(Resources).filter(([id]) => !/^Table[0-9A-F]{8}$/.test(id));
     expect(template.toJSON()).toEqual({ ...rest, Resources: Object.fromEntries(others) });
     template.resourceCountIs("AWS::DynamoDB::GlobalTable", 0);
   });

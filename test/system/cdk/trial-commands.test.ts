@@ -64,8 +64,7 @@ describe.each(["dynamodb", "postgres"])("the trial of the example shop on %s", (
   it("leaves no table, backup or log behind", () => {
     const kept = resources.filter(({ DeletionPolicy = "Delete" }) => DeletionPolicy !== "Delete");
 
-    // This stands for a record in Cairn's table.
-    expect(kept.map(({ Type }) => Type)).toEqual(["Custom::CairnFirstLevel"]);
+    expect(kept).toEqual([]);
     expect(JSON.stringify(resources)).not.toMatch(/(Recovery|Protection)Enabled":true|logs:CreateLogGroup/);
   });
 

@@ -32,10 +32,10 @@ const store = async (CAIRN_URL: string, ...args: string[]) =>
   });
 
 it("status shows the store of that service, unless an option names another", async () => {
-  const { storeId, level } = expectOk(await running.client.storeStatus());
+  const { storeId, format } = expectOk(await running.client.storeStatus());
   const served = await store(running.baseUrl, "status");
   expect(served).toEqual({ stdout: expect.stringContaining(storeId), stderr: "" });
-  expect(served.stdout).toMatch(new RegExp(`^level +${level}$`, "m"));
+  expect(served.stdout).toMatch(new RegExp(`^format +${format}$`, "m"));
 
   const named = await store(running.baseUrl, "status", "--data", join(folder, ".cairn"));
   expect(named).toEqual({ stdout: expect.stringContaining(localId), stderr: "" });

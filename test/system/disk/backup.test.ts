@@ -7,8 +7,8 @@ import { expect, it, onTestFinished, vi } from "vitest";
 import { backUp } from "../../../cli/backup/backup.ts";
 import { restore } from "../../../cli/backup/restore.ts";
 import { tryLock } from "../../../local/storage/data-folder.ts";
-import { NEWEST_LEVEL } from "../../../shared/domain/level.ts";
-import { putLevel } from "../../../shared/records/level.ts";
+import { FORMAT } from "../../../shared/domain/format.ts";
+import { putFormat } from "../../../shared/records/format.ts";
 import { onSqlite } from "../../../shared/runtime/sqlite.ts";
 import { client } from "../../support/http/client.ts";
 import { eventually } from "../../support/poll.ts";
@@ -170,18 +170,18 @@ it("a restored service says from when its backup is: at its start, in its status
   expect([expectOk(await original.c.storeStatus()).restore, await metricOf(original)]).toEqual([undefined, undefined]);
 });
 
-/** A data folder of a stopped service, with one record of this level. */
-const folderWith = async (level = NEWEST_LEVEL, table = "cairn"): Promise<string> => {
+/** A data folder of a stopped service, with one record of this format. */
+const folderWith = async (format = FORMAT, table = "cairn"): Promise<string> => {
   const dataDir = newFolder();
   const parts = onSqlite(join(dataDir, `${table}.sqlite`));
-  await parts.store().commit([putLevel(level, undefined, 0)]);
+  await parts.store().commit([putFormat(format, undefined, 0)]);
   await parts.queues.commands.send([{ group: "g", id: "1", body: "waiting" }]);
   parts.close();
   return dataDir;
 };
 
 it("a backup has the command queue, and takes the table that is named", async () => {
-  const [dataDir, restored, backup] = [await folderWith(NEWEST_LEVEL, "shop"), newFolder(), join(newFolder(), "b")];
+  const [dataDir, restored, backup] = [await folderWith(FORMAT, "shop"), newFolder(), join(newFolder(), "b")];
   await succeeds(["backup", backup, "--data", dataDir], { CAIRN_TABLE: "shop" });
   await succeeds(["restore", backup, "--data", restored, "--table", "other"]);
   const parts = onSqlite(join(restored, "other.sqlite"));
@@ -239,7 +239,7 @@ it("a restore replaces no data, and takes only a whole backup that it understand
     await expect(restore(bad, { data })).rejects.toThrow("is not a readable backup");
   }
   expect(existsSync(data)).toBe(false);
-  await expect(restore(join(await folderWith(NEWEST_LEVEL + 1), "cairn.sqlite"), { data })).rejects.toThrow("level");
+  await expect(restore(join(await folderWith(FORMAT + 1), "cairn.sqlite"), { data })).rejects.toThrow("format");
   expect(readdirSync(data)).toEqual(["lock.db"]);
   const lock = tryLock(data);
   await expect(restore(backup, { data })).rejects.toThrow("stop it first");

@@ -60,14 +60,11 @@ interface Answer {
   readonly epoch: number;
 }
 
-let features: readonly string[] = [];
-
 async function call(route: string, field: keyof Answer, body?: object, attempts = 5): Promise<Answer> {
   const [method = "", path] = route.split(" ");
   const answer = await step(route, async () => {
     const init = { method, headers: { "Content-Type": "application/json" }, signal: AbortSignal.timeout(35_000) };
     const response = await fetch(CAIRN_URL + path, { ...init, ...(body && { body: JSON.stringify(body) }) });
-    features = response.headers.get("Cairn-Features")?.split(", ") ?? [];
     return { ...Object(await response.json()), status: response.status };
   }).catch(() => ({}));
   if (answer.status === 200 && field in answer) return answer;
@@ -229,10 +226,7 @@ async function giveBack(delivery: Delivery, values: Values, hasBranch: boolean, 
   const fail = async (): Promise<unknown> => {
     const REASON = JSON.stringify(String(error).slice(0, 1_024)).slice(1, -1);
     const fields = JSON.parse(quote('{"backoff":true,"reason":"REASON"}', { REASON }));
-    const delaySeconds = Math.min(2 ** (delivery.deliveryCount - 1), delivery.declared ? 3_600 : 300);
-    const sendOlder = () => send({ reason: fields.reason, delaySeconds });
-    if (!features.includes("backoff")) return sendOlder();
-    return send(fields).catch((refusal) => (hasCode(refusal, "invalid-argument") ? sendOlder() : undefined));
+    return send(fields);
   };
   let works = await probe();
   const isOutage = hasBroken || !works || (error instanceof CallError && error.retryable);

@@ -7,7 +7,6 @@ import type pg from "pg";
 import { expect, onTestFinished } from "vitest";
 import { client } from "../../support/http/client.ts";
 import { countsOf } from "../../support/steps/moves.ts";
-import { today } from "../upgrade/release-code.ts";
 
 export const patiently = { timeout: 180_000, interval: 250 };
 
@@ -32,12 +31,11 @@ export async function openApplication(pool: pg.Pool) {
   const confirmed: number[] = [];
   let started = 0;
 
-  /** With `CAIRN_URL`, it is a client of that service. */
-  async function start(root = today, CAIRN_URL?: string) {
+  async function start() {
     const name = `instance ${++started}`;
     const child = spawn(process.execPath, ["--conditions=cairn-source", "--input-type=module", "--eval", program], {
-      cwd: root,
-      env: { ...env, CAIRN_URL, INSTANCE: name },
+      cwd: join(import.meta.dirname, "../../.."),
+      env: { ...env, CAIRN_URL: undefined, INSTANCE: name },
       stdio: ["ignore", "ignore", "pipe", "ipc"],
     });
     let errors = "";

@@ -13,7 +13,7 @@ import { fromPglite } from "../../../client/src/databases/postgres/adapters/pgli
 import { Cairn } from "../../../client/src/index.ts";
 import { withPostgres } from "../../../client/src/postgres.ts";
 import { embedCairn, startCairn } from "../../../local/index.ts";
-import { NEWEST_LEVEL } from "../../../shared/domain/level.ts";
+import { FORMAT } from "../../../shared/domain/format.ts";
 import { meetingOf } from "../../client/support/crowd.ts";
 import { startPgbouncer } from "../../support/servers/postgres.ts";
 import { startWire } from "../postgres/rig.ts";
@@ -148,7 +148,7 @@ describe("the database", () => {
     await cairn.queue("jobs").create();
     await cairn.queue("jobs").send(1);
     expect(await takeOne(cairn, "jobs")).toBe(1);
-    expect(await cairn.connection.call("GET", "/store/status")).toMatchObject({ level: NEWEST_LEVEL });
+    expect(await cairn.connection.call("GET", "/store/status")).toMatchObject({ format: FORMAT });
   });
 
   it("may be a PGlite in memory, with a store of its own, but not one with a folder", async () => {

@@ -1,17 +1,17 @@
 // tags: slow nightly-on-newest-postgres
 /** While an old snapshot is open, reads skip the deleted batches of a partition, and never one that exists. */
-import { join } from "node:path";
+import { gunzipSync } from "node:zlib";
 import * as fc from "fast-check";
 import pg from "pg";
 import { afterAll, describe, expect, onTestFinished, test } from "vitest";
-import type { openPostgres, PostgresStorage } from "../../../local/storage/postgres/open.ts";
+import type { PostgresStorage } from "../../../local/storage/postgres/open.ts";
 import { batchSk, delayIndexSk } from "../../../shared/records/keys.ts";
 import { type Key, put, remove, update } from "../../../shared/records/write.ts";
 import type { Query } from "../../../shared/store/port.ts";
 import { putSql } from "../../../shared/store/postgres/functions.ts";
 import { rowOf } from "../../../shared/store/postgres/rows.ts";
 import { allRecords } from "../../support/tables/all-records.ts";
-import { useRelease } from "../upgrade/release-code.ts";
+import { fixture } from "../upgrade/releases.ts";
 import { useDatabase } from "./rig.ts";
 
 const database = await useDatabase(
@@ -148,33 +148,29 @@ test("each range has exactly its records, whichever batches arrive late, stay or
   }
 });
 
-describe("a schema of version 0.3.0", async () => {
-  const older: { openPostgres: typeof openPostgres } = await import(
-    join(useRelease("7dbf3cb1"), "local/storage/postgres/open.ts")
-  );
-
-  async function openOlder(table: string): Promise<PostgresStorage> {
-    const storage = await older.openPostgres({ url: database.url, setting: "database", table }, () => {});
-    onTestFinished(storage.close);
-    return storage;
+describe("a schema without shortcuts", () => {
+  async function load(table: string): Promise<void> {
+    const dump = String(gunzipSync(fixture("7dbf3cb1", "store.sql.gz")));
+    // The dump changes the settings of its session, so it gets a connection of its own.
+    const loader = new pg.Client(database.url);
+    await loader.connect();
+    const schema = `${dump}; TRUNCATE cairn_service.records, cairn_service.commands`;
+    await loader.query(schema.replaceAll("cairn_service", `${table}_service`)).finally(() => loader.end());
   }
 
-  test("gets shortcuts when two services start, and that version keeps working on it", async () => {
-    const before = await openOlder("older");
-    await before.store().commit([put(batch(1), { n: 1 })]);
-    const [today] = await Promise.all([database.open("older"), database.open("older")]);
-    await churn(before, 100);
-    expect(await shortcutsIn("older")).toHaveLength(1);
-    const after = await openOlder("older");
-    await after.store().commit([put(batch(50), {}), update(batch(1), { add: [[["n"], 1]] })]);
-    for (const storage of [before, today]) {
-      expect(await keysIn(storage)).toEqual([1, 50].map(batchSk));
-      expect(await storage.store().read(batch(1))).toMatchObject({ n: 2 });
-    }
+  test("gets them when two services start", async () => {
+    await load("without");
+    const [one, other] = await Promise.all([database.open("without"), database.open("without")]);
+    await one.store().commit([put(batch(1), { n: 1 })]);
+    await churn(one, 100);
+    expect(await shortcutsIn("without")).toHaveLength(1);
+    await other.store().commit([put(batch(50), {}), update(batch(1), { add: [[["n"], 1]] })]);
+    expect(await keysIn(one)).toEqual([1, 50].map(batchSk));
+    expect(await one.store().read(batch(1))).toMatchObject({ n: 2 });
   });
 
   test("serves a role that doesn't own it, which logs the SQL for the owner", async () => {
-    await openOlder("lent");
+    await load("lent");
     await database.sql(`CREATE ROLE guest LOGIN; GRANT USAGE ON SCHEMA lent_service TO guest;
       GRANT SELECT, INSERT, UPDATE, DELETE ON ALL TABLES IN SCHEMA lent_service TO guest`);
     const url = database.url.replace("postgres@", "guest@");

@@ -15,7 +15,6 @@ import { outboxesOf } from "../../support/steps/outboxes.ts";
 import { isFull } from "../../support/suite/size.ts";
 import { runCairn } from "../cli/cairn.ts";
 import { runFunctions } from "./python-functions.ts";
-import { today } from "./release-code.ts";
 import { clientTables, fixture, HELD, mysqlTables } from "./releases.ts";
 import { copiesSince, serve, useCopies } from "./serve-copy.ts";
 
@@ -110,7 +109,11 @@ describe.each(flavours.slice(0, isFull ? undefined : 1))("with databases in Post
       const cron = () => cairn.queue("functions").timer("python-cron.leap");
       const pinned = await cron();
       expect(pinned).toMatchObject({ timeZone: "Europe/Berlin" });
-      await runFunctions({ sources: join(today, "python"), url, database: postgres.url }, "work", "2");
+      await runFunctions(
+        { sources: join(import.meta.dirname, "../../../python"), url, database: postgres.url },
+        "work",
+        "2",
+      );
       expect(await cron()).toEqual(pinned);
       const booked = ["before the backup", "in the backup", "lost", "in the outbox"];
       expect((await postgres.pool.query("select item from orders")).rows).toEqual(

@@ -24,9 +24,8 @@ describe.each(copiesSince("dd45688"))("a %s that commit %s wrote", (kind, releas
     return { ...copy, firedAfter };
   }
 
-  it("keeps its level, and fires each timer once when it is due", async () => {
-    const { c, old, firedAfter } = await open();
-    expect(expectOk(await c.storeStatus()).level).toBe(old.level ?? (release === "dd45688" ? 2 : 3));
+  it("fires each timer once when it is due", async () => {
+    const { c, firedAfter } = await open();
     expect(await firedAfter(0, "timers")).toEqual([]);
     expect(await drained(c, "full")).toEqual(["in the way"]);
     expect(await firedAfter(HOUR, "timers")).toMatchObject([{ body: "once", group: "g", headers: { a: 1 } }]);

@@ -2,7 +2,7 @@
 /** The tables of `withMysql` that the releases wrote. They belong to the SQLite file of their release. */
 import { describe, expect, it } from "vitest";
 import { Cairn } from "../../../client/src/index.ts";
-import { withMysql } from "../../../client/src/mysql.ts";
+import { tables as tablesSql, withMysql } from "../../../client/src/mysql.ts";
 import { useMysql } from "../../support/mysql.ts";
 import { flavours } from "../../support/needs/mysql.ts";
 import { bodiesOf, browseAll, take } from "../../support/steps/moves.ts";
@@ -11,12 +11,27 @@ import { fixture, lastRelease, since, waitingRowsOf } from "./releases.ts";
 import { serveCopy } from "./serve-copy.ts";
 
 const cases = [
-  ...since("dd45688").map((release) => [release, "as they are"] as const),
-  ...since(isFull ? "dd45688" : lastRelease).map((release) => [release, "upgraded"] as const),
+  ...since("dd45688").map((release) => [release, "upgraded at the start"] as const),
+  ...(isFull ? since("dd45688") : (["5e856ea7", lastRelease] as const)).map(
+    (release) => [release, "migrated by hand"] as const,
+  ),
 ];
 
 describe.each(flavours.slice(0, isFull ? undefined : 1))("on %s", (flavour) => {
   const mysql = useMysql(flavour);
+
+  const runAll = async (sql: string): Promise<void> => {
+    for (const statement of sql.split(";")) if (statement.trim()) await mysql.pool.query(statement);
+  };
+
+  /** Does what the errors of a client say that may not change its tables. */
+  async function migrate(url: string): Promise<void> {
+    const refusal = (): Promise<string> =>
+      withMysql(new Cairn({ url }), mysql.pool, { createTables: false }).then(() => expect.unreachable(), String);
+    expect(await refusal()).toMatch(/cairn_origins.* must exist.*run the SQL of tables\(\)/);
+    await runAll(tablesSql());
+    await runAll(String((await refusal()).split("run with your migrations: ")[1]));
+  }
 
   it.each(cases)(
     "the records of %s decide its branches, and its outbox is handed over once and in order, with the tables %s",
@@ -28,11 +43,12 @@ describe.each(flavours.slice(0, isFull ? undefined : 1))("on %s", (flavour) => {
         "drop table if exists cairn_transactions, cairn_databases, cairn_outbox, cairn_outbox_lock, cairn_origins, orders",
       );
       for (const statement of statements) await mysql.pool.query(statement);
+      if (tables === "migrated by hand" && !since("10fb16d4").includes(release)) await migrate(url);
       const before = await c.recover();
       wait(60);
       const errors: unknown[] = [];
       await using db = await withMysql(new Cairn({ url }), mysql.pool, {
-        createTables: tables === "upgraded",
+        createTables: tables === "upgraded at the start",
         recoverEverySeconds: 0,
         onError: (error) => errors.push(error),
       });

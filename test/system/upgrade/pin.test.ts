@@ -6,11 +6,12 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { promisify } from "node:util";
 import { expect, it, onTestFinished } from "vitest";
-import { today } from "./release-code.ts";
 import { fixturePath, lastRelease } from "./releases.ts";
 
+const root = join(import.meta.dirname, "../../..");
+
 const run = (args: readonly string[], env: object = {}) =>
-  promisify(execFile)(process.execPath, args, { cwd: today, env: { ...process.env, ...env }, maxBuffer: 2 ** 26 });
+  promisify(execFile)(process.execPath, args, { cwd: root, env: { ...process.env, ...env }, maxBuffer: 2 ** 26 });
 
 const pin = (...args: readonly string[]) => run([join(import.meta.dirname, "../../pin/pin.ts"), ...args]);
 
@@ -20,10 +21,10 @@ function newFolder(): string {
   return folder;
 }
 
-it("makes the last release's fixtures again, and the tests of the data pass with them", async () => {
+it("makes the fixtures of today's commit, and the tests of the last release's data pass with them", async () => {
   const folder = newFolder();
   const [made, report] = [join(folder, "made"), join(folder, "report.json")];
-  await pin(lastRelease, "--into", made);
+  await pin("HEAD", "--into", made);
 
   const namesIn = (cwd: string) => globSync("**/*.*", { cwd }).toSorted();
   expect(namesIn(made)).toEqual(namesIn(fixturePath(lastRelease, "")));

@@ -24,11 +24,6 @@ export const since = (first: Release): readonly Release[] => releases.slice(rele
 
 export const lastRelease = releases.at(-1) as Release;
 
-/** The newest release whose interfaces are pinned, and whose code the tests run beside today's. Later ones have only their data. */
-export const lastWithInterfaces: Release = "10fb16d4";
-
-export const withInterfaces: readonly Release[] = releases.slice(0, releases.indexOf(lastWithInterfaces) + 1);
-
 /** `LAST_FIXTURES` names a folder of `npm run pin -- --into`, which then takes the place of the last release's. */
 const folderOf = (release: Release): string =>
   (release === lastRelease && process.env.LAST_FIXTURES) ||

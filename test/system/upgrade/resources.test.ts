@@ -3,19 +3,36 @@
  * CloudFormation replaces a resource whose logical id, name or key changes. Its data, subscriptions or URL are then lost. It refuses
  * to remove an export that another stack imports, and to change the provider of a custom resource.
  */
+import { cpSync, mkdtempSync, rmSync } from "node:fs";
+import { tmpdir } from "node:os";
+import { join } from "node:path";
 import { isDeepStrictEqual } from "node:util";
 import { CfnResource, type Stack } from "aws-cdk-lib";
 import { Queue } from "aws-cdk-lib/aws-sqs";
-import { expect, it } from "vitest";
+import { afterAll, expect, it } from "vitest";
+import { checkOut } from "../../../bench/support/release.ts";
 import { CairnStack } from "../../../cdk/stack.ts";
 import { type Resource, testApp } from "../cdk/synthesized.ts";
-import { fixture, type Release, withInterfaces } from "./releases.ts";
+import { lastRelease } from "./releases.ts";
 import { apps } from "./stacks.ts";
-import { FIXED_PROPERTIES, pinnableIn } from "./template-parts.ts";
+import { FIXED_PROPERTIES, partsOf } from "./template-parts.ts";
 
-type Pinned = readonly (Resource & { readonly id: string })[];
+const STACKS = "test/system/upgrade/stacks.ts";
 
-const pinnedBy = (commit: Release): Record<string, Pinned> => JSON.parse(String(fixture(commit, "resources.json")));
+/** A replacement of one of these loses data, subscriptions or a URL. A route can't be replaced, because an API can't have it twice. */
+const STATEFUL =
+  /^(Custom::Cairn(Queue|Subscription|Schedule)|AWS::(DynamoDB::|SQS::Queue$|SNS::Topic$|ApiGatewayV2::(Api|DomainName|Route)$))/;
+
+/** The outputs behind strong and weak references. */
+const FOR_OTHER_STACKS = /^(Exports|Publish)Output/;
+
+const folder = mkdtempSync(join(tmpdir(), "cairn-release-"));
+afterAll(() => rmSync(folder, { recursive: true }));
+const load = checkOut(lastRelease, folder);
+for (const file of [STACKS, "test/system/cdk/synthesized.ts", "cdk.json"]) {
+  cpSync(join(import.meta.dirname, "../../..", file), join(folder, file));
+}
+const released = await load<{ readonly apps: typeof apps }>(STACKS);
 
 const identityOf = (resource: Resource | undefined): unknown[] => [
   resource?.Type,
@@ -23,25 +40,29 @@ const identityOf = (resource: Resource | undefined): unknown[] => [
   ...FIXED_PROPERTIES.map((name) => resource?.Properties?.[name]),
 ];
 
-const lostIn = (stack: Stack, pinned: Pinned): Pinned => {
-  const current = pinnableIn(stack);
-  const kept = pinned
-    // Lambda could never start `api/recover`, so its log has nothing to keep.
-    .filter(({ id }) => !id.includes("ApiRecoverLogs"))
+/** The logical ids of what an update from `before` to `after` would replace or remove. */
+function lostBetween(before: Stack, after: Stack): readonly string[] {
+  const [old, current] = [partsOf(before), partsOf(after)];
+  const text = JSON.stringify(old);
+  const mustStay = (id: string, { Type }: Resource): boolean => {
     // Only an app with the construct can import its exports, and a clone's stack has none.
-    .filter(({ Type }) => Type !== "Output" || !(stack instanceof CairnStack));
-  return kept.filter((old) => !isDeepStrictEqual(identityOf(old), identityOf(current[old.id])));
-};
+    if (Type === "Output") return FOR_OTHER_STACKS.test(id) && !(after instanceof CairnStack);
+    // Nothing writes to a group that no resource names, and Lambda could never start `api/recover`.
+    if (Type === "AWS::Logs::LogGroup") return text.split(`"${id}"`).length > 2 && !id.includes("ApiRecoverLogs");
+    return STATEFUL.test(Type);
+  };
+  return Object.entries(old)
+    .filter(([id, part]) => mustStay(id, part) && !isDeepStrictEqual(identityOf(part), identityOf(current[id])))
+    .map(([id]) => id);
+}
 
-const stacks: Record<string, Stack> = Object.assign({}, ...Object.values(apps).map((make) => make()));
-
-it.each(
-  withInterfaces.flatMap((commit) =>
-    Object.entries(pinnedBy(commit)).map(([name, pinned]) => [name, commit, pinned] as const),
-  ),
-)("the stack %s keeps the stateful resources and the exports of commit %s", (name, _commit, pinned) => {
-  expect(lostIn(stacks[name] as Stack, pinned)).toEqual([]);
-});
+it.each(Object.entries(apps))(
+  "the app %s keeps the stateful resources and exports of the last release",
+  (app, make) => {
+    const before = released.apps[app]?.() ?? {};
+    for (const [name, stack] of Object.entries(make())) expect(lostBetween(before[name] as Stack, stack)).toEqual([]);
+  },
+);
 
 it("the comparison reports another logical id and another name, and allows a new resource", () => {
   const { stack } = testApp();
@@ -51,9 +72,6 @@ it("the comparison reports another logical id and another name, and allows a new
     .find(({ cfnResourceType }) => cfnResourceType === "AWS::SQS::Queue")
     ?.addPropertyOverride("QueueName", "other.fifo");
   new Queue(stack, "Added");
-  expect(
-    lostIn(stack, pinnedBy("36adadd").plain ?? [])
-      .map(({ Type }) => Type.split("::")[1])
-      .toSorted(),
-  ).toEqual(["DynamoDB", "SQS"]);
+  const lost = lostBetween(testApp().stack, stack);
+  expect(lost).toEqual([expect.stringMatching(/^Table/), expect.stringContaining("Command")]);
 });

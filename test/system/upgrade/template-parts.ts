@@ -1,4 +1,4 @@
-/** The parts of a template that were pinned up to 0.9.0. The tests take them from today's stacks. */
+/** The parts of a template that an update must keep. */
 import type { Stack } from "aws-cdk-lib";
 import { Template } from "aws-cdk-lib/assertions";
 import { type Resource, referenced, resourcesOf } from "../cdk/synthesized.ts";
@@ -6,11 +6,11 @@ import { type Resource, referenced, resourcesOf } from "../cdk/synthesized.ts";
 /** The properties that say which thing a resource or an output is. */
 export const FIXED_PROPERTIES: readonly string[] = [
   ...["TableName", "KeySchema", "QueueName", "FifoQueue", "LogGroupName", "TopicName", "ProtocolType", "DomainName"],
-  ...["ServiceToken", "Queue", "Key", "Settings", "Table", "TableId", "Value", "Export"],
+  ...["ServiceToken", "Queue", "Key", "Settings", "RouteKey", "Value", "Export"],
 ];
 
 /** By logical id. Outputs are listed like resources, with the type `Output`. */
-export function pinnableIn(stack: Stack): Readonly<Record<string, Resource>> {
+export function partsOf(stack: Stack): Readonly<Record<string, Resource>> {
   const { Resources, Outputs = {} } = Template.fromStack(stack).toJSON();
   const outputs = Object.entries(Outputs).map(([id, Properties]) => [id, { Type: "Output", Properties }]);
   return { ...Resources, ...Object.fromEntries(outputs) };

@@ -1,5 +1,5 @@
 // tags: nightly
-/** Today's views on a store that version 0.7.0 writes, in its dumps, and in place of the views of 0.8.0. */
+/** The views in a dump of their database. */
 import { execFileSync } from "node:child_process";
 import { join } from "node:path";
 import type pg from "pg";
@@ -12,7 +12,6 @@ import { startService } from "../../support/servers/service.ts";
 import { useApplications } from "../embedded/rig.ts";
 import { compareWithApi, type Sql } from "../postgres/views/compare.ts";
 import { Workload } from "../postgres/views/workload.ts";
-import { useRelease } from "./release-code.ts";
 
 const newApp = await useApplications();
 
@@ -24,7 +23,7 @@ const sqlOn =
 const run = (program: string, args: readonly string[], input?: Buffer): Buffer =>
   execFileSync(join(postgresPrograms(), program), args, { input, stdio: "pipe", maxBuffer: Number.POSITIVE_INFINITY });
 
-it("the views agree with the API of 14567f25, and with today's after a dump and a restore", async () => {
+it("the views agree with the API before and after a dump and a restore", async () => {
   const original = await newApp();
   const env = {
     CAIRN_DATABASE: original.url,
@@ -32,13 +31,13 @@ it("the views agree with the API of 14567f25, and with today's after a dump and 
     DYNAMODB_ENDPOINT: undefined,
     SQS_ENDPOINT: undefined,
   };
-  const old = await startService({ root: useRelease("14567f25"), env });
-  onTestFinished(async () => void (await old.stop()));
+  const service = await startService({ env });
+  onTestFinished(async () => void (await service.stop()));
   await original.pool.query(`${storeViews()} create role reader login;
     grant usage on schema cairn_views to reader; grant select on all tables in schema cairn_views to reader`);
-  const cairn = new Cairn({ url: old.baseUrl });
+  const cairn = new Cairn({ url: service.baseUrl });
   const compare = (): Promise<readonly unknown[]> => compareWithApi(sqlOn(original.pool), "cairn", cairn, "jobs");
-  const workload = new Workload(client(old.baseUrl), "jobs", 1);
+  const workload = new Workload(client(service.baseUrl), "jobs", 1);
   await workload.declare();
   await workload.run(workload.commonSteps(), compare);
   const before = await compare();
@@ -59,18 +58,4 @@ it("the views agree with the API of 14567f25, and with today's after a dump and 
     );
   expect(() => copy("--exclude-schema=cairn_service")).toThrow("cairn_service.records");
   expect(() => copy("--exclude-schema=cairn_service", "--exclude-schema=cairn_views")).not.toThrow();
-});
-
-it("today's SQL replaces the views of 5e856ea7 under a dependent view, and that release's SQL then leaves them alone", async () => {
-  const old: { storeViews(): string } = await import(join(useRelease("5e856ea7"), "local/index.ts"));
-  const app = await newApp("LATIN1");
-  await (await (await app.embed()).queue("receipts").declare()).send("a receipt", { key: "5 €" });
-  await app.pool.query(`${old.storeViews()} create view mine as select * from cairn_views.jobs`);
-  const read = (): ReturnType<Sql> => sqlOn(app.pool)("select state, key from mine");
-  expect(await read()).toEqual([{ state: "unreadable", key: null }]);
-
-  for (const statement of [storeViews(), old.storeViews()]) {
-    await app.pool.query(statement);
-    expect(await read()).toEqual([{ state: "waiting", key: "5 ?" }]);
-  }
 });

@@ -1,5 +1,5 @@
 // tags: slow
-/** Databases that share the tables of one schema. `test/system/upgrade/mysql-origins.test.ts` has the upgrade, the relay and Python. */
+/** Databases that share the tables of one schema. `test/system/upgrade/mysql-origins.test.ts` has the upgrade and the commands. */
 import { describe, expect, it, onTestFinished, vi } from "vitest";
 import { tables } from "../../../../client/src/mysql.ts";
 import { blocks, page } from "../../../../scripts/docs/markdown.ts";

@@ -40,7 +40,7 @@ import {
   workWith,
 } from "../scenes.ts";
 import { P, P0, P1, X, Y } from "../state.ts";
-import { atLevel } from "./packs.ts";
+import { atFormat } from "./packs.ts";
 import { fire as look } from "./timers.ts";
 
 const member = { cohort: COHORT };
@@ -63,7 +63,7 @@ const daysPass = [wait(9 * 86_400), doing(({ table, scheduler }) => table.delete
 
 /** The first look is due by then. */
 const due = wait(5);
-const empty = [atLevel, declare(FINAL_QUEUE), queue("b")];
+const empty = [atFormat, declare(FINAL_QUEUE), queue("b")];
 const cohort = (batches: readonly number[], settings?: QueueSettings, fields?: Partial<MessageInput>): Acts => [
   empty,
   queue("q", batches, settings, { ...member, ...fields }),

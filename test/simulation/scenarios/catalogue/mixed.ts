@@ -24,14 +24,14 @@ import { type Acts, type Audit, faults, orders, type Scenario } from "../scenari
 import { leased, queue } from "../scenes.ts";
 import { seed } from "../settings.ts";
 import { X } from "../state.ts";
-import { atLevel } from "./packs.ts";
+import { atFormat } from "./packs.ts";
 
 const chance = new Chance(seed);
 let names = 0;
 const newName = (): string => `m${++names}`;
 
 const queues = Object.keys(mixedQueues) as readonly MixedQueue[];
-const declared: Acts = [atLevel, queues.map((name) => queue(name, [], mixedQueues[name] as object))];
+const declared: Acts = [atFormat, queues.map((name) => queue(name, [], mixedQueues[name] as object))];
 
 /** A message that is on its queue before the pack. */
 interface Stored {

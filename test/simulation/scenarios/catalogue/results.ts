@@ -7,11 +7,11 @@ import { accept, call, commit, enqueue, onePhase, prepare, purge, reject, releas
 import { type Audit, faults, orders, type Scenario } from "../scenario.ts";
 import { dead, leased, messages, queue } from "../scenes.ts";
 import { P, P0, P1, X } from "../state.ts";
-import { atLevel } from "./packs.ts";
+import { atFormat } from "./packs.ts";
 
 const running = [queue("q", [1], {}, { key: "k" }), leased("q", 1, 10)];
 const withDeadLetters = [queue("q", [1], dead, { key: "k" }), leased("q")];
-const both = [atLevel, queue("q", [1], {}, { key: "k" }), enqueue("q", messages(1, { key: "l" })), leased("q", 2)];
+const both = [atFormat, queue("q", [1], {}, { key: "k" }), enqueue("q", messages(1, { key: "l" })), leased("q", 2)];
 
 const work = (ids: readonly string[]) => withValues(ids, ["K", "L"]);
 const succeed = call("POST /deliveries/accept", (c, { ids }) => acceptWith(c, String(ids[0]), "K"));

@@ -7,7 +7,7 @@ import { faults, orders, type Scenario } from "../scenario.ts";
 import { dead, large, leased, messages, queue, workWith } from "../scenes.ts";
 import { X, Y } from "../state.ts";
 import { byMessage } from "../tolerances.ts";
-import { atLevel } from "./packs.ts";
+import { atFormat } from "./packs.ts";
 
 const tenants = withTenants({ partitions: 3 });
 
@@ -61,4 +61,4 @@ const scenarios: readonly Scenario[] = [
   orders("commit / deletion of the queue, of tenants", [given, prepared], [commit(), deleteQueue("b")]),
 ];
 
-export const ofTenants: readonly Scenario[] = scenarios.map((one) => ({ ...one, given: [atLevel, ...one.given] }));
+export const ofTenants: readonly Scenario[] = scenarios.map((one) => ({ ...one, given: [atFormat, ...one.given] }));

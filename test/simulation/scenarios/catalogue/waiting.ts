@@ -18,7 +18,7 @@ import { type Act, faults, orders, type Scenario } from "../scenario.ts";
 import { dead, having, leased, messages, queue } from "../scenes.ts";
 import { X } from "../state.ts";
 import { byMessage, movedLater } from "../tolerances.ts";
-import { atLevel } from "./packs.ts";
+import { atFormat } from "./packs.ts";
 
 /** Outlasts a freeze. A search is no snapshot: it may have passed a message whose delay ends while it runs. */
 const DELAY_SECONDS = 1_500;
@@ -50,7 +50,7 @@ const ofRetrying: readonly Scenario[] = [
   faults("of two retries", retrying, endDelays("q", ["0", "1"])),
   faults("of indexed delays", indexed, endDelays("q", ["0", "1"]), { tolerates: [byMessage] }),
   faults("of an indexed delay", indexed, deleteFirst),
-  faults("of an indexed delay, which it marks", [atLevel, indexed], runFirst, { checksLevel: true }),
+  faults("of an indexed delay, which it marks", [atFormat, indexed], runFirst, { checksFormat: true }),
   orders("end of a delay / the same again", retrying, [runFirst, runFirst]),
   orders("end of a delay / its purge", retrying, [runFirst, deleteFirst]),
   orders("end of a delay / acquire, that builds the delay index", unindexed, [runFirst, acquire("q")]),

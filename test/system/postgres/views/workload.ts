@@ -104,7 +104,7 @@ export class Workload {
     ];
   }
 
-  stepsOfLevel6(): readonly Step[] {
+  stepsOfCohortsAndPrefetch(): readonly Step[] {
     const c = this.#client;
     const queue = this.#queue;
     return [

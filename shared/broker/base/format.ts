@@ -1,0 +1,58 @@
+import { FORMAT, NewerFormat } from "../../domain/format.ts";
+import { SETTINGS_CACHE_MS } from "../../domain/limits.ts";
+import { putFormat, readFormat, readHold } from "../../records/format.ts";
+import { formatKey } from "../../records/keys.ts";
+import type { Store } from "../../store/port.ts";
+import type { StoreContext } from "./context.ts";
+
+/** What a call will do with the store. */
+export type Intent = "read" | "write";
+
+/** A held store does no work, so it can afford to notice the end of its hold soon. */
+const HELD_CACHE_MS = 1_000;
+
+/** The store's format and hold as one process knows them. */
+export class StoreFormat {
+  /** See `restore/hold.ts`. */
+  isHeld = false;
+  #isOutdated = false;
+  #readAtMs = Number.NEGATIVE_INFINITY;
+
+  /** Reads the record at most every 30 s, and raises an older format before a write. Throws `NewerFormat`. */
+  async check(context: StoreContext, intent: Intent): Promise<void> {
+    const nowMs = context.now();
+    if (nowMs - this.#readAtMs >= (this.isHeld ? HELD_CACHE_MS : SETTINGS_CACHE_MS)) {
+      const { format, isHeld } = await loadFormatAndHold(context.store);
+      this.#isOutdated = format < FORMAT;
+      this.isHeld = isHeld;
+      this.#readAtMs = nowMs;
+    }
+    if (intent === "write" && this.#isOutdated) {
+      await raiseFormat(context);
+      this.#isOutdated = false;
+    }
+  }
+}
+
+/** Throws `NewerFormat` if this code must not use the store. */
+export const loadFormat = async (store: Store): Promise<number> => (await loadFormatAndHold(store)).format;
+
+export const loadFormatAndHold = async (
+  store: Store,
+): Promise<{ readonly format: number; readonly isHeld: boolean }> => {
+  const item = await store.read(formatKey);
+  return { format: known(readFormat(item)), isHeld: readHold(item) !== undefined };
+};
+
+/** Never lowers it. Throws `NewerFormat`. */
+export const raiseFormat = async ({ store, now }: StoreContext): Promise<void> => {
+  const item = await store.read(formatKey);
+  if (known(readFormat(item)) === FORMAT) return;
+  // If this fails, another process has raised it, perhaps further.
+  if (!(await store.commit([putFormat(FORMAT, item, now())])).done) await loadFormat(store);
+};
+
+const known = (format: number): number => {
+  if (format > FORMAT) throw new NewerFormat(format);
+  return format;
+};

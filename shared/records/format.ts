@@ -1,0 +1,33 @@
+/**
+ * The store's format. It is not in the store's own record, because that one is not replicated. This record also has the hold of a
+ * restored store, because each process reads it regularly anyway.
+ */
+import { FIRST_FORMAT, FORMAT } from "../domain/format.ts";
+import type { Hold } from "../domain/restore.ts";
+import { integer, json } from "./item-reader.ts";
+import { formatKey } from "./keys.ts";
+import { versionOf } from "./replication/metadata.ts";
+import { type Item, put, type Write } from "./write.ts";
+
+export const readFormat = (item: Item | undefined): number => (item === undefined ? FIRST_FORMAT : integer(item, "l"));
+
+/** Fails if the format is that high already. It always has a version, so that replicas take it from any writer. */
+export const putFormat = (format: number, read: Item | undefined, nowMs: number): Write & { kind: "put" } =>
+  put(formatKey, formatItem(format, readHold(read), read, nowMs), {
+    is: "lacks-or-at-most",
+    path: ["l"],
+    value: format - 1,
+  });
+
+export const readHold = (item: Item | undefined): Hold | undefined =>
+  item?.hd === undefined ? undefined : (json(item, "hd") as Hold);
+
+/** It raises the format, too, so that a concurrent `putFormat` can't put back the hold that it has read. Fails on a newer format. */
+export const putHold = (hold: Hold | undefined, read: Item | undefined, nowMs: number): Write =>
+  put(formatKey, formatItem(FORMAT, hold, read, nowMs), { is: "lacks-or-at-most", path: ["l"], value: FORMAT });
+
+const formatItem = (format: number, hold: Hold | undefined, read: Item | undefined, nowMs: number): Item => ({
+  l: format,
+  ...(hold && { hd: JSON.stringify(hold) }),
+  rv: Math.max(nowMs * 1_000, versionOf(read) + 1),
+});
