@@ -35,7 +35,7 @@ export async function openApplication(pool: pg.Pool) {
     const name = `instance ${++started}`;
     const child = spawn(process.execPath, ["--conditions=cairn-source", "--input-type=module", "--eval", program], {
       cwd: join(import.meta.dirname, "../../.."),
-      env: { ...env, CAIRN_URL: undefined, INSTANCE: name },
+      env: { ...env, INSTANCE: name },
       stdio: ["ignore", "ignore", "pipe", "ipc"],
     });
     let errors = "";

@@ -30,7 +30,7 @@ describe.each(flavours.slice(0, isFull ? undefined : 1))("on %s", (flavour) => {
       withMysql(new Cairn({ url }), mysql.pool, { createTables: false }).then(() => expect.unreachable(), String);
     expect(await refusal()).toMatch(/cairn_origins.* must exist.*run the SQL of tables\(\)/);
     await runAll(tablesSql());
-    await runAll(String((await refusal()).split("run with your migrations: ")[1]));
+    await runAll(String((await refusal()).split("with your migrations: ")[1]));
   }
 
   it.each(cases)(
