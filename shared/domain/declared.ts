@@ -1,6 +1,6 @@
 /**
  * A declared queue has the safe defaults, which other queues can't get without changing the behaviour of existing programs. Those of the
- * service are ordinary settings, so older versions keep them, too. Those of handlers follow from the setting `declared`, which each
+ * service are ordinary settings. Those of handlers follow from the setting `declared`, which each
  * delivery passes on: a consumer needs no call for it, and no right to read settings.
  */
 import { DECLARED_TIMEOUT_SECONDS } from "../../client/src/retry-policy.ts";

@@ -7,7 +7,7 @@ import { cancelKey } from "../../support/steps/running.ts";
 
 const { client: c } = await useHttpApi();
 
-it("a session's command stores an outcome for a cancelled job that version 0.4 knows", async () => {
+it("a session's command stores the outcome lease-lost for a cancelled job", async () => {
   const [queue, s] = [await newQueue(c), await newSession(c)];
   await c.enqueue(queue, [{ body: "job", key: "k" }]);
   const ids = idsOf(await take(c, queue, 1, 600));

@@ -58,15 +58,12 @@ it("shows a silent relay and the rows of its outbox, until it is forgotten", asy
   await expect.poll(() => page.locator(".notice").count(), { timeout: WAIT_MS }).toBe(0);
 });
 
-it.each([
-  [403, "allow your role to call GET /outboxes"],
-  [404, "needs a service of version 0.9"],
-])("shows the queues if the list of outboxes is refused with %i", async (status, advice) => {
+it("shows the queues if the list of outboxes is forbidden", async () => {
   const { c, url } = await emptyService();
   await c.declare("mails");
-  await page.route(/\/outboxes\?/, (route) => route.fulfill({ status, json: { message: "No" } }));
+  await page.route(/\/outboxes\?/, (route) => route.fulfill({ status: 403, json: { message: "No" } }));
   await open(url);
-  await see(new RegExp(`${advice}.*mails`, "s"));
+  await see(/allow your role to call GET \/outboxes.*mails/s);
 });
 
 it("finds a failing message, reads its error, and runs it now", async () => {

@@ -52,7 +52,6 @@ export class Workload {
     }
   }
 
-  /** What version 0.7 can do, too. */
   commonSteps(): readonly Step[] {
     const c = this.#client;
     const queue = this.#queue;
