@@ -1,6 +1,6 @@
 // tags: nightly
 import { type ChildProcess, spawn } from "node:child_process";
-import { chmod, copyFile, mkdir, mkdtemp, readFile, realpath, rm, writeFile } from "node:fs/promises";
+import { chmod, copyFile, mkdir, mkdtemp, readFile, rm, writeFile } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { delimiter, join } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
@@ -126,27 +126,12 @@ test("installs again after the lockfile has changed", async () => {
   expect(await npmCalls()).toHaveLength(2);
 });
 
-test("installs Node with micromamba if this one is too old, and says where it is from if there is no micromamba", async () => {
-  const file = join(clone, "scripts/setup.mjs");
-  await writeFile(file, (await readFile(file, "utf8")).replaceAll(/Node = "[\d.]+"/g, 'Node = "99"'));
-  const PATH = [join(clone, "bin"), "/usr/bin", "/bin"].join(delimiter);
-  const without = await end(launch(["script.mjs"], PATH));
-  expect([without.code, without.stderr]).toEqual([
-    1,
-    `cairn: this can't run on Node ${process.versions.node}: install Node 99 or later from https://nodejs.org\n`,
-  ]);
-  await fakeProgram("micromamba", `mkdir -p "$4/bin"; ln -s "${process.execPath}" "$4/bin/node"`);
-  const installed = await end(launch(["script.mjs"], PATH));
-  expect(installed).toMatchObject({ code: 7, stderr: expect.stringContaining("installing Node 99 from conda-forge") });
-  expect(await realpath(join(clone, "node_modules/.bin/node"))).toBe(await realpath(process.execPath));
-  expect((await end(launch(["script.mjs"], PATH))).stderr).toBe("");
-});
-
 test.each([
   ["20.19.0", 1],
   ["25.9.0", 1],
   ["26.0.0", 7],
-])("without micromamba, a start on Node %s ends with %i", async (version, code) => {
+])("a start on Node %s ends with %i, even if micromamba could install another", async (version, code) => {
+  await fakeProgram("micromamba", "exit 3");
   await writeFile(
     join(clone, "pretend.cjs"),
     `Object.defineProperty(process.versions, "node", { value: "${version}" });`,
@@ -156,20 +141,8 @@ test.each([
   const ended = await end(spawn(process.execPath, args, { cwd: clone, env }));
 
   expect(ended.code).toBe(code);
-  expect(ended.stderr).toContain(code === 1 ? "Node 26 or later from https://nodejs.org" : "installing");
-});
-
-test("installs Node again after npm has deleted the one that runs the setup", async () => {
-  const node = join(clone, "node_modules/node");
-  await mkdir(join(clone, "node_modules"));
-  await writeFile(node, "");
-  // A copy of Node would not find its libraries.
-  await writeFile(join(clone, "installed.cjs"), `process.execPath = ${JSON.stringify(node)};`);
-  await fakeNpm("rm -r node_modules; mkdir node_modules; cp package-lock.json node_modules/.package-lock.json");
-  await fakeProgram("micromamba", `mkdir -p "$4/bin"; ln -s "${process.execPath}" "$4/bin/node"`);
-  const args = ["--require=./installed.cjs", "scripts/setup.mjs", "script.mjs"];
-
-  expect(await end(spawn(process.execPath, args, { cwd: clone, env: environment() }))).toMatchObject({ code: 7 });
+  const refusal = `cairn: this can't run on Node ${version}: install Node 26 or later from https://nodejs.org\n`;
+  expect(ended.stderr).toEqual(code === 1 ? refusal : expect.stringContaining(installing));
 });
 
 test("takes over the lock of a killed setup", async () => {
