@@ -1,62 +1,35 @@
+/**
+ * A process can have several copies of OpenTelemetry's API. A copy ignores an SDK that has registered itself with an older minor
+ * version than its own. So the client depends on `@opentelemetry/api` 1.0, which works with every application's. It has another name
+ * here, so that no package manager gives it to the application. Without an SDK, its calls do nothing.
+ */
+import {
+  context,
+  propagation,
+  type Span,
+  type SpanAttributes,
+  SpanKind,
+  SpanStatusCode,
+  trace,
+} from "opentelemetry-api-1.0";
 import { nameOf } from "./causes.ts";
 import { messageOf, RetryLater } from "./errors.ts";
 import type { Message, SendOptions } from "./message.ts";
 
-/** Version 1 of OpenTelemetry's API registers itself under this name, for all packages of the process. */
-const TELEMETRY = Symbol.for("opentelemetry.js.api.1");
-/** All copies of the API keep a context's span under this key. */
-const SPAN = Symbol.for("OpenTelemetry Context Key SPAN");
-const KIND_CONSUMER = 4;
-const STATUS_ERROR = 2;
-
 type Headers = Message["headers"];
-
-/** This and the next two are the parts of the API that are used here. */
-interface Context {
-  getValue(key: typeof SPAN): Span | undefined;
-  deleteValue(key: typeof SPAN): Context;
-}
-
-interface Span {
-  spanContext(): object;
-  setAttribute(name: string, value: string): unknown;
-  setStatus(status: { readonly code: number; readonly message: string }): unknown;
-  recordException(error: unknown): void;
-  end(): void;
-}
-
-interface Telemetry {
-  readonly context?: { active(): Context };
-  readonly propagation?: {
-    inject(
-      context: Context,
-      headers: object,
-      setter: { set(headers: object, name: string, value: string): void },
-    ): void;
-    extract(context: Context, headers: Headers, getter: typeof headerGetter): Context;
-  };
-  readonly trace?: {
-    getTracer(name: string): {
-      startActiveSpan<R>(name: string, options: object, parent: Context, work: (span: Span) => R): R;
-    };
-  };
-}
-
-const telemetry = (): Telemetry => (globalThis as { readonly [TELEMETRY]?: Telemetry })[TELEMETRY] ?? {};
 
 /**
  * Adds the sender's trace, if the process uses OpenTelemetry. The service would take it from the call, but messages of several
  * traces share a call.
  */
 export const withTrace = (options: SendOptions): SendOptions => {
-  const { context, propagation } = telemetry();
-  if (context === undefined || propagation === undefined || options.headers?.traceparent !== undefined) return options;
-  const trace: { traceparent?: string; tracestate?: string } = {};
+  if (options.headers?.traceparent !== undefined) return options;
+  const carried: { traceparent?: string; tracestate?: string } = {};
   const set = (_: object, name: string, value: string): void => {
-    if (name === "traceparent" || name === "tracestate") trace[name] = value;
+    if (name === "traceparent" || name === "tracestate") carried[name] = value;
   };
-  propagation.inject(context.active(), trace, { set });
-  return trace.traceparent === undefined ? options : { ...options, headers: { ...options.headers, ...trace } };
+  propagation.inject(context.active(), carried, { set });
+  return carried.traceparent === undefined ? options : { ...options, headers: { ...options.headers, ...carried } };
 };
 
 /**
@@ -68,14 +41,12 @@ export const inProcessSpan = (
   isPushed: boolean,
   work: () => Promise<void>,
 ): Promise<void> => {
-  const { context, propagation, trace } = telemetry();
-  if (context === undefined || trace === undefined) return work();
   // The span in which a consumer was started has nothing to do with its messages.
-  const root = context.active().deleteValue(SPAN);
-  const senders = messages.map(({ headers }) => propagation?.extract(root, headers, headerGetter) ?? root);
+  const root = trace.deleteSpan(context.active());
+  const senders = messages.map(({ headers }) => propagation.extract(root, headers, headerGetter));
   const links = messages.flatMap((message, i) => {
-    const sender = senders[i]?.getValue(SPAN);
-    return sender === undefined ? [] : [{ context: sender.spanContext(), attributes: idsOf(message) }];
+    const sender = trace.getSpanContext(senders[i] ?? root);
+    return sender === undefined ? [] : [{ context: sender, attributes: idsOf(message) }];
   });
   const [first] = messages as [Message];
   const isSingle = messages.length === 1;
@@ -86,11 +57,11 @@ export const inProcessSpan = (
     "messaging.destination.name": first.queue,
     ...(isSingle ? { ...idsOf(first), ...jobOf(first) } : { "messaging.batch.message_count": messages.length }),
   };
-  const isInvoked = isPushed && context.active().getValue(SPAN) !== undefined;
+  const isInvoked = isPushed && trace.getSpan(context.active()) !== undefined;
   const parent = isInvoked ? context.active() : ((isSingle ? senders[0] : undefined) ?? root);
   return trace
     .getTracer("cairn-client")
-    .startActiveSpan(`process ${first.queue}`, { kind: KIND_CONSUMER, links, attributes }, parent, async (span) => {
+    .startActiveSpan(`process ${first.queue}`, { kind: SpanKind.CONSUMER, links, attributes }, parent, async (span) => {
       try {
         await work();
       } catch (error) {
@@ -107,18 +78,18 @@ const headerGetter = {
   get: (headers: Headers, name: string): string | undefined => headers[name]?.toString(),
 };
 
-const idsOf = ({ messageId, correlationId }: Message): object => ({
+const idsOf = ({ messageId, correlationId }: Message): SpanAttributes => ({
   "messaging.message.id": messageId,
   ...(correlationId !== undefined && { "messaging.message.conversation_id": correlationId }),
 });
 
-const jobOf = ({ key, deliveryCount }: Message): object => ({
+const jobOf = ({ key, deliveryCount }: Message): SpanAttributes => ({
   "cairn.attempt": deliveryCount,
   ...(key !== undefined && { "cairn.key": key }),
 });
 
 const recordFailure = (span: Span, error: unknown): void => {
   span.setAttribute("error.type", nameOf(error) ?? "_OTHER");
-  span.setStatus({ code: STATUS_ERROR, message: messageOf(error) });
-  span.recordException(error ?? messageOf(error));
+  span.setStatus({ code: SpanStatusCode.ERROR, message: messageOf(error) });
+  span.recordException((error as Error | undefined) ?? messageOf(error));
 };

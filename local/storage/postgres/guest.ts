@@ -1,4 +1,5 @@
 /** The store's connections, in a process that belongs to an application. They are made like those of its pool, but are never lent by it. */
+import { context, createContextKey } from "opentelemetry-api-1.0";
 import type { Client, ClientConfig } from "pg";
 import { withinMs } from "../../within.ts";
 
@@ -39,16 +40,10 @@ export function clientLike(pool: AppPool, own: ClientConfig): Client {
   });
 }
 
-interface Contexts {
-  active(): { setValue(key: symbol, value: true): object };
-  with<R>(context: object, work: () => R): R;
-}
-
-const OPEN_TELEMETRY = Symbol.for("opentelemetry.js.api.1");
-const SUPPRESS_TRACING = Symbol.for("OpenTelemetry SDK Context Key SUPPRESS_TRACING");
+/** The key of `suppressTracing` in `@opentelemetry/core`, which would need the application's copy of the API. */
+const SUPPRESS_TRACING = createContextKey("OpenTelemetry SDK Context Key SUPPRESS_TRACING");
 
 /** The store's statements have the bodies of messages in their text, which OpenTelemetry's instrumentation of `pg` would export. */
 function untraced<R>(work: () => R): R {
-  const contexts: Contexts | undefined = Reflect.get(globalThis, OPEN_TELEMETRY)?.context;
-  return contexts === undefined ? work() : contexts.with(contexts.active().setValue(SUPPRESS_TRACING, true), work);
+  return context.with(context.active().setValue(SUPPRESS_TRACING, true), work);
 }

@@ -1,6 +1,7 @@
-import { AsyncLocalStorage } from "node:async_hooks";
 import { randomUUID } from "node:crypto";
-import { afterEach, describe, expect, it, vi } from "vitest";
+import { context, propagation, trace } from "@opentelemetry/api";
+import { NodeTracerProvider } from "@opentelemetry/sdk-trace-node";
+import { afterEach, describe, expect, it, onTestFinished, vi } from "vitest";
 import * as z from "zod";
 import { Cairn, CairnError, type Message, Reject } from "../../../client/src/index.ts";
 import { startCairn } from "../../../local/index.ts";
@@ -67,22 +68,16 @@ describe("sending", () => {
   it("adds the trace of each sender, also if messages of several traces share a call", async () => {
     const queue = connect().queue<string>(newName());
     await queue.create();
-    const traces = new AsyncLocalStorage<string>();
-    // What OpenTelemetry's SDK registers, as far as the client uses it.
-    const telemetry = {
-      context: { active: () => traces.getStore() },
-      propagation: {
-        inject: (trace: string, headers: object, { set }: { set(...given: unknown[]): void }) => {
-          set(headers, "traceparent", trace);
-          set(headers, "baggage", "customer=7");
-        },
-      },
-    };
-    vi.stubGlobal(Symbol.for("opentelemetry.js.api.1") as never, telemetry);
+    // This copy of the API has another minor version than the client's.
+    new NodeTracerProvider().register();
+    onTestFinished(() => {
+      for (const api of [trace, context, propagation]) api.disable();
+    });
     const traceOf = (digit: string) => `00-${digit.repeat(32)}-${digit.repeat(16)}-01`;
+    const contextOf = (digit: string) =>
+      propagation.extract(context.active(), { traceparent: traceOf(digit), baggage: "customer=7" });
     const sizes = watchSends();
-    await Promise.all(["a", "b"].map((digit) => traces.run(traceOf(digit), () => queue.send(digit))));
-    vi.unstubAllGlobals();
+    await Promise.all(["a", "b"].map((digit) => context.with(contextOf(digit), () => queue.send(digit))));
     const headers: unknown[] = [];
     for await (const delivery of queue.deliveries({ waitSeconds: 0 })) {
       await delivery.accept();
