@@ -1,10 +1,12 @@
+import { CommanderError } from "commander";
 import { Tokens } from "./access/tokens.ts";
+import { readArguments } from "./flags.ts";
 import { loopbackNames } from "./http/web-pages.ts";
 import { logLine, logStart, setLogFormat } from "./log-line.ts";
 import { nodeProblem } from "./node-version.ts";
 import { runService } from "./service.ts";
-import { helpText, readArguments, readLogFormat, readSettings, type Settings, type StartOptions } from "./settings.ts";
-import { onShutdown, type Running } from "./shutdown.ts";
+import { readLogFormat, readSettings, type Settings, type StartOptions } from "./settings.ts";
+import { onShutdown } from "./shutdown.ts";
 import { oneLine, StartFailure } from "./start-failure.ts";
 import { openStorage } from "./storage/open.ts";
 import { logWarnings } from "./warnings.ts";
@@ -14,11 +16,9 @@ import { logWarnings } from "./warnings.ts";
  * process exits at Ctrl-C or SIGTERM, and with one line on stderr and code 1 if the start fails.
  */
 export async function start(options: StartOptions = {}): Promise<void> {
-  const running: Running[] = [];
+  const running = new AsyncDisposableStack();
   // The storage is closed last, because running calls still need it.
-  const shutDown = onShutdown(async () => {
-    for (const part of running.toReversed()) await part.stop();
-  });
+  const shutDown = onShutdown(() => running.disposeAsync());
   // As in Lambda, an error in one invocation must not end the others.
   process.on("unhandledRejection", (error) => logLine(`unhandled rejection: ${oneLine(error)}`));
   process.on("uncaughtException", (error) => logLine(`uncaught exception: ${oneLine(error)}`));
@@ -43,7 +43,7 @@ export async function start(options: StartOptions = {}): Promise<void> {
       log: logLine,
       startRelays: inService && ((host) => inService.startRelays(settings.relays, host)),
     });
-    running.push(service);
+    running.defer(service.stop);
     if (tokens === undefined && isOpened(settings)) logLine(openWarning, "warn");
     if (tokens !== undefined && !loopbackNames.includes(settings.host)) logLine(plainTextWarning, "warn");
     process.stdout.write(`Cairn listens on ${service.url}\n`);
@@ -66,9 +66,10 @@ const plainTextWarning =
 
 function main(args: readonly string[]): void {
   try {
-    if (args.includes("--help") || args.includes("-h")) process.stdout.write(helpText);
-    else void start(readArguments(args));
+    void start(readArguments(args));
   } catch (error) {
+    // It has printed the help.
+    if (error instanceof CommanderError) return;
     logStart(`cairn: ${oneLine(error)}`, "error");
     process.exitCode = 1;
   }

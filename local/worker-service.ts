@@ -47,10 +47,8 @@ interface Tls extends Pick<ConnectionOptions, "ca" | "crl" | "cert" | "key" | "p
 /** Each worker has such a store. With its listener and the relay's four, that makes nine connections. */
 const USUAL_CONNECTIONS = 4;
 
-const running: Running[] = [];
-const shutDown = onShutdown(async () => {
-  for (const part of running.toReversed()) await part.stop();
-}, []);
+const running = new AsyncDisposableStack();
+const shutDown = onShutdown(() => running.disposeAsync(), []);
 for (const signal of ["SIGINT", "SIGTERM", "SIGHUP"]) process.on(signal, () => {});
 process.on("unhandledRejection", (error) => logLine(`unhandled rejection: ${oneLine(error)}`));
 process.on("uncaughtException", (error) => logLine(`uncaught exception: ${oneLine(error)}`));
@@ -72,7 +70,7 @@ async function serve(line: string): Promise<void> {
   const settings = readSettings(process.env, { host: "127.0.0.1", port: 0 });
   const place = { url: url.secret, setting: "--serve", table: settings.tableName, usualConnections: USUAL_CONNECTIONS };
   const storage = await openPostgres({ ...place, allowFsyncOff: settings.allowFsyncOff }, logLine);
-  running.push({ stop: storage.close });
+  running.defer(storage.close);
 
   // A relay's first line says that its tables exist, or why they don't. Before that, the worker would report them as missing.
   const firstLines: Promise<void>[] = [];
@@ -91,7 +89,7 @@ async function serve(line: string): Promise<void> {
     log: logLine,
     startRelays: (host) => together(schemas.map((schema) => startRelay(schema, host))),
   });
-  running.push(service);
+  running.defer(service.stop);
   await Promise.all(firstLines);
   process.stdout.write(`${JSON.stringify({ listensOn: service.url, token: tokens.issue("python:worker") })}\n`);
 }

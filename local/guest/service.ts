@@ -19,19 +19,20 @@ export interface Guest {
 }
 
 export const startGuest = (
-  open: () => Promise<Storage & { close(): unknown }>,
+  open: () => Promise<Storage & { close(): void | Promise<void> }>,
   options: GuestOptions,
 ): Promise<Guest> =>
   withLog(options.log, async () => {
+    await using starting = new AsyncDisposableStack();
     const storage = await open();
+    starting.defer(storage.close);
     const api = new InProcessApi();
-    const service = await runService(storage, { ...options, inProcess: api }).catch(async (error: unknown) => {
-      await storage.close();
-      throw error;
-    });
+    const service = await runService(storage, { ...options, inProcess: api });
+    starting.defer(service.stop);
+    const running = starting.move();
     return {
       call: api.call,
       hasLostStore: storage.isLost ?? (async () => false),
-      stop: () => withLog(options.log, () => service.stop().finally(storage.close)),
+      stop: () => withLog(options.log, () => running.disposeAsync()),
     };
   });

@@ -233,7 +233,7 @@ describe("a start", () => {
       "SQS_ENDPOINT",
       "CAIRN_SCHEDULE_SECONDS",
     ]) {
-      expect(stdout).toMatch(new RegExp(`^  ${name} .*\\[.+\\]$`, "ms"));
+      expect(stdout).toContain(`[${name}]`);
     }
   });
 
@@ -261,7 +261,7 @@ describe("a start", () => {
       expect.stringMatching(/^cairn: cannot write to the data folder .*\/below \(CAIRN_DATA\): .*\n$/),
       expect.stringMatching(/^cairn: Cairn is already running on the data folder .*\/used: stop it, .*\n$/),
       expect.stringMatching(/^cairn: PORT must be .*\n$/),
-      expect.stringMatching(/^cairn: unknown argument --prot.*\n$/),
+      expect.stringMatching(/^cairn: unknown option '--prot'.*--port.*\n$/),
     ]);
     for (const { code, stdout } of failures) expect([code, stdout]).toEqual([1, ""]);
   });

@@ -1,7 +1,8 @@
 // tags: slow
 /** A service starts on a server with `fsync=off` only if that is Neon, or if its operator allows it. */
 import { expect, onTestFinished, test } from "vitest";
-import { readArguments, readSettings } from "../../../local/settings.ts";
+import { readArguments } from "../../../local/flags.ts";
+import { readSettings } from "../../../local/settings.ts";
 import { startService } from "../../support/servers/service.ts";
 import { runCairn } from "../cli/cairn.ts";
 import { useDatabase } from "./rig.ts";

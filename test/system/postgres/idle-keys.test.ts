@@ -6,7 +6,6 @@ import { join } from "node:path";
 import { expect, onTestFinished, test } from "vitest";
 import { runService } from "../../../local/service.ts";
 import { readSettings } from "../../../local/settings.ts";
-import type { Running } from "../../../local/shutdown.ts";
 import { openStorage } from "../../../local/storage/open.ts";
 import { client } from "../../support/http/client.ts";
 import { consume, expectOk, newQueue } from "../../support/steps/moves.ts";
@@ -17,9 +16,9 @@ const database = await useDatabase();
 
 test.each(["SQLite", "PostgreSQL"])("on %s, a key's records go within hours of its last job", async (store) => {
   const dataDir = await mkdtemp(join(tmpdir(), "cairn-keys-"));
-  const running: Running[] = [];
+  const running = new AsyncDisposableStack();
   onTestFinished(async () => {
-    for (const one of running.toReversed()) await one.stop();
+    await running.disposeAsync();
     await rm(dataDir, { recursive: true, force: true });
   });
   const storage = await openStorage(
@@ -31,7 +30,7 @@ test.each(["SQLite", "PostgreSQL"])("on %s, a key's records go within hours of i
     { ...storage, clock: () => Date.now() + aheadMs },
     { port: 0, scheduleSeconds: 0.1, log: () => {} },
   );
-  running.push(service);
+  running.defer(service.stop);
   const c = client(service.url);
   const queue = await newQueue(c);
   const keys = async (): Promise<readonly string[]> =>
