@@ -134,8 +134,9 @@ describe.each(isFull ? sources : sources.slice(0, 1))("from $name", ({ database,
     expect(packages.filter(({ name }) => name === "@smithy/core")).toHaveLength(1);
     expect(Number(/(\d+)\s+total\n$/.exec(sizes)?.[1])).toBeLessThanOrEqual(60);
     // With an exact version, an application with a newer SDK would get a second one.
+    // `client/src/trace.ts` says why this one must stay old.
     expect(Object.values({ ...manifest.dependencies, ...client.dependencies }).filter((one) => one[0] !== "^")).toEqual(
-      [],
+      ["npm:@opentelemetry/api@~1.0.4"],
     );
   });
 
