@@ -1,4 +1,4 @@
-/** The CPU time that loading each function takes, compared with the last release. */
+/** The code that each function loads at its start, and the CPU time of that, compared with the last release. */
 import { execFileSync } from "node:child_process";
 import { mkdtempSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
@@ -10,6 +10,7 @@ import { lastRelease } from "../test/system/upgrade/releases.ts";
 import { checkOut } from "./support/release.ts";
 import { isMet, type Limit, mediansOf, untilClear } from "./support/rounds.ts";
 
+const MOST_KILOBYTES = 1_000;
 const MOST_RATIO = 1.2;
 const isFastEnough: Limit = ({ base, today }) => today <= MOST_RATIO * base;
 
@@ -19,7 +20,9 @@ export async function measureColdStarts(print: (line: string) => void): Promise<
   try {
     const released = await bundleRelease(folder);
     await bundleFunctions(join(folder, "current"));
-    print(`CPU time of loading a function in a new process, and its ratio to the same function of ${lastRelease}.`);
+    print(
+      `The code and CPU time of loading a function, and the ratio of that time to the same function of ${lastRelease}.`,
+    );
     let areMet = true;
     for (const lambda of functionNames) {
       // A new function is compared with the one that commits.
@@ -29,9 +32,14 @@ export async function measureColdStarts(print: (line: string) => void): Promise<
         [isFastEnough],
       );
       const { today, ratio } = mediansOf(pairs);
-      const verdict = isMet(pairs, isFastEnough) ? "" : `, which is above ${MOST_RATIO}`;
-      print(`${lambda.padEnd(24)}${today.toFixed(0).padStart(4)} ms  ${ratio.toFixed(2)}${verdict}`);
-      areMet &&= verdict === "";
+      const kilobytes = loadedKilobytes(join(folder, "current", lambda));
+      const misses = [
+        ...(kilobytes <= MOST_KILOBYTES ? [] : [`, which is above ${MOST_KILOBYTES} kB`]),
+        ...(isMet(pairs, isFastEnough) ? [] : [`, which is above ${MOST_RATIO}`]),
+      ];
+      const figures = `${kilobytes.toFixed(0).padStart(5)} kB ${today.toFixed(0).padStart(4)} ms  ${ratio.toFixed(2)}`;
+      print(`${lambda.padEnd(24)}${figures}${misses.join("")}`);
+      areMet &&= misses.length === 0;
     }
     return areMet;
   } finally {
@@ -49,11 +57,32 @@ async function bundleRelease(folder: string): Promise<readonly string[]> {
 }
 
 /** Without the start of Node, which would make each ratio look better. */
-function loadMs(bundle: string): number {
-  const program = `const before = process.cpuUsage();
+const loadMs = (bundle: string): number =>
+  figureOf(
+    bundle,
+    `const before = process.cpuUsage();
     await import(process.argv[1]);
     const { user, system } = process.cpuUsage(before);
-    console.log((user + system) / 1000);`;
+    console.log((user + system) / 1000);`,
+  );
+
+/** With the chunks that it shares with other functions. */
+const loadedKilobytes = (bundle: string): number =>
+  figureOf(
+    bundle,
+    `let bytes = 0;
+    process.getBuiltinModule("node:module").registerHooks({
+      load(url, context, next) {
+        const loaded = next(url, context);
+        bytes += loaded.source?.length ?? 0;
+        return loaded;
+      },
+    });
+    await import(process.argv[1]);
+    console.log(bytes / 1000);`,
+  );
+
+function figureOf(bundle: string, program: string): number {
   const args = ["--input-type=module", "--eval", program, pathToFileURL(`${bundle}.mjs`).href];
   return Number(execFileSync(process.execPath, args, { env: {}, encoding: "utf8" }));
 }

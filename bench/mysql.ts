@@ -24,7 +24,7 @@ interface Version {
   readonly schema: string;
 }
 
-/** Prints a table in Markdown. False if today's transactions are slower than those of the last release. */
+/** Prints a table in Markdown. False if a limit is missed. */
 export async function measureMysql(print: (line: string) => void): Promise<boolean> {
   if (flavours.length === 0) throw new Error(`no server is installed: ${howToInstall.mariadb}`);
   print(lineOf(RATE_WIDTHS, ["server", ...headOf("two rows")]));

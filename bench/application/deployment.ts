@@ -8,7 +8,6 @@ import { median } from "../peers/contest.ts";
 import { expectOnce, takeRows, upTo } from "../peers/ledger.ts";
 import { CREATE_ORDERS, type Defer, startPool } from "../peers/stage.ts";
 import { type Remote, startRemote } from "../support/commands.ts";
-import { loadLastRelease } from "../support/last-release.ts";
 import type { Commands } from "./instance.ts";
 import type { Setup } from "./ways.ts";
 
@@ -43,7 +42,6 @@ export const deploy = async (
     url: urlOfPool(pool),
     queues,
     scheduled: queues.filter((_, n) => n % 3 === 0),
-    releaseRoot: way === "the last release" ? (await loadLastRelease(defer)).root : undefined,
   };
   const instances: Remote<Commands>[] = [];
   while (instances.length < INSTANCES)

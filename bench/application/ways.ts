@@ -5,23 +5,17 @@ import { PgBoss } from "pg-boss";
 import { fromPool } from "../../client/src/databases/postgres/adapters/pg.ts";
 import { silent } from "../peers/stage.ts";
 import { insert, inside, pay } from "../peers/transactions.ts";
-import {
-  type Program,
-  type ProgramOptions,
-  withEmbedCairn,
-  withLastRelease,
-  withOpenCairn,
-} from "../support/programs.ts";
+import { type Program, type ProgramOptions, withOpenCairn } from "../support/programs.ts";
 
 export interface Setup extends ProgramOptions {
-  readonly way: "pg-boss" | "graphile-worker" | "openCairn" | "embedCairn" | "the last release";
+  readonly way: "pg-boss" | "graphile-worker" | "openCairn";
   readonly url: string;
   readonly queues: readonly string[];
   /** The queues that have a cron. */
   readonly scheduled: readonly string[];
 }
 
-/** A reminder has no order, and so no number. */
+/** A cron's job has no order, and so no number. */
 export interface Job {
   readonly n?: number;
   readonly sentAtMs?: number;
@@ -98,6 +92,4 @@ export const ways: Readonly<Record<Setup["way"], Open>> = {
   "pg-boss": onBoss,
   "graphile-worker": onGraphile,
   openCairn: onCairn(withOpenCairn),
-  embedCairn: onCairn(withEmbedCairn),
-  "the last release": onCairn(withLastRelease),
 };

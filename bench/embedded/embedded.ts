@@ -17,7 +17,7 @@ import {
 import type { Setup } from "./shops.ts";
 
 export interface EmbeddedOptions {
-  /** Only the rows whose name matches this regular expression. By default, all except those that compare versions. */
+  /** Only the rows whose name matches this regular expression. */
   readonly only?: string | undefined;
   readonly scale?: number;
   readonly rounds?: number;
@@ -46,7 +46,6 @@ interface Row {
   measure(application: Application, rounds: number): Promise<Result>;
 }
 
-const MOST_PROCESSES = 5;
 const MOST_CONNECTIONS = 3;
 /** V8 needs several hundred transactions in each process to optimize their code. */
 const WARM_UP_ORDERS = 400;
@@ -54,7 +53,7 @@ const WARM_UP_ORDERS = 400;
 /** Prints tables in Markdown. False if a row misses a target. */
 export const measureEmbedded = (
   print: (line: string) => void,
-  { only = "^(?!versions)", scale = 1, rounds = 5 }: EmbeddedOptions,
+  { only, scale = 1, rounds = 5 }: EmbeddedOptions,
 ): Promise<boolean> =>
   withStops(async (defer) => {
     const wanted = chosen(rows, only);
@@ -96,17 +95,13 @@ export const inProcesses = (count: number): Layout => ({ senders: upTo(count), h
 
 const warm = new WeakSet<object>();
 
-const warmUp = async (
-  application: Application,
-  { senders, handlers }: Layout,
-  ways: readonly Setup["way"][] = ["pg-boss", "Cairn"],
-): Promise<void> => {
+const warmUp = async (application: Application, { senders, handlers }: Layout): Promise<void> => {
   for (const number of [...senders, ...handlers]) {
     const instance = await application.instance(number);
     if (warm.has(instance)) continue;
     warm.add(instance);
     const load = { senders: [number], handlers: [number], atOnce: 10, orders: WARM_UP_ORDERS, isBacklog: true };
-    for (const way of ways) await rateOf(application, way, load);
+    for (const way of ["pg-boss", "Cairn"] as const) await rateOf(application, way, load);
   }
 };
 
@@ -155,8 +150,8 @@ const rateRows = (
   shape: Omit<Load, "isBacklog">,
   { leastRatio, mostTrips }: { readonly leastRatio?: number; readonly mostTrips?: number } = {},
 ): readonly Row[] =>
-  [true, false].flatMap((isBacklog): Row[] => [
-    {
+  [true, false].map(
+    (isBacklog): Row => ({
       table: rates,
       name: `${name}, ${isBacklog ? "backlog" : "side by side"}`,
       async measure(application, rounds) {
@@ -172,44 +167,8 @@ const rateRows = (
           ],
         };
       },
-    },
-    versionRow(`${name}, ${isBacklog ? "backlog" : "side by side"}`, { ...shape, isBacklog }),
-  ]);
-
-const versions: Table = {
-  head: ["orders a second", "the last release", "embedCairn", "× the release", "openCairn", "× embedCairn", "target"],
-  widths: [66, 16, 10, 13, 9, 12, 48],
-};
-
-/** Each program has processes of its own, because Cairn changes the pool that it is given. Their rounds take turns. */
-const versionRow = (name: string, load: Load): Row => ({
-  table: versions,
-  name: `versions: ${name}`,
-  async measure(application, rounds) {
-    const programs = (["Cairn", "embedCairn", "the last release"] as const).map((way, i) => ({
-      way,
-      own: { ...application, instance: (number: number) => application.instance(number + i * MOST_PROCESSES) },
-      values: [] as number[],
-    }));
-    for (const { way, own } of programs) await warmUp(own, load, [way]);
-    for (const round of upTo(rounds))
-      for (const { way, own, values } of round % 2 ? programs.toReversed() : programs)
-        values.push((await rateOf(own, way, load)).value);
-    const [opened = [], embedded = [], released = []] = programs.map(({ values }) => values);
-    const toRelease = ratioOf(embedded, released);
-    const toEmbedded = ratioOf(opened, embedded);
-    return {
-      cells: [
-        median(released).toFixed(),
-        median(embedded).toFixed(),
-        toRelease.toFixed(2),
-        median(opened).toFixed(),
-        toEmbedded.toFixed(2),
-      ],
-      targets: [atLeast(toRelease, 0.9, "× the release"), atLeast(toEmbedded, 0.9, "× embedCairn")],
-    };
-  },
-});
+    }),
+  );
 
 export const ratioOf = (ours: readonly number[], theirs: readonly number[]): number =>
   median(ours.map((value, round) => value / Number(theirs[round])));

@@ -13,7 +13,7 @@ type Way = Pick<Setup, "way" | "outbox" | "prefetch" | "batchSize">;
 
 interface Row {
   readonly name: string;
-  /** Whether the row is also compared with the last release. */
+  /** Whether the row has limits, and is also compared with the last release. */
   readonly hasTarget: boolean;
   /** Returns jobs a second. */
   measure(application: Application, way: Way, jobs: number): Promise<number>;
@@ -33,7 +33,9 @@ const TRIAL_JOBS = 300;
 /** For each process, before the first row. V8 needs them to optimize the code that runs once for each round. */
 const WARM_UP_ORDERS = 1_500;
 const PROCESSES = 4;
-/** With both options, as a multiple of the last release's rate. The ratios to pg-boss have no limit, because they depend on the machine. */
+/** With both options, as a multiple of pg-boss's rate. It leaves room, because the ratio depends on the machine. */
+const LEAST_TO_PEER = 0.5;
+/** The same for the last release's rate. */
 const LEAST_RATIO = 0.9;
 const ROUND_SECONDS = 2;
 /** With the outbox, each job of a quiet application gets a hand-over of its own. */
@@ -50,7 +52,7 @@ const HEAD = [
   "× defaults",
   "× both options",
   "× the last release",
-  "target",
+  "their targets",
 ];
 const WIDTHS = [36, 17, 16, 10, 14, 18, 14];
 
@@ -75,10 +77,13 @@ export const measurePrefetch = (
     print(lineOf(WIDTHS, HEAD));
     print(lineOf(WIDTHS));
     for (const row of rows.filter((one) => wanted.includes(one))) {
-      const { cells, rate } = await compare(application, row, rounds);
+      const { cells, rate, toPeer } = await compare(application, row, rounds);
       const pairs = row.hasTarget && (await besideRelease({ base: released, today: application }, row, rate));
       const verdict = pairs
-        ? [mediansOf(pairs).ratio.toFixed(2), judge(`≥ ${LEAST_RATIO}`, isMet(pairs, keepsUp))]
+        ? [
+            mediansOf(pairs).ratio.toFixed(2),
+            `${judge(`≥ ${LEAST_TO_PEER}`, toPeer >= LEAST_TO_PEER)}; ${judge(`≥ ${LEAST_RATIO}`, isMet(pairs, keepsUp))}`,
+          ]
         : [];
       print(lineOf(WIDTHS, [row.name, ...cells, ...verdict]));
     }
@@ -123,7 +128,7 @@ const compare = async (
   application: Application,
   row: Row,
   rounds: number,
-): Promise<{ readonly cells: readonly string[]; readonly rate: number }> => {
+): Promise<{ readonly cells: readonly string[]; readonly rate: number; readonly toPeer: number }> => {
   const lastRates = new Map<Way, number>();
   const lastRateOf = (way: Way): number => Number(lastRates.get(way));
   for (const way of [SINGLE, ...BATCHES, DEFAULTS, OPTIONS])
@@ -145,7 +150,7 @@ const compare = async (
     defaults.toFixed(2),
     ratio.toFixed(2),
   ];
-  return { cells, rate: lastRateOf(OPTIONS) };
+  return { cells, rate: lastRateOf(OPTIONS), toPeer: ratio };
 };
 
 const orderRows = (name: string, shape: Omit<Load, "isBacklog" | "orders">): readonly Row[] =>

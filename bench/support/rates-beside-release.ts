@@ -1,10 +1,9 @@
-/**
- * A row of a table that compares a rate with the last release's, and with that of another way to do the work. Only the first
- * comparison has a limit. The second depends on the machine, for example on the time that its disk needs for a flush.
- */
+/** A row of a table that compares a rate with that of another way to do the work, and with the last release's. */
 import { lastRelease } from "../../test/system/upgrade/releases.ts";
 import { isMet, type Limit, mediansOf, type Pair, untilClear } from "./rounds.ts";
 
+/** It leaves room, because the ratio depends on the machine, for example on the time that its disk needs for a flush. */
+const LEAST_TO_OTHER = 0.4;
 const LEAST_RATIO = 0.9;
 /** V8 needs a few thousand calls to optimize their code. */
 const WARM_UP_ROUNDS = 3;
@@ -40,6 +39,6 @@ export async function compareRates(
   const medians = mediansOf(withOther);
   const rates = [medians.today, medians.base].map((rate) => Math.round(rate).toLocaleString("en"));
   const ratios = [medians.ratio, mediansOf(pairs).ratio].map((ratio) => ratio.toFixed(2));
-  const hasKeptUp = isMet(pairs, keepsUp);
+  const hasKeptUp = medians.ratio >= LEAST_TO_OTHER && isMet(pairs, keepsUp);
   return { cells: [...rates, ...ratios, String(pairs.length), hasKeptUp ? "met" : "missed"], isMet: hasKeptUp };
 }

@@ -5,12 +5,10 @@ import { measurePrefetch } from "../../../bench/embedded/prefetch.ts";
 
 it("measures a row of each table in real processes, and pays each order once", async () => {
   const lines: string[] = [];
-  const only =
-    "^2 processes.*side by side|versions: 1 process, 4.*backlog|work.*backlog|Cairn, another|waiting consumer";
+  const only = "^2 processes.*side by side|work.*backlog|Cairn, another|waiting consumer";
   await measureEmbedded((line) => lines.push(line), { only, scale: 0.02, rounds: 1 });
 
   expect(lines.filter((line) => /\| \d[\d.]* +\|/.test(line))).toEqual([
-    expect.stringMatching(/^\| versions: 1 process.* (\| [\d.]+ +){5}\|/),
     expect.stringMatching(/^\| 2 processes.* (\| [\d.]+ +){7}\|/),
     expect.stringMatching(/^\| work\(\), defaults/),
     expect.stringMatching(/^\| work\(\), tuned.* (\| [\d.]+ +){3}\|/),
@@ -24,7 +22,7 @@ it("compares prefetch with the defaults and with pg-boss, and handles each job o
   await measurePrefetch((line) => lines.push(line), { only: "keys; 4.*backlog|import|quiet", scale: 0.02, rounds: 1 });
 
   expect(lines.slice(2)).toEqual([
-    expect.stringMatching(/^\| keys; 4.*\(\d+\) +(\| [\d.]+ +){3}\| ≥ 0.9/),
+    expect.stringMatching(/^\| keys; 4.*\(\d+\) +(\| [\d.]+ +){3}\| ≥ 0.5.*≥ 0.9/),
     expect.stringMatching(/^\| an import.*\(\d+\) +(\| [\d.]+ +){2}\|/),
     ...Array(4).fill(expect.stringMatching(/: [\d.]+ (round trips|ms)/)),
   ]);
