@@ -20,7 +20,7 @@ jobs:
       - uses: actions/checkout@v5
         with:
           persist-credentials: false
-          # A test runs the last release beside today's code.
+          # Some tests and benchmarks take the sources of a release from git.
           fetch-depth: 0
       # With it, the commands install the newest PostgreSQL, version 15 if Debian has another, Redis, actionlint, ruff and mypy from conda-forge.
       - uses: mamba-org/setup-micromamba@v3

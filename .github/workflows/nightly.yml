@@ -31,18 +31,10 @@ jobs:
       matrix:
         script:
           - test:seeded
-          - test:all -- --shard=1/12
-          - test:all -- --shard=2/12
-          - test:all -- --shard=3/12
-          - test:all -- --shard=4/12
-          - test:all -- --shard=5/12
-          - test:all -- --shard=6/12
-          - test:all -- --shard=7/12
-          - test:all -- --shard=8/12
-          - test:all -- --shard=9/12
-          - test:all -- --shard=10/12
-          - test:all -- --shard=11/12
-          - test:all -- --shard=12/12
+          - test:all -- --shard=1/4
+          - test:all -- --shard=2/4
+          - test:all -- --shard=3/4
+          - test:all -- --shard=4/4
     runs-on: ubuntu-24.04
     timeout-minutes: 90
     # The same machine and programs as in ci.yml.

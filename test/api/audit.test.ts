@@ -1,3 +1,4 @@
+// tags: not-on-postgres-store
 import { afterEach, beforeEach, describe, expect, test, vi } from "vitest";
 import { isAudited } from "../../shared/api/description.ts";
 import { routes } from "../../shared/api/routes.ts";

@@ -1,3 +1,4 @@
+// tags: not-on-postgres-store
 /** What callers send who write JSON by hand, or with the libraries of other languages. */
 import { brotliCompressSync, gzipSync } from "node:zlib";
 import { describe, expect, it } from "vitest";

@@ -1,3 +1,4 @@
+// tags: not-on-postgres-store
 import { describe, expect, test } from "vitest";
 import { type Client, clientOf } from "../support/http/client.ts";
 import { useInProcessService } from "../support/in-process.ts";

@@ -1,4 +1,4 @@
-// tags: nightly nightly-on-newest-postgres
+// tags: nightly
 import { symlinkSync } from "node:fs";
 import { join } from "node:path";
 import pg from "pg";

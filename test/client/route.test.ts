@@ -1,4 +1,4 @@
-// tags: slow
+// tags: nightly
 import { type ChildProcess, fork } from "node:child_process";
 import { once } from "node:events";
 import { expect, it, onTestFinished, vi } from "vitest";

@@ -6,7 +6,7 @@ import type { Delivery } from "../../support/http/shapes.ts";
 import { newXid } from "../../support/names.ts";
 import { expectOk, newQueue, newQueues, newSession, take } from "../../support/steps/moves.ts";
 import { idsOf } from "../../support/steps/outcomes.ts";
-import { isFull } from "../../support/suite/size.ts";
+import { isLong } from "../../support/suite/size.ts";
 
 const service = useApi();
 const c = service.client;
@@ -190,7 +190,7 @@ it.each([
   // The consumers advance the clock.
   const queue = await newQueue(c, [], { ...settings, leaseSeconds: 43_200 });
   const groups = ["a", "b", "c", "d", "e", "f", "g"];
-  const messages = isFull ? 12 : 6;
+  const messages = isLong ? 12 : 6;
   const out = new Set<string>();
   const done = new Map(groups.map((group) => [group, 0]));
   const send = async () => {

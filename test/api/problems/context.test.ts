@@ -1,3 +1,4 @@
+// tags: not-on-postgres-store
 import { describe, expect, it } from "vitest";
 import { useApi } from "../../support/api.ts";
 import type { Answer } from "../../support/http/http.ts";

@@ -1,3 +1,4 @@
+// tags: not-on-postgres-store
 import { describe, expect, it } from "vitest";
 import { routes } from "../../../shared/api/routes.ts";
 import { checkProblem } from "../../support/http/problems.ts";

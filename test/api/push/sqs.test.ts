@@ -1,4 +1,4 @@
-// tags: slow
+// tags: slow not-on-postgres-store
 import { type Message, SQS } from "@aws-sdk/client-sqs";
 import { afterAll, expect, onTestFinished, test, vi } from "vitest";
 import { localSenders } from "../../../local/push/senders.ts";

@@ -1,4 +1,4 @@
-// tags: slow
+// tags: slow not-on-postgres-store
 import { Webhook } from "standardwebhooks";
 import { describe, expect, test, vi } from "vitest";
 import { LocalFunctions } from "../../../local/push/functions.ts";

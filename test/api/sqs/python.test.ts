@@ -1,4 +1,4 @@
-// tags: nightly needs-python
+// tags: nightly needs-python not-on-postgres-store
 /** Debian's AWS CLI, boto3 and Celery, unmodified. The programs of docs/guides/sqs.md run here. */
 import { execFile, spawn } from "node:child_process";
 import { once } from "node:events";

@@ -1,4 +1,4 @@
-// tags: slow
+// tags: slow not-on-postgres-store
 import { Consumer, type ConsumerOptions } from "sqs-consumer";
 import { expect, it, onTestFinished } from "vitest";
 import { Cairn } from "../../../client/src/index.ts";

@@ -1,3 +1,4 @@
+// tags: not-on-postgres-store
 import { describe, expect, it, onTestFinished, vi } from "vitest";
 import { startProxy } from "../../../cli/proxy/proxy.ts";
 import { scopeOfAction } from "../../../shared/api/sqs.ts";

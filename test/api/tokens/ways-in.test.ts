@@ -1,4 +1,4 @@
-// tags: slow needs-time
+// tags: slow needs-time not-on-postgres-store
 import { writeFileSync } from "node:fs";
 import { expect, onTestFinished, test, vi } from "vitest";
 import { startProxy } from "../../../cli/proxy/proxy.ts";

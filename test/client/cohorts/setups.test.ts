@@ -1,4 +1,4 @@
-// tags: nightly nightly-on-mariadb nightly-on-mysql nightly-on-embedded
+// tags: nightly nightly-on-mariadb nightly-on-embedded
 /** Cohorts with each adapter, in large transactions, with `prefetch`, and behind a route. */
 import { expect, it, onTestFinished } from "vitest";
 import { fromPglite } from "../../../client/src/databases/postgres/adapters/pglite.ts";

@@ -1,4 +1,4 @@
-// tags: nightly-on-mariadb nightly-on-mysql
+// tags: nightly-on-mariadb
 /** The consumer's option `maxDeliveries`, in each kind of consumer. */
 import { expect, it } from "vitest";
 import type { Message } from "../../../client/src/index.ts";

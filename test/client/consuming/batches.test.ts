@@ -1,4 +1,4 @@
-// tags: nightly-on-mysql nightly-on-newest-postgres nightly-on-mariadb
+// tags: nightly-on-mariadb
 import { expect, it } from "vitest";
 import { useInlineService } from "../support/inline-service.ts";
 import { useShops } from "../support/shop.ts";

@@ -1,4 +1,4 @@
-// tags: nightly nightly-on-mariadb
+// tags: nightly
 /** Handlers that block the thread, deliveries that must run alone, and answers with the status 500. */
 import { describe, expect, it, onTestFinished, vi } from "vitest";
 import type { Queue } from "../../../client/src/index.ts";

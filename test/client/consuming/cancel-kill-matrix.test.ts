@@ -1,4 +1,4 @@
-// tags: slow needs-time nightly-on-mariadb nightly-on-mysql
+// tags: slow needs-time nightly-on-mariadb
 /**
  * A cancel races with the transaction of its job, which also meets a fault at one of its steps. Its process is then killed. When all
  * leases have ended, another process recovers, and handles what is left.
@@ -43,7 +43,11 @@ const racesOn = (on: Scenario["on"]): readonly Scenario[] => {
   );
   const race = { method: "consume", cancel: "after the kill" } as const;
   const calm: Scenario = { on, does: "backlog", item: `${on}-calm`, fault: "refused", step: -1, race };
-  return [calm, ...new Set([...always, ...sampleOf(all, 23)])];
+  // The kinds of consumer share their statements, so they take turns on the other databases.
+  const inTurns = all.filter(
+    ({ race }, at) => race.method === METHODS[(at % (all.length / METHODS.length)) % METHODS.length],
+  );
+  return [calm, ...new Set([...always, ...(isFull && !(isPostgres && on === "sql") ? inTurns : sampleOf(all, 23))])];
 };
 
 /** One shares the job's batch, two can be in an answer that is lost, and one shows that the consumer goes on. */

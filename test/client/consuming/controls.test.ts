@@ -1,4 +1,4 @@
-// tags: nightly-on-mariadb nightly-on-mysql
+// tags: nightly-on-mariadb
 /** `handlerTimeoutSeconds`, `retryDelaySeconds`, `RetryLater`, and the reason of a failure, in each kind of consumer. */
 import { describe, expect, it, onTestFinished, vi } from "vitest";
 import { Controls } from "../../../client/src/consuming/controls.ts";

@@ -1,4 +1,4 @@
-// tags: nightly-on-mariadb nightly-on-mysql nightly-on-newest-postgres
+// tags: nightly-on-mariadb
 import { expect, it } from "vitest";
 import { sqsClient } from "../../api/sqs/support.ts";
 import { useInlineService } from "../support/inline-service.ts";

@@ -1,4 +1,4 @@
-// tags: slow nightly-on-mariadb needs-time
+// tags: slow needs-time
 import { describe, expect, it } from "vitest";
 import { type Message, Reject, RetryLater } from "../../../client/src/index.ts";
 import { type Bench, onlyOnce, useBenches } from "../support/benches.ts";

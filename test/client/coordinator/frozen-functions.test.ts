@@ -1,4 +1,4 @@
-// tags: slow nightly-on-mysql nightly-on-mariadb
+// tags: slow nightly-on-mariadb
 /** A function may be frozen as soon as its last call has returned, so no transaction may then be open, or begin. */
 import { setTimeout as sleep } from "node:timers/promises";
 import { beforeEach, expect, it, onTestFinished, vi } from "vitest";

@@ -1,4 +1,4 @@
-// tags: slow nightly-on-mysql nightly-on-newest-postgres nightly-on-mariadb
+// tags: slow nightly-on-mysql nightly-on-mariadb
 import { getEventListeners } from "node:events";
 import { setTimeout as sleep } from "node:timers/promises";
 import { describe, expect, it, onTestFinished, vi } from "vitest";

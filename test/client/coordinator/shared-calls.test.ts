@@ -1,4 +1,3 @@
-// tags: nightly-on-mariadb nightly-on-newest-postgres
 import { expect, it, onTestFinished, vi } from "vitest";
 import { newGtrid } from "../../../client/src/coordinator/branch.ts";
 import { SharedCalls } from "../../../client/src/coordinator/shared-calls.ts";

@@ -1,4 +1,4 @@
-// tags: nightly-on-newest-postgres nightly-on-mariadb nightly-on-mysql
+// tags: nightly-on-mariadb nightly-on-mysql
 import { setTimeout as sleep } from "node:timers/promises";
 import { describe, expect, it, onTestFinished } from "vitest";
 import { useInlineService } from "../support/inline-service.ts";

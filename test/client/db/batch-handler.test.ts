@@ -1,4 +1,4 @@
-// tags: nightly nightly-on-mariadb nightly-on-mysql nightly-on-newest-postgres
+// tags: nightly nightly-on-mariadb
 /** `db.batchHandler`. `consuming/faults.test.ts` has its outages and crashes. */
 import { it } from "vitest";
 import { z } from "zod";

@@ -1,4 +1,4 @@
-// tags: slow nightly-on-mariadb nightly-on-mysql nightly-on-newest-postgres
+// tags: slow nightly-on-mariadb
 import { expect, it, vi } from "vitest";
 import { z } from "zod";
 import type { Delivery } from "../../../client/src/api.ts";

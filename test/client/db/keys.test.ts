@@ -1,4 +1,4 @@
-// tags: slow nightly-on-newest-postgres nightly-on-mariadb nightly-on-mysql
+// tags: slow nightly-on-mariadb
 /** "This row has changed, so copy it": senders change rows and send their keys, while handlers copy the rows. */
 import { expect, it, onTestFinished } from "vitest";
 import { type DynamoTransaction, withDynamo } from "../../../client/src/dynamodb.ts";

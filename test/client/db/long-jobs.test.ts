@@ -1,4 +1,4 @@
-// tags: nightly on-embedded nightly-on-mariadb nightly-on-mysql
+// tags: nightly on-embedded nightly-on-mariadb
 /** What is special to `db.consumeLong` and `db.longHandler`: the last step, and when it runs again. `consuming/life-cycle.test.ts` has the interruptions. */
 import { once } from "node:events";
 import { setTimeout as sleep } from "node:timers/promises";

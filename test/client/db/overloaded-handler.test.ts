@@ -1,4 +1,4 @@
-// tags: slow nightly-on-mariadb needs-time
+// tags: nightly nightly-on-mariadb
 /** `db.handler` while Cairn or the database is overloaded or down. */
 import { randomUUID } from "node:crypto";
 import { describe, it, vi } from "vitest";

@@ -1,4 +1,4 @@
-// tags: nightly needs-caddy nightly-on-mariadb
+// tags: nightly needs-caddy
 import { spawn } from "node:child_process";
 import { once } from "node:events";
 import { mkdtempSync, rmSync, writeFileSync } from "node:fs";

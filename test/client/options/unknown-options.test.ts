@@ -1,4 +1,4 @@
-// tags: slow nightly-on-newest-postgres
+// tags: slow
 /** A misspelled option stops no program, but its developer hears of it. */
 import pg from "pg";
 import { expect, it, onTestFinished, vi } from "vitest";

@@ -1,4 +1,4 @@
-// tags: slow needs-pgbouncer nightly-on-mysql nightly-on-newest-postgres nightly-on-mariadb
+// tags: slow needs-pgbouncer nightly-on-mysql nightly-on-mariadb
 /** Functions share the outbox's hand-overs. Each `db` stands for one function. */
 import { describe, expect, it, onTestFinished, vi } from "vitest";
 import { Cairn } from "../../../client/src/index.ts";

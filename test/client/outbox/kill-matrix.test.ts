@@ -3,7 +3,7 @@ import { fork } from "node:child_process";
 import { once } from "node:events";
 import { setTimeout as sleep } from "node:timers/promises";
 import { it, vi } from "vitest";
-import { isFull } from "../../support/suite/size.ts";
+import { isFull, isLong } from "../../support/suite/size.ts";
 import { aMinuteLater, down, insert, intercept, type Shop, useShops } from "../support/shop.ts";
 import { expect, onTestFinished, useSideBySide } from "../support/side-by-side.ts";
 import { type Around, databaseName, driver, isPostgres } from "../support/sql/database.ts";
@@ -58,7 +58,7 @@ async function eachStepOf(does: Does, fill: (shop: Shop) => Promise<unknown>): P
   for (const [step, text] of steps.entries()) {
     // Other steps leave the same data and locks as the one before.
     const isCritical = CHANGE.test(text) || (/^commit$/i.test(text) && CHANGE.test(steps[step - 1] ?? ""));
-    if (isFull || isCritical) cases.push({ ...(await newShop()), step, title: `step ${step}: ${text}` });
+    if (isLong || isCritical) cases.push({ ...(await newShop()), step, title: `step ${step}: ${text}` });
   }
   return cases;
 }
@@ -208,7 +208,7 @@ it("orders go on while Cairn is down for a minute, and then arrive once and in o
   for (const [n, item] of upTo(320).entries()) {
     isDown = n >= 10 && n < 310;
     await shops[n % 3]?.transaction((tx) => tx.query(insert, [item]).then(() => tx.send(name, item, { group: "g" })));
-    if (isDown && isFull) await sleep(200);
+    if (isDown && isFull && isPostgres) await sleep(200);
     else if (isDown) aheadMs += 200;
   }
 

@@ -3,7 +3,7 @@ import { fork } from "node:child_process";
 import { expect } from "vitest";
 import { freePort } from "../../../local/storage/free-port.ts";
 import { useService } from "../../support/service.ts";
-import { isFull } from "../../support/suite/size.ts";
+import { isFull, isLong } from "../../support/suite/size.ts";
 import { isPart, PARTS } from "./crowd.ts";
 import { isInOrder } from "./long-trace.ts";
 import { aMinuteLater, intercept, type Shop, useShops } from "./shop.ts";
@@ -26,7 +26,7 @@ export interface Store {
   readonly name?: string;
   readonly steps: Partial<Record<Scenario["does"], number>>;
   readonly env?: Readonly<Record<string, string>>;
-  /** A restart also strikes its database, so no victim may be starting then. Its scenarios share a process even in a full run. */
+  /** A restart also strikes its database, so no victim may be starting then. Its scenarios share a process even in a long run. */
   readonly isRestarted?: boolean;
   /** As a process that finishes what these scenarios have left. */
   recover(scenarios: readonly Scenario[]): Promise<unknown>;
@@ -181,8 +181,8 @@ export const killsOn = (newShop: ReturnType<typeof useShops>, restart: () => Pro
     );
     const waiting = [...calm, ...struck];
     const reached = new Map<Scenario, Reached | undefined>();
-    // In a full run, each scenario has a process of its own, and a restart of the service also strikes those beside it.
-    const areApart = isFull && !store.isRestarted;
+    // In a long run, each scenario has a process of its own, and a restart of the service also strikes those beside it.
+    const areApart = isLong && !store.isRestarted;
     await Promise.all(
       Array.from({ length: areApart ? 4 : 1 }, async () => {
         while (waiting.length > 0) {

@@ -78,6 +78,22 @@ export function secondFaults(handled: readonly Handled[]): readonly Case[] {
   ]);
 }
 
+/**
+ * The flows are the client's, so the drivers try them whole. An adapter sees only statements, and most of those occur in many flows.
+ * So with an ORM, a statement meets each timeout and fault in one of its flows, in a server and in a function. In each other flow,
+ * it meets one fault. Savepoints and `within` have code of their own in the adapters.
+ */
+export function withoutRepeats(all: readonly Case[]): readonly Case[] {
+  if (all.some(({ adapter }) => adapter === "pg" || adapter === "mysql2")) return all;
+  const distinct = oneOfEach(all, ({ flow, timeout, faults: [first] }) => {
+    const { call, nests, isFunction } = flows[flow];
+    return [call === "within", nests, isFunction, timeout, first?.kind, first?.label];
+  });
+  const placeOf = ({ flow, faults: [first] }: Case) => [flow, first?.label, first?.count];
+  const reached = new Set(distinct.map((one) => placeOf(one).join()));
+  return [...distinct, ...oneOfEach(all, placeOf).filter((one) => !reached.has(placeOf(one).join()))];
+}
+
 /** CI tries one case of each flow, and a stall or a lock that outlasts each timeout. A long job's case must repeat its last step. */
 export const sampleOfFirsts = (all: readonly Case[]): readonly Case[] => {
   const outlasting = all.filter(({ faults: [first] }) => /^(stalled|lock)/.test(String(first?.kind)));

@@ -3,7 +3,7 @@
 import { appendFileSync, mkdirSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { beforeAll, it, vi } from "vitest";
-import { isFull, SWEEP_PIECES } from "../../support/suite/size.ts";
+import { isFull, isLong, SWEEP_PIECES } from "../../support/suite/size.ts";
 import { root } from "../../support/suite/tags.ts";
 import { LONG_LIMIT_MS } from "../../support/suite/time-limit.ts";
 import { generatedPrisma } from "../support/prisma.ts";
@@ -13,7 +13,7 @@ import { byDialect, databaseName } from "../support/sql/database.ts";
 import { Bench, type Result } from "./bench.ts";
 import { type AdapterName, adapterNames, type Case, caseOf, flowsOf, nameOf } from "./cases.ts";
 import { isKnownLimit } from "./limits.ts";
-import { firstFaults, type Handled, sampleOfFirsts, sampleOfSeconds, secondFaults } from "./plan.ts";
+import { firstFaults, type Handled, sampleOfFirsts, sampleOfSeconds, secondFaults, withoutRepeats } from "./plan.ts";
 
 /** The name of a case, or its beginning. */
 const { CASE = "", SWEEP_PIECE } = process.env;
@@ -79,7 +79,9 @@ it.concurrent.each(adapters)("%s keeps rows and messages together, and leaves no
   const all = recorded
     .flatMap(([one, { seen }]) => firstFaults(one, seen[0] ?? [], CASE !== ""))
     .filter((one) => isChosen(nameOf(one)));
-  const firsts = await runAll(isWhole ? all : sampleOfFirsts(all));
+  const firsts = await runAll(
+    CASE !== "" || (isFull && isLong) ? all : isFull ? withoutRepeats(all) : sampleOfFirsts(all),
+  );
   const handled = [...firsts].map(
     ([first, { seen }]): Handled => ({ first, after: seen[1] ?? [], undisturbed: undisturbed.get(first.flow) ?? [] }),
   );

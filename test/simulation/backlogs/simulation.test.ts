@@ -1,13 +1,13 @@
 // tags: slow needs-time
 import { expect, it } from "vitest";
 import { itInRelease } from "../../support/suite/release-only.ts";
-import { isFull, sampleOf } from "../../support/suite/size.ts";
+import { isFull, isLong, sampleOf } from "../../support/suite/size.ts";
 import { missesOf, play, type Setup } from "./play.ts";
 import { mixOf, shapes } from "./shapes.ts";
 
 const seed = Number(process.env.SEED ?? 1);
 
-const mixes = Array.from({ length: isFull ? 24 : 6 }, (_, i) => 100 * (seed - 1) + i + 1);
+const mixes = Array.from({ length: isLong ? 24 : 6 }, (_, i) => 100 * (seed - 1) + i + 1);
 const all = [...Object.entries(shapes), ...mixes.map((number) => [`mix ${number}`, mixOf(number)] as const)];
 
 const expectGood = async (setup: Setup) =>

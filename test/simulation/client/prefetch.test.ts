@@ -1,6 +1,6 @@
 // tags: slow needs-time
 import { afterAll, expect, it } from "vitest";
-import { isFull } from "../../support/suite/size.ts";
+import { isFull, timesOf } from "../../support/suite/size.ts";
 import { sumOf, type Tally } from "../history/reached.ts";
 import { report } from "./checker.ts";
 import { type Situation, situationsOfRounds } from "./history.ts";
@@ -12,7 +12,7 @@ const server = await startVirtualPostgres();
 afterAll(server.stop);
 
 const seeds = Array.from({ length: 600 }, (_, seed) => seed).filter(hasPrefetch);
-const fewestRuns = isFull ? 20 : 1;
+const fewestRuns = timesOf(1, 4, 20);
 const wanted: readonly Situation[] = isFull
   ? situationsOfRounds
   : ["a round committed whole", "a part of a round given up"];

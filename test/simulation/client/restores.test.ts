@@ -1,6 +1,6 @@
 // tags: nightly
 import { afterAll, expect, it } from "vitest";
-import { isFull } from "../../support/suite/size.ts";
+import { timesOf } from "../../support/suite/size.ts";
 import { sumOf, type Tally } from "../history/reached.ts";
 import { report } from "./checker.ts";
 import { situationsOfRestores } from "./history.ts";
@@ -12,7 +12,7 @@ const server = await startVirtualPostgres();
 afterAll(server.stop);
 
 const seeds = Array.from({ length: 1_200 }, (_, seed) => seed).filter(hasRestores);
-const fewestRuns = isFull ? 10 : 1;
+const fewestRuns = timesOf(1, 3, 10);
 
 it("fixed seeds with restores have no anomaly, and their repairs have work of each kind", async ({ signal }) => {
   let reached: Tally = {};

@@ -1,6 +1,6 @@
 // tags: nightly
 import { expect, it } from "vitest";
-import { isFull } from "../../support/suite/size.ts";
+import { isLong } from "../../support/suite/size.ts";
 import { isAboutSecondFaults, stillRare } from "../second-faults.ts";
 import { secondFaults, sumOf, type Tally } from "./reached.ts";
 import { simulate } from "./simulation.ts";
@@ -12,7 +12,7 @@ const ONCE_FAILED = [1028, 1045, 1058, 1062, 1098, 2017, 3119, 77056, 77066, 655
 /** Together, these few reach each fault and each rare situation. */
 const COVERING = [12, 18, 19, 22, 24];
 const first = [...ONCE_FAILED, ...COVERING];
-const USUAL_RUNS = isFull ? 35 : first.length;
+const USUAL_RUNS = isLong ? 35 : first.length;
 
 const isSecond = (name: string): boolean => secondFaults.some((second) => second === name);
 

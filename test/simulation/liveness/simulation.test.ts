@@ -1,13 +1,13 @@
 // tags: nightly
 import { describe, expect, it } from "vitest";
 import { withLog } from "../../../shared/telemetry/log.ts";
-import { isFull } from "../../support/suite/size.ts";
+import { timesOf } from "../../support/suite/size.ts";
 import { Chance } from "../history/random.ts";
 import { Scheduler } from "../scheduler/scheduler.ts";
 import { type Kind, play } from "./play.ts";
 
 /** `SEED` is one number, or a range such as 20-40. */
-const [FIRST = 1, LAST = FIRST] = process.env.SEED?.split("-").map(Number) ?? [1, isFull ? 8 : 1];
+const [FIRST = 1, LAST = FIRST] = process.env.SEED?.split("-").map(Number) ?? [1, timesOf(1, 2, 8)];
 /** A change of the code changes each run. So further seeds follow, up to this one, until each rare situation has been reached. */
 const LAST_SPARE = process.env.SEED === undefined ? 12 : LAST;
 

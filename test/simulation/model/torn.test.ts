@@ -2,7 +2,7 @@
 /** The histories of the model on DynamoDB's store, while scheduled jobs tear their reads and crash. `histories.ts` explains the variables. */
 import * as fc from "fast-check";
 import { expect, it } from "vitest";
-import { isFull } from "../../support/suite/size.ts";
+import { timesOf } from "../../support/suite/size.ts";
 import { acquire } from "./acquire-commands.ts";
 import { complete } from "./branch-commands.ts";
 import type { Command } from "./command.ts";
@@ -15,7 +15,7 @@ import { accept, reject } from "./settle-commands.ts";
 import { playTorn } from "./torn-service.ts";
 import { bringWork } from "./work-commands.ts";
 
-const RUNS = Number(process.env.MODEL_RUNS ?? (isFull ? 100 : 8));
+const RUNS = Number(process.env.MODEL_RUNS ?? timesOf(8, 24, 100));
 const STEPS = 60;
 
 /** Few members, which often pass their work on, and pauses after which a look is due. */

@@ -1,13 +1,13 @@
 // tags: slow
 import { expect, it } from "vitest";
-import { isFull } from "../../support/suite/size.ts";
+import { timesOf } from "../../support/suite/size.ts";
 import { Chance } from "../history/random.ts";
 import { Scheduler } from "../scheduler/scheduler.ts";
 import { backlogs } from "./backlogs.ts";
 import { play } from "./play.ts";
 
 /** `SEED` is one number, or a range such as 20-40. */
-const [FIRST = 1, LAST = FIRST] = process.env.SEED?.split("-").map(Number) ?? [1, isFull ? 40 : 2];
+const [FIRST = 1, LAST = FIRST] = process.env.SEED?.split("-").map(Number) ?? [1, timesOf(1, 4, 40)];
 
 const cases = (["group", "session"] as const).flatMap((order) =>
   Object.entries(backlogs).map((one) => [order, ...one] as const),

@@ -1,12 +1,16 @@
 import { expect, it } from "vitest";
 import { nameOf } from "./durations.ts";
-import { gate, problemsOf } from "./gate.ts";
+import { gate, problemsOf, problemsOfRelease, release } from "./gate.ts";
 import { filesWith } from "./tags.ts";
 
 it("a gate with the nightly files exceeds the budget", () => {
   const nightly = filesWith("nightly").map((file) => ({ file, project: "slow" }));
 
   expect(problemsOf([...gate, ...nightly])).toEqual([expect.stringContaining("its budget is 1440 s")]);
+});
+
+it("a release run that has each file twice exceeds its budget", () => {
+  expect(problemsOfRelease([...release, ...release])).toEqual([expect.stringContaining("its budget is 6300 s")]);
 });
 
 it("a gate needs a test of each guarantee", () => {

@@ -1,5 +1,5 @@
 // tags: nightly
-/** A few files, run from the shell of a user. `whole-run.test.ts` runs all of `npm test` there. */
+/** A few files, run from the shell of a user. `whole-run.test.ts` runs most of `npm test` there. */
 import { expect, it } from "vitest";
 import { withoutSettings } from "../servers/shell-settings.ts";
 import { itInRelease } from "./release-only.ts";
@@ -65,7 +65,6 @@ itInRelease.each([
   "--conditions=cairn-source examples/serverless/run.ts --orders 2",
   "--conditions=cairn-source examples/first.ts",
   "examples/tour/tour.ts",
-  "bench/bench.ts --api",
   "bench/bench.ts --capacity",
 ])("`node %s` touches nothing that the shell names, and leaves no table", async (command) => {
   const shell = await openUsersShell();

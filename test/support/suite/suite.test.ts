@@ -2,7 +2,7 @@
 import { spawnSync } from "node:child_process";
 import { expect, it } from "vitest";
 import { nameOf } from "./durations.ts";
-import { gate } from "./gate.ts";
+import { gate, release } from "./gate.ts";
 import { filesOn } from "./repeats.ts";
 import { allFiles, filesWith, tagsIn } from "./tags.ts";
 
@@ -38,13 +38,16 @@ it("runs each file in `npm test` or in `npm run test:slow`, unless it is nightly
   expect([...listed("quick"), ...listed("slow"), ...filesWith("nightly")].sort()).toEqual(allFiles);
 });
 
-it("the gate's budget counts the files and repeats that CI runs", () => {
-  const listed = ["quick", "slow"].flatMap((SUITE) => {
+it.each([
+  ["the gate", ["quick", "slow"], gate],
+  ["the release run", ["all"], release],
+])("the budget of %s counts the files and repeats that it runs", (_, suites, runs) => {
+  const listed = suites.flatMap((SUITE) => {
     const { stdout } = list({ CI: "true", NO_COLOR: "1", SECOND_POSTGRES_BIN: "newest", SUITE });
     return [...stdout.matchAll(/\[(.+)\] +(test\/\S+)/g)].map(([, project, file]) => `${file} (${project})`);
   });
 
-  expect(listed.sort()).toEqual(gate.map(nameOf).sort());
+  expect(listed.sort()).toEqual(runs.map(nameOf).sort());
 });
 
 it.each(["dynamodb", "postgres-store"] as const)(

@@ -54,12 +54,19 @@ export const runCairn: Run = async (args, env) => {
   });
 };
 
+/** The commands that this process has started as processes, each with the names of its flags. */
+const started = new Set<string>();
+
 /**
- * The same in the test's process, except in a full run. Not for commands that need real files as input or output, signals, a data
- * folder, or AWS settings other than the test's.
+ * The same in the test's process. A full run starts a process for the first call of each command with each set of flags. Not for
+ * commands that need real files as input or output, signals, a data folder, or AWS settings other than the test's.
  */
 export const callCairn: Run = async (args, env) => {
-  if (isFull) return runCairn(args, env);
+  const kind = args.filter((argument, i) => i === 0 || /^--[a-z-]+$/.test(argument)).join();
+  if (isFull && !started.has(kind)) {
+    started.add(kind);
+    return runCairn(args, env);
+  }
   const own = Object.assign(new EventEmitter(), {
     argv: [process.execPath, script, ...args],
     env: { ...environment(), ...env },

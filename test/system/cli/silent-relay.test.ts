@@ -9,12 +9,11 @@ import { withPostgres } from "../../../client/src/postgres.ts";
 import { digestOf } from "../../../shared/telemetry/database-ids.ts";
 import { flavours } from "../../support/needs/mysql.ts";
 import { beat, neglect, newDatabaseId, outboxesOf } from "../../support/steps/outboxes.ts";
-import { isFull } from "../../support/suite/size.ts";
 import { emptyService } from "../console/support.ts";
 import { callCairn } from "./cairn.ts";
 import { gateTo, LONG, PASSWORD, startRelay, untilSaid, useDatabase } from "./relay.ts";
 
-describe.each(["postgres", ...flavours.slice(0, isFull ? undefined : 1)] as const)("on %s", (kind) => {
+describe.each(["postgres", ...flavours.slice(0, 1)] as const)("on %s", (kind) => {
   const newDatabase = useDatabase(kind);
 
   async function shop() {

@@ -46,7 +46,10 @@ async function afterRecovery(start: () => Promise<Relaying>): Promise<Relaying> 
 describe.each(kinds)("on %s", (kind) => {
   const newDatabase = kind === "postgres" ? newPostgres : useDatabase(kind);
 
-  describe.each(Object.entries(newStore).slice(0, isFull ? undefined : 1))("with the store in %s", (_, open) => {
+  // The relay's statements don't depend on the store, so one database is enough for the second store.
+  const stores = Object.entries(newStore).slice(0, isFull && kind === "postgres" ? undefined : 1);
+
+  describe.each(stores)("with the store in %s", (_, open) => {
     it("a kill before and after each statement of a hand-over", async () => {
       const [database, store] = [await newDatabase(), await open()];
       const gate = await gateTo(database.url);

@@ -16,7 +16,7 @@ import { useSqlServer } from "../../client/support/sql/server.ts";
 import { wait } from "../../support/poll.ts";
 import { crashPostgres } from "../../support/postgres.ts";
 import { countsOf } from "../../support/steps/moves.ts";
-import { isFull, sampleOf } from "../../support/suite/size.ts";
+import { isFull, isLong, sampleOf } from "../../support/suite/size.ts";
 import { openApplication, patiently, type Trap } from "./instances.ts";
 
 const server = useSqlServer();
@@ -32,6 +32,9 @@ const stores: Record<string, (shop: Shop) => Store> = {
   "a pack": packsOf,
   "a round": roundsOf,
 };
+
+/** A refused call and a lost answer concern only the client, so the coordinator's matrix has them. */
+const ownFaults = faults.filter((fault) => isLong || fault.includes("killed"));
 
 describe("while two instances work, rows and jobs agree if the third fails at any step", () => {
   it.each(sampleOf(Object.entries(stores), 6))("of %s", async (_, storeOf) => {
@@ -50,7 +53,7 @@ describe("while two instances work, rows and jobs agree if the third fails at an
       settling ??= application.goesOn(...others).then(() => application.expectAgreement(...others));
       return settling;
     };
-    await expectAgreement(embedded, isFull ? faults : ["killed before", "killed after"]);
+    await expectAgreement(embedded, isFull ? ownFaults : ["killed before", "killed after"]);
   });
 });
 

@@ -9,7 +9,7 @@ import { type Contents, findMistakes } from "../../../examples/services/proof.ts
 import { findPython } from "../../../examples/services/python.ts";
 import { flavours } from "../../support/needs/mysql.ts";
 import { isAlive } from "../../support/servers/processes.ts";
-import { isFull } from "../../support/suite/size.ts";
+import { timesOf } from "../../support/suite/size.ts";
 import { LONG } from "../cli/relay.ts";
 
 const program = join(import.meta.dirname, "../../../examples/services/run.ts");
@@ -37,7 +37,7 @@ describe("the shop and the warehouse", () => {
     "have one parcel and one shipment for each order despite kills and restores, with the warehouse on %s",
     { timeout: 1_800_000 },
     async (server) => {
-      const kills = isFull && server === flavours[0] ? 20 : 1;
+      const kills = server === flavours[0] ? timesOf(1, 3, 20) : 1;
 
       const { code, stdout, stderr } = await start(["--kills", String(kills), "--warehouse", server]).ended;
 

@@ -1,10 +1,10 @@
-// tags: slow needs-time not-on-postgres-store not-on-dynamodb
+// tags: nightly not-on-postgres-store not-on-dynamodb
 import { describe, it } from "vitest";
 import { useMysql } from "../../support/mysql.ts";
 import { flavours } from "../../support/needs/mysql.ts";
 import { usePostgres } from "../../support/postgres.ts";
 import { itInRelease } from "../../support/suite/release-only.ts";
-import { isFull } from "../../support/suite/size.ts";
+import { isFull, isLong } from "../../support/suite/size.ts";
 import { LONG_LIMIT_MS } from "../../support/suite/time-limit.ts";
 import { payThrough, type Twist } from "./banks.ts";
 import { onMysql } from "./mysql.ts";
@@ -12,12 +12,13 @@ import { onPostgres, openSite, type StoreKind } from "./site.ts";
 
 const postgres = usePostgres();
 const usual: readonly Twist[] = ["none", "older backup", "early start", "killed command"];
-const twists: readonly Twist[] = isFull
+const eachTwist: readonly Twist[] = isLong
   ? [...usual, ...usual, "no backup", ...usual, "30 hours", "none", "none", ...usual]
-  : ["killed command"];
+  : [...usual, "no backup", "30 hours"];
+const twists: readonly Twist[] = isFull ? eachTwist : ["killed command"];
 const kinds: readonly StoreKind[] = isFull ? ["sqlite", "postgres", "dynamodb"] : ["sqlite"];
-/** Beside the other files of a full run, twenty restores take over ten minutes. */
-const limit = isFull ? { timeout: 3 * LONG_LIMIT_MS } : {};
+/** Beside other files, twenty restores take over ten minutes. */
+const limit = isLong ? { timeout: 3 * LONG_LIMIT_MS } : {};
 
 describe.each(flavours.slice(0, 1))("with one bank on PostgreSQL and one on %s", limit, (flavour) => {
   const mysql = useMysql(flavour);
@@ -35,7 +36,7 @@ describe.each(flavours.slice(0, 1))("with one bank on PostgreSQL and one on %s",
   itInRelease("each transfer is credited once, through restores of torn backups of DynamoDB", () =>
     pay(
       "dynamodb",
-      Array.from({ length: 20 }, () => "torn backup"),
+      Array.from({ length: isLong ? 20 : 4 }, () => "torn backup"),
     ),
   );
 });

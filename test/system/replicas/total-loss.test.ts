@@ -2,10 +2,10 @@
 import { expect, it } from "vitest";
 import { report } from "../../simulation/history/verdict.ts";
 import { useCluster } from "../../support/cluster.ts";
-import { isFull } from "../../support/suite/size.ts";
+import { isLong } from "../../support/suite/size.ts";
 import { totalLoss } from "./loss.ts";
 
-const RUNS = Number(process.env.REPLICA_RUNS ?? (isFull ? 3 : 1));
+const RUNS = Number(process.env.REPLICA_RUNS ?? (isLong ? 3 : 1));
 const first = Number(process.env.SEED ?? 1);
 
 const underTest = useCluster();

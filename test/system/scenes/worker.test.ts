@@ -1,4 +1,4 @@
-// tags: slow needs-time nightly-on-mariadb nightly-on-mysql
+// tags: nightly nightly-on-mariadb
 /** The scenes, with the command in `SCENES_WORKER`, or else with the TypeScript client. */
 import { join } from "node:path";
 import { useSideBySide } from "../../client/support/side-by-side.ts";

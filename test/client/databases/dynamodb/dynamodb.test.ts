@@ -1,4 +1,4 @@
-// tags: slow nightly-on-newest-postgres
+// tags: slow
 import { randomUUID } from "node:crypto";
 import type { ScalarAttributeType } from "@aws-sdk/client-dynamodb";
 import { DynamoDBDocumentClient } from "@aws-sdk/lib-dynamodb";

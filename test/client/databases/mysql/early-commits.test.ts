@@ -1,4 +1,4 @@
-// tags: slow
+// tags: nightly
 /** MySQL commits at many statements. The messages that a transaction holds in memory then have the fate of its rows. */
 import { describe, expect, it } from "vitest";
 import type { Transaction } from "../../../../client/src/mysql.ts";

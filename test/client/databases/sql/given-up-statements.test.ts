@@ -1,4 +1,4 @@
-// tags: slow needs-pgbouncer nightly-on-mysql nightly-on-mariadb
+// tags: nightly needs-pgbouncer nightly-on-mysql nightly-on-mariadb
 /**
  * A statement that the client gives up must not keep waiting on the server. The pool would replace its connection, and behind a long
  * lock, such as that of VACUUM FULL, the server would run out of connections.

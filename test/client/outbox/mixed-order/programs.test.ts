@@ -1,4 +1,4 @@
-// tags: slow nightly-on-mariadb nightly-on-mysql nightly-on-newest-postgres
+// tags: nightly nightly-on-mariadb
 /**
  * Random programs that mix all ways of sending to one group. Each step locks a counter and sends its next number, so the queue must end
  * up with all numbers in order. Some steps roll back, and Cairn's commits are delayed at random. `SEED` chooses other programs.
@@ -11,7 +11,7 @@ import { expect, it } from "vitest";
 import type { Outgoing } from "../../../../client/src/index.ts";
 import type { Transaction } from "../../../../client/src/postgres.ts";
 import { randomFrom } from "../../../simulation/scheduler/random.ts";
-import { isFull } from "../../../support/suite/size.ts";
+import { isFull, isLong } from "../../../support/suite/size.ts";
 import { eventOf } from "../../support/events.ts";
 import { orms } from "../../support/orms.ts";
 import { intercept, unhurried } from "../../support/shop.ts";
@@ -27,7 +27,7 @@ type Steps = Record<string, () => Promise<unknown>>;
 
 const adapters = isPostgres ? Object.keys(orms).slice(0, isFull ? undefined : 2) : ["mysql2"];
 const programs = adapters.flatMap((adapter) =>
-  (isFull ? [1, 2, 3] : [1]).flatMap((number) => ["in turn", "at once"].map((how) => [number, adapter, how] as const)),
+  (isLong ? [1, 2, 3] : [1]).flatMap((number) => ["in turn", "at once"].map((how) => [number, adapter, how] as const)),
 );
 
 it.each(programs)("program %i with %s, %s", async (number, adapter, how) => {

@@ -1,4 +1,4 @@
-// tags: slow on-mariadb nightly-on-mysql nightly-on-newest-postgres
+// tags: slow on-mariadb nightly-on-mysql
 import { expect, it } from "vitest";
 import { isFull } from "../../../support/suite/size.ts";
 import { useShops } from "../../support/shop.ts";

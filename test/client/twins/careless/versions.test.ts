@@ -5,6 +5,7 @@ import { join } from "node:path";
 import { expect, it } from "vitest";
 import { flavours } from "../../../support/needs/mysql.ts";
 import { hasPostgres } from "../../../support/needs/postgres.ts";
+import { isLong } from "../../../support/suite/size.ts";
 import { copyRepository, Project, repository, useFolder } from "../../../system/packages/project.ts";
 import { packagesOf, versions } from "./versions.ts";
 
@@ -22,7 +23,7 @@ it.runIf(canRun).each(["old", "newest"] as const)(
     // Prisma 6 would download an engine that the tests don't use.
     const env = { ORM_VERSIONS: age, SUITE: "all", PRISMA_QUERY_ENGINE_LIBRARY: process.execPath };
     const first = Number.parseInt(process.env.SEED ?? "1", 10);
-    Object.assign(copy.env, env, { SEED: `${first}-${first + 2}` });
+    Object.assign(copy.env, env, { SEED: `${first}-${first + (isLong ? 2 : 0)}` });
     const chosen = ["test/client/twins/careless/sql", "--project=slow", "--project=mariadb", "--maxWorkers=1"];
     const withWarnings = ["--reporter=default", "--silent=false"];
     const run = copy.start("node", "node_modules/vitest/vitest.mjs", "run", ...chosen, ...withWarnings);

@@ -1,6 +1,6 @@
 /** The tests that `withMysql` and `withDynamo` share. */
 import { expect, it } from "vitest";
-import { isFull } from "../../../support/suite/size.ts";
+import { timesOf } from "../../../support/suite/size.ts";
 import { report } from "../checker.ts";
 import { type Situation, situationsOfCancels } from "../history.ts";
 import type { NewSetup } from "../setup.ts";
@@ -8,7 +8,7 @@ import { simulateClients } from "../simulation.ts";
 
 const { SEED } = process.env;
 /** `SEED` is one number, or a range such as 20-40. */
-const [FIRST = 1, LAST = FIRST] = SEED?.split("-").map(Number) ?? [1, isFull ? 30 : 3];
+const [FIRST = 1, LAST = FIRST] = SEED?.split("-").map(Number) ?? [1, timesOf(3, 6, 30)];
 /** Any change of the client changes the runs. More seeds keep that from failing the test by chance. */
 const LAST_SPARE = SEED === undefined ? 100 : LAST;
 
