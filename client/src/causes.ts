@@ -2,6 +2,7 @@
 import { inspect, isDeepStrictEqual } from "node:util";
 import { messageOf } from "./errors.ts";
 import { gistOf, splitAtStatement } from "./message-parts.ts";
+import { redacted, withoutValues } from "./redact.ts";
 
 /** Ends a chain of causes that never repeats itself, such as one that a getter makes. */
 const DEPTH = 20;
@@ -10,7 +11,10 @@ const SEARCHED_LENGTH = 2_000;
 
 /** Anything can be thrown, so any of these may be missing, or have another type. */
 type Fields = Partial<
-  Record<"cause" | "errors" | "issues" | "message" | "code" | "path" | "instancePath" | "key" | "constraints", unknown>
+  Record<
+    "cause" | "errors" | "issues" | "message" | "code" | "path" | "instancePath" | "key" | "constraints" | "sqlMessage",
+    unknown
+  >
 >;
 
 const fieldsOf = (error: unknown): Fields => Object(error);
@@ -38,10 +42,15 @@ export const membersOf = (error: unknown): readonly unknown[] => {
   return [errors, issues, error].find(Array.isArray) ?? [];
 };
 
-export const headlineOf = (error: unknown): string => {
-  const { message } = fieldsOf(error);
-  const isPrinted = typeof error === "object" && (typeof message !== "string" || message === "");
-  return withName(error, isPrinted ? withoutSecrets(messageOf(error)) : messageOf(error));
+export const headlineOf = (error: unknown): string =>
+  redacted(withName(error, ownMessageOf(error)), causeOf(error) !== undefined);
+
+/** Knex puts any statement, with its values, in front of MySQL's message. `splitAtStatement` knows only the usual ones. */
+const ownMessageOf = (error: unknown): string => {
+  const message = messageOf(error);
+  const { sqlMessage } = fieldsOf(error);
+  const isBehindStatement = typeof sqlMessage === "string" && message.endsWith(` - ${sqlMessage}`);
+  return isBehindStatement && splitAtStatement(message) === undefined ? sqlMessage : message;
 };
 
 const withName = (error: unknown, text: string): string => {
@@ -56,31 +65,15 @@ export const nameOf = (error: unknown): string | undefined => {
   return /^error$/i.test(name) && type?.name.endsWith("Error") ? type.name : name;
 };
 
-/** A field with the usual name of a secret, as `inspect` or JSON prints it, or as a header of a request. */
-const SECRET_FIELD =
-  /((?:password|passwd|pwd|passphrase|\bpass|secret|token|(?:api|access|private|secret)[_-]?key|\bauth|authorization|cookie|credentials?|signature)\\?["']?(?:: ?| => )(?:\[\s*)?)(?:(["'`])((?:Bearer|Basic) )?(?:\\.|(?!\2).)*\2|(?:Bearer|Basic) [^\s\\'"]+)/gi;
-
-/** The service, too, writes `…` for a word with a digit. So a filter that was saved for such a first line still selects it. */
-export const withoutSecrets = (text: string): string =>
-  text
-    .replace(SECRET_FIELD, (_, name, quote = "", scheme = "") => `${name}${quote}${scheme}…${quote}`)
-    .replace(
-      /(?<=:\/\/[^\s/:@]{0,100}:)[^\s/@]+(?=@)|(?<=[?&][\w-]{0,30}(?:token|key|secret|password|signature)=)[^\s&'"]+/gi,
-      "…",
-    );
-
-/** Of a URL, only the host stays. The rest may be a secret, as in the address of a webhook. */
 export const lineOf = (cause: unknown): string =>
-  withoutSecrets(withName(cause, placeOf(cause) + gistOf(textOf(cause))).slice(0, SEARCHED_LENGTH))
-    .replace(/(?<=:\/\/)(?:[^\s/]*@)?([^\s/?#"']*)(?:[^\s"]*[^\s"'.,:;)])?|\?[^\s=]+=[^\s"']*/g, "$1")
-    .replace(/(?<=parse URL from )\/.*/, "…")
+  withoutValues(withName(cause, placeOf(cause) + gistOf(textOf(cause))).slice(0, SEARCHED_LENGTH))
     .replace(/\s+/g, " ")
     .trim();
 
 const textOf = (cause: unknown): string => {
   const { message, code, constraints } = fieldsOf(cause);
   if (typeof cause === "string") return cause;
-  if (typeof message === "string" && message !== "") return message;
+  if (typeof message === "string" && message !== "") return ownMessageOf(cause);
   if (cause instanceof Error) return String(code ?? "");
   // An issue of class-validator also has the whole object that it was given.
   return inspect(constraints ?? cause, { depth: 1, breakLength: Number.POSITIVE_INFINITY, compact: true });

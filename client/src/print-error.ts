@@ -3,8 +3,8 @@
  * megabytes. So the log gets a copy with the message, the stack, the causes and the simple fields. That copy is still an `Error`, because
  * platforms and error trackers treat those specially.
  */
-import { withoutSecrets } from "./causes.ts";
 import type { Message } from "./message.ts";
+import { withoutSecrets } from "./redact.ts";
 
 /** A long text keeps so many characters at each end. The frames of a stack, and the cause in Prisma's messages, come last. */
 const END_LENGTH = 2_000;

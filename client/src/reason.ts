@@ -1,9 +1,11 @@
 /**
  * Describes a failure for an operator, within 1 KB: the error's name and message, a line for each cause, and the application's frames.
- * The service groups failures by the first line and the last `caused by` line. Saved filters select by the first line, so its form
- * must never change.
+ * The service groups failures by the first line and the last `caused by` line. Saved filters select by those two, so their form
+ * must not change.
  */
 import { chainOf, headlineOf, lineOf, membersOf } from "./causes.ts";
+import { messageOf } from "./errors.ts";
+import { redacted } from "./redact.ts";
 import { REASON_LENGTH } from "./sending/limits.ts";
 
 const CAUSES = 3;
@@ -23,11 +25,14 @@ const ENDS_WITH_CAUSE = /^(?:\w+: )?[ \r]*\n|^ValidationError: \{\n|^.*\bCommand
 
 export const reasonOf = (error: unknown): string => described(error, headlineOf);
 
-/** Programs compare the note of a `Reject`, and show it to their users. So it has the bare message, and only a cause adds to that. */
+/**
+ * Programs compare the note of a `Reject`, and show it to their users. So it has the bare message, and only a cause adds to that. If the
+ * message quotes that of its cause, that part is redacted.
+ */
 export const noteOf = (reject: Error): string =>
   (reject.cause ?? undefined) === undefined || !/\S/.test(reject.message)
     ? reject.message
-    : described(reject, () => reject.message);
+    : described(reject, () => reject.message.replace(messageOf(reject.cause), (quote) => redacted(quote, true)));
 
 /** For a caller that may show the reason to its users, who must not see the paths of a server's files. */
 export const withoutFrames = (reason: string): string => reason.replace(/\n +at .*/g, "");

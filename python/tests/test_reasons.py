@@ -83,6 +83,39 @@ def test_a_reason_has_no_statement_or_parameters_of_sqlalchemy():
         assert "s3cret" not in reason_of(error) and "insert" not in reason_of(error)
 
 
+# As Django, SQLAlchemy's drivers and requests have written them.
+@pytest.mark.parametrize(
+    ("message", "kept"),
+    [
+        ('violates unique constraint "email"\nDETAIL:  Key (email)=(S3CRET) already exists.', 'constraint "email"'),
+        ("violates not-null constraint\nDETAIL:  Failing row contains (12, null, S3CRET, null).\n", "not-null"),
+        ("invalid input syntax for type integer: \"S3CRET\"\nLINE 1: insert into t values ('S3CRET')\n ^", "integer"),
+        ("invalid input for query argument $1: 'S3CRET' ('str' object cannot be interpreted)", "be interpreted"),
+        ("(1062, \"Duplicate entry 'S3CRET' for key 'users.email'\")", "users.email"),
+        ("(1366, \"Incorrect integer value: 'S3CRET' for column 'n' at row 1\")", "at row 1"),
+        ("(1064, \"check the manual for the right syntax to use near ','S3CRET')' at line 1\")", "at line 1"),
+        ("taken\n[SQL: insert into users values (%s)]\n[parameters: ('S3CRET',)]", "taken"),
+        ("500 Server Error: for url: http://u:S3CRET@a.example/hooks/S3CRET?t=S3CRET", "url: http://a.example"),
+        ("Max retries exceeded with url: /hooks/S3CRET?t=S3CRET (Caused by SSLError())", "Caused by SSLError"),
+        ("Invalid URL '/S3CRET': No scheme supplied. Perhaps you meant http:///S3CRET?", "No scheme supplied"),
+        ("Invalid header value b'Bearer S3CRET\\n'", "Invalid header value"),
+        ("401 with {'Authorization': 'Bearer S3CRET', \"Accept\": 'text/plain'}", "text/plain"),
+        (str(subprocess.CalledProcessError(1, ["git", "--token", "S3CRET"])), "exit status 1"),
+    ],
+)
+def test_a_reason_has_no_values_that_a_library_quotes(message, kept):
+    error = OSError(message)
+    wrappers = ValueError(error), GatewayError(detail=error), caused(ValueError(), error)
+    for one in error, *wrappers, caused(cairn.Reject(f"it failed: {error}"), error):
+        assert kept in reason_of(one) and "S3CRET" not in reason_of(one)
+
+
+def test_a_reject_keeps_its_own_words():
+    note = "see https://shop.example/help?topic=sizes"
+    assert reason_of(cairn.Reject(note)) == note
+    assert reason_of(caused(cairn.Reject(note), OSError("no size"))).startswith(note)
+
+
 @pytest.mark.parametrize("letter", "aя😀")
 def test_a_long_reason_fits_and_its_cause_survives_the_services_cut(letter):
     assert 1020 < len(reason_of(GatewayError(detail=letter * 2000)).encode()) <= 1024
