@@ -1,4 +1,4 @@
-import { Cron as Pattern } from "croner";
+import { CronDate, Cron as Pattern } from "croner";
 import { CRON_SKEW_MS, POSTPONED_MS } from "../../domain/limits.ts";
 import { type Refusal, refuseFields } from "../../domain/refusal.ts";
 import type { Cron, Timer } from "../../domain/timer.ts";
@@ -8,7 +8,36 @@ export const nextOccurrence = ({ expression, timeZone }: Cron, afterMs: number):
   const domAndDow = needsBoth(dayFieldsOf(expression));
   // As in Vixie cron, `30 2,14 * * *` has fixed times: a change of daylight saving time neither skips nor repeats one.
   const pattern = new Pattern(expression, { timezone: timeZone, domAndDow, fixedTimeRule: "no-wildcard" });
-  return pattern.nextRun(new Date(afterMs))?.getTime();
+  const nextMs = pattern.nextRun(new Date(afterMs))?.getTime();
+  if (timeZone === "UTC" || /[*/]/.test(expression.split(/\s+/, 2).join())) return nextMs;
+  return skippedAtEndOfDay(new Pattern(expression, { utcOffset: 0, domAndDow }), timeZone, afterMs, nextMs) ?? nextMs;
+};
+
+/**
+ * Croner drops a fixed time that the clocks skip if they then show the next day, as in Nuuk. This looks for such a time before Croner's
+ * `nextMs`, and returns the end of its gap. `onClock` is the expression for times that `clockMs` returns.
+ */
+const skippedAtEndOfDay = (
+  onClock: Pattern,
+  timeZone: string,
+  afterMs: number,
+  nextMs: number | undefined,
+): number | undefined => {
+  const before = nextMs === undefined ? Infinity : clockMs(nextMs, timeZone);
+  let passed = onClock.nextRun(new Date(clockMs(afterMs, timeZone)));
+  // Croner also passes over the times of an hour that the clocks repeat.
+  for (; passed !== null && passed.getTime() < before; passed = onClock.nextRun(passed)) {
+    const noon = `${passed.toISOString().slice(0, 10)}T12:00:00`;
+    const midnightMs = new Pattern("0 0 * * *", { timezone: timeZone }).nextRun(noon)?.getTime();
+    if (midnightMs !== undefined && clockMs(midnightMs - 1_000, timeZone) < passed.getTime()) return midnightMs;
+  }
+  return undefined;
+};
+
+/** What the zone's clocks show at a time, read as if it were UTC. */
+const clockMs = (ms: number, timeZone: string): number => {
+  const { year, month, day, hour, minute, second } = new CronDate(new Date(ms), timeZone);
+  return Date.UTC(year, month, day, hour, minute, second);
 };
 
 /** The day of the month, and the day of the week. */
