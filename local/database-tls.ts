@@ -10,13 +10,6 @@ import type { Kind } from "./database-url.ts";
 /** `pg` would take `sslrootcert=system` for the name of a file. Like `psql`, this checks the certificate and the host's name. */
 export function pgOptionsOf(connectionString: string): Pick<ClientConfig, "connectionString" | "ssl"> {
   const url = new URL(connectionString);
-  const isReplaced = ["sslmode", "sslrootcert", "sslcert", "sslkey"].some((name) => url.searchParams.get(name));
-  // `pg` would quote it in an error that ends the process.
-  if (!isReplaced && !url.searchParams.getAll("ssl").every((value) => WORDS.test(value))) {
-    throw new Error(
-      "?ssl= takes no JSON on PostgreSQL: write sslmode=verify-full, with sslrootcert, sslcert and sslkey",
-    );
-  }
   if (url.searchParams.get("sslrootcert") !== "system") return { connectionString };
   const [cert, key] = ["sslcert", "sslkey"].map((name) => {
     const path = url.searchParams.get(name);

@@ -53,6 +53,11 @@ export const parseDatabaseUrl = (
     );
   }
   if (jdbc !== undefined) translateJdbc[kind](url);
+  if (kind === "postgres" && !translateSsl(url.searchParams)) {
+    throw wrong(
+      "ask for TLS with sslmode=verify-full, and name its files in sslrootcert, sslcert and sslkey, because ?ssl= takes no JSON or unknown word on PostgreSQL",
+    );
+  }
   // mysql2 would ignore the option, and connect without encryption.
   if (
     kind === "mysql" &&
@@ -81,11 +86,27 @@ export const withoutPasswords = (text: string): string =>
 const ASKS_FOR_TLS = /^(ssl.|tls|useSSL)/i;
 const OF_TLS = /ssl|tls|certificate|(key|trust)store/i;
 
+/**
+ * Gives `?ssl=` the meaning that it has for asyncpg and JDBC, and returns false if it has none. `pg` would turn TLS on for any other word
+ * than 0, and then end the process with an error that quotes the word.
+ */
+const translateSsl = (options: URLSearchParams): boolean => {
+  const word = options.getAll("ssl").at(-1)?.toLowerCase();
+  if (!word || options.get("sslmode")) return true;
+  if (/^(true|1|on|yes)$/.test(word)) options.set("ssl", "true");
+  else if (/^(false|0|off|no)$/.test(word)) options.set("ssl", "0");
+  else if (/^(disable|allow|prefer|require|verify-ca|verify-full|no-verify)$/.test(word)) {
+    options.delete("ssl");
+    options.set("sslmode", word);
+  } else return false;
+  return true;
+};
+
 /** Gives the options of JDBC's drivers the form that has their meaning for `pg` and `mysql2`. */
 const translateJdbc: Readonly<Record<Kind, (url: URL) => void>> = {
   postgres({ searchParams: options }) {
-    // `pg` reads an empty value as false, and "false" as true.
-    if (options.has("ssl")) options.set("ssl", /^false$/i.test(options.get("ssl") ?? "") ? "0" : "true");
+    // `pg` reads an empty value as false.
+    if (options.get("ssl") === "") options.set("ssl", "true");
     const searchPath = options.get("currentSchema")?.replaceAll(/[\\\s]/g, "\\$&");
     options.delete("currentSchema");
     if (searchPath) options.set("options", `${options.get("options") ?? ""} -c search_path=${searchPath}`.trim());

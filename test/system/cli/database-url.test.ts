@@ -25,6 +25,10 @@ it.each([
     "postgres://shop:a,hunter2@db/shop?host=/run/a,b",
     "postgres://db/shop",
   ],
+  ["postgresql+asyncpg://db/shop?ssl=require", "postgres://db/shop?sslmode=require", "postgres://db/shop"],
+  ["postgresql+asyncpg://db/shop?ssl=disable", "postgres://db/shop?sslmode=disable", "postgres://db/shop"],
+  ["postgres://db/shop?ssl=False", "postgres://db/shop?ssl=0", "postgres://db/shop"],
+  ["postgres://db/shop?ssl=True", "postgres://db/shop?ssl=true", "postgres://db/shop"],
   ["JDBC:postgresql://db/shop?ssl=false", "postgres://db/shop?ssl=0", "postgres://db/shop"],
   [
     "jdbc:mysql://db/shop?user=shop&password=1%252&useSSL=false&serverTimezone=UTC&allowPublicKeyRetrieval=true",
@@ -54,6 +58,8 @@ it.each([
   ["mysql://shop:hunter2@a,b/shop", "name one host"],
   ["postgres://shop:1,2/hunter2@db/shop", "%2F"],
   ["postgres://shop:hunter2@db/shop?sslrootcert=system&sslmode=no-verify", "leave out either"],
+  ["postgres://db/shop?ssl=hunter2", "ask for TLS with sslmode=verify-full"],
+  ["postgres://shop:hunter2@db/shop?sslrootcert=system&ssl=disable", "leave out either"],
   ["jdbc:oracle:thin:shop/hunter2@db", "begin with postgres://"],
 ])("refuses %j without repeating it", (given, advice) => {
   expect(() => databaseUrlOf(given)).toThrow(advice);
