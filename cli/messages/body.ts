@@ -13,6 +13,8 @@ export interface Body {
 const BYTES = "application/octet-stream";
 const JSON_TYPE = "application/json";
 const BEGINS_LIKE_JSON = /^\s*(\{|\[\s*[{"])/;
+/** Comments as editors, shells and SQL write them, and the fence of a block in Markdown. */
+const COMMENTS = /^(?:\s*(?:(?:\/\/|#|--|```).*|\/\*[\s\S]*?\*\/))+/;
 
 export function bodyOf(bytes: Buffer, contentType: string | undefined): Body {
   const asBytes: Body = { body: bytes.toString("base64"), bodyEncoding: "base64", contentType: contentType ?? BYTES };
@@ -51,6 +53,12 @@ function typeOfText(given: string): string {
   const text = given.replace(/^\uFEFF/, "");
   const error = errorIn(text);
   if (error === undefined) return JSON_TYPE;
+  if (isJsonWithComments(text)) {
+    throw new Failure([
+      "the body is JSON with a comment or a code fence, which JSON doesn't allow",
+      "remove it, or add --content-type text/plain",
+    ]);
+  }
   if (!BEGINS_LIKE_JSON.test(text)) return "text/plain";
   const lines = text.split("\n").filter((line) => line.trim() !== "");
   if (lines.every((line) => errorIn(line) === undefined)) {
@@ -64,6 +72,13 @@ function typeOfText(given: string): string {
     `the body begins like JSON, but is none: ${error}`,
     "put it in single quotes and correct it, or add --content-type text/plain",
   ]);
+}
+
+/** Finds a comment before an object or a list, or behind a list of any values. */
+function isJsonWithComments(text: string): boolean {
+  const rest = text.replace(COMMENTS, "");
+  if (rest !== text && BEGINS_LIKE_JSON.test(rest)) return true;
+  return /^\s*\[/.test(rest) && errorIn(rest.replaceAll(/(?:\/\/|```).*|\/\*.*?\*\//g, "")) === undefined;
 }
 
 function errorIn(json: string): string | undefined {
