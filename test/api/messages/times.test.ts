@@ -164,6 +164,8 @@ describe("a message with at", () => {
 
   it.each([
     [1_893_456_000, "multiply seconds by 1000"],
+    ["202701071345", "its digits may be a date and a time"],
+    [20_270_107_134_523, "its digits may be a date and a time"],
     ["2030-01-31T09:00:00", "it has no time zone"],
     ["2300-01-01T00:00:00Z", "at most ten years ahead"],
     [true, "must be a text such as"],
