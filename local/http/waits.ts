@@ -7,20 +7,10 @@
  * Nothing is kept after an acquire has ended. A call that comes before its acquire, or reaches another process, answers `ended: 0`,
  * and the consumer repeats it.
  */
-import type { Route } from "../../shared/api/route.ts";
 import type { HttpEvent } from "../../shared/edge/http/parsing.ts";
 import { problemOf } from "../../shared/edge/http/problem.ts";
 import type { Handler } from "../handlers.ts";
 import { WITHOUT_TABLE } from "./reply.ts";
-
-/** Only a local service has it. In AWS, no call can reach a function that runs. */
-export const endWaitRoute: Route = {
-  method: "POST",
-  path: "/waits/end",
-  lambda: "waits/end",
-  scopes: ["receive"],
-  tableAccess: "none",
-};
 
 /** The running acquires of one process that have a `Wait-Id`. */
 export class Waits {

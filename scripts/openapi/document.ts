@@ -4,7 +4,7 @@ import { nameText } from "../../shared/api/requests/fields.ts";
 import { enqueueBody } from "../../shared/api/requests/messages.ts";
 import { timerBody } from "../../shared/api/requests/timers.ts";
 import * as responses from "../../shared/api/responses.ts";
-import { type DescribedRoute, introduction, routes } from "../../shared/api/routes.ts";
+import { type DescribedRoute, endWaitRoute, introduction, routes } from "../../shared/api/routes.ts";
 import { waitReasons } from "../../shared/broker/queues/inspect/explain-wait.ts";
 import type { RefusalCode } from "../../shared/domain/refusal.ts";
 import { problemOf } from "../../shared/edge/http/problem.ts";
@@ -16,7 +16,7 @@ export const openApiDocument = (): object => ({
   info: { title: "Cairn", version, description: introduction },
   tags: [...new Set(routes.map(({ tag }) => tag))].map((name) => ({ name })),
   paths: Object.fromEntries(
-    [...Map.groupBy(routes, ({ path }) => path)].map(([path, ofPath]) => [
+    [...Map.groupBy([...routes, endWaitRoute], ({ path }) => path)].map(([path, ofPath]) => [
       path,
       {
         parameters: pathParameters(path),

@@ -86,6 +86,8 @@ const byHeader = {
       { type: "string", enum: ["on", "off"] },
     ),
   ],
+  "Wait-Id": [header("Wait-Id", "A random id, with which `POST /waits/end` can end the wait.", { type: "string" })],
+  "Wait-Id!": [header("Wait-Id", "The id that the acquire was sent with.", { type: "string", minLength: 1 }, true)],
   Prefer: [
     header(
       "Prefer",

@@ -21,6 +21,12 @@ const bodyOf = (path: string, method: string) =>
   ["paths", path, method, "requestBody", "content", "application/json", "schema", "properties"] as const;
 
 describe("docs/openapi.json", () => {
+  it("has the call that ends a wait, and its header on both calls", () => {
+    for (const path of ["/waits/end", "/queues/{queue}/deliveries"]) {
+      expect(saidAt("paths", path, "post", "parameters")).toContainEqual(expect.objectContaining({ name: "Wait-Id" }));
+    }
+  });
+
   it("has no broken references", () => {
     const text = JSON.stringify(document);
     const refs = [...text.matchAll(/"\$ref":"#\/([^"]+)"/g)].map(([, path = ""]) => path);
