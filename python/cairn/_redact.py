@@ -1,5 +1,6 @@
-"""Takes out of an error's text what its library has quoted from the failed call: a statement, its parameters, a program's
-arguments, and the secrets of a request. Every consumer of a queue can read the stored error, and it outlives its job.
+"""Takes out of an error's text what its library has quoted from the failed call: a statement, its parameters, a
+program's arguments, and the secrets of a request. Every consumer of a queue can read the stored error, and it outlives
+its job.
 
 The text may be a `repr`, so each pattern allows for backslashes in front of quotes, and for escaped line breaks.
 """
