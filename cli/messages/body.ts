@@ -13,6 +13,8 @@ export interface Body {
 const BYTES = "application/octet-stream";
 const JSON_TYPE = "application/json";
 const BEGINS_LIKE_JSON = /^\s*(\{|\[\s*[{"])/;
+/** Other texts begin with a bracket, too, so the whole text must be the list. */
+const LIKE_LIST = /^\s*\[\s*(?:-?[\d.]+|-?Infinity|NaN|true|false|null)\s*,[^\]]*\]\s*$/;
 /** Comments as editors, shells and SQL write them, and the fence of a block in Markdown. */
 const COMMENTS = /^(?:\s*(?:(?:\/\/|#|--|```).*|\/\*[\s\S]*?\*\/))+/;
 
@@ -59,7 +61,7 @@ function typeOfText(given: string): string {
       "remove it, or add --content-type text/plain",
     ]);
   }
-  if (!BEGINS_LIKE_JSON.test(text)) return "text/plain";
+  if (!BEGINS_LIKE_JSON.test(text) && !LIKE_LIST.test(text)) return "text/plain";
   const lines = text.split("\n").filter((line) => line.trim() !== "");
   if (lines.every((line) => errorIn(line) === undefined)) {
     throw new Failure([

@@ -211,6 +211,7 @@ it("send sets a priority, and messages shows it", async () => {
 it.each([
   ['cairn send Q {"a":1}', "begins like JSON"],
   ["printf '// an order\\n{\"a\": 1}' | cairn send Q", "JSON with a comment"],
+  ["cairn send Q [1,2,]", "begins like JSON"],
   ["cairn send Q", "there is no body"],
   ["yes | cairn send Q", "at most 1048576 bytes"],
   ["cairn send Q two words", "too many arguments"],
