@@ -8,8 +8,6 @@ export interface DatabaseUrl {
   readonly secret: string;
   /** For people. */
   readonly shown: string;
-  /** Prisma's `?schema=`, which the drivers ignore. */
-  readonly ignoredSchema: string | undefined;
 }
 
 const KINDS: ReadonlyMap<string, Kind> = new Map([
@@ -68,8 +66,7 @@ export const parseDatabaseUrl = (
   ) {
     throw wrong("leave out either its sslmode or sslrootcert=system, which always encrypts and checks the certificate");
   }
-  const ignoredSchema = url.searchParams.get("schema") || undefined;
-  return { kind, secret: url.href, shown: `${kind}://${url.host}${url.pathname}`, ignoredSchema };
+  return { kind, secret: url.href, shown: `${kind}://${url.host}${url.pathname}` };
 };
 
 /** For texts that repeat arguments, among which a URL may be in the wrong place. */

@@ -3,7 +3,7 @@ import { setTimeout as sleep } from "node:timers/promises";
 import { hasNumber, LOCK_WAIT_TIMEOUT } from "../../client/src/databases/mysql/errors.ts";
 import * as mysql from "../../client/src/databases/mysql/text.ts";
 import { hasCode } from "../../client/src/databases/postgres/errors.ts";
-import { quoted } from "../../client/src/databases/postgres/tables.ts";
+import { DEFAULT_SCHEMA, quoted } from "../../client/src/databases/postgres/tables.ts";
 import type { Kind } from "../../local/database-url.ts";
 import { dialects, type Pool } from "../../local/relay/databases.ts";
 import { reasonsOf } from "../../local/relay/errors.ts";
@@ -21,6 +21,7 @@ type State = "on" | "off";
 
 interface Statements {
   quoted(name: string): string;
+  readonly usualSchema?: string;
   /** A row for each column of each table of commit records, with its `place` and its `name`. */
   columns(schema: string | undefined): string;
   alter(table: string, state: State, columns: readonly string[]): string;
@@ -34,6 +35,7 @@ const ATTEMPTS = 10;
 const statements: Readonly<Record<Kind, Statements>> = {
   postgres: {
     quoted,
+    usualSchema: DEFAULT_SCHEMA,
     columns: () => `select nspname as place, attname as name from pg_attribute join pg_class c on c.oid = attrelid
                     join pg_namespace n on n.oid = relnamespace where relname = 'cairn_transactions'`,
     alter: (table, state, columns) =>
@@ -61,7 +63,7 @@ export async function runSwitch(action: State | "status", { database, schema, pr
   if (printSql !== undefined) {
     if (action === "status") throw misuse("--print-sql needs on or off");
     const sql = statements[printSql === true ? databaseUrlOf(database).kind : printSql];
-    return print(`${sql.alter(tableIn(sql, schema), action, COLUMNS)};\n`);
+    return print(`${sql.alter(tableIn(sql, schema ?? sql.usualSchema), action, COLUMNS)};\n`);
   }
   const { kind, secret, shown } = databaseUrlOf(database);
   const sql = statements[kind];

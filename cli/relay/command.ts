@@ -1,7 +1,6 @@
 import { Argument, InvalidArgumentError } from "commander";
 import { type Kind, kindOf } from "../../local/database-url.ts";
 import { dialects } from "../../local/relay/databases.ts";
-import { warnOfIgnoredSchema } from "../../local/relay/errors.ts";
 import { type Pace, USUAL_PACE } from "../../local/relay/loop.ts";
 import { inUnit } from "../../local/time-as-typed.ts";
 import { type CairnCommand, countUpTo, repeated, secondsOf, secondsUpTo } from "../command.ts";
@@ -9,8 +8,8 @@ import { misuse } from "../failure.ts";
 import { databaseUrlOf } from "./database-url.ts";
 import { forget } from "./forget.ts";
 import { declare, resolve, showStatus } from "./repair.ts";
-import { runRelay, warnWithTime } from "./run.ts";
-import { type SideOptions, warn, withSides } from "./sides.ts";
+import { runRelay } from "./run.ts";
+import { type SideOptions, withSides } from "./sides.ts";
 
 interface Options extends SideOptions, Pace {
   readonly printSql?: Kind | true;
@@ -33,9 +32,8 @@ export function addRelayCommand(program: CairnCommand): void {
       USUAL_PACE.recoverSeconds,
     )
     .action(async ({ printSql, ...options }: Options) => {
-      if (printSql === undefined) return withSides(options, (sides) => runRelay(sides, options), warnWithTime);
+      if (printSql === undefined) return withSides(options, (sides) => runRelay(sides, options));
       const kind = printSql === true ? databaseUrlOf(options.database).kind : printSql;
-      if (printSql === true) warnOfIgnoredSchema(databaseUrlOf(options.database), options.schema, warn);
       process.stdout.write(`${dialects[kind].tables(options.schema)}\n`);
     })
     .commandsGroup("Commands:");
@@ -84,7 +82,7 @@ const databaseCommand = (parent: CairnCommand, name: string): CairnCommand =>
   parent
     .command(name)
     .option("--database <URL>", "postgres://… or mysql://…; default: DATABASE_URL, which ps doesn't show")
-    .option("--schema <NAME>", "where Cairn's tables are; default: the connection's own", checkedSchema)
+    .option("--schema <NAME>", "where Cairn's tables are; default: cairn, or in MySQL the URL's database", checkedSchema)
     .option("--url <URL>", "the service; default: CAIRN_URL, or this machine")
     .option("--region <REGION>", "its AWS region, for a custom domain");
 

@@ -16,5 +16,3 @@ export const runRelay = async (sides: Sides, pace: Pace): Promise<void> => {
     onStart: () => print(`Cairn relays from ${sides.databaseUrl} to ${sides.serviceUrl}\n`),
   });
 };
-
-export const warnWithTime = (text: string): void => logLine(text, "warn");

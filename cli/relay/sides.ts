@@ -2,7 +2,7 @@ import { Cairn } from "../../client/src/cairn.ts";
 import { endsWithin } from "../../client/src/waiting.ts";
 import { withoutPasswords } from "../../local/database-url.ts";
 import { dialects } from "../../local/relay/databases.ts";
-import { reasonsOf, warnOfIgnoredSchema } from "../../local/relay/errors.ts";
+import { reasonsOf } from "../../local/relay/errors.ts";
 import type { Source } from "../../local/relay/loop.ts";
 import { resetsOf } from "../../local/relay/resets.ts";
 import { troublesOf } from "../../local/relay/troubles.ts";
@@ -35,10 +35,8 @@ export const warn = (text: string): void => {
 export const withSides = async (
   given: SideOptions,
   work: (sides: Sides) => Promise<void>,
-  onWarning: (text: string) => void = warn,
 ): Promise<void> => {
   const database = databaseUrlOf(given.database);
-  warnOfIgnoredSchema(database, given.schema, onWarning);
   const { kind, secret, shown } = database;
   try {
     const access = await accessTo(given);

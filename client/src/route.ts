@@ -33,7 +33,7 @@ const BODY_BYTES_MAX = 8 * 1024 * 1024;
  * import { withPostgres } from "cairn-client/postgres";
  * import pg from "pg";
  *
- * const db = await withPostgres(new Cairn(), new pg.Pool(), { schema: "cairn" });
+ * const db = await withPostgres(new Cairn(), new pg.Pool());
  * const forward = db.handler(({ body }, tx) => tx.send("payments", body));
  * export const POST = routeHandler(forward, { secret: process.env.CAIRN_SECRET_SHOP });
  */

@@ -2,7 +2,7 @@ import { isServerFault as isMysqlFault } from "../../client/src/databases/mysql/
 import { isServerFault as isPostgresFault } from "../../client/src/databases/postgres/errors.ts";
 import { CairnError, messageOf } from "../../client/src/errors.ts";
 import { tlsAdviceFor } from "../database-tls.ts";
-import { type DatabaseUrl, type Kind, withoutPasswords } from "../database-url.ts";
+import { type Kind, withoutPasswords } from "../database-url.ts";
 
 /** The client's errors name its methods. An operator of the relay has commands instead. */
 const COMMANDS: readonly (readonly [method: RegExp, command: string])[] = [
@@ -19,7 +19,7 @@ const COMMANDS: readonly (readonly [method: RegExp, command: string])[] = [
     /^Server requested authentication using .* RSA public key.*/gs,
     `MySQL takes this user's password only encrypted: add ?ssl={"verifyIdentity":true} to the URL. The certificate that MySQL generates names no host, and needs ?ssl={"ca":"…"} with the URL-encoded text of its ca.pem. On a network that you trust, ?allowPublicKeyRetrieval=true works too`,
   ],
-  [/set `schema`/g, "add --schema"],
+  [/pass \{ schema: (?:"(\w+)"|(".*?")) \}/g, "add --schema $1$2"],
   [/^withMysql needs/g, "the relay needs"],
   [/, or raise databaseTimeoutMs/g, ""],
 ];
@@ -34,19 +34,6 @@ export const explain = (error: unknown): string => {
   return (
     inCommands(text) +
     (isDenied && !text.includes("token") ? " (use other credentials: AWS_PROFILE or CAIRN_TOKEN)" : "")
-  );
-};
-
-/** Following `?schema=` would leave the rows behind in the tables that a running relay has used. */
-export const warnOfIgnoredSchema = (
-  { ignoredSchema }: DatabaseUrl,
-  schema: string | undefined,
-  warn: (text: string) => void,
-): void => {
-  if (ignoredSchema === undefined || schema !== undefined) return;
-  const name = /^\w+$/.test(ignoredSchema) ? ignoredSchema : "NAME";
-  warn(
-    `the relay ignores ?schema= in the URL, which only Prisma reads, and uses the connection's own schema: if Cairn's tables belong in that other one, add --schema ${name}`,
   );
 };
 

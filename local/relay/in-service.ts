@@ -11,7 +11,7 @@ import type { RelayedDatabase } from "../settings.ts";
 import { type Running, together } from "../shutdown.ts";
 import { withinMs } from "../within.ts";
 import { dialects } from "./databases.ts";
-import { reasonsOf, warnOfIgnoredSchema } from "./errors.ts";
+import { reasonsOf } from "./errors.ts";
 import { keepRelaying, type Source, USUAL_PACE } from "./loop.ts";
 import { resetsOf } from "./resets.ts";
 import { troublesOf } from "./troubles.ts";
@@ -59,7 +59,6 @@ function startRelay(database: RelayedDatabase, host: RelayHost, onState: (isUp: 
     );
   };
   onState(false);
-  warnOfIgnoredSchema(url, schema, (text) => log(`${name}: ${text}`, "warn"));
   // There is no pool without a driver, or with options that the driver refuses.
   const ended = run().catch((error: unknown) => {
     log(
@@ -81,6 +80,6 @@ const nameOf = ({ url, schema }: RelayedDatabase): string =>
 /** The advice names the option of `cairn relay`, which the service lacks. */
 const withSchemaInFront = (line: string): string =>
   line.replace(
-    /(add|check) --schema(?: (\w+)$)?/,
+    /(add|check) --schema(?: (\w+|".*?"))?/,
     (_, verb, name = "SCHEMA") => `${verb} ${name}= in front of the URL`,
   );

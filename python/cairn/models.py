@@ -1,7 +1,8 @@
-"""Makes Django's `migrate` create the outbox. Django imports this module if "cairn" is in INSTALLED_APPS.
+"""Makes Django's `migrate` create the outbox, and move the tables of an earlier version into the schema `cairn`.
 
-There is no model and no migration. A signal also comes with `--no-migrations`, follows the project's own migrations,
-which may create the table themselves, and adds nothing to the history of a project that has it already.
+Django imports this module if "cairn" is in INSTALLED_APPS. There is no model and no migration. A signal also comes with
+`--no-migrations`, follows the project's own migrations, which may create the table themselves, and adds nothing to the
+history of a project that has it already.
 """
 
 from __future__ import annotations
@@ -10,12 +11,15 @@ from typing import Any
 
 from django.apps import apps
 from django.conf import settings
-from django.db import DatabaseError, connections, router
+from django.core.management import CommandError
+from django.db import DatabaseError, connections, router, transaction
 from django.db.models.signals import post_migrate
 
+from ._database import DEFAULT_SCHEMA
 from ._django import Django
 from ._errors import log
-from ._tables import OUTBOXES, create_outbox, schema_in_django
+from ._former_tables import FORMER_TABLES, IN_SETTINGS, FormerTables, refuse
+from ._tables import OUTBOXES, create_outbox, schema_in_django, would_become_current
 
 
 def _create_outboxes(sender: Any, using: str, **_: Any) -> None:
@@ -25,12 +29,46 @@ def _create_outboxes(sender: Any, using: str, **_: Any) -> None:
     connection = connections[using]
     if connection.vendor not in OUTBOXES or not router.allow_migrate(using, "cairn"):
         return
-    for schema in schemas_in(using):
+    schemas = schemas_in(using)
+    if connection.vendor == "postgresql" and None in schemas:
+        _move_former_tables(connection, schemas)
+    for schema in schemas:
         try:
             if schema is not None or not _has_outbox_elsewhere(connection):
                 create_outbox(connection, schema)
         except (DatabaseError, ValueError) as error:
             log.warning("cannot create Cairn's outbox in the database %r, so a relay must do it: %s", using, error)
+
+
+def _move_former_tables(connection: Any, named: set[str | None]) -> None:
+    """If it can't, `migrate` fails, so that no code is deployed whose jobs the former tables would miss."""
+    with connection.cursor() as cursor:
+
+        def first_row(sql: str) -> Any:
+            cursor.execute(sql)
+            return cursor.fetchone()
+
+        row = first_row(FORMER_TABLES)
+        if row is None:
+            return
+        former, are_rivals, statements = row
+        failure = ""
+        if not are_rivals and former not in named:
+            current = first_row("select current_schema()")
+            try:
+                # The statements come first, so that their lock precedes the transaction's snapshot.
+                with transaction.atomic(connection.alias):
+                    cursor.execute(statements)
+                    if first_row("select current_schema()") != current:
+                        raise would_become_current(DEFAULT_SCHEMA)
+                log.warning('Cairn\'s tables have moved from the schema "%s" to "cairn": restart their programs', former)
+            except (DatabaseError, ValueError) as error:
+                failure = f"cannot move Cairn's tables: {error}\n"
+        try:
+            # Another `migrate` may have moved them first.
+            refuse(first_row(FORMER_TABLES), IN_SETTINGS)
+        except FormerTables as refusal:
+            raise CommandError(f"{failure}{refusal}") from None
 
 
 def schemas_in(using: str) -> set[str | None]:
@@ -49,7 +87,7 @@ def _named_schemas(using: str) -> set[str | None]:
 
 
 def _has_outbox_elsewhere(connection: Any) -> bool:
-    """An App that `migrate` doesn't import may name a schema, and its relay would warn of a second outbox."""
+    """An App that `migrate` doesn't import may name a schema, and a second outbox would hide a send that lacks it."""
     if connection.vendor != "postgresql" or None in _named_schemas(connection.alias):
         return False
     with connection.cursor() as cursor:

@@ -32,7 +32,7 @@ export const adviceFor = (formatId: number): readonly string[] =>
     ? [
         `Transactions that begin with ${FORMAT_ID} are from openCairn, withPostgres, withMysql, withDynamo, or cairn relay and its consumers. Start such a program on the same database: it decides them within a minute.`,
         "If that is impossible, stop all such programs, and find the commit record of the gtrid, the part between the dots:",
-        "- PostgreSQL and MySQL: the row with this gtrid in the table cairn_transactions, in the program's schema, on the primary. Read its outcome.",
+        "- PostgreSQL and MySQL: the row with this gtrid in the table cairn_transactions, in the program's schema (on PostgreSQL usually cairn), on the primary. Read its outcome.",
         '- DynamoDB: the item with the key "cairn#" and the gtrid, or the key of the option key, in the table of withDynamo. Read its cairnOutcome, with a consistent read.',
         'Commit if that is "committed", and roll back if it is "aborted". Without a record, roll back only if you are sure that this is the database of the program that made the transaction: otherwise messages are lost.',
       ]

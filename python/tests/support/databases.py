@@ -52,6 +52,9 @@ class Database:
         self.is_postgres = self.kind == "postgres"
         self.url = f"{'postgresql://postgres' if self.is_postgres else 'mysql://root'}@127.0.0.1:{server.port}/{name}"
         self._connection = self.connect()
+        if self.is_postgres:
+            # Only the test's own statements find Cairn's tables without their schema.
+            self.query("set search_path = public, cairn")
 
     def connect(self) -> Any:
         """A driver's connection with autocommit."""

@@ -18,6 +18,7 @@ export const LONG = { timeout: 200_000, interval: 200 };
 export interface Database {
   /** With a password, and for a role that may do everything. */
   readonly url: string;
+  /** It finds Cairn's tables without their schema, unlike a connection to `url`. */
   query(text: string): Promise<Record<string, unknown>[]>;
 }
 
@@ -29,7 +30,7 @@ export function useDatabase(kind: "postgres" | Flavour): () => Promise<Database>
     if ("env" in server) {
       await server.pool.query(`create database ${name}`);
       const url = `postgres://postgres:${PASSWORD}@127.0.0.1:${server.env.PGPORT}/${name}`;
-      const pool = new pg.Pool({ connectionString: url }).on("error", () => {});
+      const pool = new pg.Pool({ connectionString: url, options: "-c search_path=public,cairn" }).on("error", () => {});
       onTestFinished(() => pool.end());
       return { url, query: async (text) => (await pool.query(text)).rows };
     }

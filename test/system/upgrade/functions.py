@@ -10,7 +10,7 @@ import psycopg
 import cairn
 
 url = os.environ["DATABASE_URL"]
-app = cairn.App(cairn.Psycopg(url))
+app = cairn.App(cairn.Psycopg(url, schema="public"))
 task = app.tasks("functions")
 command, argument = sys.argv[1:]
 booked: list[str] = []

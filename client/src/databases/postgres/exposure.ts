@@ -36,24 +36,3 @@ export const warnOfOpenTables = (harm: string, tables: unknown, roles: unknown):
       `Unless your own processes need that, run: revoke all on ${tables} from ${roles}`,
   );
 };
-
-/**
- * Each set of tables has transactions and outbox rows of its own, which no other finishes. Sets that are all named by `schema` are
- * meant to be apart, so a named one looks only where tables are found without that option.
- */
-export const warnOfOtherTables = async (query: Query, schema: string, isNamed: boolean): Promise<void> => {
-  const [row] = await query(
-    `select nspname::text as name, ${TABLES} as tables from pg_class join pg_namespace n on n.oid = relnamespace
-     where nspname <> $1::text and ${IS_CAIRN_TABLE} and (${!isNamed} or nspname = any (current_schemas(false)) or nspname = 'public')
-     group by nspname order by nspname limit 1`,
-    [schema],
-  );
-  if (row === undefined) return;
-  const [own, other] = [JSON.stringify(schema), JSON.stringify(row.name)];
-  warnOnce(
-    "CAIRN_SECOND_TABLES",
-    `The schema ${other} has a second set of Cairn's tables. This process uses ${own}, and doesn't send the messages that wait there. ` +
-      `If your other processes use that set, pass { schema: ${other} } here, too. Otherwise give it up: stop its processes, wait 15 s, call recover() and flush() ` +
-      `with { schema: ${other}, outbox: true }, and then run: drop table ${row.tables}`,
-  );
-};

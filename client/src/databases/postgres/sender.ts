@@ -12,7 +12,7 @@ import type { Query } from "./marks.ts";
 import { sqlOn } from "./participant.ts";
 import { sinkOn } from "./sending.ts";
 import type { Sql } from "./sql.ts";
-import { namesIn, quoted } from "./tables.ts";
+import { DEFAULT_SCHEMA, namesIn, quoted } from "./tables.ts";
 
 type Sender = Pick<Outgoing, "send" | "publish">;
 
@@ -45,7 +45,7 @@ export const outboxOf = <Tx = PgClient>(
   options: { readonly schema?: string | undefined } = {},
 ): Pick<Outgoing, "send" | "publish"> & { within(tx: Tx | Prisma8Transaction): Pick<Outgoing, "send" | "publish"> } => {
   warnOfUnknownOptions("outboxOf()", options, ["schema"]);
-  const { schema = "cairn" } = options;
+  const { schema = DEFAULT_SCHEMA } = options;
   const sql = isSingleClient(database) ? sqlOnClient<Tx>(database) : sqlOn("outboxOf", database, { serverless: false });
   const tables = { ...namesIn(schema), schema: quoted(schema) };
   let isFencing = sql.database.fenceForeign !== undefined;

@@ -1,9 +1,13 @@
 import { messageOf } from "../../errors.ts";
 import type { Passed } from "../../passed.ts";
 import { warnOfUnknownOptions } from "../../unknown-options.ts";
-import { warnOfOtherTables, warnOfOtherWriters } from "./exposure.ts";
+import { warnOnce } from "../../warn.ts";
+import { warnOfOtherWriters } from "./exposure.ts";
+import { adviceOnFormerTables, refuseFormerTables } from "./former-tables.ts";
 import type { Needs } from "./row-security.ts";
 import type { Sql } from "./sql.ts";
+
+export const DEFAULT_SCHEMA = "cairn";
 
 /**
  * The schema and the tables that `withPostgres` needs, for your own migrations. It creates them itself if its role may.
@@ -18,15 +22,14 @@ import type { Sql } from "./sql.ts";
  * await pool.query(storeTables());
  * await openCairn(pool, { createTables: false });
  */
-export const tables = (schema?: string, options: { readonly outbox?: boolean | undefined } = {}): string => {
+export const tables = (
+  schema: string = DEFAULT_SCHEMA,
+  options: { readonly outbox?: boolean | undefined } = {},
+): string => {
   warnOfUnknownOptions("tables()", options, ["outbox"]);
   const { outbox = false } = options;
   const names = namesIn(schema);
-  const statements = [
-    ...(schema === undefined ? [] : [schemaOf(schema)]),
-    ...Object.values(definitionsOf(names, outbox)),
-    indexOf(names),
-  ];
+  const statements = [schemaOf(schema), ...Object.values(definitionsOf(names, outbox)), indexOf(names)];
   return statements.map((statement) => `${statement};`).join("\n");
 };
 
@@ -42,8 +45,8 @@ export interface Tables extends Names {
 
 export interface TableOptions {
   /**
-   * The schema of Cairn's tables, which is created if it is missing. Pass one, such as "cairn": tools that manage your own schema
-   * may drop the tables there, or open them to other roles. Default: the connection's search path decides, once at the start.
+   * The schema of Cairn's tables, which is created if it is missing. Avoid one that holds your own tables, because tools that manage
+   * it may drop Cairn's, or open them to other roles. Default: `cairn`.
    */
   readonly schema?: string;
   /** Creates the tables that are missing. With false, run the SQL of `tables()` with your migrations. Default: true. */
@@ -60,8 +63,8 @@ const INDEXED_UP_TO_BYTES = 64 * 1024 * 1024;
 
 /** Finds the tables, and creates what is missing. The names have a schema, because a transaction may change its search path. */
 export const openTables = async <Tx>(sql: Sql<Tx>, options: Passed<TableOptions>): Promise<Tables> => {
-  const { createTables = true, outbox = false } = options;
-  const schema = options.schema ?? (await findSchema(sql));
+  const { schema = DEFAULT_SCHEMA, createTables = true, outbox = false } = options;
+  if (options.schema === undefined) await refuseFormerTables(sql.outside);
   const names = namesIn(schema);
   const missing: [name: string, definition: string][] = [];
   for (const [name, definition] of Object.entries(definitionsOf(names, outbox))) {
@@ -73,15 +76,16 @@ export const openTables = async <Tx>(sql: Sql<Tx>, options: Passed<TableOptions>
     const advice = `${missing.map(([name]) => name).join(" and ")} must exist: run the SQL of ${call} with your migrations`;
     if (!createTables) throw new Error(advice);
     const definitions = missing.map(([, definition]) => definition);
-    await create(sql, options.schema === undefined ? definitions : [schemaOf(schema), ...definitions]).catch(
-      (cause) => {
-        throw new Error(`${advice}. Creating them has failed: ${messageOf(cause)}`, { cause });
-      },
-    );
+    // The schema's statement needs PL/pgSQL, which a role may lack.
+    const [found] = await sql.outside("select nspname::text from pg_namespace where nspname = $1::text", [schema]);
+    await create(sql, found ? definitions : [schemaOf(schema), ...definitions]).catch((cause) => {
+      throw new Error(`${advice}. Creating them has failed: ${messageOf(cause)}`, { cause });
+    });
   }
   // A role may have no access to the catalog, which is no reason to fail.
   await warnOfOtherWriters(sql.outside, schema).catch(() => {});
-  await warnOfOtherTables(sql.outside, schema, options.schema !== undefined).catch(() => {});
+  const former = options.schema === DEFAULT_SCHEMA && (await adviceOnFormerTables(sql.outside).catch(() => {}));
+  if (former) warnOnce("CAIRN_SECOND_TABLES", former);
   const needs: Needs = {
     [names.transactions]: ["select"],
     [names.databases]: ["select"],
@@ -96,15 +100,6 @@ export const isMissing = async <Tx>(sql: Sql<Tx>, table: string): Promise<boolea
 /** An SQL condition: the commit records have the columns of the redo log. `table` is a placeholder for their table's name. */
 export const keepsLog = (table: string): string =>
   `(select count(*) = 2 from pg_attribute where attrelid = to_regclass(${table}::text) and attname in ('jobs', 'sent'))`;
-
-const findSchema = async <Tx>(sql: Sql<Tx>): Promise<string> => {
-  const [row] = await sql.outside(
-    `select coalesce((select nspname from pg_class c join pg_namespace n on n.oid = relnamespace
-                      where c.oid = to_regclass('cairn_transactions')), current_schema())::text as name`,
-  );
-  if (typeof row?.name === "string") return row.name;
-  throw new Error("the connection's search path has no schema that its role may use: create one, or set `schema`");
-};
 
 /** Returns whether the index exists. It is optional, so a failure to create it is no error. */
 const openIndex = async <Tx>(sql: Sql<Tx>, names: Names, mayCreate: boolean): Promise<boolean> => {
@@ -183,8 +178,8 @@ const indexOf = ({ transactions }: Names): string =>
 
 export const quoted = (name: string): string => `"${name.replaceAll('"', '""')}"`;
 
-export const namesIn = (schema: string | undefined): Names => {
-  const prefix = schema === undefined ? "cairn" : `${quoted(schema)}.cairn`;
+export const namesIn = (schema: string): Names => {
+  const prefix = `${quoted(schema)}.cairn`;
   return {
     transactions: `${prefix}_transactions`,
     databases: `${prefix}_databases`,

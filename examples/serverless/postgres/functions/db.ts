@@ -7,5 +7,5 @@ export function openDb({ outbox }: { readonly outbox: boolean }) {
   // Without a listener, a connection that breaks while it is idle ends the process.
   pool.on("error", console.error);
   // CairnRecovery recovers, so that no caller waits for that.
-  return withPostgres(new Cairn(), pool, { schema: "cairn", outbox, recoverEverySeconds: 0 });
+  return withPostgres(new Cairn(), pool, { outbox, recoverEverySeconds: 0 });
 }

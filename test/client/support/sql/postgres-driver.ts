@@ -5,7 +5,8 @@ import type { Driver } from "./database.ts";
 export const driver: Driver = {
   newPool: (settings) => new pg.Pool(settings),
   open: (cairn, pool, options) => withPostgres(cairn, pool as never, options),
-  tables: tables(undefined, { outbox: true }),
+  // Without the statement for the schema, and without its name, so that the tables land in each shop's own.
+  tables: tables("cairn", { outbox: true }).replace(/^.*\n/, "").replaceAll('"cairn".', ""),
   connect: "connect",
   around: (pool, around) =>
     pool.on("connect", (client) => {
