@@ -43,7 +43,7 @@ const repair = (count: number): Promise<{ readonly ms: number; readonly megabyte
     const cairn = new Cairn({ url: service.baseUrl });
     for (const stop of [postgres.stop, service.stop, () => pool.end()]) defer(stop);
     const db = await withPostgres(cairn, pool, { recoverEverySeconds: 0 });
-    await pool.query("alter table cairn_transactions add jobs text, add sent text");
+    await pool.query("alter table cairn.cairn_transactions add jobs text, add sent text");
     await db.recover();
     await cairn.queue("jobs").declare();
     await cairn.exchange("events").create({ type: "fanout" });
@@ -78,7 +78,7 @@ const repair = (count: number): Promise<{ readonly ms: number; readonly megabyte
         sent: columnsOf({ accepted: [], sent: [newJob(first + i)] }).sent,
       }));
       await pool.query(
-        `insert into cairn_transactions select gtrid, 'committed', clock_timestamp(), jobs, sent
+        `insert into cairn.cairn_transactions select gtrid, 'committed', clock_timestamp(), jobs, sent
          from json_to_recordset($1) as given (gtrid text, jobs text, sent text)`,
         [JSON.stringify(records)],
       );

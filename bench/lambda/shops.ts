@@ -56,7 +56,6 @@ export const onPostgres = async (stage: Stage, server: PostgresServer, ofApi: Po
     // The client reads it before its first statement.
     process.env.AWS_LAMBDA_FUNCTION_NAME = "shop";
     const opening = withPostgres(stage.openCairn(), pool, {
-      schema: "cairn",
       recoverEverySeconds,
       onError,
       ...options,

@@ -88,12 +88,15 @@ async function measure(
     const command = join(folder, "cairn_jobs_server/bundle/cairn.mjs");
     const service = start(process.execPath, command, "start", "--port", "0", "--relay", url);
     env.CAIRN_URL = (await service.line()).replace("Cairn listens on ", "");
-    await untilTrue(pool, "select to_regclass('cairn_outbox') is not null");
+    await untilTrue(pool, "select to_regclass('cairn.cairn_outbox') is not null");
     running.push(service.child);
   }
   const script = join(import.meta.dirname, "contenders.py");
   running.push(start(python, "-B", script, "worker").child);
-  await untilTrue(pool, "select coalesce(to_regclass('cairn_outbox'), to_regclass('procrastinate_jobs')) is not null");
+  await untilTrue(
+    pool,
+    "select coalesce(to_regclass('cairn.cairn_outbox'), to_regclass('procrastinate_jobs')) is not null",
+  );
   const sender = start(python, "-B", "-u", script, "sender");
 
   let sent = 0;

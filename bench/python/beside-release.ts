@@ -106,7 +106,11 @@ const median = (values: readonly number[]): number =>
 async function startSide(admin: pg.Pool, defer: Defer, database: string, root?: string): Promise<Side> {
   await admin.query(`create database ${database}`);
   const url = `postgres://postgres@${admin.options.host}:${admin.options.port}/${database}`;
-  const pool = new pg.Pool({ connectionString: url, max: 1 }).on("error", () => {});
+  // The last release has its outbox in `public`.
+  const pool = new pg.Pool({ connectionString: url, max: 1, options: "-c search_path=public,cairn" }).on(
+    "error",
+    () => {},
+  );
   defer(() => pool.end());
   await pool.query("create table done (number int)");
   const service = await startOnFile(root, { CAIRN_RELAY: url });

@@ -82,7 +82,11 @@ const databaseCommand = (parent: CairnCommand, name: string): CairnCommand =>
   parent
     .command(name)
     .option("--database <URL>", "postgres://… or mysql://…; default: DATABASE_URL, which ps doesn't show")
-    .option("--schema <NAME>", "where Cairn's tables are; default: cairn, or in MySQL the URL's database", checkedSchema)
+    .option(
+      "--schema <NAME>",
+      "where Cairn's tables are; default: cairn, or in MySQL the URL's database",
+      checkedSchema,
+    )
     .option("--url <URL>", "the service; default: CAIRN_URL, or this machine")
     .option("--region <REGION>", "its AWS region, for a custom domain");
 

@@ -32,10 +32,7 @@ export const warn = (text: string): void => {
 };
 
 /** Runs a command of the relay, and lets the process end after it. */
-export const withSides = async (
-  given: SideOptions,
-  work: (sides: Sides) => Promise<void>,
-): Promise<void> => {
+export const withSides = async (given: SideOptions, work: (sides: Sides) => Promise<void>): Promise<void> => {
   const database = databaseUrlOf(given.database);
   const { kind, secret, shown } = database;
   try {

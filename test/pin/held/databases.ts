@@ -6,7 +6,7 @@ import { clientTables, mysqlTables } from "../../system/upgrade/releases.ts";
 import { mysqlDump, postgresDump } from "../client-tables.ts";
 import { type Network, untilKilled } from "../dying-client.ts";
 import { type Stage, until, type Work } from "../stage.ts";
-import { createInMysql, ORDERS, quietly } from "../work/clients.ts";
+import { createInMysql, inPublic, ORDERS, quietly } from "../work/clients.ts";
 
 export interface Application {
   readonly name: keyof Stage["urls"];
@@ -27,7 +27,7 @@ export const inEachDatabase =
       const cairn = new code.client.Cairn({ url });
       const opened =
         name === "postgres"
-          ? code.postgres.withPostgres(cairn, postgres, quietly)
+          ? code.postgres.withPostgres(cairn, postgres, inPublic)
           : code.mysql.withMysql(cairn, mysql, quietly);
       await untilKilled((await opened) as Transactions<unknown>, (db, network) => {
         const commit: Application["commit"] = async (work) => {
@@ -43,7 +43,7 @@ export const inEachDatabase =
 /** Each file begins with the statements that have made its tables. */
 export const createTables: Work = async (stage) => {
   const { code, kind, files, postgres } = stage;
-  const tables = `${code.postgres.tables(undefined, { outbox: true })}\n${ORDERS}\n`;
+  const tables = `${code.postgres.tables("public", { outbox: true })}\n${ORDERS}\n`;
   await postgres.query(tables);
   files[clientTables[kind]] = tables;
   files[mysqlTables(kind)] = await createInMysql(stage);
@@ -52,7 +52,9 @@ export const createTables: Work = async (stage) => {
 export const dumpTables: Work = async ({ code, kind, files, postgres, mysql }) => {
   const switchOf = async (printSql: Application["name"]): Promise<string> => {
     const write = mock.method(process.stdout, "write", () => true);
-    await code.runSwitch("on", { printSql }).finally(() => write.mock.restore());
+    await code
+      .runSwitch("on", { printSql, ...(printSql === "postgres" && { schema: "public" }) })
+      .finally(() => write.mock.restore());
     return write.mock.calls.map(({ arguments: [text] }) => text).join("");
   };
   files[clientTables[kind]] += (await switchOf("postgres")) + (await postgresDump(postgres));

@@ -1,7 +1,7 @@
 /** What the release's Python package stores: the jobs of functions, a cron, and a worker's record in the redo log. */
 import { runFunctions } from "../../system/upgrade/python-functions.ts";
 import { declare, type Stage, until, type Work } from "../stage.ts";
-import { quietly } from "../work/clients.ts";
+import { inPublic } from "../work/clients.ts";
 
 export const pythonBeforeBackup: Work = async (stage) => {
   await run(stage, "send", "before the backup");
@@ -25,7 +25,7 @@ const run = ({ code, url, urls }: Stage, ...args: readonly string[]): Promise<un
 
 async function relay({ c, code, url, postgres }: Stage): Promise<void> {
   await using db = await code.postgres.withPostgres(new code.client.Cairn({ url }), postgres, {
-    ...quietly,
+    ...inPublic,
     outbox: true,
   });
   await db.flush();

@@ -11,14 +11,17 @@ export const ORDERS = "create table orders (item text);";
 
 export const quietly = { recoverEverySeconds: 0, onError() {} };
 
+/** All pins have their tables in PostgreSQL there, so the same tests read them. */
+export const inPublic = { ...quietly, schema: "public" };
+
 export const clientOnPostgres: Work = async (stage) => {
   const { c, code, url, postgres } = stage;
   const ofPacks = PACK_TABLES.map((name) => `create table ${name} (item text unique deferrable initially deferred);`);
-  const tables = [code.postgres.tables(undefined, { outbox: true }), ORDERS, ...ofPacks].join("\n");
+  const tables = [code.postgres.tables("public", { outbox: true }), ORDERS, ...ofPacks].join("\n");
   await postgres.query(tables);
   for (const table of PACK_TABLES) await postgres.query(`insert into ${table} values ('taken')`);
   const open = (outbox: boolean) =>
-    code.postgres.withPostgres(new code.client.Cairn({ url }), postgres, { ...quietly, outbox });
+    code.postgres.withPostgres(new code.client.Cairn({ url }), postgres, { ...inPublic, outbox });
   await declare(c, { payments: {}, "jobs-a": {}, "jobs-b": {}, "jobs-mixed": { priorities: 3, tenants: true } });
 
   await untilKilled(await open(false), (db, network) =>

@@ -80,7 +80,7 @@ describe.each(["postgres", ...flavours] as const)("on %s", (kind) => {
     const pool = isPostgres ? new pg.Pool({ connectionString: url, max: 1 }) : (createPool(url) as unknown as pg.Pool);
     onTestFinished(() => pool.end());
     const record = (gtrid: string) =>
-      `insert into cairn_transactions (gtrid, outcome) values ('${gtrid}', 'committed')`;
+      `insert into ${isPostgres ? "cairn." : ""}cairn_transactions (gtrid, outcome) values ('${gtrid}', 'committed')`;
     await pool.query("begin");
     await pool.query(record("open"));
     const running = runCairn(["redo-log", "on"], env);

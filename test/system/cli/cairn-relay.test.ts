@@ -161,26 +161,22 @@ describe.each(["postgres", ...flavours.slice(0, isFull ? undefined : 1)] as cons
     expect(await statusAt(gate.url)).toMatchObject({ code: 0, out: "Waiting: 0. Set aside: 0.\n" });
   });
 
-  it("with --schema, sends the guide's row", async () => {
+  it("sends the guide's row", async () => {
     const { database, queue, env, arrived } = await shop();
-    await untilSaid(startRelay(env, "--schema", "cairn"), "Cairn relays from");
+    await untilSaid(startRelay(env, ...(kind === "postgres" ? [] : ["--schema", "cairn"])), "Cairn relays from");
     const [sql] = blocks(page("docs/guides/other-languages.md")).filter(({ language }) => language === "sql");
     await database.query(String(sql?.lines.join("\n").replace("payments", queue.name)));
 
     await arrived('{"order":17}');
   });
 
-  it("takes a URL of JDBC, and says that it ignores Prisma's schema", async () => {
+  it("takes a URL of JDBC", async () => {
     const { database, cairn } = await shop();
     await database.query((await cairn("--print-sql")).out);
     const { protocol, username, host, pathname } = new URL(database.url);
     const jdbc = `jdbc:${protocol}//${host}${pathname}?user=${username}&password=${PASSWORD}&allowPublicKeyRetrieval=true`;
     const relay = startRelay({ DATABASE_URL: jdbc, CAIRN_URL: service.baseUrl });
     await untilSaid(relay, "Cairn relays from");
-
-    const prisma = ["--print-sql", "--database", `${database.url}?schema=app`];
-    expect((await cairn(...prisma)).err).toMatch(/ignores \?schema= .* add --schema app\n$/);
-    expect((await cairn(...prisma, "--schema", "app")).err).toBe("");
   });
 
   it("says how to repair a wrong password or a wrong schema", async () => {

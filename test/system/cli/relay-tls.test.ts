@@ -75,7 +75,7 @@ it("names the cause and the cure for a server without TLS, and for a self-signed
   await relaying.said(/cannot use postgres:..127.0.0.1.*self.signed.*add sslrootcert=FILE/);
   await relaying.said(/cannot use other=.*ENOENT.* Restart the service/);
   await relaying.said("relays from postgres://localhost");
-  await postgres.pool.query("insert into cairn_outbox (queue, body) values ('orders', '17')");
+  await postgres.pool.query("insert into cairn.cairn_outbox (queue, body) values ('orders', '17')");
   await relaying.arrived("17");
   const inStore = ["store", "status", "--database", urlOf("localhost", "sslmode=verify-full&sslrootcert=system")];
   expect((await runCairn(inStore, { SSL_CERT_FILE: certificate })).err).toContain("there is no store");

@@ -60,8 +60,8 @@ describe.each(["postgres", ...flavours.slice(0, isFull ? undefined : 1)] as cons
 });
 
 it.each([
-  ["its schema was dropped", () => ["drop schema public cascade", "create schema public"], true],
-  ["its schema was renamed", () => ["alter schema public rename to old", "create schema public"], false],
+  ["its schema was dropped", () => ["drop schema cairn cascade"], true],
+  ["its schema was renamed", () => ["alter schema cairn rename to old"], false],
   [
     "it was renamed",
     (name: string) => [

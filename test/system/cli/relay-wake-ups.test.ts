@@ -37,7 +37,7 @@ it("the guide's statement wakes a relay that would not poll for an hour, even du
   const blocker = new pg.Client(database.url);
   await blocker.connect();
   onTestFinished(() => blocker.end());
-  await blocker.query("begin; lock table cairn_transactions in share mode");
+  await blocker.query("begin; lock table cairn.cairn_transactions in share mode");
   await database.query(insert("2") + WAKE_UP);
   const waiting =
     "select from pg_stat_activity where wait_event = 'relation' and query like '%delete from%cairn_outbox%'";

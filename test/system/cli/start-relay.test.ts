@@ -206,10 +206,9 @@ describe.each(kinds)("on %s", (kind) => {
   });
 });
 
-itInRelease("names a row that is set aside in one line, and says how to name a schema", async () => {
+itInRelease("names a row that is set aside in one line", async () => {
   const database = await newPostgres();
-  const service = await startRelaying([`${database.url}?schema=app`]);
-  await service.said(/warn relay: .* ignores \?schema= .* add app= in front of the URL\n/);
+  const service = await startRelaying([database.url]);
   await service.said("relays from");
   await database.query(`insert into cairn_outbox (queue, body, options) values (E'a\\nb', '1', '{"colour":"red"}')`);
 

@@ -19,7 +19,8 @@ function quote(code: string, values: Values = {}): string {
     console.log(`the page lacks ${code}`);
     process.exit(1);
   }
-  return code.replaceAll(/\b[A-Z_]{2,}\b/g, (name) => ({ QUEUE, ...values })[name] ?? name);
+  const own = DATABASE_URL.startsWith("mysql") ? code.replace("cairn.cairn_", "cairn_") : code;
+  return own.replaceAll(/\b[A-Z_]{2,}\b/g, (name) => ({ QUEUE, ...values })[name] ?? name);
 }
 
 let fault = /^(kill before|kill after|freeze after|lose the answer of|lose) (.+)$/.exec(FAULT)?.slice(1);
@@ -148,7 +149,7 @@ async function mayReceive(): Promise<boolean> {
 async function checkForCopy(): Promise<void> {
   const readStoreId = async () => (await call(quote("GET /store/status"), "storeId")).storeId;
   storeId ||= await readStoreId();
-  const select = quote("select id, turn from cairn_databases where store_id = 'STORE_ID'", { STORE_ID: storeId });
+  const select = quote("select id, turn from cairn.cairn_databases where store_id = 'STORE_ID'", { STORE_ID: storeId });
   const [row] = await sql(select);
   if (row === undefined) throw new Error("the relay has not run yet");
   databaseId = String(row.id);
@@ -169,7 +170,7 @@ async function checkForCopy(): Promise<void> {
 const newGtrid = (): string => databaseId + randomBytes(12).toString("hex");
 
 const insertAborted = (GTRID: string) =>
-  sql(quote("insert into cairn_transactions (gtrid, outcome) values ('GTRID', 'aborted')", { GTRID }));
+  sql(quote("insert into cairn.cairn_transactions (gtrid, outcome) values ('GTRID', 'aborted')", { GTRID }));
 
 async function probe(): Promise<boolean> {
   const works = await succeeds(sql("begin").then(() => insertAborted(newGtrid())));
@@ -255,7 +256,7 @@ async function work(delivery: Delivery): Promise<Delivery | undefined> {
     const body = { ...JSON.parse(quote('{"accept":["DELIVERY_ID"]}', values)), ...JSON.parse(`{${results ?? ""}}`) };
     const startMs = Date.now();
     await call(quote("POST /dtx/XID/prepare", values), "xa", body);
-    await sql(quote("insert into cairn_transactions (gtrid, outcome) values ('GTRID', 'committed')", values));
+    await sql(quote("insert into cairn.cairn_transactions (gtrid, outcome) values ('GTRID', 'committed')", values));
     if (Date.now() - startMs > 24 * 3_600_000) throw new Error("the transaction took too long");
     at = 5;
     await sql("commit");

@@ -171,7 +171,7 @@ describe("through a mount, with CAIRN_TOKEN", () => {
     const { env, url, pool, queue } = await mounted();
     const relay = startRelay({ ...env, DATABASE_URL: url });
     await untilSaid(relay, "Cairn relays from");
-    await pool.query(`insert into cairn_outbox (queue, body) values ('jobs', '"milk"')`);
+    await pool.query(`insert into cairn.cairn_outbox (queue, body) values ('jobs', '"milk"')`);
 
     await expect.poll(() => Array.fromAsync(queue.messages())).toMatchObject([{ body: "tea" }, { body: "milk" }]);
     expect(await relay.kill("SIGTERM")).toBe(0);

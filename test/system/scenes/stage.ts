@@ -125,6 +125,7 @@ export async function newStage(server: SqlServer, command: Command, settings: Se
       ...command.env,
       CAIRN_URL: toCairn.url,
       DATABASE_URL: toDatabase.url,
+      ...(isPostgres && { SCHEMA: user }),
       FOLDER: folder,
       MAX_DELIVERIES: String(maxDeliveries),
       CONCURRENCY: String(concurrency + Number(!hasNoNeighbour)),

@@ -70,6 +70,7 @@ it.each(since("36adadd"))("the outbox that commit %s wrote is handed over once a
   await postgres.pool.query(`drop schema public cascade; create schema public; ${fixture(release, "postgres.sql")}`);
   const errors: unknown[] = [];
   await using db = await withPostgres(new Cairn({ url }), postgres.pool, {
+    schema: "public",
     outbox: true,
     recoverEverySeconds: 0,
     onError: (error) => errors.push(error),

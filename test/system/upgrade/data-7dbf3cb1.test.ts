@@ -111,6 +111,7 @@ describe.each(copiesSince("7dbf3cb1"))("a %s that commit %s wrote", (kind, relea
     wait(60);
     const errors: unknown[] = [];
     await using db = await withPostgres(new Cairn({ url }), postgres.pool, {
+      schema: "public",
       outbox: true,
       recoverEverySeconds: 0,
       onError: (error) => errors.push(error),

@@ -22,6 +22,7 @@ import { copiesSince, serve, useCopies } from "./serve-copy.ts";
 const { copy, postgres } = useCopies();
 
 const quietly = { recoverEverySeconds: 0 };
+const inPublic = { ...quietly, schema: "public" };
 
 const jobsOn = async (c: Client, queue: string): Promise<unknown[]> =>
   (await bodiesOf(c, queue)).map((body) => JSON.parse(body));
@@ -41,7 +42,7 @@ describe.each(copiesSince("7e63cfae"))("a %s that commit %s wrote", (kind, relea
     await postgres.pool.query(
       `drop schema public cascade; create schema public; ${fixture(release, clientTables[kind])}`,
     );
-    await using db = await withPostgres(new Cairn({ url }), postgres.pool, quietly);
+    await using db = await withPostgres(new Cairn({ url }), postgres.pool, inPublic);
     await db.transaction((tx) => tx.send("payments", "new"));
 
     await expect.poll(() => jobsOn(c, "payments")).toContain("new");
@@ -95,7 +96,7 @@ describe.each(flavours.slice(0, isFull ? undefined : 1))("with databases in Post
       expect(expectOk(await c.storeStatus())).toMatchObject({ restore: { isReconciled: true } });
       expect(await c.recover()).toEqual([]);
       const cairn = new Cairn({ url });
-      await using onPostgres = await withPostgres(cairn, postgres.pool, { ...quietly, outbox: true });
+      await using onPostgres = await withPostgres(cairn, postgres.pool, { ...inPublic, outbox: true });
       await using onMysql = await withMysql(cairn, pool, quietly);
       const databases = Object.entries({ postgres: onPostgres, mysql: onMysql as unknown as Transactions<unknown> });
       for (const [name, db] of databases) {

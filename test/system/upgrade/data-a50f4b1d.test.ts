@@ -147,6 +147,7 @@ describe.each(copiesSince("a50f4b1d"))("a %s that commit %s wrote", (kind, relea
     const errors: unknown[] = [];
     const cairn = new Cairn({ url });
     await using db = await withPostgres(cairn, postgres.pool, {
+      schema: "public",
       outbox: true,
       recoverEverySeconds: 0,
       onError: (error) => errors.push(error),

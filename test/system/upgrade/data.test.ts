@@ -106,6 +106,7 @@ describe.each(releases)("the client's tables that commit %s wrote", (release) =>
     const errors: unknown[] = [];
     const db = await withPostgres(new Cairn({ url }), pool, {
       ...options,
+      schema: "public",
       recoverEverySeconds: 0,
       onError: (error) => errors.push(error),
     });

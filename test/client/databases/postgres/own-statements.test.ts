@@ -17,7 +17,7 @@ postgresOnly.describe("row-level security", () => {
   async function start() {
     const shop = await newShop();
     const { name, admin } = shop;
-    await admin.query(`${tables(undefined, outbox)}
+    await admin.query(`${tables(name, outbox)}
       create role ${name} login; grant usage on schema ${name} to ${name}; grant all on all tables in schema ${name} to ${name}`);
     const secure = (table: string, ...policies: string[]) =>
       admin.query(`alter table ${table} enable row level security; create policy adding on ${table} for insert with check (true);

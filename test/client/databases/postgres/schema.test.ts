@@ -1,10 +1,9 @@
 // tags: nightly-on-newest-postgres
 /** Cairn's tables are not the application's. */
-import { randomUUID } from "node:crypto";
 import { expect, it, onTestFinished, vi } from "vitest";
+import { messageOf } from "../../../../client/src/errors.ts";
 import { Cairn } from "../../../../client/src/index.ts";
 import { tables } from "../../../../client/src/postgres.ts";
-import { blocks, page } from "../../../../scripts/docs/markdown.ts";
 import { useInlineService } from "../../support/inline-service.ts";
 import { aMinuteLater, down, intercept, useShops } from "../../support/shop.ts";
 
@@ -26,17 +25,32 @@ async function start() {
       ({ schemaname }) => schemaname,
     );
   const cure = (warning = "") => owner.query(warning.slice(warning.lastIndexOf("run: ") + 5));
-  return { ...shop, newPool, owner, warnings, schemas, cure };
+  const refusal = (pool = owner, options = {}): Promise<string> =>
+    shop.open({ ...unnamed, ...options }, pool).then(() => "it has started", messageOf);
+  const move = (advice: string) => owner.query(advice.slice(advice.indexOf("begin; ")));
+  /** Leaves these jobs in the tables of the schema: in doubt, or in the outbox. */
+  const leave = async (schema: string, outbox: boolean, bodies: readonly number[]) => {
+    const old = await shop.open({ schema, outbox }, owner, new Cairn({ url: shop.url, retryForMs: 0 }));
+    await old.recover();
+    const end = intercept(({ path }) => path.endsWith("/commit") && down());
+    for (const body of bodies) await old.transaction((tx) => tx.send(shop.name, body));
+    await old.stop({ withinMs: 200 });
+    end();
+  };
+  return { ...shop, newPool, owner, warnings, schemas, cure, refusal, move, leave };
 }
 
-it.each(["cairn", String.raw`Ca'i"r\n; $1 ?`])("creates the schema %s, also if many start at once", async (schema) => {
-  const { name, open, newPool, schemas, bodies, warnings } = await start();
-  const all = await Promise.all([1, 2, 3, 4].map(() => open({ schema, outbox: true }, newPool())));
-  await all[0]?.transaction((tx) => tx.send(name, 1));
+it.each([undefined as never, String.raw`Ca'i"r\n; $1 ?`])(
+  "creates the schema %s, also if many start at once",
+  async (schema) => {
+    const { name, open, newPool, schemas, bodies, warnings } = await start();
+    const all = await Promise.all([1, 2, 3, 4].map(() => open({ schema, outbox: true }, newPool())));
+    await all[0]?.transaction((tx) => tx.send(name, 1));
 
-  await expect.poll(bodies).toEqual([1]);
-  expect([await schemas(), warnings()]).toEqual([[schema], []]);
-});
+    await expect.poll(bodies).toEqual([1]);
+    expect([await schemas(), warnings()]).toEqual([[schema ?? "cairn"], []]);
+  },
+);
 
 it("creates no schema that would get the application's tables", async () => {
   const { name, open, owner, newPool } = await start();
@@ -49,8 +63,8 @@ it("creates no schema that would get the application's tables", async () => {
 
 it("has SQL for migrations that creates the schema, can be split, and needs no privilege if it exists", async () => {
   const { name, open, owner, newPool, schemas } = await start();
-  await expect(open({ schema: "cairn", createTables: false }, owner)).rejects.toThrow('tables("cairn")');
-  for (const statement of tables("cairn").split(";")) await owner.query(statement);
+  await expect(open({ ...unnamed, createTables: false }, owner)).rejects.toThrow('tables("cairn")');
+  for (const statement of tables().split(";")) await owner.query(statement);
   await owner.query(`create role ${name} login; create schema own authorization ${name}`);
   await newPool({ user: name }).query(tables("own"));
 
@@ -60,11 +74,11 @@ it("has SQL for migrations that creates the schema, can be split, and needs no p
 it.each([
   ["alter default privileges in schema public grant all on tables to ROLE", "ROLE"],
   ["alter default privileges grant insert on tables to ROLE", "ROLE"],
-  [`${tables(undefined, { outbox: true })} grant delete on cairn_transactions to public`, "public"],
+  [`${tables("public", { outbox: true })} grant delete on cairn_transactions to public`, "public"],
 ])("warns of a role that may write its tables, with SQL that ends that: %#", async (grant, who) => {
   const { name, open, owner, warnings, cure } = await start();
   await owner.query(`create role ${name}; ${grant.replace("ROLE", name)}`);
-  for (const _ of [1, 2]) await open({ ...unnamed, outbox: true }, owner);
+  for (const _ of [1, 2]) await open({ schema: "public", outbox: true }, owner);
   expect(warnings()).toEqual([expect.stringContaining(`commit records: ${who.replace("ROLE", name)}.`)]);
   await cure(warnings()[0]);
 
@@ -84,36 +98,80 @@ it("doesn't warn of its own role, of readers, of a grant by hand, or of a role t
   expect(warnings()).toEqual([]);
 });
 
-it("warns of a second set of tables, unless both are named", async () => {
-  const { open, owner, warnings, cure, schemas } = await start();
-  const [one, two] = ["a", "b"].map((first) => first + randomUUID().slice(0, 8)) as [string, string];
-  await open({ schema: one }, owner);
-  await open({ schema: two }, owner);
-  expect(warnings()).toEqual([]);
-  await open(unnamed, owner);
-  await open({ schema: one }, owner);
-  expect(warnings()).toEqual([one, "public"].map((other) => expect.stringContaining(`"${other}" has a second set`)));
-  await cure(warnings()[1]);
+it("says what a role needs that may not create the schema, and uses one that was made for it", async () => {
+  const { name, owner, newPool, refusal, schemas } = await start();
+  await owner.query(`create role ${name} login; grant all on schema public to ${name}`);
+  const pool = newPool({ user: name });
+  expect(await refusal(pool)).toMatch(/run the SQL of tables\("cairn"\).*permission denied for database/);
+  await owner.query(`create schema cairn authorization ${name}; revoke usage on language plpgsql from public`);
 
-  expect(await schemas()).toEqual([one, two]);
+  expect([await refusal(pool), await schemas()]).toEqual(["it has started", ["cairn"]]);
 });
 
-it.each([false, true])("the manual's SQL moves the tables, and loses nothing (outbox: %s)", async (outbox) => {
-  const { name, url, open, owner, schemas, bodies, warnings } = await start();
-  const old = await open({ ...unnamed, outbox }, owner, new Cairn({ url, retryForMs: 0 }));
-  await old.recover();
-  const end = intercept(({ path }) => path.endsWith("/commit") && down());
-  for (const body of [1, 2]) await old.transaction((tx) => tx.send(name, body));
-  await old.stop({ withinMs: 200 });
-  end();
-  expect(await bodies()).toEqual([]);
-  await owner.query(
-    blocks(page("docs/operations/upgrading.md"))
-      .find(({ lines }) => lines.includes("create schema if not exists cairn;"))
-      ?.lines.join("\n") ?? "",
-  );
-  intercept(aMinuteLater);
-  await (await open({ schema: "cairn", outbox }, owner)).recover();
+it.each([
+  { former: "public", outbox: false, path: "public", isMigrated: false },
+  { former: "public", outbox: true, path: "elsewhere", isMigrated: false },
+  { former: "App", outbox: true, path: '"App",public', isMigrated: false },
+  { former: "public", outbox: true, path: "public", isMigrated: true },
+])(
+  "refuses to leave former tables behind, and its statements move all: %j",
+  async ({ former, outbox, path, isMigrated }) => {
+    const { open, owner, newPool, schemas, bodies, warnings, refusal, move, leave } = await start();
+    await leave(former, outbox, [1, 2]);
+    await owner.query(`alter table "${former}".cairn_transactions add jobs text, add sent text`);
+    // A migration has made new tables, which no process has used.
+    if (isMigrated) await owner.query(tables("cairn", { outbox }));
+    const pool = newPool({ options: `-c search_path=${path}` });
+    const advice = await refusal(pool);
+    expect(advice).toContain(`pass { schema: "${former}" }`);
+    expect([await refusal(pool, { createTables: false }), await bodies()]).toEqual([advice, []]);
+    await move(advice);
+    intercept(aMinuteLater);
+    await (await open({ ...unnamed, outbox, createTables: false }, pool)).recover();
 
-  expect([await bodies(), await schemas(), warnings()]).toEqual([[1, 2], ["cairn"], []]);
+    expect([await bodies(), await schemas(), warnings()]).toEqual([[1, 2], ["cairn"], []]);
+    expect((await owner.query("select count(sent) from cairn.cairn_transactions")).rowCount).toBe(1);
+    await expect(pool.query("insert into cairn_outbox (queue) values ('late')")).rejects.toThrow("does not exist");
+  },
+);
+
+it("merges two sets that are both in use, with the rows of a sender that was late", async () => {
+  const { name, open, owner, schemas, bodies, warnings, refusal, move, leave } = await start();
+  await leave("cairn", true, [1]);
+  await leave("public", false, [2]);
+  await owner.query(tables("public", { outbox: true }));
+  const advice = await refusal();
+  expect(advice).toMatch(/"public" and "cairn" both have .* finish its transactions in doubt/);
+  intercept(aMinuteLater);
+  await (await open({ schema: "cairn", outbox: true }, owner)).recover();
+  expect(warnings()).toEqual([advice]);
+
+  await (await open({ schema: "public" }, owner)).recover();
+  const sender = await owner.connect();
+  await sender.query(`begin; insert into public.cairn_outbox (queue, body) values ('${name}', '3')`);
+  const moving = move(advice);
+  await expect.poll(async () => (await owner.query("select from pg_locks where not granted")).rowCount).toBe(1);
+  await sender.query("commit").finally(() => sender.release());
+  await moving;
+  await (await open({ ...unnamed, outbox: true }, owner)).flush();
+
+  expect([await bodies(), await schemas()]).toEqual([[1, 2, 3], ["cairn"]]);
+});
+
+it("moves the tables without the rights that other roles got in passing, and with those of its own roles", async () => {
+  const { name, open, owner, newPool, bodies, warnings, refusal, move } = await start();
+  const [anon, blanket, sender] = ["anon", "blanket", "sender"].map((role) => `${name}_${role}`);
+  await owner.query(`create role ${name} login; create role ${anon}; create role ${blanket}; create role ${sender} login;
+    alter default privileges in schema public grant all on tables to ${anon}, ${name};
+    alter default privileges in schema public grant all on sequences to ${anon};
+    ${tables("public", { outbox: true })} grant all on all tables in schema public to ${blanket};
+    grant select on cairn_outbox to public; grant insert on cairn_outbox to ${sender}`);
+  const pool = newPool({ user: name });
+  await move(await refusal(pool));
+  await newPool({ user: sender }).query(`insert into cairn.cairn_outbox (queue, body) values ('${name}', '1')`);
+  await (await open({ ...unnamed, outbox: true }, pool)).flush();
+
+  const { rows } = await owner.query(`select distinct grantee::regrole::text as role from pg_class, aclexplode(relacl)
+    where relnamespace = 'cairn'::regnamespace and grantee <> relowner order by 1`);
+  expect([rows, await bodies(), warnings()]).toEqual([[{ role: name }, { role: sender }], [1], []]);
 });

@@ -8,7 +8,7 @@ import { Cairn, type Message, Reject, RetryLater, reportProgress } from "../../.
 import { withMysql } from "../../../../client/src/mysql.ts";
 import { withPostgres } from "../../../../client/src/postgres.ts";
 
-const { DATABASE_URL = "", FOLDER = "", MAX_DELIVERIES, CONCURRENCY, TIMEOUT_SECONDS } = process.env;
+const { DATABASE_URL = "", SCHEMA, FOLDER = "", MAX_DELIVERIES, CONCURRENCY, TIMEOUT_SECONDS } = process.env;
 
 const schema = z.object({
   name: z.string(),
@@ -34,7 +34,7 @@ const pool = isMysql
 const cairn = new Cairn();
 const open: typeof withPostgres = isMysql ? (withMysql as never) : withPostgres;
 // A recovery is also the check for a copy.
-const db = await open(cairn, pool, { recoverEverySeconds: 5 });
+const db = await open(cairn, pool, { schema: SCHEMA, recoverEverySeconds: 5 });
 const jobs = await cairn.queue("jobs", { schema }).declare({ maxDeliveries: Number(MAX_DELIVERIES) });
 const insert = `insert into orders (item) values (${isMysql ? "?" : "$1"})`;
 
