@@ -20,7 +20,7 @@ def expect_no_receive(service):
 
 @pytest.mark.parametrize("sql", ["drop table cairn_databases", "delete from cairn_databases"])
 def test_a_worker_says_that_the_relay_has_never_run_and_begins_when_it_does(stage, service, until_logged, sql):
-    stage.db.query("create table kept as select * from cairn_databases")
+    stage.db.query("create table cairn.kept as select * from cairn_databases")
     stage.db.query(sql)
     shop = Shop(stage)
     shop.send("tea")

@@ -91,7 +91,7 @@ def test_a_sessions_listeners_hear_of_a_rollback_after_its_commit_has_begun(stag
     heard = []
 
     def refuse_record(body, tx):
-        stage.lib.execute(tx, "alter table cairn_transactions add check (outcome <> 'committed') not valid")
+        stage.lib.execute(tx, "alter table cairn.cairn_transactions add check (outcome <> 'committed') not valid")
         for name in ("before_commit", "after_commit", "after_rollback"):
             event.listen(tx, name, lambda _, name=name: heard.append(name))
 

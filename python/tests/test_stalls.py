@@ -102,7 +102,7 @@ def test_ends_if_the_callbacks_of_all_commits_hang(stage, service, clock, until_
 def test_says_that_its_database_is_silent(stage, service, clock, until_logged):
     stage.app.queue("orders").handler(lambda job, tx: None)
     with stage.lib.begin() as tx:
-        tx.execute("lock table cairn_databases")
+        tx.execute("lock table cairn.cairn_databases")
         stage.work()
         service.until_called("status")
         for count in (1, 2):

@@ -1,4 +1,4 @@
-"""The outbox without a relay, the advice if it is missing, and the filter for Alembic."""
+"""The outbox without a relay, the advice if it is missing, the tables of earlier versions, and the filter for Alembic."""
 
 import asyncio
 import re
@@ -10,8 +10,9 @@ from support import need
 from support.stage import LIBRARIES, on
 
 import cairn
-from cairn import _tables
+from cairn import _former_tables, _serve, _tables
 
+ROOT = Path(__file__).parents[2]
 ALL = (*LIBRARIES, "sqlalchemy on mariadb", "django on mariadb")
 
 
@@ -36,7 +37,7 @@ def _no_earlier_apps(monkeypatch):
 
 @pytest.mark.parametrize(("folder", "vendor"), [("postgres", "postgresql"), ("mysql", "mysql")])
 def test_the_tables_are_those_of_the_typescript_client(folder, vendor):
-    source = (Path(__file__).parents[2] / "client/src/databases" / folder / "tables.ts").read_text()
+    source = (ROOT / "client/src/databases" / folder / "tables.ts").read_text()
     if vendor == "mysql":
         origin = re.search(r'const ORIGIN = "(.*)"', source)[1]
         columns = re.search(r"outbox: `([^`]*)`,", source)[1].replace("${ORIGIN}", origin)
@@ -121,13 +122,13 @@ def test_migrate_obeys_a_router_and_adds_no_second_outbox(stage):
         def allow_migrate(self, db, app_label, **_):
             return app_label != "cairn"
 
-    stage.db.query("create schema cairn; alter table cairn_outbox set schema cairn")
+    stage.db.query("alter schema cairn rename to named")
     with need("django.test").override_settings(DATABASE_ROUTERS=[Router()]):
         migrate()
     # As if the App that names the schema had not been imported.
     cairn.Django._places.clear()
     migrate()
-    assert outboxes_in(stage) == ["cairn"]
+    assert outboxes_in(stage) == ["named"]
 
 
 @on("django")
@@ -135,13 +136,90 @@ def test_migrate_goes_on_if_its_role_may_not_create_tables(stage, caplog):
     if need("django").VERSION < (4, 1):
         pytest.skip("this Django creates its own table even if it has no migration to record")
     role = f"guest_of_{stage.db.name}"
-    stage.db.query(f"create role {role}; grant usage on schema public to {role}")
+    stage.db.query(f"create role {role}; grant usage on schema public, cairn to {role}")
     stage.lib.execute(None, f"set role {role}")
     migrate()
     assert caplog.text == ""
     stage.db.query("drop table cairn_outbox")
     migrate()
     assert "so a relay must do it: permission denied" in caplog.text
+
+
+def test_the_search_for_former_tables_is_that_of_the_typescript_client():
+    source = (ROOT / "client/src/databases/postgres/former-tables.ts").read_text()
+    assert re.search(r"FORMER_TABLES = `([^`]*)`", source)[1] == _former_tables.FORMER_TABLES
+
+
+def use_former_tables(stage):
+    stage.db.query("drop schema cairn cascade")
+    stage.db.create_tables(stage.service.store_id)
+    stage.db.query("""insert into cairn_outbox (queue, body, options) values ('orders', '"old"', '{}')""")
+
+
+@on()
+def test_nothing_starts_beside_former_tables_until_the_statements_have_moved_them(stage, monkeypatch):
+    use_former_tables(stage)
+    monkeypatch.setattr(_serve, "_command", list)
+    stage.app.queue("handled").handler(lambda job, tx=None: None)
+    is_django = isinstance(stage.lib.database, cairn.Django)
+    both_ways = rf'{"CAIRN_SCHEMA = " if is_django else "schema="}"public".*(begin; .* commit;)'
+    with pytest.raises(Exception, match='schema="public".*migrate' if is_django else both_ways):
+        send(stage)
+    for start in (lambda: create(stage), _serve.serving([stage.app]).__enter__, stage.work().join):
+        with pytest.raises(RuntimeError, match=both_ways) as raised:
+            start()
+    stage.db.query(re.search(both_ways, str(raised.value))[1])
+    send(stage, "new")
+    assert [body for _, body, _ in stage.outbox()] == ["old", "new"]
+
+
+def test_an_async_send_refuses_to_choose_between_two_sets(stage):
+    psycopg = need("psycopg")
+
+    async def send_async():
+        async with await psycopg.AsyncConnection.connect(stage.db.url) as tx:
+            await stage.app.queue("orders").asend(tx, "a")
+
+    stage.db.create_tables(stage.service.store_id)
+    with pytest.raises(RuntimeError, match='"public" and "cairn" both have'):
+        asyncio.run(send_async())
+    assert stage.outbox() == []
+
+
+@on("django")
+def test_migrate_moves_a_database_of_the_last_release_with_public_unless_that_schema_is_named(stage):
+    def rows_in(schema):
+        tables = ("transactions", "databases", "outbox", "outbox_lock")
+        return [stage.db.query(f"select t::text from {schema}.cairn_{name} t order by 1") for name in tables]
+
+    anon = f"anon_of_{stage.db.name}"
+    stage.db.query(f"drop schema cairn cascade; create role {anon}")
+    stage.db.query(f"alter default privileges in schema public grant all on tables to {anon}")
+    stage.db.query((ROOT / "test/support/fixtures/7e63cfae/postgres.sql").read_text())
+    before = rows_in("public")
+    with need("django.test").override_settings(CAIRN_SCHEMA="public"):
+        migrate()
+    assert outboxes_in(stage) == ["public"]
+    migrate()
+    assert (outboxes_in(stage), rows_in("cairn")) == (["cairn"], before)
+    assert all(before)
+    assert stage.db.query(f"select has_table_privilege('{anon}', 'cairn.cairn_outbox', 'select, insert')") == [(False,)]
+    send(stage)
+    assert stage.outbox()[-1] == ("orders", "a", {})
+
+
+@on("django")
+def test_migrate_fails_if_it_cannot_move_the_tables(stage):
+    refusal = need("django.core.management").CommandError
+    stage.db.create_tables(stage.service.store_id)
+    with pytest.raises(refusal, match='"public" and "cairn" both have'):
+        migrate()
+    role = f"guest_of_{stage.db.name}"
+    stage.db.query(f"drop schema cairn cascade; create role {role}; grant all on schema public to {role}")
+    stage.lib.execute(None, f"set role {role}")
+    with pytest.raises(refusal, match=r"cannot move.*permission denied(.|\n)*CAIRN_SCHEMA.*set schema cairn"):
+        migrate()
+    assert outboxes_in(stage) == ["public"]
 
 
 @on("django")
@@ -168,7 +246,7 @@ def test_alembic_drops_only_what_is_not_cairns_and_what_the_own_filter_allows(st
     sqlalchemy = need("sqlalchemy")
     stage.db.query(
         "create index cairn_transactions_decided_at on cairn_transactions (decided_at); create table cairn_hikes ();"
-        "create table legacy (); create schema cairn; create table cairn.cairn_outbox (); create schema cairn_service;"
+        "create table legacy (); create table public.cairn_outbox (); create schema cairn_service;"
         "create table cairn_service.records (id int unique); create table cairn_origins (id int)"
     )
     models = sqlalchemy.MetaData()

@@ -90,7 +90,7 @@ def test_a_role_that_may_only_insert_notifies(stage):
     notifications = listen(stage.db)
     role = f"sender_{stage.db.name}"
     stage.db.query(
-        f"create role {role}; grant usage on schema public to {role}; grant insert on cairn_outbox to {role}"
+        f"create role {role}; grant usage on schema cairn to {role}; grant insert on cairn_outbox to {role}"
     )
     stage.db.query("alter table cairn_outbox enable row level security")
     stage.db.query("create policy sends on cairn_outbox for insert with check (true)")
@@ -109,7 +109,8 @@ def test_a_transaction_with_a_send_can_be_prepared(request):
     server = TwoPhasePostgres()
     request.addfinalizer(server.stop)
     db = server.new_database()
-    db.create_tables("store")
+    db.query("create schema cairn")
+    db.create_tables("store", "cairn")
     with need("psycopg").connect(db.url) as tx:
         tx.tpc_begin("order")
         cairn.App(cairn.Psycopg(db.url)).queue("orders", str).send(tx, "tea")
