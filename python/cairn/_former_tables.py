@@ -1,16 +1,21 @@
 """Finds tables that an earlier version has put where the search path led, whose jobs the schema `cairn` would miss.
 
-The statement is that of the TypeScript client's `former-tables.ts`, which explains it. A test compares the two.
+The statements are those of the TypeScript client's `former-tables.ts`, which explains them. A test compares the two files.
 """
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from typing import Any
 
 from ._errors import Error
 
-FORMER_TABLES = """with found as (
+FORMER_SCHEMA = """select cast(nspname as text) as name from pg_class c join pg_namespace n on n.oid = relnamespace
+  where relkind in ('r', 'p') and relname in ('cairn_transactions', 'cairn_databases', 'cairn_outbox')
+    and nspname <> 'cairn' and (nspname = any (current_schemas(false)) or nspname = 'public')
+  order by array_position(current_schemas(false), nspname) limit 1"""
+
+FORMER_TABLES = f"""with found as (
   select c.oid, relname, relkind, relowner, relacl, relnamespace, nspname
   from pg_class c join pg_namespace n on n.oid = relnamespace
   where relkind in ('r', 'p', 'S') and relname in
@@ -19,10 +24,7 @@ FORMER_TABLES = """with found as (
   select *, quote_ident(nspname) || '.' || relname as source, 'cairn.' || relname as target,
     relname in (select relname from found where nspname = 'cairn') as is_taken,
     quote_ident(pg_get_userbyid(relowner)) as owner
-  from found where nspname = (
-    select nspname from found
-    where nspname <> 'cairn' and relkind <> 'S' and (nspname = any (current_schemas(false)) or nspname = 'public')
-    order by array_position(current_schemas(false), nspname) limit 1)
+  from found where nspname = ({FORMER_SCHEMA})
 ), tables as (
   select *, (select string_agg(quote_ident(attname), ', ' order by attnum) from pg_attribute
              where attrelid = former.oid and attnum > 0 and not attisdropped and attidentity = '') as columns
@@ -61,6 +63,11 @@ IN_SETTINGS = 'set CAIRN_SCHEMA = "{}"'
 
 class FormerTables(Error, RuntimeError):
     """No schema is named, and there are tables outside the default one."""
+
+
+def find(execute: Callable[[str, dict[str, str]], Any]) -> Any:
+    """The row of FORMER_TABLES, or None. `execute` returns a statement's first row."""
+    return execute(FORMER_SCHEMA, {}) and execute(FORMER_TABLES, {})
 
 
 def refuse(row: Sequence[Any] | None, naming: str) -> None:

@@ -18,7 +18,7 @@ from django.db.models.signals import post_migrate
 from ._database import DEFAULT_SCHEMA
 from ._django import Django
 from ._errors import log
-from ._former_tables import FORMER_TABLES, IN_SETTINGS, FormerTables, refuse
+from ._former_tables import IN_SETTINGS, FormerTables, find, refuse
 from ._tables import OUTBOXES, create_outbox, schema_in_django, would_become_current
 
 
@@ -42,33 +42,33 @@ def _create_outboxes(sender: Any, using: str, **_: Any) -> None:
 
 def _move_former_tables(connection: Any, named: set[str | None]) -> None:
     """If it can't, `migrate` fails, so that no code is deployed whose jobs the former tables would miss."""
-    with connection.cursor() as cursor:
 
-        def first_row(sql: str) -> Any:
+    def execute(sql: str, _: object) -> Any:
+        with connection.cursor() as cursor:
             cursor.execute(sql)
-            return cursor.fetchone()
+            return cursor.fetchone() if cursor.description else None
 
-        row = first_row(FORMER_TABLES)
-        if row is None:
-            return
-        former, are_rivals, statements = row
-        failure = ""
-        if not are_rivals and former not in named:
-            current = first_row("select current_schema()")
-            try:
-                # The statements come first, so that their lock precedes the transaction's snapshot.
-                with transaction.atomic(connection.alias):
-                    cursor.execute(statements)
-                    if first_row("select current_schema()") != current:
-                        raise would_become_current(DEFAULT_SCHEMA)
-                log.warning('Cairn\'s tables have moved from the schema "%s" to "cairn": restart their programs', former)
-            except (DatabaseError, ValueError) as error:
-                failure = f"cannot move Cairn's tables: {error}\n"
+    row = find(execute)
+    if row is None:
+        return
+    former, are_rivals, statements = row
+    failure = ""
+    if not are_rivals and former not in named:
+        current = execute("select current_schema()", {})
         try:
-            # Another `migrate` may have moved them first.
-            refuse(first_row(FORMER_TABLES), IN_SETTINGS)
-        except FormerTables as refusal:
-            raise CommandError(f"{failure}{refusal}") from None
+            # The statements come first, so that their lock precedes the transaction's snapshot.
+            with transaction.atomic(connection.alias):
+                execute(statements, {})
+                if execute("select current_schema()", {}) != current:
+                    raise would_become_current(DEFAULT_SCHEMA)
+            log.warning('Cairn\'s tables have moved from the schema "%s" to "cairn": restart their programs', former)
+        except (DatabaseError, ValueError) as error:
+            failure = f"cannot move Cairn's tables: {error}\n"
+    try:
+        # Another `migrate` may have moved them first.
+        refuse(find(execute), IN_SETTINGS)
+    except FormerTables as refusal:
+        raise CommandError(f"{failure}{refusal}") from None
 
 
 def schemas_in(using: str) -> set[str | None]:

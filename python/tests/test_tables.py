@@ -147,7 +147,9 @@ def test_migrate_goes_on_if_its_role_may_not_create_tables(stage, caplog):
 
 def test_the_search_for_former_tables_is_that_of_the_typescript_client():
     source = (ROOT / "client/src/databases/postgres/former-tables.ts").read_text()
-    assert re.search(r"FORMER_TABLES = `([^`]*)`", source)[1] == _former_tables.FORMER_TABLES
+    schema, tables = re.findall(r"const FORMER_\w+ = `([^`]*)`", source)
+    assert schema == _former_tables.FORMER_SCHEMA
+    assert tables.replace("${FORMER_SCHEMA}", schema) == _former_tables.FORMER_TABLES
 
 
 def use_former_tables(stage):

@@ -24,7 +24,7 @@ describe.each(["postgres", ...flavours.slice(0, isFull ? undefined : 1)] as cons
     return {
       ...service,
       database,
-      name: new URL(database.url).pathname.slice(1),
+      name: new URL(database.url).pathname.slice(1) + (kind === "postgres" ? ".cairn" : ""),
       cairn: (...args: string[]) => callCairn(args, env),
       metrics: async () => (await fetch(`${service.url}/metrics`)).text(),
       /** Resolves when Cairn has the relay's first heartbeat. */

@@ -7,11 +7,17 @@
  */
 import type { Query } from "./marks.ts";
 
+/** Each start runs only this, so it needs no catalog that a role may lack. */
+const FORMER_SCHEMA = `select cast(nspname as text) as name from pg_class c join pg_namespace n on n.oid = relnamespace
+  where relkind in ('r', 'p') and relname in ('cairn_transactions', 'cairn_databases', 'cairn_outbox')
+    and nspname <> 'cairn' and (nspname = any (current_schemas(false)) or nspname = 'public')
+  order by array_position(current_schemas(false), nspname) limit 1`;
+
 /**
  * Selects no row, or the schema of the former tables, whether both sets can have an id, and the statements that move them. Those take
  * away what other roles got from default privileges, PUBLIC or GRANT ALL. A narrower grant was meant, and stays.
  *
- * Python's `_former_tables.py` has the same text, which a test checks.
+ * Python's `_former_tables.py` has the same two texts, which a test checks.
  */
 const FORMER_TABLES = `with found as (
   select c.oid, relname, relkind, relowner, relacl, relnamespace, nspname
@@ -22,10 +28,7 @@ const FORMER_TABLES = `with found as (
   select *, quote_ident(nspname) || '.' || relname as source, 'cairn.' || relname as target,
     relname in (select relname from found where nspname = 'cairn') as is_taken,
     quote_ident(pg_get_userbyid(relowner)) as owner
-  from found where nspname = (
-    select nspname from found
-    where nspname <> 'cairn' and relkind <> 'S' and (nspname = any (current_schemas(false)) or nspname = 'public')
-    order by array_position(current_schemas(false), nspname) limit 1)
+  from found where nspname = (${FORMER_SCHEMA})
 ), tables as (
   select *, (select string_agg(quote_ident(attname), ', ' order by attnum) from pg_attribute
              where attrelid = former.oid and attnum > 0 and not attisdropped and attidentity = '') as columns
@@ -60,7 +63,7 @@ from tables group by nspname`;
 
 /** Says where a former set of tables is, and how to keep or move it. Undefined if there is none. */
 export const adviceOnFormerTables = async (query: Query): Promise<string | undefined> => {
-  const [row] = await query(FORMER_TABLES);
+  const [row] = (await query(FORMER_SCHEMA)).length === 0 ? [] : await query(FORMER_TABLES);
   if (row === undefined) return undefined;
   const former = JSON.stringify(row.name);
   const ways = row.rivals
