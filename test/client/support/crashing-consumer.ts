@@ -8,7 +8,11 @@ const [store, method = ""] = KIND.split(": ");
 const cairn = new Cairn();
 const options = { table: NAME, recoverEverySeconds: 0 };
 const open = {
-  SQL: () => driver.open<unknown>(cairn, driver.newPool(JSON.parse(SQL_SETTINGS)), options),
+  SQL() {
+    const settings = JSON.parse(SQL_SETTINGS);
+    // On PostgreSQL, a shop's connections have the name of its schema.
+    return driver.open<unknown>(cairn, driver.newPool(settings), { ...options, schema: settings.application_name });
+  },
   async DynamoDB() {
     const { DynamoDBClient } = await import("@aws-sdk/client-dynamodb");
     const { withDynamo } = await import("../../../client/src/dynamodb.ts");

@@ -286,14 +286,16 @@ class Victim {
 
   #openSql() {
     const { on, does, item } = this.#scenario;
-    const pool = driver.newPool({ ...JSON.parse(process.env.SQL_SETTINGS ?? ""), max: 5 }).on("error", () => {});
+    const settings = JSON.parse(process.env.SQL_SETTINGS ?? "");
+    const pool = driver.newPool({ ...settings, max: 5 }).on("error", () => {});
     driver.around(pool, (text, run, { id }) => {
       if (does === "round" && this.state !== "dead" && !this.#isStepOfRound(text, id)) return run();
       return this.step(text, run, { killConnection: () => pool.query(driver.kill(id)), refusal: driver.conflict });
     });
     // A hand-over that stands still would keep the others from the same outbox. Only a send waits for its own.
     const own = on === "outbox" && { outbox: true, ...(does === "send" && { schema: item }) };
-    return driver.open(this.#cairn, pool, { ...options, ...own });
+    // On PostgreSQL, a shop's connections have the name of its schema.
+    return driver.open(this.#cairn, pool, { ...options, schema: settings.application_name, ...own });
   }
 
   async #onSql(): Promise<Transact> {
