@@ -189,7 +189,7 @@ def test_an_async_send_refuses_to_choose_between_two_sets(stage):
 
 
 @on("django")
-def test_migrate_moves_a_database_of_the_last_release_with_public_unless_that_schema_is_named(stage):
+def test_migrate_moves_a_database_of_the_last_release_unless_its_schema_is_named(stage):
     def rows_in(schema):
         tables = ("transactions", "databases", "outbox", "outbox_lock")
         return [stage.db.query(f"select t::text from {schema}.cairn_{name} t order by 1") for name in tables]
@@ -202,6 +202,8 @@ def test_migrate_moves_a_database_of_the_last_release_with_public_unless_that_sc
     with need("django.test").override_settings(CAIRN_SCHEMA="public"):
         migrate()
     assert outboxes_in(stage) == ["public"]
+    # As in a new process, with other settings.
+    cairn.Django._places.clear()
     migrate()
     assert (outboxes_in(stage), rows_in("cairn")) == (["cairn"], before)
     assert all(before)
