@@ -1,6 +1,6 @@
 """Finds tables that an earlier version has put where the search path led, whose jobs the schema `cairn` would miss.
 
-The statements are those of the TypeScript client's `former-tables.ts`, which explains them. A test compares the two files.
+The statements are those of the TypeScript client's `former-tables.ts`, which explains them. A test compares them.
 """
 
 from __future__ import annotations

@@ -1,4 +1,4 @@
-"""The outbox without a relay, the advice if it is missing, the tables of earlier versions, and the filter for Alembic."""
+"""The outbox without a relay, the advice if it is missing, the former tables, and the filter for Alembic."""
 
 import asyncio
 import re

@@ -89,9 +89,7 @@ def test_a_send_neither_waits_nor_notifies_while_another_has_the_turn(stage):
 def test_a_role_that_may_only_insert_notifies(stage):
     notifications = listen(stage.db)
     role = f"sender_{stage.db.name}"
-    stage.db.query(
-        f"create role {role}; grant usage on schema cairn to {role}; grant insert on cairn_outbox to {role}"
-    )
+    stage.db.query(f"create role {role}; grant usage on schema cairn to {role}; grant insert on cairn_outbox to {role}")
     stage.db.query("alter table cairn_outbox enable row level security")
     stage.db.query("create policy sends on cairn_outbox for insert with check (true)")
     with stage.lib.begin() as tx:
