@@ -7,7 +7,7 @@ import { Grant, Role, ServicePrincipal } from "aws-cdk-lib/aws-iam";
 import { Architecture, Code, type IFunction, Function as LambdaFunction, Runtime } from "aws-cdk-lib/aws-lambda";
 import { RetentionDays } from "aws-cdk-lib/aws-logs";
 import { Construct } from "constructs";
-import { warnOfUnknownOptions } from "../client/src/unknown-options.ts";
+import { refuseUnknownOptions } from "../client/src/unknown-options.ts";
 import type { Cairn } from "./cairn.ts";
 import { functionsFolder } from "./constructs/handler-function.ts";
 import { Logs } from "./constructs/logs.ts";
@@ -60,7 +60,7 @@ export class CairnRecovery extends Construct {
 
   constructor(scope: Construct, id: string, props: CairnRecoveryProps) {
     super(scope, id);
-    warnOfUnknownOptions(this.node.path, props, [
+    refuseUnknownOptions(this.node.path, props, [
       "cairn",
       "table",
       "function",

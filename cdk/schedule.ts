@@ -1,7 +1,5 @@
 import { Stack, Token } from "aws-cdk-lib";
 import { Construct } from "constructs";
-import { timeZoneWarning } from "../client/src/times.ts";
-import { warnOnce } from "../client/src/warn.ts";
 import { parseSchedule, type ScheduleProperty } from "../shared/api/requests/schedules.ts";
 import { firstOccurrence } from "../shared/broker/timers/cron.ts";
 import { isRefusal } from "../shared/domain/refusal.ts";
@@ -72,8 +70,6 @@ export class CairnSchedule extends Construct {
     super(scope, id);
     const queueName = useQueue(this, queue);
     checkSchedule(this, { queue: queueName, key, ...settings });
-    const warning = timeZoneWarning(settings.timeZone);
-    if (warning !== undefined) warnOnce("CAIRN_TIME_ZONE", `${this.node.path}: ${warning}`);
     const properties = { Queue: queueName, Key: key, Settings: Stack.of(this).toJsonString(settings) };
     cairn._push.addToProvider(this, "CairnSchedule", `timer ${key} of queue ${queueName}`, properties);
   }

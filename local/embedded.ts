@@ -1,7 +1,7 @@
 /** `embedCairn`: a client whose service runs in the same process. The types of this file may name only the client's. */
 import { inspect } from "node:util";
 import { Cairn } from "../client/src/cairn.ts";
-import { warnOfUnknownOptions } from "../client/src/unknown-options.ts";
+import { refuseUnknownOptions } from "../client/src/unknown-options.ts";
 import { isHistoryMode } from "../shared/domain/history.ts";
 import type { Log } from "../shared/telemetry/log.ts";
 import { guardedLog } from "./guarded-log.ts";
@@ -64,7 +64,7 @@ export interface EmbeddedCairn extends Cairn {
  */
 export async function embedCairn(database: object, options: EmbedOptions = {}): Promise<EmbeddedCairn> {
   refuseFunctions("embedCairn", "new Cairn({ url })");
-  warnOfUnknownOptions("embedCairn()", options, EMBED_OPTIONS);
+  refuseUnknownOptions("embedCairn()", options, EMBED_OPTIONS);
   return embed("embedCairn", database, options);
 }
 

@@ -1,5 +1,4 @@
 import { wrongOption } from "./errors.ts";
-import { warnOnce } from "./warn.ts";
 
 /**
  * In JSON, `NaN` becomes null, which the service reads as "no limit" or as a missing option. So a wrong computation would silently
@@ -26,17 +25,13 @@ const MAY_BE_INFINITE = [
   "retries",
 ];
 
-/** Programs run with the default in place of an infinite value, so most options only get a warning. A job must not run early, though. */
 const checkInfinite = (path: string, value: number): void => {
   // A negative delay has passed.
   if (value > 0 ? MAY_BE_INFINITE.includes(path) : path === "delaySeconds") return;
   if (path === "delaySeconds") {
     throw wrongOption(path, "delaySeconds is Infinity, but a job can't wait for ever: give it a finite number");
   }
-  warnOnce(
-    "CAIRN_INFINITE_OPTION",
-    `${path} can't be ${value}, so Cairn doesn't use that value: give it a finite number`,
-  );
+  throw wrongOption(path, `${path} can't be ${value}: give it a finite number`);
 };
 
 /** As in `push.target.url`. The limit ends the search in an object that contains itself. */

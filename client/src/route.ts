@@ -8,7 +8,7 @@
 import { createHmac, timingSafeEqual } from "node:crypto";
 import type { PushHandler } from "./db/pushed.ts";
 import { printError } from "./print-error.ts";
-import { warnOfUnknownOptions } from "./unknown-options.ts";
+import { refuseUnknownOptions } from "./unknown-options.ts";
 import { warnOnce } from "./warn.ts";
 
 export interface RouteOptions {
@@ -42,7 +42,7 @@ export const routeHandler = (
   options: RouteOptions,
 ): ((request: Request) => Promise<Response>) => {
   if (typeof handler !== "function") throw new TypeError(NEEDS_HANDLER);
-  warnOfUnknownOptions("routeHandler()", options, ["secret"]);
+  refuseUnknownOptions("routeHandler()", options, ["secret"]);
   return async (request) => {
     const startMs = Date.now();
     if (typeof request?.headers?.get !== "function") {

@@ -1,4 +1,4 @@
-/** The spellings of times and time zones. The service, the command and the constructs use this file too, so it imports nothing. */
+/** The spellings of times. The service, the command and the constructs use this file too, so it imports nothing. */
 
 const EXAMPLE = "2030-01-31T09:00:00Z or 2030-01-31T09:00:00+01:00";
 
@@ -30,17 +30,8 @@ export const epochMsOf = (given: string | number): number | { readonly fault: st
     : { fault: `must be a date that exists, and a time with Z or an offset, like ${EXAMPLE}` };
 };
 
-/** The names of three letters that IANA has. */
-const IANA_ABBREVIATION = /^(UTC|UCT|GMT|[CEMW]ET|[EHM]ST|PRC|RO[CK])$/i;
+/** Seconds that are read as milliseconds give a time in 1970. `new Date(0)` is a common way to say "now". */
+export const isIn1970 = (ms: number): boolean => ms !== 0 && new Date(ms).getUTCFullYear() === 1970;
 
-/** JavaScript takes some abbreviations that are no IANA zones, and often not for the place that was meant. */
-export const timeZoneWarning = (timeZone: unknown): string | undefined => {
-  if (typeof timeZone !== "string" || !/^[a-z]{3}$/i.test(timeZone) || IANA_ABBREVIATION.test(timeZone)) return;
-  try {
-    const meaning = new Intl.DateTimeFormat("en", { timeZone }).resolvedOptions().timeZone;
-    return `the time zone ${timeZone} is no IANA name, and is read as ${meaning}: name the zone by its city, as in Europe/London`;
-  } catch {
-    // The service refuses it.
-    return undefined;
-  }
-};
+export const IN_1970 =
+  "is a time in 1970, so it would be due at once: if it was made from seconds, multiply them by 1000";

@@ -105,7 +105,7 @@ def test_a_handler_that_returns_before_it_learns_of_its_loss_commits_nothing(sta
     shop.expect_handled("b")
 
 
-def test_progress_is_sent_once_a_second_and_a_bad_value_only_warns(stage, service, clock, caplog):
+def test_progress_is_sent_once_a_second_and_a_bad_value_is_refused(stage, service, clock, caplog):
     shop = Shop(stage, concurrency=2)
     keyed, other = shop.hold("a", key="a"), shop.hold("b")
     stage.work()
@@ -115,9 +115,11 @@ def test_progress_is_sent_once_a_second_and_a_bad_value_only_warns(stage, servic
         keyed.until_held().report_progress({"page": page})
         clock.advance(1)
         until(lambda page=page: shop.orders.outcome("a", 0).progress == {"page": page})
-    for job, value in [(keyed.jobs[0], "x" * 600), (keyed.jobs[0], object()), (other.until_held(), 1)]:
-        job.report_progress(value)
-    assert caplog.text.count("is not kept") == 2
+    for value, fault in [("x" * 600, "512 bytes"), (object(), "can't hold object"), (float("nan"), "not JSON")]:
+        with pytest.raises((TypeError, ValueError), match=fault):
+            keyed.jobs[0].report_progress(value)
+    other.until_held().report_progress(1)
+    assert "only a job with a key has progress" in caplog.text
     clock.advance(8)
     until_renewed(service, "b")
     assert [len(body["deliveryIds"]) for body in service.sent("extend")] == [1, 1, 1]

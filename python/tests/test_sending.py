@@ -68,6 +68,7 @@ def test_what_the_relay_would_set_aside_is_refused_before_the_commit(stage):
         ({"delay": 5}, "a message has no option 'delay': use one of at, delay_seconds"),
         ({"delay_seconds": 1, "delaySeconds": 1}, "two spellings"),
         ({"at": datetime.datetime(2030, 1, 1)}, "at must be a datetime with a time zone"),
+        ({"at": datetime.datetime.fromtimestamp(1_800_000, datetime.timezone.utc)}, "a time in 1970"),
         ({"at": later + datetime.timedelta(days=3700)}, "ten years"),
         ({"at": later, "delay_seconds": 0}, "both at and delay_seconds"),
         ({"key": "a", "deduplication_id": "b"}, "a message with a key can't"),

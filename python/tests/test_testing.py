@@ -221,7 +221,7 @@ TESTS = """
         @override_settings(TASKS={"default": {"BACKEND": "cairn.tasks.Backend", "QUEUES": ["picks"]}})
         def test_a_forgotten_app(self):
             pack.send()
-            self.assertWarnsMessage(UserWarning, "pack has not run: name its app", run_jobs)
+            self.assertRaisesMessage(RuntimeError, "pack can't run: name its app", run_jobs)
 
         def test_migrations(self):
             call_command("makemigrations", check=True, dry_run=True, verbosity=0)

@@ -5,10 +5,11 @@
  * So each such call is noted at its member. Whatever ends the member first closes it to further calls, and waits for the noted ones.
  * A transaction is noted only from its prepare on: until then, it may be waiting for a lock of the member's own transaction.
  */
+
 import { AsyncLocalStorage } from "node:async_hooks";
 import { sharedByCopies } from "../brand.ts";
+import { wrongOption } from "../errors.ts";
 import { handledMessages, type Message, type SendOptions } from "../message.ts";
-import { warnOnce } from "../warn.ts";
 import { invalidHandle } from "./handles.ts";
 import type { Cohort } from "./types.ts";
 
@@ -21,8 +22,8 @@ interface Member extends Pick<Message, "deliveryId" | "queue" | "signal"> {
 /** By handle, and by the signal that all copies of a message share. */
 const members = sharedByCopies("cohortMembers", new WeakMap<Cohort | AbortSignal, Member>());
 
-/** The member whose handler has called the running code. It serves only a warning. */
-const current = sharedByCopies("currentCohortMember", new AsyncLocalStorage<Member>());
+/** The member whose handler has called the running code. */
+const current = sharedByCopies("currentCohortMember", new AsyncLocalStorage<Member | undefined>());
 
 /** Makes `message.cohort` a valid handle. A dead letter has ended for its cohort, and can't keep it open. */
 export const admit = <T>(message: Message<T>): Message<T> => {
@@ -79,29 +80,30 @@ export const isHandleOf = (signals: readonly AbortSignal[], cohort: Cohort): boo
 /** Calls the handler of these messages. In a batch that also has other jobs, a send can't be traced to a member. */
 export const asMember = <R>(messages: readonly Message[], handler: () => R): R => {
   const all = messages.map(({ signal }) => members.get(signal));
-  const [first] = all;
-  return first === undefined || all.includes(undefined) ? handler() : current.run(first, handler);
+  // A consumer that a member has started must not pass that member on to its own handlers.
+  return current.run(all.includes(undefined) ? undefined : all[0], handler);
 };
 
 /** Jobs don't inherit a cohort. But a job for the sender's own queue is usually more of the same work, as in a crawler. */
-export const warnIfLeavingCohort = (queue: string, options: Pick<SendOptions, "cohort"> | undefined): void => {
+export const refuseIfLeavingCohort = (queue: string, options: Pick<SendOptions, "cohort"> | undefined): void => {
   const member = current.getStore();
   if (member?.queue !== queue || !isRunning(member) || Object.hasOwn(options ?? {}, "cohort")) return;
-  warnOnce(
-    "CAIRN_OUTSIDE_COHORT",
-    `a job of a cohort has sent a job to its own queue ${queue} without that cohort, so the final job won't wait for it: ` +
+  throw wrongOption(
+    "cohort",
+    `a job of a cohort sends a job to its own queue ${queue} without that cohort, so the final job would not wait for it: ` +
       "pass { cohort: message.cohort }, or { cohort: undefined } if you mean that",
   );
 };
 
 /** Asks the running handler. A loop over `deliveries()` has none, so its transaction gives the signals of the messages that it accepts. */
-export const warnIfNested = (signals?: readonly AbortSignal[]): void => {
+export const refuseIfNested = (signals?: readonly AbortSignal[]): void => {
   const own = signals?.map((signal) => members.get(signal)) ?? [current.getStore()];
   const member = own.find((one) => one !== undefined && isRunning(one));
   if (member === undefined) return;
-  warnOnce(
-    "CAIRN_OUTSIDE_COHORT",
-    `a job of a cohort, on queue ${member.queue}, has begun another cohort, and the first cohort's final job won't wait for that one: ` +
-      "send the jobs with { cohort: message.cohort }, or let the final job begin the next cohort",
+  throw wrongOption(
+    "cohort",
+    `a job of a cohort, on queue ${member.queue}, begins another cohort, and the first cohort's final job would not wait for that one: ` +
+      "send the jobs with { cohort: message.cohort }, or let the final job begin the next cohort. " +
+      "If you mean that, pass { cohort: undefined } to beginCohort",
   );
 };

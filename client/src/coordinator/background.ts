@@ -4,6 +4,7 @@ import { inspect } from "node:util";
 import { unawaited } from "../callbacks.ts";
 import { messageOf } from "../errors.ts";
 import type { Message } from "../message.ts";
+import { outsideTransaction } from "../open-transaction.ts";
 import type { Passed } from "../passed.ts";
 import { isInFunction, markRequest, unref } from "../platform.ts";
 import { printError } from "../print-error.ts";
@@ -148,7 +149,7 @@ export class Background {
     if (watch !== undefined) watch.hasReported = true;
     try {
       if (this.#onError === undefined) printError(error, message);
-      else unawaited(this.#onError(error));
+      else unawaited(outsideTransaction(() => this.#onError?.(error)));
     } catch (failure) {
       printError(failure);
     }

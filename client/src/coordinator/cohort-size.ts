@@ -1,7 +1,7 @@
 /** The service refuses work that is too large in the terms of its API. The sender of a cohort needs other advice. */
 import type { MessageInput } from "../api.ts";
 import { CairnError, isTooMuchWork } from "../errors.ts";
-import { hasFittingBody, TIMER_BODY_BYTES } from "../sending/limits.ts";
+import { TIMER_BODY_BYTES } from "../sending/limits.ts";
 import { cohortsAwaitedBy, type Work } from "./branch.ts";
 
 /** Returns the error, with names for its timers, and with advice for cohorts in place of the service's if that fits. */
@@ -28,7 +28,7 @@ const adviceFor = ({ errors }: CairnError, { sent, timers = [] }: Work): string 
   const members = sent.filter(({ message }) => message.cohort !== undefined).length;
   const isAboutTimers = errors.some(({ path }) => path === "timers");
   if (cohorts > 0 && isAboutTimers) return fewerCohorts(cohorts);
-  if (isAboutTimers || !sent.every(({ message }) => hasFittingBody(message))) return undefined;
+  if (isAboutTimers) return undefined;
   if (timers.some((timer) => "message" in timer && isTooLargeForTimer(timer.message))) {
     return errors.length === 0 ? "keep the data in your database, and send only its id" : undefined;
   }

@@ -6,15 +6,12 @@ import { refuseNaN } from "../nan.ts";
 import type { Passed } from "../passed.ts";
 import { withTrace } from "../trace.ts";
 import { whenReady } from "../waiting.ts";
-import { warnOnce } from "../warn.ts";
 import { delayedUntil, dueAtMsOf, type SendAtOptions } from "./at.ts";
-import { kindOf, stringify } from "./json.ts";
-import { checkPerTenant, withWholeSeconds } from "./limits.ts";
+import { kindOf, type Subject, stringify } from "./json.ts";
+import { BODY_BYTES, bodyTooLarge, checkPerTenant, withWholeSeconds } from "./limits.ts";
 
-/** Where a message goes, and the options of that queue or exchange. */
+/** The options of the queue or exchange to which a message goes. */
 export interface Format {
-  /** Such as "queue orders". */
-  readonly place: string;
   readonly schema?: StandardSchemaV1 | undefined;
   readonly serialize?: ((body: never) => unknown) | undefined;
 }
@@ -26,7 +23,7 @@ export interface Format {
 export const encodeMessage = (
   body: unknown,
   given: Passed<SendAtOptions> | undefined,
-  format: Format,
+  format: Format = {},
 ): MessageInput | Promise<MessageInput> => {
   // JSON leaves out the fields that are undefined.
   const { at, ...options } = (given ?? {}) as SendAtOptions;
@@ -39,7 +36,7 @@ export const encodeMessage = (
     withWholeSeconds({ ...options, ...(options?.headers && { headers: { ...options.headers } }) }),
   );
   const { schema, serialize } = format;
-  const encode = (value: unknown): Body | Promise<Body> => encodeBody(value, fields.contentType, format);
+  const encode = (value: unknown): Body | Promise<Body> => encodeBody(value, fields.contentType);
   // `schema.encode` may be a method.
   const encoding = serialize === undefined ? encode(body) : whenReady(serialize.call(schema, body as never), encode);
   return whenReady(encoding, (encoded) => {
@@ -48,8 +45,8 @@ export const encodeMessage = (
   });
 };
 
-/** Throws a `TypeError` for options with which handlers would not get what was sent. */
-export const formatOf = (place: string, { schema, serialize }: Omit<Format, "place">): Format => {
+/** Throws a `TypeError` for options with which handlers would not get what was sent. `place` is like "queue orders". */
+export const formatOf = (place: string, { schema, serialize }: Format): Format => {
   if (serialize !== undefined && typeof serialize !== "function") {
     throw new TypeError(`serialize of ${place} must be a function, such as schema.encode`);
   }
@@ -58,7 +55,7 @@ export const formatOf = (place: string, { schema, serialize }: Omit<Format, "pla
       `${place} has serialize and no schema, so nothing would convert its bodies back: write { schema, serialize: schema.encode }`,
     );
   }
-  return { place, schema, serialize };
+  return { schema, serialize };
 };
 
 type Body = Pick<MessageInput, "body" | "bodyEncoding" | "contentType">;
@@ -84,7 +81,7 @@ export const validate = <T>(schema: StandardSchemaV1<unknown, T> | undefined, va
 };
 
 /**
- * The sender of a `Buffer` expects `toString("base64")` to work. A real `Buffer` would break other programs, because it differs in
+ * The sender of a `Buffer` expects its `toString` to work. A real `Buffer` would break other programs, because it differs in
  * `slice`, in JSON and in comparisons. So the bytes get only that method, which is not enumerable.
  */
 const bytesOf = (base64: string): Uint8Array =>
@@ -95,45 +92,32 @@ const bytesOf = (base64: string): Uint8Array =>
   });
 
 function bytesToString(this: Uint8Array, ...given: Parameters<Buffer["toString"]>): string {
-  if (Buffer.isEncoding(String(given[0]))) return Buffer.from(this).toString(...given);
-  warnOnce(
-    "CAIRN_VALUE_CHANGED",
-    "bytes arrive as a Uint8Array, whose toString() gives a list of numbers: write Buffer.from(body).toString()",
-  );
-  return this.join();
+  return Buffer.from(this).toString(...given);
 }
 
 const isJson = (contentType: string): boolean => /^\s*(application\/|[^\s;]+\+)json\s*(;|$)/i.test(contentType);
 
-const encodeBody = (body: unknown, contentType: string | undefined, format: Format): Body | Promise<Body> => {
+const BODY: Subject = { root: "body", mostBytes: BODY_BYTES, tooLarge: bodyTooLarge };
+
+/** Checks the size before it makes any copy, which might not fit into memory. */
+const encodeBody = (body: unknown, contentType: string | undefined): Body | Promise<Body> => {
   if (/^(Blob|File)$/.test(kindOf(body))) {
     const blob = body as Blob;
-    return blob.arrayBuffer().then((bytes) => encodeBody(bytes, contentType ?? (blob.type || undefined), format));
+    if (blob.size > BODY_BYTES) throw bodyTooLarge();
+    return blob.arrayBuffer().then((bytes) => encodeBody(bytes, contentType ?? (blob.type || undefined)));
   }
   const bytes = isAnyArrayBuffer(body) ? new Uint8Array(body) : body;
   if (ArrayBuffer.isView(bytes)) {
+    if (bytes.byteLength > BODY_BYTES) throw bodyTooLarge();
     const base64 = Buffer.from(bytes.buffer, bytes.byteOffset, bytes.byteLength).toString("base64");
     return { contentType: contentType ?? "application/octet-stream", body: base64, bodyEncoding: "base64" };
   }
   const type = contentType ?? "application/json";
-  if (typeof body === "string" && !isJson(type)) return { contentType: type, body };
-  const { place, schema } = format;
-  const text = stringify(body, { root: "body", place, hasSchema: schema !== undefined }, refuseLoss);
+  if (typeof body === "string" && !isJson(type)) {
+    if (body.length > BODY_BYTES || Buffer.byteLength(body) > BODY_BYTES) throw bodyTooLarge();
+    return { contentType: type, body };
+  }
+  const text = stringify(body, BODY);
   if (text === undefined) throw new TypeError(`a message needs a JSON value or bytes, not ${typeof body}`);
   return { contentType: type, body: text };
-};
-
-const EMPTY_IN_JSON =
-  /^((Weak)?(Map|Set)|(Shared)?ArrayBuffer|DataView|Blob|File|FormData|Headers|URLSearchParams|Response|ReadableStream|.*(Promise|Generator|Iterator))$/;
-
-/** JSON would silently write `{}` or `null` for these values. */
-const refuseLoss = (key: string, value: unknown): void => {
-  const isObject = typeof value === "object";
-  if (!isObject && (typeof value !== "number" || Number.isFinite(value))) return;
-  const what = isObject ? kindOf(value) : String(value);
-  // The first test only saves time.
-  if (what === "Object" || (isObject && !EMPTY_IN_JSON.test(what))) return;
-  const where = key === "" ? "" : ` in ${JSON.stringify(key)}`;
-  const advice = what.endsWith("Promise") ? "await it" : "convert it to an object, an array or a string";
-  throw new TypeError(`a message needs a JSON value or bytes, and JSON would lose the ${what}${where}: ${advice}`);
 };

@@ -1,50 +1,24 @@
 /**
- * JSON changes some values without an error: a `Buffer` becomes an object with numbers, and a date becomes a string. Programs may rely
- * on that, so the text stays as `JSON.stringify` writes it, and the developer gets a warning, once for each queue and kind of value.
- * A warning names the field and never the value, which may be secret. The check is the replacer of the one pass that writes the text,
- * so no getter or `toJSON` runs twice.
+ * `JSON.stringify` damages some values without an error: a `Buffer` becomes an object with numbers, and a `Map` becomes `{}`. So the
+ * client first copies a value into plain data, and refuses whatever would be lost. A `toJSON` decides what is sent, so a `Date` travels as
+ * its text. Each getter and each `toJSON` runs once.
+ *
+ * The copy also counts a lower bound of the text's length, and stops at the limit, because the text of a huge value may not fit into
+ * memory. An error names the field and never the value, which may be secret.
  */
-import { givenWarnings, warnOnce } from "../warn.ts";
+import { isBoxedPrimitive, isDate } from "node:util/types";
 
 export interface Subject {
-  readonly root: "body" | "result";
-  /** Such as "queue orders". */
-  readonly place: string;
-  /** A schema says for itself what the string of a date or a URL becomes. */
-  readonly hasSchema: boolean;
+  readonly root: "body" | "result" | "progress";
+  readonly mostBytes: number;
+  tooLarge(): Error;
 }
 
-interface Change {
-  readonly kind: string;
-  readonly arrivesAs: string;
-}
-
-interface Field {
-  readonly key: string;
-  readonly value: unknown;
-  readonly parent: Field | undefined;
-}
-
-/** `JSON.stringify`, with warnings. `check` may refuse a value by throwing. */
-export const stringify = (
-  whole: unknown,
-  subject: Subject,
-  check?: (key: string, value: unknown) => void,
-): string | undefined => {
-  let parent: Field | undefined;
-  return JSON.stringify(whole, function (this: object, key: string, value: unknown): unknown {
-    check?.(key, value);
-    // Leaves the objects that have been written completely.
-    while (parent !== undefined && parent.value !== this) parent = parent.parent;
-    if (typeof value === "bigint") {
-      const path = pathOf({ key, value, parent }, subject);
-      throw new TypeError(`Do not know how to serialize a BigInt, in ${path}: ${adviceOf("BigInt", subject)}`);
-    }
-    const change = changeOf(this, key, value);
-    if (change !== undefined) warn(change, { key, value, parent }, subject);
-    if (typeof value === "object") parent = { key, value, parent };
-    return value;
-  });
+/** Undefined for `undefined`. Throws a `TypeError` if JSON would lose data, and the subject's error if the text is too large. */
+export const stringify = (whole: unknown, subject: Subject): string | undefined => {
+  const text: string | undefined = JSON.stringify(new Copy(subject).of(whole, ""));
+  if (text !== undefined && Buffer.byteLength(text) > subject.mostBytes) throw subject.tooLarge();
+  return text;
 };
 
 /** Unlike `instanceof`, this also knows the objects of another realm, such as Jest's. */
@@ -53,79 +27,152 @@ export const kindOf = (value: unknown): string => {
   return text === "[object Object]" ? "Object" : text.slice("[object ".length, -1);
 };
 
-/** `json` is the field's value after its `toJSON`. */
-const changeOf = (holder: object, key: string, json: unknown): Change | undefined => {
-  switch (typeof json) {
-    case "boolean":
-      return undefined;
-    case "number":
-      return Number.isFinite(json) ? undefined : { kind: String(json), arrivesAs: "null" };
-    case "string":
-    case "object": {
-      if (isPlain(json)) return undefined;
-      // `holder[key]` would call a getter again.
-      const given: unknown = Object.getOwnPropertyDescriptor(holder, key)?.value ?? json;
-      if (typeof given !== "object" || given === null) return undefined;
-      return given === json ? lossOf(given) : conversionOf(given, json);
-    }
-    default:
-      if (Array.isArray(holder)) return { kind: typeof json, arrivesAs: "null" };
-      // A whole value that JSON can't write is the caller's matter.
-      return json === undefined || key === "" ? undefined : { kind: typeof json, arrivesAs: "undefined" };
+/** A number is an index of an array. */
+type Key = string | number;
+
+class Copy {
+  readonly #subject: Subject;
+  /** The objects around the present value, from the outermost, and the key of each. */
+  readonly #holders: object[] = [];
+  readonly #keys: Key[] = [];
+  #leastBytes = 0;
+
+  constructor(subject: Subject) {
+    this.#subject = subject;
   }
-};
 
-/** Saves most fields the costly look at their original value. The JSON of a date or a URL has a colon, and that of a `Buffer` has `data`. */
-const isPlain = (json: string | object | null): boolean =>
-  typeof json === "string"
-    ? !json.includes(":")
-    : json !== null && !("data" in json) && Object.getPrototypeOf(json) === Object.prototype;
+  of(given: unknown, key: Key): unknown {
+    const value = hasToJson(given) ? this.#converted(given, key) : given;
+    switch (typeof value) {
+      case "string":
+        this.#count(value.length);
+        return value;
+      case "boolean":
+        return value;
+      case "number":
+        return Number.isFinite(value) ? value : this.#refuse(String(value), key);
+      case "undefined":
+        // An absent field reads as undefined, too. In an array it would become null.
+        return typeof key === "string" ? value : this.#refuse("undefined", key, "write null, or filter it out");
+      case "object":
+        return value === null ? value : this.#ofObject(value, key);
+      default:
+        return this.#refuse(typeof value === "bigint" ? "BigInt" : typeof value, key);
+    }
+  }
 
-/** Only for the built-in classes. Any other `toJSON` is what its author wants to be sent. */
-const conversionOf = (given: object, json: unknown): Change | undefined => {
-  if (Buffer.isBuffer(given)) return { kind: "Buffer", arrivesAs: "an object with numbers" };
-  const kind = kindOf(given);
-  if (kind !== "Date" && kind !== "URL") return undefined;
-  return json === null ? { kind: "invalid Date", arrivesAs: "null" } : { kind, arrivesAs: "a string" };
-};
+  #converted(given: WithToJson, key: Key): unknown {
+    // Its `toJSON` would take at least eight bytes of memory for each of its own.
+    if (Buffer.isBuffer(given)) this.#refuse("Buffer", key, 'write its toString("base64")');
+    const json = given.toJSON(String(key));
+    return json === null && isDate(given) ? this.#refuse("invalid Date", key, "give a valid one, or null") : json;
+  }
 
-/** For an object without `toJSON`, of which JSON writes only the enumerable fields. */
-const lossOf = (given: object): Change | undefined => {
-  const prototype = Object.getPrototypeOf(given);
-  if (prototype === Object.prototype || Array.isArray(given)) return undefined;
-  const kind = kindOf(given);
-  if (ArrayBuffer.isView(given)) return { kind, arrivesAs: "an object with numbers" };
-  const keys = Object.keys(given);
-  if (kind === "Error" && !keys.includes("message")) return { kind, arrivesAs: "an object without its message" };
-  const name: string = prototype?.constructor?.name || kind;
-  return keys.length > 0 || /^(Object|Number|Boolean|String)$/.test(name) ? undefined : { kind: name, arrivesAs: "{}" };
-};
+  #ofObject(value: object, key: Key): unknown {
+    const isArray = Array.isArray(value);
+    if (!isArray && Object.getPrototypeOf(value) !== Object.prototype) {
+      if (isBoxedPrimitive(value)) return this.of(value.valueOf(), key);
+      if (isRawJson(value)) return value;
+      const loss = lossOf(value);
+      if (loss !== undefined) this.#refuse(loss.what, key, loss.advice);
+    }
+    if (this.#holders.includes(value)) this.#refuse("circular reference", key, "leave it out");
+    this.#holders.push(value);
+    this.#keys.push(key);
+    const copy = isArray ? this.#ofItems(value) : this.#ofFields(value);
+    this.#holders.pop();
+    this.#keys.pop();
+    return copy;
+  }
 
-const warn = ({ kind, arrivesAs }: Change, field: Field, subject: Subject): void => {
-  if (subject.hasSchema && arrivesAs === "a string") return;
-  const start = `on ${subject.place}, the ${kind} in ${subject.root}`;
-  // Each later job has the same field, and must not pay for the text.
-  if (givenWarnings.has(start)) return;
-  const path = pathOf(field, subject).slice(subject.root.length);
-  warnOnce(
-    kind === "Date" ? "CAIRN_DATE_AS_STRING" : "CAIRN_VALUE_CHANGED",
-    start,
-    `${path} arrives as ${arrivesAs}, because it travels as JSON: ${adviceOf(kind, subject)}`,
-  );
-};
+  #ofItems(items: readonly unknown[]): unknown[] {
+    this.#count(items.length);
+    const copy: unknown[] = [];
+    for (let index = 0; index < items.length; index++) copy.push(this.of(items[index], index));
+    return copy;
+  }
 
-const adviceOf = (kind: string, { root }: Subject): string => {
-  if (root === "result") return "convert it before you return it";
-  const options =
-    kind === "Date"
-      ? "a schema that converts it back, as z.iso.datetime().pipe(z.coerce.date()) does"
-      : "schema and serialize";
-  return `convert it yourself, or send through a queue or exchange object with ${options}`;
-};
+  #ofFields(fields: object): object {
+    const copy: Record<string, unknown> = { ...fields };
+    for (const name of Object.keys(copy)) {
+      const value = this.of(copy[name], name);
+      if (value !== undefined) this.#count(name.length);
+      copy[name] = value;
+    }
+    return copy;
+  }
+
+  #count(bytes: number): void {
+    this.#leastBytes += bytes;
+    if (this.#leastBytes > this.#subject.mostBytes) throw this.#subject.tooLarge();
+  }
+
+  #refuse(what: string, key: Key, advice = CONVERT): never {
+    const { root } = this.#subject;
+    const path = [...this.#keys, key].slice(1).map(stepOf).join("");
+    const orSchema =
+      root === "body" && advice === CONVERT ? ", or give the queue the options schema and serialize" : "";
+    throw new TypeError(`JSON would lose the ${what} in ${root}${path}: ${advice}${orSchema}`);
+  }
+}
+
+const CONVERT = "convert it to a string, a number, an array or a plain object";
 
 /** Hides the names that look like data, such as an address. */
-const pathOf = ({ key, parent }: Field, subject: Subject): string => {
-  if (parent === undefined) return subject.root;
-  const name = /^[a-z_]\w{0,29}$/i.test(key) ? key : "*";
-  return pathOf(parent, subject) + (Array.isArray(parent.value) ? "[]" : `.${name}`);
+const stepOf = (key: Key): string =>
+  typeof key === "number" ? "[]" : /^[a-z_]\w{0,29}$/i.test(key) ? `.${key}` : ".*";
+
+interface WithToJson {
+  toJSON(key: string): unknown;
+}
+
+/** Some programs give `BigInt.prototype` that method. */
+const hasToJson = (value: unknown): value is WithToJson =>
+  (typeof value === "object" || typeof value === "bigint" || typeof value === "function") &&
+  typeof (value as Partial<WithToJson> | null)?.toJSON === "function";
+
+const isRawJson = (value: object): boolean =>
+  (JSON as { isRawJSON?(value: object): boolean }).isRawJSON?.(value) === true;
+
+interface Loss {
+  readonly what: string;
+  readonly advice?: string;
+}
+
+/** For an instance without `toJSON`, of which JSON writes only the enumerable fields. */
+const lossOf = (value: object): Loss | undefined => {
+  const what = kindOf(value);
+  if (what.endsWith("Promise")) return { what, advice: "await it" };
+  if (ArrayBuffer.isView(value) || /^(Weak)?(Map|Set)$/.test(what)) return { what };
+  const names = Object.keys(value);
+  if (what === "Error" && !names.includes("message")) return { what, advice: "take its message" };
+  if (what !== "Object" && names.length === 0) return { what };
+  const prototype: object | null = Object.getPrototypeOf(value);
+  const hasOnlyHiddenFields = names.length === 0 && Reflect.ownKeys(value).length > 0;
+  if (prototype === null || !(hasOnlyHiddenFields || hasPrivateFields(prototype))) return undefined;
+  return {
+    what: `private fields of the ${prototype.constructor?.name || "object"}`,
+    advice: "give its class a method toJSON(), or copy its data into a plain object",
+  };
+};
+
+/** Only the source of a class shows its private fields. This finds their use, but no call of a private method. */
+const PRIVATE_FIELD = /\bthis\.(#[\w$]+)(?![\w$(])/g;
+/** What TypeScript, esbuild, Babel and SWC write for older runtimes. */
+const COMPILED_PRIVATE_FIELD = /\b_\w+\.set\(this,|private_?(field_?)?get\d*\(/i;
+
+const privateFields = new WeakMap<object, boolean>();
+
+const hasPrivateFields = (prototype: object): boolean => {
+  const known = privateFields.get(prototype);
+  if (known !== undefined) return known;
+  const { constructor: type } = prototype;
+  const source = typeof type === "function" ? Function.prototype.toString.call(type) : "";
+  const parent: object | null = Object.getPrototypeOf(prototype);
+  const hasThem =
+    [...source.matchAll(PRIVATE_FIELD)].some(([, name]) => !source.includes(`static ${name}`)) ||
+    COMPILED_PRIVATE_FIELD.test(source) ||
+    (parent !== null && hasPrivateFields(parent));
+  privateFields.set(prototype, hasThem);
+  return hasThem;
 };

@@ -1,5 +1,4 @@
 /** The service's limits, as far as the client keeps them on its own. */
-import type { MessageInput } from "../api.ts";
 import { wrongOption } from "../errors.ts";
 import { PER_TENANT_MAX } from "../message.ts";
 
@@ -29,8 +28,12 @@ export const WAIT_SECONDS_MAX = 20;
 export const BODY_BYTES = 1024 * 1024;
 export const TIMER_BODY_BYTES = 16 * 1024;
 
-export const hasFittingBody = ({ body, bodyEncoding }: MessageInput): boolean =>
-  Buffer.byteLength(body, bodyEncoding) <= BODY_BYTES;
+export const bodyTooLarge = (): Error =>
+  wrongOption(
+    "body",
+    `a body may have ${BODY_BYTES} bytes: store a larger one elsewhere, and send its address`,
+    "payload-too-large",
+  );
 
 /** Whether this can be a key, a group or an id. Like the service, this counts code points, so an emoji is one character. */
 export const isShortText = (value: unknown): value is string =>

@@ -1,5 +1,5 @@
 // tags: slow nightly-on-newest-postgres
-/** A misspelled option stops no program, but its developer hears of it. */
+/** A misspelled option is refused before its call does anything. */
 import pg from "pg";
 import { expect, it, onTestFinished, vi } from "vitest";
 import { fromKysely } from "../../../client/src/databases/postgres/adapters/kysely.ts";
@@ -12,16 +12,9 @@ import { useShops } from "../support/shop.ts";
 
 const newShop = useShops();
 
-const watchWarnings = () => {
-  const spy = vi.spyOn(process, "emitWarning").mockImplementation(() => {});
-  onTestFinished(() => spy.mockRestore());
-  return () =>
-    spy.mock.calls.filter(([, options]) => Object(options).code === "CAIRN_UNKNOWN_OPTION").map(([text]) => text);
-};
-
 it("a wrong option of a message or a wrong setting is refused with the nearest name, and changes nothing", async () => {
-  const warnings = watchWarnings();
-  const service = await startCairn({ secret: {} } as object);
+  await expect(startCairn({ secret: {} } as object)).rejects.toThrow("has no option 'secret': did you mean secrets?");
+  const service = await startCairn();
   onTestFinished(() => service.stop());
   const cairn = new Cairn({ url: service.url });
   const queue = cairn.queue("orders");
@@ -39,7 +32,6 @@ it("a wrong option of a message or a wrong setting is refused with the nearest n
   for (const [call, cause] of cases) await expect.soft(call()).rejects.toThrow(cause);
 
   expect(await queue.stats()).toMatchObject({ enqueued: 0 });
-  expect(warnings()).toEqual(["startCairn() ignores the unknown option 'secret': did you mean secrets?"]);
 });
 
 it.each([
@@ -48,52 +40,36 @@ it.each([
   [{ retryForSeconds: 3 }, "'retryForSeconds': did you mean retryForMs?"],
   [{ tokn: "secret" }, "'tokn': did you mean token?"],
   [{ toString: 1 }, "'toString': its options are { url, retryForMs, credentials, token, region }"],
-])("new Cairn(%j) warns once, without the value", (options, end) => {
-  const warnings = watchWarnings();
-  for (let i = 0; i < 2; i++) new Cairn(options as never);
-  expect(warnings()).toEqual([`new Cairn() ignores the unknown option ${end}`]);
+])("new Cairn(%j) is refused, without the value", (options, end) => {
+  expect(() => new Cairn(options as never)).toThrow(new TypeError(`new Cairn() has no option ${end}`));
 });
 
-it("each call with options warns, and does its work", async () => {
-  const warnings = watchWarnings();
-  const { name, cairn, open, bodies } = await newShop();
-  const db = await open({ outBox: true } as never);
-  await db.transaction((tx) => tx.send(name, "coffee"), { isolationLevel: "serializable" } as never);
-  await expect.poll(bodies).toEqual(["coffee"]);
-  const queue = cairn.queue(name, { shema: {} } as never);
-  for await (const message of queue.deliveries({ lease: 5 } as never)) {
-    await message.release({ delay: 60 } as never);
-    break;
-  }
-  const handled = vi.fn();
-  const consumer = db.consume(name, handled, { concurency: 2, batchSize: 5, waitSeconds: 1 } as never);
-  await expect.poll(() => handled.mock.calls.length).toBe(1);
-  await consumer.stop(5_000 as never);
-  db.handler(handled, { retryDelay: 3 } as never);
-  cairn.exchange(name, { type: "topic" } as never);
-  tables("cairn", { outboxes: true } as never);
-  fromKysely({} as never, { isolation: "serializable" } as never);
-  await expect(withDynamo(cairn, new pg.Pool() as never, { tableName: "orders" } as never)).rejects.toThrow();
+it("each call refuses an unknown option, and does nothing", async () => {
+  const { name, cairn, queue, open, bodies } = await newShop();
+  const [db, work] = [await open(), vi.fn()];
+  const { value: delivery } = await queue.send("tea").then(() => queue.deliveries().next());
+  const cases: [() => unknown, string | RegExp][] = [
+    [() => open({ outBox: true } as never), "withPostgres() has no option 'outBox': did you mean outbox?"],
+    [() => db.transaction(work, { isolationLevel: "serializable" } as never), /'isolationLevel': .*set transaction/],
+    [() => cairn.queue(name, { shema: {} } as never), "cairn.queue() has no option 'shema': did you mean schema?"],
+    [() => queue.deliveries({ lease: 5 } as never), "deliveries() has no option 'lease': did you mean leaseSeconds?"],
+    [() => delivery.release({ delay: 60 }), "release() has no option 'delay': did you mean delaySeconds?"],
+    [() => db.consume(name, work, { batchSize: 5 } as never), "consume() has no option batchSize: call consumeBatch()"],
+    [() => db.consume(name, work, { concurency: 2 } as never), "has no option 'concurency': did you mean concurrency?"],
+    [() => db.stop(5_000 as never), "stop() takes no number as its options: its options are { withinMs }"],
+    [() => db.handler(work, { retryDelay: 3 } as never), "'retryDelay': did you mean retryDelaySeconds?"],
+    [() => cairn.exchange(name, { type: "topic" } as never), "'type': its options are { schema, serialize }"],
+    [() => tables("cairn", { outboxes: true } as never), "tables() has no option 'outboxes': did you mean outbox?"],
+    [() => fromKysely({} as never, { isolation: "serializable" } as never), "did you mean isolationLevel?"],
+    [() => withDynamo(cairn, new pg.Pool() as never, { tableName: "orders" } as never), "did you mean table?"],
+  ];
+  for (const [call, text] of cases) await expect.soft(Promise.try(call)).rejects.toThrow(text);
 
-  expect(warnings()).toEqual([
-    "withPostgres() ignores the unknown option 'outBox': did you mean outbox?",
-    expect.stringMatching(/^transaction\(\) ignores the unknown option 'isolationLevel': .*set transaction isolation/),
-    "cairn.queue() ignores the unknown option 'shema': did you mean schema?",
-    "deliveries() ignores the unknown option 'lease': did you mean leaseSeconds?",
-    "release() ignores the unknown option 'delay': did you mean delaySeconds?",
-    "consume() ignores batchSize: call consumeBatch()",
-    "a consumer ignores the unknown option 'concurency': did you mean concurrency?",
-    "stop() ignores an argument of the type number: its options are { withinMs }",
-    "db.handler() ignores the unknown option 'retryDelay': did you mean retryDelaySeconds?",
-    "cairn.exchange() ignores the unknown option 'type': its options are { schema, serialize }",
-    "tables() ignores the unknown option 'outboxes': did you mean outbox?",
-    "fromKysely() ignores the unknown option 'isolation': did you mean isolationLevel?",
-    "withDynamo() ignores the unknown option 'tableName': did you mean table?",
-  ]);
+  await delivery.accept();
+  expect([work.mock.calls, await bodies()]).toEqual([[], []]);
 });
 
-it("the advice for an isolation level works, and correct options cause no warning", async () => {
-  const warnings = watchWarnings();
+it("the advice for an isolation level works, and an option that is undefined counts as absent", async () => {
   const { name, open } = await newShop();
   const db = await open({ outbox: true, recoverEverySeconds: 0, isolation: undefined } as never);
   const level = await db.transaction(
@@ -105,7 +81,7 @@ it("the advice for an isolation level works, and correct options cause no warnin
     { retries: 1 },
   );
   await db.flush({ withinMs: 30_000 });
-  expect([level, warnings()]).toEqual(["serializable", []]);
+  expect(level).toBe("serializable");
 });
 
 it("an unknown option is refused where ignoring it would change or delete messages", async () => {

@@ -44,7 +44,7 @@ describe("a body", () => {
     { price: Number.NaN },
     [1].values(),
   ])("is refused if JSON would lose a part of it: %o", (body) =>
-    expect(() => encodeMessage(body, {}, { place: "queue orders" })).toThrow(/JSON would lose/),
+    expect(() => encodeMessage(body, {})).toThrow(/JSON would lose/),
   );
 
   it("is checked in the form that its consumer gets", async () => {

@@ -1,9 +1,10 @@
+import { refuseInTransaction } from "../../open-transaction.ts";
 import { refuseCohort } from "../../outbox/check.ts";
 import { type Outgoing, senderTo } from "../../queues/collector.ts";
-import { warnOfUnknownOptions } from "../../unknown-options.ts";
+import { refuseUnknownOptions } from "../../unknown-options.ts";
 import { warnOnce } from "../../warn.ts";
 import type { PgClient, PgPool } from "./adapters/pg.ts";
-import { queryBehindOthers } from "./adapters/pg-bare.ts";
+import { queryInTurn } from "./adapters/pg-bare.ts";
 import type { Prisma8Transaction } from "./adapters/prisma-8.ts";
 import type { Database } from "./database.ts";
 import { hasCode } from "./errors.ts";
@@ -44,7 +45,7 @@ export const outboxOf = <Tx = PgClient>(
   database: Database<Tx> | PgPool<Tx & PgClient> | SingleClient<Tx>,
   options: { readonly schema?: string | undefined } = {},
 ): Pick<Outgoing, "send" | "publish"> & { within(tx: Tx | Prisma8Transaction): Pick<Outgoing, "send" | "publish"> } => {
-  warnOfUnknownOptions("outboxOf()", options, ["schema"]);
+  refuseUnknownOptions("outboxOf()", options, ["schema"]);
   const { schema = "cairn" } = options;
   const sql = isSingleClient(database) ? sqlOnClient<Tx>(database) : sqlOn("outboxOf", database, { serverless: false });
   const tables = { ...namesIn(schema), schema: quoted(schema) };
@@ -63,8 +64,13 @@ export const outboxOf = <Tx = PgClient>(
     const explained: Query = (text, values) => query(text, values).catch(explain);
     return Object.assign(senderTo(sinkOn(explained, tables, () => {})), { beginCohort: refuseCohort });
   };
+  const atOnce: Query = async (text, values) => {
+    refuseInTransaction("a send of outboxOf()", "write tx.send(queue, body)");
+    return sql.outside(text, values);
+  };
   return {
-    ...senderOn(sql.outside),
+    // A single client may be the transaction's own.
+    ...senderOn(isSingleClient(database) ? sql.outside : atOnce),
     within(tx) {
       const query = sql.inForeign(tx);
       if (isFencing && fenceOf(tx) === undefined) warnOnce("CAIRN_OUTSIDE_TRANSACTION", TOO_LATE);
@@ -85,8 +91,7 @@ const sqlOnClient = <Tx>(
       throw new TypeError(
         "within() needs a transaction: pass the client on which you have run BEGIN. For an ORM's transaction, give outboxOf its adapter",
       );
-    return async (text, values = []) =>
-      (await (queryBehindOthers(client, text, values) ?? client.query(text, [...values]))).rows;
+    return async (text, values = []) => (await queryInTurn(client, text, values)).rows;
   };
   return { database: {}, outside: queryOn(own), inForeign: queryOn };
 };

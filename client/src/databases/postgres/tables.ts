@@ -1,6 +1,6 @@
 import { messageOf } from "../../errors.ts";
 import type { Passed } from "../../passed.ts";
-import { warnOfUnknownOptions } from "../../unknown-options.ts";
+import { refuseUnknownOptions } from "../../unknown-options.ts";
 import { warnOfOtherTables, warnOfOtherWriters } from "./exposure.ts";
 import type { Needs } from "./row-security.ts";
 import type { Sql } from "./sql.ts";
@@ -19,7 +19,7 @@ import type { Sql } from "./sql.ts";
  * await openCairn(pool, { createTables: false });
  */
 export const tables = (schema?: string, options: { readonly outbox?: boolean | undefined } = {}): string => {
-  warnOfUnknownOptions("tables()", options, ["outbox"]);
+  refuseUnknownOptions("tables()", options, ["outbox"]);
   const { outbox = false } = options;
   const names = namesIn(schema);
   const statements = [
