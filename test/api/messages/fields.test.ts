@@ -4,6 +4,7 @@ import { describe, expect, it } from "vitest";
 import { useApi } from "../../support/api.ts";
 import type { BrowsedMessage, Delivery, MessageInput } from "../../support/http/shapes.ts";
 import { browseAll, drain, expectOk, expectRefused, newQueue } from "../../support/steps/moves.ts";
+import { withPriorities } from "../../support/steps/priorities.ts";
 
 const service = useApi();
 const c = service.client;
@@ -112,8 +113,10 @@ describe("the fields of a message", () => {
     expect(delivered).toHaveLength(2);
   });
 
-  it("priority is kept, and changes no order on a queue without priorities", async () => {
-    await roundTrip(Array.from({ length: 10 }, (_, priority) => ({ body: `${priority}`, priority })));
+  it("priority is kept, and refused by a queue without priorities", async () => {
+    const lanes = await newQueue(c, [], withPriorities(2));
+    for (let priority = 0; priority < 10; priority++) await roundTrip([{ body: `${priority}`, priority }], lanes);
+    expectRefused(await c.enqueue(await newQueue(c), [{ body: "urgent", priority: 9 }]), "invalid-argument");
   });
 
   it("transient messages on a branchless call keep their fields too", async () => {
@@ -225,7 +228,7 @@ const anyMessage: fc.Arbitrary<MessageInput> = fc
       correlationId: anyText,
       replyTo: anyText,
       headers: fc.dictionary(anyText, fc.oneof(anyText, fc.integer(), fc.boolean())),
-      priority: fc.nat(9),
+      priority: fc.constant(4),
       ttlSeconds: fc.integer({ min: 600, max: 100_000 }),
     },
     { requiredKeys: ["content"] },

@@ -47,7 +47,7 @@ describe("a rejected message", () => {
       contentType: "application/octet-stream",
       replyTo: "replies",
       headers: { k: "v", n: 1 },
-      priority: 3,
+      priority: 4,
     };
     expectOk(await c.enqueue(queue, [message]), 201);
     const ids = idsOf(await take(c, queue));

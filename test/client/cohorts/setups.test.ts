@@ -2,7 +2,14 @@
 /** Cohorts with each adapter, in large transactions, with `prefetch`, and behind a route. */
 import { expect, it, onTestFinished } from "vitest";
 import { fromPglite } from "../../../client/src/databases/postgres/adapters/pglite.ts";
-import { Cairn, type Message, type Queue, Reject, routeHandler } from "../../../client/src/index.ts";
+import {
+  Cairn,
+  type Message,
+  outsideTransaction,
+  type Queue,
+  Reject,
+  routeHandler,
+} from "../../../client/src/index.ts";
 import { openCairn } from "../../../local/index.ts";
 import { secret, startOrders, startReceiver } from "../../api/push/support.ts";
 import { numerals } from "../../support/names.ts";
@@ -86,7 +93,7 @@ postgresOnly.it("prefetched members succeed, fail and add jobs", async () => {
       await tx.query(insert, [body]);
       if (body === "20") throw new Reject("unreadable");
       if (body === "30") await tx.send(name, "more", { cohort });
-      if (body === "59") void queue.send("unawaited", { cohort });
+      if (body === "59") void outsideTransaction(() => queue.send("unawaited", { cohort }));
     },
     { ...quick, prefetch: true },
   );
@@ -124,7 +131,7 @@ postgresOnly.it("PGlite's only connection is enough for a cohort", async () => {
   const reports = await cairn.queue("reports").declare();
   db.consume(rows, async ({ body, cohort }, tx) => {
     if (body === "first") await tx.send(rows, "second", { cohort });
-    if (body === "second") void rows.send("third", { cohort });
+    if (body === "second") void outsideTransaction(() => rows.send("third", { cohort }));
   });
   await db.transaction(async (tx) => tx.send(rows, "first", { cohort: await tx.beginCohort(reports, "report") }));
   expect(await reportOn(reports)).toMatchObject({ total: 3, done: 3 });

@@ -4,7 +4,7 @@ import { afterEach, expect, it, onTestFinished, vi } from "vitest";
 import { fromKysely } from "../../../client/src/databases/postgres/adapters/kysely.ts";
 import { fromPrisma } from "../../../client/src/databases/postgres/adapters/prisma.ts";
 import { PoolLimit } from "../../../client/src/databases/sql/pool-limit.ts";
-import { Cairn, type Message, Reject } from "../../../client/src/index.ts";
+import { Cairn, type Message, outsideTransaction, Reject } from "../../../client/src/index.ts";
 import { nextTurn } from "../../../client/src/waiting.ts";
 import { handlerKinds, hang, longKinds, some, useBenches } from "../support/benches.ts";
 import { newPrisma } from "../support/prisma.ts";
@@ -131,7 +131,7 @@ it.each(Object.entries({ ...allAdapters, ...(isPostgres && { "Kysely without its
         const timers = timersOfCall();
         if (++started === 9) nine.resolve();
         await nine.promise;
-        await db.transaction((second) => second.query("select 1"));
+        await outsideTransaction(() => db.transaction((second) => second.query("select 1")));
         await tx.query(insert, [body]);
         if (body === "throws") throw new Error("the provider is down");
         if (body === "rejected") throw new Reject("no such order");

@@ -59,14 +59,16 @@ it("makes no call for a short job or an unchanged value, and goes on renewing", 
   expect(renewals.map(({ deliveryIds }) => deliveryIds)).toEqual([["b"], ["b"], ["b"]]);
 });
 
-it("never throws, and says why it keeps no value", async () => {
+it("refuses a value that it can't keep whole, and warns of a job without a key", async () => {
   const { renewals, a } = await consumerOf();
   const { signal } = new AbortController();
   reportProgress({ key: "built for a test", signal }, 1);
-  for (const value of [1n, undefined, "ü".repeat(256)]) reportProgress(a, value);
+  expect(() => reportProgress(a, { pages: new Set([1]) })).toThrow("JSON would lose the Set in progress.pages");
+  expect(() => reportProgress(a, undefined)).toThrow("needs a value");
+  expect(() => reportProgress(a, "ü".repeat(256))).toThrow("512 bytes");
   reportProgress({ signal }, 1);
-  Reflect.apply(reportProgress, undefined, []);
+  expect(() => Reflect.apply(reportProgress, undefined, [50])).toThrow("needs the handler's message");
   await vi.advanceTimersByTimeAsync(5_000);
   expect(renewals).toEqual([]);
-  expect(warnings).toEqual(["512 bytes", "with a key", "first argument"].map((why) => expect.stringContaining(why)));
+  expect(warnings).toEqual([expect.stringContaining("with a key")]);
 });

@@ -1,10 +1,12 @@
 // tags: slow nightly-on-newest-postgres nightly-on-mariadb nightly-on-mysql
 /** With the outbox, the messages of a group get their place when their transaction's function has returned. */
+
 import { setTimeout as sleep } from "node:timers/promises";
 import { describe, expect, it, onTestFinished, vi } from "vitest";
 import * as z from "zod";
 import { fromPool } from "../../../client/src/databases/postgres/adapters/pg.ts";
 import type { SendOptions } from "../../../client/src/index.ts";
+import { outsideTransaction } from "../../../client/src/index.ts";
 import type { Transaction, Transactions } from "../../../client/src/postgres.ts";
 import { eventOf } from "../support/events.ts";
 import { down, insert, intercept, type Shop, useShops } from "../support/shop.ts";
@@ -292,7 +294,7 @@ describe("messages beyond the limit of memory", () => {
         await send(tx, n);
         await tx.query(n % 4 === 0 ? "rollback to part" : "release savepoint part");
         // Not later: once MySQL has undone an insert, it locks the end of the table until the transaction ends.
-        if (n === 19) await other.transaction((inner) => send(inner, 0));
+        if (n === 19) await outsideTransaction(() => other.transaction((inner) => send(inner, 0)));
       }
       return inserts;
     });

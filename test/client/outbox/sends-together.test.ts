@@ -36,7 +36,7 @@ const own: Record<string, ((orm: Orm, work: (tx: unknown) => Promise<unknown>) =
   TypeORM: [
     (orm, work) => orm.transaction(work),
     async (orm, work) => {
-      const runner = orm.createQueryRunner();
+      const runner = orm.connection.createQueryRunner();
       await runner.startTransaction();
       await work(runner.manager);
       await runner.commitTransaction().finally(() => runner.release());

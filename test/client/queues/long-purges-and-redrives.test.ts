@@ -1,4 +1,5 @@
 /** A purge, a redrive or a deletion that takes several calls or attempts leaves alone what arrives after it has begun. */
+
 import { afterEach, beforeAll, beforeEach, describe, expect, it, vi } from "vitest";
 import { redrive as redriveCommand } from "../../../cli/messages/list-redrive-purge.ts";
 import { endLeases as endLeasesCommand } from "../../../cli/queues/show.ts";
@@ -18,6 +19,7 @@ import {
   take,
 } from "../../support/steps/moves.ts";
 import { idsOf } from "../../support/steps/outcomes.ts";
+import { withPriorities } from "../../support/steps/priorities.ts";
 
 const service = useInProcessService();
 /** It serves the operation under test, and `c` does all else. */
@@ -91,8 +93,9 @@ const queueOf = (name: string) => new Cairn({ url }).queue(name);
 
 /** Each message gets a batch of its own. They are spread over all lanes, partitions and tenants. */
 const fill = async (queue: string, body: string, count: number) => {
+  const hasLanes = "priorities" in expectOk(await c.call("GET", `/queues/${queue}`));
   for (let i = 0; i < count; i++) {
-    expectOk(await c.enqueue(queue, [{ body, priority: (4 * i) % 10, tenant: `t${i % 3}` }]), 201);
+    expectOk(await c.enqueue(queue, [{ body, priority: hasLanes ? (4 * i) % 10 : 4, tenant: `t${i % 3}` }]), 201);
   }
 };
 
@@ -165,7 +168,7 @@ describe("a redrive of several calls", () => {
   /** `fail` rejects all that the queue has. */
   const withDeadLetters = async (settings: object = {}) => {
     const dead = await newQueue(c, [], settings);
-    const newSource = () => newQueue(c, [], { deadLetterQueue: dead, partitions: 4 });
+    const newSource = () => newQueue(c, [], { deadLetterQueue: dead, partitions: 4, ...withPriorities(2) });
     const [queue, other] = [await newSource(), await newSource()];
     const fail = async () => {
       for (const source of [queue, other]) {

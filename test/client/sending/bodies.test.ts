@@ -64,7 +64,9 @@ describe("a body", () => {
     const schema = z.object({ due: z.iso.datetime().pipe(z.coerce.date()) });
     const queue = cairn.queue(untyped.name, { schema });
     for (const wrong of [null, 0, new Date(Number.NaN)]) {
-      await expect(queue.send({ due: wrong as Date })).rejects.toThrow("does not fit its schema: due");
+      await expect(queue.send({ due: wrong as Date })).rejects.toThrow(
+        /does not fit its schema: due|invalid Date in body.due/,
+      );
     }
     await untyped.send({ due: null });
     await queue.send({ due });

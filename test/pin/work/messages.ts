@@ -13,7 +13,7 @@ export const bodies: Work = async ({ c }) => {
     correlationId: "c",
     replyTo: "r",
     headers: { text: "a", number: 1.5, flag: true },
-    priority: 3,
+    priority: 4,
     ttlSeconds: 86_400,
   };
   await send(c, "bodies", withAllFields, { body: "AP8=", bodyEncoding: "base64" }, "x".repeat(500_000));

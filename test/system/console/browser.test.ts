@@ -366,10 +366,11 @@ it("shows markup in bodies, headers and reasons as text", async () => {
 
 itInFull("sends a message with a priority, and shows it", async () => {
   const { c, url } = await stuckService();
-  await open(url, "queues/orders");
+  expectOk(await c.call("PUT", "/queues/lanes", { body: { priorities: 3 } }), 201);
+  await open(url, "queues/lanes");
   await act("Send a job", { Body: "1", Priority: "0" });
   await see("Sent the job");
-  expect(await browseAll(c, "orders")).toMatchObject([{ body: "1", priority: 0 }]);
+  expect(await browseAll(c, "lanes")).toMatchObject([{ body: "1", priority: 0 }]);
   await page.getByRole("columnheader", { name: "Priority" }).waitFor();
 });
 

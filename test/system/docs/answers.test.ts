@@ -52,7 +52,7 @@ describe("responses match docs/openapi.json:", () => {
       replyTo: "r",
       headers: { a: "b", n: 1, t: true },
       ttlSeconds: 600,
-      priority: 9,
+      priority: 4,
       deduplicationId: "d",
     };
     documented(
@@ -104,7 +104,7 @@ describe("responses match docs/openapi.json:", () => {
     documented("timers/cancel", await timers.cancel("a"));
     await c.declare(queue);
     documented("timers/set", await timers.set("a", { cron: "0 3 * * *", timeZone: "Asia/Tokyo" }));
-    documented("timers/set", await timers.set("b", { inSeconds: 600, message: { body: "", group: "g", priority: 1 } }));
+    documented("timers/set", await timers.set("b", { inSeconds: 600, message: { body: "", group: "g", priority: 4 } }));
     documented("dtx/prepare", await c.prepare(xid, { timers: [cancelling(queue, "a")] }));
     documented("dtx/get", await c.getBranch(xid));
     documented("timers/list", await timers.list("?limit=1"));

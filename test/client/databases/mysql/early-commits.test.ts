@@ -1,6 +1,8 @@
 // tags: slow
 /** MySQL commits at many statements. The messages that a transaction holds in memory then have the fate of its rows. */
+
 import { describe, expect, it } from "vitest";
+import { outsideTransaction } from "../../../../client/src/index.ts";
 import type { Transaction } from "../../../../client/src/mysql.ts";
 import { useMysql } from "../../../support/mysql.ts";
 import { flavours } from "../../../support/needs/mysql.ts";
@@ -190,7 +192,7 @@ describe.each(flavours)("%s", (flavour) => {
     const seen = await db.transaction(async (tx) => {
       await sell(tx, "waited");
       await tx.query("call harmless()");
-      await db.transaction((other) => other.send(queue, "came between", group));
+      await outsideTransaction(() => db.transaction((other) => other.send(queue, "came between", group)));
       await admin.query(insert, ["newer"]);
       return (await tx.query("select item from orders order by id"))[0];
     });

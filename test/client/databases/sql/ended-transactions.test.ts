@@ -193,7 +193,7 @@ it.concurrent.each(["before", "after"])(
   },
 );
 
-describe("an adapter that can't close its connections gets a warning", () => {
+describe("an adapter that can't close its connections is noticed", () => {
   const listen = () => {
     const warn = vi.spyOn(process, "emitWarning").mockImplementation(() => {});
     onTestFinished(() => warn.mockRestore());
@@ -212,7 +212,7 @@ describe("an adapter that can't close its connections gets a warning", () => {
     return new Kysely({ dialect: new PostgresDialect({ pool }) });
   };
 
-  it("at the start, if it shows a query_timeout", async () => {
+  it("at the start, which fails if it shows a query_timeout", async () => {
     const [shop, warnings] = [await newShop(), listen()];
     const { drizzle } = await import("drizzle-orm/node-postgres");
     const { fromDrizzle } = await import("../../../../client/src/databases/postgres/adapters/drizzle.ts");
@@ -221,9 +221,8 @@ describe("an adapter that can't close its connections gets a warning", () => {
     expect(warnings()).toEqual([]);
     const client = await pool.connect();
     onTestFinished(() => client.release());
-    await open(shop, fromDrizzle(drizzle(client)));
 
-    expect(warnings()).toEqual([expect.stringContaining("statement_timeout instead")]);
+    await expect(open(shop, fromDrizzle(drizzle(client)))).rejects.toThrow("statement_timeout instead");
   });
 
   it("at the first timeout, if it hides the setting", async () => {
