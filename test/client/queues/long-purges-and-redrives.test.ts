@@ -93,7 +93,7 @@ const queueOf = (name: string) => new Cairn({ url }).queue(name);
 
 /** Each message gets a batch of its own. They are spread over all lanes, partitions and tenants. */
 const fill = async (queue: string, body: string, count: number) => {
-  const hasLanes = "priorities" in expectOk(await c.call("GET", `/queues/${queue}`));
+  const hasLanes = "priorities" in Object(expectOk(await c.call("GET", `/queues/${queue}`)));
   for (let i = 0; i < count; i++) {
     expectOk(await c.enqueue(queue, [{ body, priority: hasLanes ? (4 * i) % 10 : 4, tenant: `t${i % 3}` }]), 201);
   }
