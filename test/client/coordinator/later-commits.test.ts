@@ -1,9 +1,10 @@
 /** The next job of a pushed event starts when the database has committed. Cairn's commits follow together. */
+
 import { setTimeout as sleep } from "node:timers/promises";
 import { describe, expect, it, onTestFinished } from "vitest";
 import { inFlow, QUEUE, type Stage } from "../../../bench/flows/flow.ts";
 import type { DynamoTransaction, PushHandler } from "../../../client/src/dynamodb.ts";
-import { Cairn, type Outgoing } from "../../../client/src/index.ts";
+import { Cairn, type Outgoing, outsideTransaction } from "../../../client/src/index.ts";
 import { startCairn } from "../../../local/index.ts";
 import { answer, eventOf, lateAnswer } from "../support/events.ts";
 import { useInlineService } from "../support/inline-service.ts";
@@ -115,7 +116,9 @@ describe("in simulated time", () => {
   it("lets no job overtake an earlier one in a group, even by a send outside its transaction", () =>
     inFlow(async (stage) => {
       const { invoke, receipts } = await functionOf(stage, "abcd", (job, tx): unknown =>
-        job === "c" ? receipts.send(job, { group: "g" }) : tx.send(receipts, job, { group: "g" }),
+        job === "c"
+          ? outsideTransaction(() => receipts.send(job, { group: "g" }))
+          : tx.send(receipts, job, { group: "g" }),
       );
       await invoke();
 

@@ -114,7 +114,9 @@ describe("the order of the locks", () => {
     const send = (tx: Tx, body: string) => tx.send(`${name}-later`, body, group);
     const handle = async (_: unknown, tx: Tx) => {
       await send(tx, "waited");
-      await db.transaction((other) => other.query(LOCK).then(() => send(other, "had the lock")));
+      await outsideTransaction(() =>
+        db.transaction((other) => other.query(LOCK).then(() => send(other, "had the lock"))),
+      );
       await tx.query(LOCK);
     };
     await queue.send("job");
@@ -142,8 +144,8 @@ describe("the order of the locks", () => {
     let waiting: Promise<unknown> | undefined;
     const hold = async (tx: Tx) => {
       await tx.query(LOCK);
-      waiting = db.transaction((other) =>
-        other.query("insert into changes values (1)").then(() => send(other, "waited")),
+      waiting = outsideTransaction(() =>
+        db.transaction((other) => other.query("insert into changes values (1)").then(() => send(other, "waited"))),
       );
       await expect.poll(async () => (await shop.admin.query(waiters, [shop.name])).rows).toEqual([{ count: 1 }]);
       await send(tx, "had the lock");

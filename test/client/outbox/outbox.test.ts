@@ -73,9 +73,9 @@ describe("a send", () => {
     const stored = await send(body, options).catch((error) => error);
 
     expect([direct, stored].map((error) => error instanceof CairnError)).toEqual([true, true]);
-    // A body is no option.
-    expect([direct, stored].map((error) => error instanceof TypeError)).toEqual([body === "", true]);
-    expect([direct.name, stored.name]).toEqual(["CairnError", "TypeError"]);
+    expect([direct, stored].map((error) => error instanceof TypeError)).toEqual([true, true]);
+    // The client itself finds a body too large.
+    expect([direct.name, stored.name]).toEqual([body === "" ? "CairnError" : "TypeError", "TypeError"]);
     expect(stored).toMatchObject({ code: direct.code, status: direct.status });
   });
 

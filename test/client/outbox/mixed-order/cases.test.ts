@@ -1,9 +1,11 @@
 // tags: slow nightly-on-newest-postgres
 /** The order of a group to which some transactions send in two phases, and others through the outbox. */
+
 import { PGlite } from "@electric-sql/pglite";
 import { describe, expect, it, onTestFinished, vi } from "vitest";
 import { fromPglite } from "../../../../client/src/databases/postgres/adapters/pglite.ts";
 import type { SendOptions } from "../../../../client/src/index.ts";
+import { outsideTransaction } from "../../../../client/src/index.ts";
 import { OutcomeUnknownError, outboxOf, type Transactions } from "../../../../client/src/postgres.ts";
 import { open } from "../../../system/embedded/opening.ts";
 import { orms } from "../../support/orms.ts";
@@ -75,7 +77,7 @@ describe("a transaction stays behind a row of the outbox", () => {
         await tx.query(`set transaction isolation level ${level}`);
         await tx.query("select from orders");
         await tx.send(name, 2, inGroup);
-        await sender.send(name, 1, inGroup);
+        await outsideTransaction(() => sender.send(name, 1, inGroup));
       }, unhurried);
 
       expect(await bodies()).toEqual([1, 2]);
