@@ -6,9 +6,11 @@
  * In half of the programs, all steps begin at once, on a small pool. Those have only one process that calls Cairn, because a
  * transaction in two phases promises no order against another process until it has returned.
  */
+
 import { setTimeout as sleep } from "node:timers/promises";
 import { expect, it } from "vitest";
 import type { Outgoing } from "../../../../client/src/index.ts";
+import { outsideTransaction } from "../../../../client/src/index.ts";
 import type { Transaction } from "../../../../client/src/postgres.ts";
 import { randomFrom } from "../../../simulation/scheduler/random.ts";
 import { isFull } from "../../../support/suite/size.ts";
@@ -89,7 +91,7 @@ it.each(programs)("program %i with %s, %s", async (number, adapter, how) => {
     pushed: job(async (source) => void (await db.handler(handler)(await eventOf({ ...shop, name: source })))),
   };
   if (isPostgres) {
-    ofOutbox.outboxOf = transaction((tx) => send(tx, shop.sender));
+    ofOutbox.outboxOf = transaction((tx) => outsideTransaction(() => send(tx, shop.sender)));
     others.serializable = transaction((tx) =>
       tx.query("set transaction isolation level serializable").then(() => send(tx)),
     );
