@@ -90,7 +90,8 @@ class Sequence {
   }
 
   #takePlace(): void {
-    if (this.#replaced !== undefined) return;
+    // The application may have put the original method back, as after a wrapper of its own.
+    if (this.#replaced !== undefined && this.#client.query !== this.#replaced.query) return;
     this.#replaced = { query: this.#client.query, isOwn: Object.hasOwn(this.#client, "query") };
     Reflect.set(this.#client, "query", this.query);
   }
