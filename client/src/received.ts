@@ -2,13 +2,7 @@
  * What arrives if a `T` is sent without a schema: a `Date`, and any other value with `toJSON`, becomes what that method returns. A type
  * without such values stays as it is.
  *
- * @example
- * import type { Message, Received } from "cairn-client";
- *
- * type Invoice = { due: Date };
- * const remind = ({ body }: Message<Received<Invoice>>) => console.log(new Date(body.due).getFullYear());
- * const invoices = await cairn.queue<Invoice>("invoices").declare();
- * invoices.consume(remind);
+ * @hidden The guide to bodies describes it, because its definition would tell a reader nothing.
  */
 export type Received<T> = [T] extends [Converted<T>] ? T : Converted<T>;
 

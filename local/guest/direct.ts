@@ -6,7 +6,6 @@
 
 import { PLACE } from "../../client/src/databases/postgres/serving.ts";
 import type { Sql } from "../../client/src/databases/postgres/sql.ts";
-import type { Rows } from "../../client/src/databases/sql/connection.ts";
 import { likePool } from "../storage/postgres/connect.ts";
 import { placeOf } from "./place.ts";
 
@@ -18,12 +17,12 @@ export async function refuseOtherDatabase<Tx>(sql: Sql<Tx>, direct: object): Pro
   if (pool === undefined || pool === sql.database.pool) return;
   const server = likePool(() => pool);
   const client = server.newClient().on("error", () => {});
-  const askBoth = async (): Promise<Rows> => {
+  const askBoth = async (): Promise<Record<string, unknown>[]> => {
     await client.connect();
     return [...(await client.query(QUESTION)).rows, ...(await sql.outside(QUESTION))];
   };
   // The server may have no connection to spare, which is no reason to fail.
-  const [ofStore, own] = await askBoth().catch((): Rows => []);
+  const [ofStore, own] = await askBoth().catch(() => []);
   void client.end().catch(() => {});
   if (own === undefined || (own.standby ? own.name === ofStore?.name : own.place === ofStore?.place)) return;
   throw new Error(
