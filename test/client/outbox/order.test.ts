@@ -1,10 +1,12 @@
 // tags: slow nightly-on-newest-postgres nightly-on-mariadb nightly-on-mysql
 /** With the outbox, the messages of a group get their place when their transaction's function has returned. */
+
 import { setTimeout as sleep } from "node:timers/promises";
 import { describe, expect, it, onTestFinished, vi } from "vitest";
 import * as z from "zod";
 import { fromPool } from "../../../client/src/databases/postgres/adapters/pg.ts";
 import type { SendOptions } from "../../../client/src/index.ts";
+import { outsideTransaction } from "../../../client/src/index.ts";
 import type { Transaction, Transactions } from "../../../client/src/postgres.ts";
 import { eventOf } from "../support/events.ts";
 import { down, insert, intercept, type Shop, useShops } from "../support/shop.ts";
@@ -112,7 +114,9 @@ describe("the order of the locks", () => {
     const send = (tx: Tx, body: string) => tx.send(`${name}-later`, body, group);
     const handle = async (_: unknown, tx: Tx) => {
       await send(tx, "waited");
-      await db.transaction((other) => other.query(LOCK).then(() => send(other, "had the lock")));
+      await outsideTransaction(() =>
+        db.transaction((other) => other.query(LOCK).then(() => send(other, "had the lock"))),
+      );
       await tx.query(LOCK);
     };
     await queue.send("job");
@@ -140,8 +144,8 @@ describe("the order of the locks", () => {
     let waiting: Promise<unknown> | undefined;
     const hold = async (tx: Tx) => {
       await tx.query(LOCK);
-      waiting = db.transaction((other) =>
-        other.query("insert into changes values (1)").then(() => send(other, "waited")),
+      waiting = outsideTransaction(() =>
+        db.transaction((other) => other.query("insert into changes values (1)").then(() => send(other, "waited"))),
       );
       await expect.poll(async () => (await shop.admin.query(waiters, [shop.name])).rows).toEqual([{ count: 1 }]);
       await send(tx, "had the lock");
@@ -292,7 +296,7 @@ describe("messages beyond the limit of memory", () => {
         await send(tx, n);
         await tx.query(n % 4 === 0 ? "rollback to part" : "release savepoint part");
         // Not later: once MySQL has undone an insert, it locks the end of the table until the transaction ends.
-        if (n === 19) await other.transaction((inner) => send(inner, 0));
+        if (n === 19) await outsideTransaction(() => other.transaction((inner) => send(inner, 0)));
       }
       return inserts;
     });

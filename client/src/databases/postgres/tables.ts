@@ -1,6 +1,6 @@
 import { messageOf } from "../../errors.ts";
 import type { Passed } from "../../passed.ts";
-import { warnOfUnknownOptions } from "../../unknown-options.ts";
+import { refuseUnknownOptions } from "../../unknown-options.ts";
 import { warnOnce } from "../../warn.ts";
 import { warnOfOtherWriters } from "./exposure.ts";
 import { adviceOnFormerTables, refuseFormerTables } from "./former-tables.ts";
@@ -26,7 +26,7 @@ export const tables = (
   schema: string = DEFAULT_SCHEMA,
   options: { readonly outbox?: boolean | undefined } = {},
 ): string => {
-  warnOfUnknownOptions("tables()", options, ["outbox"]);
+  refuseUnknownOptions("tables()", options, ["outbox"]);
   const { outbox = false } = options;
   const names = namesIn(schema);
   const statements = [schemaOf(schema), ...Object.values(definitionsOf(names, outbox)), indexOf(names)];
