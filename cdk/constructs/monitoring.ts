@@ -29,6 +29,8 @@ export interface MonitoringProps {
 }
 
 const HOUR_SECONDS = 3_600;
+const STUCK_JOB =
+  ". A failed job is retried each hour, and its group waits for it. `cairn queues` names it, and the `cairn purge` that removes it.";
 const ASK_QUEUES = ". `cairn queues` names the database, and says what to do";
 /** A first deployment creates the alarms long before the functions that report to them. */
 const WARM_UP_MINUTES = 30;
@@ -87,14 +89,14 @@ export class Monitoring extends Construct {
     const deadLetters = own("DeadLetters", "Maximum");
     const oldestMessage = own("OldestMessageSeconds", "Maximum");
     const inDoubtSeconds = own("InDoubtSeconds", "Maximum");
-    const dropped = own("DroppedAfterDeliveries", "Sum");
+    const stuck = own("StuckQueues", "Maximum");
     const throttles = own("Throttles", "Sum");
     const unrecovered = own("UnrecoveredRecords", "Maximum");
 
     const alarms: readonly AlarmWanted[] = [
       { title: "Transaction in doubt", metric: inDoubtSeconds, threshold: HOUR_SECONDS },
       { title: "Message too old", metric: oldestMessage, threshold: HOUR_SECONDS },
-      { title: "Message dropped", metric: dropped, threshold: 1 },
+      { title: "Job stuck", metric: stuck, threshold: 1, advice: STUCK_JOB },
       { title: "Command failed", metric: failedCommands.metricNumberOfMessagesReceived({ period }), threshold: 1 },
       { title: "Push failing", metric: own("FailingSubscriptions", "Maximum"), threshold: 1, periods: 5 },
       // The job reports every minute, unless it fails.
@@ -141,7 +143,7 @@ export class Monitoring extends Construct {
           graph("Transactions in doubt | age in seconds", [own("InDoubtBranches", "Maximum")], [inDoubtSeconds]),
           graph(
             "Dead letters, and drops after the last delivery | failing subscriptions",
-            [deadLetters, dropped],
+            [deadLetters, stuck],
             [own("FailingSubscriptions", "Maximum")],
           ),
         ],

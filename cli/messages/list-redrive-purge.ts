@@ -76,7 +76,7 @@ const commandFor = (queue: string, { id, state, after, limit, where }: Wanted, j
 const nothingFound = async (service: Service, queue: string, data: MessagePage, wanted: Wanted): Promise<Report> => {
   const { id, state, where } = wanted;
   if (id !== undefined && state === undefined && where === undefined) return notOnQueue(service, queue, data, id);
-  const { stats, declared }: QueueWithStats = await service.call("GET", queuePath(queue));
+  const { stats }: QueueWithStats = await service.call("GET", queuePath(queue));
   const isEmpty = stats.available === "0" && stats.leased === "0" && stats.held === "0";
   return {
     data,
@@ -87,8 +87,7 @@ const nothingFound = async (service: Service, queue: string, data: MessagePage, 
         does: "see the delayed ones",
       },
       !isEmpty && { command: typed("queue", [queue]), does: "see who has them" },
-      declared === true &&
-        stats.deadLettered !== "0" && { command: typed("failures", [queue]), does: "see its failed jobs" },
+      stats.deadLettered !== "0" && { command: typed("failures", [queue]), does: "see its failed jobs" },
     ],
   };
 };

@@ -21,7 +21,7 @@ export function addQueueCommands(program: CairnCommand): void {
   serviceCommand(program, "create <QUEUE>")
     .explain(
       "Creates a queue, unless it exists with the same settings.",
-      "For a queue that keeps its failed jobs, use `cairn declare`.",
+      "To give an existing queue these settings too, use `cairn declare`.",
     )
     .option("--set <SETTING=VALUE>", SET, repeated)
     .action(onService(createQueue));
@@ -42,7 +42,10 @@ export function addQueueCommands(program: CairnCommand): void {
   serviceCommand(program, "delete <QUEUE>")
     .explain("Deletes an empty queue.")
     .option("--with-messages", "even if it has messages: they go to its dead-letter queue, or are dropped")
-    .option("--force", "even if it is a dead-letter queue: the other queues then drop their dead letters")
+    .option(
+      "--force",
+      "even if it is a dead-letter queue: the failed jobs of the other queues then stay where they are",
+    )
     .action(onService(deleteQueue));
 }
 

@@ -9,7 +9,7 @@ import { settingsOf } from "./show.ts";
 
 const SETTINGS: readonly Option[] = [
   new Option("--max-deliveries <N>", "the attempts of a job; default: 20"),
-  new Option("--dead-letter-queue <QUEUE>", "keeps the failed jobs; default: its present one, or QUEUE.dead-letters"),
+  new Option("--dead-letter-queue <QUEUE>", "keeps the failed jobs; default: QUEUE.dead-letters"),
   new Option("--lease-seconds <TIME>", "how long a consumer has a job without renewing its lease"),
   new Option("--message-ttl-seconds <TIME>", "a job expires after this time"),
   new Option("--max-messages <N>", "the queue is full with so many jobs"),
@@ -29,8 +29,8 @@ interface Options extends Readonly<Record<string, unknown>> {
 
 export function addDeclareCommand(program: CairnCommand): void {
   const command = serviceCommand(program, "declare <QUEUE>").explain(
-    "Creates or changes a queue that keeps its failed jobs.",
-    "It does what the client's declare() does. An omitted setting gets its default, so declare a queue in one place.",
+    "Creates a queue, or gives it these settings.",
+    "It does what the client's declare() does. A setting that the last declaration named and this one omits gets its default.",
   );
   for (const { flags, description } of SETTINGS) command.option(flags, description);
   command

@@ -20,7 +20,6 @@ import {
   type Lease,
   linesOf,
   longestRun,
-  notesOf,
   onlyWaits,
   type Problem,
   problemsOf,
@@ -38,7 +37,7 @@ import { queueOf } from "../service/service.ts";
 import { typed } from "../service/typed.ts";
 import { textTable } from "../text-table.ts";
 import { holdersOf, SEARCHED } from "../transactions/in-doubt-decide.ts";
-import { noteLines, seeFailures, seeInDoubt } from "./list.ts";
+import { seeFailures, seeInDoubt } from "./list.ts";
 
 /** A longer table would hide the summary. */
 const LEASES_SHOWN = 20;
@@ -65,7 +64,6 @@ export const showQueue = async (service: Service, name: string): Promise<Report>
       heldBy,
       moreTransactions,
       problems,
-      notes: notesOf(listed, service.nowMs()),
     },
     text: paragraphs(
       problems.length === 0
@@ -74,7 +72,6 @@ export const showQueue = async (service: Service, name: string): Promise<Report>
       onlyWaits(problems) &&
         found.activity === undefined &&
         `Nothing to fix in Cairn: start the program that consumes ${name}, or read its logs.`,
-      ...noteLines(listed, service.nowMs()),
       facts(queueFacts(state)),
       moreTransactions && `Only the first ${SEARCHED} transactions were read: others may hold messages, too.`,
       leaseSummary(found, service.nowMs()),
@@ -179,8 +176,8 @@ const stepsFor = (
     }
     case "waiting":
       return [look];
-    case "dropped":
-      return [{ command: typed("runs", [queue], { outcome: "dropped" }), does: "see which were dropped, and why" }];
+    case "stuck":
+      return [{ command: typed("retry", [queue]), does: "once the cause is fixed: retry at once" }];
     case "failed":
       return [seeFailures(queue)];
     case "dead-letters":

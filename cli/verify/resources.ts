@@ -54,13 +54,16 @@ export class Resources {
 
   async createQueue(calls: Calls, purpose: string, settings: object = {}): Promise<void> {
     const name = this.queue(purpose);
-    await this.ownQueue(name, calls.call("PUT", `/queues/${name}`, { leaseSeconds: LONG_SECONDS, ...settings }));
+    await this.ownQueue(
+      name,
+      calls.call("PUT", `/queues/${name}`, { leaseSeconds: LONG_SECONDS, deadLetterQueue: null, ...settings }),
+    );
   }
 
   /** Returns its name. Its deletion is forced, because the queue that sends to it may still exist. */
   async createDeadLetterQueue(calls: Calls, purpose = "dead"): Promise<string> {
     const name = this.queue(purpose);
-    await this.ownQueue(name, calls.call("PUT", `/queues/${name}`, {}), true);
+    await this.ownQueue(name, calls.call("PUT", `/queues/${name}`, { deadLetterQueue: null }), true);
     return name;
   }
 

@@ -3,18 +3,17 @@
  * service applies it to push, and for consumers in other languages. So both share this file, and it imports nothing.
  */
 
-export const LONGEST_BACK_OFF_SECONDS = 300;
-const DECLARED_BACK_OFF_SECONDS = 3_600;
-/** The time limit of a handler on a declared queue. */
-export const DECLARED_TIMEOUT_SECONDS = 900;
+export const LONGEST_BACK_OFF_SECONDS = 3_600;
+/** The default time limit of a handler. */
+export const HANDLER_TIMEOUT_SECONDS = 900;
 
 /** How long a message waits after a delivery has failed, before its jitter. */
-export const fullBackOffSeconds = (deliveryCount: number, isOfDeclaredQueue: boolean): number =>
-  Math.min(2 ** (deliveryCount - 1), isOfDeclaredQueue ? DECLARED_BACK_OFF_SECONDS : LONGEST_BACK_OFF_SECONDS);
+export const fullBackOffSeconds = (deliveryCount: number): number =>
+  Math.min(2 ** (deliveryCount - 1), LONGEST_BACK_OFF_SECONDS);
 
 /** How long a message waits after a delivery has failed. */
-export const backOffSeconds = (deliveryCount: number, isOfDeclaredQueue: boolean, random = Math.random): number =>
-  withJitter(fullBackOffSeconds(deliveryCount, isOfDeclaredQueue), random);
+export const backOffSeconds = (deliveryCount: number, random = Math.random): number =>
+  withJitter(fullBackOffSeconds(deliveryCount), random);
 
 /**
  * Shortens a default delay by up to a quarter, so that the jobs of an outage don't all return together. The service takes only whole

@@ -41,7 +41,7 @@ export class ShopStack extends Stack {
     for (const name of ["payments", "receipts"]) {
       const target = addFunction(name);
       cairn.grantConsumer(target);
-      const queue = new CairnQueue(this, `${name}-queue`, { cairn, queueName: name, declared: true });
+      const queue = new CairnQueue(this, `${name}-queue`, { cairn, queueName: name });
       new CairnSubscription(this, `${name}-subscription`, { cairn, queue, target });
     }
     new CairnRecovery(this, "Recovery", { cairn, table });

@@ -17,10 +17,12 @@ export const handler = scheduled(openCall, async (context) => {
     loadRestore(context.store),
     listOutboxes(context),
   ]);
-  const { queues, oldestAgeSeconds, deadLetters, failingSubscriptions, pausedQueues, isCutShort } = backlogs;
+  const { queues, oldestAgeSeconds, deadLetters, failingSubscriptions, pausedQueues, stuckQueues, isCutShort } =
+    backlogs;
   metrics.report({ OldestMessageSeconds: oldestAgeSeconds, DeadLetters: deadLetters });
   metrics.report({ OpenCommands: commands.count, OldestCommandSeconds: commands.oldestAgeSeconds });
   if (failingSubscriptions > 0) metrics.report({ FailingSubscriptions: failingSubscriptions });
+  if (stuckQueues > 0) metrics.report({ StuckQueues: stuckQueues });
   if (pausedQueues > 0) metrics.report({ PausedQueues: pausedQueues });
   // CloudWatch bills a metric for as long as it is reported.
   if (restore !== undefined && isRecentRestore(restore, context.now())) {

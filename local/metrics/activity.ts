@@ -27,13 +27,6 @@ export class Activity implements Metrics {
   readonly #requests = new Map<Route | undefined, Requests>();
   /** By the name that the service reports to CloudWatch. */
   readonly #counters = new Map([
-    [
-      "DroppedAfterDeliveries",
-      counter(
-        "dropped_after_deliveries",
-        "Messages that were rejected or reached maxDeliveries, and that no dead-letter queue took.",
-      ),
-    ],
     ["UnrecordedRuns", counter("unrecorded_runs", "Runs that ended, but could not be stored in the history.")],
     ["WriteUnits", counter("table_write_units", "Write capacity that calls and jobs consumed.")],
     ["ReadUnits", counter("table_read_units", "Read capacity that calls and jobs consumed.")],

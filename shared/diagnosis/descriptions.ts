@@ -131,13 +131,13 @@ export const queueFacts = (
   terms = API_TERMS,
 ): readonly (Fact | false)[] => {
   const { maxDeliveries, maxMessages, maxBytes, freeMessages, freeBytes, messageTtlSeconds, retentionSeconds } = listed;
-  const deadLetters = listed.deadLetterQueue === null ? "dropped" : `moved to ${listed.deadLetterQueue}`;
+  const deadLetters = listed.deadLetterQueue === null ? "retried each hour" : `moved to ${listed.deadLetterQueue}`;
   const expiry = Math.min(messageTtlSeconds ?? Number.POSITIVE_INFINITY, retentionSeconds ?? Number.POSITIVE_INFINITY);
   return [
     [`${terms.message}s`, countsLine(stats, terms)],
     ["oldest", listed.oldestAgeSeconds === null ? "-" : duration(listed.oldestAgeSeconds)],
     listed.paused === true && ["state", "paused"],
-    listed.declared === true && ["declared", "yes: its next declare() undoes most changes of settings, but no pause"],
+    listed.groupsWait === true && ["groups", `wait for a failed ${terms.message}, which is retried each hour`],
     ["default lease", duration(listed.leaseSeconds)],
     [
       "deliveries",

@@ -19,8 +19,12 @@ import { API_TERMS, age, counted } from "./words.ts";
 export const OLD_SECONDS = 300;
 
 /** Only then is it worth counting the queue's messages by state. */
-export const isSuspect = ({ depth, oldestAgeSeconds, mostDeliveries = 0 }: ListedQueue, oldSeconds: number): boolean =>
-  depth !== "0" && ((oldestAgeSeconds ?? 0) >= oldSeconds || mostDeliveries >= MANY_DELIVERIES);
+export const isSuspect = (listed: ListedQueue, oldSeconds: number): boolean => {
+  const { depth, oldestAgeSeconds, mostDeliveries = 0, hasStuckMessages = false } = listed;
+  return (
+    depth !== "0" && ((oldestAgeSeconds ?? 0) >= oldSeconds || mostDeliveries >= MANY_DELIVERIES || hasStuckMessages)
+  );
+};
 
 /** What the list of queues doesn't say. It reads no message of a queue that looks healthy. */
 export const detailsOf = async (
@@ -70,7 +74,7 @@ export interface CheckedQueue {
 }
 
 /**
- * For a list of queues. A declared queue shows its failed jobs as its own. So if a dead-letter queue has only such jobs, they are not
+ * For a list of queues. A queue shows its failed jobs as its own. So if a dead-letter queue has only such jobs, they are not
  * its problem too, and it needs no row unless something else is wrong with it.
  */
 export const withoutRepeatedFailures = (
@@ -81,13 +85,12 @@ export const withoutRepeatedFailures = (
   const owners = all.filter((source) => usesForDeadLetters(source, listed, origins));
   const hasStrays =
     origins?.hasOthers || origins?.sources.some(({ source }) => !owners.some(({ queue }) => queue === source));
-  if (owners.length === 0 || hasStrays || !owners.every(({ declared }) => declared))
-    return { listed, problems, needsRow: true };
+  if (owners.length === 0 || hasStrays) return { listed, problems, needsRow: true };
   const own = problems.filter(({ problem }) => problem !== "dead-letters");
-  return { listed, problems: own, needsRow: own.length > 0 || listed.declared === true };
+  return { listed, problems: own, needsRow: own.length > 0 || listed.deadLetterQueue !== null };
 };
 
-/** Leaves out the dead-letter queues of declared queues, unless one is `chosen`. */
+/** Leaves out the dead-letter queues, unless one is `chosen`. */
 export const workQueues = (all: readonly ListedQueue[], chosen?: string): readonly ListedQueue[] =>
   all.filter((listed) => listed.queue === chosen || withoutRepeatedFailures({ listed, problems: [] }, all).needsRow);
 

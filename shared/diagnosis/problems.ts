@@ -11,7 +11,7 @@ export interface QueueState {
   readonly sources: readonly string[];
   readonly origins?: Origins | undefined;
   readonly deadLetters?: OwnDeadLetters | undefined;
-  /** One of the messages that keep failing. */
+  /** One of the messages that keep failing, and a stuck one if there is any. */
   readonly failing?: Message | undefined;
   /** Only if the messages were counted by state, which reads all of them. */
   readonly stats?: QueueWithStats["stats"];
@@ -29,7 +29,7 @@ const kinds = [
   "full",
   "paused",
   "push",
-  "dropped",
+  "stuck",
   "failing",
   "held",
   "leased",
@@ -70,27 +70,6 @@ export const linesOf = (problems: readonly Problem[]): readonly string[] => {
 export const onlyWaits = (problems: readonly Problem[]): boolean =>
   problems.length > 0 && problems.every(({ problem }) => problem === "waiting");
 
-/** Nothing brings a dropped message back, so only time ends this problem. */
-const DROPS_PROBLEM_MS = 86_400_000;
-const DROPS_NOTED_MS = 7 * 86_400_000;
-
-/** What an operator should know, although it blocks nothing. A note alone changes no exit code. */
-export const notesOf = (listed: ListedQueue, nowMs: number, terms = API_TERMS): string[] => {
-  const note = dropsWithin(DROPS_NOTED_MS, listed, nowMs, terms);
-  return note === undefined ? [] : [note];
-};
-
-/** For people: without the notes that repeat a problem. */
-export const shownNotesOf = (listed: ListedQueue, nowMs: number, terms = API_TERMS): string[] =>
-  dropsWithin(DROPS_PROBLEM_MS, listed, nowMs, terms) === undefined ? notesOf(listed, nowMs, terms) : [];
-
-const dropsWithin = (ms: number, listed: ListedQueue, nowMs: number, terms: Terms): string | undefined => {
-  const { droppedAfterDeliveries: drops, deadLetterQueue } = listed;
-  if (drops === undefined || nowMs - Date.parse(drops.lastAt) > ms) return undefined;
-  const advice = deadLetterQueue === null ? `: set a deadLetterQueue to keep such ${terms.message}s` : "";
-  return `dropped a ${terms.message} after its last delivery ${age(drops.lastAt, nowMs)} ago, ${drops.messages} in all${advice}`;
-};
-
 const THROTTLED_MS = 600_000;
 
 /** Each returns undefined if the queue does not have this problem. */
@@ -119,11 +98,18 @@ const describe: Readonly<
     if (deliverable(stats) === 0 || isHeldBack(state)) return undefined;
     return `${counted(deliverable(stats), terms.message)} waiting to be pushed, ${counted(push.concurrency, "call")} at a time`;
   },
-  dropped({ listed }, terms, nowMs) {
-    return dropsWithin(DROPS_PROBLEM_MS, listed, nowMs, terms);
+  stuck({ listed: { queue }, stats, failing }, terms) {
+    if (stats?.stuck === undefined) return undefined;
+    const { messages, sequence } = stats.stuck;
+    const [which, one] = messages === "1" ? ["is", "it"] : ["are", "one"];
+    const isOfGroup = failing?.group !== undefined && failing.group !== failing.key && !failing.deadLetter;
+    const group = isOfGroup ? `, and the group ${oneLine(failing.group, 40)} waits for ${one}` : "";
+    const error = failing === undefined ? "" : `: ${failureLine(failing, 100)}`;
+    const removal = `To remove ${one}: cairn purge ${queue} ${sequence}${failing?.state === "available" ? "" : " --state retrying"}`;
+    return `${counted(messages, `failed ${terms.message}`)} ${which} retried each hour${group}${error}. ${removal}`;
   },
   failing({ stats, failing }, terms) {
-    if (failing === undefined) return undefined;
+    if (failing === undefined || stats?.stuck !== undefined) return undefined;
     const retrying = stats?.retrying ?? "0";
     const which =
       retrying === "0"
@@ -170,7 +156,7 @@ const describe: Readonly<
     if (throttledAt === undefined || nowMs - Date.parse(throttledAt) > THROTTLED_MS) return undefined;
     return `throttled by DynamoDB ${age(throttledAt, nowMs)} ago`;
   },
-  failed({ listed: { declared }, deadLetters }, terms) {
+  failed({ deadLetters }, terms) {
     if (deadLetters === undefined) return undefined;
     const { count, isComplete } = deadLetters;
     const deadLetterQueue = deadLetters.queues.join(" and ");
@@ -178,10 +164,7 @@ const describe: Readonly<
       return isComplete
         ? undefined
         : `may have ${terms.deadLetter}s in ${deadLetterQueue}, which has too many to count here`;
-    const failed = declared
-      ? counted(count, "failed job")
-      : `${counted(count, `failed ${terms.message}`)} in ${deadLetterQueue}`;
-    return `${isComplete ? "" : "at least "}${failed}`;
+    return `${isComplete ? "" : "at least "}${counted(count, "failed job")}`;
   },
   "dead-letters"({ listed: { depth }, sources, origins }, terms) {
     if (depth === "0" || sources.length === 0) return undefined;

@@ -1,64 +1,61 @@
 /**
- * A declared queue has the safe defaults, which other queues can't get without changing the behaviour of existing programs. Those of the
- * service are ordinary settings, so older versions keep them, too. Those of handlers follow from the setting `declared`, which each
- * delivery passes on: a consumer needs no call for it, and no right to read settings.
+ * What a declaration does to a queue's settings. It owns only those that it names, so that operators and other programs can set the
+ * others. The queue remembers their names, because a setting that the next declaration leaves out returns to its default.
  */
-import { DECLARED_TIMEOUT_SECONDS } from "../../client/src/retry-policy.ts";
-import { NAME_LENGTH } from "./limits.ts";
-import { isInOrder, type Message } from "./message.ts";
+import { DEAD_LETTERS_SUFFIX, NAME_LENGTH } from "./limits.ts";
 import { unusedSettings } from "./optional-settings.ts";
 import { defaultPush } from "./push.ts";
-import { defaultDeliveries, defaultSettings, type QueueSettings, type SettingsChanges } from "./queue.ts";
-import { type Refusal, refuseFields } from "./refusal.ts";
+import { defaultDeliveries, defaultSettings, type Queue, type SettingsChanges } from "./queue.ts";
 
-export const DEAD_LETTERS_SUFFIX = ".dead-letters";
+/** A dead-letter queue has none of its own, and neither has a queue whose name leaves no room for the suffix. */
+export const ownDeadLetterQueue = (name: string): string | null =>
+  name.endsWith(DEAD_LETTERS_SUFFIX) || name.length + DEAD_LETTERS_SUFFIX.length > NAME_LENGTH
+    ? null
+    : name + DEAD_LETTERS_SUFFIX;
 
-const LONGEST_NAME = NAME_LENGTH - DEAD_LETTERS_SUFFIX.length;
-
-/** What a delivery tells its consumer about a declared queue. */
-export interface DeclaredTerms {
-  readonly maxDeliveries: number;
-  readonly handlerTimeoutSeconds: number;
-  readonly warnOfGroups?: true;
-}
-
-export const termsOf = ({ maxDeliveries, warnOfGroups }: QueueSettings, { properties }: Message): DeclaredTerms => ({
-  maxDeliveries,
-  handlerTimeoutSeconds: DECLARED_TIMEOUT_SECONDS,
-  ...(warnOfGroups && maxDeliveries > 0 && isInOrder(properties) && { warnOfGroups }),
-});
-
-export const refuseDeclaration = (name: string, given: SettingsChanges): Refusal | undefined => {
-  if (name.endsWith(DEAD_LETTERS_SUFFIX)) {
-    const message = `must not end in ${DEAD_LETTERS_SUFFIX}, because such a queue keeps the failed jobs of another: declare that one instead`;
-    return refuseFields({ path: "queue", message });
-  }
-  if (name.length > LONGEST_NAME) {
-    const message = `must have at most ${LONGEST_NAME} characters, to leave room for ${DEAD_LETTERS_SUFFIX}: choose a shorter name`;
-    return refuseFields({ path: "queue", message });
-  }
-  if (given.deadLetterQueue !== null || !given.maxDeliveries) return undefined;
-  const message = "would drop failed jobs, because deadLetterQueue is null: leave out one of the two";
-  return refuseFields({ path: "maxDeliveries", message });
+/** For a queue whose user names no dead-letter queue. */
+export const defaultDeadLetters = (name: string): { deadLetterQueue: string | null; groupsWait: boolean } => {
+  const deadLetterQueue = ownDeadLetterQueue(name);
+  return { deadLetterQueue, groupsWait: deadLetterQueue !== null };
 };
 
-/** Resets each omitted setting, except a pause, a subscription, the dead-letter queue, and what a queue can't lose. */
-export const declaredChanges = (name: string, given: SettingsChanges, current: QueueSettings): SettingsChanges => {
-  const ownName = name + DEAD_LETTERS_SUFFIX;
-  const { deadLetterQueue = current.deadLetterQueue ?? ownName, partitions = 1, push } = given;
+/** Sorted. */
+export const namesIn = (given: SettingsChanges): readonly string[] =>
+  Object.entries(given)
+    .flatMap(([name, value]) => (value === undefined ? [] : name))
+    .toSorted();
+
+/** A queue can't lose the others. Nor does a declaration end a pause, or a subscription that may have another owner. */
+const { partitions: _partitions, maxMessages: _messages, maxBytes: _bytes, ...ofAll } = defaultSettings;
+const { paused: _paused, tenants: _tenants, priorities: _priorities, ...ofSome } = unusedSettings;
+const RESETS: SettingsChanges = { ...ofAll, ...ofSome };
+
+/** Changes that give these settings their defaults. `given`: the changes that will follow them. */
+export const resetsOf = (
+  { name, settings }: Queue,
+  names: readonly string[],
+  given: SettingsChanges,
+): SettingsChanges => {
+  const resets: SettingsChanges = {
+    ...Object.fromEntries(Object.entries(RESETS).filter(([setting]) => names.includes(setting))),
+    ...(names.includes("deadLetterQueue") && defaultDeadLetters(name)),
+  };
+  const { deadLetterQueue = settings.deadLetterQueue } = { ...resets, ...given };
+  return names.includes("maxDeliveries")
+    ? { ...resets, maxDeliveries: defaultDeliveries({ deadLetterQueue }) }
+    : resets;
+};
+
+/** It neither resumes the queue, nor lowers the partitions to which it has grown. */
+export const declaredChanges = (queue: Queue, given: SettingsChanges): SettingsChanges => {
+  const { partitions = 1, paused, push } = given;
+  const named = namesIn(given);
+  const omitted = queue.named?.filter((name) => !named.includes(name)) ?? [];
   return {
-    ...defaultSettings,
-    ...unusedSettings,
-    maxDeliveries: defaultDeliveries({ deadLetterQueue, declared: true }),
-    maxMessages: undefined,
-    maxBytes: undefined,
-    tenants: undefined,
-    warnOfGroups: given.deadLetterQueue === undefined && deadLetterQueue === ownName,
+    ...resetsOf(queue, omitted, given),
     ...given,
-    declared: true,
-    deadLetterQueue,
-    partitions: partitions > current.partitions ? partitions : undefined,
-    paused: given.paused || undefined,
+    partitions: partitions > queue.settings.partitions ? partitions : undefined,
+    paused: paused || undefined,
     push: push && { ...defaultPush, ...push, paused: push.paused || undefined },
   };
 };

@@ -6,11 +6,11 @@
 
 import { asMember } from "../cohorts/members.ts";
 import { HandlerTimeoutError } from "../errors.ts";
-import { handledMessages, isDeclared } from "../message.ts";
+import { handledMessages, type Message } from "../message.ts";
 import { unref } from "../platform.ts";
 import { jobNameOf } from "../print-error.ts";
 import { noteValues } from "../results.ts";
-import { DECLARED_TIMEOUT_SECONDS } from "../retry-policy.ts";
+import { HANDLER_TIMEOUT_SECONDS } from "../retry-policy.ts";
 import { LONGEST_TIMER_MS, unlessAborted } from "../waiting.ts";
 import { warnOnce } from "../warn.ts";
 import { type CallKind, SLOW_CALLS } from "./declared.ts";
@@ -69,14 +69,14 @@ export class Attempt {
     const messages = this.#items.map(({ message }) => message);
     for (const { signal } of messages) signal.throwIfAborted();
     this.hasStarted = true;
-    const declared = messages.find(isDeclared);
-    const { timeoutSeconds = declared && kind !== "long" ? DECLARED_TIMEOUT_SECONDS : undefined } = this.#rules;
-    if (declared && (kind === "connected" || (kind === "long" && timeoutSeconds === undefined))) {
+    const first = messages[0] as Message;
+    const { timeoutSeconds = kind === "long" ? undefined : HANDLER_TIMEOUT_SECONDS } = this.#rules;
+    if (kind === "connected" || (kind === "long" && timeoutSeconds === undefined)) {
       const { seconds, text } = SLOW_CALLS[kind];
       const warn = (): void => {
-        if (declared.signal.aborted) return;
-        const job = `. ${messages.length > 1 ? "Its batch begins with" : "It has"} the job ${jobNameOf(declared)}`;
-        warnOnce("CAIRN_SLOW_HANDLER", `a handler of queue ${declared.queue} ${text}`, job);
+        if (first.signal.aborted) return;
+        const job = `. ${messages.length > 1 ? "Its batch begins with" : "It has"} the job ${jobNameOf(first)}`;
+        warnOnce("CAIRN_SLOW_HANDLER", `a handler of queue ${first.queue} ${text}`, job);
       };
       this.#after(seconds * 1_000 - this.#spentMs, warn);
     }

@@ -1,11 +1,8 @@
-/**
- * The jobs of a declared queue get safer defaults in their consumer. Each delivery says whether its queue is declared, so they apply in
- * every process, whichever one has called `declare`.
- */
+/** The defaults that a consumer applies to each job. */
 import type { Delivery } from "../api.ts";
-import { declaredJobs, type Message } from "../message.ts";
+import type { Message } from "../message.ts";
 import { keepEnd } from "../results.ts";
-import { DECLARED_TIMEOUT_SECONDS } from "../retry-policy.ts";
+import { HANDLER_TIMEOUT_SECONDS } from "../retry-policy.ts";
 import { RESULTS_PER_TRANSACTION } from "../sending/limits.ts";
 import { warnOnce } from "../warn.ts";
 
@@ -20,7 +17,7 @@ export type CallKind = "long" | "connected";
 /** When a call of each kind gets a warning. A long job has no timeout: if it ignored its signal, its attempts would run side by side. */
 export const SLOW_CALLS: Readonly<Record<CallKind, { readonly seconds: number; readonly text: string }>> = {
   long: {
-    seconds: DECLARED_TIMEOUT_SECONDS,
+    seconds: HANDLER_TIMEOUT_SECONDS,
     text: "has run for 15 minutes, and long jobs have no time limit. If it may hang, set handlerTimeoutSeconds, and pass message.signal to its slow calls",
   },
   connected: {
@@ -30,16 +27,8 @@ export const SLOW_CALLS: Readonly<Record<CallKind, { readonly seconds: number; r
 };
 
 /** Call it before any code of the user gets the message. */
-export const noteIfDeclared = (queue: string, { form, lost }: Leased): void => {
-  if (form.declared === undefined) return;
-  declaredJobs.add(lost.signal);
+export const keepEndOfKey = ({ form, lost }: Leased): void => {
   if (form.key !== undefined) keepEnd(lost.signal, form.deliveryId);
-  if (!form.declared.warnOfGroups) return;
-  warnOnce(
-    "CAIRN_GROUP_GOES_ON",
-    `if a job of queue ${queue} fails permanently, the later jobs of its group run without it. To retry it for ever instead, ` +
-      `declare the queue with deadLetterQueue: null. To keep this behaviour, declare it with deadLetterQueue: "${queue}.dead-letters"`,
-  );
 };
 
 export const warnOfUnreachableLimit = ({ form }: Leased, { queue }: Message, limit: number): void => {
@@ -54,6 +43,6 @@ export const warnOfUnreachableLimit = ({ form }: Leased, { queue }: Message, lim
 /** The end of each job with a key takes room in its transaction. One that is too large would be refused only after its handler has run. */
 export const fittingParts = <T extends { readonly leased: Leased }>(items: readonly T[]): readonly (readonly T[])[] => {
   const size = RESULTS_PER_TRANSACTION;
-  const keepsEnds = items.some(({ leased: { form } }) => form.declared !== undefined && form.key !== undefined);
+  const keepsEnds = items.some(({ leased: { form } }) => form.key !== undefined);
   return keepsEnds && items.length > size ? [items.slice(0, size), ...fittingParts(items.slice(size))] : [items];
 };

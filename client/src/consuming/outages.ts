@@ -24,7 +24,7 @@ export interface DatabaseHealth {
 export interface Watched {
   readonly health: DatabaseHealth;
   readonly coordinator: Coordinator;
-  /** Present if the handlers of a declared queue must take turns for a connection. */
+  /** Present if handlers must take turns for a connection. */
   readonly limit?: { usefulConcurrency(wanted: number): number } | undefined;
 }
 

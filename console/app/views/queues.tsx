@@ -20,13 +20,7 @@ import { ownDeadLetters } from "../../../shared/diagnosis/failing.ts";
 import { findHold } from "../../../shared/diagnosis/hold.ts";
 import { checkOutboxes } from "../../../shared/diagnosis/outboxes.ts";
 import type { Api } from "../../../shared/diagnosis/pages.ts";
-import {
-  type ListedQueue,
-  linesOf,
-  problemsOf,
-  type QueueState,
-  shownNotesOf,
-} from "../../../shared/diagnosis/problems.ts";
+import { type ListedQueue, linesOf, problemsOf, type QueueState } from "../../../shared/diagnosis/problems.ts";
 import { duration, oneLine } from "../../../shared/diagnosis/words.ts";
 import { nowMs } from "../api.ts";
 import { ALL_QUEUES, Depth, Line, ratesOf, record } from "../charts/depth.tsx";
@@ -190,17 +184,12 @@ function Overview({ queues, oldSeconds, query }: OverviewProps): VNode {
                 "Diagnosis",
                 (row) => (
                   <>
-                    <Diagnosis
-                      {...row}
-                      isCounting={counts.isLoading}
-                      hasRemarks={row.floods !== undefined || shownNotesOf(row.listed, nowMs()).length > 0}
-                    />
+                    <Diagnosis {...row} isCounting={counts.isLoading} hasRemarks={row.floods !== undefined} />
                     {row.floods?.map(({ tenant, messages }, rank) => (
                       <span key={rank} class="badge info">
                         {oneLine(tenant, 40)} floods it with {number(messages)}
                       </span>
                     ))}
-                    <Notes {...row.listed} />
                   </>
                 ),
                 "wide text",
@@ -262,13 +251,6 @@ function Diagnosis({
   if (isCounted) return !hasRemarks && <span class="badge good">no problem</span>;
   return <span class="badge warn">{isCounting ? "counting…" : "changed since the count: refresh to check it"}</span>;
 }
-
-const Notes = (listed: ListedQueue): ComponentChildren =>
-  shownNotesOf(listed, nowMs(), JOB_TERMS).map((note) => (
-    <span key={note} class="badge">
-      note: {note}
-    </span>
-  ));
 
 interface Counts {
   readonly atMs: number;

@@ -27,7 +27,7 @@ export const deliveryRoutes = {
     body: releaseBody,
     summary: "Release deliveries",
     description: [
-      "Returns the messages to their original positions. A message that was delivered `maxDeliveries` times is dead-lettered instead, with `reason` as its note. The others show `reason` as their `lastFailure` for 7 days, if their delivery counts.",
+      "Returns the messages to their original positions. A message that was delivered `maxDeliveries` times is dead-lettered instead, with `reason` as its note. If no dead-letter queue takes it, or its group waits for it (`groupsWait`), it stays, and returns after an hour. The others show `reason` as their `lastFailure` for 7 days, if their delivery counts.",
       "With `countDelivery: false` the delivery does not count, and the call neither dead-letters nor drops. Use it for a message that no handler has seen: its next delivery has the same `deliveryCount` and `redelivered`, and a new id.",
       whoSettles,
       outsideBranches,
@@ -42,9 +42,9 @@ export const deliveryRoutes = {
     body: rejectBody,
     summary: "Reject deliveries",
     description: [
-      "Moves the messages to the dead-letter queue, or drops them if there is none. A dead letter keeps its `messageId`, has a `deadLetter` field, and loses its `ttlSeconds` and `delaySeconds`.",
-      "With `drop: false`, a message that no dead-letter queue takes, because there is none or it is full, stays as it is. Its status is `kept`, and its lease goes on.",
-      "A dropped message is logged, and counted in `droppedAfterDeliveries`. `lastDelivery` says that the messages have reached the consumer's own limit of deliveries, so the log gives the reason `max-deliveries`.",
+      "Moves the messages to the dead-letter queue. A dead letter keeps its `messageId`, has a `deadLetter` field, and loses its `ttlSeconds` and `delaySeconds`.",
+      "A message that no dead-letter queue takes, because there is none or it is full, stays on its queue, and returns after an hour. Its status is `kept`, and its lease has ended.",
+      "With `lastDelivery` or `unreadable`, a message with a `group` is also `kept` if its queue has `groupsWait`. A reject without them lets the group go on.",
       whoSettles,
       outsideBranches,
     ],

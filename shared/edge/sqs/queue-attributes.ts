@@ -1,12 +1,12 @@
 /** The attributes of an SQS queue ⇄ the settings of the broker. Those that it has no setting for are stored as they are. */
 import { isObject } from "../../api/requests/fields.ts";
 import {
-  DEAD_LETTER_DELIVERIES,
   DELIVERIES_MAX,
   LEASE_SECONDS_MAX,
   LIFETIME_SECONDS_MAX,
   MESSAGE_BYTES,
   SQS_ATTRIBUTE_LENGTH,
+  SQS_RECEIVES_DEFAULT,
   WAIT_SECONDS_MAX,
 } from "../../domain/limits.ts";
 import { isName } from "../../domain/name.ts";
@@ -134,7 +134,7 @@ function redriveSettings(text: string): Pick<QueueSettings, "deadLetterQueue" | 
   // With a limit and no dead-letter queue, messages would be dropped.
   if (text === "" || text === "{}") return { deadLetterQueue: null, maxDeliveries: 0 };
   const json = jsonIn(text);
-  const { deadLetterTargetArn: arn, maxReceiveCount: count = DEAD_LETTER_DELIVERIES } = isObject(json) ? json : {};
+  const { deadLetterTargetArn: arn, maxReceiveCount: count = SQS_RECEIVES_DEFAULT } = isObject(json) ? json : {};
   const deadLetterQueue = typeof arn === "string" ? nameIn(arn) : "";
   const { read, shape } = range(1, DELIVERIES_MAX);
   const maxDeliveries = typeof count === "object" ? undefined : read(String(count));

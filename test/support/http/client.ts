@@ -107,8 +107,9 @@ export type Call = <Body = unknown>(
 function queueCalls(call: Call) {
   const get = (queue: string) => call<QueueView>("GET", `/queues/${queue}`);
   return {
+    /** Without a dead-letter queue, unless the test names one. */
     declare: (queue: string, settings?: QueueSettings) =>
-      call<QueueView>("PUT", `/queues/${queue}`, settings === undefined ? {} : { body: settings }),
+      call<QueueView>("PUT", `/queues/${queue}`, { body: { deadLetterQueue: null, ...settings } }),
     changeQueue: (queue: string, settings: QueueSettings) =>
       call<QueueView>("PATCH", `/queues/${queue}`, { body: settings }),
     getQueue: get,

@@ -13,7 +13,12 @@ export async function queueWithHistory(
   settings: object = {},
 ): Promise<string> {
   const queue = unique();
-  expectOk(await c.call("PUT", `/queues/${queue}`, { body: { history: historyByMode.all, ...settings } }), 201);
+  expectOk(
+    await c.call("PUT", `/queues/${queue}`, {
+      body: { deadLetterQueue: null, history: historyByMode.all, ...settings },
+    }),
+    201,
+  );
   const inputs = messages.map((one) => (typeof one === "string" ? { body: one, messageId: one } : one));
   if (inputs.length > 0) expectOk(await c.enqueue(queue, inputs), 201);
   return queue;

@@ -4,7 +4,7 @@ import type { Branch, Coordinator } from "../../coordinator/coordinator.ts";
 import type { Identity } from "../../coordinator/identity.ts";
 import { OutcomeUnknownError } from "../../coordinator/outcome-unknown.ts";
 import type { Plan } from "../../db/transactions.ts";
-import { endedLeases, isDeclared } from "../../message.ts";
+import { endedLeases } from "../../message.ts";
 import { endsWithin } from "../../waiting.ts";
 import type { PoolLimit } from "./pool-limit.ts";
 
@@ -41,7 +41,7 @@ export const runAttempts = async <R>(
   transact: (finish: Finish<R>) => Promise<void>,
 ): Promise<R> => {
   const inTurn: typeof transact = (finish) =>
-    limit && plan.accepted?.some(isDeclared) ? limit.during(plan.signal, () => transact(finish)) : transact(finish);
+    limit && plan.accepted?.length ? limit.during(plan.signal, () => transact(finish)) : transact(finish);
   for (let left = plan.retries ?? 0; ; left--) {
     identity.refuseCopy();
     let done = undefined as Done<R> | undefined;

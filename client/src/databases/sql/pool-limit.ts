@@ -1,7 +1,6 @@
 /**
  * Handlers that have all connections of their pool wait for ever as soon as each needs a second one, and so does the rest of the
- * application. So the handlers of declared queues take turns, and together leave one connection free. Those of other queues don't count,
- * because a busy one would starve these.
+ * application. So the handlers of all queues take turns, and together leave one connection free.
  */
 import { sharedByCopies } from "../../brand.ts";
 import { unlessAborted } from "../../waiting.ts";
