@@ -26,10 +26,10 @@ test("a message that always fails does not hold up the others", () => {
   expect(health.isBroken).toBe(false);
 });
 
-test("retries wait for up to five minutes, and those of a webhook for up to twelve hours", () => {
+test("retries wait for up to an hour, and those of a webhook for up to twelve hours", () => {
   const deliveries = [1, 2, 7, 5_000];
 
-  expect(deliveries.map((n) => retrySeconds({ function: "f" }, n))).toEqual([1, 2, 64, 300]);
-  expect([1, 12, 13].map((n) => retrySeconds({ function: "f" }, n, true))).toEqual([1, 2_048, 3_600]);
+  expect(deliveries.map((n) => retrySeconds({ function: "f" }, n))).toEqual([1, 2, 64, 3_600]);
+  expect([1, 12, 13].map((n) => retrySeconds({ function: "f" }, n))).toEqual([1, 2_048, 3_600]);
   expect(deliveries.map((n) => retrySeconds({ url: "", secret: "" }, n))).toEqual([5, 15, 3_645, 43_200]);
 });

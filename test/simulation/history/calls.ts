@@ -49,7 +49,11 @@ export const declare = (to: Recorder, who: string, queue: string, rules: QueueRu
   to.call(
     who,
     { call: "declare", queue, rules },
-    { method: "PUT", path: `/queues/${queue}`, body: { ...rules, leaseSeconds, history: wholeHistory } },
+    {
+      method: "PUT",
+      path: `/queues/${queue}`,
+      body: { deadLetterQueue: null, ...rules, leaseSeconds, history: wholeHistory },
+    },
     () => ({ done: true as const }),
   );
 
@@ -380,6 +384,7 @@ export const outcome = (to: Recorder, xid: string) =>
 export const drain = async (to: Recorder, queue: string): Promise<void> => {
   const taken: Delivered[] = [];
   for (;;) {
+    await retryStuck(to, queue);
     const reply = await to.send({
       method: "POST",
       path: `/queues/${queue}/deliveries`,
@@ -392,6 +397,14 @@ export const drain = async (to: Recorder, queue: string): Promise<void> => {
   }
   to.add("the end", { call: "drain", queue }, { deliveries: taken });
   to.add("the end", { call: "runs", queue }, { runs: await runsOf(to, queue) });
+};
+
+/** Without a dead-letter queue, a rejected message would wait for an hour. */
+const retryStuck = async (to: Recorder, queue: string): Promise<void> => {
+  const reply = await to.send({ method: "GET", path: `/queues/${queue}/messages?state=retrying&limit=500` });
+  if (reply === undefined || "refused" in reply) throw new Error(`the retries of ${queue} got no response`);
+  const sequences = (reply.body as api.MessagePage).messages.map(({ sequence }) => sequence);
+  if (sequences.length > 0) await to.send({ method: "POST", path: `/queues/${queue}/delays/end`, body: { sequences } });
 };
 
 const runsOf = async (to: Recorder, queue: string, from = ""): Promise<readonly ShownRun[]> => {

@@ -63,7 +63,7 @@ const early = (facts: Facts, out: Out, isWithin: IsWithin): readonly Anomaly[] =
 const lostLease = (facts: Facts, out: Out): readonly Anomaly[] =>
   settlesOf(facts, out).flatMap(({ entry, status = "" }): readonly Anomaly[] => {
     const next = redeliveries(facts, out).find((one) => isBefore(one.entry, entry));
-    if (next === undefined || !["accepted", "released", "rejected"].includes(status)) return [];
+    if (next === undefined || !["accepted", "released", "rejected", "kept"].includes(status)) return [];
     const says = `${out.delivered.message} was delivered again, and then ${status} with its old delivery id`;
     return [{ name: "lost lease accepted", says, slice: inOrder(out.entry, next.entry, entry) }];
   });

@@ -1,5 +1,5 @@
 /** The ways in which a message may leave a queue without being accepted. */
-import { effectOf, type Facts, isBefore, isOutdated, mayRemain, type Sent } from "./facts.ts";
+import { effectOf, type Facts, isBefore, mayRemain, type Sent } from "./facts.ts";
 import type { QueueRules } from "./history.ts";
 
 const noRules: QueueRules = {};
@@ -14,21 +14,10 @@ export const deadLetterQueueOf = (facts: Facts, { queue }: Sent): string | undef
 export const mayVanish = (facts: Facts, sent: Sent): boolean => {
   const deadLetterQueue = deadLetterQueueOf(facts, sent);
   if (mayBeDropped(facts, sent) || mayBeLostOnItsWay(facts, sent) || mayBeAbsorbed(facts, sent)) return true;
-  const wasDead = facts.outs.get(sent.message)?.some(({ queue }) => queue === deadLetterQueue) === true;
-  if (!wasDead && sent.ttlSeconds === undefined && !endsOn(facts, sent, sent.queue)) return false;
-  return (
-    deadLetterQueue === undefined ||
-    rulesOf(facts, deadLetterQueue).maxMessages !== undefined ||
-    endsOn(facts, sent, deadLetterQueue)
-  );
-};
-
-const endsOn = (facts: Facts, { message }: Sent, queue: string): boolean => {
-  const { messageTtlSeconds, maxDeliveries } = rulesOf(facts, queue);
-  const isRejected = (facts.rejects.get(message) ?? []).some(
-    (reject) => reject.queue === queue && !isOutdated(facts.outs.get(message), reject.deliveryId),
-  );
-  return isRejected || messageTtlSeconds !== undefined || maxDeliveries !== undefined;
+  // A message that has failed stays if no dead-letter queue takes it.
+  if (deadLetterQueue !== undefined && rulesOf(facts, deadLetterQueue).messageTtlSeconds !== undefined) return true;
+  const mayExpire = sent.ttlSeconds !== undefined || rulesOf(facts, sent.queue).messageTtlSeconds !== undefined;
+  return mayExpire && (deadLetterQueue === undefined || rulesOf(facts, deadLetterQueue).maxMessages !== undefined);
 };
 
 /** A drop-oldest queue only evicts a message if at least as many others as its limit may have been there with it. */

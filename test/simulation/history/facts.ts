@@ -58,7 +58,7 @@ export interface Settle {
   readonly status: string | undefined;
 }
 
-/** A message that a reject has dead-lettered or dropped, or may have. */
+/** A message that a reject has dead-lettered, or may have. */
 export interface Rejected {
   readonly entry: Entry;
   readonly queue: string;

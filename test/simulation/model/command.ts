@@ -24,6 +24,7 @@ export class Command implements fc.AsyncCommand<World, World> {
 
   async run(w: World): Promise<void> {
     await this.#step(w);
+    await w.removeStuck();
     await checkCohorts(w);
   }
 

@@ -5,6 +5,7 @@ import { columns, ILLEGAL, OK, ROLLED_BACK, refused, TIMED_OUT, table } from "./
 import type * as v from "./values.ts";
 import type { Branch, Delivery, Message, Queue, Ref, Refused, Verb, Verdict } from "./values.ts";
 
+const HOUR_MS = 3_600_000;
 const DAY_MS = 86_400_000;
 const isSame = (a: Ref, b: Ref): boolean => a.name === b.name && a.epoch === b.epoch;
 const bytes = (messages: readonly Message[]): number => messages.reduce((sum, m) => sum + m.body.length, 0);
@@ -15,7 +16,7 @@ const byQueue = (adds: Branch["adds"]) =>
   new Map([...Map.groupBy(adds, ({ queue }) => queue)].map(([queue, of]) => [queue, of.map(({ message }) => message)]));
 /** The default delay after a failure, without its jitter. */
 export const pauseAfter = ({ deliveries }: Message): number =>
-  deliveries < 2 ? 0 : Math.min(2 ** (deliveries - 1), 300) * 1000;
+  deliveries < 2 ? 0 : Math.min(2 ** (deliveries - 1), 3_600) * 1000;
 
 export class Broker {
   readonly queues = new Map<string, Queue>();
@@ -48,7 +49,9 @@ export class Broker {
       };
       end((m) => m.dropAtMs <= this.nowMs, "retention");
       end((m) => m.expiresAtMs <= this.nowMs, "expired");
-      end((m) => m.deliveries >= orEver(queue.settings.maxDeliveries || null), "max-deliveries");
+      const isExhausted = (m: Message) => !m.isStuck && m.deliveries >= orEver(queue.settings.maxDeliveries || null);
+      if (this.keepsFailed(queue)) this.keep(queue.messages.filter((m) => m.state === "available" && isExhausted(m)));
+      else end(isExhausted, "max-deliveries");
       const rest = queue.messages.filter((m) => m.state !== "held");
       if (queue.deletedAtMs !== undefined) this.leave(queue, rest, "queue-deleted");
     }
@@ -78,6 +81,19 @@ export class Broker {
   free(m: Message, delayMs = 0, hasLeaseRunOut = false): void {
     const visibleAtMs = this.nowMs + delayMs;
     Object.assign(m, { state: "available", lease: undefined, holder: undefined, visibleAtMs, hasLeaseRunOut });
+  }
+
+  /** No dead-letter queue takes the failed messages of this queue. */
+  keepsFailed({ settings: { deadLetterQueue }, deletedAtMs }: Queue): boolean {
+    return deletedAtMs === undefined && (deadLetterQueue === null || !this.queues.has(deadLetterQueue));
+  }
+
+  /** Lets failed messages wait for their hourly retry. */
+  keep(messages: readonly Message[]): void {
+    for (const m of messages) {
+      this.free(m, HOUR_MS);
+      m.isStuck = true;
+    }
   }
 
   /** Removes messages from their queue. */

@@ -115,17 +115,21 @@ const DELETED_SECONDS = 17 * 60;
 /** Lets all leases and sessions expire, ends all branches, and removes all messages. The counts must match them. */
 export const drain = async (w: World): Promise<void> => {
   await backlog.finishBacklog(w);
+  await w.removeStuck();
   for (const name of w.queues) await queues.checkStats(w, name, 0);
   w.advance(ALL_OVER_SECONDS);
   w.note(`${ALL_OVER_SECONDS} s pass`);
+  await w.removeStuck();
   for (const xid of w.xids) {
     if (w.broker.branches.get(xid)?.state.startsWith("heur")) await branches.forgetBranch(w, xid);
     await branches.completeBranch(w, xid, "rollback");
     expect(w.broker.branches.has(xid)).toBe(false);
+    await w.removeStuck();
   }
   // The rollbacks have made some messages pause.
   w.advance(ALL_OVER_SECONDS);
   w.note(`${ALL_OVER_SECONDS} s pass`);
+  await w.removeStuck();
   for (const name of w.queues) {
     await drainQueue(w, name);
     if (w.queue(name) !== undefined) await queues.checkStats(w, name, 0);

@@ -40,8 +40,8 @@ const ordinary: readonly (QueueSettings & { readonly isDead?: true })[] = [
   { maxMessages: 2, messageTtlSeconds: 10, overflow: "ring", isDead: true },
 ];
 
-/** Settings of dead-letter queues. They have no time limits, because the model does not know when messages arrive there. */
-const dead: readonly QueueSettings[] = [{}, {}, { maxMessages: 2 }, { maxDeliveries: 2 }, { leaseSeconds: 5 }];
+/** Settings of dead-letter queues. They have no limits, because the model does not know when messages arrive there. */
+const dead: readonly QueueSettings[] = [{}, {}, { maxDeliveries: 1 }, { maxDeliveries: 2 }, { leaseSeconds: 5 }];
 
 export const choices: fc.Arbitrary<number> = fc.nat(ordinary.length * dead.length - 1);
 

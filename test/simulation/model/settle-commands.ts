@@ -128,7 +128,9 @@ export const reject = steps(
         if (queue === undefined) return;
         // They reach the dead-letter queue in their original order.
         const inOrder = queue.messages.filter((m) => rejected.has(m));
-        w.broker.leave(queue, inOrder, "rejected");
+        if (w.broker.keepsFailed(queue)) w.broker.keep(inOrder);
+        else w.broker.leave(queue, inOrder, "rejected");
+        w.broker.settle();
       },
     );
   },
@@ -238,7 +240,7 @@ const checkOutcomes = (
   w: World,
   given: readonly Given[],
   settled: Settled | undefined,
-  word: string,
+  usualWord: string,
   activeBranch: Branch | undefined,
 ): readonly Given[] => {
   const outcomes = settled?.outcomes ?? [];
@@ -246,6 +248,7 @@ const checkOutcomes = (
     expect(outcomes.map(({ deliveryId }) => deliveryId)).toEqual(given.map(({ deliveryId }) => deliveryId));
   }
   const done = given.filter(({ delivery }, i) => {
+    const word = usualWord === "rejected" && w.broker.keepsFailed(delivery.queue) ? "kept" : usualWord;
     const allowed = w.broker
       .allowedOutcomes(delivery, activeBranch)
       .map((outcome) => (outcome === "ok" ? word : outcome));

@@ -222,6 +222,25 @@ export class World {
     );
   }
 
+  /**
+   * Checks that the stuck messages wait for a retry, and removes them as an operator would. The model can't follow them further,
+   * because it does not know when the service has found them.
+   */
+  async removeStuck(): Promise<void> {
+    for (const queue of this.broker.queues.values()) {
+      const stuck = queue.messages.filter((m) => m.isStuck);
+      if (stuck.length === 0) continue;
+      await this.schedule();
+      const sequences = stuck.map(({ sequence }) => String(sequence));
+      const { stats } = expectOk(await this.client(0).getQueue(queue.name));
+      expect(stats.stuck?.messages, `stuck messages of ${queue.name}`).toBe(String(stuck.length));
+      const answer = await this.client(0).purge(queue.name, sequences, "retrying");
+      this.note(`purge the stuck messages of ${queue.name}`, answer);
+      expect(expectOk(answer).purged).toBe(stuck.length);
+      this.broker.leave(queue, stuck, "purged");
+    }
+  }
+
   #expectInOrder(messages: readonly Message[], deadLetters: readonly BrowsedMessage[]): void {
     const places = messages.map(({ id }) => deadLetters.findIndex(({ messageId }) => messageId === id));
     const arrived = places.filter((place) => place >= 0);
