@@ -142,7 +142,7 @@ export class Monitoring extends Construct {
         [
           graph("Transactions in doubt | age in seconds", [own("InDoubtBranches", "Maximum")], [inDoubtSeconds]),
           graph(
-            "Dead letters, and drops after the last delivery | failing subscriptions",
+            "Dead letters, and queues with stuck jobs | failing subscriptions",
             [deadLetters, stuck],
             [own("FailingSubscriptions", "Maximum")],
           ),

@@ -3,11 +3,11 @@ import type { MessageInput } from "../../client/src/api.ts";
 import { randomFrom } from "../lines/random.ts";
 import type { FaultName } from "./faults.ts";
 
-const retried = { declared: true, deadLetterQueue: "dead-letters", maxDeliveries: 3 };
+const retried = { deadLetterQueue: "dead-letters", maxDeliveries: 3 };
 
 /** The settings of each queue. The dead-letter queue must be created first. */
 export const QUEUES = {
-  "dead-letters": {},
+  "dead-letters": { deadLetterQueue: null },
   orders: retried,
   payments: retried,
   emails: retried,

@@ -119,15 +119,6 @@ def test_names_the_lease_and_pythons_lock_if_a_lease_ends_unrenewed(stage, servi
     service.until_ended("orders")
 
 
-def test_warns_once_that_a_failed_job_lets_its_group_go_on(stage, service, caplog):
-    stage.app.queue("orders").handler(lambda job, tx: None)
-    for item in "ab":
-        service.send("orders", item, group="g", declared={"maxDeliveries": 20, "warnOfGroups": True})
-    stage.work()
-    service.until_ended("orders")
-    assert caplog.text.count('give it dead_letter_queue="orders.dead-letters"') == 1
-
-
 @pytest.mark.parametrize("queues", [["orders"], ["orders", "mails"]])
 @on("psycopg")
 def test_idle_threads_give_up_their_connections_at_a_limit(stage, service, queues):

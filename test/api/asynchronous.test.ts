@@ -339,11 +339,22 @@ describe("A session's commands", () => {
   });
 });
 
-test("a stored reject keeps drop: false, and a stored release countDelivery: false", async () => {
+test("a stored reject of an unreadable message lets its group wait", async () => {
+  const { one, c, s } = await stage();
+  const queue = unique();
+  expectOk(await s.later.call("PUT", `/queues/${queue}`, { body: {} }), 202);
+  await one.runWorker();
+  expectOk(await c.enqueue(queue, [{ body: "a", group: "g" }]), 201);
+  const ids = (await take(c, queue, 1, 300)).map(({ deliveryId }) => deliveryId);
+  expectOk(await s.later.reject(ids, "no JSON", true), 202);
+  await one.runWorker();
+  expect(await c.stats(queue)).toMatchObject({ stuck: { messages: "1" }, deadLettered: "0" });
+});
+
+test("a stored release keeps countDelivery: false", async () => {
   const { one, c, s } = await stage();
   const queue = await newQueue(c, ["a"], { maxDeliveries: 1 });
   const ids = (await take(c, queue, 1, 300)).map(({ deliveryId }) => deliveryId);
-  expectOk(await s.later.reject(ids, "unreadable", false), 202);
   expectOk(await s.later.release(ids, { countDelivery: false }), 202);
   await one.runWorker();
   expect(await bodiesOf(c, queue)).toEqual(["a"]);

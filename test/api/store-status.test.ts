@@ -114,12 +114,12 @@ describe("changeCounter", () => {
     expect(again).toBeLessThanOrEqual(2);
   });
 
-  it("counts a dead letter as a dequeue here and an enqueue there, a dropped one as a dequeue", async () => {
+  it("counts a dead letter as a dequeue here and an enqueue there, and a stuck one not at all", async () => {
     await c.declare("letters");
     await c.declare("orders", { deadLetterQueue: "letters" });
     await c.enqueue("orders", bodies(2));
     expect(await changesOf(async () => c.reject(await take("orders", 2)))).toBe(4);
-    expect(await changesOf(async () => c.reject(await take("letters", 2)))).toBe(2);
+    expect(await changesOf(async () => c.reject(await take("letters", 2)))).toBe(0);
   });
 
   it("counts a purge, an expiry and the sweep of a deleted queue", async () => {

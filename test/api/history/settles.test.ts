@@ -124,13 +124,13 @@ describe("outcomes", () => {
     expect(await linesOf(c, queue)).toEqual([`a 1 ${LOST}`, "a 2 done", `b 1 ${LOST}`, "b 2 done"]);
   });
 
-  it("only what the dead-letter queue takes is dead, and what stays leased has not ended", async () => {
+  it("only what the dead-letter queue takes is dead, and what stays has failed", async () => {
     const deadLetterQueue = await queueWithHistory(c, [], { maxMessages: 1 });
     const queue = await queueWithHistory(c, ["a", "b", "c"], { deadLetterQueue });
     const ids = await takeAs(c, "w", queue);
     await c.reject(ids.slice(0, 2), "bad");
-    await c.reject(ids.slice(2), "bad", false);
-    expect(await linesOf(c, queue)).toEqual(["a 1 dead: bad", "b 1 dropped: bad"]);
+    await c.reject(ids.slice(2), "bad");
+    expect(await linesOf(c, queue)).toEqual(["a 1 dead: bad", "b 1 failed: bad", "c 1 failed: bad"]);
   });
 
   it("tell why a message was dropped without a delivery", async () => {

@@ -77,12 +77,12 @@ async function delaysAfter(queues: string[], work: () => Promise<unknown>, drawn
 }
 
 describe.each(Object.entries(ways))("%s with backoff", (_, giveBack) => {
-  it("delays each message by its own attempt and queue", async () => {
+  it("delays each message by its own attempt", async () => {
     const [declared, plain] = [await declaredQueue(c), await newQueue(c)];
     const ids = [...(await takeAtAttempts(c, declared, [4, 1, 10, 14])), ...(await takeAtAttempts(c, plain, [10, 2]))];
     expect(await delaysAfter([declared, plain], () => giveBack(ids, { backoff: true }))).toEqual([
       { 1: 1, 4: 8, 10: 512, 14: 3_600 },
-      { 2: 2, 10: 300 },
+      { 2: 2, 10: 512 },
     ]);
     service.wait(3_601_000);
     expect((await take(c, declared, 4)).map(({ deliveryCount }) => deliveryCount)).toEqual([5, 2, 11, 15]);
@@ -244,9 +244,12 @@ it("is named as a feature, and must be true or false", async () => {
   expect(answer.headers.get("cairn-features")?.split(", ")).toContain("backoff");
 });
 
-it("only a delivery of a declared queue tells the handler's time limit", async () => {
+it("each delivery tells the handler's time limit", async () => {
   const queue = await declaredQueue(c);
   await enqueueBodies(c, queue, ["a"]);
   expect((await take(c, queue))[0]?.declared).toEqual({ maxDeliveries: 20, handlerTimeoutSeconds: 900 });
-  expect((await take(c, await newQueue(c, ["a"])))[0]).not.toHaveProperty("declared");
+  expect((await take(c, await newQueue(c, ["a"])))[0]?.declared).toEqual({
+    maxDeliveries: 0,
+    handlerTimeoutSeconds: 900,
+  });
 });

@@ -93,20 +93,20 @@ describe.each(["release", "rollback"])("the options of a %s", (verb) => {
 });
 
 describe("reject", () => {
-  it("with drop: false keeps the lease if there is no dead-letter queue", async () => {
+  it("ends the lease of an unreadable message that no dead-letter queue takes", async () => {
     const queue = await newQueue(c, ["a"]);
     const ids = idsOf(await take(c, queue));
-    expectOutcomes(await c.reject(ids, "unreadable", false), ids, ["kept"]);
+    expectOutcomes(await c.reject(ids, "unreadable", true), ids, ["kept"]);
     expect(await c.stats(queue)).toMatchObject({ leased: "1", settled: "0" });
-    expectOutcomes(await c.release(ids), ids, ["released"]);
-    expectOutcomes(await c.reject(ids, "unreadable", false), ids, ["lease-lost"]);
+    expectOutcomes(await c.release(ids), ids, ["lease-lost"]);
+    expectOutcomes(await c.reject(ids, "unreadable", true), ids, ["lease-lost"]);
   });
 
-  it("with drop: false keeps what a full dead-letter queue does not take", async () => {
+  it("keeps what a full dead-letter queue does not take", async () => {
     const deadLetterQueue = await newQueue(c, [], { maxMessages: 2 });
     const queue = await newQueue(c, ["a", "b", "c"], { deadLetterQueue });
     const ids = idsOf(await take(c, queue, 3));
-    expectOutcomes(await c.reject(ids, "unreadable", false), ids, ["rejected", "rejected", "kept"]);
+    expectOutcomes(await c.reject(ids, "unreadable", true), ids, ["rejected", "rejected", "kept"]);
     expect(await bodiesOf(c, deadLetterQueue)).toEqual(["a", "b"]);
     expect(await c.stats(queue)).toMatchObject({ leased: "1", deadLettered: "2", dropped: "0" });
   });
@@ -121,11 +121,11 @@ describe("reject", () => {
     expect(await drain(c, deadLetterQueue)).toMatchObject([repaired, repaired]);
   });
 
-  it("drops when there is no dead-letter queue, and counts as settled", async () => {
+  it("keeps a message when there is no dead-letter queue", async () => {
     const queue = await newQueue(c, ["a", "b"]);
     const ids = idsOf(await take(c, queue));
-    expectOutcomes(await c.reject(ids, "no use"), ids, ["rejected"]);
-    expect(await c.stats(queue)).toMatchObject({ available: "1", leased: "0", settled: "1", deadLettered: "0" });
+    expectOutcomes(await c.reject(ids, "no use"), ids, ["kept"]);
+    expect(await c.stats(queue)).toMatchObject({ available: "1", retrying: "1", settled: "0", deadLettered: "0" });
     expect(bodies(await drain(c, queue))).toEqual(["b"]);
   });
 });

@@ -97,7 +97,7 @@ describe("the outcome of a job", () => {
 
 describe("a job that fails", () => {
   it("is pending while it will be retried, and has the reason of its last delivery", async () => {
-    const { queue, id } = await running({ maxDeliveries: 2 });
+    const { queue, id } = await running({ maxDeliveries: 2, deadLetterQueue: await newQueue(c) });
     await failWith(c, "release", id, "first");
     expect(await outcome(queue)).toEqual(pending);
     await failWith(c, "release", await next(queue), "second");
@@ -132,7 +132,7 @@ describe("a job that fails", () => {
   });
 
   it("ends without a consumer, when its time to live or its last lease is over", async () => {
-    const { queue } = await running({ maxDeliveries: 1 });
+    const { queue } = await running({ maxDeliveries: 1, deadLetterQueue: await newQueue(c) });
     await send(queue, "brief", { ttlSeconds: 5 });
     service.wait(60_000);
     for (let i = 0; i < 2; i++) {
@@ -143,10 +143,10 @@ describe("a job that fails", () => {
     }
   });
 
-  it.for([true, false])("has the reason of the rollback of its last delivery; dropped first: %s", async (isDropped) => {
-    const { queue, id } = await running({ maxDeliveries: 1 });
+  it.for([true, false])("has the reason of the rollback of its last delivery; found first: %s", async (isFound) => {
+    const { queue, id } = await running({ maxDeliveries: 1, deadLetterQueue: await newQueue(c) });
     await c.rollback(await prepared(id, "undone"), { reason: "the commit has failed" });
-    if (isDropped) await c.acquire(queue);
+    if (isFound) await c.acquire(queue);
     expect(await outcome(queue)).toEqual(failed("the commit has failed"));
   });
 });

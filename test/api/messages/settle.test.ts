@@ -26,6 +26,9 @@ const bodies = (deliveries: readonly Delivery[]): string[] => deliveries.map((de
 
 const same = (count: number, status: string): string[] => Array.from({ length: count }, () => status);
 
+const withDeadLetters = async (bodies: readonly string[]): Promise<string> =>
+  newQueue(c, bodies, { deadLetterQueue: await newQueue(c) });
+
 /** Each settling verb, said of some deliveries. */
 const verbs = {
   accepted: (ids: readonly string[]) => c.accept(ids),
@@ -58,20 +61,20 @@ describe("accept", () => {
 
 describe("outcomes", () => {
   it.each(everyVerb)("%s: one for each id, in the order given", async (status, verb) => {
-    const queue = await newQueue(c, numbered(4));
+    const queue = await withDeadLetters(numbered(4));
     const ids = idsOf(await take(c, queue, 4)).toReversed();
     expectOutcomes(await verb(ids), ids, same(4, status));
   });
 
   it.each(everyVerb)("%s: an id repeated in the call has the same outcome again", async (status, verb) => {
-    const queue = await newQueue(c, ["a", "b"]);
+    const queue = await withDeadLetters(["a", "b"]);
     const [a, b] = idsOf(await take(c, queue, 2)) as [string, string];
     expectOutcomes(await verb([a, b, a, a]), [a, b, a, a], same(4, status));
-    expect((await c.stats(queue)).settled).toBe(status === "accepted" || status === "rejected" ? "2" : "0");
+    expect((await c.stats(queue)).settled).toBe(status === "accepted" ? "2" : "0");
   });
 
   it.each(everyVerb)("%s: what was settled before is not-found", async (_status, verb) => {
-    const queue = await newQueue(c, ["a", "b", "c"]);
+    const queue = await withDeadLetters(["a", "b", "c"]);
     const [a, b, last] = idsOf(await take(c, queue, 3)) as [string, string, string];
     await c.accept([a]);
     await c.reject([b]);
@@ -97,7 +100,7 @@ describe("outcomes", () => {
   });
 
   it.each(everyVerb)("%s: what was released is lost to the one that released it", async (_status, verb) => {
-    const queue = await newQueue(c, ["a"]);
+    const queue = await withDeadLetters(["a"]);
     const ids = idsOf(await take(c, queue));
     await c.release(ids);
     expectOutcomes(await verb(ids), ids, ["lease-lost"]);
@@ -106,7 +109,7 @@ describe("outcomes", () => {
 
   it.each(everyVerb)("%s: what a branch holds is locked, and stays so", async (_status, verb) => {
     const s = await newSession(c);
-    const queue = await newQueue(c, ["a", "b"]);
+    const queue = await withDeadLetters(["a", "b"]);
     const [a, b] = await take(c, queue, 2);
     const ids = idsOf([a, b] as Delivery[]);
     const xid = newXid();
@@ -117,7 +120,7 @@ describe("outcomes", () => {
 
   it("locked in another branch, accepted again in the same one", async () => {
     const s = await newSession(c);
-    const queue = await newQueue(c, ["a"]);
+    const queue = await withDeadLetters(["a"]);
     const [one, other] = [await begin(s, newXid()), await begin(s, newXid())];
     const ids = idsOf(await take(c, queue));
     expectOutcomes(await one.accept(ids), ids, ["accepted"]);
@@ -128,7 +131,7 @@ describe("outcomes", () => {
 
   it("release, reject and extend in a branch are refused, and do nothing", async () => {
     const s = await newSession(c);
-    const queue = await newQueue(c, ["a"]);
+    const queue = await withDeadLetters(["a"]);
     const ids = idsOf(await take(c, queue));
     const branch = await begin(s, newXid());
     expectRefused(await branch.release(ids), "command-invalid");
@@ -169,7 +172,7 @@ describe("one call", () => {
   });
 
   it("of a deleted queue finds nothing, of the others all", async () => {
-    const [gone, kept] = [await newQueue(c, ["a"]), await newQueue(c, ["b"])];
+    const [gone, kept] = [await withDeadLetters(["a"]), await newQueue(c, ["b"])];
     const ids = idsOf([...(await take(c, gone)), ...(await take(c, kept))]);
     expectOk(await c.deleteQueue(gone), 204);
     expectOutcomes(await c.accept(ids), ids, ["not-found", "accepted"]);
@@ -179,7 +182,7 @@ describe("one call", () => {
 describe("who may settle", () => {
   it("any caller that has the delivery id: in another session, or in none", async () => {
     const [s1, s2] = [await newSession(c), await newSession(c)];
-    const queue = await newQueue(c, numbered(4));
+    const queue = await withDeadLetters(numbered(4));
     const [a, b, d, e] = idsOf(await take(s1, queue, 4)) as [string, string, string, string];
     expectOutcomes(await s2.accept([a]), [a], ["accepted"]);
     expectOutcomes(await c.accept([b]), [b], ["accepted"]);

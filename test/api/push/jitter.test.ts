@@ -42,7 +42,7 @@ const blockedOften = (): PushOutcome => {
 
 test.for<[string, Target, number, PushOutcome, number, number]>([
   ["a function's second failure", aFunction, 2, { kind: "failed" }, 2, 2],
-  ["a function's twentieth failure", aFunction, 20, { kind: "declined" }, 225, 300],
+  ["a function's twentieth failure", aFunction, 20, { kind: "declined" }, 2_700, 3_600],
   ["a webhook's second failure", webhook, 2, { kind: "failed" }, 12, 15],
   ["a webhook's twentieth failure", webhook, 20, { kind: "failed" }, 32_400, 43_200],
   ["a Retry-After above the default", webhook, 2, { kind: "failed", retryAfterSeconds: 100 }, 100, 100],

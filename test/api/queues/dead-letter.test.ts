@@ -174,11 +174,11 @@ describe("a message delivered maxDeliveries times", () => {
     expect(await bodiesOf(c, letters)).toEqual(["m-0", "m-1"]);
   });
 
-  it("is dropped and counted when there is no dead-letter queue", async () => {
+  it("stays when there is no dead-letter queue", async () => {
     const queue = await newQueue(c, ["a"], { maxDeliveries: 1 });
     await c.release(idsOf(await take(c, queue)));
     expect(await take(c, queue)).toEqual([]);
-    expect(await gone(queue)).toEqual({ settled: 1, deadLettered: 0 });
+    expect(await gone(queue)).toEqual({ settled: 0, deadLettered: 0 });
   });
 
   it("may still be accepted under its last lease", async () => {
@@ -209,13 +209,13 @@ describe("a message delivered maxDeliveries times", () => {
 });
 
 describe("a dead-letter queue", () => {
-  it("that is not there drops and counts", async () => {
+  it("that is not there leaves the messages on their queue", async () => {
     const { queue, letters } = await withLetters(numbered(3));
     expectOk(await c.deleteQueue(letters, { force: true }), 204);
     const ids = idsOf(await take(c, queue, 2));
-    expectOutcomes(await c.reject(ids), ids, ["rejected", "rejected"]);
+    expectOutcomes(await c.reject(ids), ids, ["kept", "kept"]);
     const { settled, deadLettered } = await gone(queue);
-    expect(settled + deadLettered).toBe(2);
+    expect(settled + deadLettered).toBe(0);
     expect(await bodiesOf(c, queue)).toEqual(["m-2"]);
   });
 
@@ -229,13 +229,13 @@ describe("a dead-letter queue", () => {
     expect(await bodiesOf(c, letters)).toEqual(["m-1"]);
   });
 
-  it("that is full drops what does not fit, and counts all", async () => {
+  it("that is full leaves what does not fit", async () => {
     const { queue, letters } = await withLetters(numbered(5), {}, { maxMessages: 2 });
     await c.reject(idsOf(await take(c, queue, 5)));
     expect(await bodiesOf(c, letters)).toHaveLength(2);
     const { settled, deadLettered } = await gone(queue);
-    expect(settled + deadLettered).toBe(5);
-    expect(await countsOf(c, queue)).toEqual({ available: 0, leased: 0, held: 0 });
+    expect(settled + deadLettered).toBe(2);
+    expect(await countsOf(c, queue)).toEqual({ available: 0, leased: 3, held: 0 });
   });
 
   it("that is a full ring drops its own oldest", async () => {

@@ -101,7 +101,12 @@ describe("a queue that rejects", () => {
     ["their own time to live", {}, 10, later],
     ["retention", { retentionSeconds: 10 }, undefined, later],
   ])("has room again after %s", async (_name, settings, ttlSeconds, leave) => {
-    const queue = await newQueue(c, [], { maxMessages: 2, maxBytes: 20, ...settings });
+    const queue = await newQueue(c, [], {
+      maxMessages: 2,
+      maxBytes: 20,
+      deadLetterQueue: await newQueue(c),
+      ...settings,
+    });
     const own = ttlSeconds === undefined ? {} : { ttlSeconds };
     expectOk(
       await c.enqueue(

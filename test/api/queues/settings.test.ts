@@ -74,7 +74,7 @@ describe("declare", () => {
     expect(view).toMatchObject({ ...defaults, stats: { available: "1" } });
     const other = unique();
     expectOk(await c.declare(other, { [name]: value }), 201);
-    expectRefused(await c.declare(other), "precondition-failed");
+    expectRefused(await c.declare(other, defaults), "precondition-failed");
   });
 
   it.each(Object.entries({ messageDurability: "never", overflow: "reject", partitions: 64, maxDeliveries: 1000 }))(

@@ -32,7 +32,7 @@ async function risen(queue: string): Promise<{ enqueued: number; settled: number
 describe("stats", () => {
   it("tell every message where it is: available, leased, delayed, held, gone", async () => {
     const s = await newSession(c);
-    const queue = await newQueue(c, numbered(260), { leaseSeconds: 600 });
+    const queue = await newQueue(c, numbered(260), { leaseSeconds: 600, deadLetterQueue: await newQueue(c) });
     const deliveries = await take(c, queue, 200);
     await c.accept(idsOf(deliveries.slice(0, 20)));
     await c.reject(idsOf(deliveries.slice(20, 30)));
@@ -45,7 +45,7 @@ describe("stats", () => {
     // 60 never taken and 30 back; of the 200 taken 30 settled, 30 back, 15 delayed, 12 held.
     const wanted = { available: 90, leased: 113 + 15, held: 12 };
     expect(await countsOf(c, queue)).toEqual(wanted);
-    expect(await c.stats(queue)).toMatchObject({ enqueued: "260", settled: "30", deadLettered: "0" });
+    expect(await c.stats(queue)).toMatchObject({ enqueued: "260", settled: "20", deadLettered: "10" });
     await service.restart();
     expect(await countsOf(c, queue)).toEqual(wanted);
     expect(await bodiesOf(c, queue)).toHaveLength(90);
@@ -86,7 +86,7 @@ describe("stats", () => {
     await grows(1, 0, () => enqueueBodies(c, queue, ["a"]));
     await grows(120, 0, () => enqueueBodies(c, queue, numbered(120)));
     await grows(0, 3, () => consume(c, queue, 3));
-    await grows(0, 1, async () => c.reject(idsOf(await take(c, queue))));
+    await grows(0, 0, async () => c.reject(idsOf(await take(c, queue))));
     await grows(0, 0, async () => c.release(idsOf(await take(c, queue, 2))));
     await grows(0, 2, () => c.acquire(queue, { maxMessages: 2, settle: "none" }));
     const xid = newXid();

@@ -250,7 +250,7 @@ test("each request field of these routes is known to the check of rights", () =>
     cancel progress progress.deliveryId progress.value skipLastDeliveries
     id afterCohort message.cohort timers.afterCohort timers.timeoutSeconds
     ahead early startedAfterMs runs runs.startedAfterMs runs.durationMs commit.runs commit.runs.startedAfterMs commit.runs.durationMs
-    waitSeconds job join lastDelivery results results.deliveryId results.reason results.value`;
+    waitSeconds job join lastDelivery unreadable results results.deliveryId results.reason results.value`;
   expect([...new Set(fields)].sort()).toEqual(`${checked} ${harmless}`.split(/\s+/).sort());
 });
 

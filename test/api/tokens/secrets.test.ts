@@ -7,7 +7,7 @@ import { SHARDS } from "../../../shared/domain/limits.ts";
 import type { Xid } from "../../../shared/domain/xid.ts";
 import { branchKey } from "../../../shared/records/keys.ts";
 import { put } from "../../../shared/records/write.ts";
-import { begin, bodiesOf, endAndPrepare, enqueueBodies, expectOk, take } from "../../support/steps/moves.ts";
+import { begin, bodiesOf, endAndPrepare, enqueueBodies, expectOk, newQueue, take } from "../../support/steps/moves.ts";
 import { failWith } from "../../support/steps/results.ts";
 import { clientXid, DATABASE, twoTeams } from "./teams.ts";
 
@@ -67,6 +67,7 @@ test("the note of a dead letter has no id of a transaction, even if it was trunc
 
 test("the outcome of a job has no ids in its reason", async () => {
   const { root, shop } = await twoTeams();
+  expectOk(await root.changeQueue("ours", { deadLetterQueue: await newQueue(root) }));
   expectOk(await root.enqueue("ours", [{ body: "x", key: "k" }]), 201);
   const [delivery] = await take(root, "ours");
   await failWith(root, "reject", String(delivery?.deliveryId), `transaction ${FOREIGN}`);

@@ -18,8 +18,8 @@ const throttled = () =>
   });
 
 /** Two messages, the first one leased. */
-const leasedOne = async (call: TestCall) => {
-  const queue = await declared(call);
+const leasedOne = async (call: TestCall, settings = {}) => {
+  const queue = await declared(call, settings);
   const run = await put(call, queue, ["a", "b"]);
   return { queue, deliveries: await take(call, run, { indexes: [0] }) };
 };
@@ -51,7 +51,7 @@ describe("an attempt that was repeated, with someone else's change in between", 
 
   it("throttled: an accept is not told as accepted when the message was rejected", async () => {
     const call = table.call();
-    const { deliveries } = await leasedOne(call);
+    const { deliveries } = await leasedOne(call, { deadLetterQueue: (await declared(call)).name });
     failFirst(throttled, () => reject(table.call(), { deliveries, ...nobody }, undefined));
     expect(await accept(table.call(), { deliveries, ...nobody })).toEqual(["not-found"]);
   });

@@ -102,7 +102,7 @@ describe("PATCH of a queue", () => {
 
   it("gives a queue its dead-letter queue, which can't be deleted from then on", async () => {
     const [queue, letters] = [await newQueue(c, ["a"]), await newQueue(c)];
-    expect(expectOk(await c.changeQueue(queue, { deadLetterQueue: letters })).maxDeliveries).toBe(10);
+    expect(expectOk(await c.changeQueue(queue, { deadLetterQueue: letters })).maxDeliveries).toBe(20);
     expectRefused(await c.deleteQueue(letters), "not-allowed");
     expectOk(await c.reject(idsOf(await take(c, queue))));
     expect(await bodiesOf(c, letters)).toEqual(["a"]);

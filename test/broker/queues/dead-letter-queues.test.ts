@@ -46,11 +46,11 @@ describe("a dead-letter queue that does not exist", () => {
 });
 
 describe("maxDeliveries", () => {
-  it("is 10 with a dead-letter queue, unless it is given", async () => {
+  it("is 20 with a dead-letter queue, unless it is given", async () => {
     const deadLetterQueue = await newQueue(c);
     const [byDefault, given] = [unique(), unique()];
-    expect(expectOk(await c.declare(byDefault, { deadLetterQueue }), 201).maxDeliveries).toBe(10);
-    expect(expectOk(await c.declare(byDefault, { deadLetterQueue }), 200).maxDeliveries).toBe(10);
+    expect(expectOk(await c.declare(byDefault, { deadLetterQueue }), 201).maxDeliveries).toBe(20);
+    expect(expectOk(await c.declare(byDefault, { deadLetterQueue }), 200).maxDeliveries).toBe(20);
     expect(expectOk(await c.declare(given, { deadLetterQueue, maxDeliveries: 0 }), 201).maxDeliveries).toBe(0);
   });
 
@@ -76,12 +76,12 @@ describe("the deletion of a dead-letter queue", () => {
     expectOk(await c.deleteQueue(letters), 204);
   });
 
-  it("with force succeeds, and the messages are dropped from then on", async () => {
+  it("with force succeeds, and failed messages stay from then on", async () => {
     const letters = await newQueue(c);
     const queue = await newQueue(c, ["a"], { deadLetterQueue: letters });
     expectOk(await c.deleteQueue(letters, { force: true }), 204);
     expectOk(await c.reject(idsOf(await take(c, queue))));
-    expect(await c.stats(queue)).toMatchObject({ available: "0", settled: "1", deadLettered: "0" });
+    expect(await c.stats(queue)).toMatchObject({ available: "0", retrying: "1", settled: "0", deadLettered: "0" });
   });
 
   it("is refused when a queue names it at the same moment", async () => {

@@ -1,5 +1,5 @@
 // tags: slow nightly-on-embedded nightly-on-mariadb
-/** The defaults of a declared queue in each kind of handler, and with each ORM. */
+/** The defaults of a queue in each kind of handler, and with each ORM. */
 import { afterEach, expect, it, onTestFinished, vi } from "vitest";
 import { fromKysely } from "../../../client/src/databases/postgres/adapters/kysely.ts";
 import { fromPrisma } from "../../../client/src/databases/postgres/adapters/prisma.ts";
@@ -83,7 +83,7 @@ it.each(some(longKinds, 1, 4))("%s only gets a warning after 15 minutes", async 
   expect(warnings.text().match(/has run for 15 minutes.*/g)).toEqual([expect.stringContaining('"key":"k"')]);
 });
 
-it("gives an undeclared queue none of the defaults, and lets a consumer choose its timeout", async () => {
+it("gives a queue from PUT the same defaults, and lets a consumer choose its timeout", async () => {
   const { queue, open, newPool, quick } = await newShop();
   const db = await open({}, newPool({ max: 2 }));
   const [limited, timersOfCall] = [vi.spyOn(PoolLimit.prototype, "during"), spyOnTimers()];
@@ -97,9 +97,8 @@ it("gives an undeclared queue none of the defaults, and lets a consumer choose i
     return [(await queue.outcome("k", { waitSeconds: 60 })).state, ...seconds];
   };
 
-  expect(await run()).toEqual(["gone"]);
-  expect(limited).not.toHaveBeenCalled();
-  await queue.declare();
+  expect(await run()).toEqual(["done", 10, 900]);
+  expect(limited).toHaveBeenCalled();
   expect(await run(3_600)).toEqual(["done", 10, 3_600]);
   expect(await run(Number.POSITIVE_INFINITY)).toEqual(["done", 10]);
 });
@@ -215,26 +214,21 @@ it("gives no place to a job that was interrupted while it waited", async () => {
   expect(cancelled).not.toHaveBeenCalled();
 });
 
-it.runIf(isPostgres)(
-  "lifts Prisma's limit of 5 s only for declared queues, and keeps one that the user has set",
-  async () => {
-    const { queue, name, settings, open, quick, expectEmpty } = await newShop();
-    const { PrismaPg } = await import("@prisma/adapter-pg");
-    const prisma = await newPrisma(new PrismaPg(settings, { schema: name }));
-    onTestFinished(() => prisma.$disconnect());
-    const { mock } = vi.spyOn(prisma._engine, "transaction");
-    const timeoutWith = async (options?: object) => {
-      const db = await open<unknown>({}, fromPrisma(prisma, { maxWait: 60_000, ...options }));
-      await queue.send("job");
-      let timeout = 0;
-      await using _ = db.consume(queue, () => ({ timeout } = Object(mock.lastCall?.[2])), quick);
-      await expectEmpty();
-      return timeout;
-    };
+it.runIf(isPostgres)("lifts Prisma's limit of 5 s for handlers, and keeps one that the user has set", async () => {
+  const { queue, name, settings, open, quick, expectEmpty } = await newShop();
+  const { PrismaPg } = await import("@prisma/adapter-pg");
+  const prisma = await newPrisma(new PrismaPg(settings, { schema: name }));
+  onTestFinished(() => prisma.$disconnect());
+  const { mock } = vi.spyOn(prisma._engine, "transaction");
+  const timeoutWith = async (options?: object) => {
+    const db = await open<unknown>({}, fromPrisma(prisma, { maxWait: 60_000, ...options }));
+    await queue.send("job");
+    let timeout = 0;
+    await using _ = db.consume(queue, () => ({ timeout } = Object(mock.lastCall?.[2])), quick);
+    await expectEmpty();
+    return timeout;
+  };
 
-    expect(await timeoutWith()).toBe(5_000);
-    await queue.declare();
-    expect(await timeoutWith()).toBeGreaterThan(86_400_000);
-    expect(await timeoutWith({ timeout: 60_000 })).toBe(60_000);
-  },
-);
+  expect(await timeoutWith()).toBeGreaterThan(86_400_000);
+  expect(await timeoutWith({ timeout: 60_000 })).toBe(60_000);
+});

@@ -402,14 +402,8 @@ postgresOnly.it.for(["consumeLong", "longHandler"])(
   },
 );
 
-postgresOnly.it("the client warns if the handler of another consumer returns a function", async () => {
-  const { db, queue, quick, outcome } = await withJob();
-  const warn = vi.spyOn(process, "emitWarning").mockImplementation(() => {});
-  onTestFinished(() => warn.mockRestore());
-  await using _ = db.consume(queue, () => () => {}, { ...quick, keepResults: true });
-  await outcome();
-  expect(warn).toHaveBeenCalledWith(
-    expect.stringContaining("consumeLong"),
-    expect.objectContaining({ code: "CAIRN_STEP_NOT_RUN" }),
-  );
+postgresOnly.it("the attempt fails if the handler of another consumer returns a function", async () => {
+  const { db, queue, quick, errors } = await withJob();
+  await using _ = db.consume(queue, () => () => {}, quick);
+  await expect.poll(() => errors[0]).toContain("consumeLong");
 });

@@ -44,9 +44,12 @@ async function endDeliveries(stage: Stage): Promise<void> {
   const last = await next();
   wait(5);
   expectOk(await c.reject(last, "no such user"));
-  expectOk(await c.call("PATCH", "/queues/history", { body: { deadLetterQueue: null } }));
+  expectOk(await c.call("PATCH", "/queues/history", { body: { deadLetterQueue: null, retentionSeconds: 1 } }));
   await sendJob(stage, "dropped");
-  expectOk(await c.reject(await next(), "spam", true));
+  const tooOld = await next();
+  wait(1_001);
+  expectOk(await c.release(tooOld, { reason: "spam" }));
+  expectOk(await c.call("PATCH", "/queues/history", { body: { retentionSeconds: null } }));
 }
 
 async function endWaitingJobs(stage: Stage): Promise<void> {

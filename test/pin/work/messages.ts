@@ -19,13 +19,13 @@ export const bodies: Work = async ({ c }) => {
   await send(c, "bodies", withAllFields, { body: "AP8=", bodyEncoding: "base64" }, "x".repeat(500_000));
 };
 
-/** A queue with room for one more message, its dead letter, a dropped message, and a binding. */
+/** A queue with room for one more message, its dead letter, a stuck message, and a binding. */
 export const limits: Work = async ({ c }) => {
   const limited = { leaseSeconds: 60, maxDeliveries: 3, deadLetterQueue: "letters", maxMessages: 2 };
   await declare(c, { letters: {}, limited, exhausted: { maxDeliveries: 1 }, routed: {} });
   await send(c, "limited", "rejected", "stays");
   expectOk(await c.reject([await lease(c, "limited", "rejected")], "no such item"));
-  expectOk(await c.release([await sendAndLease(c, "exhausted", { body: "dropped" })]));
+  expectOk(await c.release([await sendAndLease(c, "exhausted", { body: "stuck" })]));
   expectOk(await c.declareExchange("events", { type: "topic" }), 201);
   expectOk(await c.bind("events", { queue: "routed", bindingKey: "order.*" }), 201);
 };

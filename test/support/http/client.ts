@@ -203,8 +203,8 @@ function deliveryCalls(call: Call) {
         "results"
       > = {},
     ) => call<Settled>("POST", "/deliveries/release", { body: { deliveryIds, ...more } }),
-    reject: (deliveryIds: readonly string[], reason?: string, drop?: boolean) =>
-      call<Settled>("POST", "/deliveries/reject", { body: given({ deliveryIds, reason, drop }) }),
+    reject: (deliveryIds: readonly string[], reason?: string, unreadable?: boolean) =>
+      call<Settled>("POST", "/deliveries/reject", { body: given({ deliveryIds, reason, unreadable }) }),
     extend: (deliveryIds: readonly string[], leaseSeconds: number) =>
       call<Settled>("POST", "/deliveries/extend", { body: { deliveryIds, leaseSeconds } }),
   };

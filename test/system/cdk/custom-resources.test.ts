@@ -39,6 +39,7 @@ async function deployed() {
 }
 
 describe("CairnQueue", () => {
+  const safe = { ...defaultSettings, groupsWait: true, maxDeliveries: 20, deadLetterQueue: "orders.dead-letters" };
   const existing = { deadLetterQueue: "failed", maxDeliveries: 4, retentionSeconds: 600, maxMessages: 9 };
 
   test("gives an existing queue the settings that it names, and leaves the others", async () => {
@@ -49,28 +50,31 @@ describe("CairnQueue", () => {
     expect(await settings()).toEqual({ ...defaultSettings, ...existing, leaseSeconds: 5 });
   });
 
-  test("with declared, has the defaults of declare(), and resumes only its own pause", async () => {
+  test("has the defaults of declare(), and undoes only its own changes", async () => {
     const { create, update, patch, settings } = await deployed();
-    const first = { declared: true };
-    const paused = { declared: true, deadLetterQueue: null, paused: true };
-    await create(first);
-    await patch({ paused: true, retentionSeconds: 600 });
-    await update(first, { ...first, leaseSeconds: 5 });
-    const safe = {
-      ...defaultSettings,
-      ...first,
-      warnOfGroups: true,
-      maxDeliveries: 20,
-      deadLetterQueue: "orders.dead-letters",
-    };
-    expect(await settings()).toEqual({ ...safe, leaseSeconds: 5, paused: true });
+    const ofOperator = { retentionSeconds: 600 };
+    const paused = { deadLetterQueue: null, paused: true };
+    await create({});
+    await patch({ ...ofOperator, paused: true });
+    await update({}, { leaseSeconds: 5 });
+    expect(await settings()).toEqual({ ...safe, ...ofOperator, leaseSeconds: 5, paused: true });
 
-    await update(first, paused);
-    expect(await settings()).toEqual({ ...defaultSettings, ...paused });
-    await update(paused, first);
-    expect(await settings()).toEqual(safe);
-    await update(first, {});
-    expect(await settings()).toEqual({ ...safe, declared: undefined, maxDeliveries: 10 });
+    await update({ leaseSeconds: 5 }, paused);
+    expect(await settings()).toEqual({ ...defaultSettings, ...ofOperator, ...paused });
+    await update(paused, {});
+    expect(await settings()).toEqual({ ...safe, ...ofOperator });
+    await update({}, { deadLetterQueue: safe.deadLetterQueue });
+    expect(await settings()).toEqual({ ...safe, ...ofOperator, groupsWait: undefined });
+  });
+
+  test("changes nothing when a template loses the property declared, or is rolled back to it", async () => {
+    const { create, update, patch, settings } = await deployed();
+    await create({});
+    await patch({ maxDeliveries: 7 });
+    await update({ declared: true }, {});
+    await update({}, { declared: true });
+
+    expect(await settings()).toEqual({ ...safe, maxDeliveries: 7 });
   });
 
   test("does the same if it is changed to name another queue", async () => {
@@ -92,9 +96,9 @@ describe("CairnQueue", () => {
     await patch(ofOperator);
 
     await update(first, second);
-    expect(await settings()).toEqual({ ...defaultSettings, ...second, ...ofOperator });
+    expect(await settings()).toEqual({ ...safe, ...second, ...ofOperator });
     await update(second, first);
-    expect(await settings()).toEqual({ ...defaultSettings, ...first, ...ofOperator });
+    expect(await settings()).toEqual({ ...safe, ...first, ...ofOperator });
   });
 
   test("sets and removes a rate limit and maxPerGroup, and keeps priorities and an operator's pause", async () => {
@@ -105,12 +109,12 @@ describe("CairnQueue", () => {
     await patch({ paused: true });
 
     await update(first, second);
-    expect(await settings()).toEqual({ ...defaultSettings, ...second, paused: true });
+    expect(await settings()).toEqual({ ...safe, ...second, paused: true });
     await expect(update(second, { ...second, priorities: 2 })).rejects.toThrow(
       "can only be set when a queue is created",
     );
     await update(second, {});
-    expect(await settings()).toEqual({ ...defaultSettings, priorities: 3, paused: true });
+    expect(await settings()).toEqual({ ...safe, priorities: 3, paused: true });
   });
 
   test("resets a setting that the template no longer names, unless an operator has changed it", async () => {
@@ -121,10 +125,10 @@ describe("CairnQueue", () => {
     await patch({ leaseSeconds: 7 });
     await update(template, {});
 
-    expect(await settings()).toEqual({ ...defaultSettings, leaseSeconds: 7 });
+    expect(await settings()).toEqual({ ...safe, leaseSeconds: 7 });
   });
 
-  test.each([{ deadLetterQueue: "missing" }, { maxBytes: 5 }, { leaseSeconds: "from a parameter" }])(
+  test.each([{ deadLetterQueue: "orders" }, { maxBytes: 5 }, { leaseSeconds: "from a parameter" }])(
     "is rolled back without a change after an update to %j has failed",
     async (wrong) => {
       const { declare, create, update, settings } = await deployed();

@@ -1,5 +1,5 @@
 // tags: slow
-/** The command shows a declared queue's failed jobs with that queue, and hides no other message. */
+/** The command shows a queue's failed jobs with that queue, and hides no other message. */
 import { expect, it } from "vitest";
 import { declaredService, failJob } from "../console/support.ts";
 import { callCairn } from "./cairn.ts";
@@ -21,7 +21,7 @@ it("failed jobs are one problem, of their own queue, until they are retried", as
   for (const command of [["queues"], ["queue", "payments"], ["messages", "payments"], ["redrive", "payments"]]) {
     expect(await out(...command)).toContain("cairn failures payments");
   }
-  expect(await out("queue", "payments")).toMatch(/declared +yes/);
+  expect(await out("queue", "payments")).toMatch(/groups +wait for a failed message/);
   expect(await out("retry", "payments", "--all")).toContain("Retried 2");
   expect(await run("queues")).toMatchObject({ code: 0 });
 });
@@ -33,7 +33,6 @@ it("declare makes the queue that the client's declare makes, and resets what it 
     --max-bytes 9000 --rate-limit 5/min --max-per-group 2 --history off --set overflow=reject`.split(/\s+/);
   expect(await run("declare", "mails", ...flags)).toMatchObject({ code: 0, err: "" });
   expect(await settings()).toMatchObject({
-    declared: true,
     maxDeliveries: 3,
     deadLetterQueue: "7",
     leaseSeconds: 120,
@@ -63,15 +62,32 @@ it("declare makes the queue that the client's declare makes, and resets what it 
 
 it("a dead-letter queue keeps its row if it has anything else to show", async () => {
   const { cairn, out } = await newShop();
-  const names = ["consumed", "full", "ordinary", "orphans", "undeclared"];
+  const names = ["consumed", "full", "ordinary", "orphans"];
   await cairn.queue("consumed").declare();
-  await cairn.queue("full").create({ maxMessages: 1 });
+  await cairn.queue("full").create({ maxMessages: 1, deadLetterQueue: null });
   for (const name of [...names, "hidden"])
     await failJob(await cairn.queue(`to-${name}`).declare({ deadLetterQueue: name }), 1);
   await cairn.queue("ordinary").send(1);
-  await cairn.queue("to-undeclared-too").create({ deadLetterQueue: "undeclared" });
   await cairn.queue("to-orphans-too").declare({ deadLetterQueue: "orphans" });
   await cairn.queue("to-orphans").delete();
   const text = await out("queues");
   expect([...names, "hidden"].filter((name) => text.includes(`\n${name} `))).toEqual(names);
+});
+
+it("a stuck job is a problem at once, which names its group and the command that removes it", async () => {
+  const { cairn, run, out } = await newShop();
+  const steps = await cairn.queue("steps").declare({ maxDeliveries: 1 });
+  await steps.sendAll(["pay", "ship"].map((body) => ({ body, group: "order-1" })));
+  for await (const delivery of steps.deliveries()) {
+    await delivery.release({ reason: "the bank is down" });
+    break;
+  }
+  const problem = "1 failed message is retried each hour, and the group order-1 waits for it: the bank is down";
+  expect(await out("queue", "steps")).toContain(problem);
+  const listed = await out("queues");
+  expect(listed).toContain(problem);
+
+  const [, removal = ""] = /To remove it: cairn (.*)/.exec(listed) ?? [];
+  expect(await run(...removal.split(" "))).toMatchObject({ code: 0 });
+  expect(await out("queues")).not.toContain("retried each hour");
 });

@@ -129,7 +129,7 @@ it("shows and retries the failed jobs of an earlier dead-letter queue, which may
     ["queue", queue],
     ["queues", "--all"],
   ]) {
-    expect((await cairn(...command)).out).toContain(`1 failed message in ${letters}`);
+    expect((await cairn(...command)).out).toContain("1 failed job");
   }
   expect((await cairn("failures", queue)).out).toContain("no stock");
   expect((await cairn("messages", queue, "--id=first")).out).toContain(`It is a dead letter in ${letters}`);

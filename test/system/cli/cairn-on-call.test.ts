@@ -37,10 +37,10 @@ async function lastNight(): Promise<Record<"mails" | "bills" | "healthy" | "fail
 it("each queue is diagnosed by its own dead letters in a shared dead-letter queue", async () => {
   const { mails, bills, healthy, failed } = await lastNight();
   const list = await out("queues", "--all");
-  expect(list).toMatch(new RegExp(`^${mails} .* 122 failed messages in ${failed}$`, "m"));
+  expect(list).toMatch(new RegExp(`^${mails} .* 122 failed jobs$`, "m"));
   expect(list).toMatch(new RegExp(`^${healthy} +0 +- +-$`, "m"));
   expect(list).toContain(`422 dead letters from ${bills}, ${mails}\n`);
-  expect(await out("queue", mails)).toMatch(new RegExp(`122 failed messages in ${failed}.*failures ${mails}`, "s"));
+  expect(await out("queue", mails)).toMatch(new RegExp(`122 failed jobs.*failures ${mails}`, "s"));
   expect(await out("queue", healthy)).toContain("has no problem");
 });
 
@@ -49,7 +49,7 @@ it("the overview counts only the first of many large dead letters, and says so",
   await c.declare(failed);
   await c.declare(mails, { deadLetterQueue: failed });
   for (let i = 0; i < 3; i++) await c.reject(await running(mails, 25, { body: "x".repeat(100_000) }), "HTTP 503");
-  expect(await out("queues", "--all")).toContain(`at least 50 failed messages in ${failed}`);
+  expect(await out("queues", "--all")).toContain(`at least 50 failed jobs`);
   expect(await out("failures", mails)).toContain("Found 75 failed messages.");
 });
 

@@ -40,43 +40,6 @@ it("`queues` leaves out a queue that is deleted while it runs", async () => {
 });
 
 it.each([
-  [24, [{ problem: "dropped" }]],
-  [25, []],
-])("a drop of %i hours ago is a problem only for a day, and is shown once", async (hours, problems) => {
-  const droppedAfterDeliveries = { messages: "4", lastAt: new Date(-hours * 3_600_000).toISOString() };
-  const service = serviceWith({
-    ...noBranches,
-    "/queues?limit=500": { queues: [{ ...listed, queue: "orders", depth: "0", droppedAfterDeliveries }] },
-    "/queues/orders": { stats: { available: "0", leased: "0", held: "0" } },
-  });
-  const all = await showQueues(service, 300, false);
-  const one = await showQueue(service, "orders");
-  expect(all).toMatchObject({ isOpen: problems.length > 0, data: { queues: [{ problems }] } });
-  expect(one.data).toMatchObject({ problems, notes: [expect.stringContaining("dropped a message")] });
-  for (const { text } of [all, one]) expect(text.match(/dropped a message/g)).toHaveLength(1);
-});
-
-it.each([
-  [
-    7 * 24,
-    ["dropped a message after its last delivery 7 d ago, 4 in all: set a deadLetterQueue to keep such messages"],
-  ],
-  [7 * 24 + 1, []],
-])("`queues` and `queue` note a drop of %i hours ago for seven days, and find no problem", async (hours, notes) => {
-  const droppedAfterDeliveries = { messages: "4", lastAt: new Date(-hours * 3_600_000).toISOString() };
-  const service = serviceWith({
-    ...noBranches,
-    "/queues?limit=500": { queues: [{ ...listed, queue: "orders", depth: "0", droppedAfterDeliveries }] },
-    "/queues/orders": { stats: { available: "0", leased: "0", held: "0" } },
-  });
-  const [all, one] = [await showQueues(service, 300, false), await showQueue(service, "orders")];
-  expect(all).toMatchObject({ isOpen: false, data: { queues: [{ problems: [], notes }] } });
-  expect(one.data).toMatchObject({ problems: [], notes });
-  for (const { text } of [all, one])
-    expect(text.match(/^Note: .*/gm) ?? []).toEqual(notes.map((note) => `Note: orders ${note}.`));
-});
-
-it.each([
   ["3", {}, ["2 messages waiting for a consumer: start one"]],
   ["5", {}, []],
   ["5", { push: { concurrency: 5, target: { function: "ship" } } }, []],

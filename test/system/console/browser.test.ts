@@ -170,11 +170,11 @@ it("sends with a key, shows it as text, and finds its messages", async () => {
   await see(/Last job\s+done.*Result\s+\{"html":"<img src=x>"\}/s);
 });
 
-itInFull("shows a queue's rates, counts, groups, dead letters and drops", async () => {
+itInFull("shows a queue's rates, counts, groups, dead letters and stuck jobs", async () => {
   const { c, url } = await emptyService();
   await c.declare("letters", { maxMessages: 1 });
   await c.declare("orders", { deadLetterQueue: "letters", maxDeliveries: 1 });
-  await enqueueBodies(c, "orders", ["dead", "dropped"]);
+  await enqueueBodies(c, "orders", ["dead", "stuck"]);
   await c.release(idsOf(await take(c, "orders", 2)));
   await c.enqueue(
     "orders",
@@ -183,15 +183,13 @@ itInFull("shows a queue's rates, counts, groups, dead letters and drops", async 
   await c.enqueue("orders", [{ body: "later", delaySeconds: 3_600 }]);
   await take(c, "orders", 1, 3_600);
   await open(url);
-  await see(
-    /orders\s+dropped a job after its last delivery.*, 1 in all\s*1 failed job in letters.*\s0\/min\s+0\/min\s+1\s/s,
-  );
+  await see(/orders\s+1 failed job is retried each hour.*--state retrying.*1 failed job.*\s0\/min\s+0\/min\s+1\s/s);
   await inspect("rates");
 
   await follow("orders");
-  await see(/dropped a job.*Behind their group\s+2\s+Failed\s+1\s/s);
+  await see(/retried each hour.*Behind their group\s+2\s+Failed\s+1\s/s);
   await see(
-    /Waiting \(2\)\s+Retrying \(0\)\s+Delayed \(1\)\s+Running \(1\)\s+In a transaction \(0\).*Group.*\sb\s+ada/s,
+    /Waiting \(2\)\s+Retrying \(1\)\s+Delayed \(1\)\s+Running \(1\)\s+In a transaction \(0\).*Group.*\sb\s+ada/s,
   );
   expect(await page.evaluate("document.body.innerText")).not.toContain("waiting for a consumer");
   await inspect("groups");

@@ -60,7 +60,7 @@ it("the page explains what `queues` says about a broken service, and its command
     { queue: "orders", depth: "3" },
     { queue: "payments", depth: "0" },
     { queue: "stock", freeMessages: 98 },
-    { queue: "thumbs", droppedAfterDeliveries: { messages: "1" } },
+    { queue: "thumbs", hasStuckMessages: true },
   ]);
 });
 

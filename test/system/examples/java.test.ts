@@ -214,7 +214,7 @@ it("declares its queue, and backs off after a refused row", async () => {
 
   expect((await shop("ship")).exit).toBe(1);
   expect((await delayedOn(c, "orders")).tea).toBeGreaterThanOrEqual(startMs + 768_000);
-  expect(expectOk(await c.getQueue("orders"))).toMatchObject({ declared: true });
+  expect(expectOk(await c.getQueue("orders"))).toMatchObject({ deadLetterQueue: "orders.dead-letters" });
 });
 
 it("the resource backs off when a branch fails, and commits none whose rollback got no answer", async () => {

@@ -42,12 +42,12 @@ test("a scrape shows what is stuck at that moment", async () => {
   expect(Object.keys(repaired).join()).not.toContain("stock");
 });
 
-test("messages that are dropped after their last delivery are counted, and are no errors", async () => {
+test("queues with a stuck message are counted, and are no errors", async () => {
   const { url, c } = await emptyService();
   const queue = await newQueue(c, ["a", "b", "c"], { maxDeliveries: 1 });
-  expect(await scrape(url)).toMatchObject({ dropped_after_deliveries_total: 0 });
+  expect(await scrape(url)).toMatchObject({ stuck_queues: 0 });
   await c.release(idsOf(await take(c, queue, 2)));
-  expect(await scrape(url)).toMatchObject({ dropped_after_deliveries_total: 2, errors_total: 0 });
+  expect(await scrape(url)).toMatchObject({ stuck_queues: 1, errors_total: 0 });
 });
 
 test("messages are counted by queue, and a new queue of the same name begins at 0", async () => {
@@ -62,7 +62,7 @@ test("messages are counted by queue, and a new queue of the same name begins at 
       (name) => all[`queue_${name}_total{queue="${queue}"}`],
     );
   };
-  expect(await totals()).toEqual([4, 2, 1, 1]);
+  expect(await totals()).toEqual([4, 1, 1, 0]);
   await c.deleteQueue(queue);
   await c.declare(queue);
   expect(await totals()).toEqual([0, 0, 0, 0]);

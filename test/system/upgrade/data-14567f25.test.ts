@@ -12,10 +12,13 @@ const { serve } = useCopies();
 describe.each(copiesSince("14567f25"))("a %s that commit %s wrote", (kind, release) => {
   const open = () => serve(kind, release);
 
-  it("keeps a queue declared, and retries its failed job", async () => {
+  it("lets the groups of a declared queue wait, and retries its failed job", async () => {
     const { c, url } = await open();
     const queue = new Cairn({ url }).queue("declared");
-    expect(await queue.change({})).toMatchObject({ declared: true, maxDeliveries: 20 });
+    expect(await queue.change({})).toMatchObject({ groupsWait: true, maxDeliveries: 20 });
+    await queue.change({ leaseSeconds: 7 });
+    await queue.declare();
+    expect(await queue.change({})).toMatchObject({ groupsWait: true, leaseSeconds: 7 });
     expect(await queue.counts()).toMatchObject({ failed: 1 });
     expect(await queue.job("bad")).toMatchObject({ state: "failed", error: "no such order" });
     await queue.retryJob("bad");

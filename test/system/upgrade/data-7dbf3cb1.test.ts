@@ -168,7 +168,7 @@ describe.each(copiesSince("7dbf3cb1"))("a %s that commit %s wrote", (kind, relea
     expect(await bodiesOf(c, "repeated")).toEqual(["later"]);
   });
 
-  it("remembers its restore, and a message that it dropped after its last delivery", async () => {
+  it("remembers its restore", async () => {
     const { c } = await open();
     expect(expectOk(await c.storeStatus()).restore).toEqual({
       backupAt: "2024-12-31T23:00:00.000Z",
@@ -176,9 +176,6 @@ describe.each(copiesSince("7dbf3cb1"))("a %s that commit %s wrote", (kind, relea
       restoredAt: "2025-01-01T00:00:00.000Z",
       ...(since("7e63cfae").includes(release) && { isReconciled: true }),
     });
-    expect(expectOk(await c.listQueues({ prefix: "exhausted" })).queues).toMatchObject([
-      { droppedAfterDeliveries: { messages: "1" } },
-    ]);
   });
 });
 

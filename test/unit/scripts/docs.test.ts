@@ -31,11 +31,6 @@ test.each([
   ["docs/guides/queues.md", "share a queue", "share Partitions", 'a job user doesn\'t need "Partitions"'],
   ["docs/guides/retries.md", "for seven days", "for a write unit", 'a job user doesn\'t need "write unit"'],
   ["docs/reference/cost.md", "|  3.00 |", "|  4.00 |", "the units and the prices give"],
-  ["README.md", '"payments").declare()', '"payments").ensure()', "this queue drops rejected jobs"],
-  ["docs/guides/timers.md", "cairn declare", "cairn create", "this queue drops rejected jobs"],
-  ["examples/serverless/stack.ts", ", declared: true", "", "this queue drops rejected jobs"],
-  ["examples/orders/shop.ts", "const options", "payments.create({}); const options", "this queue drops rejected jobs"],
-  ["client/src/queues/queue.ts", 'deadLetterQueue: "orders-failed", ', "", "this queue drops rejected jobs"],
   ["client/src/message.ts", "@example", "@example\n * new Cairn();", "this example should call openCairn"],
 ])("%s: the check names the line where %s becomes %s", (path, right, wrong, mistake) => {
   const line = page(path)

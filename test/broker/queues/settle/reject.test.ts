@@ -46,14 +46,14 @@ describe("reject", () => {
     expect((await call.store.query({ pk: payloadPk(batchId(first.key)), beginsWith: "0" })).items).toEqual([]);
   });
 
-  it("drops and counts without a dead-letter queue, and when that is gone", async () => {
+  it("keeps a message without a dead-letter queue, and when that is gone", async () => {
     const call = table.call();
     const gone = await declared(call);
     const queues = [await declared(call), await declared(call, { deadLetterQueue: gone.name })];
     await deleteQueue(call, gone.name, { ifEmpty: false, ifUnused: false, force: true });
     for (const queue of queues) {
-      expect(await reject(call, of(await take(call, await put(call, queue, ["a"]))), undefined)).toEqual(["ok"]);
-      expect(await counts(call, queue)).toMatchObject({ leased: 0, settled: 1, deadLettered: 0 });
+      expect(await reject(call, of(await take(call, await put(call, queue, ["a"]))), undefined)).toEqual(["kept"]);
+      expect(await counts(call, queue)).toMatchObject({ leased: 1, settled: 0, deadLettered: 0 });
     }
   });
 
@@ -65,22 +65,22 @@ describe("reject", () => {
     const knowing = table.call();
     await knowing.queues.find(knowing, dead.name);
     await deleteQueue(call, dead.name, { ifEmpty: false, ifUnused: false, force: true });
-    expect(await reject(knowing, of(deliveries), undefined)).toEqual(["ok"]);
-    expect(await counts(call, queue)).toMatchObject({ settled: 1, deadLettered: 0 });
+    expect(await reject(knowing, of(deliveries), undefined)).toEqual(["kept"]);
+    expect(await counts(call, queue)).toMatchObject({ settled: 0, deadLettered: 0 });
   });
 
-  it("fills a limited dead-letter queue with the oldest that fit and drops the rest", async () => {
+  it("fills a limited dead-letter queue with the oldest that fit and keeps the rest", async () => {
     const call = table.call();
     const dead = await declared(call, { maxMessages: 3 });
     const queue = await declared(call, { deadLetterQueue: dead.name });
     await put(call, dead, ["there"]);
     const deliveries = await take(call, await put(call, queue, ["a", "b", "c"]));
-    expect(await reject(call, of(deliveries), undefined)).toEqual(["ok", "ok", "ok"]);
+    expect(await reject(call, of(deliveries), undefined)).toEqual(["ok", "ok", "kept"]);
     expect(await bodiesOn(call, dead)).toEqual(["there", "a", "b"]);
-    expect(await counts(call, queue)).toMatchObject({ settled: 1, deadLettered: 2 });
+    expect(await counts(call, queue)).toMatchObject({ settled: 0, deadLettered: 2 });
     const more = await take(call, await put(call, queue, ["d"]));
-    expect(await reject(call, of(more), undefined)).toEqual(["ok"]);
-    expect(await counts(call, queue)).toMatchObject({ settled: 2, deadLettered: 2 });
+    expect(await reject(call, of(more), undefined)).toEqual(["kept"]);
+    expect(await counts(call, queue)).toMatchObject({ leased: 2, settled: 0, deadLettered: 2 });
   });
 
   it("makes room on a ring by dropping its oldest available messages", async () => {
@@ -94,11 +94,11 @@ describe("reject", () => {
     expect(await reject(call, of(deliveries), undefined)).toEqual(["ok", "ok"]);
     expect(await bodiesOn(call, dead)).toEqual(["leased", "y", "a", "b"]);
     expect(await counts(call, dead)).toMatchObject({ available: 3, leased: 1, settled: 2 });
-    // More than the ring holds: only the newest stay. One place is leased, so it takes what is free.
+    // More than the ring holds, and one place is leased. So it takes only what is free, and the others stay.
     const many = await take(call, await put(call, queue, ["1", "2", "3", "4", "5"]));
     await reject(call, of(many), undefined);
     const counted = await counts(call, queue);
-    expect(counted.settled + counted.deadLettered).toBe(7);
+    expect(counted.leased + counted.deadLettered).toBe(7);
     expect(await counts(call, dead)).toMatchObject({ leased: 1 });
   });
 
@@ -108,9 +108,10 @@ describe("reject", () => {
     const queue = await declared(call, { maxBytes: 4, deadLetterQueue: dead.name });
     const deliveries = await take(call, await put(call, queue, ["ab", "cd"]));
     await expect(put(call, queue, ["e"])).rejects.toThrow("took no run");
-    expect(await reject(call, of(deliveries), undefined)).toEqual(["ok", "ok"]);
+    expect(await reject(call, of(deliveries), undefined)).toEqual(["ok", "kept"]);
     expect(await bodiesOn(call, dead)).toEqual(["ab"]);
-    await put(call, queue, ["efgh"]);
+    await put(call, queue, ["ef"]);
+    await expect(put(call, queue, ["g"])).rejects.toThrow("took no run");
     await put(call, dead, ["f"]);
     await expect(put(call, dead, ["g"])).rejects.toThrow("took no run");
   });

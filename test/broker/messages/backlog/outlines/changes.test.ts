@@ -22,7 +22,7 @@ import { batchKey, counterKey, delayIndexKey, groupKey } from "../../../../../sh
 import { put as putItem, remove, update } from "../../../../../shared/records/write.ts";
 import { Chance } from "../../../../simulation/history/random.ts";
 import { accepted, answered, attachedSession, ended, started } from "../../../../support/steps/branches.ts";
-import { messageOf, put } from "../../../../support/steps/messages.ts";
+import { declared, messageOf, put } from "../../../../support/steps/messages.ts";
 import { bodiesOf, later, nobody, settling, useScenes } from "./scene.ts";
 
 const { table, scene } = useScenes();
@@ -171,7 +171,7 @@ describe("marks", () => {
       if (how === "runNow") await endDelays(b.call, queue.name, [String(key.position)]);
       else if (how === "purge") await purge(b.call, queue.name, [String(key.position)], ["delayed"]);
       else if (how === "expiry") table.wait(200_000);
-      else await changeQueue(a.call, queue.name, { maxDeliveries: 1 });
+      else await changeQueue(a.call, queue.name, { maxDeliveries: 1, deadLetterQueue: (await declared(a.call)).name });
       expect(await a.next()).toEqual([how === "runNow" ? "head" : "next"]);
     },
   );
