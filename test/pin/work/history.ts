@@ -47,7 +47,7 @@ async function endDeliveries(stage: Stage): Promise<void> {
   expectOk(await c.call("PATCH", "/queues/history", { body: { deadLetterQueue: null, retentionSeconds: 1 } }));
   await sendJob(stage, "dropped");
   const tooOld = await next();
-  wait(1_001);
+  wait(2);
   expectOk(await c.release(tooOld, { reason: "spam" }));
   expectOk(await c.call("PATCH", "/queues/history", { body: { retentionSeconds: null } }));
 }

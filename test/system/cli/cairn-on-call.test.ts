@@ -35,7 +35,7 @@ async function lastNight(): Promise<Record<"mails" | "bills" | "healthy" | "fail
 }
 
 it("each queue is diagnosed by its own dead letters in a shared dead-letter queue", async () => {
-  const { mails, bills, healthy, failed } = await lastNight();
+  const { mails, bills, healthy } = await lastNight();
   const list = await out("queues", "--all");
   expect(list).toMatch(new RegExp(`^${mails} .* 122 failed jobs$`, "m"));
   expect(list).toMatch(new RegExp(`^${healthy} +0 +- +-$`, "m"));

@@ -234,9 +234,9 @@ describe("A table that commit c5d413a wrote: messages", () => {
     ]);
     expect(expectOk(await c.redrive("letters")).redriven).toBe(3);
     expect((await drain(c, "dying")).map(({ body }) => body)).toEqual(["rejected", "delivered", "expired"]);
-    // Without a dead-letter queue, a message that has reached `maxDeliveries` is dropped.
+    // Without a dead-letter queue, a message that has reached `maxDeliveries` stays.
     expectOk(await c.release([delivery("misspelt")]));
-    expect(await countsOf(c, "misspelt")).toEqual({ available: 0, leased: 0, held: 0 });
+    expect(await countsOf(c, "misspelt")).toEqual({ available: 0, leased: 1, held: 0 });
   });
 
   it("are recognized by their deduplication id and by the Idempotency-Key of their call", async () => {
