@@ -5,7 +5,7 @@ import type { Client } from "../../support/http/client.ts";
 import type { Answer } from "../../support/http/http.ts";
 import type { BrowsedMessage } from "../../support/http/shapes.ts";
 import type { InProcess } from "../../support/in-process.ts";
-import { browseAll } from "../../support/steps/moves.ts";
+import { browseAll, expectOk } from "../../support/steps/moves.ts";
 import { Backlog } from "./backlog.ts";
 import { checkFinalJobs } from "./cohort-checks.ts";
 import { Broker } from "./reference.ts";
