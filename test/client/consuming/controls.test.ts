@@ -104,9 +104,9 @@ describe("retryDelaySeconds", () => {
   });
 
   it.for([
-    [0, [1, 2, 4, 64, 300]],
-    [0.5, [1, 2, 3, 56, 262]],
-    [0.999, [1, 2, 3, 48, 225]],
+    [0, [1, 2, 4, 64, 3_600]],
+    [0.5, [1, 2, 3, 56, 3_150]],
+    [0.999, [1, 2, 3, 48, 2_700]],
   ] as const)("is used exactly, and only the default has jitter: %s", ([random, defaults]) => {
     drawAlways(random);
     const delaysOf = (controls: Controls<unknown>) =>

@@ -34,7 +34,10 @@ async function hang(ids: string, hasTransaction: boolean, outcome: object = {}) 
     });
     return hasTransaction ? unlessAborted(AbortSignal.any(messages.map(({ signal }) => signal)), calling) : calling;
   };
-  const failures = new Failures({}, hasTransaction ? database : undefined);
+  const failures = new Failures(
+    { handlerTimeoutSeconds: Number.POSITIVE_INFINITY },
+    hasTransaction ? database : undefined,
+  );
   const report = (error: unknown) => void errors.push((error as Error).message);
   let isFree = false;
   const handling = new Handling({ leases, failures, run, fits: new SizeThatFits(10), report })

@@ -82,7 +82,7 @@ describe("a body", () => {
 
 describe("a message that can't be read", () => {
   it("stays in a queue without a dead-letter queue, and is reported", async () => {
-    const queue = await createdQueue(service, { maxDeliveries: 1 });
+    const queue = await createdQueue(service, { maxDeliveries: 1, deadLetterQueue: null });
     await queue.send("coffee", { messageId: "m1" });
     const schema = { "~standard": { version: 1, vendor: "throws", validate: () => JSON.parse("{") } } as const;
     const reported = Promise.withResolvers();
@@ -94,7 +94,7 @@ describe("a message that can't be read", () => {
     );
     await consumer.stop();
 
-    expect(await first(queue)).toMatchObject({ body: "coffee", deliveryCount: 1 });
+    expect(await Array.fromAsync(queue.jobs({ state: "retrying" }))).toMatchObject([{ body: "coffee", attempts: 1 }]);
   });
 
   it("goes to the dead-letter queue, and doesn't end a loop", async () => {

@@ -150,28 +150,30 @@ describe("CairnQueue", () => {
     await update({}, template);
     await update(template, {});
 
-    expect(await settings()).toEqual({ ...defaultSettings, ...template });
+    expect(await settings()).toEqual({ ...safe, ...template });
   });
 
   test.each([
-    [{}, { deadLetterQueue: "failed" }, 10],
+    [{}, { deadLetterQueue: "failed" }, 20],
     [{ maxDeliveries: 0 }, { maxDeliveries: 0, deadLetterQueue: "failed" }, 0],
     [{ maxDeliveries: 10, deadLetterQueue: "failed" }, { maxDeliveries: 10 }, 10],
-    [{ maxDeliveries: 3, deadLetterQueue: "failed" }, { deadLetterQueue: "failed" }, 10],
-    [{ deadLetterQueue: "failed" }, {}, 0],
+    [{ maxDeliveries: 20 }, { maxDeliveries: 20, deadLetterQueue: null }, 20],
+    [{}, { deadLetterQueue: null }, 0],
+    [{ maxDeliveries: 3, deadLetterQueue: "failed" }, { deadLetterQueue: "failed" }, 20],
+    [{ deadLetterQueue: "failed" }, {}, 20],
   ])("from %j to %j has maxDeliveries %i", async (before, now, maxDeliveries) => {
     const { create, update, settings } = await deployed();
     await create(before);
     await update(before, now);
 
-    expect(await settings()).toEqual({ ...defaultSettings, ...now, maxDeliveries });
+    expect(await settings()).toEqual({ ...("deadLetterQueue" in now ? defaultSettings : safe), ...now, maxDeliveries });
   });
 
   test("declares a queue again that was deleted", async () => {
     const { update, settings } = await deployed();
     await update({ leaseSeconds: 5 }, { leaseSeconds: 5, strictOrder: true });
 
-    expect(await settings()).toEqual({ ...defaultSettings, leaseSeconds: 5, strictOrder: true });
+    expect(await settings()).toEqual({ ...safe, leaseSeconds: 5, strictOrder: true });
   });
 });
 
