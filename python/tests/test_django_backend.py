@@ -107,10 +107,19 @@ def test_a_task_can_differ_from_its_backend(stage, service, project):
 
 def test_a_worker_takes_over_a_queue_that_an_app_has_created_without_priorities(stage, service, project, caplog):
     service.intercept("declare", lambda call, _: refusal(400, "invalid-argument"))
-    chores = project(default={})
+    chores = project(default={"max_deliveries": 5})
     chores.pair.enqueue()
     run_all(stage, chores)
     assert [call.body.get("priorities") for call in service.calls if call.step == "declare"] == [3, None]
+    assert "the queue default was created with other priorities, or none" in caplog.text
+
+
+def test_a_worker_without_settings_changes_no_queue_that_an_app_has_created(stage, service, project, caplog):
+    service.queues["default"] = {"maxDeliveries": 7}
+    chores = project(default={})
+    chores.pair.enqueue()
+    run_all(stage, chores)
+    assert service.queues["default"] == {"maxDeliveries": 7}
     assert "the queue default was created with other priorities, or none" in caplog.text
 
 

@@ -118,7 +118,7 @@ def test_a_signer_sees_each_request_and_adds_its_headers(service):
     requests = []
     queue_of(sign=lambda request: requests.append(request) or {"Authorization": "signed"}).declare()
     assert [(one.method, one.url, one.body) for one in requests] == [
-        ("PATCH", f"{service.url}/queues/orders", b'{"declare": true}')
+        ("PUT", f"{service.url}/queues/orders", b"{}")
     ]
     assert service.calls[0].headers["Authorization"] == "signed"
     with pytest.raises(ConnectionError, match="could not be signed"):
