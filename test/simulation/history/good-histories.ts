@@ -113,10 +113,18 @@ export const good: readonly (readonly [what: string, entries: readonly Entry[]])
       [{ call: "acquire", queue: "dlq" }, { deliveries: [deadLetter("a", 2)] }],
       [{ call: "reject", queue: "dlq", deliveries: [deadLetter("a", 2)] }],
       drain("q"),
-      drain("dlq"),
+      drain("dlq", { ...deadLetter("a", 2), deliveryId: "a-again", redelivered: true }),
     ),
   ],
-  ["a reject without a dead-letter queue", history(enqueue("a", 1), acquire(out("a", 1)), reject("a", 1), drain("q"))],
+  [
+    "a reject without a dead-letter queue",
+    history(
+      enqueue("a", 1),
+      acquire(out("a", 1)),
+      [reject("a", 1)[0], { statuses: ["kept"] }],
+      drain("q", { ...out("a", 1), deliveryId: "a-again", redelivered: true }),
+    ),
+  ],
   [
     "expired messages, with and without a dead-letter queue",
     history(
