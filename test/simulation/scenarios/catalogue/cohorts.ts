@@ -131,8 +131,8 @@ export const ofCohorts: readonly Scenario[] = [
   ),
   faults("in a cohort", running, reject, ends({ done: 1 }, { failed: 1 })),
   faults(
-    "in a cohort without dead letters",
-    [cohort([2]), leased("q")],
+    "of one of two members of a cohort",
+    [cohort([2], dead), leased("q")],
     reject,
     ends({ done: 2 }, { done: 1, failed: 1 }),
   ),

@@ -44,7 +44,7 @@ const neverDone = (key: string): { readonly audit: Audit } => ({
 
 export const ofResults: readonly Scenario[] = [
   faults("with a result", running, succeed, done),
-  faults("with a result", running, giveUp, endsAs({ k: "no use" })),
+  faults("with a result", withDeadLetters, giveUp, endsAs({ k: "no use" })),
   faults("whose dead letter is its result", withDeadLetters, reject, endsAs({ k: "no use" })),
   faults("with a result", running, prepare(X, work), neverDone("k")),
   faults("with a result", [running, prepare(X, work)], commit(), done),
