@@ -44,7 +44,7 @@ export function ordersAt(url: string) {
   return {
     call,
     listed,
-    declare: (settings: object = {}) => call("PUT", "/queues/orders", settings),
+    declare: (settings: object = {}) => call("PUT", "/queues/orders", { deadLetterQueue: null, ...settings }),
     change: (push: unknown) => call("PATCH", "/queues/orders", { push }),
     send: (...messages: readonly (string | object)[]) =>
       call("POST", "/queues/orders/messages", {

@@ -48,7 +48,7 @@ describe("a queue that was stored before a setting was invented", () => {
     expect(queue.settings).toMatchObject({ maxDeliveries: 0, maxBytes: null });
     await put(table.call(), queue, ["a"]);
     expect((await listQueues(table.call(), { prefix: name, limit: 1 })).queues).toEqual([
-      { queue, depth: 1, enqueued: 1, oldestAgeSeconds: 0, mostDeliveries: 0 },
+      { queue, depth: 1, enqueued: 1, oldestAgeSeconds: 0, mostDeliveries: 0, hasStuck: false },
     ]);
   });
 });

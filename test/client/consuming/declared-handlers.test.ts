@@ -187,7 +187,7 @@ it("takes no jobs for an extra round of transactions, unless they are long jobs"
   const consumer = db.consume(queue, () => {}, { ...quick, concurrency: 6 });
   await expect.poll(() => asked.length).toBeGreaterThan(1);
   await consumer.stop();
-  expect(asked.slice(0, 2)).toEqual([6, 3]);
+  expect(asked.slice(0, 2)).toEqual([4, 3]);
 
   await queue.sendAll([..."123456"].map((body) => ({ body })));
   const all = Promise.withResolvers<() => void>();

@@ -143,7 +143,7 @@ it("a message that can't be read, and stays, holds back the rest of its run", as
   await bench.cairn.connection.call("POST", "/queues/work/messages", { body: { messages } });
   await using consuming = consume(bench, () => {});
 
-  await expect.poll(() => bench.errors.length).toBeGreaterThan(1);
+  await expect.poll(() => bench.queue.stats()).toMatchObject({ retrying: 1, available: 1, settled: 1 });
   expect(consuming.batches).toEqual(["a1"]);
 });
 
