@@ -89,7 +89,8 @@ test("a message that SQS can't take stays until there is a dead-letter queue", a
   await fails(/SQS takes no message/);
   await call("PUT", "/queues/failed", {});
   await call("PATCH", "/queues/orders", { deadLetterQueue: "failed" });
-  await advanceTime(3_601);
+  await call("POST", "/queues/orders/delays/end", { sequences: ["0", "1"] });
+  await advanceTime(10);
   await emptied();
 
   expect(await browse("failed")).toHaveLength(2);

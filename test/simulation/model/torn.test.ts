@@ -15,7 +15,7 @@ import { accept, reject } from "./settle-commands.ts";
 import { playTorn } from "./torn-service.ts";
 import { bringWork } from "./work-commands.ts";
 
-const RUNS = Number(process.env.MODEL_RUNS ?? (isFull ? 100 : 8));
+const RUNS = Number(process.env.MODEL_RUNS ?? (isFull ? 100 : 12));
 const STEPS = 60;
 
 /** Few members, which often pass their work on, and pauses after which a look is due. */
