@@ -84,9 +84,10 @@ test("a FIFO queue gets a group in order", async () => {
 });
 
 test("a message that SQS can't take stays until there is a dead-letter queue", async () => {
-  const { send, call, fails, emptied, browse, advanceTime, receiveAll } = await forwardTo("picky");
+  const { send, call, emptied, browse, advanceTime, receiveAll } = await forwardTo("picky");
   await send("", "\u0000", "good");
-  await fails(/SQS takes no message/);
+  await expect.poll(() => call("GET", "/queues/orders")).toMatchObject({ stats: { stuck: { messages: "2" } } });
+  expect(JSON.stringify(await call("GET", "/queues/orders/messages?state=retrying"))).toContain("SQS takes no message");
   await call("PUT", "/queues/failed", {});
   await call("PATCH", "/queues/orders", { deadLetterQueue: "failed" });
   await call("POST", "/queues/orders/delays/end", { sequences: ["0", "1"] });
