@@ -15,7 +15,7 @@ import { accept, reject } from "./settle-commands.ts";
 import { playTorn } from "./torn-service.ts";
 import { bringWork } from "./work-commands.ts";
 
-const RUNS = Number(process.env.MODEL_RUNS ?? timesOf(8, 24, 100));
+const RUNS = Number(process.env.MODEL_RUNS ?? timesOf(12, 24, 100));
 const STEPS = 60;
 
 /** Few members, which often pass their work on, and pauses after which a look is due. */

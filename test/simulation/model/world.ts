@@ -5,7 +5,7 @@ import type { Client } from "../../support/http/client.ts";
 import type { Answer } from "../../support/http/http.ts";
 import type { BrowsedMessage } from "../../support/http/shapes.ts";
 import type { InProcess } from "../../support/in-process.ts";
-import { browseAll } from "../../support/steps/moves.ts";
+import { browseAll, expectOk } from "../../support/steps/moves.ts";
 import { Backlog } from "./backlog.ts";
 import { checkFinalJobs } from "./cohort-checks.ts";
 import { Broker } from "./reference.ts";
@@ -220,6 +220,25 @@ export class World {
       target,
       deadLetters.map((deadLetter) => this.#arrived(deadLetter, expected, due)),
     );
+  }
+
+  /**
+   * Checks that the stuck messages wait for a retry, and removes them as an operator would. The model can't follow them further,
+   * because it does not know when the service has found them.
+   */
+  async removeStuck(): Promise<void> {
+    for (const queue of this.broker.queues.values()) {
+      const stuck = queue.messages.filter((m) => m.isStuck);
+      if (stuck.length === 0) continue;
+      await this.schedule();
+      const sequences = stuck.map(({ sequence }) => String(sequence));
+      const { stats } = expectOk(await this.client(0).getQueue(queue.name));
+      expect(stats.stuck?.messages, `stuck messages of ${queue.name}`).toBe(String(stuck.length));
+      const answer = await this.client(0).purge(queue.name, sequences, "retrying");
+      this.note(`purge the stuck messages of ${queue.name}`, answer);
+      expect(expectOk(answer).purged).toBe(stuck.length);
+      this.broker.leave(queue, stuck, "purged");
+    }
   }
 
   #expectInOrder(messages: readonly Message[], deadLetters: readonly BrowsedMessage[]): void {
