@@ -1,3 +1,4 @@
+import { requireLoopback } from "./access/address.ts";
 import { Tokens } from "./access/tokens.ts";
 import { loopbackNames } from "./http/web-pages.ts";
 import { logLine, logStart, setLogFormat } from "./log-line.ts";
@@ -33,6 +34,7 @@ export async function start(options: StartOptions = {}): Promise<void> {
     if (problem !== undefined) throw new StartFailure(problem);
     const settings = readSettings(process.env, options);
     const tokens = settings.tokenFile === undefined ? undefined : await Tokens.open(settings.tokenFile, logLine);
+    if (tokens === undefined) requireLoopback(settings.host);
     // Copied first: the storage may replace the AWS credentials, which handlers need.
     const pushing = { env: { ...process.env }, secrets: process.env, isOpened: isOpened(settings) };
     const inService = settings.relays.length === 0 ? undefined : await import("./relay/in-service.ts");
@@ -44,7 +46,8 @@ export async function start(options: StartOptions = {}): Promise<void> {
       startRelays: inService && ((host) => inService.startRelays(settings.relays, host)),
     });
     running.push(service);
-    if (tokens === undefined && isOpened(settings)) logLine(openWarning, "warn");
+    if (tokens === undefined && settings.allowHosts.some((name) => !loopbackNames.includes(name)))
+      logLine(openWarning, "warn");
     if (tokens !== undefined && !loopbackNames.includes(settings.host)) logLine(plainTextWarning, "warn");
     process.stdout.write(`Cairn listens on ${service.url}\n`);
     // Not on stdout, where scripts read the address.
@@ -59,7 +62,7 @@ const isOpened = ({ host, allowHosts, tokenFile }: Settings): boolean =>
   tokenFile !== undefined || [host, ...allowHosts].some((name) => !loopbackNames.includes(name));
 
 const openWarning =
-  "cairn: warning: this service checks no signatures. Every caller that reaches it can read and delete all messages: open it only to a network that you trust, or use --token-file.";
+  "cairn: warning: this service has no tokens, so every caller that a proxy lets through can read and delete all jobs. Let the proxy check its callers, or use --token-file.";
 
 const plainTextWarning =
   "cairn: warning: this service does not encrypt, so the network can read tokens and messages. Put a proxy with TLS in front of it.";

@@ -6,8 +6,8 @@ export function addConsoleCommand(program: CairnCommand): void {
   loopbackCommand(program, "console", 8081)
     .explain(
       "Serves the web console for a deployed service, until Ctrl-C.",
-      `Listens on 127.0.0.1, and signs the console's calls with your credentials, or adds CAIRN_TOKEN. Other web pages
-      can't make these calls, but every program on this machine can. With --database, it needs no service: use that for an
+      `Listens on 127.0.0.1, and signs the console's calls with your credentials, or adds CAIRN_TOKEN. It prints a link
+      with a secret, without which it refuses every call. With --database, it needs no service: use that for an
       application that embeds Cairn and serves no HTTP.`,
     )
     .option("--database <URL>", "the PostgreSQL with the store, instead of a service")

@@ -1,3 +1,4 @@
+import { hash, randomBytes } from "node:crypto";
 import type { IncomingMessage } from "node:http";
 import { readBody } from "../../local/http/body.ts";
 import { consoleHeaders, consolePage } from "../../local/http/console-page.ts";
@@ -11,24 +12,36 @@ export interface ConsoleOptions extends LoopbackOptions {
   readonly table?: string;
 }
 
-/** Serves the console, and forwards its calls to the service. */
+/**
+ * Serves the console, and forwards its calls to the service. Every program on this machine can reach the port, so `baseUrl`
+ * ends in a secret, with which each path must begin. A cookie would not do, because a browser sends it to all ports of a host.
+ */
 export async function startConsole(options: ConsoleOptions): Promise<Loopback> {
   const isReadOnly = options.readOnly === true;
+  const secret = randomBytes(16).toString("hex");
   const server: Loopback = await serve(options, async (request, forward) => {
     // Resolves `..`, so that the path which is checked is the one which is called.
     const url = new URL(request.url ?? "/", server.baseUrl);
+    const [, given = "", ...rest] = url.pathname.split("/");
+    // With digests, the time of the comparison tells nothing about the secret.
+    if (hash("sha256", given) !== hash("sha256", secret)) return forbidden(withoutSecret);
+    url.pathname = `/${rest.join("/")}`;
     if (request.method !== "GET") {
       return isReadOnly
         ? forbidden("this console is read-only: start it without --read-only")
         : relay(request, url, forward);
     }
-    if (url.pathname === "/") return { status: 302, headers: { location: "console" }, body: Buffer.alloc(0) };
+    if (url.pathname === "/")
+      return { status: 302, headers: { location: `/${secret}/console` }, body: Buffer.alloc(0) };
     return (
       (await consolePage(url.pathname, { isReadOnly, serviceUrl: server.serviceUrl })) ?? relay(request, url, forward)
     );
   });
-  return server;
+  return { ...server, baseUrl: `${server.baseUrl}/${secret}` };
 }
+
+const withoutSecret =
+  "this address lacks the console's secret, which changes at each start: open the link that cairn console has printed";
 
 async function serve(options: ConsoleOptions, answer: LoopbackAnswer): Promise<Loopback> {
   const place = await databaseIn(options);

@@ -32,7 +32,7 @@ it("adds the operator's credentials to the console's calls, and to no others", a
   expect((await fetch(url)).headers.get("content-security-policy")).toMatch(
     /default-src 'none'.*frame-ancestors 'none'; script-src 'self';/,
   );
-  expect((await fetch(purge, { method: "POST", headers: { origin: url } })).status).toBe(200);
+  expect((await fetch(purge, { method: "POST", headers: { origin: new URL(url).origin } })).status).toBe(200);
   expect((await fetch(purge, { method: "POST", headers: { origin: "http://other.test" } })).status).toBe(403);
   expect((await fetch(`${url}/queues/orders`, { method: "DELETE" })).status).toBe(403);
   for (const headers of [{ host: "other.test" }, { "sec-fetch-site": "cross-site" }]) {
@@ -40,6 +40,25 @@ it("adds the operator's credentials to the console's calls, and to no others", a
     expect(response.resume().statusCode).toBe(403);
   }
   expect(calls).toEqual(["POST /queues/orders/purge Bearer operator"]);
+});
+
+it("refuses every call that lacks the secret of its link, which is new at each start", async () => {
+  const [{ url, calls }, other] = await Promise.all([start(), start()]);
+  const { origin } = new URL(url);
+
+  for (const base of [origin, url.slice(0, -1), `${url}0`, origin + new URL(other.url).pathname]) {
+    for (const [method, path] of [
+      ["GET", "/"],
+      ["GET", "/console/settings.json"],
+      ["GET", "/queues/a/messages"],
+      ["POST", "/queues/a/purge"],
+    ] as const) {
+      const answer = await (await fetch(base + path, { method })).text();
+      expect(JSON.parse(answer)).toMatchObject({ status: 403, detail: expect.stringContaining("open the link") });
+      expect(answer).not.toContain(new URL(url).pathname);
+    }
+  }
+  expect(calls).toEqual([]);
 });
 
 it("--read-only refuses changes in the process", async () => {

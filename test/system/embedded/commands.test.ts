@@ -50,7 +50,7 @@ describe("cairn console --database", () => {
     const body = JSON.stringify({ paused: true });
     await fetch(`${url}/queues/jobs`, { method: "PATCH", headers: { "content-type": "application/json" }, body });
     await expect.poll(() => app.cairn.connection.call("GET", "/queues/jobs")).toMatchObject({ paused: true });
-    expect((await purge(url)).status).toBe(200);
+    expect((await purge(new URL(url).origin)).status).toBe(200);
     expect(await app.queue.stats()).toMatchObject({ available: 0 });
     expect(await kill("SIGTERM")).toBe(0);
     expect(output()).toMatch(/^(?!.*hunter2)The console of the schema cairn_service of /s);

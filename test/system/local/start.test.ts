@@ -137,11 +137,11 @@ describe("a start", () => {
     expect(service.baseUrl).toMatch(/^http:\/\/127\.0\.0\.1:\d+$/);
   });
 
-  test("with another address and host name serves both, refuses other names, and warns", async () => {
+  test("with another address and host name serves both, refuses other names, and warns of a proxy", async () => {
     const service = await started({ env: { CAIRN_HOST: "127.0.0.2", CAIRN_ALLOW_HOST: "cairn" } });
     const { hostname, port } = new URL(service.baseUrl);
     expect(hostname).toBe("127.0.0.2");
-    await expect.poll(service.output).toContain("warning: this service checks no signatures");
+    await expect.poll(service.output).toContain("warning: this service has no tokens");
     const statusOf = (host: string) =>
       new Promise((resolve) => {
         get(`${service.baseUrl}/health`, { headers: { host } }, (response) => resolve(response.resume().statusCode));

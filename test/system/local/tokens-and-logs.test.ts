@@ -3,6 +3,7 @@
 import { existsSync } from "node:fs";
 import { dirname, join } from "node:path";
 import { expect, onTestFinished, test, vi } from "vitest";
+import { requireLoopback } from "../../../local/access/address.ts";
 import { logLine, setLogFormat } from "../../../local/log-line.ts";
 import { readSettings } from "../../../local/settings.ts";
 import { type ServiceWanted, startService } from "../../support/servers/service.ts";
@@ -75,6 +76,16 @@ test("a short line keeps an error's request and stack, names a token, and escape
     'error failed error="a\\nb" route="GET /" requestId=r\n    at f\n',
     "info POST /recovery \\u001b=1 operator=ops\n",
   ]);
+});
+
+test("only a loopback address needs no token file", async () => {
+  for (const host of ["127.0.0.1", "127.8.0.2", "localhost", "[::1]"]) requireLoopback(host);
+  for (const host of ["0.0.0.0", "[::]", "10.0.0.1", "cairn", "127.0.0.1.example"]) {
+    expect(() => requireLoopback(host)).toThrow(`${host} needs --token-file`);
+  }
+  // The data folder is a file, so that a service without this check would not listen either.
+  const env = { CAIRN_HOST: "0.0.0.0", CAIRN_DATA: tokenFileWith() };
+  await expect(started({ env })).rejects.toThrow("0.0.0.0 needs --token-file");
 });
 
 test("cairn start with an empty token file fails before it makes a data folder", async () => {
