@@ -52,7 +52,7 @@ async function serve(options: ConsoleOptions, answer: LoopbackAnswer): Promise<L
 
 /** The operator's credentials may allow much more than the console needs. */
 const calls: readonly RegExp[] = [
-  /^GET \/(queues|dtx|sessions|store|cohorts)(\/[\w.-]+)*$/,
+  /^GET \/(queues|dtx|sessions|store|cohorts|outboxes)(\/[\w.-]+)*$/,
   /^GET \/queues\/[\w.-]+\/timers\/~$/,
   /^POST \/queues\/[\w.-]+\/(messages|redrive|purge|(leases|delays)\/end)$/,
   /^POST \/dtx\/[\w.]+\/(heuristic|forget)$/,
@@ -71,10 +71,16 @@ async function relay(request: IncomingMessage, { pathname, search }: URL, forwar
   const reply = await forward({
     method,
     path: pathname + search,
-    headers: { "content-type": "application/json" },
+    headers: { "content-type": "application/json", ...guardsOf(request) },
     body: body.length === 0 ? null : body.toString(),
   });
   return { ...reply, headers: { ...reply.headers, ...consoleHeaders } };
 }
+
+/** With these headers, the service does an action only once, and only to the session that the operator saw. */
+const guardsOf = ({ headers }: IncomingMessage): Record<string, string> =>
+  Object.fromEntries(
+    ["idempotency-key", "session-epoch"].flatMap((name) => (headers[name] ? [[name, String(headers[name])]] : [])),
+  );
 
 const forbidden = (detail: string): Reply => problemReply({ refusal: "forbidden", detail });

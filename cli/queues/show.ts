@@ -1,6 +1,5 @@
 import type { EndedLeases, Queue } from "../../client/src/api.ts";
 import { ifExists } from "../../client/src/errors.ts";
-import { actOnListed } from "../../client/src/queues/matching.ts";
 import type { QueueSettings } from "../../client/src/queues/queue.ts";
 import { inUnit, millisecondsIn } from "../../local/time-as-typed.ts";
 import { changeBody } from "../../shared/api/requests/queues.ts";
@@ -8,8 +7,9 @@ import { queueFacts } from "../../shared/diagnosis/descriptions.ts";
 import {
   bySession,
   deadLettersOf,
+  endListedLeases,
   failedJobsOf,
-  leasedPages,
+  listLeases,
   listQueues,
   messagesOf,
   sourcesOf,
@@ -198,13 +198,11 @@ export const endLeases = async (
   session?: string,
 ): Promise<Report> => {
   const path = `${queuePath(name)}/leases/end`;
-  let ended = 0;
-  if (sequences.length > 0) ended = (await service.call<EndedLeases>("POST", path, { sequences })).ended;
-  else {
-    for await (const leases of leasedPages(service, name, session)) {
-      ended += (await actOnListed<EndedLeases>(service, path, leases)).ended;
-    }
-  }
+  const isMeant = (lease: Lease): boolean => session === undefined || lease.session === session;
+  const ended =
+    sequences.length > 0
+      ? (await service.call<EndedLeases>("POST", path, { sequences })).ended
+      : await endListedLeases(service, name, (await listLeases(service, name)).filter(isMeant));
   const others = sequences.length - ended;
   return {
     data: { ended },

@@ -13,11 +13,9 @@ import type { Api } from "../../shared/diagnosis/pages.ts";
 import { checkedName } from "../../shared/diagnosis/paths.ts";
 import { Failure, misuse } from "../failure.ts";
 
-/** `call` is for what the client has no method for. */
+/** `call` is for what the client has no method for. It repeats a call whose answer is lost. */
 export interface Service extends Api {
   readonly cairn: Cairn;
-  /** Repeats a call whose answer is lost. */
-  call<T>(...call: [...Parameters<Api["call"]>, headers?: Readonly<Record<string, string>>]): Promise<T>;
 }
 
 export const queueOf = ({ cairn }: Service, name: string): Queue => cairn.queue(checkedName("a queue", name));

@@ -1,9 +1,9 @@
 import type { Session } from "../../client/src/api.ts";
-import { isCode } from "../../client/src/errors.ts";
 import { sessionState } from "../../shared/diagnosis/descriptions.ts";
 import { listSessions } from "../../shared/diagnosis/diagnosis.ts";
 import { activeBranches, preparedBranches } from "../../shared/diagnosis/pages.ts";
 import { sessionPath } from "../../shared/diagnosis/paths.ts";
+import { abandonSession, lastKeepAlive, leasesLine, leasesOfSessions } from "../../shared/diagnosis/sessions.ts";
 import { counted } from "../../shared/diagnosis/words.ts";
 import { facts, paragraphs, type Report } from "../service/report.ts";
 import type { Service } from "../service/service.ts";
@@ -38,16 +38,19 @@ export const showSessions = async (service: Service, isAll: boolean): Promise<Re
   };
 };
 
-/** One session, the branches that it has started, and its commands. */
+/** One session, its leases, the branches that it has started, and its commands. */
 export const showSession = async (service: Service, name: string): Promise<Report> => {
   const session: Session = await service.call("GET", sessionPath(name));
   const [prepared, active] = await Promise.all([preparedBranches(service), activeBranches(service)]);
   const branches = [...prepared.entries, ...active.entries].filter((branch) => branch.session === name);
   const [first] = branches;
+  const keptAlive = lastKeepAlive(session, service.nowMs());
   return {
     data: { ...session, started: branches.map(({ xid, state }) => ({ xid, state })) },
     text: facts([
       [name, sessionState(session, service.nowMs())],
+      keptAlive !== undefined && ["last keep-alive", keptAlive],
+      keptAlive !== undefined && ["leases", leasesLine(await leasesOfSessions(service), name, service.nowMs())],
       ["pending commands", session.incompleteCommands],
       ...branches.map(({ xid, state }) => ["transaction", `${xid}  ${state}`] as const),
     ]),
@@ -63,12 +66,8 @@ export const showSession = async (service: Service, name: string): Promise<Repor
 
 /** Ends a session whose process is gone, before its timeout does. */
 export const endSession = async (service: Service, name: string): Promise<Report> => {
-  const { epoch }: Session = await service.call("GET", sessionPath(name));
   // A repeated call must not end the session of a process that has attached since.
-  const isReplaced = await service.call("DELETE", sessionPath(name), undefined, { "session-epoch": `${epoch}` }).then(
-    () => false,
-    (error) => isCode(error, "session-fenced") || Promise.reject(error),
-  );
+  const isReplaced = !(await abandonSession(service, await service.call<Session>("GET", sessionPath(name))));
   return {
     data: { session: name, ended: true },
     text: paragraphs(

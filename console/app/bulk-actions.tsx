@@ -3,7 +3,7 @@ import type { VNode } from "preact";
 import { purgeMatching, redriveEach, redriveMatching, runMatchingNow } from "../../client/src/queues/matching.ts";
 import { queuePath } from "../../shared/diagnosis/paths.ts";
 import { atLeast, counted } from "../../shared/diagnosis/words.ts";
-import type { Action, Progress } from "./dialog.tsx";
+import type { Action, Plan, Progress } from "./dialog.tsx";
 import { conditionsOf, type Filter } from "./filters.tsx";
 import { localTime } from "./format.tsx";
 import { Facts, number } from "./parts.tsx";
@@ -146,7 +146,7 @@ export const deleteAll = (matches: Matches): Action => ({
   run: counting(matches, purgeMatching, (done) => `Deleted ${counted(done, "job")}.`),
 });
 
-const counting = (matches: Matches, work: typeof purgeMatching, textOf: (done: number) => string): Action["run"] =>
+const counting = (matches: Matches, work: typeof purgeMatching, textOf: (done: number) => string): Plan["run"] =>
   async function* (api, _, report) {
     const onProgress = (done: number): void => report(stepOf(matches, done, textOf(done)));
     onProgress(0);

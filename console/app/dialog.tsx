@@ -2,15 +2,26 @@ import { type ComponentChildren, createContext, type VNode } from "preact";
 import { useContext, useLayoutEffect, useRef, useState } from "preact/hooks";
 import type { Api } from "../../shared/diagnosis/pages.ts";
 import { apiUntil } from "./api.ts";
-import { Failed } from "./parts.tsx";
+import { useLoad } from "./load.ts";
+import { Failed, shown } from "./parts.tsx";
 
 /** A change to the service. It runs only after the operator has confirmed it. */
-export interface Action {
+export type Action = Heading & (Plan | LoadedPlan);
+
+interface Heading {
   readonly verb: string;
   readonly question: string;
+  readonly isDestructive?: true;
+}
+
+/** For an action on what the page may lack, or may have read long ago. It reads that when the dialog opens. */
+interface LoadedPlan {
+  load(api: Api): Promise<Plan>;
+}
+
+export interface Plan {
   /** The consequences, and the fields of the form. */
   readonly details: ComponentChildren;
-  readonly isDestructive?: true;
   /** Yields or reports what it has done so far. The operator can stop it after each step that has a `fraction`: `report` then throws. */
   run(api: Api, form: Readonly<Record<string, string>>, report: (step: Progress) => void): AsyncIterable<Progress>;
 }
@@ -62,6 +73,8 @@ export function Dialog({ action, onClose }: DialogProps): VNode {
   const [progress, setProgress] = useState<Progress>();
   const [error, setError] = useState<Error>();
   useLayoutEffect(() => dialog.current?.showModal(), []);
+  const loaded = useLoad(async (api) => ("load" in action ? action.load(api) : undefined));
+  const plan = "load" in action ? loaded.data : action;
 
   const close = (result: string | undefined): void => {
     dialog.current?.close();
@@ -73,8 +86,14 @@ export function Dialog({ action, onClose }: DialogProps): VNode {
     if (isRunning) isStopped.current = true;
     else close(error && (progress?.text ?? ""));
   };
+  // After Back, the page behind the dialog is no longer the one that the operator has acted on.
+  useLayoutEffect(() => {
+    addEventListener("hashchange", cancel);
+    return () => removeEventListener("hashchange", cancel);
+  });
   const submit = async (event: Event): Promise<void> => {
     event.preventDefault();
+    if (plan === undefined) return;
     const form = Object.fromEntries(new FormData(event.target as HTMLFormElement)) as Record<string, string>;
     isStopped.current = false;
     setRunning(true);
@@ -86,7 +105,7 @@ export function Dialog({ action, onClose }: DialogProps): VNode {
       if (isStopped.current && (step.fraction ?? 1) < 1) throw new Stopped();
     };
     try {
-      for await (const step of action.run(apiUntil(), form, report)) report(step);
+      for await (const step of plan.run(apiUntil(), form, report)) report(step);
       close(result);
     } catch (failure) {
       if (failure instanceof Stopped) return close(`Stopped. ${result}`);
@@ -101,7 +120,7 @@ export function Dialog({ action, onClose }: DialogProps): VNode {
     <dialog ref={dialog} aria-labelledby="question" onCancel={cancel}>
       <form onSubmit={submit}>
         <h2 id="question">{action.question}</h2>
-        {action.details}
+        {plan ? plan.details : shown(loaded, () => null)}
         {isRunning && progress?.fraction !== undefined && <progress aria-label="Progress" value={progress.fraction} />}
         {progress && <p aria-live="polite">{progress.text}</p>}
         <Failed error={error} />
@@ -109,7 +128,11 @@ export function Dialog({ action, onClose }: DialogProps): VNode {
           <button type="button" disabled={isRunning && !progress} onClick={cancel}>
             {isRunning && progress ? "Stop" : action.verb.startsWith("Cancel") ? "Keep it" : "Cancel"}
           </button>
-          <button type="submit" class={action.isDestructive ? "primary danger" : "primary"} disabled={isRunning}>
+          <button
+            type="submit"
+            class={action.isDestructive ? "primary danger" : "primary"}
+            disabled={isRunning || !plan}
+          >
             {action.verb}
           </button>
         </div>

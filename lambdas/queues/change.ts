@@ -7,9 +7,14 @@ import { route } from "../../shared/route.ts";
 export const handler = route(
   queueRoutes["queues/change"],
   async (context, call) => {
-    const { declare, ...settings } = call.body;
-    const change = declare ? declareWithDefaults : changeQueue;
-    return (await checkTarget(context, settings.push)) ?? change(context, call.name("queue"), settings);
+    const { declare, ifUnchanged, ...settings } = call.body;
+    const name = call.name("queue");
+    return (
+      (await checkTarget(context, settings.push)) ??
+      (declare
+        ? declareWithDefaults(context, name, settings)
+        : changeQueue(context, name, settings, undefined, ifUnchanged))
+    );
   },
   ({ name, settings }) => ({ queue: name, ...settings }),
 );

@@ -4,6 +4,6 @@ import { route } from "../../shared/route.ts";
 
 export const handler = route(
   sessionRoutes["sessions/detach"],
-  (context, call) => detachSession(context, call.name("session"), call.epoch),
+  (context, call) => detachSession(context, call.name("session"), call.epoch, call.query.abandon),
   () => undefined,
 );

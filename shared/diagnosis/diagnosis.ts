@@ -1,5 +1,12 @@
 /** What `cairn queues` and the console read to find problems. It also runs in a browser. */
-import type { LeasePage, PreparedPage, QueuePage, QueueWithStats, SessionPage } from "../../client/src/api.ts";
+import type {
+  EndedLeases,
+  LeasePage,
+  PreparedPage,
+  QueuePage,
+  QueueWithStats,
+  SessionPage,
+} from "../../client/src/api.ts";
 import { deadLetterQueuesOf } from "../../client/src/queues/matching.ts";
 import { activityOf, hasLeases } from "./activity.ts";
 import {
@@ -163,12 +170,22 @@ export const bySession = (
 ): readonly (readonly [session: string | undefined, readonly Lease[]])[] =>
   [...Map.groupBy(leases, ({ session }) => session)].toSorted(([, a], [, b]) => b.length - a.length);
 
-export async function* leasedPages(service: Api, name: string, session?: string): AsyncGenerator<readonly Lease[]> {
-  // All are listed first. Consumers replace the leases that the caller ends, and a later page would have those.
-  const { entries } = await allOf(service, `${queuePath(name)}/leases?limit=${PAGE}`, (page: LeasePage) => page.leases);
-  const leases = entries.filter((lease) => session === undefined || lease.session === session);
-  for (let at = 0; at < leases.length; at += PAGE) yield leases.slice(at, at + PAGE);
-}
+/** What identifies a lease. The running jobs of a list have it, too. */
+export type ListedLease = Pick<Lease, "sequence" | "leasedAt">;
+
+export const listLeases = async (service: Api, queue: string): Promise<readonly Lease[]> =>
+  (await allOf(service, `${queuePath(queue)}/leases?limit=${PAGE}`, (page: LeasePage) => page.leases)).entries;
+
+/** Returns how many it has ended. The service spares the leases that consumers have taken since these were listed. */
+export const endListedLeases = async (service: Api, queue: string, leases: readonly ListedLease[]): Promise<number> => {
+  let ended = 0;
+  for (let at = 0; at < leases.length; at += PAGE) {
+    const some = leases.slice(at, at + PAGE);
+    const body = { sequences: some.map((one) => one.sequence), leasedAt: some.map((one) => one.leasedAt ?? null) };
+    ended += (await service.call<EndedLeases>("POST", `${queuePath(queue)}/leases/end`, body)).ended;
+  }
+  return ended;
+};
 
 /** Those with the most work first. */
 export const listSessions = async (

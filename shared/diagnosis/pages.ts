@@ -3,7 +3,12 @@ import { withQuery } from "../../client/src/query.ts";
 
 /** The HTTP API of a local or deployed service. */
 export interface Api {
-  call<T>(method: "GET" | "POST" | "PATCH" | "DELETE", path: string, body?: object): Promise<T>;
+  call<T>(
+    method: "GET" | "POST" | "PATCH" | "DELETE",
+    path: string,
+    body?: object,
+    headers?: Readonly<Record<string, string>>,
+  ): Promise<T>;
   /** By the clock of the service, which the operator's may not agree with. */
   nowMs(): number;
 }

@@ -30,18 +30,20 @@ export const listTimers = async (service: Api, queue: string, prefix: string, mo
   return { timers, unreadable, more: false };
 };
 
-type Sent = Enqueued["messages"][number];
+export type Sent = Enqueued["messages"][number];
 
 /**
- * Sends the job of a cron as an occurrence at this moment would, and doesn't write the timer. With the timer's headers, the handler gets
- * its `message.timer`, and the history lists the run under the cron.
+ * The job of a cron, as an occurrence at this moment would send it. With the timer's headers, the handler gets its `message.timer`, and
+ * the history lists the run under the cron.
  */
-export const sendCronJob = async (service: Api, queue: string, { key, message }: Timer): Promise<Sent> => {
-  const headers = { ...message.headers, ...timerHeaders(key, service.nowMs()) };
-  const body = { messages: [{ ...message, headers }] };
-  const { messages } = await service.call<Enqueued>("POST", `${queuePath(queue)}/messages`, body);
-  return messages[0] as Sent;
-};
+export const cronJobOf = ({ key, message }: Timer, nowMs: number): object => ({
+  ...message,
+  headers: { ...message.headers, ...timerHeaders(key, nowMs) },
+});
+
+/** Doesn't write the timer. */
+export const sendCronJob = async (service: Api, queue: string, job: object): Promise<Sent> =>
+  (await service.call<Enqueued>("POST", `${queuePath(queue)}/messages`, { messages: [job] })).messages[0] as Sent;
 
 export const sentLine = ({ messageId, duplicate }: Sent): string =>
   duplicate

@@ -2,20 +2,31 @@ import type { VNode } from "preact";
 import { useContext } from "preact/hooks";
 import { sessionState } from "../../../shared/diagnosis/descriptions.ts";
 import { listSessions } from "../../../shared/diagnosis/diagnosis.ts";
+import { lastKeepAlive, leasesLine, leasesOfSessions } from "../../../shared/diagnosis/sessions.ts";
+import { duration } from "../../../shared/diagnosis/words.ts";
 import { endSession } from "../actions.tsx";
 import { nowMs } from "../api.ts";
 import { ActionButton, Ask } from "../dialog.tsx";
-import { useLive } from "../load.ts";
-import { Card, Empty, shown, Table, Unreadable, View } from "../parts.tsx";
+import { useLive, useLoad } from "../load.ts";
+import { Card, Empty, Failed, shown, Table, Unreadable, View } from "../parts.tsx";
 
 export function SessionsView(): VNode {
   const live = useLive(listSessions);
+  // The search for leases reads the queues' records, so it is repeated only when a session has begun or ended.
+  const epochs = live.data?.sessions.flatMap(({ session, epoch, state }) =>
+    state === "attached" ? `${session} ${epoch}` : [],
+  );
+  const leases = useLoad(
+    async (api) => (epochs?.length ? { ...(await leasesOfSessions(api)), atMs: nowMs() } : null),
+    epochs?.toSorted().join(),
+  );
   const canChange = useContext(Ask) !== undefined;
   return (
     <View title="Sessions">
       {shown(live, ({ sessions, unreadable }) => (
         <Card title="Attached, or with unfinished work">
           <Unreadable keys={unreadable} />
+          <Failed error={leases.error} />
           {sessions.length === 0 ? (
             <Empty title="No session is attached">
               Clients attach one for XA transactions and asynchronous commands.
@@ -27,15 +38,27 @@ export function SessionsView(): VNode {
               columns={[
                 ["Session", ({ session }) => session, "name"],
                 ["State", (session) => sessionState(session, nowMs()), "wide"],
+                ["Last keep-alive", (session) => lastKeepAlive(session, nowMs()) ?? "–", "number"],
+                [
+                  "Leases",
+                  ({ session, state }) =>
+                    state !== "attached" ? "–" : leases.data ? leasesLine(leases.data, session, leases.data.atMs) : "…",
+                  "text",
+                ],
                 ["Transactions", ({ unfinishedBranches }) => unfinishedBranches, "number"],
                 ["Commands", ({ hasIncompleteCommands }) => (hasIncompleteCommands ? "pending" : "–"), "number"],
                 canChange && [
                   "Action",
-                  ({ session, state }) => state === "attached" && <ActionButton action={endSession(session)} />,
+                  (session) => session.state === "attached" && <ActionButton action={endSession(session)} />,
                   "wide number",
                 ],
               ]}
             />
+          )}
+          {leases.data && (
+            <p class="strip">
+              Leases were counted {duration((nowMs() - leases.data.atMs) / 1_000)} ago: Refresh counts them again.
+            </p>
           )}
         </Card>
       ))}

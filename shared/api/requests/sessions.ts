@@ -10,6 +10,7 @@ import type { Heartbeat } from "../../domain/outbox.ts";
 import { isRefusal, type Refusal } from "../../domain/refusal.ts";
 import { parseWith } from "../validation.ts";
 import { integer, integerText } from "./fields.ts";
+import { flagText } from "./queues.ts";
 
 export const sessionBody = z.strictObject({ timeoutSeconds: integer(1, SESSION_TIMEOUT_SECONDS_MAX).optional() });
 
@@ -55,4 +56,10 @@ export const syncBody = z.strictObject({ waitSeconds: integer(0, WAIT_SECONDS_MA
 export const completionsQuery = z.strictObject({
   after: integerText(0, COMMANDS_MAX).default(0),
   waitSeconds: integerText(0, WAIT_SECONDS_MAX).default(0),
+});
+
+export const detachQuery = z.strictObject({
+  abandon: flagText.describe(
+    "For a client that is gone: also rolls back the idle branches in which the session has worked, at any epoch.",
+  ),
 });

@@ -1,6 +1,6 @@
 import type { Descriptions } from "../description.ts";
 import { nameListQuery } from "../requests/queues.ts";
-import { completionsQuery, sessionBody, syncBody } from "../requests/sessions.ts";
+import { completionsQuery, detachQuery, sessionBody, syncBody } from "../requests/sessions.ts";
 
 /** Callers that may have a session. */
 const clients = ["send", "receive", "manage", "transact"] as const;
@@ -50,6 +50,7 @@ export const sessionRoutes = {
     call: "DELETE /sessions/{session}",
     scopes: [...clients, "operate"],
     audited: true,
+    query: detachQuery,
     summary: "Detach a session",
     description:
       "With `Session-Epoch`, only that epoch is detached: if it is not the current one, the call is refused. Detaching again returns 204 again. A session that was never attached is 404.",

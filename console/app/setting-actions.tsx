@@ -1,0 +1,154 @@
+/** The dialogs that edit a queue's settings. Each changes only the fields that the operator has edited. */
+import type { QueuePage, RunPage } from "../../client/src/api.ts";
+import { withQuery } from "../../client/src/query.ts";
+import type { Api } from "../../shared/diagnosis/pages.ts";
+import { queuePath } from "../../shared/diagnosis/paths.ts";
+import type { ListedQueue } from "../../shared/diagnosis/problems.ts";
+import type { Action } from "./dialog.tsx";
+
+export async function readQueue(api: Api, name: string): Promise<ListedQueue> {
+  const { queues } = await api.call<QueuePage>("GET", withQuery("/queues", { limit: 1, prefix: name }));
+  if (queues[0]?.queue !== name) throw new Error(`There is no queue ${name}: it was deleted, or the name is wrong.`);
+  return queues[0];
+}
+
+/** The texts of a form's fields, by name. */
+type Texts = Readonly<Record<string, string>>;
+
+interface Edit {
+  /** Only the fields whose text differs from the one that the dialog has shown. */
+  readonly edited: Texts;
+  /** The settings after the operator has confirmed. A setting with several fields takes its other fields from here. */
+  readonly current: ListedQueue;
+}
+
+/** `bodyOf` returns the changes. The service refuses them if a setting with several fields has changed since `current`. */
+const saving = (queue: string, shown: Texts, bodyOf: (edit: Edit) => object) =>
+  async function* (api: Api, form: Texts) {
+    const edited = Object.fromEntries(Object.entries(form).filter(([name, text]) => text !== shown[name]));
+    if (Object.keys(edited).length === 0) {
+      yield { text: "Nothing was changed." };
+      return;
+    }
+    const current = await readQueue(api, queue);
+    const body = bodyOf({ edited, current });
+    const compound = (["rateLimit", "history"] as const).filter((name) => name in body);
+    const ifUnchanged = Object.fromEntries(compound.map((name) => [name, current[name] ?? null]));
+    await api.call("PATCH", queuePath(queue), { ...body, ifUnchanged });
+    yield { text: "Changed the settings. They apply everywhere within 30 s." };
+  };
+
+/** An empty field removes its setting. */
+const numbersOf = (texts: Texts): Readonly<Record<string, number | null>> =>
+  Object.fromEntries(Object.entries(texts).map(([name, text]) => [name, text === "" ? null : Number(text)]));
+
+const historyTexts = ({ doneSeconds, failedSeconds, bodyBytes = 0 }: RunPage["history"]) => ({
+  done: String(doneSeconds / 3_600),
+  failed: String(failedSeconds / 3_600),
+  bytes: String(bodyBytes),
+});
+
+export const changeHistory = (queue: string): Action => ({
+  verb: "Change history",
+  question: `Change what ${queue} remembers`,
+  async load(api) {
+    // Unlike the queue's settings, this also has the default of the service.
+    const { history } = await api.call<RunPage>("GET", `${queuePath(queue)}/runs?limit=1`);
+    const shown = historyTexts(history);
+    return {
+      details: (
+        <>
+          <p>0 keeps nothing of that kind. Leave both times empty to use the default of the service.</p>
+          <label>
+            Hours to keep successes
+            <input name="done" type="number" min={0} step="any" defaultValue={shown.done} />
+          </label>
+          <label>
+            Hours to keep failures
+            <input name="failed" type="number" min={0} step="any" defaultValue={shown.failed} />
+          </label>
+          <label>
+            Bytes to keep of each body
+            <input name="bytes" type="number" min={0} defaultValue={shown.bytes} />
+          </label>
+        </>
+      ),
+      run: saving(queue, shown, ({ edited, current }) => {
+        const { done, failed, bytes } = { ...historyTexts(current.history ?? history), ...edited };
+        if (!done !== !failed) throw new Error("One of the times is empty: fill in both, or neither.");
+        const changed = {
+          doneSeconds: Math.round(Number(done) * 3_600),
+          failedSeconds: Math.round(Number(failed) * 3_600),
+          ...(Number(bytes) > 0 && { bodyBytes: Number(bytes) }),
+        };
+        return { history: done ? changed : null };
+      }),
+    };
+  },
+});
+
+export function changeLimits({ queue, maxMessages, maxBytes }: ListedQueue): Action {
+  const limits = Object.entries({ maxMessages, maxBytes }).filter(([, limit]) => limit !== null);
+  const shown = Object.fromEntries(limits.map(([name, limit]) => [name, String(limit)]));
+  return {
+    verb: "Change limits",
+    question: `Change the limits of ${queue}`,
+    details: (
+      <>
+        <p>If no consumer takes the jobs, a higher limit only gains time.</p>
+        {Object.entries(shown).map(([name, text]) => (
+          <label key={name}>
+            {name}
+            <input name={name} type="number" min={1} required defaultValue={text} />
+          </label>
+        ))}
+      </>
+    ),
+    run: saving(queue, shown, ({ edited }) => numbersOf(edited)),
+  };
+}
+
+export function changeDelivery({ queue, rateLimit, maxPerGroup = 1, tenants, maxPerTenant }: ListedQueue): Action {
+  const shown = {
+    messages: String(rateLimit?.messages ?? ""),
+    seconds: String(rateLimit?.seconds ?? 1),
+    maxPerGroup: String(maxPerGroup),
+    maxPerTenant: String(maxPerTenant ?? ""),
+  };
+  return {
+    verb: "Change delivery",
+    question: `Change how ${queue} delivers`,
+    details: (
+      <>
+        <p>The rate limit holds for all consumers together. Leave its number of jobs empty to have none.</p>
+        <label>
+          Rate limit: jobs
+          <input name="messages" type="number" min={1} defaultValue={shown.messages} />
+        </label>
+        <label>
+          Rate limit: seconds
+          <input name="seconds" type="number" min={1} required defaultValue={shown.seconds} />
+        </label>
+        <label>
+          Jobs of one group at once
+          <input name="maxPerGroup" type="number" min={1} required defaultValue={shown.maxPerGroup} />
+        </label>
+        {tenants && (
+          <label>
+            Jobs of one tenant at once (empty: no limit)
+            <input name="maxPerTenant" type="number" min={1} defaultValue={shown.maxPerTenant} />
+          </label>
+        )}
+      </>
+    ),
+    run: saving(queue, shown, ({ edited, current }) => {
+      const { messages, seconds, ...others } = numbersOf(edited);
+      if (messages === undefined && seconds === undefined) return others;
+      const rate = {
+        messages: messages === undefined ? current.rateLimit?.messages : messages,
+        seconds: seconds ?? current.rateLimit?.seconds ?? Number(shown.seconds),
+      };
+      return { ...others, rateLimit: rate.messages ? rate : null };
+    }),
+  };
+}
