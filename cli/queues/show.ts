@@ -14,6 +14,7 @@ import {
   messagesOf,
   sourcesOf,
 } from "../../shared/diagnosis/diagnosis.ts";
+import { findHold } from "../../shared/diagnosis/hold.ts";
 import { queuePath } from "../../shared/diagnosis/paths.ts";
 import {
   isNearlyFull,
@@ -29,6 +30,7 @@ import {
 import { age, counted, left, oneLine } from "../../shared/diagnosis/words.ts";
 import { historyByMode, isHistoryMode } from "../../shared/domain/history.ts";
 import { unusedSettings } from "../../shared/domain/optional-settings.ts";
+import { HELD_TEXT } from "../../shared/domain/restore.ts";
 import { TIME_SHAPE } from "../command.ts";
 import { Failure } from "../failure.ts";
 import { printableLine } from "../output.ts";
@@ -54,7 +56,8 @@ export const showQueue = async (service: Service, name: string): Promise<Report>
     found.stats.held === "0" ? { heldBy: [], moreTransactions: false } : await holdersOf(service, name);
   const { origins } = await deadLettersOf(service, listed, sourcesOf(listed, queues));
   const deadLetters = await ifExists(failedJobsOf(service, listed, queues));
-  const state = { listed, sources: sourcesOf(listed, queues, origins), ...found, origins, deadLetters, heldBy };
+  const sources = sourcesOf(listed, queues, origins);
+  const state = { listed, sources, ...found, origins, deadLetters, heldBy, isStoreHeld: await findHold(service) };
   const problems = problemsOf(state, service.nowMs());
   const { leases } = found;
   return {
@@ -68,6 +71,7 @@ export const showQueue = async (service: Service, name: string): Promise<Report>
       notes: notesOf(listed, service.nowMs()),
     },
     text: paragraphs(
+      state.isStoreHeld && HELD_TEXT,
       problems.length === 0
         ? `${name} has no ${found.stats.floods ? "stuck messages, but a tenant floods it" : "problem"}.`
         : [`${name}:`, ...linesOf(problems).map((line) => `  ${printableLine(line)}`)].join("\n"),
@@ -185,6 +189,7 @@ const stepsFor = (
       return [seeFailures(queue)];
     case "dead-letters":
       return [{ command: typed("messages", [queue]), does: "see why they failed" }];
+    case "store-held":
     case "throttled":
       return [];
   }

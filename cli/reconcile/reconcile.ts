@@ -63,7 +63,7 @@ export async function reconcile(options: ReconcileOptions): Promise<void> {
       else if (mayGoOn && (await repair(run, inDoubt, acceptLosses))) {
         // Within the hold, so that a failure makes the operator repeat the command.
         await opened.table?.letExpire();
-        await endHold(store, Date.now());
+        await endHold(store, Date.now(), report.hasLosses);
         print("The store is reconciled, and no longer held. Start the service.\n");
         return print(
           logs

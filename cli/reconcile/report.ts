@@ -18,6 +18,8 @@ const NAMES = {
 } as const;
 
 export class Report {
+  /** Something could not be repaired. */
+  hasLosses = false;
   readonly #counts = new Map<keyof typeof NAMES, number>();
   readonly #problems = new Map<string, { readonly unit: string | undefined; count: number; lastMs: number }>();
   #shownAtMs = performance.now();
@@ -31,6 +33,7 @@ export class Report {
 
   /** Something that can't be repaired. With a `unit`, the report says how often it was found, and with `atMs`, when last. */
   problem(text: string, unit?: string, atMs = 0): void {
+    this.hasLosses = true;
     const line = this.#problems.size < MOST_PROBLEMS || this.#problems.has(text) ? text : "There are further problems.";
     const { count = 0, lastMs = 0 } = this.#problems.get(line) ?? {};
     this.#problems.set(line, { unit, count: count + 1, lastMs: Math.max(lastMs, atMs) });

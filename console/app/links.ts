@@ -1,5 +1,6 @@
 /** A view's URL is in the fragment, such as `#/queues/orders?text=coffee`. */
 
+import type { Message } from "../../client/src/api.ts";
 import { withQuery } from "../../client/src/query.ts";
 
 export type Query = Readonly<Record<string, string | undefined>>;
@@ -28,3 +29,14 @@ export function replaceQuery(changes: Query): void {
   history.replaceState(null, "", linkWith(changes));
   dispatchEvent(new Event("hashchange"));
 }
+
+/** The page of a job. With the time and the queue of its send, that page still finds the job's runs after it has ended. */
+export const linkToMessage = (
+  queue: string,
+  job: Pick<Message, "sequence" | "messageId" | "enqueuedAt" | "firstEnqueuedAt" | "deadLetter">,
+): string =>
+  linkTo(["queues", queue, job.sequence], {
+    id: job.messageId,
+    sent: job.firstEnqueuedAt ?? job.deadLetter?.firstEnqueuedAt ?? job.enqueuedAt,
+    from: job.deadLetter?.queue,
+  });

@@ -1,5 +1,7 @@
 import { render, type VNode } from "preact";
 import { useLayoutEffect, useState } from "preact/hooks";
+import type { Api } from "../../shared/diagnosis/pages.ts";
+import type { Settings } from "../settings.ts";
 import { loadSettings, urlOf } from "./api.ts";
 import { type Action, Ask, Dialog } from "./dialog.tsx";
 import { keepFocusInView } from "./focus.ts";
@@ -29,7 +31,7 @@ function Console(): VNode {
   const [action, setAction] = useState<Action>();
   const [result, setResult] = useState("");
   const [isRefused, setRefused] = useState(false);
-  const settings = useLoad(loadSettings, revision);
+  const settings = useLoad(enter, revision);
   useLayoutEffect(() => {
     addEventListener("hashchange", () => {
       setPlace(currentPlace());
@@ -38,7 +40,7 @@ function Console(): VNode {
     addEventListener(TOKEN_REFUSED, () => setRefused(true));
   }, []);
   // `cairn console` adds credentials of its own, and passes on no token of the page.
-  const needsToken = isRefused && settings.data?.serviceUrl === undefined;
+  const needsToken = (isRefused && settings.data?.serviceUrl === undefined) || settings.data?.lacksScope === true;
   const refresh = (): void => setRevision((last) => last + 1);
   const onClose = (text: string | undefined): void => {
     setAction(undefined);
@@ -67,7 +69,13 @@ function Console(): VNode {
       </header>
       <main key={path.join("/")}>
         <Ask.Provider value={settings.data?.isReadOnly ? undefined : setAction}>
-          {needsToken ? <SignInView /> : settings.data ? viewOf(path, query) : shown(settings, () => null)}
+          {needsToken ? (
+            <SignInView lacksScope={!isRefused && settings.data?.lacksScope === true} />
+          ) : settings.data ? (
+            viewOf(path, query)
+          ) : (
+            shown(settings, () => null)
+          )}
         </Ask.Provider>
       </main>
       <div role="status">
@@ -85,6 +93,17 @@ function Console(): VNode {
   );
 }
 
+/** Without the scope `operate`, each view would only show refusals. The list of outboxes is the cheapest call that needs it. */
+async function enter(api: Api): Promise<Settings & { readonly lacksScope: boolean }> {
+  const settings = await loadSettings();
+  if (currentToken() === null || settings.serviceUrl !== undefined) return { ...settings, lacksScope: false };
+  const lacksScope = await api.call("GET", "/outboxes?limit=1").then(
+    () => false,
+    (error: { readonly status?: number }) => error.status === 403,
+  );
+  return { ...settings, lacksScope };
+}
+
 function viewOf([section = "queues", name, sequence]: readonly string[], query: Query): VNode {
   switch (section) {
     case "queues":
@@ -92,7 +111,7 @@ function viewOf([section = "queues", name, sequence]: readonly string[], query: 
       return sequence === undefined ? (
         <QueueView name={name} query={query} />
       ) : (
-        <MessageView queue={name} sequence={sequence} id={query.id} />
+        <MessageView queue={name} sequence={sequence} query={query} />
       );
     case "failures":
       return <FailuresView query={query} />;
@@ -103,7 +122,7 @@ function viewOf([section = "queues", name, sequence]: readonly string[], query: 
     case "cohort":
       return <CohortView key={query.id} id={query.id ?? ""} sort={query.sort} />;
     case "find":
-      return <FindView key={query.job} wanted={query.job ?? ""} />;
+      return <FindView key={query.job} typed={query.job ?? ""} />;
     case "transactions":
       return name === undefined ? <TransactionsView /> : <TransactionView xid={name} />;
     case "sessions":

@@ -22,11 +22,14 @@ export interface QueueState {
   readonly activity?: "consuming" | "committing" | undefined;
   /** The transactions that hold messages, if they were looked up. */
   readonly heldBy?: readonly string[];
+  /** The store waits for `cairn reconcile`. */
+  readonly isStoreHeld?: boolean;
 }
 
 /** The most urgent first. */
 const kinds = [
   "full",
+  "store-held",
   "paused",
   "push",
   "dropped",
@@ -77,12 +80,21 @@ const DROPS_NOTED_MS = 7 * 86_400_000;
 /** What an operator should know, although it blocks nothing. A note alone changes no exit code. */
 export const notesOf = (listed: ListedQueue, nowMs: number, terms = API_TERMS): string[] => {
   const note = dropsWithin(DROPS_NOTED_MS, listed, nowMs, terms);
-  return note === undefined ? [] : [note];
+  return [...pauseNotes(listed, terms), ...(note === undefined ? [] : [note])];
+};
+
+/** A pause becomes a problem with the first message. */
+const pauseNotes = ({ depth, paused, push }: ListedQueue, terms: Terms): string[] => {
+  if (depth !== "0") return [];
+  if (paused) return [`is paused, so no consumer will get its ${terms.message}s`];
+  return push?.paused ? ["has its push paused"] : [];
 };
 
 /** For people: without the notes that repeat a problem. */
 export const shownNotesOf = (listed: ListedQueue, nowMs: number, terms = API_TERMS): string[] =>
-  dropsWithin(DROPS_PROBLEM_MS, listed, nowMs, terms) === undefined ? notesOf(listed, nowMs, terms) : [];
+  dropsWithin(DROPS_PROBLEM_MS, listed, nowMs, terms) === undefined
+    ? notesOf(listed, nowMs, terms)
+    : pauseNotes(listed, terms);
 
 const dropsWithin = (ms: number, listed: ListedQueue, nowMs: number, terms: Terms): string | undefined => {
   const { droppedAfterDeliveries: drops, deadLetterQueue } = listed;
@@ -103,6 +115,11 @@ const describe: Readonly<
     const isReserved = maxMessages !== null && maxMessages - (freeMessages ?? 0) > Number(depth);
     const reserved = isReserved ? ", also by transactions in doubt" : "";
     return `${used.join(", ")}${reserved}: new ${terms.message}s ${overflow === "ring" ? "replace old ones" : "are refused"}`;
+  },
+  "store-held"({ listed: { depth }, sources, isStoreHeld }, terms) {
+    return isStoreHeld && depth !== "0" && sources.length === 0
+      ? `the store is held: no consumer gets ${terms.message}s until cairn reconcile has run`
+      : undefined;
   },
   paused({ listed: { paused, depth } }, terms) {
     return paused && depth !== "0"
@@ -149,7 +166,7 @@ const describe: Readonly<
   },
   "rate-limit"(state, terms) {
     const { rateLimit, paused } = state.listed;
-    if (rateLimit === undefined || paused || !isHeldBack(state)) return undefined;
+    if (rateLimit === undefined || paused || state.isStoreHeld || !isHeldBack(state)) return undefined;
     const available = deliverable(state.stats);
     const seconds = Math.ceil(available / rateLimit.messages) * rateLimit.seconds;
     return `${counted(available, terms.message)} waiting: the rate limit of ${rateText(rateLimit)} takes about ${duration(seconds)} for that, if a consumer runs`;
@@ -211,8 +228,8 @@ export const deliverable = (stats: QueueState["stats"]): number =>
   Number(stats?.available ?? 0) - Number(stats?.behindGroup ?? 0);
 
 /** Whether the settings explain why messages wait. A rate limit doesn't if one window has room for all, and has passed. */
-const isHeldBack = ({ listed: { paused, rateLimit, oldestAgeSeconds }, stats }: QueueState): boolean => {
-  if (paused) return true;
+const isHeldBack = ({ listed: { paused, rateLimit, oldestAgeSeconds }, stats, isStoreHeld }: QueueState): boolean => {
+  if (paused || isStoreHeld) return true;
   if (rateLimit === undefined || deliverable(stats) === 0) return false;
   return deliverable(stats) > rateLimit.messages || (oldestAgeSeconds ?? 0) <= rateLimit.seconds;
 };

@@ -80,6 +80,8 @@ const sentenceOf = (
 ): string => {
   const rest = until && duration(Math.ceil((Date.parse(until) - nowMs) / 1_000));
   switch (reason) {
+    case "store-held":
+      return "The store is held after a restore, and delivers no job until you have run cairn reconcile.";
     case "paused":
       return "The queue is paused.";
     case "push-paused":

@@ -9,6 +9,8 @@ export interface Restore {
   readonly restoredAtMs: number | null;
   /** `cairn reconcile` has repaired the store since. */
   readonly isReconciled?: true;
+  /** That repair was incomplete, and the operator has accepted its losses. */
+  readonly hasLosses?: true;
 }
 
 /** A restored store does no work until `cairn reconcile` has repaired it. A hold outlives a further backup and restore. */
@@ -65,13 +67,21 @@ export interface RestoreDocument {
   readonly isExact: boolean;
   readonly restoredAt: string | null;
   readonly isReconciled?: true;
+  readonly hasLosses?: true;
 }
 
-export const restoreDocument = ({ backupAtMs, isExact, restoredAtMs, isReconciled }: Restore): RestoreDocument => ({
+export const restoreDocument = ({
+  backupAtMs,
+  isExact,
+  restoredAtMs,
+  isReconciled,
+  hasLosses,
+}: Restore): RestoreDocument => ({
   backupAt: timeOf(backupAtMs),
   isExact,
   restoredAt: timeOf(restoredAtMs),
   ...(isReconciled && { isReconciled }),
+  ...(hasLosses && { hasLosses }),
 });
 
 const timeOf = (ms: number | null): string | null => (ms ? new Date(ms).toISOString() : null);
@@ -84,6 +94,8 @@ export const backupTimeText = ({ backupAt, isExact }: RestoreDocument): string =
 export const lossText = (restore: Restore, isHeld = false): string => {
   const backup = `The backup is from ${backupTimeText(restoreDocument(restore))}.`;
   if (isHeld) return `${backup} ${HELD_TEXT}`;
+  if (restore.hasLosses)
+    return `${backup} \`cairn reconcile\` could not repeat all transactions after it, and --accept-losses has ended the hold.`;
   if (restore.isReconciled) return `${backup} \`cairn reconcile\` has repeated the transactions after it.`;
   return `${backup} Messages that were sent after it are lost, and those that were handled after it come again.`;
 };

@@ -69,7 +69,16 @@ type RunTuple = readonly [
 
 const tupleOf = (run: Run): RunTuple => {
   const { endedAtMs, startedAtMs } = run;
-  const texts = [run.consumer, run.reason, run.key, run.tenant, run.timer, run.body, run.traceId];
+  const texts = [
+    run.consumer,
+    run.reason,
+    run.key,
+    run.tenant,
+    run.timer,
+    run.body,
+    run.traceId,
+    run.firstEnqueuedAtMs?.toString(36),
+  ];
   return [
     endedAtMs % 1000,
     outcomes.indexOf(run.outcome),
@@ -85,7 +94,7 @@ const tupleOf = (run: Run): RunTuple => {
 
 const runOf = (secondMs: number, tuple: RunTuple): Run | undefined => {
   const [ms, code, messageId, enqueuedAgoMs, attempt, startedAgoMs, durationMs, waitMs, ...texts] = tuple;
-  const [consumer, reason, key, tenant, timer, body, traceId] = texts.map((one) => one ?? undefined);
+  const [consumer, reason, key, tenant, timer, body, traceId, first] = texts.map((one) => one ?? undefined);
   const [outcome, endedAtMs] = [outcomes[code], secondMs + ms];
   if (outcome === undefined) return undefined;
   return {
@@ -93,6 +102,7 @@ const runOf = (secondMs: number, tuple: RunTuple): Run | undefined => {
     endedAtMs,
     messageId,
     enqueuedAtMs: endedAtMs - enqueuedAgoMs,
+    firstEnqueuedAtMs: first === undefined ? undefined : Number.parseInt(first, 36),
     attempt: attempt ?? undefined,
     startedAtMs: typeof startedAgoMs === "number" ? endedAtMs - startedAgoMs : undefined,
     durationMs: durationMs ?? undefined,

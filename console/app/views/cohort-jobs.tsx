@@ -1,29 +1,42 @@
 /**
- * Finds the pending jobs of a cohort, and its final job. No index leads from a cohort to its queues, so this searches the first jobs of
- * each queue, and says where it has stopped.
+ * Finds the pending jobs of a cohort, and its final job. No index leads from a cohort to the queues of its jobs, so this searches the
+ * first jobs of each queue, and says where it has stopped. For the final job, the service names the queue and the key of its timer.
  */
 import type { ComponentChildren, VNode } from "preact";
-import type { Message, MessagePage, QueueWithStats, RunPage, Summary, Timer } from "../../../client/src/api.ts";
+import type {
+  CohortCounts,
+  Message,
+  MessagePage,
+  QueueWithStats,
+  RunPage,
+  Summary,
+  Timer,
+} from "../../../client/src/api.ts";
 import { finalCountsIn } from "../../../client/src/cohorts/header.ts";
 import { withQuery } from "../../../client/src/query.ts";
+import { deadLetterQueuesOf } from "../../../client/src/queues/matching.ts";
 import { whyDead } from "../../../shared/diagnosis/descriptions.ts";
 import { listQueues } from "../../../shared/diagnosis/diagnosis.ts";
-import type { Api } from "../../../shared/diagnosis/pages.ts";
-import { queuePath } from "../../../shared/diagnosis/paths.ts";
-import { listTimers, timerState } from "../../../shared/diagnosis/timers.ts";
+import { type Api, PAGE } from "../../../shared/diagnosis/pages.ts";
+import { queuePath, timerPath } from "../../../shared/diagnosis/paths.ts";
+import type { ListedQueue } from "../../../shared/diagnosis/problems.ts";
+import { timerState } from "../../../shared/diagnosis/timers.ts";
 import { age, oneLine, someQueues } from "../../../shared/diagnosis/words.ts";
 import { redrive } from "../actions.tsx";
-import { nowMs } from "../api.ts";
+import { nowMs, nullIfMissing } from "../api.ts";
 import { ActionButton } from "../dialog.tsx";
 import { bodyLine } from "../format.tsx";
-import { linkToJob, Outcome, type Run } from "../history.tsx";
-import { linkTo, type Query } from "../links.ts";
-import { forEachQueue, MOST_QUEUES, useLoad } from "../load.ts";
+import { linkToJob, Outcome, type Run, successesKept } from "../history.tsx";
+import { linkTo, linkToMessage, type Query } from "../links.ts";
+import { forEachQueue, useLoad } from "../load.ts";
 import { Card, Empty, Link, number, shown, Table } from "../parts.tsx";
 import { jobState } from "../words.ts";
 
+/** A count reads the records of the pending jobs, so it is repeated less often than the depth of a queue. */
+export const COUNTED_EVERY_MS = 10_000;
+
 export function PendingJobs({ id }: { readonly id: string }): VNode {
-  const loaded = useLoad((api) => search(api, { cohort: id }), id);
+  const loaded = useLoad(async (api) => search(api, (await listQueues(api)).entries, { cohort: id }), id);
   return (
     <Card title="Pending jobs">
       {shown(loaded, (places) => {
@@ -54,14 +67,16 @@ export function PendingJobs({ id }: { readonly id: string }): VNode {
   );
 }
 
-export function FinalJob({ id }: { readonly id: string }): VNode {
-  const loaded = useLoad((api) => findFinalJobs(api, id), id);
+export function FinalJob({ id, timers = [] }: CohortCounts): VNode {
+  const loaded = useLoad((api) => findFinalJobs(api, id, timers), JSON.stringify(timers), COUNTED_EVERY_MS);
   return (
     <Card title="Final job">
-      {shown(loaded, ({ rows, places }) => (
+      {shown(loaded, ({ rows, places, history }) => (
         <>
           {rows.length === 0 ? (
-            <Empty title="No final job found">It may have been cancelled, or have left the history.</Empty>
+            <Empty title={history ? "It no longer waits" : "No final job is known"}>
+              {history && `Either it has succeeded, and ${successesKept(history)}, or it was cancelled.`}
+            </Empty>
           ) : (
             <Table
               rows={rows}
@@ -120,8 +135,8 @@ function Unfinished({ places }: { readonly places: readonly Place[] }): Componen
   );
 }
 
-async function search(api: Api, filter: Query): Promise<readonly Place[]> {
-  const filled = (await listQueues(api)).entries.filter(({ depth }) => depth !== "0");
+async function search(api: Api, queues: readonly ListedQueue[], filter: Query): Promise<readonly Place[]> {
+  const filled = queues.filter(({ depth }) => depth !== "0");
   const places: Place[] = [];
   await forEachQueue(filled, async ({ queue }) => {
     const { stats } = await api.call<QueueWithStats>("GET", queuePath(queue));
@@ -155,20 +170,42 @@ interface Row {
 /** A cohort has more than one after a second report. */
 const MOST_FINAL_JOBS = 10;
 
-/** A final job is first a timer whose key is the cohort's id, then a job with the counts in a header, and at last a run of that timer. */
-async function findFinalJobs(
-  api: Api,
-  id: string,
-): Promise<{ readonly rows: readonly Row[]; readonly places: readonly Place[] }> {
-  const queues = (await listQueues(api)).entries.map(({ queue }) => queue);
+type CohortTimer = NonNullable<CohortCounts["timers"]>[number];
+
+interface FinalJobs {
+  readonly rows: readonly Row[];
+  readonly places: readonly Place[];
+  /** Of the queue whose runs were searched. */
+  readonly history?: RunPage["history"];
+}
+
+/** A final job is first a timer, then a job with the counts in a header, and at last a run of that timer. This searches in that order. */
+async function findFinalJobs(api: Api, id: string, timers: readonly CohortTimer[]): Promise<FinalJobs> {
   const rows: Row[] = [];
-  await forEachQueue(queues, async (queue) => {
-    const { timers } = await listTimers(api, queue, id, MOST_FINAL_JOBS);
-    rows.push(...timers.filter(({ afterCohort }) => afterCohort === id).map((timer) => rowOfTimer(queue, timer)));
-  });
+  const fired: CohortTimer[] = [];
+  for (const one of timers.slice(0, MOST_FINAL_JOBS)) {
+    const timer = await api.call<Timer>("GET", timerPath(one.queue, one.key)).catch(nullIfMissing);
+    if (timer?.afterCohort === id) rows.push(rowOfTimer(one.queue, timer));
+    else fired.push(one);
+  }
+  const jobs = fired.length === 0 ? { rows: [], places: [] } : await findJobs(api, id, fired);
+  const unique = [...new Map([...rows, ...jobs.rows].map((row) => [row.link, row])).values()];
+  const last = fired.toSorted((a, b) => a.setAt.localeCompare(b.setAt)).at(-1);
+  return { ...jobs, rows: unique, ...(unique.length === 0 && last && (await findRun(api, last))) };
+}
+
+/** On the queues of the timers, and among their dead letters. */
+async function findJobs(api: Api, id: string, timers: readonly CohortTimer[]): Promise<FinalJobs> {
+  const { entries } = await listQueues(api);
+  const names = entries
+    .filter(({ queue }) => timers.some((timer) => timer.queue === queue))
+    .flatMap((listed) => [listed.queue, ...deadLetterQueuesOf(listed)]);
+  // No setting names the dead-letter queue of a deleted queue.
+  const queues = names.length === 0 ? entries : entries.filter(({ queue }) => names.includes(queue));
   // The header begins like this. A filter has at most 255 characters.
   const text = [...`{"id":${JSON.stringify(id)},"total":`].slice(0, 255).join("");
-  const places = await search(api, { text });
+  const places = await search(api, queues, { text });
+  const rows: Row[] = [];
   await forEachQueue(
     places.filter(({ count }) => count > 0),
     async ({ queue, state, count }) => {
@@ -178,20 +215,18 @@ async function findFinalJobs(
       rows.push(...own.map((job) => rowOfJob(queue, job)));
     },
   );
-  const unique = [...new Map(rows.map((row) => [row.link, row])).values()];
-  return { rows: unique.length > 0 ? unique : (await findRuns(api, queues, id)).map(rowOfRun), places };
+  return { rows, places };
 }
 
-async function findRuns(api: Api, queues: readonly string[], id: string): Promise<readonly Run[]> {
-  const found: Run[] = [];
-  await forEachQueue(queues.slice(0, MOST_QUEUES), async (queue) => {
-    const query = { timer: id, outcome: "done,dropped,removed,cancelled", limit: MOST_FINAL_JOBS };
-    const { runs } = await api.call<RunPage>("GET", withQuery(`${queuePath(queue)}/runs`, query));
-    found.push(...runs.map((run) => ({ ...run, queue })));
-  });
-  // The jobs to which the final job has passed its headers have its timer, too.
-  const [first] = found.toSorted((a, b) => a.enqueuedAt.localeCompare(b.enqueuedAt));
-  return found.filter(({ queue }) => queue === first?.queue);
+async function findRun(api: Api, { queue, key, setAt }: CohortTimer): Promise<Partial<FinalJobs>> {
+  const query = { timer: key, since: setAt, outcome: "done,dropped,removed,cancelled", limit: PAGE };
+  const page = await api.call<RunPage>("GET", withQuery(`${queuePath(queue)}/runs`, query)).catch(nullIfMissing);
+  if (page === null) return {};
+  // Later timers may have the same key, and the jobs to which the final job has passed its headers name its timer, too.
+  const [first] = page.runs
+    .filter((run) => run.enqueuedAt >= setAt)
+    .toSorted((a, b) => a.enqueuedAt.localeCompare(b.enqueuedAt));
+  return { rows: first ? [rowOfRun({ ...first, queue })] : [], history: page.history };
 }
 
 const rowOfTimer = (queue: string, timer: Timer): Row => ({
@@ -204,7 +239,7 @@ const rowOfTimer = (queue: string, timer: Timer): Row => ({
 
 const rowOfJob = (queue: string, job: Message): Row => ({
   name: job.messageId,
-  link: linkTo(["queues", queue, job.sequence], { id: job.messageId }),
+  link: linkToMessage(queue, job),
   queue: job.deadLetter?.queue ?? queue,
   state: job.deadLetter ? (
     <>

@@ -1,20 +1,18 @@
 /** The progress of a cohort, with its final job, and its pending and failed jobs. */
 import type { VNode } from "preact";
 import type { CohortCounts } from "../../../client/src/api.ts";
+import { withQuery } from "../../../client/src/query.ts";
 import { cohortLine, cohortPath } from "../../../shared/diagnosis/cohorts.ts";
 import type { Api } from "../../../shared/diagnosis/pages.ts";
 import { nullIfMissing } from "../api.ts";
 import { linkTo } from "../links.ts";
 import { useLoad } from "../load.ts";
 import { Card, Empty, Facts, Failed, number, shown, View } from "../parts.tsx";
-import { FinalJob, PendingJobs } from "./cohort-jobs.tsx";
+import { COUNTED_EVERY_MS, FinalJob, PendingJobs } from "./cohort-jobs.tsx";
 import { FailedJobs } from "./failures.tsx";
 
-/** A count reads the records of the pending jobs, so it is repeated less often than the depth of a queue. */
-const COUNTED_EVERY_MS = 10_000;
-
 export function CohortView({ id, sort }: { readonly id: string; readonly sort: string | undefined }): VNode {
-  const loaded = useLoad((api) => readCohort(api, id), id, COUNTED_EVERY_MS);
+  const loaded = useLoad((api) => readCohort(api, id, true), id, COUNTED_EVERY_MS);
   return (
     <View title={`Cohort ${id}`} parent={["timers"]}>
       {shown(loaded, (counts) =>
@@ -40,10 +38,10 @@ export function CohortView({ id, sort }: { readonly id: string; readonly sort: s
                 {cohortLine(counts)}
               </p>
             </Card>
-            <FinalJob id={id} />
+            <FinalJob {...counts} />
             {counts.pending > 0 && <PendingJobs id={id} />}
             <FailedJobs query={{ cohort: id, sort }} />
-            <p class="hint">The counts are live. Refresh reads the jobs again.</p>
+            <p class="hint">The counts and the final job are live. Refresh reads the other jobs again.</p>
           </>
         ),
       )}
@@ -51,8 +49,8 @@ export function CohortView({ id, sort }: { readonly id: string; readonly sort: s
   );
 }
 
-const readCohort = (api: Api, id: string): Promise<CohortCounts | null> =>
-  api.call<CohortCounts>("GET", cohortPath(id)).catch(nullIfMissing);
+const readCohort = (api: Api, id: string, timers?: true): Promise<CohortCounts | null> =>
+  api.call<CohortCounts>("GET", withQuery(cohortPath(id), { timers })).catch(nullIfMissing);
 
 /** A result of the search. It loads by itself, so that a caller without the right to read cohorts still finds jobs. */
 export function FoundCohort({ id }: { readonly id: string }): VNode {

@@ -1,4 +1,5 @@
 import type { ComponentChildren, VNode } from "preact";
+import { useContext, useMemo } from "preact/hooks";
 import { deadLetterQueuesOf } from "../../../client/src/queues/matching.ts";
 import {
   byUrgency,
@@ -16,7 +17,7 @@ import {
   withoutRepeatedFailures,
   workQueues,
 } from "../../../shared/diagnosis/diagnosis.ts";
-import { ownDeadLetters } from "../../../shared/diagnosis/failing.ts";
+import { type Origins, ownDeadLetters } from "../../../shared/diagnosis/failing.ts";
 import { findHold } from "../../../shared/diagnosis/hold.ts";
 import { checkOutboxes } from "../../../shared/diagnosis/outboxes.ts";
 import type { Api } from "../../../shared/diagnosis/pages.ts";
@@ -32,8 +33,9 @@ import { nowMs } from "../api.ts";
 import { ALL_QUEUES, Depth, Line, ratesOf, record } from "../charts/depth.tsx";
 import { SmallBars } from "../charts/plot.tsx";
 import { ChartCard, type Charts, keepsSuccesses, outcomeSeries, useCharts } from "../charts/stored.tsx";
+import { ChangedOrigins } from "../dead-letters.ts";
 import { type Query, replaceQuery } from "../links.ts";
-import { forEachQueue, useLive, useLoad } from "../load.ts";
+import { forEachQueue, Revision, useLive, useLoad } from "../load.ts";
 import {
   Card,
   DeadLetters,
@@ -55,6 +57,7 @@ import { Held } from "./store.tsx";
 
 export function QueuesView({ query }: { readonly query: Query }): VNode {
   const oldSeconds = /^\d+$/.test(query.old ?? "") ? Number(query.old) : OLD_SECONDS;
+  const changed = useMemo(() => new ChangedOrigins(), [oldSeconds, useContext(Revision)]);
   const live = useLive(async (api) => {
     const [{ entries, unreadable }, inDoubt, checked, isHeld] = await Promise.all([
       listQueues(api),
@@ -64,6 +67,7 @@ export function QueuesView({ query }: { readonly query: Query }): VNode {
     ]);
     for (const { queue, depth, enqueued } of entries) record(queue, Number(depth), enqueued);
     record(ALL_QUEUES, depthOf(workQueues(entries)));
+    await changed.update(api, entries);
     return { entries, unreadable, inDoubt, checked, isHeld };
   }, oldSeconds);
   const tools = (
@@ -95,7 +99,7 @@ export function QueuesView({ query }: { readonly query: Query }): VNode {
               Create one with <code>cairn declare orders</code>, and it appears here.
             </Empty>
           ) : (
-            <Overview queues={entries} oldSeconds={oldSeconds} query={query} />
+            <Overview queues={entries} oldSeconds={oldSeconds} query={query} changed={changed} isHeld={isHeld} />
           )}
         </>
       ))}
@@ -107,36 +111,43 @@ interface OverviewProps {
   readonly queues: readonly ListedQueue[];
   readonly oldSeconds: number;
   readonly query: Query;
+  readonly changed: ChangedOrigins;
+  readonly isHeld: boolean;
 }
 
-function Overview({ queues, oldSeconds, query }: OverviewProps): VNode {
+function Overview({ queues, oldSeconds, query, changed, isHeld }: OverviewProps): VNode {
   const filter = query.name ?? "";
   const charts = useCharts(
     workQueues(queues).map(({ queue }) => queue),
     query,
   );
   const counts = useLoad<Counts>((api, show) => countMessages(api, oldSeconds, show), oldSeconds);
+  const originsOf = (queue: string): Origins | undefined =>
+    changed.byQueue.get(queue) ?? counts.data?.byQueue.get(queue)?.origins;
   const checked = queues
     .map((listed) => {
       const details = counts.data?.byQueue.get(listed.queue);
       const found = listed.depth === "0" ? undefined : details;
       const isOld = isSuspect(listed, oldSeconds);
-      const messages =
-        found && (isOld && found.wasSuspect ? found : { ...onlyFailures(found), origins: found.origins });
-      const originsIn = new Map(
-        filledDeadLetterQueues(listed, queues).map(({ queue }) => [queue, counts.data?.byQueue.get(queue)?.origins]),
-      );
-      const isRead = [...originsIn.values()].every((origins) => origins !== undefined);
+      const messages = found && (isOld && found.wasSuspect ? found : onlyFailures(found));
+      const origins = listed.depth === "0" ? undefined : originsOf(listed.queue);
+      const originsIn = new Map(filledDeadLetterQueues(listed, queues).map(({ queue }) => [queue, originsOf(queue)]));
+      const isRead = [...originsIn.values()].every((read) => read !== undefined);
       const deadLetters = isRead ? ownDeadLetters(listed, (name) => originsIn.get(name)) : undefined;
-      const sources = sourcesOf(listed, queues, found?.origins);
+      const sources = sourcesOf(listed, queues, origins);
       // A consumer renews the lease of a job that hangs, so leases are judged at the time of their count.
       const atMs = (found?.leases?.length && counts.data?.atMs) || nowMs();
-      const problems = problemsOf({ listed, sources, deadLetters, ...messages }, atMs, oldSeconds, JOB_TERMS);
+      const problems = problemsOf(
+        { listed, sources, deadLetters, ...messages, origins, isStoreHeld: isHeld },
+        atMs,
+        oldSeconds,
+        JOB_TERMS,
+      );
       const isCounted = isOld
         ? found?.wasSuspect === true
         : found !== undefined || listed.depth === "0" || !counts.isLoading;
       return {
-        ...withoutRepeatedFailures({ listed, problems }, queues, found?.origins),
+        ...withoutRepeatedFailures({ listed, problems }, queues, origins),
         sources,
         deadLetters,
         floods: found?.stats?.floods,
@@ -222,7 +233,7 @@ function Overview({ queues, oldSeconds, query }: OverviewProps): VNode {
           {counts.isLoading && "Counting jobs…"}
           {!counts.isLoading &&
             counts.data &&
-            `Depths and ages are live. Jobs were counted by state ${duration((nowMs() - counts.data.atMs) / 1_000)} ago: Refresh counts them again.`}
+            `Depths, ages and failed jobs are live. Jobs were counted by state ${duration((nowMs() - counts.data.atMs) / 1_000)} ago: Refresh counts them again.`}
         </p>
       </Card>
     </>

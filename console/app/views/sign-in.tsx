@@ -4,14 +4,18 @@ import { changeToken, currentToken } from "../token.ts";
 
 const unknownToken = new Error("The service does not know this token. Enter one from its token file.");
 
-export function SignInView(): VNode {
+const withoutScope = new Error(
+  "This token lacks the scope operate, without which the console can show nothing. Enter another one, or add operate to its scopes in the token file.",
+);
+
+export function SignInView({ lacksScope }: { readonly lacksScope: boolean }): VNode {
   const submit = (event: Event): void => {
     event.preventDefault();
     changeToken(String(new FormData(event.target as HTMLFormElement).get("token")).trim());
   };
   return (
     <View title="Sign in">
-      <Failed error={currentToken() === null ? undefined : unknownToken} />
+      <Failed error={currentToken() === null ? undefined : lacksScope ? withoutScope : unknownToken} />
       <p>This service needs a token with the scope operate. The console keeps it until you close this tab.</p>
       <form class="tools" onSubmit={submit}>
         <input

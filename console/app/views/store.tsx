@@ -12,6 +12,8 @@ const states: Readonly<Record<StoreStatus["state"], string>> = {
 
 const lossesOf = ({ isHeld, restore }: StoreStatus): readonly (readonly [string, string])[] => {
   if (isHeld) return [["transactions after the backup", "wait for cairn reconcile"]];
+  if (restore?.hasLosses)
+    return [["transactions after the backup", "some may be lost: cairn reconcile has ended with --accept-losses"]];
   if (restore?.isReconciled) return [["transactions after the backup", "were repeated by cairn reconcile"]];
   return [
     ["jobs sent after the backup", "were lost"],

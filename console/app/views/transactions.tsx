@@ -1,5 +1,6 @@
 import type { VNode } from "preact";
 import type { Branch } from "../../../client/src/api.ts";
+import { messagesInBranch } from "../../../shared/diagnosis/branches.ts";
 import {
   adviceFor,
   branchState,
@@ -118,6 +119,7 @@ export function TransactionView({ xid }: { readonly xid: string }): VNode {
             />
           </Card>
           {isUnfinished(branch) && branch.operations.length > 0 && <Operations {...branch} />}
+          {isUnfinished(branch) && branch.operations.length > 0 && <Jobs {...branch} />}
           {isUnfinished(branch) && branch.timers && <HeldTimers {...branch} />}
         </>
       ))}
@@ -138,6 +140,27 @@ const Operations = ({ operations, more }: Unfinished): VNode => (
     />
   </Card>
 );
+
+function Jobs(branch: Unfinished): VNode {
+  const loaded = useLoad((api) => messagesInBranch(api, branch), branch.messages);
+  return (
+    <Card title={loaded.data?.more ? "Its first jobs" : "Its jobs"}>
+      {shown(loaded, ({ messages }) => (
+        <Table
+          rows={messages}
+          keyOf={(_, index) => String(index)}
+          columns={[
+            ["Job", ({ messageId }) => messageId, "wide code"],
+            messages.some(({ key }) => key) && ["Key", ({ key = "–" }) => key, "text"],
+            ["Its commit", ({ kind }) => (kind === "add" ? "puts it on" : "takes it from")],
+            ["Queue", ({ queue }) => <Link to={["queues", queue]} />],
+            ["Body", ({ body }) => body, "wide code"],
+          ]}
+        />
+      ))}
+    </Card>
+  );
+}
 
 const HeldTimers = ({ timers = [] }: Unfinished): VNode => (
   <Card title="Timers">

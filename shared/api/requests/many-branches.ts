@@ -62,3 +62,5 @@ export const checkManyBytes = (rawBody: string): Refusal | undefined =>
         `a call for several branches may have ${BYTES_OF_BRANCHES} bytes: prepare large ones alone`,
       )
     : undefined;
+
+export const branchQuery = z.strictObject({ xid });

@@ -107,6 +107,7 @@ describe("responses match docs/openapi.json:", () => {
     documented("timers/set", await timers.set("b", { inSeconds: 600, message: { body: "", group: "g", priority: 1 } }));
     documented("dtx/prepare", await c.prepare(xid, { timers: [cancelling(queue, "a")] }));
     documented("dtx/get", await c.getBranch(xid));
+    documented("queues/branch-messages", await c.call("GET", `/queues/${queue}/branch?xid=${xid}`));
     documented("timers/list", await timers.list("?limit=1"));
     documented("timers/set", await timers.set("c", { afterCohort: queue }));
     documented("timers/cohort", await c.call("GET", `/cohorts?id=${queue}`));

@@ -128,6 +128,7 @@ async function usePacks(rehearsal: Rehearsal): Promise<void> {
   for (const unpack of [
     (xid: string) => rehearsal.call(`GET /dtx/${xid}`),
     (xid: string) => rehearsal.call(`GET /dtx/${xid}/timeout`),
+    (xid: string) => rehearsal.call(`GET /queues/tour/branch?xid=${xid}`),
     (xid: string) => rehearsal.call(`PUT /dtx/${xid}/timeout`, { timeoutSeconds: 900 }),
     (xid: string) => rehearsal.call(`POST /dtx/${xid}/prepare`),
     (xid: string) => rehearsal.call(`POST /dtx/${xid}/commit`),

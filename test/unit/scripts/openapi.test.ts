@@ -63,6 +63,7 @@ describe("docs/openapi.json", () => {
     });
     expect(required).toEqual([
       "GET /queues/{queue}/waits sequence",
+      "GET /queues/{queue}/branch xid",
       "GET /queues/{queue}/keys key",
       "GET /queues/{queue}/outcomes key",
       "DELETE /queues/{queue}/keys key",

@@ -32,6 +32,7 @@ const full: BranchOptions = { ofB: { maxMessages: 2 } };
 const timedOut = (state: BranchState): Acts => [branch(state, { timeoutSeconds: 60 }), wait(61)];
 const getBranch = call("GET /dtx/{xid}", (c) => c.getBranch(X));
 const getTimeout = call("GET /dtx/{xid}/timeout", (c) => c.getTimeout(X));
+const getMessages = call("GET /queues/{queue}/branch", (c) => c.call("GET", `/queues/b/branch?xid=${X}`));
 const listBranches = call("GET /dtx", (c) => c.recoverPage());
 
 const verbs: readonly Scenario[] = [
@@ -66,6 +67,7 @@ const verbs: readonly Scenario[] = [
   on("active", branch("active"), getBranch),
   on("past its deadline", timedOut("active"), getBranch),
   on("active", branch("active"), getTimeout),
+  on("prepared", branch("prepared"), getMessages),
   on("active", branch("active"), changeTimeout),
 ];
 
