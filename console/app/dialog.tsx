@@ -87,10 +87,13 @@ export function Dialog({ action, onClose }: DialogProps): VNode {
     else close(error && (progress?.text ?? ""));
   };
   // After Back, the page behind the dialog is no longer the one that the operator has acted on.
+  const latestCancel = useRef(cancel);
+  latestCancel.current = cancel;
   useLayoutEffect(() => {
-    addEventListener("hashchange", cancel);
-    return () => removeEventListener("hashchange", cancel);
-  });
+    const onMove = (event: Event): void => latestCancel.current(event);
+    addEventListener("hashchange", onMove);
+    return () => removeEventListener("hashchange", onMove);
+  }, []);
   const submit = async (event: Event): Promise<void> => {
     event.preventDefault();
     if (plan === undefined) return;

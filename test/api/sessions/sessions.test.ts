@@ -208,6 +208,17 @@ describe("detach", () => {
     expectRefused(await c.detach(unique("never")), "not-found");
   });
 
+  it("leaves an idle branch to its manager, until the session is abandoned", async () => {
+    const [s, xid] = [await newSession(c), newXid()];
+    const session = s.context.session ?? "";
+    expectOk(await s.start(xid));
+    expectOk(await s.end(xid));
+    expectOk(await s.detach(session), 204);
+    expect(expectOk(await c.getBranch(xid)).state).toBe("idle");
+    expectOk(await c.call("DELETE", `/sessions/${session}?abandon=true`), 204);
+    expect(expectOk(await c.getBranch(xid)).state).toBe("rollback-only");
+  });
+
   it("under an old epoch is fenced, and ends nothing", async () => {
     const s = await newSession(c);
     const session = s.context.session ?? "";

@@ -120,6 +120,11 @@ describe("over HTTP", () => {
     }
   });
 
+  test("the counts of a cohort name no queue", async () => {
+    const { shop } = await inUse();
+    expect((await shop.call("GET", "/cohorts?id=june&timers=true")).problem).toMatchObject({ code: "forbidden" });
+  });
+
   test("a commit acquires only from a queue that the token may receive from", async () => {
     const { shop, records } = await inUse();
     const xid = clientXid();

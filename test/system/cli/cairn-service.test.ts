@@ -164,6 +164,7 @@ describe("an operator who only hears that messages are stuck finds and fixes", (
       /PostgreSQL and MySQL: .*cairn_transactions.*DynamoDB: .*cairn#.*cairnOutcome.*only if you are\ssure/s,
     );
     expect(shown.out).not.toContain("transaction manager");
+    expect(shown.out).toMatch(/ puts +\S+ +order$/m);
     await callBranch(connection, gtrid, "rollback");
   });
 
@@ -305,7 +306,9 @@ describe("sessions", () => {
     const shown = await cairn("session", session);
     expect(shown.out).toMatch(new RegExp(`^transaction +${xid}  active$`, "m"));
     expect((await next(shown, "in-doubt")).out).toContain("changes nothing");
+    expectOk(await s.end(xid));
     expect((await next(shown, "--end")).code).toBe(0);
+    expect(await json("in-doubt", xid)).toMatchObject({ state: "rollback-only" });
     expect(await json("session", session)).toMatchObject({ state: "detached" });
   });
 });

@@ -94,15 +94,23 @@ it.each([
   },
 );
 
-it("`session` finds its transactions on all pages", async () => {
+it("`session` shows its leases, and finds its transactions on all pages", async () => {
   const service = serviceWith({
     ...noBranches,
-    "/sessions/worker": { state: "attached", expiresAt: "1970-01-01T00:05:00Z", incompleteCommands: "0" },
+    "/sessions/worker": {
+      state: "attached",
+      expiresAt: "1970-01-01T00:04:30Z",
+      timeoutSeconds: 300,
+      incompleteCommands: "0",
+    },
+    "/queues?limit=500": { queues: [{ ...listed, queue: "orders" }] },
+    "/queues/orders/leases?limit=500": { leases: [{ session: "worker" }, { session: "other" }] },
     "/dtx?state=active&limit=500": { branches: [{ xid: "1.aa.", state: "active", session: "other" }], cursor: "x" },
     "/dtx?state=active&limit=500&cursor=x": { branches: [{ xid: "1.bb.", state: "active", session: "worker" }] },
   });
   expect(await showSession(service, "worker")).toMatchObject({
     data: { started: [{ xid: "1.bb.", state: "active" }] },
+    text: expect.stringMatching(/last keep-alive +30 s ago\nleases +1 on orders\n/),
   });
 });
 

@@ -1,4 +1,4 @@
-// tags: nightly needs-chromium
+// tags: nightly needs-chromium nightly-on-dynamodb nightly-on-postgres-store
 /** The console in Chromium. */
 
 import { writeFileSync } from "node:fs";
@@ -33,10 +33,11 @@ import {
   useBrowser,
   WAIT_MS,
 } from "./page.ts";
+import { isRepeat } from "./service.ts";
 import { emptyService, order, stuckService, xid } from "./support.ts";
 
-/** CI has the main flows, tokens, and users' texts. */
-const itInFull = isFull ? it : () => {};
+/** The repeats have only the main flows, tokens, and users' texts. */
+const itInFull = isFull && !isRepeat ? it : () => {};
 
 useBrowser();
 
@@ -287,7 +288,7 @@ it("finds and fixes the four stuck situations through `cairn console`, in views 
   await see('"item": "junk"');
   await inspect("message");
   await act("Delete");
-  await see("This job is gone");
+  await see(/no longer at this place.*Attempt 1\s+failed.*no such item/s);
 
   await follow("Queues", "stock");
   await act("Change limits", { maxMessages: "100" });

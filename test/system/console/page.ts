@@ -5,6 +5,7 @@ import { type Browser, chromium, type Locator, type Page } from "playwright-core
 import { afterAll, afterEach, beforeAll, beforeEach, expect } from "vitest";
 import { chromiumPath } from "../../support/needs/chromium.ts";
 import { isFull } from "../../support/suite/size.ts";
+import { isRepeat, links } from "./service.ts";
 
 export const WAIT_MS = 90_000;
 
@@ -45,7 +46,9 @@ export function useBrowser(): void {
   });
 }
 
-export const open = (url: string, view = ""): Promise<unknown> => page.goto(`${url}/console#/${view}`);
+/** In a repeat, the page of a test's service comes from its `cairn console`. */
+export const open = (url: string, view = ""): Promise<unknown> =>
+  page.goto(`${(isRepeat && links.get(url)) || url}/console#/${view}`);
 export const see = (text: string | RegExp): Promise<void> =>
   expect.poll(() => page.evaluate("document.body.innerText"), { timeout: WAIT_MS }).toMatch(text);
 export const button = (name: string, within: Page | Locator = page): Locator =>
@@ -89,8 +92,9 @@ export async function holdAfter(count: number, url: RegExp): Promise<{ held: Pro
 
 let inspected = 0;
 
-/** Checks the view narrow and dark, then wide and light. Outside a full run, axe takes the two in turn. */
+/** Checks the view narrow and dark, then wide and light. Outside a full run, axe takes the two in turn. A repeat has the same views. */
 export async function inspect(name: string): Promise<void> {
+  if (isRepeat) return;
   const turn = inspected++ % 2 === 0 ? "dark" : "light";
   if (await page.evaluate("!window.axe")) await page.evaluate(axe.source);
   for (const [width, colorScheme] of [

@@ -1,17 +1,9 @@
-import { onTestFinished } from "vitest";
 import { Cairn, type Queue } from "../../../client/src/index.ts";
-import { type CairnService, startCairn } from "../../../local/index.ts";
-import { type Client, client } from "../../support/http/client.ts";
 import { begin, consume, endAndPrepare, enqueueBodies, expectOk, take } from "../../support/steps/moves.ts";
 import { idsOf } from "../../support/steps/outcomes.ts";
+import { emptyService, type TestService } from "./service.ts";
 
-export type TestService = CairnService & { readonly c: Client };
-
-export async function emptyService(): Promise<TestService> {
-  const service = await startCairn();
-  onTestFinished(() => service.stop());
-  return { ...service, c: client(service.url) };
-}
+export { emptyService };
 
 /** Two declared queues: `payments` has two failed jobs, and `receipts` has none. */
 export async function declaredService(): Promise<TestService & { readonly cairn: Cairn }> {
