@@ -35,6 +35,7 @@ const writeState = (before: Session | undefined, after: Session): Write => {
   const remove: Path[] = [];
   if (isKept(after)) remove.push(["ttl"]);
   if (before.outbox !== undefined && after.outbox === undefined) remove.push(["ob"]);
+  if (before.detachedEpochs.length > 0 && after.detachedEpochs.length === 0) remove.push(["det"]);
   if (before.keepsLog && !after.keepsLog) remove.push(["lg"]);
   const change = { set: attributes(sessionItem(after)), ...(remove.length > 0 && { remove }) };
   return update(key, change, atVersion(before.version));
