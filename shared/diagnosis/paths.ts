@@ -21,8 +21,10 @@ export const exchangePath = (name: string): string => `/exchanges/${checkedName(
 
 export const sessionPath = (name: string): string => `/sessions/${checkedName("a session", name)}`;
 
+export const isXid = (text: string): boolean => parseXid(text) !== undefined;
+
 export const branchPath = (xid: string): string => {
-  if (parseXid(xid) === undefined) throw new InvalidName(`"${xid}" is not an xid: it ${XID_SHAPE}`);
+  if (!isXid(xid)) throw new InvalidName(`"${xid}" is not an xid: it ${XID_SHAPE}`);
   return `/dtx/${xid}`;
 };
 

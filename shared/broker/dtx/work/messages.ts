@@ -1,9 +1,8 @@
 /** What an operator must see before deciding a branch: the messages that it adds to a queue, or takes from it. */
 import { unknownBranch } from "../../../domain/branch-verbs.ts";
 import { BRANCH_PREVIEW } from "../../../domain/limits.ts";
-import type { Message } from "../../../domain/message.ts";
 import { messageIdOf } from "../../../domain/message-batch.ts";
-import { type Add, messagesIn, type Remove } from "../../../domain/operation.ts";
+import { type Add, type BranchMessage, messagesIn, type Remove } from "../../../domain/operation.ts";
 import type { Refusal } from "../../../domain/refusal.ts";
 import type { Xid } from "../../../domain/xid.ts";
 import { readBatch } from "../../../records/batch.ts";
@@ -13,11 +12,6 @@ import { loadMessages } from "../../messages/batches/payloads.ts";
 import { loadBranch } from "../load.ts";
 import { loadOperations } from "../stored.ts";
 import { unpackFor } from "./unpack.ts";
-
-interface BranchMessage extends Message {
-  readonly kind: "add" | "remove";
-  readonly messageId: string;
-}
 
 /** The first messages, each with the beginning of its body. Leaves out those that a commit or a rollback has just deleted. */
 export const messagesOfBranch = async (

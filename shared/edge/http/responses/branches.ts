@@ -1,8 +1,9 @@
 import type { Body } from "../../../api/description.ts";
 import { type Branch, type RememberedOutcome, stateNameOf } from "../../../domain/branch.ts";
 import { ENTRIES_PER_ANSWER } from "../../../domain/limits.ts";
-import { messagesIn, type Operation, timersOf } from "../../../domain/operation.ts";
+import { type BranchMessage, messagesIn, type Operation, timersOf } from "../../../domain/operation.ts";
 import type { Recovery } from "../../../domain/recovery.ts";
+import { bodyText } from "../../../domain/run-ends.ts";
 import { type Xid, xidParts } from "../../../domain/xid.ts";
 import { isoTime } from "./fields.ts";
 
@@ -35,6 +36,14 @@ export const branchResponse = (branch: Branch, operations: readonly Operation[])
   ...timersResponse(operations),
   ...(operations.length > ENTRIES_PER_ANSWER && { more: true }),
   ...stateResponse(branch),
+});
+
+export const branchMessageResponse = ({ kind, messageId, body, properties: { key, bodyEncoding } }: BranchMessage) => ({
+  kind,
+  messageId,
+  ...(key !== undefined && { key }),
+  body: bodyText(Buffer.from(body), bodyEncoding),
+  bodyEncoding,
 });
 
 const timersResponse = (
