@@ -118,6 +118,7 @@ it("names a database that is missing or keeps no log, by the digest of its id", 
   await refuses("has no tables of Cairn that know this store", site.reconciling("--from", await newDatabase(postgres)));
   await acceptLosses();
   expect(await jobs()).toBe("a b");
+  await site.start();
   expect(await site.cairn.connection.call("GET", "/store/status")).toMatchObject({ restore: { hasLosses: true } });
 });
 
