@@ -1,6 +1,5 @@
 import type { EndedLeases, Queue } from "../../client/src/api.ts";
 import { ifExists } from "../../client/src/errors.ts";
-import { actOnListed } from "../../client/src/queues/matching.ts";
 import type { QueueSettings } from "../../client/src/queues/queue.ts";
 import { inUnit, millisecondsIn } from "../../local/time-as-typed.ts";
 import { changeBody } from "../../shared/api/requests/queues.ts";
@@ -8,18 +7,21 @@ import { queueFacts } from "../../shared/diagnosis/descriptions.ts";
 import {
   bySession,
   deadLettersOf,
+  endListedLeases,
   failedJobsOf,
-  leasedPages,
+  listLeases,
   listQueues,
   messagesOf,
   sourcesOf,
 } from "../../shared/diagnosis/diagnosis.ts";
+import { findHold } from "../../shared/diagnosis/hold.ts";
 import { queuePath } from "../../shared/diagnosis/paths.ts";
 import {
   isNearlyFull,
   type Lease,
   linesOf,
   longestRun,
+  notesOf,
   onlyWaits,
   type Problem,
   problemsOf,
@@ -28,6 +30,7 @@ import {
 import { age, counted, left, oneLine } from "../../shared/diagnosis/words.ts";
 import { historyByMode, isHistoryMode } from "../../shared/domain/history.ts";
 import { unusedSettings } from "../../shared/domain/optional-settings.ts";
+import { HELD_TEXT } from "../../shared/domain/restore.ts";
 import { TIME_SHAPE } from "../command.ts";
 import { Failure } from "../failure.ts";
 import { printableLine } from "../output.ts";
@@ -37,7 +40,7 @@ import { queueOf } from "../service/service.ts";
 import { typed } from "../service/typed.ts";
 import { textTable } from "../text-table.ts";
 import { holdersOf, SEARCHED } from "../transactions/in-doubt-decide.ts";
-import { seeFailures, seeInDoubt } from "./list.ts";
+import { noteLines, seeFailures, seeInDoubt } from "./list.ts";
 
 /** A longer table would hide the summary. */
 const LEASES_SHOWN = 20;
@@ -53,7 +56,8 @@ export const showQueue = async (service: Service, name: string): Promise<Report>
     found.stats.held === "0" ? { heldBy: [], moreTransactions: false } : await holdersOf(service, name);
   const { origins } = await deadLettersOf(service, listed, sourcesOf(listed, queues));
   const deadLetters = await ifExists(failedJobsOf(service, listed, queues));
-  const state = { listed, sources: sourcesOf(listed, queues, origins), ...found, origins, deadLetters, heldBy };
+  const sources = sourcesOf(listed, queues, origins);
+  const state = { listed, sources, ...found, origins, deadLetters, heldBy, isStoreHeld: await findHold(service) };
   const problems = problemsOf(state, service.nowMs());
   const { leases } = found;
   return {
@@ -64,14 +68,17 @@ export const showQueue = async (service: Service, name: string): Promise<Report>
       heldBy,
       moreTransactions,
       problems,
+      notes: notesOf(listed),
     },
     text: paragraphs(
+      state.isStoreHeld && HELD_TEXT,
       problems.length === 0
         ? `${name} has no ${found.stats.floods ? "stuck messages, but a tenant floods it" : "problem"}.`
         : [`${name}:`, ...linesOf(problems).map((line) => `  ${printableLine(line)}`)].join("\n"),
       onlyWaits(problems) &&
         found.activity === undefined &&
         `Nothing to fix in Cairn: start the program that consumes ${name}, or read its logs.`,
+      ...noteLines(listed),
       facts(queueFacts(state)),
       moreTransactions && `Only the first ${SEARCHED} transactions were read: others may hold messages, too.`,
       leaseSummary(found, service.nowMs()),
@@ -182,6 +189,7 @@ const stepsFor = (
       return [seeFailures(queue)];
     case "dead-letters":
       return [{ command: typed("messages", [queue]), does: "see why they failed" }];
+    case "store-held":
     case "throttled":
       return [];
   }
@@ -195,13 +203,11 @@ export const endLeases = async (
   session?: string,
 ): Promise<Report> => {
   const path = `${queuePath(name)}/leases/end`;
-  let ended = 0;
-  if (sequences.length > 0) ended = (await service.call<EndedLeases>("POST", path, { sequences })).ended;
-  else {
-    for await (const leases of leasedPages(service, name, session)) {
-      ended += (await actOnListed<EndedLeases>(service, path, leases)).ended;
-    }
-  }
+  const isMeant = (lease: Lease): boolean => session === undefined || lease.session === session;
+  const ended =
+    sequences.length > 0
+      ? (await service.call<EndedLeases>("POST", path, { sequences })).ended
+      : await endListedLeases(service, name, (await listLeases(service, name)).filter(isMeant));
   const others = sequences.length - ended;
   return {
     data: { ended },

@@ -22,11 +22,14 @@ export interface QueueState {
   readonly activity?: "consuming" | "committing" | undefined;
   /** The transactions that hold messages, if they were looked up. */
   readonly heldBy?: readonly string[];
+  /** The store waits for `cairn reconcile`. */
+  readonly isStoreHeld?: boolean;
 }
 
 /** The most urgent first. */
 const kinds = [
   "full",
+  "store-held",
   "paused",
   "push",
   "stuck",
@@ -73,6 +76,13 @@ export const onlyWaits = (problems: readonly Problem[]): boolean =>
 const THROTTLED_MS = 600_000;
 
 /** Each returns undefined if the queue does not have this problem. */
+/** What an operator should know, although it blocks nothing yet: a pause becomes a problem with the first message. */
+export const notesOf = ({ depth, paused, push }: ListedQueue, terms = API_TERMS): string[] => {
+  if (depth !== "0") return [];
+  if (paused) return [`is paused, so no consumer will get its ${terms.message}s`];
+  return push?.paused ? ["has its push paused"] : [];
+};
+
 const describe: Readonly<
   Record<Kind, (state: QueueState, terms: Terms, nowMs: number, oldSeconds: number) => string | undefined>
 > = {
@@ -82,6 +92,11 @@ const describe: Readonly<
     const isReserved = maxMessages !== null && maxMessages - (freeMessages ?? 0) > Number(depth);
     const reserved = isReserved ? ", also by transactions in doubt" : "";
     return `${used.join(", ")}${reserved}: new ${terms.message}s ${overflow === "ring" ? "replace old ones" : "are refused"}`;
+  },
+  "store-held"({ listed: { depth }, sources, isStoreHeld }, terms) {
+    return isStoreHeld && depth !== "0" && sources.length === 0
+      ? `the store is held: no consumer gets ${terms.message}s until cairn reconcile has run`
+      : undefined;
   },
   paused({ listed: { paused, depth } }, terms) {
     return paused && depth !== "0"
@@ -135,7 +150,7 @@ const describe: Readonly<
   },
   "rate-limit"(state, terms) {
     const { rateLimit, paused } = state.listed;
-    if (rateLimit === undefined || paused || !isHeldBack(state)) return undefined;
+    if (rateLimit === undefined || paused || state.isStoreHeld || !isHeldBack(state)) return undefined;
     const available = deliverable(state.stats);
     const seconds = Math.ceil(available / rateLimit.messages) * rateLimit.seconds;
     return `${counted(available, terms.message)} waiting: the rate limit of ${rateText(rateLimit)} takes about ${duration(seconds)} for that, if a consumer runs`;
@@ -194,8 +209,8 @@ export const deliverable = (stats: QueueState["stats"]): number =>
   Number(stats?.available ?? 0) - Number(stats?.behindGroup ?? 0);
 
 /** Whether the settings explain why messages wait. A rate limit doesn't if one window has room for all, and has passed. */
-const isHeldBack = ({ listed: { paused, rateLimit, oldestAgeSeconds }, stats }: QueueState): boolean => {
-  if (paused) return true;
+const isHeldBack = ({ listed: { paused, rateLimit, oldestAgeSeconds }, stats, isStoreHeld }: QueueState): boolean => {
+  if (paused || isStoreHeld) return true;
   if (rateLimit === undefined || deliverable(stats) === 0) return false;
   return deliverable(stats) > rateLimit.messages || (oldestAgeSeconds ?? 0) <= rateLimit.seconds;
 };
