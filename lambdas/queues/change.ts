@@ -11,9 +11,7 @@ export const handler = route(
     const name = call.name("queue");
     return (
       (await checkTarget(context, settings.push)) ??
-      (declare
-        ? applyDeclaration(context, name, settings)
-        : changeQueue(context, name, settings, ifUnchanged))
+      (declare ? applyDeclaration(context, name, settings) : changeQueue(context, name, settings, ifUnchanged))
     );
   },
   ({ name, settings }) => ({ queue: name, ...settings }),

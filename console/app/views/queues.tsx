@@ -195,7 +195,11 @@ function Overview({ queues, oldSeconds, query, changed, isHeld }: OverviewProps)
                 "Diagnosis",
                 (row) => (
                   <>
-                    <Diagnosis {...row} isCounting={counts.isLoading} hasRemarks={row.floods !== undefined || notesOf(row.listed).length > 0} />
+                    <Diagnosis
+                      {...row}
+                      isCounting={counts.isLoading}
+                      hasRemarks={row.floods !== undefined || notesOf(row.listed).length > 0}
+                    />
                     {row.floods?.map(({ tenant, messages }, rank) => (
                       <span key={rank} class="badge info">
                         {oneLine(tenant, 40)} floods it with {number(messages)}

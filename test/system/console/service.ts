@@ -7,7 +7,7 @@ import { runService, type Storage } from "../../../local/service.ts";
 import { awsEnvironment, setEnvironment } from "../../../local/storage/credentials.ts";
 import { inMemory } from "../../../local/storage/memory.ts";
 import { openPostgres } from "../../../local/storage/postgres/open.ts";
-import { raiseLevel } from "../../../shared/broker/base/level.ts";
+import { raiseFormat } from "../../../shared/broker/base/format.ts";
 import { type Client, client } from "../../support/http/client.ts";
 import { newTableName, openTableEndpoint } from "../../support/tables/table-endpoint.ts";
 
@@ -68,6 +68,6 @@ async function openStorage(clock: () => number): Promise<Storage & { close(): un
   const name = newTableName();
   await ensureTable(endpoint, name);
   const table = onDynamodb(name, endpoint);
-  await raiseLevel({ store: table.store(), now: clock });
+  await raiseFormat({ store: table.store(), now: clock });
   return { ...memory, ...table, isSorted: false, hasSnapshots: false, close: () => stop().finally(memory.close) };
 }
