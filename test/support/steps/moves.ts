@@ -54,6 +54,12 @@ export async function newQueue(
   return queue;
 }
 
+/** Unlike a send, a publish may bring a queue options that it ignores, because they may suit another queue. */
+export async function publishTo(c: Client, queue: string, messages: readonly MessageInput[]): Promise<void> {
+  expectOk(await c.bind("amq.direct", { queue, bindingKey: queue }), 201);
+  expectOk(await c.publish("amq.direct", messages, { routingKey: queue }), 201);
+}
+
 /** Attaches a session of a unique name. */
 export const newSession = (c: Client, timeoutSeconds?: number): Promise<Client> =>
   c.attached(unique("session"), timeoutSeconds);

@@ -32,7 +32,7 @@ it("`queues` leaves out a queue that is deleted while it runs", async () => {
   const service = serviceWith({
     ...noBranches,
     "/queues?limit=500": { queues: ["deleted", "orders"].map((queue) => ({ ...listed, queue })) },
-    "/queues/orders": { stats: { available: "1", leased: "0", held: "0" } },
+    "/queues/orders": { stats: { available: "1", leased: "0", delayed: "0", held: "0" } },
   });
   const { text } = await showQueues(service, 0, false);
   expect(text).toContain("orders");
@@ -81,7 +81,7 @@ it("`queue` says that a queue has more leases than it has read", async () => {
   const lease = { sequence: "1", messageId: "m", session: "worker", leaseExpiresAt: "1970-01-01T00:05:00Z" };
   const service = serviceWith({
     "/queues?limit=500": { queues: [{ ...listed, queue: "orders" }] },
-    "/queues/orders": { stats: { available: "0", leased: "900", held: "0" } },
+    "/queues/orders": { stats: { available: "0", leased: "900", delayed: "0", held: "0" } },
     "/queues/orders/leases?limit=500": { leases: [lease, lease], cursor: "2" },
   });
   const { data, text } = await showQueue(service, "orders");
@@ -108,7 +108,7 @@ it("`queue` finds the transaction that holds its messages behind many others, or
     serviceWith({
       ...noBranches,
       "/queues?limit=500": { queues: [{ ...listed, queue: "orders" }] },
-      "/queues/orders": { stats: { available: "0", leased: "0", held: "1" } },
+      "/queues/orders": { stats: { available: "0", leased: "0", delayed: "0", held: "1" } },
       "/dtx?state=prepared&limit=500": { branches: xids.slice(0, branches).map((xid) => ({ xid })) },
       ...Object.fromEntries(
         xids.map((xid, i) => {
@@ -168,7 +168,7 @@ it.each([
   const service = serviceWith({
     ...noBranches,
     "/queues?limit=500": { queues: [{ ...listed, queue: "orders", depth: "30", ...settings }] },
-    "/queues/orders": { stats: { available: "30", leased: "0", held: "0" } },
+    "/queues/orders": { stats: { available: "30", leased: "0", delayed: "0", held: "0" } },
   });
   const { text } = await showQueues(service, 0, false);
   expect(text.trim().split("\n").slice(1)).toEqual([expect.stringMatching(reason)]);
@@ -183,7 +183,7 @@ it.each([
   const service = serviceWith({
     ...noBranches,
     "/queues?limit=500": { queues: [{ ...listed, queue: "orders", oldestAgeSeconds: 900 }] },
-    "/queues/orders": { stats: { available: "500", leased: "0", held: "1" } },
+    "/queues/orders": { stats: { available: "500", leased: "0", delayed: "0", held: "1" } },
     "/dtx?state=prepared&limit=500": { branches: [branch] },
     "/dtx/1.aa.": { ...branch, associations: [], operations: [{ kind: "remove", queue, messages: 1 }] },
   });
@@ -196,7 +196,7 @@ it("a backlog doesn't wait for a consumer that is only between two jobs", async 
   const service = serviceWith({
     "/queues?limit=500": { queues: [{ ...listed, queue: "orders" }] },
     get "/queues/orders"() {
-      return { stats: { available: "500", leased: "0", held: "0", settled: String(settled++) } };
+      return { stats: { available: "500", leased: "0", delayed: "0", held: "0", settled: String(settled++) } };
     },
   });
   expect((await showQueue(service, "orders")).data).toMatchObject({ problems: [] });

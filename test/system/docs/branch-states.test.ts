@@ -226,7 +226,7 @@ interface Event {
 const events: Readonly<Record<string, Event>> = {
   "a session in it is detached": { of: isIn, cell: (b) => metCell(b, "detached", nowMs) },
   "a session that has ended its part is detached": { of: notIn, cell: (b) => metCell(b, "detached", nowMs) },
-  "a session that worked in it expires, or is resumed under a newer epoch": {
+  "a session that worked in it expires, is detached with `abandon=true`, or is resumed under a newer epoch": {
     cell: (b) => metCell(b, "dead", nowMs),
   },
   "its deadline passes": { cell: (b) => metCell(b, "alive", deadlineMs) },

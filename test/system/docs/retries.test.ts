@@ -107,7 +107,10 @@ const retries: Readonly<Record<string, (on: Stage) => Promise<string>>> = {
     const ids = await take();
     return twice(() => c.release(ids));
   },
-  reject: async ({ c, take }) => {
+  reject: async ({ c, queue, take }) => {
+    const deadLetterQueue = unique();
+    await c.declare(deadLetterQueue);
+    await c.changeQueue(queue, { deadLetterQueue });
     const ids = await take();
     return twice(() => c.reject(ids));
   },

@@ -8,7 +8,7 @@ import type { MessageInput } from "../../../support/http/shapes.ts";
 import { type InProcess, type SdkCall, useInProcessService } from "../../../support/in-process.ts";
 import { newXid, unique } from "../../../support/names.ts";
 import { shareList } from "../../../support/steps/crowd.ts";
-import { drain, expectOk, expectRefused, expectXa, newQueue, take } from "../../../support/steps/moves.ts";
+import { drain, expectOk, expectRefused, expectXa, newQueue, publishTo, take } from "../../../support/steps/moves.ts";
 import { idsOf } from "../../../support/steps/outcomes.ts";
 import { jobsOf, takeAll, withTenants } from "../../../support/steps/tenants.ts";
 import { timersOn } from "../../../support/steps/timers.ts";
@@ -74,7 +74,8 @@ describe("the setting", () => {
     const queue = await newQueue(c);
     expect((await change(queue, { maxPerTenant: 1 })).problem?.detail).toContain("created with tenants");
     expect((await c.enqueue(queue, [{ body: "a", maxPerTenant: 1 }])).problem?.detail).toContain("needs a tenant");
-    await send(
+    await publishTo(
+      c,
       queue,
       jobsOf("a", 3).map((job) => ({ ...job, maxPerTenant: 1 })),
     );
@@ -116,7 +117,7 @@ describe("a limit", () => {
 
   const rejectInto = async (deadLetterQueue: string, messages: readonly MessageInput[], settings: object) => {
     const from = await newQueue(c, [], { ...settings, deadLetterQueue });
-    expectOk(await c.enqueue(from, messages), 201);
+    await publishTo(c, from, messages);
     while ((await c.stats(from)).available !== "0") expectOk(await c.reject(idsOf(await take(c, from, 100))));
   };
 
@@ -143,7 +144,7 @@ describe("a limit", () => {
     "dead letters of a plain queue": (queue, messages) => rejectInto(queue, messages, {}),
     "a redrive": async (queue, messages) => {
       const from = await newQueue(c);
-      await send(from, messages);
+      await publishTo(c, from, messages);
       expectOk(await c.call("POST", `/queues/${from}/redrive`, { body: { to: queue } }));
     },
   };
