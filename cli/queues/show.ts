@@ -184,7 +184,12 @@ const stepsFor = (
     case "waiting":
       return [look];
     case "stuck":
-      return [{ command: typed("retry", [queue]), does: "once the cause is fixed: retry at once" }];
+      return [
+        {
+          command: typed("retry", [queue], { all: true }),
+          does: "once the cause is fixed: retry its failed jobs at once",
+        },
+      ];
     case "failed":
       return [seeFailures(queue)];
     case "dead-letters":

@@ -331,5 +331,5 @@ def test_a_send_with_a_group_first_flushes_any_kind_of_session(stage, is_scoped)
 
 @pytest.mark.parametrize("name", ["send", "consume"])
 def test_a_removed_call_names_its_replacement(name):
-    with pytest.raises(AttributeError, match=r"has been removed: make a queue with cairn\.App"):
-        getattr(cairn, name)
+    with pytest.raises(ImportError, match=r"has been removed: make a queue with cairn\.App"):
+        exec(f"from cairn import {name}")

@@ -71,6 +71,8 @@ const firstErrors = (issues: readonly z.core.$ZodIssue[], at: string, schema: z.
 
 const REMOVED: ReadonlyMap<string, string> = new Map([
   ["failIfLost", "has been removed, because a lost accept now always fails its branch: leave it out"],
+  ["declared", "has been removed, because every queue now has its defaults: leave it out"],
+  ["warnOfGroups", "has been removed, because a group now waits for its failed job: leave it out"],
 ]);
 
 const fieldErrorsOf = (issue: z.core.$ZodIssue, at: string, schema: z.core.$ZodType): readonly FieldError[] => {

@@ -85,7 +85,9 @@ export const openTables = async <Tx>(sql: Sql<Tx>, options: Passed<TableOptions>
   // A role may have no access to the catalog, which is no reason to fail.
   await warnOfOtherWriters(sql.outside, schema).catch(() => {});
   const former = options.schema === DEFAULT_SCHEMA && (await adviceOnFormerTables(sql.outside).catch(() => {}));
-  if (former) warnOnce("CAIRN_SECOND_TABLES", former);
+  const own =
+    'this program uses the schema "cairn", and must keep it. The following is for programs that use the other tables';
+  if (former) warnOnce("CAIRN_SECOND_TABLES", `${own}: ${former}`);
   const needs: Needs = {
     [names.transactions]: ["select"],
     [names.databases]: ["select"],
