@@ -184,7 +184,7 @@ const stepsFor = (
     case "waiting":
       return [look];
     case "stuck":
-      return [{ command: typed("retry", [queue]), does: "once the cause is fixed: retry at once" }];
+      return [{ command: typed("run-now", [queue], { all: true }), does: "once the cause is fixed: retry at once" }];
     case "failed":
       return [seeFailures(queue)];
     case "dead-letters":

@@ -91,3 +91,19 @@ it("a stuck job is a problem at once, which names its group and the command that
   expect(await run(...removal.split(" "))).toMatchObject({ code: 0 });
   expect(await out("queues")).not.toContain("retried each hour");
 });
+
+it("the command that is suggested for a stuck job retries it, and leaves the rejected jobs alone", async () => {
+  const { cairn, run, out } = await newShop();
+  const steps = await cairn.queue("steps").declare({ maxDeliveries: 1 });
+  await steps.sendAll([{ body: "junk" }, { body: "pay", group: "order-1" }]);
+  for await (const delivery of steps.deliveries()) {
+    if (delivery.body === "junk") await delivery.reject();
+    else {
+      await delivery.release({ reason: "the bank is down" });
+      break;
+    }
+  }
+  const [, retry = ""] = /cairn (.*?) {2,}once the cause is fixed/.exec(await out("queue", "steps")) ?? [];
+  expect(await run(...retry.split(" "))).toMatchObject({ code: 0 });
+  expect(await steps.counts()).toMatchObject({ available: 1, retrying: 0, failed: 1 });
+});
