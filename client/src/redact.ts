@@ -55,6 +55,10 @@ export const withoutValues = (text: string): string =>
 const SECRET_FIELD =
   /((?:password|passwd|pwd|passphrase|\bpass|secret|token|(?:api|access|private|secret)[_-]?key|\bauth|authorization|cookie|credentials?|signature)\\?["']?(?:: ?| => )(?:\[\s*)?)(?:(["'`])((?:Bearer|Basic) )?(?:\\.|(?!\2).)*\2|(?:Bearer|Basic) [^\s\\'"]+)/gi;
 
+/** As in a connection string or a header. A short word after "Bearer" is prose. */
+const UNQUOTED_SECRET =
+  /((?:password|passwd|pwd|secret|token|api[_-]?key)=|\bBearer (?=[\w.~+/=-]{16}))[^\s&;,)\\'"]+/gi;
+
 /** The service, too, writes `…` for a word with a digit. So a filter that was saved for such a first line still selects it. */
 export const withoutSecrets = (text: string): string =>
   text
@@ -62,4 +66,5 @@ export const withoutSecrets = (text: string): string =>
     .replace(
       /(?<=:\/\/[^\s/:@]{0,100}:)[^\s/@]+(?=@)|(?<=[?&][\w-]{0,30}(?:token|key|secret|password|signature)=)[^\s&'"]+/gi,
       "…",
-    );
+    )
+    .replace(UNQUOTED_SECRET, "$1…");

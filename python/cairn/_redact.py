@@ -33,6 +33,12 @@ _MASKS = (
     # requests and http.client
     (r"""(Invalid URL |header value:? b?)(\\*['"]).*?\2""", r"\1\2…\2"),
     (rf"""(?i)((?:{_SECRET})\\*['"]?(?:: ?|=)b?)(\\*['"])(?:\\.|[^\\])*?\2""", r"\1\2…\2"),
+    # As in a connection string or a header. A short word after "Bearer" is prose.
+    (
+        r"""(?i)((?:password|passwd|pwd|secret|token|api[_-]?key)=(?!b?\\*['"])"""
+        r"""|\bBearer (?=[\w.~+/=-]{16}))[^\s&;,)\\'"]+""",
+        r"\1…",
+    ),
     # Of a URL, only the host stays. The rest may be a secret, as in the address of a webhook.
     (r"""(?<=://)(?:[^\s/]*@)?([^\s/?#"']*)(?:[^\s"]*[^\s"'.,:;)])?|\?[^\s=]+=[^\s"']*""", r"\1"),
     (r"(?<=url: )/\S*", "/…"),

@@ -144,3 +144,8 @@ def test_a_set_up_of_logging_does_not_disable_the_logger(python):
 def test_the_loggers_level_silences_it(caplog):
     caplog.set_level(logging.CRITICAL, "cairn")
     assert not cairn.log.isEnabledFor(logging.ERROR)
+
+
+def test_a_secret_without_quotes_is_hidden_and_the_prose_around_it_stays():
+    error = ValueError("no Bearer token for host=db password=hunter2 api_key=k1; sent Bearer abcdefgh12345678.x")
+    assert "no Bearer token for host=db password=… api_key=…; sent Bearer …" in reason_of(error)
