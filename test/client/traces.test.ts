@@ -109,7 +109,9 @@ it("in the span of an invocation, a pushed message's span is a child of that, an
   const attributes = { ApproximateReceiveCount: "1", SentTimestamp: "0" };
   const record = { messageId: "1", receiptHandle: delivery.deliveryId, body: delivery.body, attributes };
   const handler = (db as Transactions<unknown>).handler(() => {});
-  const invocation = await inSpan(() => handler({ Records: [{ ...record, cairn: { ...delivery, queue: "work" } }] }));
+  const invocation = await inSpan(() =>
+    handler({ Records: [{ ...record, cairn: { ...delivery, queue: "work", countsIfBlocked: false } }] }),
+  );
 
   expect(await spanOf("a")).toMatchObject({
     parentSpanContext: { spanId: invocation.spanId },

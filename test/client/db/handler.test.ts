@@ -4,7 +4,7 @@ import { z } from "zod";
 import type { Delivery } from "../../../client/src/api.ts";
 import { Cairn, Reject } from "../../../client/src/index.ts";
 import { unlessAborted } from "../../../client/src/waiting.ts";
-import { lateAnswer } from "../support/events.ts";
+import { answer, lateAnswer } from "../support/events.ts";
 import { aMinuteLater, down, insert, intercept, never, type Shop, useShops } from "../support/shop.ts";
 import { driver, isPostgres } from "../support/sql/database.ts";
 import { insertInOutbox } from "../support/sql/statements.ts";
@@ -21,7 +21,7 @@ const eventOf = async ({ call, name }: Shop) => {
         receiptHandle: deliveryId,
         body,
         attributes: { ApproximateReceiveCount: String(deliveryCount), SentTimestamp: "0" },
-        cairn: { queue: name, messageId, contentType, key, tenant },
+        cairn: { queue: name, messageId, contentType, key, tenant, countsIfBlocked: false },
       }),
     ),
   };
@@ -110,16 +110,14 @@ it("names the function's timeout, and no stop, if that interrupts a call to Cair
   expect(shop.errors.join()).not.toContain("stopped");
 });
 
-it("doesn't count deliveries while the database is down", async () => {
+it("tells the dispatcher not to count deliveries while the database is down", async () => {
   const shop = await newShop();
   await shop.queue.sendAll([..."ab"].map((body) => ({ body })));
   const pool = shop.newPool();
   const handler = (await shop.open({}, pool)).handler(never);
   vi.spyOn(pool, driver.connect).mockImplementation(down);
 
-  await expect(handler(await eventOf(shop))).rejects.toThrow("the database is unavailable");
-
-  expect(await countsOn(shop)).toEqual(["a1", "b1"]);
+  expect(await handler(await eventOf(shop))).toEqual(answer("", "", "ab"));
 });
 
 it("refuses other events, and a wrong concurrency", async () => {
