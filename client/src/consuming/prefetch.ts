@@ -14,9 +14,11 @@ interface Options extends HandlerControls {
   readonly batchSize?: number | undefined;
 }
 
-/** Only the service knows whether its version, its store and the queue allow rounds, so it may still refuse them. */
+/** Only the service knows whether the queue allows rounds, so it may still refuse them. */
 export const mayPrefetch = (options: Options, leases: Leases, coordinator: Coordinator | undefined): boolean => {
-  if (!options.prefetch) return false;
+  const { prefetch = false } = options;
+  if (typeof prefetch !== "boolean") throw new TypeError(`prefetch must be true or false, not ${inspect(prefetch)}`);
+  if (!prefetch) return false;
   const obstacle = obstacleOf(options, leases, coordinator);
   if (obstacle !== undefined) warnOfNoPrefetch(leases.queue, obstacle);
   return obstacle === undefined;
@@ -32,10 +34,8 @@ export const warnOfTwoPhaseSends = (queue: string): void =>
   );
 
 const obstacleOf = (options: Options, leases: Leases, coordinator: Coordinator | undefined): string | undefined => {
-  const { prefetch, batchSize, keepResults, maxDeliveries = Number.POSITIVE_INFINITY } = options;
+  const { batchSize, keepResults, maxDeliveries = Number.POSITIVE_INFINITY } = options;
   if (coordinator === undefined || batchSize !== 1) return ONLY_DB_CONSUME;
-  // Not an error, because earlier versions have ignored the option, which is a number in other queues.
-  if (prefetch !== true) return `the option must be true or false, not ${inspect(prefetch)}`;
   if (!coordinator.hasPacks) return "the option needs a db on PostgreSQL that doesn't have packs: false";
   if (coordinator.background.freezes) return "its db is serverless, so the process may be frozen while it holds jobs";
   if (keepResults) return "prefetched jobs can't keep their results, so remove either prefetch or keepResults";

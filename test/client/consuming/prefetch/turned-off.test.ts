@@ -30,8 +30,6 @@ const cases: Record<string, Case> = {
   "the consumer's limit": { reason: "move maxDeliveries", options: { maxDeliveries: 3 } },
   keepResults: { reason: "keepResults", options: { keepResults: true } },
   "a short lease": { reason: "leaseSeconds to at least 6", options: { leaseSeconds: 5 } },
-  "a text": { reason: "true or false, not 'yes'", options: { prefetch: "yes" } },
-  "a number": { reason: "true or false, not 10", options: { prefetch: 10 } },
   "a function": { reason: "serverless", ofDb: { serverless: true } },
   "packs: false": { reason: "packs: false", ofDb: { packs: false } },
   DynamoDB: { reason: "PostgreSQL", store: "DynamoDB" },
@@ -61,6 +59,11 @@ it.each(Object.entries(cases))("prefetch is off with %s", async (_, one) => {
   expect(warnings.text()).toContain(one.reason);
   expect(calls.filter(asksAhead)).toHaveLength(one.settings ? 1 : 0);
   expect([...rounds, ...errors]).toEqual([]);
+});
+
+it.each(["yes", 10, 0])("a prefetch of %j is refused", async (prefetch) => {
+  const [queue, db] = [await newQueue(), await open("SQL")];
+  expect(() => db.consume(queue, nothing, { prefetch } as never)).toThrow("prefetch must be true or false, not");
 });
 
 it.each([
