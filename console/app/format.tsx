@@ -2,7 +2,7 @@
 import type { ComponentChildren, VNode } from "preact";
 import type { Message } from "../../client/src/api.ts";
 import { readProgress } from "../../shared/diagnosis/progress.ts";
-import { partsOfTitle, reasonLine } from "../../shared/diagnosis/reasons.ts";
+import { reasonLine } from "../../shared/diagnosis/reasons.ts";
 import { age, oneLine } from "../../shared/diagnosis/words.ts";
 import { nowMs } from "./api.ts";
 
@@ -54,14 +54,6 @@ export function Reason({ text, isOpen = false }: { readonly text: string; readon
       <pre>{line === first ? rest.join("\n") : text.trim()}</pre>
     </details>
   );
-}
-
-/** A group's title. That it has no cause goes without saying, unless one of the `others` differs only in its cause. */
-export function titleText(title: string, others: readonly string[] = []): string {
-  const { headline, cause } = partsOfTitle(title);
-  const isNeeded =
-    cause !== undefined || others.map(partsOfTitle).some((other) => other.cause && other.headline === headline);
-  return isNeeded ? title : headline;
 }
 
 export function JobProgress({ progress, progressAt }: Pick<Message, "progress" | "progressAt">): ComponentChildren {
