@@ -21,7 +21,6 @@ export function adviceOn(answer: Answer, route: Route, headers: Pick<Headers, "g
   if (status >= 500) {
     const orElse = isFromGateway ? ". If it has no entry, it is throttled or the API lacks lambda:InvokeFunction" : "";
     const requestId = headers?.get("apigw-requestid");
-    // Which function that is depends on the version of the service.
     return [
       `read the log of the function that serves ${route.method} ${route.path}${orElse}`,
       ...(requestId ? [`to find it, search all log groups of the stack for ${requestId}`] : []),

@@ -69,6 +69,7 @@ it("a lost answer of a shared call sends nothing twice", async () => {
 
 it.each([403, 404, 405])("after a %i of a proxy or a policy, branches call alone", async (status) => {
   const { sendAll, paths, bodies } = await stage(async () => new Response("{}", { status }));
+  using _ = vi.spyOn(Date, "now").mockReturnValue(Date.now());
   await sendAll();
   await sendAll();
   expect(paths.filter((path) => path === "dtx")).toHaveLength(2);
