@@ -4,7 +4,7 @@ import { number } from "../parts.tsx";
 interface Sample {
   readonly atMs: number;
   readonly depth: number;
-  /** All messages so far. */
+  /** All messages so far. The sum of all queues has none. */
   readonly enqueued?: number | undefined;
 }
 

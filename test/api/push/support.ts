@@ -98,5 +98,6 @@ export const delivered = (index: number, body = "a", properties: Partial<Propert
   messageIdBase: "m",
   enqueuedAtMs: 1,
   deliveries: 1,
+  declared: { maxDeliveries: 0, handlerTimeoutSeconds: 900 },
   lease: { token: "t", expiresAtMs: 2 },
 });
