@@ -62,9 +62,9 @@ const topic = (bindings: readonly Binding[]): Route => {
     // Visit a node only once at each word: `#` after `#` would otherwise try every split.
     const seen = new Map<Node, Set<number>>();
     const walk = (node: Node, at: number): void => {
-      const before = seen.get(node) ?? new Set();
+      const before = seen.getOrInsertComputed(node, () => new Set());
       if (before.has(at)) return;
-      seen.set(node, before.add(at));
+      before.add(at);
       const word = words[at];
       if (word === undefined) for (const queue of node.queues) found.set(queueId(queue), queue);
       else {

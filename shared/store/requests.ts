@@ -60,11 +60,7 @@ export class Placeholders {
   }
 
   #name(name: string): string {
-    const known = this.#names.get(name);
-    if (known !== undefined) return known;
-    const placeholder = `#${this.#names.size}`;
-    this.#names.set(name, placeholder);
-    return placeholder;
+    return this.#names.getOrInsert(name, `#${this.#names.size}`);
   }
 
   /** The two maps of the request. DynamoDB rejects empty ones. */

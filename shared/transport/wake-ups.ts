@@ -45,8 +45,7 @@ export class ProcessWakeUps implements WakeUps {
 
   watch(queue: string, endOfWait?: AbortSignal): Waiter {
     const own: Waiting = { resume: undefined, isBehindGroup: false, cause: undefined };
-    const all = (this.#waiting.get(queue) ?? new Set()).add(own);
-    this.#waiting.set(queue, all);
+    const all = this.#waiting.getOrInsertComputed(queue, () => new Set()).add(own);
     endOfWait?.addEventListener("abort", () => own.resume?.());
     return {
       isWokenForOne: () => own.isWokenForOne === true,

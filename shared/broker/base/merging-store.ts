@@ -152,11 +152,7 @@ const grouped = <Member extends { readonly request: readonly Write[] }>(
       later.push(member);
       continue;
     }
-    for (const [name, write] of own) {
-      const merged = writes.get(name) ?? new MergedWrite();
-      merged.add(write);
-      writes.set(name, merged);
-    }
+    for (const [name, write] of own) writes.getOrInsertComputed(name, () => new MergedWrite()).add(write);
     for (const group of met) groups.delete(group);
     groups.add({ members: [...met.flatMap(({ members }) => members), member], writes });
   }
