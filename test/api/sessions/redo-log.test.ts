@@ -14,7 +14,7 @@ const keepsLog = async (name: string) =>
 it("keeps what a recovery has said, until another says otherwise", async () => {
   const id = newDatabaseId();
   expectOk(await beat(client, id, {}, saying("on")), 201);
-  // A client of version 0.9 says nothing.
+  // An attach may say nothing about the log.
   expectOk(await beat(client, id));
   expectOk(await client.call("DELETE", `/outboxes/${id}`), 204);
   expectOk(await client.call("DELETE", `/sessions/db-${id}`), 204);

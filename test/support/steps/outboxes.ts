@@ -8,7 +8,7 @@ export const newDatabaseId = (): string => randomBytes(8).toString("hex");
 
 type Fields = Readonly<Record<string, string | number>>;
 
-/** Attaches to a database's session. Without `fields`, it sends no heartbeat, like a client of version 0.8. */
+/** Attaches to a database's session. Without `fields`, it sends no heartbeat. */
 export function beat(c: Client, id: string, fields?: Fields, headers: Readonly<Record<string, string>> = {}) {
   const all = Object.entries({ name: "shop", waiting: 0, setAside: 0, oldestAgeSeconds: 0, ...fields });
   const heartbeat = String(new URLSearchParams(all.map(([name, value]): [string, string] => [name, String(value)])));
