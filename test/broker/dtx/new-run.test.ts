@@ -65,7 +65,7 @@ describe("a new run", () => {
       messageIdBase: "m".repeat(12),
       enqueuedAtMs: 1_800_000_000_000,
       deliveries: 1e9,
-      declared: { maxDeliveries: 0, handlerTimeoutSeconds: 900 },
+      declared: { maxDeliveries: 1000, handlerTimeoutSeconds: 900 },
       lease: { token: "t".repeat(11), expiresAtMs: 1_800_000_000_000 },
     });
     expect(Buffer.byteLength(JSON.stringify(delivery))).toBeLessThanOrEqual((sizes[0] ?? 0) + overheadBytes);
