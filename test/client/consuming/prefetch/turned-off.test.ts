@@ -118,17 +118,15 @@ it.each([
 it("pushed handlers and deliveries() say which consumer has the option", async () => {
   const db = await open("SQL");
   const queue = await newQueue();
-  const warnings = watchWarnings();
   const options: object = { prefetch: true };
-  db.handler(nothing, options);
-  db.batchHandler(nothing, options);
-  db.longHandler(() => nothing, options);
-  queue.deliveries(options);
-  expect(warnings.text().split("\n")).toEqual(Array(4).fill(expect.stringContaining(reason)));
+  expect(() => db.handler(nothing, options)).toThrow(reason);
+  expect(() => db.batchHandler(nothing, options)).toThrow(reason);
+  expect(() => db.longHandler(() => nothing, options)).toThrow(reason);
+  expect(() => queue.deliveries(options)).toThrow(reason);
 });
 
 it("rounds begin a minute after the queue allows them, with the shortest lease and no limit", async () => {
-  const queue = await newQueue({ rateLimit });
+  const queue = await newQueue({ rateLimit, maxDeliveries: 0 });
   const db = await open("SQL");
   const clock = stopRoundClock();
   const { rounds } = watchRounds();
