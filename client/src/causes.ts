@@ -42,6 +42,9 @@ export const membersOf = (error: unknown): readonly unknown[] => {
   return [errors, issues, error].find(Array.isArray) ?? [];
 };
 
+export const redactedMessageOf = (error: unknown): string =>
+  redacted(ownMessageOf(error), causeOf(error) !== undefined);
+
 export const headlineOf = (error: unknown): string =>
   redacted(withName(error, ownMessageOf(error)), causeOf(error) !== undefined);
 

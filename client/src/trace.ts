@@ -12,9 +12,10 @@ import {
   SpanStatusCode,
   trace,
 } from "opentelemetry-api-1.0";
-import { nameOf } from "./causes.ts";
-import { messageOf, RetryLater } from "./errors.ts";
+import { nameOf, redactedMessageOf } from "./causes.ts";
+import { RetryLater } from "./errors.ts";
 import type { Message, SendOptions } from "./message.ts";
+import { reasonOf } from "./reason.ts";
 
 type Headers = Message["headers"];
 
@@ -88,8 +89,11 @@ const jobOf = ({ key, deliveryCount }: Message): SpanAttributes => ({
   ...(key !== undefined && { "cairn.key": key }),
 });
 
+/** An error's own stack repeats its message, so the span gets the reason that Cairn stores, with its causes and frames. */
 const recordFailure = (span: Span, error: unknown): void => {
-  span.setAttribute("error.type", nameOf(error) ?? "_OTHER");
-  span.setStatus({ code: SpanStatusCode.ERROR, message: messageOf(error) });
-  span.recordException((error as Error | undefined) ?? messageOf(error));
+  const name = nameOf(error) ?? "_OTHER";
+  const message = redactedMessageOf(error);
+  span.setAttribute("error.type", name);
+  span.setStatus({ code: SpanStatusCode.ERROR, message });
+  span.recordException({ name, code: Object(error).code, message, stack: reasonOf(error) });
 };

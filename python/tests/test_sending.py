@@ -316,6 +316,24 @@ def test_an_error_fails_a_handlers_span_but_retry_later_does_not(stage, service,
     assert [span.status.status_code.name for span in spans] == ["UNSET", "ERROR"]
 
 
+def test_a_failed_span_has_no_parameter_of_sql_and_no_token_of_a_url(stage, service, monkeypatch):
+    trace, provider, spans = need("opentelemetry.trace"), need("opentelemetry.sdk.trace").TracerProvider(), []
+    monkeypatch.setattr(trace, "get_tracer", provider.get_tracer)
+
+    @stage.app.queue("orders").handler
+    def handle(job, tx):
+        spans.append(trace.get_current_span())
+        cause = OSError(f"no answer from https://shop.example/hook?token={job.body}")
+        raise ValueError(f"no milk\n[SQL: select %s]\n[parameters: ('{job.body}',)]") from cause
+
+    service.send("orders", "hunter2")
+    stage.work()
+    service.until_called("release")
+    assert spans[0].status.description == "ValueError: no milk"
+    assert "caused by OSError: no answer from https://shop.example" in spans[0].to_json()
+    assert "hunter2" not in spans[0].to_json()
+
+
 @on("sqlalchemy")
 @pytest.mark.parametrize("is_scoped", [False, True])
 def test_a_send_with_a_group_first_flushes_any_kind_of_session(stage, is_scoped):

@@ -137,6 +137,17 @@ it("a failure and a timeout are errors of the span, and RetryLater is none", asy
   expect((await spanOf("waits")).status).toEqual({ code: SpanStatusCode.UNSET });
 });
 
+it("a failed span has no parameter of SQL and no token of a URL", async () => {
+  const bench = await newBench("queue: consume");
+  await bench.queue.send("a", { messageId: "leaks" });
+  bench.start(() => Promise.reject(new Error("no https://shop.example/hook?token=hunter2\nparams: hunter2")));
+
+  const { status, events } = await spanOf("leaks");
+  expect(status.message).toBe("no https://shop.example");
+  expect(events[0]?.attributes?.["exception.stacktrace"]).toContain("traces.test.ts");
+  expect(JSON.stringify(events)).not.toContain("hunter2");
+});
+
 it("the message of a timer continues the trace in which it was set", async () => {
   const bench = await newBench("queue: consume");
   const { cairn, service } = bench;
