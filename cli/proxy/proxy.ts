@@ -1,5 +1,8 @@
-/** Posts each call of an SQS client to the path of its action's scope. */
-import { randomUUID } from "node:crypto";
+/**
+ * Posts each call of an SQS client to the path of its action's scope. Every program on this machine can reach the port, so a call
+ * must have the proxy's key as its access key id. A secret in the path would not do, because some clients take only a host and a port.
+ */
+import { hash, randomUUID } from "node:crypto";
 import type { IncomingMessage } from "node:http";
 import { readBody } from "../../local/http/body.ts";
 import { MAX_PAYLOAD_BYTES, type Reply, replyFrom } from "../../local/http/reply.ts";
@@ -8,13 +11,27 @@ import { isRefusal, type Refusal, refuse } from "../../shared/domain/refusal.ts"
 import { refuseAs, requestTooLong } from "../../shared/edge/sqs/errors.ts";
 import { protocolOf, readRequest } from "../../shared/edge/sqs/request.ts";
 import { errorResponse, mediaTypes } from "../../shared/edge/sqs/response.ts";
+import { Failure } from "../failure.ts";
 import { type Forward, type Loopback, type LoopbackOptions, serveLoopback } from "../loopback.ts";
 
-export const startProxy = (options: LoopbackOptions): Promise<Loopback> =>
-  serveLoopback(options, async (request, forward) => {
-    const reply = await relay(request, forward);
+export async function startProxy(options: LoopbackOptions, key: string): Promise<Loopback> {
+  if (!/^[\w-]{16,128}$/.test(key)) {
+    throw new Failure([
+      "CAIRN_PROXY_KEY must have 16 to 128 characters of A-Z a-z 0-9 _ -: make one with `openssl rand -hex 16`",
+    ]);
+  }
+  return serveLoopback(options, async (request, forward) => {
+    const [, given = ""] = /\bCredential=([^/]*)/.exec(request.headers.authorization ?? "") ?? [];
+    // With digests, the time of the comparison tells nothing about the key.
+    const reply = hash("sha256", given) === hash("sha256", key) ? await relay(request, forward) : withoutKey;
     return isRefusal(reply) ? replyFrom(errorResponse(protocolOf(request.headers), reply, randomUUID())) : reply;
   });
+}
+
+const withoutKey = refuse(
+  "forbidden",
+  "this call lacks the key of cairn proxy: as the client's access key id, use the proxy's CAIRN_PROXY_KEY, or the key that it has printed",
+);
 
 /** Not those of the client's own signature. */
 const passedHeaders =

@@ -117,16 +117,21 @@ const ways = [...(isFull ? ["directly"] : []), "through cairn proxy"];
 it.each(ways)("Celery runs its own task and one of db.transaction, %s", async (way) => {
   const patience = { timeout: 120_000 };
   let endpoint = s.url;
+  let key = "local";
   if (way !== "directly") {
     const said = start(process.execPath, script, "proxy", "--port=0", `--url=${s.url}`);
-    await expect.poll(said, patience).toMatch(/endpoint \S+\n/);
+    await expect.poll(said, patience).toMatch(/must be \S+\n/);
+    key = /must be (\S+)/.exec(said())?.[1] ?? "";
     endpoint = /endpoint (\S+)/.exec(said())?.[1] ?? "";
   }
   const tasks = example("Celery(");
   expect(tasks).toContain("127.0.0.1:8080");
   // Python's cache would not notice a change of the port within a second.
   rmSync(join(cwd, "__pycache__"), { recursive: true, force: true });
-  writeFileSync(join(cwd, "tasks.py"), tasks.replace("127.0.0.1:8080", new URL(endpoint).host));
+  writeFileSync(
+    join(cwd, "tasks.py"),
+    tasks.replace("local:local@127.0.0.1:8080", `${key}:local@${new URL(endpoint).host}`),
+  );
   await run("python3", "-c", "import tasks; tasks.add.delay(1, 2)");
   await compileFunction(`return (async () => { ${example('"tasks.add"')} })()`, ["db"])(await openDatabase());
   const output = start("python3", "-m", "celery", "--app=tasks", "worker", "--pool=solo", "--loglevel=info");

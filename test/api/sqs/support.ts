@@ -10,11 +10,14 @@ export const BAD = "InvalidParameterValue";
 export const PREFIX = "AWS.SimpleQueueService.";
 
 /** The AWS SDK, which also verifies the checksums of bodies. */
+/** Every client of these tests has it as its access key id. */
+export const proxyKey = "key-of-the-tests-proxy";
+
 export const sqsClient = (endpoint: string, protocol = "json", more: object = {}): SQS =>
   new SQS({
     endpoint,
     region: "eu-west-1",
-    credentials: { accessKeyId: "test", secretAccessKey: "test" },
+    credentials: { accessKeyId: proxyKey, secretAccessKey: "test" },
     maxAttempts: 1,
     ...(protocol === "query" && { protocol: AwsQueryProtocol }),
     ...more,

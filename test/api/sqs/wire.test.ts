@@ -2,7 +2,7 @@
 import { describe, expect, it, onTestFinished, vi } from "vitest";
 import { startProxy } from "../../../cli/proxy/proxy.ts";
 import { scopeOfAction } from "../../../shared/api/sqs.ts";
-import { BAD, protocols, refused, sqsClient, sqsQueue, useSqs } from "./support.ts";
+import { BAD, protocols, proxyKey, refused, sqsClient, sqsQueue, useSqs } from "./support.ts";
 
 const s = useSqs();
 
@@ -33,12 +33,13 @@ describe("the query protocol", () => {
   });
 
   it("answers in JSON if the caller accepts nothing else, also through the proxy", async () => {
-    const proxy = await startProxy({ url: s.url, port: 0 });
+    const proxy = await startProxy({ url: s.url, port: 0 }, proxyKey);
     onTestFinished(proxy.close);
     for (const url of [s.url, proxy.baseUrl]) {
       const q = await sqsQueue(s);
+      const headers = { accept: "application/json", authorization: `AWS4-HMAC-SHA256 Credential=${proxyKey}/` };
       const ask = async (form: string, QueueUrl = q.QueueUrl) =>
-        JSON.parse((await call(url, `${form}&QueueUrl=${QueueUrl}`, { accept: "application/json" })).text);
+        JSON.parse((await call(url, `${form}&QueueUrl=${QueueUrl}`, headers)).text);
       const receive = async () =>
         (await ask("Action=ReceiveMessage&AttributeName=ApproximateReceiveCount")).ReceiveMessageResponse;
 
@@ -207,7 +208,7 @@ describe("the path of a scope", () => {
   });
 
   it.each(protocols)("is chosen by cairn proxy in the %s protocol", async (protocol) => {
-    const proxy = await startProxy({ url: s.url, port: 0 });
+    const proxy = await startProxy({ url: s.url, port: 0 }, proxyKey);
     onTestFinished(proxy.close);
     const q = await sqsQueue({ sqs: sqsClient(proxy.baseUrl, protocol) });
     expect(q.QueueUrl).toBe(`${proxy.baseUrl}/000000000000/${q.name}`);

@@ -10,7 +10,7 @@ import { routes } from "../../../shared/api/routes.ts";
 import { localSqsRoutes, scopeOfAction, sqsFunction, sqsRoutes } from "../../../shared/api/sqs.ts";
 import { isFull } from "../../support/suite/size.ts";
 import { bearer, SECRET, tokenFileWith, tokenOf } from "../../support/token-file.ts";
-import { sqsClient } from "../sqs/support.ts";
+import { proxyKey, sqsClient } from "../sqs/support.ts";
 
 /** It has a token for each scope alone, and `root` and `nameless` for all. */
 async function guarded(options: StartCairnOptions = {}) {
@@ -169,7 +169,7 @@ test("SQS clients get in through cairn proxy, with the scopes of its token", asy
   await root.queue("orders").create();
   vi.stubEnv("CAIRN_TOKEN", tokenOf("send"));
   onTestFinished(() => void vi.unstubAllEnvs());
-  const proxy = await startProxy({ url, port: 0 });
+  const proxy = await startProxy({ url, port: 0 }, proxyKey);
   onTestFinished(proxy.close);
   const [direct, proxied] = [sqsClient(url), sqsClient(proxy.baseUrl)];
   onTestFinished(() => [direct, proxied].forEach((client) => void client.destroy()));
@@ -207,5 +207,7 @@ test("the client sends CAIRN_TOKEN only to the service at CAIRN_URL, and no erro
   await expect(new Cairn({ token: tokenOf("wrong") }).queue("q").create()).rejects.toThrow("does not know this token");
   vi.stubEnv("CAIRN_TOKEN", `${tokenOf("root")}\n${tokenOf("send")}`);
   await expect(new Cairn({ retryForMs: 0 }).queue("q").create()).rejects.toThrow("(it has several lines)");
-  await expect(startProxy({ url, port: 0 })).rejects.toMatchObject({ lines: [expect.stringMatching(/token alone$/)] });
+  await expect(startProxy({ url, port: 0 }, proxyKey)).rejects.toMatchObject({
+    lines: [expect.stringMatching(/token alone$/)],
+  });
 });
