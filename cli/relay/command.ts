@@ -58,7 +58,10 @@ export function addRelayCommand(program: CairnCommand): void {
     .action((id: string | undefined) => forget(forgetting.optsWithGlobals(), id));
 
   const resolving = databaseCommand(relay, "resolve")
-    .explain("Sends or deletes rows that are set aside.", "`cairn relay status` lists them.")
+    .explain(
+      "Sends or deletes rows that are set aside.",
+      "`cairn relay status` lists them. The rows that only wait for them in their group are then sent.",
+    )
     .addArgument(new Argument("<ACTION>", "what to do with them").choices(["send", "delete"]))
     .argument("[ID...]", "from the column id of cairn_outbox", checkedId)
     .option("--all", "all rows that are set aside")

@@ -32,8 +32,11 @@ export interface Outbox {
   /** Throws the error of a hand-over, with advice if the database has any. */
   rethrow(error: unknown): never;
   /** In a transaction of its own. */
-  setAside(id: string, reason: string): Promise<void>;
-  /** Returns the number of rows. Without `ids`, takes all that are set aside. */
+  setAside(ids: readonly string[], reason: string): Promise<void>;
+  /**
+   * Returns the number of rows. Without `ids`, takes all that are set aside, except followers. The followers of its rows wait
+   * again. It takes the outbox's lock, so that no hand-over sees a group that has partly returned.
+   */
   resolveSetAside(action: "send" | "delete", ids: readonly string[] | undefined): Promise<number>;
   status(): Promise<OutboxStatus>;
   /** The id of the store that the outbox belongs to. Undefined before the first hand-over. */
@@ -70,13 +73,27 @@ export interface WaitingKeys {
 export interface HeldOutbox extends LastHandOver {
   /** The outbox has belonged to no store. If this transaction commits, it belongs to the given one. */
   readonly isNew?: boolean;
-  /** The oldest waiting rows, as many bytes as fit one call. `hasMore`: there may be further ones. */
-  oldest(most: number, except: readonly string[]): Promise<{ rows: readonly Row[]; hasMore: boolean }>;
-  setAside(id: string, reason: string): Promise<void>;
+  /** The oldest waiting rows, as many bytes as fit one call. */
+  oldest(most: number, except: readonly string[]): Promise<Oldest>;
+  /** For these groups, at least the first row of each destination that is set aside before this id, and has not expired. In order. */
+  groupsSetAside(groups: readonly string[], beforeId: string): Promise<readonly GroupRow[]>;
+  setAside(ids: readonly string[], reason: string): Promise<void>;
   /** Notes that the branch of the last hand-over has ended. */
   forgetLast(): Promise<void>;
   /** Prepares the branch of a hand-over, writes its commit record, deletes its rows, and notes the branch. */
   prepareAndRemove(branch: Branch, gtrid: string, work: Work, ids: readonly string[]): Promise<void>;
+}
+
+export interface Oldest {
+  readonly rows: readonly Row[];
+  /** There may be further ones. */
+  readonly hasMore: boolean;
+  /** A row that is set aside may be older than one of these. */
+  readonly mayFollow?: boolean;
+}
+
+export interface GroupRow extends Pick<Row, "id" | "destination"> {
+  readonly group: string;
 }
 
 export interface OutboxStatus {

@@ -231,6 +231,47 @@ describe("a hand-over", () => {
   });
 
   it.each([
+    ["send", [1], [1, 2, 6]],
+    ["send", undefined, [1, 2, 6]],
+    ["delete", [1], [2, 6]],
+    ["delete", undefined, [2, 6]],
+    ["delete", [1, 2], [6]],
+  ] as const)("holds back the group of a row that is set aside, until %s of %j", async (action, ids, later) => {
+    const { db, add, send, admin, bodies, column } = await start();
+    await add("body, options", `'1', '{"group":"ü","grop":1}'`);
+    for (const [n, group] of ["ü", "Ü", null].entries())
+      await add("body, options", `'${n + 2}', '${JSON.stringify({ group })}'`);
+    await admin.query(
+      `insert into cairn_outbox (queue, body, options, set_aside) values ('other', '5', '{"group":"x"}', 'why')`,
+    );
+    await send(6, { group: "ü" });
+    await send(7, { group: "x" });
+    await expect(db.flush()).rejects.toThrow("its group waits for row 1");
+    expect(await column("select id from cairn_outbox where set_aside like '%for row 1'")).toHaveLength(2);
+
+    await admin.query(`update cairn_outbox set options = '{"group":"ü"}' where id = 1`);
+    await db.resolveSetAside("delete", [5]);
+    await db.resolveSetAside(action, ids);
+    await db.flush();
+    expect(await bodies()).toEqual([3, 4, 7, ...later]);
+  });
+
+  it("lets a group go on after a row that has expired, and keeps a copy's followers for a decision", async () => {
+    const { db, add, bodies } = await start();
+    await add("body, options, created_at", `'1', '{"group":"a","ttlSeconds":300}', ${secondsAgo(301)}`);
+    await add("body, options", `'2', '{"group":"a"}'`);
+    const escaped = `concat('{"group":"', ${byDialect({ postgres: "chr(92)", mysql: "char(92)" })}, 'u00fc"}')`;
+    await add("options", `${escaped}${byDialect({ postgres: "::json", mysql: "" })}`);
+    await add("body, options", `'4', '{"group":"ü"}'`);
+    await expect(db.flush()).rejects.toThrow("its group waits for row 3");
+    await db.adopt();
+    await db.resolveSetAside("delete", [1, 3]);
+
+    await expect(db.flush()).rejects.toThrow("it may have been sent");
+    expect(await bodies()).toEqual([2]);
+  });
+
+  it.each([
     [2000, 3000, 9000],
     [6000, 0, 8000],
     [13_000, 0, 1000],

@@ -1,6 +1,7 @@
 import { createHash } from "node:crypto";
 import { otherStore } from "../../coordinator/identity.ts";
-import type { HeldOutbox, Outbox, OutboxStatus, Progress, Remainder } from "../../outbox/port.ts";
+import { FOLLOWS } from "../../outbox/followers.ts";
+import type { GroupRow, HeldOutbox, Outbox, OutboxStatus, Progress, Remainder } from "../../outbox/port.ts";
 import { EXPIRED, type Row } from "../../outbox/rows.ts";
 import type { Sink } from "../../queues/collector.ts";
 import { BYTES_PER_CALL } from "../../sending/limits.ts";
@@ -21,6 +22,8 @@ const SIZE = ["queue", "exchange", "routing_key", "body", "bytes", "options"]
   .join(" + ");
 const IS_WAITING = "set_aside is null";
 const IS_SET_ASIDE = "set_aside is not null";
+const IS_FOLLOWER = `set_aside like '${FOLLOWS}%'`;
+const GROUP = "cast(case when json_valid(options) then json_unquote(json_extract(options, '$.group')) end as binary)";
 /** Rows that one statement changes. */
 const PAGE_ROWS = 5_000;
 /** A reason may quote the row, and must fit its column. */
@@ -58,7 +61,8 @@ export class OutboxTable implements Outbox {
       await work({
         ...lock,
         oldest: (most, except) => this.#oldest(query, storeId, most, except),
-        setAside: (id, reason) => this.#setAside(query, [id], reason),
+        groupsSetAside: (groups, beforeId) => this.#groupsSetAside(query, groups, beforeId),
+        setAside: (ids, reason) => this.#setAside(query, ids, reason),
         forgetLast: () => this.#remove(query, [], null),
         // The client has the connection to itself, and closes it unless the server confirms the rollback.
         prepareAndRemove: (branch, gtrid, sent, ids) =>
@@ -97,8 +101,8 @@ export class OutboxTable implements Outbox {
     throw error;
   }
 
-  setAside(id: string, reason: string): Promise<void> {
-    return this.#sql.own((query) => this.#setAside(query, [id], reason));
+  setAside(ids: readonly string[], reason: string): Promise<void> {
+    return this.#sql.own((query) => this.#setAside(query, ids, reason));
   }
 
   /** For `adopt()` and `resume()`: the waiting rows may have been sent, by the original or before the restore. */
@@ -107,6 +111,7 @@ export class OutboxTable implements Outbox {
     const last = what === "copy" ? "null" : "last_gtrid";
     await query(`update ${this.#lock} set store_id = ${literal(storeId)}, last_gtrid = ${last} where id = 1`);
     const reason = `it may have been sent before ${what === "copy" ? "adopt" : "resume"}() was called`;
+    await this.#free(query, IS_FOLLOWER);
     for await (const ids of this.#idsWhere(query, IS_WAITING)) await this.#setAside(query, ids, reason);
   }
 
@@ -120,11 +125,22 @@ export class OutboxTable implements Outbox {
     // An operator who clears up this database's rows doesn't mean to delete the jobs of another.
     const chosen = wanted === undefined ? this.#origins.mayBeOwn : `id in (${["null", ...wanted].join()})`;
     const isWanted = `${IS_SET_ASIDE} and ${chosen}`;
+    const reasons = wanted?.map((id) => literal(FOLLOWS + BigInt(id)));
+    const isFreed =
+      reasons === undefined ? IS_FOLLOWER : `set_aside in (${["null", ...reasons].join()}) and (${chosen}) is not true`;
     return this.#sql.own(async (query) => {
+      await query(`select id from ${this.#lock} where id = 1 for update`);
+      await this.#free(query, isFreed);
       let count = 0;
       for await (const ids of this.#idsWhere(query, isWanted)) count += (await change(query, ids)).affectedRows;
       return count;
     });
+  }
+
+  /** Lets these followers wait again. */
+  async #free(query: Query, condition: string): Promise<void> {
+    for await (const ids of this.#idsWhere(query, condition))
+      await query(this.#update(ids, "set_aside = null", IS_SET_ASIDE));
   }
 
   async status(): Promise<OutboxStatus> {
@@ -207,13 +223,28 @@ export class OutboxTable implements Outbox {
       ([name, column]) => `${oversized ? "null" : `cast(${column} as binary)`} as \`${name}\``,
     );
     const { rows } = await query(
-      `select id, ${DESTINATION} as destination, ${content.join()}, ${ageOf("created_at")} as age
+      `select id, ${DESTINATION} as destination, ${content.join()}, ${ageOf("created_at")} as age,
+              exists (select 1 from ${this.name} where id < ${taken.at(-1)?.id} and ${IS_SET_ASIDE}) as follows
        from ${this.name} where id in (${taken.map(({ id }) => id).join()}) order by id limit ${taken.length}`,
     );
     return {
       rows: rows.map((row) => ({ ...row, oversized }) as Row),
       hasMore: all.length >= limit || found.length > taken.length,
+      mayFollow: rows[0]?.follows === "1",
     };
+  }
+
+  async #groupsSetAside(query: Query, groups: readonly string[], beforeId: string): Promise<readonly GroupRow[]> {
+    const { rows } = await query(
+      `select min(id) as id, ${DESTINATION} as destination, ${GROUP} as name from ${this.name}
+       where id < ${beforeId} and set_aside <> ${literal(EXPIRED)} and ${GROUP} in (${listOf(groups)}) and ${this.#origins.mayBeOwn}
+       group by 2, 3 order by 1`,
+    );
+    return rows.map(({ id, destination, name }) => ({
+      id: String(id),
+      destination: String(destination),
+      group: String(name),
+    }));
   }
 
   /** Returns the rows that may go to this store. They go in the same hand-over, so a busy sender of the others can't hold them up. */

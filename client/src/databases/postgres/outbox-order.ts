@@ -24,6 +24,7 @@ import { insertInPages, type Sending } from "../sql/held-rows.ts";
 import type { PostgresRecords } from "./commit-records.ts";
 import { withGrants } from "./errors.ts";
 import { ON_PRIMARY, type Query } from "./marks.ts";
+import { HAS_ESCAPE, HOLDS_GROUP, hexListOf, isIn } from "./outbox-groups.ts";
 import { IS_OVERDUE, warnOfUnserved } from "./serving.ts";
 import type { Tables } from "./tables.ts";
 
@@ -138,7 +139,7 @@ export class OutboxOrder<Tx> {
     const most = mayAssumeRows ? worthReading : Number.MAX_SAFE_INTEGER;
     const queues = sent.flatMap(({ target }) => ("queue" in target ? target.queue : []));
     const [row] = await query(
-      `select count(*) = ${most} as unread, bool_or(${IS_OVERDUE}) filter (where ${isAhead(queues.length < sent.length)}) as overdue,
+      `select count(*) = ${most} as unread, bool_or(set_aside is null and ${IS_OVERDUE}) filter (where ${isAhead(queues.length < sent.length)}) as overdue,
               (select store_id from ${outboxLock}) as store, (select last_gtrid from ${outboxLock}) as last
        from (select queue, options, created_at, set_aside from ${outbox} order by id limit (select ${most})) as oldest, ${ON_PRIMARY}`,
       [hexListOf(queues), hexListOf(namesIn(sent))],
@@ -177,20 +178,13 @@ const isInCohort = ({ message }: Addressed): boolean => message.cohort !== undef
 const mayFollowRows = (one: Addressed): boolean => !isInCohort(one) || Boolean(one.message.group);
 
 /**
- * An SQL condition for a row, with the queues in $1, and the groups and keys in $2. An exchange may lead to any queue. PostgreSQL can't
- * read each escape of JSON, so a row that has one counts as being in any group.
+ * An SQL condition for a row, with the queues in $1, and the groups and keys in $2. An exchange may lead to any queue. A row with an
+ * escape counts as being in any group.
  */
 const isAhead = (publishes: boolean): string =>
-  `case when set_aside is not null or not (${publishes} or queue is null or ${isIn("queue", "$1")}) then false
-        when strpos(options::text, chr(92) || 'u') > 0 then true
-        else ${isIn("options ->> 'group'", "$2")} or ${isIn("options ->> 'key'", "$2")} end`;
-
-const isIn = (text: string, hexList: string): string =>
-  `convert_to(${text}, 'UTF8') in (select decode(unnest(string_to_array(${hexList}::text, ',')), 'hex'))`;
-
-/** A name may have a comma, a NUL, or a character that the database's encoding lacks. */
-const hexListOf = (names: readonly string[]): string =>
-  [...new Set(names)].map((name) => Buffer.from(String(name)).toString("hex")).join();
+  `case when not ${HOLDS_GROUP} or not (${publishes} or queue is null or ${isIn("queue", "$1")}) then false
+        when ${HAS_ESCAPE} then true
+        else ${isIn("options ->> 'group'", "$2")} or (set_aside is null and ${isIn("options ->> 'key'", "$2")}) end`;
 
 const namesIn = (sent: readonly Addressed[]): readonly string[] =>
   sent.flatMap(({ message }) => [message.group ?? [], message.key ?? []].flat());

@@ -1,12 +1,23 @@
 import { otherStore } from "../../coordinator/identity.ts";
-import type { HeldOutbox, LastHandOver, Outbox, OutboxStatus, Progress, Remainder } from "../../outbox/port.ts";
-import { EXPIRED, type Row } from "../../outbox/rows.ts";
+import { FOLLOWS } from "../../outbox/followers.ts";
+import type {
+  GroupRow,
+  HeldOutbox,
+  LastHandOver,
+  Oldest,
+  Outbox,
+  OutboxStatus,
+  Progress,
+  Remainder,
+} from "../../outbox/port.ts";
+import { EXPIRED, groupIn, type Row } from "../../outbox/rows.ts";
 import type { Sink } from "../../queues/collector.ts";
 import { BYTES_PER_CALL } from "../../sending/limits.ts";
 import type { Rows } from "../sql/connection.ts";
 import type { Alongside, PostgresRecords } from "./commit-records.ts";
 import { withGrants } from "./errors.ts";
 import type { Query } from "./marks.ts";
+import { HAS_ESCAPE, HOLDS_GROUP, hexListOf, isIn } from "./outbox-groups.ts";
 import { pagesOf } from "./outbox-pages.ts";
 import { requireRows } from "./row-security.ts";
 import { HAS_ID, sinkOn } from "./sending.ts";
@@ -18,6 +29,7 @@ const DESTINATION = "left(coalesce('queue ' || queue, 'exchange ' || exchange, '
 const IS_DUE = `set_aside is null and ${DESTINATION} <> all (string_to_array($3::text, ','))`;
 const IS_WAITING = "set_aside is null";
 const IS_SET_ASIDE = "set_aside is not null";
+const IS_FOLLOWER = `set_aside like '${FOLLOWS}%'`;
 const LOCK_COLUMNS = `store_id as store, last_gtrid as last, ${HAS_STANDBY} as standby`;
 
 const SETTINGS = {
@@ -71,7 +83,8 @@ export class OutboxTable<Tx> implements Outbox {
       await work({
         ...lock,
         oldest: (most, except) => this.#oldest(query, most, except),
-        setAside: (id, reason) => this.#setAside(query, id, reason),
+        groupsSetAside: (groups, beforeId) => this.#groupsSetAside(query, groups, beforeId),
+        setAside: (ids, reason) => this.#setAside(query, ids, reason),
         forgetLast: () => this.#forgetLast(query),
         prepareAndRemove: (branch, gtrid, sent, ids) =>
           this.#records.prepareAndRecord(open, branch, gtrid, sent, this.#removal(ids)),
@@ -114,8 +127,8 @@ export class OutboxTable<Tx> implements Outbox {
     return withGrants(this.#tables.schema, `select, insert, update, delete on ${this.#rows}, ${this.#lock}`)(error);
   }
 
-  setAside(id: string, reason: string): Promise<void> {
-    return this.#sql.own((query) => this.#setAside(query, id, reason), SETTINGS);
+  setAside(ids: readonly string[], reason: string): Promise<void> {
+    return this.#sql.own((query) => this.#setAside(query, ids, reason), SETTINGS);
   }
 
   /** Creates the lock's row if none exists. Undefined if another hand-over has the lock. */
@@ -131,11 +144,7 @@ export class OutboxTable<Tx> implements Outbox {
     throw otherStore(String(row.store), storeId);
   }
 
-  async #oldest(
-    query: Query,
-    most: number,
-    except: readonly string[],
-  ): Promise<{ rows: readonly Row[]; hasMore: boolean }> {
+  async #oldest(query: Query, most: number, except: readonly string[]): Promise<Oldest> {
     // Usually no row must be skipped, and one statement is enough.
     if (except.length === 0 && performance.now() >= this.#scansUntilMs) {
       const rows = await this.#read(query, `true order by id limit (select ${most})`);
@@ -147,7 +156,28 @@ export class OutboxTable<Tx> implements Outbox {
     for await (const found of this.#idsWhere(query, IS_DUE, [except.join()])) if (ids.push(...found) >= most) break;
     if (ids.length === 0) return { rows: [], hasMore: false };
     const rows = await this.#read(query, HAS_ID, [ids.slice(0, most).join()]);
-    return { rows, hasMore: ids.length >= most || ids.length > rows.length };
+    return { rows, hasMore: ids.length >= most || ids.length > rows.length, mayFollow: true };
+  }
+
+  async #groupsSetAside(query: Query, groups: readonly string[], beforeId: string): Promise<readonly GroupRow[]> {
+    const found: GroupRow[] = [];
+    for await (const ids of this.#idsWhere(query, HOLDS_GROUP, [], beforeId)) {
+      const rows = await query(
+        `select min(id)::text as id, destination, options
+         from (select id, ${DESTINATION} as destination,
+                      case when ${HAS_ESCAPE} then left(options::text, ${BYTES_PER_CALL})
+                           when ${isIn("options ->> 'group'", "$2")} then json_build_object('group', options ->> 'group')::text
+                      end as options
+               from ${this.#rows} where ${HAS_ID}) as aside
+         where options is not null group by destination, options order by min(aside.id)`,
+        [ids.join(), hexListOf(groups)],
+      );
+      for (const { id, destination, options } of rows) {
+        const group = groupIn(String(options));
+        if (group !== undefined) found.push({ id: String(id), destination: String(destination), group });
+      }
+    }
+    return found;
   }
 
   /** Of the rows that the SQL `choice` finds, returns as many as fit one call. */
@@ -196,8 +226,8 @@ export class OutboxTable<Tx> implements Outbox {
     };
   }
 
-  async #setAside(query: Query, id: string, reason: string): Promise<void> {
-    await this.#change(query, `update ${this.#rows} set set_aside = $2`, IS_WAITING, [id], reason.replaceAll("\0", ""));
+  async #setAside(query: Query, ids: readonly string[], reason: string): Promise<void> {
+    await this.#change(query, `update ${this.#rows} set set_aside = $2`, IS_WAITING, ids, reason.replaceAll("\0", ""));
   }
 
   /** For `adopt()` and `resume()`: the waiting rows may have been sent, by the original or before the restore. */
@@ -205,8 +235,9 @@ export class OutboxTable<Tx> implements Outbox {
     const last = what === "copy" ? "null" : "last_gtrid";
     await query(`update ${this.#lock} set store_id = $1, last_gtrid = ${last} where id = 1`, [storeId]);
     const reason = `it may have been sent before ${what === "copy" ? "adopt" : "resume"}() was called`;
-    for await (const ids of this.#idsWhere(query, IS_WAITING)) {
-      await this.#change(query, `update ${this.#rows} set set_aside = $2`, IS_WAITING, ids, reason);
+    const mayBeSent = `(${IS_WAITING} or ${IS_FOLLOWER})`;
+    for await (const ids of this.#idsWhere(query, mayBeSent)) {
+      await this.#change(query, `update ${this.#rows} set set_aside = $2`, mayBeSent, ids, reason);
     }
   }
 
@@ -216,9 +247,17 @@ export class OutboxTable<Tx> implements Outbox {
         ? `delete from ${this.#rows}`
         : `update ${this.#rows} set set_aside = null, created_at = case set_aside when '${EXPIRED}' then now() else created_at end`;
     return this.#sql.own(async (query) => {
-      const isWanted = `${IS_SET_ASIDE} and (${ids === undefined} or id in (select unnest(string_to_array($3::text, ','))::bigint))`;
+      await query(`select id from ${this.#lock} for update`);
+      const isNamed = "id in (select unnest(string_to_array($3::text, ','))::bigint)";
+      const followsNamed = `set_aside in (select '${FOLLOWS}' || unnest(string_to_array($3::text, ','))::bigint)`;
+      const isFreed = `${IS_FOLLOWER} and (${ids === undefined} or ${followsNamed} and not ${isNamed})`;
+      const isWanted = `${IS_SET_ASIDE} and (${ids === undefined} or ${isNamed})`;
+      const named = [ids?.join() ?? ""];
+      for await (const found of this.#idsWhere(query, isFreed, named)) {
+        await this.#change(query, `update ${this.#rows} set set_aside = null`, IS_SET_ASIDE, found);
+      }
       let count = 0;
-      for await (const found of this.#idsWhere(query, isWanted, [ids?.join() ?? ""])) {
+      for await (const found of this.#idsWhere(query, isWanted, named)) {
         count += await this.#change(query, change, IS_SET_ASIDE, found);
       }
       return count;
@@ -283,9 +322,14 @@ export class OutboxTable<Tx> implements Outbox {
   }
 
   /** Yields the ids of one page at a time, in ascending order. */
-  async *#idsWhere(query: Query, condition: string, values: readonly string[] = []): AsyncGenerator<readonly string[]> {
+  async *#idsWhere(
+    query: Query,
+    condition: string,
+    values: readonly string[] = [],
+    upToId?: string,
+  ): AsyncGenerator<readonly string[]> {
     const summary = `select string_agg(id::text, ',' order by id) as ids from page where ${condition}`;
-    for await (const { ids } of pagesOf(query, this.#rows, { summary, values })) {
+    for await (const { ids } of pagesOf(query, this.#rows, { summary, values, upToId })) {
       if (typeof ids === "string") yield ids.split(",");
     }
   }

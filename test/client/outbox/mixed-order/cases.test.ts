@@ -6,6 +6,7 @@ import { describe, expect, it, onTestFinished, vi } from "vitest";
 import { fromPglite } from "../../../../client/src/databases/postgres/adapters/pglite.ts";
 import type { SendOptions } from "../../../../client/src/index.ts";
 import { outsideTransaction } from "../../../../client/src/index.ts";
+import { EXPIRED } from "../../../../client/src/outbox/rows.ts";
 import { OutcomeUnknownError, outboxOf, type Transactions } from "../../../../client/src/postgres.ts";
 import { open } from "../../../system/embedded/opening.ts";
 import { orms } from "../../support/orms.ts";
@@ -83,6 +84,18 @@ describe("a transaction stays behind a row of the outbox", () => {
       expect(await bodies()).toEqual([1, 2]);
     },
   );
+
+  it("that is set aside", async () => {
+    const { name, serve, sender, admin, bodies } = await newShop();
+    await sender.send(name, 1, inGroup);
+    await admin.query("update cairn_outbox set set_aside = 'wrong'");
+    const db = await serve();
+    await send(db, name, 2);
+    await db.resolveSetAside("send", [1]);
+    await db.flush();
+
+    expect(await bodies()).toEqual([1, 2]);
+  });
 
   it("that lies beyond the rows which it reads", async () => {
     const { name, serve, sender, admin, bodies } = await newShop();
@@ -226,7 +239,7 @@ it("only a transaction with a group or a key has further statements, and it pass
   expect([await roundTrips({}), await roundTrips(inGroup)]).toEqual([2, 3]);
 
   await sender.send(name, "set aside", inGroup);
-  await admin.query("update cairn_outbox set set_aside = 'wrong'");
+  await admin.query(`update cairn_outbox set set_aside = '${EXPIRED}'`);
   await sender.send(name, "of another group", { group: "other" });
   await sender.send("other", "of another queue", inGroup);
   await sender.send(name, "of no group");
