@@ -31,7 +31,7 @@ const answer = ({ body, headers, deliveryCount, group, key }: Message, tx: Outgo
   return tx.send("answers", { body, group });
 };
 
-const options = { recoverEverySeconds: 0, table: "items" };
+const options = { recoverEverySeconds: 0 };
 
 const onSql = async () => {
   const db = await driver.open(new Cairn(), driver.newPool(JSON.parse(process.env.SQL_SETTINGS ?? "")), options);
@@ -45,7 +45,7 @@ const onSql = async () => {
 const onDynamo = async () => {
   const { DynamoDBClient } = await import("@aws-sdk/client-dynamodb");
   const { withDynamo } = await import("../../../client/src/dynamodb.ts");
-  const db = await withDynamo(new Cairn(), new DynamoDBClient(), options);
+  const db = await withDynamo(new Cairn(), new DynamoDBClient(), { ...options, table: "items" });
   const handle: Parameters<typeof db.handler>[0] = (message, tx) => {
     tx.put({ Item: { id: crypto.randomUUID(), item: message.body } });
     return answer(message, tx);

@@ -17,6 +17,9 @@ import { bringWork } from "./work-commands.ts";
 
 const RUNS = Number(process.env.MODEL_RUNS ?? timesOf(12, 24, 100));
 const STEPS = 60;
+const TEARS = ["a query misses a change", "a read by key misses a change", "a query misses a change after a crash"];
+/** The search goes on until it has reached each of those, but for at most so many histories. */
+const MOST_RUNS = 100;
 
 /** Few members, which often pass their work on, and pauses after which a look is due. */
 const ofCohorts = fc.oneof(
@@ -35,7 +38,8 @@ it(`the responses in ${RUNS} histories with torn reads match the reference broke
 }, async () => {
   const reached = new Set<string>();
   const note = (tear: string, hasCrashed: boolean) => reached.add(hasCrashed ? `${tear} after a crash` : tear);
-  for (let seed = firstSeed; seed < firstSeed + RUNS; seed++) {
+  const lacksTear = () => RUNS > 1 && !TEARS.every((tear) => reached.has(tear));
+  for (let seed = firstSeed; seed < firstSeed + (lacksTear() ? Math.max(RUNS, MOST_RUNS) : RUNS); seed++) {
     const isOfCohorts = seed % 4 !== 0;
     const histories = await fc.sample(fc.noBias(historyOf(isOfCohorts ? ofCohorts : command)), { seed, numRuns: 1 });
     for (const [beginning, commands] of histories) {
@@ -48,11 +52,5 @@ it(`the responses in ${RUNS} histories with torn reads match the reference broke
   }
 
   if (RUNS === 1) return;
-  expect([...reached]).toEqual(
-    expect.arrayContaining([
-      "a query misses a change",
-      "a read by key misses a change",
-      "a query misses a change after a crash",
-    ]),
-  );
+  expect([...reached]).toEqual(expect.arrayContaining(TEARS));
 });

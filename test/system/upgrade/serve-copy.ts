@@ -51,6 +51,11 @@ interface Copy extends ReturnType<typeof factsOf> {
 /** The clock begins two seconds after the data was written. */
 function factsOf(release: Release, file: string) {
   const old = JSON.parse(String(fixture(release, file)));
+  // Every queue now has the defaults of a declared one, and a group waits where its consumers were warned.
+  old.queues = old.queues.map(({ declared: _, warnOfGroups, ...queue }: Record<string, unknown>) => ({
+    ...queue,
+    ...(warnOfGroups === true && { groupsWait: true }),
+  }));
   let aheadMs = Date.parse(old.writtenAt) + 2_000 - Date.now();
   const wait = (seconds: number) => {
     aheadMs += seconds * 1_000;

@@ -37,7 +37,7 @@ function jobsInRounds() {
       const deliveries: string[] = [];
       jobs.set(key, { work, deliveries });
       await queue.sendAll([...EMPTY_JOBS, { body: key, key }, ...EMPTY_JOBS]);
-      expect.soft(await queue.outcome(key, { waitSeconds: 900 })).toMatchObject({ state: "gone" });
+      expect.soft(await queue.outcome(key, { waitSeconds: 900 })).toMatchObject({ state: "done" });
       const end = deliveries.length === 1 ? "committed" : "failed";
       if (prefetched.has(deliveries[0] ?? "")) endsInRounds.add(end);
       if (end === "failed") throw new Error(`the job had ${deliveries.length} runs`);
