@@ -35,7 +35,9 @@ if hasattr(db, "sessions"):
 
 
 app = cairn.App(source)
-orders, receipts = app.queue("orders", str, max_deliveries=1), app.queue("receipts", str)
+# The jobs share a group, which would otherwise wait for the first that fails.
+orders = app.queue("orders", str, max_deliveries=1, dead_letter_queue="orders.dead-letters")
+receipts = app.queue("receipts", str)
 
 
 @orders.handler

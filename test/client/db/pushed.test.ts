@@ -18,7 +18,7 @@ const args = ["work", "batches", "long"].flatMap((queue) => [
   "--push",
   `${queue}=${new URL("./pushed-victim.ts", import.meta.url)}`,
 ]);
-const options = { recoverEverySeconds: 0, table: "items" };
+const options = { recoverEverySeconds: 0 };
 const steps = ["before prepare", "after prepare", "before commit", "after commit"];
 /** Each kill costs a start. These two leave a batch in doubt: without its rows, and with them. */
 const stepsOfBatches = ["after prepare", "before commit"];
@@ -42,7 +42,7 @@ const databases = [
     // These still leave a transaction in doubt with its rows, and one without.
     every: 2,
     create: () => dynamo.createTable("items"),
-    open: (cairn: Cairn) => withDynamo(cairn, dynamo.client(), options),
+    open: (cairn: Cairn) => withDynamo(cairn, dynamo.client(), { ...options, table: "items" }),
     rows: () => dynamo.scan("items"),
   },
 ].filter(({ name }) => isPostgres || name === databaseName);
