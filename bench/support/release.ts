@@ -7,7 +7,10 @@ const root = fileURLToPath(new URL("../../", import.meta.url));
 
 const SOURCES = ["cdk", "client", "lambdas", "local", "shared", "package.json", "tsconfig.json", "README.md"];
 
-/** Puts the sources of a release into an empty folder, with the installed packages. Returns a function that imports one of its files. */
+/**
+ * Puts the sources of a release into an empty folder, with the installed packages. Returns a function that imports one of its files.
+ * The development dependency `@aws-sdk/client-cloudformation` is only for those sources.
+ */
 export const checkOut = (
   commit: string,
   folder: string,

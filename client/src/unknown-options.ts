@@ -10,6 +10,8 @@ const ADVICE: Readonly<Record<string, string>> = {
   isolationLevel:
     'begin the transaction with tx.query("set transaction isolation level …"), or give the level to the adapter',
   prefetch: ONLY_DB_CONSUME,
+  formerLogs:
+    "it has been removed, and the next deployment deletes the log groups that it kept, so export the lines that you still need, and leave it out",
 };
 
 /** The error names the option and never its value, which may be secret. */

@@ -35,11 +35,12 @@ async function lastNight(): Promise<Record<"mails" | "bills" | "healthy" | "fail
 }
 
 it("each queue is diagnosed by its own dead letters in a shared dead-letter queue", async () => {
-  const { mails, bills, healthy } = await lastNight();
+  const { mails, bills, healthy, failed } = await lastNight();
   const list = await out("queues", "--all");
   expect(list).toMatch(new RegExp(`^${mails} .* 122 failed jobs$`, "m"));
   expect(list).toMatch(new RegExp(`^${healthy} +0 +- +-$`, "m"));
-  expect(list).toContain(`422 dead letters from ${bills}, ${mails}\n`);
+  expect(list).toMatch(new RegExp(`^${bills} .* 300 failed jobs$`, "m"));
+  expect(list).toMatch(new RegExp(`^${failed} +422 .* -$`, "m"));
   expect(await out("queue", mails)).toMatch(new RegExp(`122 failed jobs.*failures ${mails}`, "s"));
   expect(await out("queue", healthy)).toContain("has no problem");
 });
@@ -145,14 +146,15 @@ it("a search names all that match, and not only those of its first page", async 
   expect(JSON.parse(await out("messages", failed, "--text=mailbox", "--json"))).toMatchObject({ count: 59 });
 });
 
-it("finds retrying and dropped messages in all queues, and retries those with one error", async () => {
+it("finds retrying and dead messages in all queues, and retries those with one error", async () => {
   const [queue, tenant] = [unique(), unique()];
-  await c.declare(queue);
+  await c.declare(`${queue}.dead-letters`);
+  await c.declare(queue, { deadLetterQueue: `${queue}.dead-letters` });
   await c.release(await running(queue, 2, { tenant }), { delaySeconds: 600, reason: "HTTP 503" });
   await c.release(await running(queue, 1), { delaySeconds: 600, reason: "HTTP 429" });
   await c.reject(await running(queue, 3, { tenant }), "no such user");
   expect(await out("failures", "--tenant", tenant)).toMatch(
-    /^Found 5 .*\n\n.*\n +3 .* dropped .* no such user\n +2 .* retrying .* HTTP 503\n/,
+    /^Found 5 .*\n\n.*\n +3 .* dead .* no such user\n +2 .* retrying .* HTTP 503\n/,
   );
   expect(await out("run-now", queue, "--error=HTTP 503")).toContain("Ended 2 delays");
   expect(await out("purge", queue, "--state=retrying", "--text=http")).toContain("Deleted 1 message ");

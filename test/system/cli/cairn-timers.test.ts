@@ -37,9 +37,10 @@ it("takes the usual spellings of times, durations and schedules", async () => {
     expect((await set("--at", at)).out).toContain("2030-01-31T09:00:00.000Z");
   }
   expect(await set("--cron=@daily", "--time-zone=IST")).toMatchObject({
-    code: 0,
-    err: expect.stringContaining("IST is no IANA name"),
+    code: 1,
+    err: expect.stringContaining("IST"),
   });
+  expect((await set("--cron=@daily", "--time-zone=Asia/Kolkata")).code).toBe(0);
   expect(await queue.timer("a")).toMatchObject({ cron: "0 0 * * *" });
 
   expect((await cairn("send", "spelled", "1", "--delay=-5m", "--ttl=2w")).code).toBe(0);

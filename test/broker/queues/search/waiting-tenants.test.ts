@@ -48,7 +48,8 @@ it.each(seeds)("delivers just the jobs that may run, in random history %i", asyn
   const limitOf = (tenant: string): number => 1 + (Number(tenant) % 3);
   let all: Job[] = [];
   const add = async (wanted: readonly { tenant: string; key: string; delaySeconds?: number }[]) => {
-    const priority = chance.whole(0, 9);
+    const drawn = chance.whole(0, 9);
+    const priority = "priorities" in settings ? drawn : 4;
     const given = wanted.map((job) => ({ ...job, body: `${keys++}`, priority, maxPerTenant: limitOf(job.tenant) }));
     for (const [i, { duplicate }] of (await send(queue, given)).entries()) {
       const { delaySeconds = 0, ...job } = given[i] as (typeof given)[number];
