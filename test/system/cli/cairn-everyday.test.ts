@@ -164,7 +164,7 @@ it.each(["", "5", "5 months", "1y", "-5m", "1,5h", "1h30"])("the time %j is refu
 it("a setting may be written like an option", async () => {
   const queue = await newQueue(c);
   const changed = await call(`cairn change ${queue} --set max-deliveries=3 --set $'lease_seconds = 7\\r'`);
-  expect(changed).toMatchObject({ code: 0, err: expect.stringContaining("has maxDeliveries and no deadLetterQueue") });
+  expect(changed).toMatchObject({ code: 0, err: "" });
   expect((await c.getQueue(queue)).body).toMatchObject({ maxDeliveries: 3, leaseSeconds: 7 });
 });
 

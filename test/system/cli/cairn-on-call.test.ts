@@ -154,7 +154,7 @@ it("finds retrying and dead messages in all queues, and retries those with one e
   await c.release(await running(queue, 1), { delaySeconds: 600, reason: "HTTP 429" });
   await c.reject(await running(queue, 3, { tenant }), "no such user");
   expect(await out("failures", "--tenant", tenant)).toMatch(
-    /^Found 5 .*\n\n.*\n +3 .* dead .* no such user\n +2 .* retrying .* HTTP 503\n/,
+    /^Found 5 .*\n\n.*\n +3 .* in \S+ .* no such user\n +2 .* retrying .* HTTP 503\n/,
   );
   expect(await out("run-now", queue, "--error=HTTP 503")).toContain("Ended 2 delays");
   expect(await out("purge", queue, "--state=retrying", "--text=http")).toContain("Deleted 1 message ");

@@ -86,7 +86,9 @@ describe("an operator who only hears that messages are stuck finds and fixes", (
       await c.reject(idsOf(await take(c, queue)), "no such item");
     };
     for (const queue of [sources[4], sources[2], sources[2]]) await reject(queue);
-    expect((await cairn("queues")).out).toContain(`3 dead letters from ${sources[2]}, ${sources[4]}\n`);
+    expect((await cairn("queues")).out).toMatch(
+      new RegExp(`${sources[2]} .* 2 failed jobs\\n${sources[4]} .* 1 failed job\\n`),
+    );
     for (const queue of [sources[0], sources[1], sources[3]]) await reject(queue);
     expect((await cairn("queue", deadLetterQueue)).out).toContain(
       `6 dead letters from ${sources[2]}, ${sources[4]}, ${sources[0]} and 2 other queues\n`,
@@ -108,7 +110,7 @@ describe("an operator who only hears that messages are stuck finds and fixes", (
     await take(consumer, queue, 2, 40_000);
     await enqueueBodies(c, queue, ["c"]);
     await take(await newSession(c), queue, 1, 40_000);
-    expect((await cairn("queues")).out).toContain("--old 10s  see messages that have waited for less than 5 min, too");
+    expect((await cairn("queues")).out).toMatch(/--old 10s +see messages that have waited for less than 5 min, too/);
     const found = await stuck();
     expect(found.code).toBe(2);
     expect(found.out).toMatch(new RegExp(`${queue} +3 .*3 messages leased by consumers, the longest running for`));
@@ -175,8 +177,9 @@ describe("an operator who only hears that messages are stuck finds and fixes", (
     const [good, poison] = await take(c, queue, 2);
     expectOk(await c.release([good?.deliveryId ?? ""]));
     expectOk(await c.reject([poison?.deliveryId ?? ""], "no such item"));
-    const found = await stuck();
-    expect(found.out).toMatch(new RegExp(`${letters} +2 .*2 dead letters from ${queue}`));
+    expect((await stuck()).out).toMatch(new RegExp(`${queue} +0 .*2 failed jobs`));
+    const found = await cairn("queue", letters);
+    expect(found.out).toContain(`2 dead letters from ${queue}`);
     const shown = await next(found, `messages ${letters}`);
     expect(shown.out).toMatch(new RegExp(`${queue} +failed 1 time, no reason given +good\n`));
     expect(shown.out).toMatch(new RegExp(`${queue} +rejected: no such item +poison \\[2J for you\n`));
@@ -235,7 +238,7 @@ describe("an operator who only hears that messages are stuck finds and fixes", (
 
 it.each(["--url URL", "--url=URL"])("suggested commands go to the same service, given as %s", async (option) => {
   const at = option.replace("URL", service.baseUrl);
-  expect((await callCairn(["queues", ...at.split(" ")])).out).toContain(`cairn queues --old 10s ${at}  see`);
+  expect((await callCairn(["queues", ...at.split(" ")])).out).toContain(`cairn queues --old 10s ${at}  `);
 });
 
 it("suggested commands work with names and ids that look like options or shell code", async () => {

@@ -38,7 +38,7 @@ it("takes the usual spellings of times, durations and schedules", async () => {
   }
   expect(await set("--cron=@daily", "--time-zone=IST")).toMatchObject({
     code: 1,
-    err: expect.stringContaining("IST"),
+    err: expect.stringContaining("Europe/"),
   });
   expect((await set("--cron=@daily", "--time-zone=Asia/Kolkata")).code).toBe(0);
   expect(await queue.timer("a")).toMatchObject({ cron: "0 0 * * *" });

@@ -244,7 +244,7 @@ it("finds and fixes the four stuck situations through `cairn console`, in views 
   onTestFinished(close);
   await open(baseUrl);
   await see(
-    /1 transaction in doubt.*stock\s+full with 2 of 2.*payments\s+1 job held.*orders\s+2 jobs running.*letters\s+2 failed jobs from orders.*bills\s+no problem/s,
+    /1 transaction in doubt.*stock\s+full with 2 of 2.*payments\s+1 job held.*orders\s+2 jobs running.*2 failed jobs.*bills\s+no problem/s,
   );
   await inspect("queues");
 
@@ -273,7 +273,7 @@ it("finds and fixes the four stuck situations through `cairn console`, in views 
   await act("Forget");
   await see("is forgotten");
 
-  await follow("Queues", "letters");
+  await open(baseUrl, "queues/letters");
   await see("rejected: no such item");
   await rows().filter({ hasText: "tea" }).getByRole("checkbox").check();
   await inspect("dead-letters");
@@ -349,7 +349,7 @@ it("shows markup in bodies, headers and reasons as text", async () => {
   expect(sent).toMatchObject(message);
   expectOk(await c.reject([sent?.deliveryId ?? ""], markup("note")));
 
-  await follow("Queues", "letters");
+  await open(url, "queues/letters");
   await find("Text", markup("VALUE"));
   await see(/1 found.*<i>body<.*rejected: <i>note</s);
   await rows().getByRole("link").click();

@@ -26,7 +26,7 @@ import {
 import { isFull } from "../../support/suite/size.ts";
 import { type OldTable, serveOldTable } from "../../support/tables/old-table.ts";
 import { fixture, type Release, releases, since } from "./releases.ts";
-import { serveCopy, servePostgresCopy } from "./serve-copy.ts";
+import { readFacts, serveCopy, servePostgresCopy } from "./serve-copy.ts";
 
 /** What the old version answered just before it stopped. */
 interface Facts extends Pick<OldTable, "writtenAt" | "storeId" | "changeCounter" | "deliveries"> {
@@ -64,7 +64,7 @@ describe.each(releases)("a SQLite file that commit %s wrote", (release) =>
 describe.each(releases)("a table that commit %s wrote", (release) => {
   const service = useInProcessService("dynamodb");
   opensWhole(async () => {
-    const old: Facts & Pick<OldTable, "items" | "queued"> = JSON.parse(String(fixture(release, "table.json")));
+    const old: Facts & Pick<OldTable, "items" | "queued"> = readFacts(release, "table.json");
     const process = await serveOldTable(service, old);
     await service.queues.fill(service.tableName, old.queued);
     await process.runWorker("twice");
@@ -226,7 +226,7 @@ function aMinuteLater({ wait, ...served }: Awaited<ReturnType<typeof serveCopy>>
 
 /** Starts the service on a copy of the file, a minute after it was written. */
 async function openFile(release: Release): Promise<Opened> {
-  const old: Facts = JSON.parse(String(fixture(release, "sqlite.json")));
+  const old: Facts = readFacts(release, "sqlite.json");
   const dataDir = mkdtempSync(join(tmpdir(), "cairn-upgrade-"));
   writeFileSync(join(dataDir, "cairn.sqlite"), gunzipSync(fixture(release, "cairn.sqlite.gz")));
   let aheadMs = Date.parse(old.writtenAt) + 60_000 - Date.now();

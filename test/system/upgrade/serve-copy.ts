@@ -50,12 +50,7 @@ interface Copy extends ReturnType<typeof factsOf> {
 
 /** The clock begins two seconds after the data was written. */
 function factsOf(release: Release, file: string) {
-  const old = JSON.parse(String(fixture(release, file)));
-  // Every queue now has the defaults of a declared one, and a group waits where its consumers were warned.
-  old.queues = old.queues.map(({ declared: _, warnOfGroups, ...queue }: Record<string, unknown>) => ({
-    ...queue,
-    ...(warnOfGroups === true && { groupsWait: true }),
-  }));
+  const old = readFacts(release, file);
   let aheadMs = Date.parse(old.writtenAt) + 2_000 - Date.now();
   const wait = (seconds: number) => {
     aheadMs += seconds * 1_000;
@@ -108,4 +103,15 @@ export async function serve({ old, wait, open }: Copy) {
   onTestFinished(stop);
   const { url, runSchedule } = service;
   return { c: client(url), url, old, pushed, wait, runSchedule, store: storage.store, stop };
+}
+
+/** What a release said about its store, with the settings of its queues under today's names. */
+export function readFacts(release: Release, file: string) {
+  const old = JSON.parse(String(fixture(release, file)));
+  // Every queue now has the defaults of a declared one, and a group waits where its consumers were warned.
+  old.queues = old.queues.map(({ declared: _, warnOfGroups, ...queue }: Record<string, unknown>) => ({
+    ...queue,
+    ...(warnOfGroups === true && { groupsWait: true }),
+  }));
+  return old;
 }
