@@ -156,12 +156,13 @@ async function read(cairnUrl: string, shop: Database, warehouse: Database): Prom
     const { stats } = await get<{ stats: Record<"available" | "leased" | "held", string> }>(`/queues/${queue}`);
     return Number(stats.available) + Number(stats.leased) + Number(stats.held);
   };
+  const outbox = warehouse.url.startsWith("postgres") ? "cairn.cairn_outbox" : "cairn_outbox";
   // These reads are no snapshot. They follow the way of an order, so a job that moves on between them is seen at a later place.
   const unfinished =
     (await shop.rows("select 1 from cairn.cairn_outbox")).length +
     (await prepared()) +
     (await jobsOn("picks")) +
-    (await warehouse.rows("select 1 from cairn_outbox")).length +
+    (await warehouse.rows(`select 1 from ${outbox}`)).length +
     (await prepared()) +
     (await jobsOn("shipped"));
   return {
