@@ -97,7 +97,7 @@ it("the command that is suggested for a stuck job retries it, and leaves the rej
   const steps = await cairn.queue("steps").declare({ maxDeliveries: 1 });
   await steps.sendAll([{ body: "junk" }, { body: "pay", group: "order-1" }]);
   for await (const delivery of steps.deliveries()) {
-    if (delivery.body === "junk") await delivery.reject();
+    if (delivery.body === "junk") await delivery.reject("junk");
     else {
       await delivery.release({ reason: "the bank is down" });
       break;

@@ -144,7 +144,7 @@ it("merges two sets that are both in use, with the rows of a sender that was lat
   expect(advice).toMatch(/"public" and "cairn" both have .* finish its transactions in doubt/);
   intercept(aMinuteLater);
   await (await open({ schema: "cairn", outbox: true }, owner)).recover();
-  expect(warnings()).toEqual([advice]);
+  expect(warnings()).toEqual([expect.stringContaining(`for programs that use the other tables: ${advice}`)]);
 
   await (await open({ schema: "public" }, owner)).recover();
   const sender = await owner.connect();
