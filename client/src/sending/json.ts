@@ -163,6 +163,10 @@ const COMPILED_PRIVATE_FIELD = /\b_\w+\.set\(this,|private_?(field_?)?get\d*\(/i
 
 const privateFields = new WeakMap<object, boolean>();
 
+/** A use alone may be in a comment or a string, and a static field holds no data of an instance. */
+const declaresField = (source: string, name: string): boolean =>
+  new RegExp(`(?<!\\.|static )${name.replaceAll("$", "\\$")}(?![\\w$])`).test(source);
+
 const hasPrivateFields = (prototype: object): boolean => {
   const known = privateFields.get(prototype);
   if (known !== undefined) return known;
@@ -170,7 +174,7 @@ const hasPrivateFields = (prototype: object): boolean => {
   const source = typeof type === "function" ? Function.prototype.toString.call(type) : "";
   const parent: object | null = Object.getPrototypeOf(prototype);
   const hasThem =
-    [...source.matchAll(PRIVATE_FIELD)].some(([, name]) => !source.includes(`static ${name}`)) ||
+    [...source.matchAll(PRIVATE_FIELD)].some(([, name = ""]) => declaresField(source, name)) ||
     COMPILED_PRIVATE_FIELD.test(source) ||
     (parent !== null && hasPrivateFields(parent));
   privateFields.set(prototype, hasThem);

@@ -83,6 +83,11 @@ it("whatever loses no data is sent as JSON.stringify writes it, without a warnin
   expect([(await queue().encode(body)).body, warnings]).toEqual([JSON.stringify(body), []]);
 });
 
+it("a class that only mentions a private field is sent", () => {
+  const noted = runInNewContext("new (class { a = 1; note() { return 'this.#b' /* this.#c */ } })()");
+  expect(queue().encode(noted)).toMatchObject({ body: '{"a":1}' });
+});
+
 it("no getter or toJSON runs twice", async () => {
   const read = vi.fn(() => "2030-01-31T09:00:00.000Z");
   await queue().encode([Object.defineProperty({}, "due", { get: read, enumerable: true }), { toJSON: read }]);
