@@ -69,7 +69,8 @@ const stepsOf = (api: Api, outside: Api, spent: () => Units): Client => ({
   post: async <Body>(path: string, body: object = {}) => (await api.call<Body>("POST", path, { body })).body,
   newQueue: async (settings = {}) => {
     const queue = queueName();
-    await api.declare(queue, settings);
+    // Not `declare`, which turns the default dead-letter queue off.
+    await api.call("PUT", `/queues/${queue}`, { body: { ...settings } });
     return queue;
   },
   enqueue: async (queue, bodies, fieldsOf) => {
