@@ -47,7 +47,7 @@ export const inFlow = async <T>(work: (stage: Stage) => Promise<T>, seed = 1): P
     const silent = (): void => {};
     const run = async (): Promise<T> => {
       const stage = new Stage(scheduler, cloud);
-      await stage.openQueue().create();
+      await stage.openQueue().declare();
       return work(stage);
     };
     return await scheduler.run(() => withLog(silent, run));

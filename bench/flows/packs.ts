@@ -41,7 +41,7 @@ export const crowded =
     };
     const clients = Array.from({ length: processes }, () => stage.openCairn());
     // As in the README, each process declares a queue first. The answer tells it which features the service has.
-    for (const cairn of clients) await cairn.queue(RECEIPTS).create();
+    for (const cairn of clients) await cairn.queue(RECEIPTS).declare();
     for (const cairn of clients) {
       const db = openSql(cairn, { packs });
       const pay = (message: { readonly body: Order }, tx: Transaction): Promise<unknown> => {

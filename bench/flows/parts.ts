@@ -15,7 +15,7 @@ export const declared =
   (settings: SomeSettings): Part =>
   async (stage) => {
     await stage.openQueue().delete();
-    await stage.openQueue().create(settings);
+    await stage.openQueue().declare(settings);
   };
 
 export const grownTo =
@@ -93,7 +93,7 @@ export const consumers = (processes: number): Part =>
 export const forwardingConsumers =
   (processes: number): Part =>
   async (stage) => {
-    await stage.openQueue(RECEIPTS).create();
+    await stage.openQueue(RECEIPTS).declare();
     for (let i = 0; i < processes; i++) {
       (await stage.openDb()).consume<Order>(QUEUE, (message, tx) => {
         stage.handle([message], tx);

@@ -76,7 +76,7 @@ export const drained = async (
 /** A new queue with numbered messages that were sent 100 a call. */
 export const filled = async ({ cairn }: Pick<Stage, "cairn">, count: number, options: object = {}): Promise<Queue> => {
   const queue = cairn.queue(newName());
-  await queue.create();
+  await queue.declare();
   for (let first = 0; first < count; first += 100) {
     const numbers = upTo(Math.min(count - first, 100));
     await queue.sendAll(numbers.map((i) => ({ body: { ...order, n: first + i }, ...options })));

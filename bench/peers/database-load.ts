@@ -55,7 +55,7 @@ export const measureDatabaseLoad = (print: (line: string) => void, scale = 1): P
     const service = await startCairn({ database: `postgres://${user}@${host}:${port}/${database}` });
     defer(service.stop);
     const queue = new Cairn({ url: service.url }).queue("orders");
-    await queue.create();
+    await queue.declare();
     print(lineOf(WIDTHS, ["work", "statements", "WAL bytes"]));
     print(lineOf(WIDTHS));
     for (const [name, work] of Object.entries(rows)) {

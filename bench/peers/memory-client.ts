@@ -4,7 +4,7 @@ import { Cairn } from "../../client/src/index.ts";
 
 const [url = "", messages, body = ""] = process.argv.slice(2);
 const queue = new Cairn({ url }).queue("backlog");
-await queue.create();
+await queue.declare();
 let backlog = 0;
 while (backlog < Number(messages)) backlog += (await queue.sendAll(Array(500).fill({ body: JSON.parse(body) }))).length;
 const consumer = queue.consumeBatch(

@@ -115,7 +115,7 @@ async function startConsumer(
   const service = await startCairn({ database: `postgres://${user}@${host}:${port}/${database}` });
   defer(service.stop);
   const queue = new Cairn({ url: service.url }).queue<Numbered>(name);
-  await queue.create();
+  await queue.declare();
   let handled = Promise.withResolvers<number>();
   const consumer = queue.consume(({ body }) => handled.resolve(body.n), { waitSeconds: 1 });
   defer(() => consumer.stop());

@@ -50,7 +50,7 @@ export function addQueueCommands(program: CairnCommand): void {
 }
 
 async function createQueue(service: Service, queue: string, { set = [] }: Options): Promise<Report> {
-  await queueOf(service, queue).create(settingsOf(set));
+  await service.cairn.connection.call("PUT", `/queues/${queueOf(service, queue).name}`, { body: settingsOf(set) });
   return {
     data: { queue },
     text: `Queue ${queue} is ready.`,

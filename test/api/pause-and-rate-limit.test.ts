@@ -27,7 +27,7 @@ describe("on one machine", () => {
     const { service, c, mails } = await started();
     const sqs = sqsClient(service.url);
     onTestFinished(() => sqs.destroy());
-    await mails.create({ paused: true, leaseSeconds: 3_600, ...perDay(4) });
+    await mails.declare({ paused: true, leaseSeconds: 3_600, ...perDay(4) });
     await enqueueBodies(c, "mails", [..."abcdefghi"]);
     const inBranch = await begin(await c.attached("billing", 3_600), newXid(), 3_600);
     const QueueUrl = `${service.url}/000000000000/mails`;
@@ -48,7 +48,7 @@ describe("on one machine", () => {
 
   test("each message of a run uses a permit", async () => {
     const { c, mails } = await started();
-    await mails.create({ maxPerGroup: 10, ...perDay(5) });
+    await mails.declare({ maxPerGroup: 10, ...perDay(5) });
     await mails.sendAll([..."abc"].map((body) => ({ body, group: "one" })));
     await mails.sendAll([..."defg"].map((body) => ({ body, group: "two" })));
     await mails.send("h");
@@ -64,7 +64,7 @@ describe("on one machine", () => {
 
   test("a resume wakes a waiting receive", async () => {
     const { c, mails } = await started();
-    await mails.create({ paused: true });
+    await mails.declare({ paused: true });
     await mails.send("a");
     const waiting = Promise.withResolvers<void>();
     const { watch } = ProcessWakeUps.prototype;
@@ -90,7 +90,7 @@ describe("on one machine", () => {
     const handler = ({ Records }: { Records: { body: string }[] }) =>
       void pushed.push(...Records.map(({ body }) => body));
     const { service, c, mails } = await started({ push: { mails: handler } });
-    await mails.create({ paused: true, ...perDay(2) });
+    await mails.declare({ paused: true, ...perDay(2) });
     await enqueueBodies(c, "mails", [..."abc"]);
     await service.advanceTime(60);
     expect(await mails.stats()).toMatchObject({ available: 3 });

@@ -19,7 +19,7 @@ const watchConsole = () => {
 it.for(["onError", "retryDelaySeconds", "maxDeliveries"])("a consumer prints the rejection of %s", async (name) => {
   const printed = watchConsole();
   const queue = new Cairn({ url: service.baseUrl }).queue(name);
-  await queue.create();
+  await queue.declare();
   await queue.send("coffee");
   await using _ = queue.consume(() => Promise.reject(new Error("no milk")), { [name]: rejecting });
   await expect.poll(printed).toContainEqual(failure);
@@ -29,7 +29,7 @@ it("so does a loop of deliveries, which continues", async () => {
   const printed = watchConsole();
   const cairn = new Cairn({ url: service.baseUrl });
   const queue = cairn.queue("loop");
-  await queue.create();
+  await queue.declare();
   const messages = ["{", "7"].map((body) => ({ body, contentType: "application/json" }));
   await cairn.connection.call("POST", "/queues/loop/messages", { body: { messages } });
   for await (const delivery of queue.deliveries({ onError: rejecting })) {

@@ -33,8 +33,8 @@ async function openShop(serve: (request: Request) => Promise<Response>, options:
     onError: () => {},
   });
   const orders = cairn.queue("orders");
-  await cairn.queue("receipts").create();
-  await orders.create({ push: { target: { function: gateway.url, secret: "shop" }, concurrency: 1 } });
+  await cairn.queue("receipts").declare();
+  await orders.declare({ push: { target: { function: gateway.url, secret: "shop" }, concurrency: 1 } });
   const rows = async () => (await postgres.pool.query(`table ${schema}.orders`)).rows.map(({ item }) => item).sort();
   const work: Parameters<typeof db.handler>[0] = ({ body }, tx) =>
     tx.query(`insert into ${schema}.orders values ($1)`, [body]);
@@ -103,7 +103,7 @@ it("the redo log names a pushed job as the store does, even if it is a dead lett
   await shop.change({ paused: true });
   const cairn = new Cairn({ url: shop.url });
   const call = <T>(method: string, path: string, body?: object) => cairn.connection.call<T>(method, path, { body });
-  await cairn.queue("first").create({ deadLetterQueue: "orders" });
+  await cairn.queue("first").declare({ deadLetterQueue: "orders" });
   await cairn.queue("first").send("dead", { messageId: "7" });
   const { deliveries } = await call<{ deliveries: { deliveryId: string }[] }>("POST", "/queues/first/deliveries", {});
   await call("POST", "/deliveries/reject", { deliveryIds: deliveries.map(({ deliveryId }) => deliveryId) });

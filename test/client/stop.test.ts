@@ -26,7 +26,7 @@ const gate = () => {
 it.each([false, true])("finishes handlers, then transactions, then the db, with outbox: %s", async (outbox) => {
   const { shop, cairn, queue, db } = await open({ outbox });
   const next = shop.cairn.queue(`${shop.name}-next`);
-  await next.create();
+  await next.declare();
   await queue.send("job");
   const [inHandler, inTransaction] = [gate(), gate()];
   const consumer = queue.consume(async () => {

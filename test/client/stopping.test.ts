@@ -40,7 +40,7 @@ const ways: Record<Way, readonly State[]> = {
 describe.concurrent.each(Object.entries(ways))("a program ends on its own after %s", (way, during) => {
   it.each(during)("if the service %s", async (state) => {
     const shop = await newShop();
-    await shop.cairn.queue(`${shop.name}-empty`).create();
+    await shop.cairn.queue(`${shop.name}-empty`).declare();
     for (const body of ["hangs", "fails", "returns"]) await shop.queue.send(body);
     const proxy = await startProxy(shop.url, state);
 

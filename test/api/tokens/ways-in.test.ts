@@ -111,7 +111,7 @@ test.each(Object.entries(scopeOfAction))("SQS's %s needs the scope %s", async (a
 
 test("only /health and pages without data are open", async () => {
   const { call, root } = await guarded();
-  await root.queue("private-orders").create();
+  await root.queue("private-orders").declare();
   for (const path of ["/health", "/", "/docs", "/openapi.json", "/console", "/console/settings.json"]) {
     const { status, text } = await call("GET", path);
     expect([path, status, text.includes("private-orders")]).toEqual([path, 200, false]);
@@ -131,7 +131,7 @@ test("only /health and pages without data are open", async () => {
 
 test("a refused call changes nothing, and the audit log has the name of a caller", async () => {
   const { call, root, lines } = await guarded();
-  await root.queue("orders").create();
+  await root.queue("orders").declare();
   await root.queue("orders").send("tea");
   await call("POST", "/queues/orders/purge", bearer("send"));
   await call("POST", "/000000000000/orders", bearer("send"), "Action=PurgeQueue");
@@ -148,7 +148,7 @@ test("a refused call changes nothing, and the audit log has the name of a caller
 
 test("a token is rotated without a restart, and its successor keeps the idempotency keys", async () => {
   const { call, root, tokenFile } = await guarded();
-  await root.queue("orders").create();
+  await root.queue("orders").declare();
   const send = (who: string) =>
     call(
       "POST",
@@ -166,7 +166,7 @@ test("a token is rotated without a restart, and its successor keeps the idempote
 
 test("SQS clients get in through cairn proxy, with the scopes of its token", async () => {
   const { url, root } = await guarded();
-  await root.queue("orders").create();
+  await root.queue("orders").declare();
   vi.stubEnv("CAIRN_TOKEN", tokenOf("send"));
   onTestFinished(() => void vi.unstubAllEnvs());
   const proxy = await startProxy({ url, port: 0 }, proxyKey);
@@ -188,7 +188,7 @@ test("a pushed module calls the service with its CAIRN_TOKEN", async () => {
     export const handler = async () => void (await new Cairn().connection.call("POST", "/queues/old/purge"));`,
   );
   const { root, lines } = await guarded({ push: { orders: module } });
-  for (const name of ["old", "orders"]) await root.queue(name).create();
+  for (const name of ["old", "orders"]) await root.queue(name).declare();
   await root.queue("orders").send("tea");
   await expect.poll(() => lines.join(), { timeout: 120_000 }).toContain('"operator":"push:orders"');
 });
@@ -199,14 +199,14 @@ test("the client sends CAIRN_TOKEN only to the service at CAIRN_URL, and no erro
   vi.stubEnv("CAIRN_TOKEN", tokenOf("root"));
   for (const other of ["http://127.0.0.1:1", "no URL"]) {
     vi.stubEnv("CAIRN_URL", other);
-    await expect(new Cairn({ url }).queue("q").create()).rejects.toThrow("this service needs a token");
+    await expect(new Cairn({ url }).queue("q").declare()).rejects.toThrow("this service needs a token");
   }
   vi.stubEnv("CAIRN_URL", url);
-  await new Cairn().queue("q").create();
-  await new Cairn({ token: `${tokenOf("root")}\n`, retryForMs: 0 }).queue("q").create();
-  await expect(new Cairn({ token: tokenOf("wrong") }).queue("q").create()).rejects.toThrow("does not know this token");
+  await new Cairn().queue("q").declare();
+  await new Cairn({ token: `${tokenOf("root")}\n`, retryForMs: 0 }).queue("q").declare();
+  await expect(new Cairn({ token: tokenOf("wrong") }).queue("q").declare()).rejects.toThrow("does not know this token");
   vi.stubEnv("CAIRN_TOKEN", `${tokenOf("root")}\n${tokenOf("send")}`);
-  await expect(new Cairn({ retryForMs: 0 }).queue("q").create()).rejects.toThrow("(it has several lines)");
+  await expect(new Cairn({ retryForMs: 0 }).queue("q").declare()).rejects.toThrow("(it has several lines)");
   await expect(startProxy({ url, port: 0 }, proxyKey)).rejects.toMatchObject({
     lines: [expect.stringMatching(/token alone$/)],
   });

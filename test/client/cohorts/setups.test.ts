@@ -117,7 +117,7 @@ postgresOnly.it("a route gets a member's handle, and the final job's counts", as
     const answer = await serve(new Request("https://shop.test/", { method: "POST", headers, body: String(body) }));
     response.writeHead(answer.status).end(await answer.text());
   });
-  await cairn.queue("orders").create({ push: { target: { function: url, secret: "shop" } } });
+  await cairn.queue("orders").declare({ push: { target: { function: url, secret: "shop" } } });
   await db.transaction(async (tx) => tx.send("orders", "first", { cohort: await tx.beginCohort("orders", "report") }));
   expect(await report.promise).toMatchObject({ total: 2, done: 2 });
 });

@@ -55,7 +55,7 @@ const othersOf = ({ item }: Scenario): string[] => [1, 2, 3, 4].map((n) => `${it
 const jobOf = ({ item }: Scenario): string => `${item}/job`;
 
 const fill = async ({ cairn }: Shop, one: Scenario): Promise<void> => {
-  for (const name of [one.item, `${one.item}-out`]) await cairn.queue(name).create();
+  for (const name of [one.item, `${one.item}-out`]) await cairn.queue(name).declare();
   await cairn.queue(one.item).send(jobOf(one), { key: "job" });
   await cairn.queue(one.item).sendAll(othersOf(one).map((body) => ({ body })));
 };
@@ -155,7 +155,7 @@ if (isFull && isPostgres)
     const answers = new Map<Scenario, string>();
     for (const waiting = [...races]; waiting.length > 0;) {
       const some = waiting.splice(0, 40);
-      for (const { item } of some) for (const name of [item, `${item}-out`]) await cairn.queue(name).create();
+      for (const { item } of some) for (const name of [item, `${item}-out`]) await cairn.queue(name).declare();
       const reached = await run(shop, store, some);
       await Promise.all(some.map(async (one, at) => answers.set(one, await answerOf(shop, one, reached[at]))));
     }

@@ -16,7 +16,7 @@ it("setConcurrency ends the long wait of an embedded consumer, which asks again 
     const reply = await guest.call({ ...request, path, readBody: async () => Buffer.from(body) });
     return { ...reply, headers: { get: (name) => reply.headers[name] ?? null }, text: reply.body.toString() };
   };
-  await cairn.queue("work").create();
+  await cairn.queue("work").declare();
   const consumer = cairn.queue("work").consume(() => {}, { concurrency: 5 });
   onTestFinished(() => consumer.stop());
   await expect.poll(() => calls.length).toBe(1);

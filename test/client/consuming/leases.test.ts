@@ -55,7 +55,7 @@ it("keeps a message whose handler works longer than the lease", async () => {
     return new Response((await response.text()) || null, response);
   });
   const queue = new Cairn({ url: "http://in-process" }).queue(`q-${randomUUID()}`);
-  await queue.create();
+  await queue.declare();
   await queue.send("slow");
   const signals: AbortSignal[] = [];
   let finish = () => {};
@@ -93,7 +93,7 @@ it("accepts a message although the answer to the first attempt was lost", async 
     return new Response((await response.text()) || null, response);
   });
   const queue = new Cairn({ url: "http://in-process" }).queue(`q-${randomUUID()}`);
-  await queue.create();
+  await queue.declare();
   await queue.send("one");
   for await (const delivery of queue.deliveries()) {
     await delivery.accept();

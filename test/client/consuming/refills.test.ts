@@ -28,7 +28,7 @@ async function backlog(count: number, onRefill = (pass: () => Promise<Response>)
     return isRefill ? onRefill(pass) : pass();
   });
   const queue = new Cairn({ url: "http://in-process" }).queue(`q-${randomUUID()}`);
-  await queue.create();
+  await queue.declare();
   await queue.sendAll(numbers(count).map((body) => ({ body, ...options })));
   const left = async () => expectOk(await one.client.browse(queue.name)).messages;
   const countOf = (name: string) => calls.filter((call) => call === name).length;

@@ -21,7 +21,7 @@ it.for<[string, Decision, number, string[]]>([
   const cairn = new Cairn({ url: service.url });
   const { connection } = cairn;
   const queue = cairn.queue("jobs");
-  await queue.create();
+  await queue.declare();
   await queue.sendAll([{ body: 1 }, { body: 2 }, { body: 3 }]);
   const body = { maxMessages: 3, leaseSeconds: 600, ahead: true };
   const { deliveries } = await connection.call<Deliveries>("POST", "/queues/jobs/deliveries", { body });

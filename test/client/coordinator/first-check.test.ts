@@ -95,7 +95,7 @@ describe("when the store is replaced", () => {
     if (by === "a recovery") await db.recover();
     await sell("new");
     await expect.poll(changes).toHaveLength(1);
-    await queue.create();
+    await queue.declare();
     await expect(db.flush()).rejects.toThrow("call adopt()");
     expect(await arrived()).toEqual([]);
 
@@ -107,7 +107,7 @@ describe("when the store is replaced", () => {
 
   postgresOnly.it("a client without the outbox reports it once, and goes on", async () => {
     const { db, queue, sell, arrived, changes, errors } = await replace({});
-    await queue.create();
+    await queue.declare();
     await db.recover();
     await db.recover();
     await sell("new");

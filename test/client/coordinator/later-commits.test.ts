@@ -15,7 +15,7 @@ describe("in simulated time", () => {
   const functionOf = async (stage: Stage, jobs: string, work: (job: string, tx: DynamoTransaction) => unknown) => {
     const cairn = stage.openCairn();
     const receipts = cairn.queue<string>("receipts");
-    await receipts.create();
+    await receipts.declare();
     await cairn.queue(QUEUE).sendAll([...jobs].map((body) => ({ body })));
     const call = (method: string, path: string, body?: object) => cairn.connection.call(method, path, { body });
     const event = await eventOf({ call, name: QUEUE });
@@ -174,7 +174,7 @@ describe("on PostgreSQL", () => {
     const open = () => shop.open({ serverless: true }, undefined, new Cairn({ url: service.url }));
     const cairn = new Cairn({ url: service.url });
     const [queue, receipts] = [cairn.queue("work"), cairn.queue("receipts")];
-    await Promise.all([queue.create(), receipts.create()]);
+    await Promise.all([queue.declare(), receipts.declare()]);
     handle = (await open()).handler<string>(async ({ body }, tx) => {
       if (body === "b") {
         crash.reject(new Error("the function has run out of memory"));

@@ -50,8 +50,8 @@ async function outcomeOf(fault: Fault, packs: boolean) {
   const shop = await newShop();
   const queue = (name: string) => shop.cairn.queue<string>(`${shop.name}-${name}`);
   const [jobs, dead, hot] = [queue("jobs"), queue("dead"), queue("hot")];
-  await Promise.all([dead.create(), hot.create()]);
-  await jobs.create({ maxDeliveries: 1, deadLetterQueue: dead.name });
+  await Promise.all([dead.declare(), hot.declare()]);
+  await jobs.declare({ maxDeliveries: 1, deadLetterQueue: dead.name });
   await jobs.sendAll(JOBS.map((body) => ({ body })));
 
   const seen = { packs: 0, faults: 0, seconds: 0, isOver: false };

@@ -65,7 +65,7 @@ describe.each([false, true])("with outbox: %s", (outbox) => {
       const orm = await (allAdapters[title] as (typeof allAdapters)[string])(shop);
       const db = await shop.open<unknown>({ outbox }, orm.pool ?? orm.database);
       const next = cairn.queue(`${name}-next`);
-      await next.create();
+      await next.declare();
       await queue.send("a", { key: "a" });
       const log: string[] = [];
       await using _ = db.consumeLong(
@@ -101,7 +101,7 @@ postgresOnly.it.for(Object.keys(allAdapters))(
     const orm = await (allAdapters[title] as (typeof allAdapters)[string])({ ...shop, settings });
     const db = await shop.open<unknown>({ outbox: true }, orm.pool ?? orm.database);
     const next = shop.cairn.queue(`${shop.name}-next`);
-    await next.create();
+    await next.declare();
     await shop.queue.send("a", { key: "a" });
     const log: string[] = [];
     wire.onStatement = (text, link) => {

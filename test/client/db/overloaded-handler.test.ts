@@ -153,7 +153,7 @@ describe.concurrent.each([[databaseTitle, onSql] as const, ...(isPostgres ? [["D
         const cairn = new Cairn({ url: service.url });
         const { handler, items } = await open({ ...shop, cairn }, undefined, concurrency);
         handle = handler;
-        await cairn.queue("work").create({ maxDeliveries: 1 });
+        await cairn.queue("work").declare({ maxDeliveries: 1 });
         intercept(
           ({ path, pass }) =>
             /^\/(dtx|deliveries)/.test(path) && (free > 0 ? executing(pass) : throttled().finally(() => starved++)),

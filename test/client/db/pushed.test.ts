@@ -61,7 +61,7 @@ it.concurrent.for(databases)(
     let service = await startService(wanted);
     onTestFinished(() => service.stop().then(() => rmSync(dataDir, { recursive: true })));
     const cairn = new Cairn({ url: service.baseUrl, retryForMs: 120_000 });
-    for (const name of ["work", "batches", "long", "answers", "cancels"]) await cairn.queue(name).create();
+    for (const name of ["work", "batches", "long", "answers", "cancels"]) await cairn.queue(name).declare();
     const bodiesOn = async (queue: string) => {
       const { messages } = await cairn.connection.call<{ messages: { body: string }[] }>(
         "GET",

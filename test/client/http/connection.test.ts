@@ -21,7 +21,7 @@ async function startProxy(statuses: readonly number[], headers: Record<string, s
 
 it("pauses between retries when Retry-After is a date", async () => {
   const { seen, url } = await startProxy([503], { "retry-after": "Wed, 21 Oct 2026 07:28:00 GMT" });
-  const creating = new Cairn({ url, retryForMs: 500 }).queue("q").create();
+  const creating = new Cairn({ url, retryForMs: 500 }).queue("q").declare();
 
   await expect(creating).rejects.toMatchObject({ code: "unavailable", status: 503 });
   expect(seen.calls).toBeLessThan(10);
@@ -30,14 +30,17 @@ it("pauses between retries when Retry-After is a date", async () => {
 it("tells a refusal by a proxy from a missing queue", async () => {
   const { url } = await startProxy([400]);
 
-  await expect(new Cairn({ url }).queue("q").create()).rejects.toMatchObject({ code: "invalid-argument", status: 400 });
+  await expect(new Cairn({ url }).queue("q").declare()).rejects.toMatchObject({
+    code: "invalid-argument",
+    status: 400,
+  });
 });
 
 it("sends a new token with every attempt", async () => {
   const { seen, url } = await startProxy([503, 503, 400]);
   let tokens = 0;
   const token = async () => `token-${++tokens}`;
-  await expect(new Cairn({ url, token }).queue("q").create()).rejects.toThrow();
+  await expect(new Cairn({ url, token }).queue("q").declare()).rejects.toThrow();
 
   expect([...seen.authorizations]).toEqual(["Bearer token-1", "Bearer token-2", "Bearer token-3"]);
 });
@@ -45,7 +48,7 @@ it("sends a new token with every attempt", async () => {
 it("says where an answer came from that is not one of Cairn", async () => {
   const { url } = await startProxy([404]);
 
-  await expect(new Cairn({ url }).queue("q").create()).rejects.toThrow(`HTTP 404 from ${url}: no`);
+  await expect(new Cairn({ url }).queue("q").declare()).rejects.toThrow(`HTTP 404 from ${url}: no`);
 });
 
 afterEach(() => {
@@ -57,7 +60,7 @@ afterEach(() => {
 it("ignores white space around CAIRN_URL, and names the variable if it is wrong", async () => {
   const { url } = await startProxy([404]);
   vi.stubEnv("CAIRN_URL", ` ${url}/ \r\n`);
-  await expect(new Cairn().queue("q").create()).rejects.toThrow(`HTTP 404 from ${url}: no`);
+  await expect(new Cairn().queue("q").declare()).rejects.toThrow(`HTTP 404 from ${url}: no`);
 
   vi.stubEnv("CAIRN_URL", "http://local host");
   expect(() => new Cairn()).toThrow('a valid host and port, not "http://local host": correct CAIRN_URL');

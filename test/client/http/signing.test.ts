@@ -86,7 +86,7 @@ it("is bundled without the SDK, and then says what to install", async () => {
   const outfile = join(folder, "bundle.cjs");
   const contents = `import { Cairn } from "../../../client/src/index.ts";
     globalThis.fetch = async () => new Response("Forbidden", { status: 403 });
-    new Cairn({ url: "${url}" }).queue("q").create().catch((error) => console.log(error.message));`;
+    new Cairn({ url: "${url}" }).queue("q").declare().catch((error) => console.log(error.message));`;
   const stdin = { contents, resolveDir: import.meta.dirname };
   const { warnings } = await build({ stdin, outfile, bundle: true, minify: true, platform: "node" });
 

@@ -31,7 +31,7 @@ export function useStores(options?: StartCairnOptions) {
     pool: (): pg.Pool => pool,
     async newQueue(settings: SomeSettings = {}): Promise<Queue> {
       const queue = cairn.queue(unique());
-      await queue.create(settings);
+      await queue.declare(settings);
       return queue;
     },
     /** DynamoDB's `db` gets the type of PostgreSQL's, so a test for both must use only what both have. */

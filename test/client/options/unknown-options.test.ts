@@ -18,12 +18,12 @@ it("a wrong option of a message or a wrong setting is refused with the nearest n
   onTestFinished(() => service.stop());
   const cairn = new Cairn({ url: service.url });
   const queue = cairn.queue("orders");
-  await queue.create();
+  await queue.declare();
   const cases: [() => Promise<unknown>, string][] = [
     [() => queue.send(1, { delay: 5 } as object), "messages[0].delay is not a known field: did you mean delaySeconds?"],
     [() => cairn.transaction((tx) => tx.send(queue, 1, { groupId: "g" } as object)), "did you mean group?"],
     [() => cairn.exchange("amq.topic").publish("a", 1, { ttl: 5 } as object), "did you mean ttlSeconds?"],
-    [() => queue.create({ maxDelivery: 3 } as object), "did you mean maxDeliveries?"],
+    [() => queue.declare({ maxDelivery: 3 } as object), "did you mean maxDeliveries?"],
     [() => queue.change({ rateLimit: { messages: 1, second: 1 } } as object), "did you mean seconds?"],
     [() => queue.change({ push: { batchsize: 1 } } as object), "did you mean batchSize?"],
     [() => queue.delete({ ifempty: true } as object), "did you mean ifEmpty?"],

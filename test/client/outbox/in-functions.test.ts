@@ -135,7 +135,7 @@ describe("while a function collects", () => {
   it("others return at once, and it hands over all their rows with two calls", async () => {
     const { name, cairn, gate, newFunction, send, collect, bodies, bodiesOn, errors } = await start();
     const [collector, second, third] = [await newFunction(), await newFunction(), await newFunction()];
-    await cairn.queue(`${name}-keys`).create();
+    await cairn.queue(`${name}-keys`).declare();
     const calls = watchCalls();
     const { returned } = await collect(collector);
     const keyed = () => third.transaction((tx) => tx.send(`${name}-keys`, "page", { key: "7" }));

@@ -21,7 +21,7 @@ type Case = Shop & Part & { readonly title?: string };
 /** With an empty signal, the process ends on its own. */
 async function startVictim(does: Does, signal: string, cases: readonly Case[]) {
   const { cairn, url } = cases[0] as Case;
-  await cairn.queue("warm-up").create();
+  await cairn.queue("warm-up").declare();
   const parts = JSON.stringify(cases.map(({ name, settings, step }): Part => ({ name, settings, step })));
   const env = { ...process.env, CAIRN_URL: url };
   const child = fork(new URL("./outbox-victim.ts", import.meta.url), [does, signal, parts], { env });

@@ -70,7 +70,7 @@ describe.each(Object.entries({ ...orms, "Prisma with its pool": prismaOnPool }))
     });
     onTestFinished(() => cairn.stop());
     const queue = cairn.queue(name);
-    await queue.create();
+    await queue.declare();
     await expect.poll(() => queue.job("k")).toBeDefined();
     expect(await Array.fromAsync(queue.messages())).toMatchObject([{ body: "tea" }, { body: "alone" }]);
     expect(await shop.items()).toEqual(["tea"]);

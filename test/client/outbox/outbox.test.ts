@@ -191,7 +191,7 @@ describe("a hand-over", () => {
       `3 for queue ${missing} (ids 1, 3, 5), waiting: queue ${missing} does not exist`,
     );
     expect(await bodies()).toEqual([2, 4, 6]);
-    await cairn.queue(missing).create();
+    await cairn.queue(missing).declare();
 
     await expect.poll(() => bodiesOn(missing)).toEqual([1, 3, 5]);
     expect(errors).toEqual([expect.stringContaining(`queue ${missing} wait in the outbox`)]);

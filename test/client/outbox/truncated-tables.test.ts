@@ -26,7 +26,7 @@ it("after a truncation of all tables, the outbox belongs to the new store, for e
   vi.spyOn(globalThis, "fetch").mockImplementation((url, request) =>
     plainFetch(String(url).replace(shop.url, emptyService.baseUrl), request),
   );
-  await shop.queue.create();
+  await shop.queue.declare();
   await sendWithEach(2);
   for (const db of clients) await db.recover();
   await sendWithEach(3);

@@ -25,9 +25,9 @@ const FULL = "mailbox … is full";
 
 async function sharedLetters(maxMessages: number | null = null): Promise<Record<"mails" | "bills" | "failed", Queue>> {
   const [mails, bills, failed] = [cairn.queue(unique()), cairn.queue(unique()), cairn.queue(unique())];
-  await failed.create({ partitions: 3 });
-  await mails.create({ deadLetterQueue: failed.name, maxMessages });
-  await bills.create({ deadLetterQueue: failed.name });
+  await failed.declare({ partitions: 3 });
+  await mails.declare({ deadLetterQueue: failed.name, maxMessages });
+  await bills.declare({ deadLetterQueue: failed.name });
   return { mails, bills, failed };
 }
 
@@ -136,7 +136,7 @@ it.each([
     0,
     async (...[from, path, query]: Parameters<typeof purgeMatching>): Promise<number> => {
       const other = cairn.queue(unique());
-      await other.create();
+      await other.declare();
       return (await redriveMatching(from, path, query, { to: other.name })).redriven;
     },
   ],

@@ -32,7 +32,7 @@ const quick = { waitSeconds: 1, onError: () => {} };
 describe("sending", () => {
   it("names at, and not the delay that stands for it, if the queue would drop the message before that time", async () => {
     const queue = connect().queue(newName());
-    await queue.create({ retentionSeconds: 600 });
+    await queue.declare({ retentionSeconds: 600 });
 
     const sending = queue.send("late", { at: Date.now() + 3_600_000 });
 
@@ -41,7 +41,7 @@ describe("sending", () => {
 
   it("gives back JSON values and bytes as they were sent, in order", async () => {
     const queue = connect().queue(newName());
-    await queue.create();
+    await queue.declare();
     const bodies = ["text", 17, null, { item: "coffee", sizes: [1, 2] }, new Uint8Array([0, 255, 128])];
     await Promise.all(bodies.map((body) => queue.send(body, { headers: { kind: typeof body } })));
     const taken: Message[] = [];
@@ -56,7 +56,7 @@ describe("sending", () => {
 
   it("shares calls among messages that are sent at the same time", async () => {
     const queue = connect().queue<number>(newName());
-    await queue.create();
+    await queue.declare();
     const sizes = watchSends();
     const sent = await Promise.all(Array.from({ length: 1_200 }, (_, i) => queue.send(i)));
 
@@ -67,7 +67,7 @@ describe("sending", () => {
 
   it("adds the trace of each sender, also if messages of several traces share a call", async () => {
     const queue = connect().queue<string>(newName());
-    await queue.create();
+    await queue.declare();
     // This copy of the API has another minor version than the client's.
     new NodeTracerProvider().register();
     onTestFinished(() => {
@@ -90,7 +90,7 @@ describe("sending", () => {
 
   it("refuses one bad message and sends the others of the same call", async () => {
     const queue = connect().queue<string>(newName());
-    await queue.create();
+    await queue.declare();
     const sizes = watchSends();
     const results = await Promise.allSettled([
       queue.send("first"),
@@ -107,7 +107,7 @@ describe("sending", () => {
 
   it("says that a message is a duplicate, and which one it repeats", async () => {
     const queue = connect().queue(newName());
-    await queue.create();
+    await queue.declare();
     const first = await queue.send("a", { deduplicationId: "d" });
 
     expect(await queue.send("a", { deduplicationId: "d" })).toEqual({ ...first, duplicate: true });
@@ -115,14 +115,14 @@ describe("sending", () => {
 
   it("sends nothing that does not fit the schema", async () => {
     const queue = connect().queue(newName(), { schema: z.object({ item: z.string() }) });
-    await queue.create();
+    await queue.declare();
 
     await expect(queue.send({ item: 7 } as never)).rejects.toThrow(/item: .*string/);
   });
 
   it("goes on when the service was killed in between, without a duplicate", async () => {
     const queue = connect().queue<number>(newName());
-    await queue.create();
+    await queue.declare();
     const sending = Promise.all(Array.from({ length: 30 }, (_, i) => queue.send(i)));
     await service.restart();
     await sending;
@@ -178,7 +178,7 @@ describe("sending", () => {
 describe("consuming", () => {
   it("handles each message once, as many at a time as it may", async () => {
     const queue = connect().queue<number>(newName());
-    await queue.create();
+    await queue.declare();
     const handled: number[] = [];
     let working = 0;
     let most = 0;
@@ -206,8 +206,8 @@ describe("consuming", () => {
     const cairn = connect();
     const failed = cairn.queue<string>(newName());
     const queue = cairn.queue<string>(newName());
-    await failed.create();
-    await queue.create({ deadLetterQueue: failed.name });
+    await failed.declare();
+    await queue.declare({ deadLetterQueue: failed.name });
     const counts: number[] = [];
     const consumer = queue.consume(({ deliveryCount }) => {
       counts.push(deliveryCount);
@@ -229,7 +229,7 @@ describe("consuming", () => {
 
   it("gives back at once what a handler does not finish in time", async () => {
     const queue = connect().queue<string>(newName());
-    await queue.create();
+    await queue.declare();
     const signals: AbortSignal[] = [];
     const consumer = queue.consume(({ signal }) => {
       signals.push(signal);
@@ -245,7 +245,7 @@ describe("consuming", () => {
 
   it("gives the halves of a failed batch their original headers", async () => {
     const queue = connect().queue(newName());
-    await queue.create();
+    await queue.declare();
     await queue.sendAll([1, 2].map((body) => ({ body, headers: { cents: 100 } })));
     const seen: unknown[] = [];
     await using _ = queue.consumeBatch((messages) => {
@@ -270,7 +270,7 @@ describe("consuming", () => {
 
   it("reports that its queue was deleted, and rejects only for those who await its end", async () => {
     const queue = connect().queue(newName());
-    await queue.create();
+    await queue.declare();
     await queue.send("last");
     const onError = vi.fn();
     const consumer = queue.consume(() => {}, { ...quick, onError });
@@ -287,10 +287,10 @@ describe("consuming", () => {
     const name = newName();
     const [queue, other] = [connect().queue(name), await startCairn()];
     stops.push(other.stop);
-    await queue.create();
+    await queue.declare();
     // The deletion of a queue with a longer name says nothing about this one.
     const longer = new Cairn({ url: other.url }).queue(`${name}-2`);
-    await longer.create().then(() => longer.delete());
+    await longer.declare().then(() => longer.delete());
     const { fetch } = globalThis;
     let [isWrong, refusals] = [false, 0];
     intercept(({ path, body, headers }) => {
@@ -314,7 +314,7 @@ describe("consuming", () => {
 
   it("waits for its handlers when the queue is deleted", async () => {
     const queue = connect().queue(newName());
-    await queue.create();
+    await queue.declare();
     await queue.send("last");
     let isHandled = false;
     const consumer = queue.consume(

@@ -10,7 +10,7 @@ async function start(settings: SomeSettings = {}) {
   const service = await startCairn();
   onTestFinished(() => service.stop());
   const queue = new Cairn({ url: service.url }).queue<number>("many");
-  await queue.create(settings);
+  await queue.declare(settings);
   return queue;
 }
 

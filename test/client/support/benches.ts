@@ -72,9 +72,9 @@ export function useBenches() {
     const overHttp = new Cairn({ url: service.url, retryForMs });
     const cairn = isEmbedded ? await embed(shop.admin, { table: name, retryForMs }) : overHttp;
     const queue = cairn.queue<string>("work");
-    for (const other of ["dead", "out"]) await cairn.queue(other).create();
+    for (const other of ["dead", "out"]) await cairn.queue(other).declare();
     // The service that creates a queue subscribes its function.
-    await overHttp.queue("work").create({ deadLetterQueue: "dead", maxDeliveries });
+    await overHttp.queue("work").declare({ deadLetterQueue: "dead", maxDeliveries });
     if (isPushed) await queue.change({ push: { timeoutSeconds: 600 } });
 
     const wire = await startSilentWire(shop.settings.port);

@@ -132,10 +132,10 @@ export const killsOn = (newShop: ReturnType<typeof useShops>, restart: () => Pro
       for (const { item, does, race } of scenarios) {
         // The test of a race fills its own queues.
         if (race !== undefined) continue;
-        await shop.cairn.queue(item).create();
+        await shop.cairn.queue(item).declare();
         if (does === "consume") await shop.cairn.queue(item).send(item);
         if (hasBacklog(does)) await shop.cairn.queue(item).sendAll(BACKLOG.map((body) => ({ body })));
-        if (sendsOn(does)) await shop.cairn.queue(`${item}-out`).create();
+        if (sendsOn(does)) await shop.cairn.queue(`${item}-out`).declare();
         if (does === "pack") await shop.cairn.queue(item).sendAll(PARTS.map((part) => ({ body: `${item}/${part}` })));
       }
     });

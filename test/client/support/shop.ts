@@ -22,7 +22,7 @@ export function useShops(service: { readonly baseUrl: string } = useService(), s
       isEmbedded ? embed(server.pool, options) : new Cairn({ url: service.baseUrl, ...options });
     const cairn = await newCairn();
     const queue = cairn.queue(name);
-    await queue.create(queueSettings);
+    await queue.declare(queueSettings);
     const schema = await server.newSchema(name);
     const { admin, newPool } = schema;
     const errors: string[] = [];

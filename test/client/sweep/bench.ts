@@ -57,7 +57,7 @@ export class Bench {
   static async open(shop: Shop): Promise<Bench> {
     await shop.admin.query(driver.tables);
     const queue = shop.cairn.queue<string>(`${shop.name}-sent`);
-    await queue.create();
+    await queue.declare();
     return new Bench(shop, queue, await startWire(shop.settings.port));
   }
 

@@ -85,7 +85,7 @@ test("the bundled function finishes a transaction, with the environment of its t
   // Lambda's runtime has the SDK.
   symlinkSync(resolve("node_modules"), join(folder, "node_modules"));
   const client = new Cairn({ url: service.baseUrl, retryForMs: 0 });
-  await client.queue("orders").create();
+  await client.queue("orders").declare();
   const db = await withDynamo(client, dynamo.client(), { table: "shop", recoverEverySeconds: 0, ...options });
   intercept(({ path }) => path.endsWith("/commit") && down());
   await db.transaction((tx) => tx.send("orders", 1));

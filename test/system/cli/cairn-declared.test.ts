@@ -64,7 +64,7 @@ it("a dead-letter queue keeps its row if it has anything else to show", async ()
   const { cairn, out } = await newShop();
   const names = ["consumed", "full", "ordinary", "orphans"];
   await cairn.queue("consumed").declare();
-  await cairn.queue("full").create({ maxMessages: 1, deadLetterQueue: null });
+  await cairn.queue("full").declare({ maxMessages: 1, deadLetterQueue: null });
   for (const name of [...names, "hidden"])
     await failJob(await cairn.queue(`to-${name}`).declare({ deadLetterQueue: name }), 1);
   await cairn.queue("ordinary").send(1);

@@ -182,7 +182,7 @@ it.each([
   [0, /^last kept run +failed \d+ s ago, after .*: disk full$/m, "keeps no successes"],
 ])("shows the last run of a cron timer, if successes are kept for %i s", async (doneSeconds, lastRun, kept) => {
   const queue = unique();
-  await client.queue(queue).create({ history: { doneSeconds, failedSeconds: 86_400 } });
+  await client.queue(queue).declare({ history: { doneSeconds, failedSeconds: 86_400 } });
   const setCron = ["timer", "set", queue, "report", "1", "--cron=0 0 29 2 *"];
   await cairn(...setCron);
   expect(await out("timer", "show", queue, "report")).toMatch(/^last run +none in the history/m);

@@ -20,7 +20,7 @@ describe.each(["postgres", ...flavours.slice(0, isFull ? undefined : 1)] as cons
   async function shop() {
     const database = await newDatabase();
     const queue = new Cairn({ url: service.baseUrl }).queue(unique("orders"));
-    await queue.create();
+    await queue.declare();
     const env = { DATABASE_URL: database.url, CAIRN_URL: service.baseUrl };
     const bodies = async () => {
       const response = await fetch(`${service.baseUrl}/queues/${queue.name}/messages`);

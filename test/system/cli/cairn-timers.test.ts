@@ -9,7 +9,7 @@ const cairn = (...args: string[]) => callCairn(args, { CAIRN_URL: service.baseUr
 
 async function queueAndConnection(name: string) {
   const client = new Cairn({ url: service.baseUrl });
-  await client.queue(name).create();
+  await client.queue(name).declare();
   return { queue: client.queue(name), connection: client.connection };
 }
 

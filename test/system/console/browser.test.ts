@@ -376,7 +376,7 @@ it("lists a queue's timers as text, finds one by its key, and cancels it through
   onTestFinished(close);
   const cairn = new Cairn({ url });
   const queue = cairn.queue("mails");
-  await queue.create();
+  await queue.declare();
   const markup = '<i>body</i><img src=x onerror="throw 1">';
   await queue.schedule("a-nightly", markup, {
     cron: "0 3 1 7 *",
@@ -580,7 +580,7 @@ it("asks for a token, works with its scopes, and forgets it", async () => {
   const tokenFile = tokenFileWith(tokenOf("root"), `${tokenOf("viewer")} scopes=operate`);
   const { url, stop } = await startCairn({ tokenFile });
   onTestFinished(stop);
-  await new Cairn({ url, token: tokenOf("root") }).queue("orders").create();
+  await new Cairn({ url, token: tokenOf("root") }).queue("orders").declare();
   const urls: string[] = [];
   page.on("request", (request) => urls.push(request.url()));
   const signIn = async (who: string): Promise<void> => {

@@ -16,7 +16,7 @@ it("large sends, a backup and its restores need no temporary folder", async () =
   utimesSync(watched, 0, 0);
   const env = { SQLITE_TMPDIR: watched, TMPDIR: join(backup, "missing") };
   const queue = new Cairn({ url: (await serviceOn(dataDir, { env })).baseUrl }).queue("q");
-  await queue.create();
+  await queue.declare();
   for (const [count, bytes] of [
     [1, 900_000],
     [500, 2_000],

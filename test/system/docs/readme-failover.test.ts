@@ -42,7 +42,7 @@ it("the README's first program runs through the promotion of a standby, and no m
   };
   await once(start(readme.setup), "close");
   const cairn = new Cairn({ url: service.baseUrl });
-  await cairn.queue("failed").create();
+  await cairn.queue("failed").declare();
   // The crash itself may cost the running message one delivery.
   await cairn.queue("payments").change({ maxDeliveries: 2, deadLetterQueue: "failed" });
   const program = start(readme.shop);

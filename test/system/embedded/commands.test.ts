@@ -23,7 +23,7 @@ async function withJob(table?: string) {
   const app = await newApp();
   const cairn = await app.embed(app.pool, { table });
   const queue = cairn.queue("jobs");
-  await queue.create();
+  await queue.declare();
   await queue.send("tea");
   return { ...app, cairn, queue };
 }

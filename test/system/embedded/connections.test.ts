@@ -66,7 +66,7 @@ it("the default log reports the end of an outage", async () => {
   onTestFinished(() => void vi.restoreAllMocks());
   const cairn = await app.embed(app.newPool({ port: wire.server.connection.port }), { log: undefined, retryForMs: 0 });
   wire.cut();
-  await expect(cairn.queue("jobs").create()).rejects.toMatchObject({ code: "unavailable" });
+  await expect(cairn.queue("jobs").declare()).rejects.toMatchObject({ code: "unavailable" });
   wire.mend();
 
   await expect.poll(() => printed.join()).toMatch(/cannot use the schema.*takes writes again/);

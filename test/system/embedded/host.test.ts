@@ -34,7 +34,7 @@ it.each(callbacks)("startCairn survives a log and a pushed function, each of whi
   const service = await startCairn({ log: callback, push: { jobs: callback } });
   onTestFinished(service.stop);
   const queue = new Cairn({ url: service.url }).queue("jobs");
-  await queue.create();
+  await queue.declare();
   await queue.send(1);
 
   await expect

@@ -16,7 +16,7 @@ async function setUp() {
   const cairn = await embedCairn({ execProtocol() {}, closed: false }, { log: (line) => log.push(line) });
   onTestFinished(() => cairn.stop());
   const queue = cairn.queue("orders");
-  await queue.create();
+  await queue.declare();
   for (const body of ["tea", "milk"]) await queue.send(body);
   const [first] = await Array.fromAsync(queue.messages());
   const handler = cairn.console<{ headers: object }>("/", { authorize: () => true });

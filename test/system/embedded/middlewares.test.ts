@@ -16,7 +16,7 @@ let queues = 0;
 /** Begins a call to a queue with one job. The test writes the body, and plays the application. */
 async function begin(action: string, bytes?: number, { method = "POST", headers }: RequestOptions = {}) {
   const queue = cairn.queue(`q${queues++}`);
-  await queue.create();
+  await queue.declare();
   await queue.send("kept");
   const server = createServer().listen(0, "127.0.0.1");
   await once(server, "listening");

@@ -46,7 +46,7 @@ describe.each(Object.entries(kinds))("with %s", (_, open) => {
   const setUp = async () => {
     const send = await open();
     const queue = cairn.queue(`q${queues++}`);
-    await queue.create();
+    await queue.declare();
     await queue.send("kept");
     const call = (role: string, method: string, path: string, headers = {}, body = "{}") =>
       send(path.startsWith("!") ? path.slice(1) : `/admin/cairn${path}`, {
@@ -134,14 +134,14 @@ describe.each(Object.entries(kinds))("with %s", (_, open) => {
 
 it("a client reaches it with a token that authorize accepts", async () => {
   const remote = new Cairn({ url: `${await listen()}/admin/cairn`, token: "admin" });
-  await remote.queue("remote").create();
+  await remote.queue("remote").declare();
   await remote.queue("remote").send("über");
   expect(await Array.fromAsync(cairn.queue("remote").messages())).toMatchObject([{ body: "über" }]);
 });
 
 it("a waiting call leases no job after its caller has hung up", async () => {
   const queue = cairn.queue("awaited");
-  await queue.create();
+  await queue.declare();
   const server = createServer().listen(0, "127.0.0.1");
   await once(server, "listening");
   onTestFinished(() => server.close().closeAllConnections());

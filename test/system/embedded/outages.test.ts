@@ -11,7 +11,7 @@ const patiently = { timeout: 120_000, interval: 250 };
 it("without its synchronous standby, it confirms no send, answers reads, and then gives up its extra connections", async () => {
   const app = await newApp();
   const queue = (await app.embed(app.pool, { retryForMs: 0 })).queue("jobs");
-  await queue.create();
+  await queue.declare();
   const waitFor = async (standby: string): Promise<void> => {
     await app.pool.query(`alter system set synchronous_standby_names = '${standby}'`);
     await app.pool.query("select pg_reload_conf()");
@@ -40,7 +40,7 @@ it("when its connections fall silent, it opens others, and each send arrives onc
   const wire = await startWire(app.server);
   const cairn = await app.embed(app.newPool({ port: wire.server.connection.port }), { retryForMs: 120_000 });
   const queue = cairn.queue("jobs");
-  await queue.create();
+  await queue.declare();
   const handled: unknown[] = [];
   queue.consume(({ body }) => void handled.push(body), { onError() {} });
   await queue.send(0);

@@ -37,7 +37,7 @@ const takeOne = async (cairn: Cairn, queue: string) => {
 it("packs two transactions that run at once", async () => {
   const app = await newApp();
   const cairn = await app.embed();
-  await cairn.queue("orders").create();
+  await cairn.queue("orders").declare();
   const db = await withPostgres(cairn, app.pool);
   const call = vi.spyOn(cairn.connection, "call");
   const meet = meetingOf(2);
@@ -55,7 +55,7 @@ describe("the store", () => {
     const service = await startCairn({ database: app.url });
     onTestFinished(service.stop);
     const remote = new Cairn({ url: service.url });
-    await cairn.queue("jobs").create();
+    await cairn.queue("jobs").declare();
 
     await cairn.queue("jobs").send("from inside");
     expect(await takeOne(remote, "jobs")).toBe("from inside");
@@ -67,7 +67,7 @@ describe("the store", () => {
   it("keeps jobs and timers for the next start, apart from another table", async () => {
     const app = await newApp();
     const first = await app.embed();
-    await first.queue("jobs").create();
+    await first.queue("jobs").declare();
     await first.queue("jobs").schedule("soon", "fired", { inSeconds: 1 });
     await first.stop();
 
@@ -82,7 +82,7 @@ describe("the store", () => {
   ] as const)("with the history %s, it keeps %i runs", async (history, runs) => {
     const app = await newApp();
     const cairn = await app.embed(app.pool, { history });
-    await cairn.queue("jobs").create();
+    await cairn.queue("jobs").declare();
     await cairn.queue("jobs").send(1);
     await takeOne(cairn, "jobs");
     await cairn.stop();
@@ -96,7 +96,7 @@ describe("the store", () => {
     const queue = (await app.embed(app.newPool({ port: wire.server.connection.port }), { retryForMs: 0 })).queue(
       "jobs",
     );
-    await queue.create();
+    await queue.declare();
     wire.cut();
     await expect(queue.send(1)).rejects.toMatchObject({ code: "unavailable", retryable: true });
     wire.mend();
@@ -113,7 +113,7 @@ describe("the database", () => {
     const database = fromDrizzle(drizzle(app.newPool({ max: 1 })));
     const cairn = await app.embed(database);
     const db = await withPostgres(cairn, database, { schema: "cairn" });
-    await cairn.queue("jobs").create();
+    await cairn.queue("jobs").declare();
     await Promise.all([1, 2, 3].map((body) => db.transaction((tx) => tx.send("jobs", body))));
 
     await expect.poll(() => cairn.queue("jobs").stats()).toMatchObject({ available: 3 });
@@ -145,7 +145,7 @@ describe("the database", () => {
     await app.pool.query(message.slice(message.indexOf("CREATE SCHEMA")));
 
     const cairn = await app.embed(pool);
-    await cairn.queue("jobs").create();
+    await cairn.queue("jobs").declare();
     await cairn.queue("jobs").send(1);
     expect(await takeOne(cairn, "jobs")).toBe(1);
     expect(await cairn.connection.call("GET", "/store/status")).toMatchObject({ format: FORMAT });
@@ -156,7 +156,7 @@ describe("the database", () => {
     onTestFinished(() => rmSync(folder, { recursive: true }));
     const [inMemory, inFolder] = [new PGlite(), new PGlite(folder)];
     const [one, same] = [await embedCairn(fromPglite(inMemory)), await embedCairn(inMemory)];
-    await one.queue("jobs").create();
+    await one.queue("jobs").declare();
     expect(await same.queue("jobs").stats()).toMatchObject({ available: 0 });
     await expect(embedCairn(fromPglite(inFolder))).rejects.toThrow("its rows would outlive their jobs");
 
@@ -227,7 +227,7 @@ describe("bad input gets its cause and the way out", () => {
     wire.cut();
     await expect(app.embed(pool)).rejects.toThrow(/^(?!.*secret)cannot use the schema .* that the server runs/);
     wire.mend();
-    await (await app.embed(pool)).queue("jobs").create();
+    await (await app.embed(pool)).queue("jobs").declare();
   });
 
   it.each([
@@ -245,7 +245,7 @@ describe("as a guest", () => {
   it("it runs once for all callers, on three connections, until the last one stops", async () => {
     const app = await newApp();
     const all = await Promise.all(Array.from({ length: 6 }, () => app.embed(app.newPool())));
-    await all[0]?.queue("jobs").create();
+    await all[0]?.queue("jobs").declare();
     await Promise.all(all.flatMap((cairn) => Array.from({ length: 20 }, () => cairn.queue("jobs").send(1))));
     await expect.poll(async () => (await app.connections()).length).toBeOneOf([2, 3]);
 
@@ -260,7 +260,7 @@ describe("as a guest", () => {
   it("it ends with its pool", async () => {
     const app = await newApp();
     const cairn = await app.embed();
-    await cairn.queue("jobs").create();
+    await cairn.queue("jobs").declare();
     const consumer = cairn.queue("jobs").consume(() => {});
     await app.pool.end();
 
@@ -278,7 +278,7 @@ describe("as a guest", () => {
     const before = listeners();
     const wire = await startWire(app.server);
     const cairn = await app.embed(app.newPool({ port: wire.server.connection.port }), { log: undefined });
-    await cairn.queue("jobs").create();
+    await cairn.queue("jobs").declare();
     // The service logs this action as information.
     await cairn.queue("jobs").purge();
     expect([listeners(), printed.flatMap(({ mock }) => mock.calls)]).toEqual([before, []]);
@@ -294,7 +294,7 @@ describe("as a guest", () => {
     const app = await newApp();
     const printed = vi.spyOn(console, "error").mockReturnValue();
     const queue = (await app.embed(app.pool, { log })).queue("jobs");
-    await queue.create();
+    await queue.declare();
     await queue.send(1);
 
     expect(await queue.purge()).toBe(1);
@@ -313,7 +313,7 @@ describe("as a guest", () => {
     }
     const cairn = await request.run("first", () => app.embed(app.newPool({ Client: Watched } as object)));
     await request.run("second", async () => {
-      await cairn.queue("jobs").create();
+      await cairn.queue("jobs").declare();
       await cairn.queue("jobs").send(1);
       expect([await takeOne(cairn, "jobs"), request.getStore()]).toEqual([1, "second"]);
     });
@@ -324,7 +324,7 @@ describe("as a guest", () => {
     const app = await newApp();
     const cairn = await app.embed();
     const push = { target: { url: "https://hooks.invalid/", secret: "shop" } };
-    await expect(cairn.queue("hooks").create({ push })).rejects.toThrow("an embedded Cairn pushes nothing");
+    await expect(cairn.queue("hooks").declare({ push })).rejects.toThrow("an embedded Cairn pushes nothing");
 
     const pushed: unknown[] = [];
     const settings = {
@@ -333,7 +333,7 @@ describe("as a guest", () => {
     };
     const first = { attributes: { ApproximateReceiveCount: "1" } };
     const creator = await startCairn(settings);
-    await new Cairn({ url: creator.url }).queue("jobs").create();
+    await new Cairn({ url: creator.url }).queue("jobs").declare();
     await creator.stop();
     await cairn.queue("jobs").send(1);
     onTestFinished((await startCairn(settings)).stop);

@@ -28,7 +28,7 @@ test("promtool accepts the metrics, and the docs list exactly these", async () =
   const scrape = async () => (await fetch(`${url}/metrics`, { headers: bearer("root") })).text();
   expect(promtool(["check", "metrics"], await scrape())).toBe("");
   const queue = new Cairn({ url, token: tokenOf("root") }).queue("Orders.eu-1_a");
-  await queue.create();
+  await queue.declare();
   await queue.send("tea");
   await advanceTime(60);
   const text = await scrape();

@@ -24,7 +24,7 @@ beforeAll(async () => {
 
 const roundTrip = `async function roundTrip(body) {
   const queue = new Cairn().queue(crypto.randomUUID());
-  await queue.create();
+  await queue.declare();
   await queue.send(body);
   for await (const delivery of queue.deliveries()) {
     await delivery.accept();

@@ -80,12 +80,12 @@ it("a script opens no port, handles no signal, loads no AWS SDK, and exits when 
     let ports = 0;
     Server.prototype.listen = () => ports++;
     ${embedding}
-    await cairn.queue("jobs").create();
+    await cairn.queue("jobs").declare();
     await cairn.queue("jobs").send("from a script");
-    await cairn.queue("idle").create();
+    await cairn.queue("idle").declare();
     cairn.queue("idle").consume(() => {});
     const push = { target: { url: "https://hooks.invalid/", secret: "shop" } };
-    const pushing = await cairn.queue("hooks").create({ push }).catch(String);
+    const pushing = await cairn.queue("hooks").declare({ push }).catch(String);
     const { status } = await cairn.console("/", { authorize: () => true })(new Request("http://shop.invalid/metrics"));
     const signals = process.eventNames().filter((name) => String(name).startsWith("SIG") && name !== "SIGWINCH");
     const sdk = Object.keys(createRequire(import.meta.url).cache).filter((path) => /@aws-sdk|@smithy/.test(path));
@@ -122,7 +122,7 @@ it("`import` and `require` give one client, and copies of the package share one 
       for (const path in require.cache) if (path.includes("cairn-server")) delete require.cache[path];
       all.push(await require("cairn-server").embedCairn(new pg.Pool()));
     }
-    await cairn.queue("jobs").create();
+    await cairn.queue("jobs").declare();
     await Promise.all(all.map((one) => one.queue("jobs").send(1)));
     const listening = "select from pg_stat_activity where datname = current_database() and query like 'LISTEN%'";
     let services = 0;
@@ -189,7 +189,7 @@ itInRelease(
       }
       const cairn = await embedCairn(new pg.Pool({ Client }), { table });
       process.once("SIGTERM", () => cairn.stop());
-      await cairn.queue("jobs").create();
+      await cairn.queue("jobs").declare();
       await cairn.queue("jobs").send(1);
       if (hasConsumer) await new Promise((resolve) => cairn.queue("jobs").consume(resolve));
       const ticks = async (count) => { while (count-- > 0) await sleep(1_000); };
@@ -225,7 +225,7 @@ itInRelease(
     provider.getTracer("shop").startActiveSpan("request", async () => {
       const cairn = await require("cairn-server").embedCairn(pool);
       const db = await require("cairn-server/client/postgres").withPostgres(cairn, pool, { schema: "cairn" });
-      await cairn.queue("jobs").create();
+      await cairn.queue("jobs").declare();
       await db.transaction((tx) => tx.query("select 'of the shop'").then(() => tx.send("jobs", "top secret")));
       await new Promise((resolve) => db.consume("jobs", resolve));
       await cairn.stop();
@@ -254,7 +254,7 @@ itInRelease.each([
     const pool = new pg.Pool();
     embedCairn(pool).then(async (cairn) => {
       const db = await withPostgres(cairn, pool, { schema: "cairn" });
-      await cairn.queue("jobs").create();
+      await cairn.queue("jobs").declare();
       await db.transaction((tx) => tx.send("jobs", "bundled"));
       const { body } = await new Promise((resolve) => db.consume("jobs", resolve));
       const script = await cairn.console("/", { authorize: () => true })(new Request("http://shop.invalid/console/main.js"));
@@ -285,8 +285,8 @@ itInRelease("a bundle with startCairn keeps the AWS SDK, and pushes to SQS witho
     import { Cairn } from "cairn-server/client";
     startCairn().then(async ({ url, stop }) => {
       const cairn = new Cairn({ url });
-      await cairn.queue("copies").create();
-      await cairn.queue("pushed").create({ push: { target: { sqs: url + "/000000000000/copies" } } });
+      await cairn.queue("copies").declare();
+      await cairn.queue("pushed").declare({ push: { target: { sqs: url + "/000000000000/copies" } } });
       await cairn.queue("pushed").send("forwarded");
       const { body } = await new Promise((resolve) => cairn.queue("copies").consume(resolve));
       console.log(JSON.stringify([body]));
@@ -390,7 +390,7 @@ if (isFull)
       async (_, host, startServer) => {
         const url = `${(await urlOf(await startServer())).replace("127.0.0.1", host)}/admin/cairn`;
         const orders = (await app.embed()).queue("orders");
-        await orders.create();
+        await orders.declare();
         await orders.send("kept");
         await orders.schedule("later", "reminder", { inSeconds: 3_600 });
         const state = async () => [(await orders.stats()).available, (await Array.fromAsync(orders.timers())).length];

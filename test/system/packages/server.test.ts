@@ -65,7 +65,7 @@ const usersTest = `test("delivers after the delay", async () => {
   const cairn = new Cairn({ url: service.url, retryForMs: 10_000 });
   const queue = cairn.queue("orders");
   await expect(queue.send("too early")).rejects.toBeInstanceOf(CairnError);
-  await queue.create();
+  await queue.declare();
   await queue.send({ order: 1 }, { delaySeconds: 600 });
   await cairn.transaction((tx) => tx.send("orders", new Uint8Array(100_000), { headers: { kind: "scan" } }));
   const bodies = [];
@@ -81,8 +81,8 @@ const usersTest = `test("delivers after the delay", async () => {
   await sqs("Action=SendMessage&MessageBody=hello&MessageAttribute.1.Name=a&MessageAttribute.1.Value.DataType=Number&MessageAttribute.1.Value.StringValue=1");
   expect(await (await sqs("Action=ReceiveMessage")).text()).toContain("<Body>hello</Body>");
   const copies = cairn.queue("copies");
-  await copies.create();
-  await cairn.queue("pushed").create({ push: { target: { sqs: service.url + "/000000000000/copies" } } });
+  await copies.declare();
+  await cairn.queue("pushed").declare({ push: { target: { sqs: service.url + "/000000000000/copies" } } });
   await cairn.queue("pushed").send("forwarded");
   for await (const delivery of copies.deliveries()) {
     expect(delivery.body).toContain("forwarded");

@@ -37,7 +37,7 @@ async function expectEachJobOnce(cairn: Cairn, pool: pg.Pool, fault: () => Promi
   onTestFinished(() => db.stop({ withinMs: 1_000 }));
   const jobs = cairn.queue<number>(`jobs-${crypto.randomUUID()}`);
   const receipts = cairn.queue<number>(`${jobs.name}-receipts`);
-  await Promise.all([jobs.create(), receipts.create()]);
+  await Promise.all([jobs.declare(), receipts.declare()]);
   await jobs.sendAll(JOBS.map((body) => ({ body })));
   const rounds: (readonly string[])[] = [];
   intercept(({ path, body }) => {

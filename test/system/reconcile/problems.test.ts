@@ -163,7 +163,7 @@ it("with --accept-losses, a missing queue costs a transaction only the jobs for 
 
 it("stops at a transaction that a full queue refuses, and goes on a day later without sending any twice", async () => {
   const { site, backup, send, jobs } = await begin("sqlite", (site) =>
-    site.cairn.queue("small").create({ maxMessages: 1 }),
+    site.cairn.queue("small").declare({ maxMessages: 1 }),
   );
   await site.cairn.queue("small").change({ maxMessages: 9 });
   for (const job of "cd") await send(job, "small");

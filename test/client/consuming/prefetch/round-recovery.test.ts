@@ -31,7 +31,7 @@ async function crashedRound(shop: Shop, early: number) {
   const db = await shop.open({}, undefined, await shop.newCairn({ retryForMs: 0 }));
   const [databaseId] = await shop.column("select id from cairn_databases");
   const queue = shop.cairn.queue(`q${crypto.randomUUID()}`);
-  await queue.create();
+  await queue.declare();
   await queue.sendAll(numbers(6).map((body) => ({ body })));
   const acquire = async (more = {}): Promise<{ deliveryId: string; deliveryCount: number; body: string }[]> => {
     const body = { maxMessages: 6, leaseSeconds: LEASE_SECONDS, ...more };
@@ -124,7 +124,7 @@ it.each(sampleOf(crashes, 3))(
   async ({ concurrency, maxDeliveries }) => {
     const shop = await newShop();
     const failed = shop.cairn.queue(`${shop.name}-failed`);
-    await failed.create();
+    await failed.declare();
     await shop.queue.change({ maxDeliveries, deadLetterQueue: failed.name });
     const others = numbers(24).map(String);
     await shop.queue.sendAll(others.toSpliced(14, 0, "crash").map((body) => ({ body })));

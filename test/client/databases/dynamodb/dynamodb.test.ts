@@ -25,7 +25,7 @@ async function newShop(keys?: Record<string, ScalarAttributeType>) {
   const name = randomUUID();
   const cairn = new Cairn({ url: service.baseUrl, retryForMs: 0 });
   const queue = cairn.queue<string>(name);
-  await Promise.all([queue.create(), dynamo.createTable(name, keys)]);
+  await Promise.all([queue.declare(), dynamo.createTable(name, keys)]);
   const errors: unknown[] = [];
   const onError = (error: unknown) => void errors.push(error);
   const faults = new Map<string, Fault>();

@@ -22,7 +22,7 @@ describe.each(flavours.slice(-1))("%s", (flavour) => {
   beforeAll(async () => {
     vi.stubEnv("CAIRN_URL", service.baseUrl);
     vi.stubEnv("MYSQL_URL", mysql.server.url);
-    await new Cairn().queue("payments").create();
+    await new Cairn().queue("payments").declare();
     await mysql.pool.query("create table orders (id serial primary key, item text)");
   });
 

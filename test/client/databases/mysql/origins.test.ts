@@ -26,7 +26,7 @@ describe.each(flavours.slice(0, isFull ? undefined : 1))("%s", (flavour) => {
     const [production, staging] = [await newShop(ours, mysql), await newShop(theirs, mysql)];
     const queue = production.name;
     const schema = `${queue}_cairn`;
-    await staging.cairn.queue(queue).create();
+    await staging.cairn.queue(queue).declare();
     const db = await production.open({ schema });
     const send = (from: { query(text: string): Promise<unknown> }, ...bodies: unknown[]) =>
       from.query(

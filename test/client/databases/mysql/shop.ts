@@ -13,7 +13,7 @@ export async function newShop(service: Pick<ServiceUnderTest, "baseUrl">, mysql:
   const name = `t${randomUUID().replaceAll("-", "")}`;
   const cairn = new Cairn({ url: service.baseUrl });
   const queue = cairn.queue(name);
-  await queue.create();
+  await queue.declare();
   await mysql.pool.query(`create database ${name}`);
   const settings = { ...mysql.server.connection, database: name };
   const newPool = (more: PoolOptions = {}) => {

@@ -65,7 +65,7 @@ const start = async () => {
   await admin.query(`create schema ${name}; create table ${name}.orders (id serial, item text)`);
   const cairn = new Cairn({ url: service.baseUrl, retryForMs: 0 });
   const queue = cairn.queue<string>(name);
-  await queue.create();
+  await queue.declare();
   const settings = { ...primary.connection, options: `-c search_path=${name}` };
   const newPool = (): pg.Pool => {
     const pool = new pg.Pool({ ...settings, max: 1 });
@@ -170,7 +170,7 @@ describe("what another process has left in doubt waits for the standby", () => {
     const pool = shop.newPool();
     const [db, other] = [await shop.open({ outbox: true }, pool), await shop.open({ outbox: true })];
     const elsewhere = new Cairn({ url: service.baseUrl }).queue(`${shop.name}-other`);
-    await elsewhere.create();
+    await elsewhere.declare();
     await other.transaction((tx) => tx.send(elsewhere, "first"));
     await other.flush();
     let commits = 0;

@@ -57,7 +57,7 @@ it.each(programs)("program %i with %s, %s", async (number, adapter, how) => {
   let jobs = 0;
   const job = (handle: (source: string) => { stop(): Promise<unknown> } | Promise<undefined>) => async () => {
     const source = cairn.queue(`${name}-${jobs++}`);
-    await source.create();
+    await source.declare();
     await source.send("job");
     const consumer = await handle(source.name);
     await expect.poll(() => source.stats(), { interval: 5 }).toMatchObject({ available: 0, leased: 0, held: 0 });

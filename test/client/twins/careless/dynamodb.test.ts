@@ -25,7 +25,7 @@ const orm: Orm<DynamoTransaction> = {
 it("a careless program commits all its items and jobs, or none", async () => {
   const name = randomUUID();
   const cairn = new Cairn({ url: service.baseUrl });
-  await Promise.all([cairn.queue(name).create(), dynamo.createTable(name)]);
+  await Promise.all([cairn.queue(name).declare(), dynamo.createTable(name)]);
   const db = await withDynamo(cairn, dynamo.client(), { table: name });
   const items = async () => (await dynamo.scan(name)).map(({ item }) => item);
 

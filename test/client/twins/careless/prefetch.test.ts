@@ -21,7 +21,7 @@ function jobsInRounds() {
   const endsInRounds = new Set<"committed" | "failed">();
   const openJobs: OpenJobs = async (db, queue) => {
     const jobs = new Map<unknown, { readonly work: Work; readonly deliveries: string[] }>();
-    await queue.create();
+    await queue.declare();
     db.consume(
       queue.name,
       ({ body, deliveryId }, tx) => {
