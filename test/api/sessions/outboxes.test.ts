@@ -56,7 +56,7 @@ describe("a relay", () => {
     expect(await isSilent(id)).toBe(true);
   });
 
-  it("is silent after three days, whatever it has promised, even to version 0.9", async () => {
+  it("is silent after three days, whatever it has promised, even in a stored record", async () => {
     const [id, old] = [await databaseWith({ periodSeconds: 1e10 }), await databaseWith(relay)];
     const key = sessionKey(`db-${old}`);
     const stored = String((await api.store().read(key))?.ob).replace(/"silentAtMs":\d+/, '"silentAtMs":3e13');

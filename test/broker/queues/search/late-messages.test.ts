@@ -104,7 +104,7 @@ describe.each(["group", "session"] as const)("a %s stays in order", (order) => {
     expect(await q.drain()).toEqual(["first", "second"]);
   });
 
-  it("if version 0.6 has made that list", async () => {
+  it("if a stored list lacks its gaps and heads", async () => {
     const q = await withGap(order, MANY_PASSED, 1);
     await q.list();
     await table.call().store.commit([update(pickListKey(q.partition), { remove: [["ga"], ["h"]] })]);
