@@ -6,7 +6,7 @@ import { driver } from "./sql/database.ts";
 const { KIND = "", NAME = "", SQL_SETTINGS = "" } = process.env;
 const [store, method = ""] = KIND.split(": ");
 const cairn = new Cairn();
-const options = { table: NAME, recoverEverySeconds: 0 };
+const options = { recoverEverySeconds: 0 };
 const open = {
   SQL() {
     const settings = JSON.parse(SQL_SETTINGS);
@@ -16,7 +16,7 @@ const open = {
   async DynamoDB() {
     const { DynamoDBClient } = await import("@aws-sdk/client-dynamodb");
     const { withDynamo } = await import("../../../client/src/dynamodb.ts");
-    return withDynamo(cairn, new DynamoDBClient(), options);
+    return withDynamo(cairn, new DynamoDBClient(), { ...options, table: NAME });
   },
 }[store as string];
 
@@ -27,6 +27,6 @@ const work: Work = ({ body, deliveryCount }, { write }) => {
 };
 
 export const { handler } = run(method, cairn.queue("work"), await open?.(), work, {
-  concurrency: /batch/i.test(method) ? 1 : 4,
+  ...(method !== "deliveries" && { concurrency: /batch/i.test(method) ? 1 : 4 }),
   leaseSeconds: 600,
 });

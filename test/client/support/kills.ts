@@ -233,7 +233,7 @@ export const killsOn = (newShop: ReturnType<typeof useShops>, restart: () => Pro
       expect(
         repeated.map(({ fault }) => fault),
         "the faults that have repeated a last step",
-      ).toEqual(expect.arrayContaining([...OF_DATABASE]));
+      ).toEqual(expect.arrayContaining(OF_DATABASE.filter((fault) => tried.includes(fault))));
     }
     expect(await inDoubt(), "in doubt after the recovery").toEqual([]);
     for (const does of kinds) {

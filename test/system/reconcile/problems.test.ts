@@ -412,7 +412,7 @@ it("waits for a transaction that has written its record, and has yet to commit",
   site.closers.push(() => late.end());
   const sent = JSON.stringify({ enqueue: [{ queue: "jobs", messages: [{ body: '"c"' }] }] });
   await late.query("begin");
-  await late.query("insert into cairn_transactions values ($1, 'committed', now(), '', $2)", [gtrid, sent]);
+  await late.query("insert into cairn.cairn_transactions values ($1, 'committed', now(), '', $2)", [gtrid, sent]);
   const reconciling = site.succeeds(...site.reconciling());
   await expect
     .poll(async () => (await app.query("select from pg_locks where not granted")).length, { timeout: 120_000 })

@@ -179,7 +179,9 @@ it.each(since("a50f4b1d"))(
   "the table of commit %s has each kind of record and attribute of the one before",
   (release) => {
     const [before, own] = [formsIn(releases[releases.indexOf(release) - 1] as Release), formsIn(release)];
-    expect(before.filter((form) => !own.includes(form))).toEqual([]);
+    // Format 13 no longer writes these.
+    const gone = ["QUEUE SETTINGS declared", "QUEUE SETTINGS warnOfGroups", "TAIL exhaustedAt", "TAIL exhausted"];
+    expect(before.filter((form) => !own.includes(form) && !gone.includes(form))).toEqual([]);
     expect(own).toEqual(expect.arrayContaining(["SLOTS l", "RESULT x", "RESULT f", "KEY fj", "QUEUE M u", "TAIL t"]));
   },
 );
