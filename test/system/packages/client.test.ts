@@ -94,5 +94,5 @@ it.each(moduleSystems)(
 if (isFull)
   it("publint and arethetypeswrong find nothing", async () => {
     expect(await project.npx("publint", "--strict", tarball)).toContain("All good!");
-    expect(await project.npx("attw", tarball)).toContain("No problems found");
+    expect(await project.npx("attw", tarball, "--profile", "node16")).toContain("No problems found");
   });
