@@ -39,7 +39,15 @@ export const epochMsOf = (given: string | number): number | { readonly fault: st
     : { fault: `must be a date that exists, and a time with Z or an offset, like ${EXAMPLE}` };
 };
 
-/** An `Instant` or a `ZonedDateTime` of Temporal, or of a polyfill. Some runtimes lack the global. */
+/**
+ * An `Instant` or a `ZonedDateTime` of Temporal, or of a polyfill. Some runtimes lack the global.
+ *
+ * @example
+ * import type { TemporalTime } from "cairn-client";
+ *
+ * const remind = (at: TemporalTime) => cairn.queue("receipts").send({ order: 17 }, { at });
+ * await remind({ epochMilliseconds: Date.now() + 60_000 });
+ */
 export interface TemporalTime {
   readonly epochMilliseconds: number;
 }

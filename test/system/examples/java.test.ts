@@ -207,6 +207,8 @@ it("declares its queue, and backs off after a refused row", async () => {
     await postgres.pool.query("alter table shipments drop constraint no_tea");
     await endDelays();
   });
+  // The shop's declaration resets what this one names.
+  expectOk(await c.call("PATCH", "/queues/orders", { body: { declare: true, deadLetterQueue: null } }));
   await enqueueBodies(c, "orders", ["tea"]);
   for (let attempt = 1; attempt < 11; attempt++)
     expectOk(await c.release(idsOf(await take(c, "orders")), { delaySeconds: 0 }));

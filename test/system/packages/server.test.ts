@@ -269,7 +269,8 @@ if (isFull)
     await project.install(...linters);
 
     expect(await project.npx("publint", "--strict", tarball)).toContain("All good!");
-    expect(await project.npx("attw", tarball, "--profile", "node16")).toContain("No problems found");
+    // It fails for any problem of a resolution that the profile has.
+    expect(await project.npx("attw", tarball, "--profile", "node16")).toContain("🟢");
   });
 
 it("`npm start` in a bare clone serves the API and the console, and installs no development dependency", async () => {
