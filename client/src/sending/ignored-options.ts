@@ -17,6 +17,8 @@ export const ignoredOption = (
   const lacking = (setting: string, example: string): string =>
     `would have no effect, because queue ${queue} has no ${setting}: leave it out, or declare a new queue with { ${setting}: ${example} }`;
   if (!tenants && typeof maxPerTenant === "number") return { name: "maxPerTenant", fault: lacking("tenants", "true") };
-  if (priorities !== undefined || (priority ?? DEFAULT_PRIORITY) === DEFAULT_PRIORITY) return undefined;
+  if (priorities !== undefined || priority === undefined || priority === DEFAULT_PRIORITY) return undefined;
+  // No queue would take such a value, which the check of the range says.
+  if (!Number.isInteger(priority) || priority < 0 || priority > 9) return undefined;
   return { name: "priority", fault: lacking("priorities", "3") };
 };

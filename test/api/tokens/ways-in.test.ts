@@ -142,7 +142,7 @@ test("a refused call changes nothing, and the audit log has the name of a caller
   await call("POST", "/000000000000/orders", bearer("root"), "Action=PurgeQueue");
   await call("POST", "/queues/orders/purge", bearer("nameless"));
   const operators = lines.map((line) => JSON.parse(line).operator);
-  expect(operators).toEqual(["only-operate", "root", "arn:aws:iam::000000000000:user/local"]);
+  expect(operators).toEqual(["root", "only-operate", "root", "arn:aws:iam::000000000000:user/local"]);
   expect(lines.join()).not.toContain(SECRET);
 });
 

@@ -35,7 +35,7 @@ function spyOnTimers() {
 /** Another client declares the queue, so the consumer learns of that only from its deliveries. */
 async function newDeclared(kind: string) {
   const bench = await newBench(kind);
-  await new Cairn({ url: bench.service.url }).queue("work").declare({ maxDeliveries: 1 });
+  await new Cairn({ url: bench.service.url }).queue("work").declare({ maxDeliveries: 1, deadLetterQueue: "dead" });
   return bench;
 }
 

@@ -45,6 +45,7 @@ it("has a row for each method of a queue and of an exchange", () => {
     methodsOf(Object.getPrototypeOf(cairn[kind]("q"))).map((method) => `${kind}.${method}`),
   );
 
-  // A consumer makes the calls of `deliveries`.
-  expect(all.filter((name) => !(name in rows) && !/\.(constructor|encode|consume\w*)$/.test(name))).toEqual([]);
+  // A consumer makes the calls of `deliveries`, and a removed method only throws.
+  const makesNoCall = /\.(constructor|encode|consume\w*)$|^queue\.(create|ensure|find|cancel)$/;
+  expect(all.filter((name) => !(name in rows) && !makesNoCall.test(name))).toEqual([]);
 });

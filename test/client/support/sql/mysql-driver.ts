@@ -7,7 +7,7 @@ export const asMysql = (pool: pg.Pool) => pool as unknown as Pool;
 
 export const driver: Driver = {
   newPool: ({ max = 10, ...settings }) => createPool({ ...(settings as PoolOptions), connectionLimit: max }) as never,
-  open: (cairn, pool, { outbox: _, ...options }) => withMysql(cairn, pool as Pool, options) as never,
+  open: (cairn, pool, { outbox: _, packs: _packs, ...options }) => withMysql(cairn, pool as Pool, options) as never,
   tables: tables(),
   connect: "getConnection" as never,
   around(pool, around) {
