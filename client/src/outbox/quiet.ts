@@ -1,0 +1,29 @@
+/**
+ * Tells a process that sends now and then from one that sends all the time. A quiet one can afford to wait for Cairn, and a busy one
+ * shares its hand-overs. Only the pauses between transactions count, because a loop that waits for a distant Cairn has a low rate, too.
+ */
+
+/** So many transactions may follow each other closely. */
+const BURST = 20;
+/** A pause of this length makes room for one more. */
+const PAUSE_MS = 50;
+
+export class Quiet {
+  #count = 0;
+  #endedAtMs = 0;
+
+  /** For a transaction that has begun at this time. */
+  isQuiet(startMs: number): boolean {
+    return this.#countAt(startMs) < BURST;
+  }
+
+  /** Call it when a transaction that has sent is about to return. */
+  note(startMs: number, endMs: number): void {
+    this.#count = Math.min(this.#countAt(startMs) + 1, 2 * BURST);
+    this.#endedAtMs = endMs;
+  }
+
+  #countAt(startMs: number): number {
+    return Math.max(0, this.#count - Math.max(0, startMs - this.#endedAtMs) / PAUSE_MS);
+  }
+}
