@@ -10,7 +10,7 @@ import { withOpenCairn } from "../support/programs.ts";
 import type { Application } from "./rounds.ts";
 import type { Setup } from "./shops.ts";
 
-type Options = Pick<Setup, "way" | "outbox" | "prefetch" | "batchSize">;
+type Options = Pick<Setup, "way" | "batchSize">;
 
 interface Outcome {
   readonly ms: number;
@@ -37,12 +37,8 @@ export const importRateOf = async (application: Application, options: Options, c
   return (1_000 * numbers.length) / ms;
 };
 
-const onCairn = async (
-  pool: pg.Pool,
-  rows: readonly Numbered[],
-  { prefetch = false, ...options }: Options,
-): Promise<Outcome> => {
-  const { cairn, db } = await withOpenCairn(pool, options);
+const onCairn = async (pool: pg.Pool, rows: readonly Numbered[]): Promise<Outcome> => {
+  const { cairn, db } = await withOpenCairn(pool, {});
   const queue = await cairn.queue<Numbered>(newName()).declare();
   const lastStart = Promise.withResolvers<void>();
   const started = new Set<number>();
@@ -55,7 +51,7 @@ const onCairn = async (
       if (isBad(n)) throw new Reject("a bad row");
       await insert(tx, [n]);
     },
-    { concurrency: HANDLERS, prefetch, onError: () => {} },
+    { concurrency: HANDLERS, onError: () => {} },
   );
   await lastStart.promise;
   await consumer.stop();

@@ -18,7 +18,7 @@ export interface Application extends Pick<Stage, "pool" | "scale"> {
 }
 
 /** Which processes do what, by their numbers. */
-export interface Layout extends Pick<Setup, "prefetch" | "hasKeys" | "batchSize"> {
+export interface Layout extends Pick<Setup, "hasKeys" | "batchSize"> {
   readonly senders: readonly number[];
   readonly handlers: readonly number[];
   /** For the senders. A process that only runs handlers doesn't use it. */
@@ -64,7 +64,7 @@ export const startApplication = async (scale: number, defer: Defer): Promise<App
   return { pool, scale, releaseRoot, instance: (number) => (instances[number] ??= start()) };
 };
 
-/** From the start of the first order to the end of the last handler's function. With `prefetch`, also until Cairn has all commits and receipts. */
+/** From the start of the first order to the end of the last handler's function. For Cairn, also until it has all commits and receipts. */
 export const rateOf = (application: Application, way: Setup["way"], load: Load): Promise<Rate> => {
   const orders = scaled(application, load.orders);
   return inRound(application, way, load, orders, async ({ senders, handlers, all }) => {
@@ -80,8 +80,9 @@ export const rateOf = (application: Application, way: Setup["way"], load: Load):
       load.isBacklog && way === "pg-boss" ? await msOf(application.pool.query("analyze pgboss.job")) : 0;
     if (load.isBacklog) await handle();
     const paidAtMs = await untilPaid(handlers, orders);
-    if (load.prefetch) await Promise.all(all.map((one) => one("finish")));
-    const endMs = (load.prefetch ? nowMs() : paidAtMs) - analyzeMs;
+    const isCairn = way === "Cairn";
+    if (isCairn) await Promise.all(all.map((one) => one("finish")));
+    const endMs = (isCairn ? nowMs() : paidAtMs) - analyzeMs;
     const counts = await Promise.all(all.map((one) => one("takeCounts")));
     return {
       value: (orders * 1_000) / (endMs - Math.min(...starts)),

@@ -20,7 +20,6 @@ export interface Setup extends ProgramOptions {
   readonly way: keyof typeof shops;
   readonly payments: string;
   readonly receipts: string;
-  readonly prefetch?: boolean;
   /** Each order and each receipt has a key of its own. */
   readonly hasKeys?: boolean;
   /** For pg-boss's `fetch`. Each job still has its own transaction. */
@@ -43,7 +42,7 @@ type Open = (pool: pg.Pool, setup: Setup) => Promise<Shop>;
 
 const onCairn =
   (open: Program): Open =>
-  async (pool, { payments, receipts, prefetch, hasKeys, ...options }) => {
+  async (pool, { payments, receipts, hasKeys, ...options }) => {
     const keyOf = (n: number): SendOptions => (hasKeys ? { key: `order:${n}` } : {});
     const { cairn, db, createQueue } = await open(pool, options);
     for (const name of [payments, receipts]) await createQueue(name);
@@ -58,7 +57,7 @@ const onCairn =
             await tx.send(receipts, body, keyOf(body.n));
             onPaid();
           },
-          { concurrency, ...(prefetch && { prefetch }) },
+          { concurrency },
         );
       },
       async finish() {

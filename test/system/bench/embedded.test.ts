@@ -1,7 +1,7 @@
 // tags: nightly
 import { expect, it } from "vitest";
+import { measureDefaults } from "../../../bench/embedded/defaults.ts";
 import { measureEmbedded } from "../../../bench/embedded/embedded.ts";
-import { measurePrefetch } from "../../../bench/embedded/prefetch.ts";
 
 it("measures a row of each table in real processes, and pays each order once", async () => {
   const lines: string[] = [];
@@ -17,13 +17,13 @@ it("measures a row of each table in real processes, and pays each order once", a
   ]);
 });
 
-it("compares prefetch with the defaults and with pg-boss, and handles each job once", async () => {
+it("compares the defaults with pg-boss, and handles each job once", async () => {
   const lines: string[] = [];
-  await measurePrefetch((line) => lines.push(line), { only: "keys; 4.*backlog|import|quiet", scale: 0.02, rounds: 1 });
+  await measureDefaults((line) => lines.push(line), { only: "keys; 4.*backlog|import|quiet", scale: 0.02, rounds: 1 });
 
   expect(lines.slice(2)).toEqual([
-    expect.stringMatching(/^\| keys; 4.*\(\d+\) +(\| [\d.]+ +){3}\| ≥ 0.5.*≥ 0.9/),
-    expect.stringMatching(/^\| an import.*\(\d+\) +(\| [\d.]+ +){2}\|/),
-    ...Array(4).fill(expect.stringMatching(/: [\d.]+ (round trips|ms)/)),
+    expect.stringMatching(/^\| keys; 4.*\(\d+\) +(\| [\d.]+ +)\| ≥ 0.9/),
+    expect.stringMatching(/^\| an import.*\(\d+\) +\| [\d.]+ +\|/),
+    ...Array(2).fill(expect.stringMatching(/: [\d.]+ (round trips|ms)/)),
   ]);
 });
