@@ -71,8 +71,8 @@ export const coordinator: readonly Bug[] = [
     guarantee: 1,
     rule: "An error of a COMMIT that the client has never seen proves no rollback.",
     file: "client/src/databases/postgres/errors.ts",
-    find: "(Boolean(position) ||",
-    replace: "(true || Boolean(position) ||",
+    find: "(Boolean(one.position) ||",
+    replace: "(true || Boolean(one.position) ||",
   },
   {
     name: "mysql-any-answer-taken-for-rollback",

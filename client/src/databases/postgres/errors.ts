@@ -14,10 +14,17 @@ export const isReadOnly = (error: unknown): boolean => hasCode(error, /^25006$/)
 export const wasRefused = (error: unknown): boolean =>
   hasCode(error, /^(23...|25006|25P02|42501|P0001)$/) || isConflict(error) || isFromBeforeCommit(error);
 
-/** The error names its place in a statement's text or in a trigger's function. Neither is at work after the commit. */
+const errorsBeforeCommit = new WeakSet<object>();
+
+/** The error is that of a statement which came before the COMMIT in the same request. */
+export const noteBeforeCommit = (error: object): void => void errorsBeforeCommit.add(error);
+
+/** An error may also name its place in a statement's text or in a trigger's function. Neither is at work after the commit. */
 const isFromBeforeCommit = (error: unknown): boolean =>
   unwrapped(error).some(
-    ({ severity, position, where }) => Boolean(severity) && (Boolean(position) || /\bPL\/\w/.test(String(where))),
+    (one) =>
+      errorsBeforeCommit.has(one) ||
+      (Boolean(one.severity) && (Boolean(one.position) || /\bPL\/\w/.test(String(one.where)))),
   );
 
 /** A serialization failure or a deadlock. The last two are Prisma's names for both. */

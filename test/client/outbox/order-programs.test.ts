@@ -3,24 +3,23 @@
  * Random programs that mix all ways of sending to one group. Each step locks a counter and sends its next number, so the queue must end
  * up with all numbers in order. Some steps roll back, and Cairn's commits are delayed at random. `SEED` chooses other programs.
  *
- * In half of the programs, all steps begin at once, on a small pool. Those have only one process that calls Cairn, because a
- * transaction in two phases promises no order against another process until it has returned.
+ * In half of the programs, all steps begin at once, on a small pool.
  */
 
 import { setTimeout as sleep } from "node:timers/promises";
 import { expect, it } from "vitest";
-import type { Outgoing } from "../../../../client/src/index.ts";
-import { outsideTransaction } from "../../../../client/src/index.ts";
-import type { Transaction } from "../../../../client/src/postgres.ts";
-import { randomFrom } from "../../../simulation/scheduler/random.ts";
-import { isFull, isLong } from "../../../support/suite/size.ts";
-import { eventOf } from "../../support/events.ts";
-import { orms } from "../../support/orms.ts";
-import { intercept, unhurried } from "../../support/shop.ts";
-import { driver, isPostgres } from "../../support/sql/database.ts";
-import { useMixedShops } from "./rig.ts";
+import type { Outgoing } from "../../../client/src/index.ts";
+import { outsideTransaction } from "../../../client/src/index.ts";
+import { outboxOf, type Transaction } from "../../../client/src/postgres.ts";
+import { randomFrom } from "../../simulation/scheduler/random.ts";
+import { isFull, isLong } from "../../support/suite/size.ts";
+import { eventOf } from "../support/events.ts";
+import { useInlineService } from "../support/inline-service.ts";
+import { orms } from "../support/orms.ts";
+import { intercept, unhurried, useShops } from "../support/shop.ts";
+import { driver, isPostgres } from "../support/sql/database.ts";
 
-const newShop = useMixedShops();
+const newShop = useShops(useInlineService());
 const inGroup = { group: "g" };
 const undone = new Error("the step rolls back");
 
@@ -41,7 +40,7 @@ it.each(programs)("program %i with %s, %s", async (number, adapter, how) => {
   await cairn.exchange(name).create({ type: "fanout" });
   await cairn.exchange(name).bind(queue);
   const orm = await orms[adapter]?.({ ...shop, settings: Object.assign({ max: 3 }, shop.settings) });
-  const db = await (orm ? shop.serve<unknown>(orm.pool ?? orm.database) : shop.open<unknown>());
+  const db = await shop.open<unknown>({}, orm?.pool ?? orm?.database);
   intercept(({ path, pass }) => path.endsWith("/commit") && sleep(delays() ** 4 * 80).then(pass));
 
   const next = async (tx: Tx): Promise<number> => {
@@ -91,14 +90,14 @@ it.each(programs)("program %i with %s, %s", async (number, adapter, how) => {
     pushed: job(async (source) => void (await db.handler(handler)(await eventOf({ ...shop, name: source })))),
   };
   if (isPostgres) {
-    ofOutbox.outboxOf = transaction((tx) => outsideTransaction(() => send(tx, shop.sender)));
+    ofOutbox.outboxOf = transaction((tx) => outsideTransaction(() => send(tx, outboxOf(admin, { schema: name }))));
     others.serializable = transaction((tx) =>
       tx.query("set transaction isolation level serializable").then(() => send(tx)),
     );
   }
+  ofOutbox["another process with outbox: true"] = transaction(send, await shop.open<unknown>({ outbox: true }));
+  others["another process"] = transaction(send, await shop.open<unknown>());
   if (how === "in turn") {
-    ofOutbox["another process with the outbox"] = transaction(send, await shop.open<unknown>({ outbox: true }));
-    others["another process without the outbox"] = transaction(send, await shop.open<unknown>());
     others["flush, then sendAll"] = async () => {
       await db.flush();
       await queue.sendAll([{ body: await db.transaction(next), ...inGroup }]);
