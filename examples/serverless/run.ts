@@ -18,7 +18,7 @@ const helpText = `Usage: npm run example:serverless -- [--postgres] [--orders N]
 Starts a DynamoDB API and Cairn in memory, and places N orders (default: 20). Cairn pushes them
 through the shop's functions. The exit code is 0 if each order has one payment and one receipt.
 
-  --postgres   runs the shop that has PostgreSQL and the outbox, on temporary data`;
+  --postgres   runs the shop that has PostgreSQL, on temporary data`;
 
 const queues = ["payments", "receipts"];
 const CUSTOMERS = 3;

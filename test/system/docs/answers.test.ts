@@ -86,6 +86,8 @@ describe("responses match docs/openapi.json:", () => {
     documented("queues/end-leases", await c.endLeases(queue, ["0", "1"]));
     documented("queues/end-delays", await c.endDelays(queue, ["0", "1"]));
     documented("queues/get", await c.getQueue(queue));
+    documented("queues/settings", await c.call("GET", `/queues/${queue}/settings`));
+    documented("queues/settings", await c.call("GET", `/queues/${unique()}/settings`));
     await c.enqueue(queue, [{ body: "sync", key: "k", delaySeconds: 9 }]);
     documented("queues/find-key", await c.findKey(queue, "k"));
     documented("queues/outcome", await c.outcome(queue, "k"));

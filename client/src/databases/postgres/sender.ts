@@ -38,7 +38,7 @@ interface SingleClient<Client> extends Pick<PgClient, "query"> {
  * import pg from "pg";
  *
  * const pool = new pg.Pool();
- * await pool.query(tables("cairn", { outbox: true })); // Usually, your worker has done this.
+ * await pool.query(tables("cairn")); // Usually, your worker has done this.
  * await outboxOf(pool).send("payments", { item: "coffee" });
  */
 export const outboxOf = <Tx = PgClient>(

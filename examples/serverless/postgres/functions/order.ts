@@ -1,6 +1,7 @@
 import type { TransactionOptions } from "cairn-client/postgres";
 import { openDb } from "./db.ts";
 
+// The shop takes orders even while Cairn is down.
 const db = await openDb({ outbox: true });
 
 /** Stores an order and asks for its payment. The caller chooses the id, so a repeated call can't order twice. */

@@ -1,6 +1,6 @@
 import { openDb } from "./db.ts";
 
-const db = await openDb({ outbox: false });
+const db = await openDb();
 
 /** Adding is not idempotent: a message that was handled twice would show as two payments. */
 export const handler = db.handler<{ order: string }>(

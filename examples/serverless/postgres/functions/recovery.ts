@@ -1,4 +1,4 @@
 import { openDb } from "./db.ts";
 
-/** With the outbox, it also hands over the rows that a function has left behind. */
+/** It also hands over the rows that a function has left in the outbox. */
 export const handler = (await openDb({ outbox: true })).recoveryHandler;
