@@ -41,8 +41,8 @@ export interface CairnRecoveryProps {
    */
   readonly prefix?: string;
   /**
-   * The minutes between two runs, up to 1,440. Messages of a function that has crashed may wait that long. With the outbox, each
-   * run uses the database, which can only scale to zero in longer pauses.
+   * The minutes between two runs, up to 1,440. Messages of a function that has crashed may wait that long. With `outbox: true`,
+   * and on MySQL, each run uses the database, which can only scale to zero in longer pauses.
    * @default 1
    */
   readonly everyMinutes?: number;

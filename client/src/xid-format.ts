@@ -36,6 +36,9 @@ const hexDigits = (count: number): string => `[0-9a-f]{${count}}`;
 const beginningWith = (pattern: string): RegExp => new RegExp(`^${FORMAT_ID}\\.${pattern}`);
 
 export const DATABASE_ID = new RegExp(`^${hexDigits(DATABASE_ID_DIGITS)}$`);
+/** Begins the name of the session by which a database's clients announce rows of its outbox. A digest of its id follows. */
+export const ROWS_SESSION_PREFIX = "rows-";
+export const ROWS_SESSION = new RegExp(`^${ROWS_SESSION_PREFIX}${hexDigits(DATABASE_ID_DIGITS)}$`);
 /** Matches the xid of any client's transaction. */
 export const CLIENT_XID = beginningWith(`${hexDigits(RANDOM_DIGITS)}[0-9a-f]*\\.$`);
 /** Matches a prefix of xids that has the whole id of a database. */
