@@ -10,7 +10,6 @@
 import { createHash } from "node:crypto";
 import type { Session } from "../api.ts";
 import { RECOVERED_AFTER_MS } from "../coordinator/branch.ts";
-import type { RunOptions } from "../coordinator/coordinator.ts";
 import { listInDoubt } from "../coordinator/recovery.ts";
 import { ifExists, isCode } from "../errors.ts";
 import { joinable } from "../platform.ts";
@@ -25,7 +24,11 @@ const SESSION_SECONDS = 90;
 const BRIEFLY_MS = 500;
 const WAKE_EVERY_MS = 86_400_000;
 
-type Limits = Pick<RunOptions, "signal" | "retryForMs" | "repeatForMs">;
+interface Limits {
+  readonly signal?: AbortSignal | undefined;
+  readonly retryForMs?: number;
+  readonly repeatForMs?: number | undefined;
+}
 
 export class Sleep {
   readonly #source: Source;

@@ -63,7 +63,7 @@ export const outbox: readonly Bug[] = [
     guarantee: 3,
     rule: "A message of a group gets its place after its transaction has taken its locks.",
     file: "client/src/databases/postgres/placing.ts",
-    find: " || (await this.#mayStillWait(rows))",
+    find: " || (await this.#mayStillWait(ordered))",
     replace: "",
   },
   {
