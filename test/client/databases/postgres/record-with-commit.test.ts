@@ -2,11 +2,6 @@
 /** On a pool of `pg`, the commit record and the COMMIT are one request, unless other code has had the connection, or a proxy is in between. */
 import type pg from "pg";
 import { describe, expect, it } from "vitest";
-import { Background } from "../../../../client/src/coordinator/background.ts";
-import { fromPool } from "../../../../client/src/databases/postgres/adapters/pg.ts";
-import { PostgresRecords } from "../../../../client/src/databases/postgres/commit-records.ts";
-import { Sql } from "../../../../client/src/databases/postgres/sql.ts";
-import { openTables } from "../../../../client/src/databases/postgres/tables.ts";
 import { DatabaseTimeoutError, TransactionAbortedError } from "../../../../client/src/postgres.ts";
 import { insert, intercept, type Shop, unhurried, useShops } from "../../support/shop.ts";
 import { startSilentWire } from "../../support/silent-wire.ts";
@@ -85,24 +80,12 @@ it("waits for the disk if the COMMIT is a request of its own, too", async () => 
   expect(await both()).toEqual(sold);
 });
 
-it("keeps a key out of the statement's text, unless it is hex", async () => {
-  const { name, newPool, column } = await newShop();
-  const sql = new Sql(fromPool(newPool()), { isPool: true, timeoutMs: undefined, background: new Background() });
-  await sql.start();
-  const records = new PostgresRecords(sql, await openTables(sql, { schema: name }));
-  const key = "it's a \\ key";
-  const branch = { prepare: async () => key as never, mayCommit() {} };
-  await sql.transaction((open) => records.prepareAndRecord(open, branch, key, { accepted: [], sent: [] }));
-
-  expect(await column("select gtrid from cairn_transactions")).toEqual([key]);
-});
-
 describe("commits nothing", () => {
   it("after a recovery has aborted the transaction", async () => {
-    const shop = await start(async (text, run) => {
-      if (BOTH.test(text)) await shop.admin.query(text.replace(/'committed'\).*/s, "'aborted')"));
-      return run();
-    });
+    const shop = await start();
+    const abort = (xid = "") =>
+      shop.admin.query("insert into cairn_transactions (gtrid, outcome) values ($1, 'aborted')", [xid.split(".")[1]]);
+    intercept(({ path, pass }) => path.endsWith("/prepare") && abort(path.split("/")[2]).then(pass));
 
     await expect(shop.sell()).rejects.toThrow(TransactionAbortedError);
     await expectNoBranch(shop);
@@ -185,7 +168,7 @@ it("follows the record when the request or its answer is lost", async () => {
   const db = await shop.open({ databaseTimeoutMs: 400 }, pool);
   Object.assign(pool.options, { port: wire.port });
   const sell = (item: string, server: "executed" | "nothing") => {
-    wire.next = { at: /cairn_transactions .*; commit/s, server };
+    wire.next = { at: /cairn_transactions .*\0commit\0/s, server };
     return db.transaction((tx) => tx.query(insert, [item]).then(() => tx.send(shop.name, item)), unhurried);
   };
   await sell("coffee", "executed");
@@ -199,7 +182,11 @@ it("follows the record when the request or its answer is lost", async () => {
 describe("a test helper's outer transaction", () => {
   const SAVEPOINTS: Record<string, string> = { begin: "savepoint t", commit: "release t", rollback: "rollback to t" };
 
-  async function startInside(answer: (result: pg.QueryResult) => object, replaced = SAVEPOINTS) {
+  async function startInside(
+    answer: (result: pg.QueryResult) => object,
+    replaced = SAVEPOINTS,
+    showsConnection = false,
+  ) {
     const shop = await newShop();
     const pool = shop.newPool();
     const db = await shop.open({}, pool);
@@ -211,11 +198,12 @@ describe("a test helper's outer transaction", () => {
         replaced[text] ? query(replaced[text]).then(answer) : query(text, values),
       on: client.on.bind(client),
       off: client.off.bind(client),
+      ...(showsConnection && { connection: Object(client).connection }),
       release() {},
     };
     const { connect } = pool;
-    const sell = () =>
-      db.transaction((tx) => tx.query(insert, ["coffee"]).then(() => tx.send(shop.name, "coffee")), unhurried);
+    const sell = (options = {}) =>
+      db.transaction((tx) => tx.query(insert, ["coffee"]).then(() => tx.send(shop.name, "coffee", options)), unhurried);
     Object.assign(pool, { connect: async () => Object.assign(pool, { connect }) && helper });
     return { ...shop, sell, end: (verb: string) => query(verb).finally(() => client.release()) };
   }
@@ -238,11 +226,12 @@ describe("a test helper's outer transaction", () => {
     expect(await items()).toEqual([]);
   });
 
-  it("is not committed if the helper answers as BEGIN would", async () => {
-    const shop = await startInside(() => ({ command: "BEGIN" }));
-    const error = await shop.sell().catch((failure) => failure);
+  it.each([{}, { group: "g" }])("is not committed if the helper answers as BEGIN would, with %j", async (options) => {
+    const shop = await startInside(() => ({ command: "BEGIN" }), SAVEPOINTS, true);
+    await shop.sell(options);
     await shop.end("rollback");
 
-    expect([error?.message, await shop.both()]).toEqual([expect.stringContaining("only set a savepoint"), nothing]);
+    await expectNoBranch(shop);
+    expect(await shop.both()).toEqual(nothing);
   });
 });

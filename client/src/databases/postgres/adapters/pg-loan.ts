@@ -111,8 +111,13 @@ export class Loan implements TakenConnection {
     return this.isReturned || (this.isLent && this.#client.readyForQuery === true && !this.isNative);
   }
 
+  /** The server itself has answered a BEGIN. */
+  get hasBegun(): boolean {
+    return this.#heard.hasBegun === true;
+  }
+
   get hasEndedTransaction(): boolean {
-    return this.#heard.hasBegun === true && this.#heard.isInTransaction === false;
+    return this.hasBegun && this.#heard.isInTransaction === false;
   }
 
   get hasSkippedStandby(): boolean {
