@@ -107,12 +107,12 @@ postgresOnly.it("a fan-out whose COMMIT fails sends nothing, and leaves its ids 
   expect(await browse(shop)).toEqual(upTo(300));
 });
 
-postgresOnly.it("a batch is split until its fan-out is that of one message", async () => {
+postgresOnly.it("with DynamoDB, a batch is split until its fan-out is that of one message", async () => {
   const [shop, other] = [await newShop(), await newShop()];
   await shop.queue.sendAll([{ body: 0 }, { body: 1 }]);
   const accepted: number[] = [];
   intercept(({ body }) => body.includes("inSteps") && void accepted.push(JSON.parse(body).accept.length));
-  await using _ = (await shop.open()).consumeBatch<number>(
+  await using _ = (await databases.DynamoDB(shop)).consumeBatch<number>(
     shop.name,
     async (batch, tx) => {
       for (const { body } of batch)
@@ -125,18 +125,18 @@ postgresOnly.it("a batch is split until its fan-out is that of one message", asy
   expect([accepted, shop.errors]).toEqual([[1, 1], []]);
 });
 
-postgresOnly.it("a transaction beyond the limits is refused with them, and writes nothing", async () => {
-  const { name, open, both } = await newShop();
-  const db = await open();
+postgresOnly.it("a branch beyond the limits is refused with them, and writes nothing", async () => {
+  const shop = await newShop();
+  const db = await databases.DynamoDB(shop);
   const send = (count: number, body: string) =>
     db.transaction(async (tx) => {
-      await tx.query("insert into orders (item) values ('coffee')");
-      await Promise.all(upTo(count).map((n) => tx.send(name, body, { group: `${n}` })));
+      tx.put({ Item: { id: "coffee" } });
+      await Promise.all(upTo(count).map((n) => tx.send(shop.name, body, { group: `${n}` })));
     });
 
   await expect(send(20_001, "")).rejects.toThrow("may change 20000 records");
   await expect(send(6, "x".repeat(1_000_000))).rejects.toMatchObject({ code: "payload-too-large" });
-  expect(await both()).toEqual([[], []]);
+  expect([await dynamo.scan(shop.name), await shop.bodies()]).toEqual([[], []]);
 });
 
 postgresOnly.describe("sendAll", () => {

@@ -2,7 +2,9 @@
 import { getEventListeners } from "node:events";
 import { setTimeout as sleep } from "node:timers/promises";
 import { describe, expect, it, onTestFinished, vi } from "vitest";
-import { Cairn } from "../../../client/src/index.ts";
+import { withDynamo } from "../../../client/src/dynamodb.ts";
+import { Cairn, type SendOptions } from "../../../client/src/index.ts";
+import { useDynamo } from "../support/dynamo.ts";
 import { aMinuteLater, down, insert, intercept, never, type Shop, useShops } from "../support/shop.ts";
 import { driver, isPostgres } from "../support/sql/database.ts";
 import { postgresOnly } from "../support/sql/server.ts";
@@ -11,13 +13,11 @@ import { sleepForAnHour } from "../support/sql/statements.ts";
 const newShop = useShops();
 
 /** A message whose transaction the database has committed, and whose process has ended before Cairn knew that. */
-async function leaveInDoubt({ name, open, url, sendInTwoPhases }: Shop, ...bodies: unknown[]) {
+async function leaveInDoubt({ open, url, sendInTwoPhases }: Shop, body: unknown) {
   const db = await open({}, undefined, new Cairn({ url, retryForMs: 0 }));
   const end = intercept(({ path }) => path.endsWith("/commit") && down());
-  for (const body of bodies)
-    await db.transaction((tx) => (isPostgres ? tx.send(name, body, { group: "g" }) : sendInTwoPhases(tx, body)));
+  await db.transaction((tx) => sendInTwoPhases(tx, body));
   end();
-  return db;
 }
 
 describe("a consumer", () => {
@@ -129,45 +129,59 @@ describe("a consumer", () => {
   });
 });
 
-// The outbox keeps the order in another way, which `two-processes.test.ts` tests.
-postgresOnly.describe("the order of a group", () => {
+// On an SQL database, the outbox keeps the order in another way, which `two-processes.test.ts` tests.
+postgresOnly.describe("the order of a group with DynamoDB", () => {
+  const dynamo = useDynamo();
+  type Around = (isCommit: boolean, run: () => Promise<unknown>) => Promise<unknown>;
+
+  async function start(around: Around = (_, run) => run()) {
+    const shop = await newShop();
+    await dynamo.createTable(shop.name);
+    const client = dynamo.client();
+    const send = (command: object) =>
+      around("TransactItems" in Object(command).input, () => client.send(command as never));
+    const open = async (retryForMs = 30_000) => {
+      const options = { table: shop.name, recoverEverySeconds: 0, onError() {} };
+      const db = await withDynamo(new Cairn({ url: shop.url, retryForMs }), { send } as never, options);
+      onTestFinished(() => db.stop({ withinMs: 1_000 }));
+      const sendJob = (body: unknown, how: SendOptions = { group: "g" }) =>
+        db.transaction((tx) => tx.send(shop.name, body, how));
+      return { db, send: sendJob };
+    };
+    return { ...(await open()), bodies: shop.bodies, open };
+  }
+
   it.each(["group", "key"])("holds when a commit call is slow, and other groups don't wait: %s", async (field) => {
-    const { name, open, bodies } = await newShop();
-    const db = await open();
+    const { send, bodies } = await start();
     const slow = Promise.withResolvers<void>();
     let commits = 0;
     intercept(({ path, pass }) => path.endsWith("/commit") && commits++ === 0 && slow.promise.then(pass));
-    await db.transaction((tx) => tx.send(name, "a1", { [field]: "a" }));
-    for (const body of ["a2", "b1"]) await db.transaction((tx) => tx.send(name, body, { group: body.charAt(0) }));
+    await send("a1", { [field]: "a" });
+    for (const body of ["a2", "b1"]) await send(body, { group: body.charAt(0) });
     await expect.poll(bodies).toEqual(["b1"]);
     slow.resolve();
 
     await expect.poll(bodies).toEqual(["b1", "a1", "a2"]);
   });
 
-  /** The first COMMIT of a transaction with a row meets the fault. `second` begins once the database has that COMMIT's outcome. */
+  /** The first commit in the database meets the fault. `second` begins once the database has that commit's outcome. */
   const behindFirstCommit = async (
     fault: (run: () => Promise<unknown>, second: () => Promise<void>) => Promise<unknown>,
   ) => {
-    const shop = await newShop();
-    const pool = shop.newPool();
-    const state = { isArmed: false, isDown: false };
-    const send = (body: string, group = "g") => db.transaction((tx) => tx.send(shop.name, body, { group }));
-    driver.around(pool, async (text, run) => {
-      if (state.isDown) throw new Error("Connection terminated");
-      if (!state.isArmed || !/\bcommit$/.test(text)) return run();
+    const state = { isArmed: true, isDown: false };
+    const shop = await start(async (isCommit, run): Promise<unknown> => {
+      if (state.isDown) throw new Error("socket hang up");
+      if (!state.isArmed || !isCommit) return run();
       state.isArmed = false;
-      return fault(run, () => send("second").then(() => send("other", "h")));
+      return fault(run, () => shop.send("second").then(() => shop.send("other", { group: "h" })));
     });
-    const db = await shop.open({ databaseTimeoutMs: 600_000 }, pool);
-    state.isArmed = true;
-    return { ...shop, db, state, send };
+    return { ...shop, state };
   };
 
   it.each([
     ["is late", async () => {}],
-    ["is lost", () => Promise.reject(new Error("Connection terminated"))],
-  ])("holds when the answer to a COMMIT %s, and other groups don't wait", async (_, then) => {
+    ["is lost", () => Promise.reject(new Error("socket hang up"))],
+  ])("holds when the database's answer %s, and other groups don't wait", async (_, then) => {
     const shop = await behindFirstCommit(async (run, second) => {
       const result = await run();
       await second();
@@ -184,7 +198,7 @@ postgresOnly.describe("the order of a group", () => {
     const shop = await behindFirstCommit(async (run) => {
       await run();
       shop.state.isDown = true;
-      throw new Error("Connection terminated");
+      throw new Error("socket hang up");
     });
     await expect(shop.send("first")).rejects.toMatchObject({ name: "OutcomeUnknownError" });
     shop.state.isDown = false;
@@ -193,7 +207,7 @@ postgresOnly.describe("the order of a group", () => {
     await expect.poll(shop.bodies).toEqual(["first", "second"]);
   });
 
-  it("goes on behind a transaction that never gets the answer to its COMMIT", async () => {
+  it("goes on behind a transaction that never gets the database's answer", async () => {
     const shop = await behindFirstCommit(async (run, second) => {
       const result = await run();
       await second();
@@ -205,41 +219,31 @@ postgresOnly.describe("the order of a group", () => {
     expect((await shop.bodies()).filter((body: string) => body !== "other")).toEqual(["first", "second"]);
   });
 
-  it("holds when commit calls have failed", async () => {
-    const shop = await newShop();
-    const db = await leaveInDoubt(shop, 1, 2);
-    await db.transaction((tx) => tx.send(shop.name, 3, { group: "g" }));
+  async function afterFailedCommits(...bodies: number[]) {
+    const shop = await start();
+    const { send } = await shop.open(0);
+    const end = intercept(({ path }) => path.endsWith("/commit") && down());
+    for (const body of bodies) await send(body);
+    end();
+    return { ...shop, send };
+  }
 
-    await expect.poll(shop.bodies).toEqual([1, 2, 3]);
+  it("holds when commit calls have failed", async () => {
+    const { send, bodies } = await afterFailedCommits(1, 2);
+    await send(3);
+
+    await expect.poll(bodies).toEqual([1, 2, 3]);
   });
 
   it("holds among the transactions that another process recovers", async () => {
-    const shop = await newShop();
-    await leaveInDoubt(shop, 1, 2, 3, 4, 5);
+    const { open, bodies } = await afterFailedCommits(1, 2, 3, 4, 5);
     let commits = 0;
     intercept((call) => aMinuteLater(call) || (call.path.endsWith("/commit") && ++commits === 2 && down()));
-    const db = await shop.open({}, undefined, new Cairn({ url: shop.url, retryForMs: 0 }));
+    const { db } = await open(0);
     await expect(db.recover()).rejects.toThrow("no answer");
     await db.recover();
 
-    expect(await shop.bodies()).toEqual([1, 2, 3, 4, 5]);
-  });
-
-  it("holds when the process that recovers loses its connection to the database", async () => {
-    const shop = await newShop();
-    await leaveInDoubt(shop, 1, 2, 3);
-    const pool = shop.newPool();
-    const db = await shop.open({}, pool);
-    const end = intercept((call) => {
-      if (call.path === "/dtx") vi.spyOn(pool, driver.connect).mockRejectedValueOnce(new Error("connection refused"));
-      return aMinuteLater(call);
-    });
-    const first = await db.recover().catch(String);
-    end();
-    intercept(aMinuteLater);
-    await db.recover();
-
-    expect([await shop.bodies(), first]).toEqual([[1, 2, 3], "Error: connection refused"]);
+    expect(await bodies()).toEqual([1, 2, 3, 4, 5]);
   });
 });
 

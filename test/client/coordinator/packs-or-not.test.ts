@@ -8,11 +8,13 @@ import { Cairn } from "../../../client/src/index.ts";
 import type { Transaction } from "../../../client/src/postgres.ts";
 import { isPack, meetingOf, pathOfBranch } from "../support/crowd.ts";
 import { useInlineService } from "../support/inline-service.ts";
+import { useQuietPace } from "../support/pace.ts";
 import { aMinuteLater, down, intercept, never, unhurried, useShops } from "../support/shop.ts";
 import { expect, useSideBySide } from "../support/side-by-side.ts";
 import { driver } from "../support/sql/database.ts";
 
 useSideBySide();
+useQuietPace();
 const newShop = useShops(useInlineService());
 
 const SENDERS = ["s1", "s2", "s3", "victim"];

@@ -1,9 +1,11 @@
 import { expect, it, onTestFinished, vi } from "vitest";
 import { newGtrid } from "../../../client/src/coordinator/branch.ts";
 import { SharedCalls } from "../../../client/src/coordinator/shared-calls.ts";
+import { useQuietPace } from "../support/pace.ts";
 import { down, insert, intercept, useShops } from "../support/shop.ts";
 import { isPostgres } from "../support/sql/database.ts";
 
+useQuietPace();
 const newShop = useShops();
 const items = ["a", "b", "c", "d"];
 

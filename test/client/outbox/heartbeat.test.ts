@@ -8,7 +8,6 @@ import { outboxOf } from "../../support/steps/outboxes.ts";
 import { isFull } from "../../support/suite/size.ts";
 import { intercept, type Shop, useShops } from "../support/shop.ts";
 import { byDialect, driver, isPostgres } from "../support/sql/database.ts";
-import { postgresOnly } from "../support/sql/server.ts";
 
 const newShop = useShops(await useHttpApi());
 
@@ -139,12 +138,6 @@ it("only the handler of CairnRecovery promises a period", async () => {
   expect(await entryOf(shop)).not.toHaveProperty("relay");
   await db.recoveryHandler();
   expect(await entryOf(shop)).toMatchObject({ relay: { periodSeconds: 1_800, silent: false } });
-});
-
-postgresOnly.it("a database without an outbox has no entry", async () => {
-  const shop = await newShop();
-  await (await shop.open()).recover();
-  expect(await entryOf(shop)).toBeUndefined();
 });
 
 it.each(["fails", "waits for a lock"])("a recovery goes on without a heartbeat if the statement %s", async (fault) => {

@@ -11,7 +11,7 @@ import type { Transaction, Transactions } from "../../../client/src/postgres.ts"
 import { eventOf } from "../support/events.ts";
 import { down, insert, intercept, type Shop, useShops } from "../support/shop.ts";
 import { adapters } from "../support/sql/adapters.ts";
-import { driver } from "../support/sql/database.ts";
+import { driver, isPostgres } from "../support/sql/database.ts";
 import { postgresOnly } from "../support/sql/server.ts";
 
 const newShop = useShops();
@@ -211,13 +211,13 @@ describe("one transaction", () => {
   });
 
   it.each<[SendOptions, number]>([
-    [{}, 3],
+    [{}, isPostgres ? 1 : 3],
     [group, 1],
   ])("with the options %j inserts three messages in %i statements, and needs no other", async (options, inserts) => {
     const { name, open, newPool } = await newShop();
     const statements: string[] = [];
     const pool = driver.around(newPool(), (text, run) => {
-      statements.push(String(text.split(" ")[0]));
+      statements.push(...text.split("; ").map((one) => String(one.split(" ")[0])));
       return run();
     });
     const db = await open(outbox, pool);

@@ -62,9 +62,9 @@ async function open({ name, settings, step }: Part) {
   const pool = driver.around(driver.newPool(settings), async (text, run, connection) => {
     if (step < 0 && steps !== undefined && does === "hand-over") await slowDown(text);
     if (/^(begin|start transaction|set .*autocommit)/i.test(text)) inTransaction.add(connection);
-    if (hasSent && /^commit$/i.test(text)) steps ??= [];
+    if (hasSent && /\bcommit$/i.test(text)) steps ??= [];
     const isStep = inTransaction.has(connection) || does === "function";
-    if (/^(commit|rollback)$/i.test(text)) inTransaction.delete(connection);
+    if (/\b(commit|rollback)$/i.test(text)) inTransaction.delete(connection);
     return isStep ? counted(text, run) : run();
   });
   current.enterWith(counted);

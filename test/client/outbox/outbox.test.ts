@@ -89,9 +89,7 @@ describe("a send", () => {
 
   it("works while Cairn is down, also at the start", async () => {
     const { name, open, admin, newPool, both } = await newShop();
-    await expect(open({ ...outbox, createTables: false })).rejects.toThrow(
-      byDialect({ postgres: "{ outbox: true }) with your migrations", mysql: "with your migrations" }),
-    );
+    await expect(open({ ...outbox, createTables: false })).rejects.toThrow("with your migrations");
     await admin.query(driver.tables);
     const end = intercept(down);
     const db = await open({ ...outbox, createTables: false }, newPool({ max: 1 }));

@@ -37,7 +37,8 @@ function relayThatHolds(nth: number) {
     identity: { checkForCopies: nothing, newGtrid: () => "g" },
     coordinator: {
       run,
-      endings: { finish: nothing, unfinishedIn: () => [] },
+      endings: { finish: nothing },
+      connection: { relays: new Set() },
       background,
     },
     outbox: {

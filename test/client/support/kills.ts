@@ -68,13 +68,13 @@ export const longJobsOf = (shop: Shop, outbox = !isPostgres): Store => ({
 });
 
 /**
- * The prepare of a round, the insert and the commit of each job, and the commit of the round. Without the outbox, each job instead gives
- * its part up, which is one more call.
+ * The prepare of a round, the insert and the commit of each job, and the commit of the round. Without `outbox`, each job also cancels a
+ * timer. So it gives its part up, which is one more call.
  */
 export const roundsOf = (shop: Shop, outbox = true): Store => ({
   ...longJobsOf(shop, outbox),
   steps: { round: outbox ? 2 + 2 * PARTS.length : 1 + 3 * PARTS.length },
-  // Each consumer would advise the outbox.
+  // Each consumer would warn that its rounds don't pay.
   ...(!outbox && { env: { NODE_NO_WARNINGS: "1" } }),
   // A restart for another process could lose the answer with the round's jobs.
   isRestarted: true,

@@ -14,7 +14,7 @@ import { eventOf } from "./events.ts";
 import { run as runKind, type Work } from "./kinds.ts";
 import { type Trace, traced } from "./long-trace.ts";
 import { makeJobsQuick, roundIn } from "./quick-jobs.ts";
-import { driver } from "./sql/database.ts";
+import { driver, isPostgres } from "./sql/database.ts";
 import { insert } from "./sql/statements.ts";
 
 export interface Scenario {
@@ -124,7 +124,8 @@ class Victim {
     const handler = <Tx extends Outgoing>(write: (tx: Tx) => unknown) => {
       const first = traced(this.trace, async (_, tx: Tx) => {
         await write(tx);
-        await tx.send(`${item}-out`, item);
+        // A plain job would join the branch.
+        await tx.send(`${item}-out`, item, on === "outbox" ? { group: item } : {});
       });
       return (message: Message) => {
         if (this.steps >= 0) return new Promise<never>(() => second.resolve());
@@ -163,7 +164,7 @@ class Victim {
 
   /** The consumer gets empty jobs until it leases ahead, and then those of the round. It stops when it asks for more. */
   async #inRound(): Promise<void> {
-    const { item, race } = this.#scenario;
+    const { on, item, race } = this.#scenario;
     const source = this.#cairn.queue<string>(item);
     const jobs = PARTS.map((part, at) => ({ body: `${item}/${part}`, ...(race && at === 1 && { key: "job" }) }));
     const over = Promise.withResolvers<void>();
@@ -175,6 +176,7 @@ class Victim {
       if (body === "") return;
       await tx.query(insert, [body]);
       await tx.send(`${item}-out`, body);
+      if (isPostgres && on === "sql") await tx.cancelTimer(`${item}-out`, body);
     };
     const settings = { prefetch: true, leaseSeconds: 300, waitSeconds: 1, onError: options.onError };
     const consumer = (await this.#openSql()).consume(source, handle, settings);

@@ -37,10 +37,12 @@ const ignore = (): void => {};
 const textOf = (error: unknown): string => String(error).replaceAll(/\s+/g, " ").slice(0, 200);
 
 async function sell(tx: Transaction<unknown>, item: string): Promise<void> {
-  const { add, queue, outbox, isFunction } = current;
+  const { add, queue, flow, outbox, isFunction } = current;
   await add(tx, item);
-  // Messages of a group take another path, so servers have one, and functions don't. On MySQL, only a timer needs two phases.
-  if (isPostgres || outbox) await tx.send(queue, item, isFunction ? {} : { group: "orders" });
+  // A job with a group becomes a row, which the consumer commits together with its record. Each case has a new and quiet client, so a
+  // plain job takes two phases. On MySQL, only a timer does.
+  const hasGroup = (outbox && !isFunction) || flow === "consumer";
+  if (isPostgres || outbox) await tx.send(queue, item, hasGroup ? { group: "orders" } : {});
   else await tx.schedule(queue, item, item, { inSeconds: 3_600 });
 }
 

@@ -15,6 +15,7 @@ import { isPack, meetingOf, PARTS } from "../../support/crowd.ts";
 import { useDynamo } from "../../support/dynamo.ts";
 import { useInlineService } from "../../support/inline-service.ts";
 import { loadOrms } from "../../support/orms.ts";
+import { useQuietPace } from "../../support/pace.ts";
 import { aMinuteLater, insert, intercept, type Shop, unhurried, useShops } from "../../support/shop.ts";
 import { expect, onTestFinished } from "../../support/side-by-side.ts";
 import { startSilentWire } from "../../support/silent-wire.ts";
@@ -23,6 +24,7 @@ import { byDialect, driver, isPostgres } from "../../support/sql/database.ts";
 import { postgresOnly } from "../../support/sql/server.ts";
 
 if (isPostgres) await loadOrms();
+useQuietPace();
 const newShop = useShops(useInlineService());
 
 /** An error, and what the database has really done. `item` names the row and the message of its transaction. */
@@ -285,9 +287,9 @@ postgresOnly.describe.each(Object.entries(adapters))("with %s", (_, connect) => 
 });
 
 postgresOnly.it.each([
-  ["the outbox", true, "unknown"],
-  ["no messages", false, "rejected"],
-])("a conflict in an ORM's hook after the commit runs no transaction with %s again", async (_, outbox, result) => {
+  ["the outbox", true],
+  ["no messages", false],
+])("a conflict in an ORM's hook after the commit runs no transaction with %s again", async (_, outbox) => {
   const { name, open, newPool, both } = await newShop();
   const real = fromPool(newPool());
   const errors: unknown[] = [];
@@ -299,7 +301,7 @@ postgresOnly.it.each([
   };
   errors.push({ code: "40001" });
 
-  expect(await resultOf(db.transaction(sell, { retries: 1 }))).toBe(result);
+  expect(await resultOf(db.transaction(sell, { retries: 1 }))).toBe("unknown");
   await expect.poll(both).toEqual([["coffee"], outbox ? ["coffee"] : []]);
 });
 
