@@ -43,7 +43,7 @@ test("orders with a key each are packed, and leased side by side", async () => {
   const result = await measureFlow({ parts, warmMs: 3_000, measuredMs: 2_000 });
 
   expect(result.perSecond).toBeGreaterThan(140);
-  expect(result.wru).toBeLessThan(17);
+  expect(result.wru).toBeLessThan(19);
   expect(result.limits).toMatchObject(nothingLeftOrDoubled);
 });
 

@@ -20,6 +20,7 @@ interface Choices {
   /** Of a service that runs already. */
   readonly url?: string;
   readonly hasRelay?: boolean;
+  readonly recoverSeconds?: number;
 }
 
 /** The arguments of `app.queue` and of `orders.handler` in `jobs.py`, and those of the command. */
@@ -37,14 +38,14 @@ export function newFolder(): string {
 }
 
 export async function newStage(database: Database, choices: Choices = {}) {
-  const { python = "newest", library = "psycopg", hasRelay = true } = choices;
+  const { python = "newest", library = "psycopg", hasRelay = true, recoverSeconds = 600 } = choices;
   const url = choices.url ?? (await newService());
   const cairn = new Cairn({ url });
   const orders = await cairn.queue("orders").declare();
   const receipts = await cairn.queue("receipts").declare();
   await database.query("create table items (item varchar(100))");
   if (hasRelay) {
-    const relay = startRelay({ DATABASE_URL: database.url, CAIRN_URL: url }, "--recover-seconds", "600");
+    const relay = startRelay({ DATABASE_URL: database.url, CAIRN_URL: url }, "--recover-seconds", String(recoverSeconds));
     await untilSaid(relay, "Cairn relays from");
   }
 
