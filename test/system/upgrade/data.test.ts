@@ -148,7 +148,8 @@ function opensWhole(open: () => Promise<Opened>, start = open): void {
         correlationId: "c",
         replyTo: "r",
         headers: { text: "a", number: 1.5, flag: true },
-        priority: 3,
+        // Today, a queue without priorities refuses any but the default.
+        priority: process.env.LAST_FIXTURES ? 4 : 3,
         ttlSeconds: 86_400,
       },
       { body: "AP8=", bodyEncoding: "base64" },
