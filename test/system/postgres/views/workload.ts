@@ -105,11 +105,15 @@ export class Workload {
 
   stepsOfCohortsAndPrefetch(): readonly Step[] {
     const c = this.#client;
-    const queue = this.#queue;
+    // A queue with priorities has no rounds.
+    const fillPlain = async (): Promise<string> => {
+      expectOk(await c.enqueue("dead", this.#messages(3)), 201);
+      return "dead";
+    };
     return [
-      () => takeAhead(c, queue, 2, HOUR),
+      async () => takeAhead(c, await fillPlain(), 2, HOUR),
       async () => {
-        const { parts } = await beginRound(c, queue);
+        const { parts } = await beginRound(c, await fillPlain());
         for (const [i, xid] of parts.slice(0, 2).entries()) {
           expectOk(await c.rollback(xid, i === 0 ? { countDelivery: false } : { startedAfterMs: 5 }));
         }
