@@ -19,7 +19,7 @@ const WEIGHT_OF_JOB = 1 / 16;
 const MOST_MISSES = 1 / 4;
 /** The longest pause after a shortage or a failure. It is counted in jobs, so that some run however slowly a round fails. */
 const MOST_JOBS_TO_SKIP = 20;
-/** After a refusal, the consumer asks again so much later, because an operator may have changed the queue or upgraded Cairn. */
+/** After a refusal, the consumer asks again so much later, because an operator may have changed the queue. */
 const REFUSED_MS = 60_000;
 /** Half would waste fewer prepares, but would often end at the smallest size, which saves little. */
 const SHARE_AFTER_TOO_LARGE = 3 / 4;
@@ -33,19 +33,12 @@ export class RoundSize {
   #jobsToSkip = 0;
   #sinceRefusal: Stopwatch | undefined;
 
-  get hasManyMisses(): boolean {
-    return this.#misses > MOST_MISSES;
-  }
-
-  hasSlowJobs(concurrency: number): boolean {
-    return this.#mostInTime(concurrency) < SMALLEST_SIZE;
-  }
-
   /** How many jobs the next round should have. Undefined if there should be none. */
   next(concurrency: number): number | undefined {
-    if (this.hasSlowJobs(concurrency) || this.hasManyMisses || this.#jobsToSkip > 0) return undefined;
+    const mostInTime = this.#mostInTime(concurrency);
+    if (mostInTime < SMALLEST_SIZE || this.#misses > MOST_MISSES || this.#jobsToSkip > 0) return undefined;
     if (this.#sinceRefusal !== undefined && this.#sinceRefusal() < REFUSED_MS) return undefined;
-    return Math.min(this.#mostInTime(concurrency), this.#fits.size);
+    return Math.min(mostInTime, this.#fits.size);
   }
 
   /** `isMiss`: the job has failed, or has done more in Cairn than a part can. */

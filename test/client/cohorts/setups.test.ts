@@ -1,5 +1,5 @@
 // tags: nightly nightly-on-mariadb nightly-on-embedded
-/** Cohorts with each adapter, in large transactions, with `prefetch`, and behind a route. */
+/** Cohorts with each adapter, in large transactions, in rounds, and behind a route. */
 import { expect, it, onTestFinished } from "vitest";
 import { fromPglite } from "../../../client/src/databases/postgres/adapters/pglite.ts";
 import {
@@ -13,11 +13,10 @@ import {
 import { openCairn } from "../../../local/index.ts";
 import { secret, startOrders, startReceiver } from "../../api/push/support.ts";
 import { numerals } from "../../support/names.ts";
-import { stopRoundClock, watchRounds } from "../support/rounds.ts";
+import { RECOVERING, stopRoundClock, watchRounds } from "../support/rounds.ts";
 import { insert, useShops } from "../support/shop.ts";
 import { adapters } from "../support/sql/adapters.ts";
 import { postgresOnly } from "../support/sql/server.ts";
-import { watchWarnings } from "../support/warnings.ts";
 
 const newShop = useShops();
 
@@ -75,18 +74,17 @@ it("a transaction that commits in steps begins a cohort, and a member extends it
   expect([await reportOn(reports), errors]).toMatchObject([{ total: 300, done: 300 }, []]);
 });
 
-postgresOnly.it("prefetched members succeed, fail and add jobs", async () => {
+postgresOnly.it("members in rounds succeed, fail and add jobs", async () => {
   const { cairn, name, queue, open, quick, items } = await newShop();
   await queue.declare();
   const reports = await cairn.queue(`${name}.reports`).declare();
-  const db = await open({ outbox: true });
+  const db = await open({ ...RECOVERING, outbox: true });
   await db.transaction(async (tx) => {
     const cohort = await tx.beginCohort(reports, "report");
     for (const n of numerals(60)) await tx.send(name, n, { cohort });
   });
   stopRoundClock();
   const { rounds } = watchRounds();
-  const warnings = watchWarnings();
   await using _ = db.consume(
     name,
     async ({ body, cohort }, tx) => {
@@ -95,12 +93,11 @@ postgresOnly.it("prefetched members succeed, fail and add jobs", async () => {
       if (body === "30") await tx.send(name, "more", { cohort });
       if (body === "59") void outsideTransaction(() => queue.send("unawaited", { cohort }));
     },
-    { ...quick, prefetch: true },
+    quick,
   );
   expect(await reportOn(reports)).toMatchObject({ total: 62, done: 61, failed: 1 });
   expect(await items()).toHaveLength(61);
   expect(rounds).not.toEqual([]);
-  expect(warnings.codes()).not.toContain("CAIRN_NO_PREFETCH");
 });
 
 postgresOnly.it("a route gets a member's handle, and the final job's counts", async () => {

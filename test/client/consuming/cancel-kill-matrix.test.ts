@@ -134,7 +134,7 @@ it("a cancelled job leaves nothing, and any other commits once, if the process, 
 }, 1_200_000);
 
 if (isFull && isPostgres)
-  it("the same holds for a prefetched job, and the other jobs of its round commit once", async () => {
+  it("the same holds for a job in a round, and the other jobs of that round commit once", async () => {
     // The test above has left the service's clock ahead.
     await service.restart();
     const shop = await newShop();

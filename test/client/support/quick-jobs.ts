@@ -1,10 +1,9 @@
-/** For tests in which a consumer with `prefetch` must form rounds, however slow the machine is. */
+/** For tests in which a consumer must form rounds, however slow the machine is. */
 import { syncBuiltinESMExports } from "node:module";
 import timers from "node:timers";
+import { ROUND_MS } from "../../../client/src/consuming/round.ts";
 
 const SLOWER = 50;
-/** Shorter timers only gather calls. */
-const SHORTEST_LIMIT_MS = 500;
 
 /**
  * Slows down the clock by which a consumer measures its jobs, and the timer that ends a round. The global timers, which repeat calls and
@@ -15,7 +14,8 @@ export function makeJobsQuick(): () => void {
   const { setTimeout } = timers;
   const startMs = performance.now();
   performance.now = () => startMs + (now.call(performance) - startMs) / SLOWER;
-  replaceTimer((fire, ms, ...given) => setTimeout(fire, ms < SHORTEST_LIMIT_MS ? ms : ms * SLOWER, ...given));
+  // Shorter timers only gather calls.
+  replaceTimer((fire, ms, ...given) => setTimeout(fire, ms < ROUND_MS ? ms : ms * SLOWER, ...given));
   return () => {
     performance.now = now;
     replaceTimer(setTimeout);

@@ -1,10 +1,13 @@
-/** For tests of `prefetch`. The clock of rounds stands still until a test moves it, so every job is quick on any machine. */
+/** For tests of rounds. The clock of rounds stands still until a test moves it, so every job is quick on any machine. */
 import { expect, onTestFinished, vi } from "vitest";
 import { roundClock } from "../../../client/src/consuming/round-clock.ts";
 import type { ConsumeOptions, Message, Queue, SendOptions } from "../../../client/src/index.ts";
 import type { Transaction, Transactions } from "../../../client/src/postgres.ts";
 import { numerals } from "../../support/names.ts";
 import { insert, intercept, type Shop } from "./shop.ts";
+
+/** Rounds need a `db` that recovers. After its start, this one does so only if a test asks for that. */
+export const RECOVERING = { recoverEverySeconds: 3_600 } as const;
 
 export function stopRoundClock() {
   let nowMs = 0;
@@ -77,11 +80,11 @@ export interface Script<Tx> {
 }
 
 /**
- * Starts a consumer with `prefetch` on one job that does nothing. The test's jobs arrive just when it first asks for a round, so all
+ * Starts a consumer on one job that does nothing. The test's jobs arrive just when it first asks for a round, so all
  * can be in that. With `holdAt`, this returns when that job is waiting.
  */
 export async function startRounds<Tx>(shop: Shop, script: Script<Tx> = {}) {
-  const { jobs = JOBS, queue = shop.cairn.queue<string>(shop.name), db = await shop.open<Tx>() } = script;
+  const { jobs = JOBS, queue = shop.cairn.queue<string>(shop.name), db = await shop.open<Tx>(RECOVERING) } = script;
   const clock = stopRoundClock();
   let sending: Promise<unknown> | undefined;
   const { rounds, calls } = watchRounds((call) => {
@@ -105,7 +108,7 @@ export async function startRounds<Tx>(shop: Shop, script: Script<Tx> = {}) {
   };
   await queue.send(WARM_UP);
   // No lease ends, and none is renewed, unless a test wants that.
-  const usual = { prefetch: true, waitSeconds: 0, retryDelaySeconds: 0, leaseSeconds: 3_600 };
+  const usual = { waitSeconds: 0, retryDelaySeconds: 0, leaseSeconds: 3_600 };
   const consumer = db.consume(queue, handle, { ...shop.quick, ...usual, ...script.options });
   onTestFinished(() => {
     resumed.resolve();

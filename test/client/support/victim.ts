@@ -24,7 +24,7 @@ export interface Scenario {
    * `pack`: the transactions of a pack each accept a message, and send its body to the queue `<item>-out`.
    * `backlog`: a consumer handles the first of several messages, so its commit also acquires the next.
    * `long`: the same with `consumeLong`. Its last step also sends the item to the queue `<item>-out`.
-   * `round`: a consumer with `prefetch` handles the jobs of one round. Each sends its body to the queue `<item>-out`.
+   * `round`: a consumer handles the jobs of one round. Each sends its body to the queue `<item>-out`.
    */
   readonly does: "send" | "consume" | "pack" | "backlog" | "long" | "round";
   /** From 0. */
@@ -176,7 +176,7 @@ class Victim {
       await tx.query(insert, [body]);
       await tx.send(`${item}-out`, body);
     };
-    const settings = { prefetch: true, leaseSeconds: 300, waitSeconds: 1, onError: options.onError };
+    const settings = { leaseSeconds: 300, waitSeconds: 1, onError: options.onError };
     const consumer = (await this.#openSql()).consume(source, handle, settings);
     await over.promise;
     await consumer.stop();
@@ -294,8 +294,9 @@ class Victim {
     });
     // A hand-over that stands still would keep the others from the same outbox. Only a send waits for its own.
     const own = on === "outbox" && { outbox: true, ...(does === "send" && { schema: item }) };
+    const recovering = does === "round" && { recoverEverySeconds: 3_600 };
     // On PostgreSQL, a shop's connections have the name of its schema.
-    return driver.open(this.#cairn, pool, { ...options, schema: settings.application_name, ...own });
+    return driver.open(this.#cairn, pool, { ...options, schema: settings.application_name, ...own, ...recovering });
   }
 
   async #onSql(): Promise<Transact> {

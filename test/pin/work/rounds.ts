@@ -1,4 +1,4 @@
-/** What a consumer with `prefetch` leaves: leases ahead, an early pack, and one whose first job has got its lease back. */
+/** What a consumer in rounds leaves: leases ahead, an early pack, and one whose first job has got its lease back. */
 import assert from "node:assert/strict";
 import { expectXa } from "../../support/steps/moves.ts";
 import { earlyBody, packXids, takeAhead } from "../../support/steps/packs.ts";

@@ -262,7 +262,7 @@ export class Application {
   #fieldsApart(queue: string): Pick<Send, "group" | "key" | "priority"> {
     const chance = this.#chance;
     const group = { group: `g${chance.whole(1, 6)}` };
-    const priority = { priority: anyPriority(chance) };
+    const priority = this.#at.hasPrefetch ? {} : { priority: anyPriority(chance) };
     return queue === "orders"
       ? chance.of<JobFields>([{}, priority, priority, group, anyKey(chance)])
       : chance.of([{}, {}, group]);
@@ -334,7 +334,7 @@ export class Application {
     const { isMixed, name } = this.#at;
     const prefetch = this.#at.hasPrefetch && queue === "orders";
     const concurrency = isMixed || (prefetch && chance.isOneIn(2)) ? 4 : chance.whole(1, 3);
-    const leaseSeconds = chance.of(prefetch ? [6, 6, 30] : [3, 3, 30]);
+    const leaseSeconds = chance.of(prefetch ? [15, 15, 30] : [3, 3, 30]);
     const options = { name, concurrency, leaseSeconds, onError: this.report };
     // A transaction that accepts several messages is never packed.
     const consumer = this.#at.hasLongJobs

@@ -1,5 +1,5 @@
 // tags: nightly needs-pgbouncer
-/** A consumer with `prefetch` loses its database in the middle of a round. An embedded service loses its store with it. */
+/** A consumer loses its database in the middle of a round. An embedded service loses its store with it. */
 import pg from "pg";
 import { describe, expect, it, onTestFinished } from "vitest";
 import { Cairn } from "../../../client/src/index.ts";
@@ -58,7 +58,7 @@ async function expectEachJobOnce(cairn: Cairn, pool: pg.Pool, fault: () => Promi
       striking = fault();
       await striking;
     },
-    { prefetch: true, concurrency: CONCURRENCY, leaseSeconds: 10, waitSeconds: 1, onError() {} },
+    { concurrency: CONCURRENCY, leaseSeconds: 15, waitSeconds: 1, onError() {} },
   );
   await expect.poll(() => striking !== undefined, patiently).toBe(true);
   await striking;

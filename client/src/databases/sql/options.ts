@@ -2,7 +2,7 @@ import type { BackgroundOptions } from "../../coordinator/background.ts";
 
 /** The options that all SQL databases have. */
 export interface SqlOptions extends BackgroundOptions {
-  /** How often to finish transactions that a dead process left behind, in seconds; 0: only by `recover()`, and the outbox is not polled. Default: 30. */
+  /** How often to finish transactions that a dead process left behind, in seconds; 0: only by `recover()`, the outbox is not polled, and consumers take no rounds. Default: 30. */
   readonly recoverEverySeconds?: number;
   /**
    * In a function, makes each committed transaction wait up to so many ms until Cairn has its messages, even with `waitUntil`. Its

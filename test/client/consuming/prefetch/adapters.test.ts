@@ -1,17 +1,17 @@
 // tags: nightly nightly-on-embedded
 /** An ORM's commit is confirmed by a look at its record, so its parts end by another way than those of a pool. */
 import { describe, expect, it } from "vitest";
-import { JOBS, startRounds } from "../../support/rounds.ts";
+import { JOBS, RECOVERING, startRounds } from "../../support/rounds.ts";
 import { useShops } from "../../support/shop.ts";
 import { allAdapters } from "../../support/sql/adapters.ts";
 
 const newShop = useShops();
 
-describe.each(Object.entries(allAdapters))("prefetch with %s", (_, connect) => {
+describe.each(Object.entries(allAdapters))("rounds with %s", (_, connect) => {
   it("commits a round whole, with the sends of its jobs", async () => {
     const shop = await newShop();
     const next = await shop.cairn.queue(`${shop.name}-next`).declare();
-    const db = await shop.open({ outbox: true }, (await connect(shop)).database);
+    const db = await shop.open({ ...RECOVERING, outbox: true }, (await connect(shop)).database);
     const run = await startRounds(shop, { db, handler: ({ body }, tx) => tx.send(next, body) });
     await run.expectDone();
     await expect.poll(() => shop.bodiesOn(next.name)).toEqual(JOBS);
@@ -24,7 +24,7 @@ describe.each(Object.entries(allAdapters))("prefetch with %s", (_, connect) => {
     await shop.admin.query("alter table orders add unique (item) deferrable initially deferred");
     const { database, add } = await connect(shop);
     const run = await startRounds(shop, {
-      db: await shop.open({}, database),
+      db: await shop.open(RECOVERING, database),
       options: { concurrency: 2 },
       async handler({ body, deliveryCount }, tx) {
         if (deliveryCount > 1) return;

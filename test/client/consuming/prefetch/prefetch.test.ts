@@ -5,9 +5,8 @@ import { roundClock } from "../../../../client/src/consuming/round-clock.ts";
 import { numerals } from "../../../support/names.ts";
 import { wait } from "../../../support/poll.ts";
 import { isPack, meetingOf, partsOf } from "../../support/crowd.ts";
-import { asksAhead, JOBS, preparesRound, startRounds, stopRoundClock, watchRounds } from "../../support/rounds.ts";
+import { asksAhead, JOBS, preparesRound, RECOVERING, startRounds } from "../../support/rounds.ts";
 import { down, type Shop, useShops } from "../../support/shop.ts";
-import { watchWarnings } from "../../support/warnings.ts";
 
 const newShop = useShops();
 
@@ -27,15 +26,15 @@ describe("a round", () => {
     const run = await startRounds(shop, { jobs: numerals(30) });
     await run.expectDone();
     expect(run.rounds).toEqual([25, 5]);
-    const calls = run.calls.slice(run.calls.findIndex(preparesRound)).filter(({ path }) => path.startsWith("/dtx"));
+    const calls = run.calls.slice(run.calls.findIndex(preparesRound)).filter(({ path }) => path.startsWith("/dtx/"));
     expect(calls.map(({ path }) => isPack(path.split("/")[2] ?? ""))).toEqual([true, true, true, true]);
     expect(await shop.column("select distinct xmin::text from orders")).toHaveLength(30);
     expect(shop.errors).toEqual([]);
   });
 
   it("is smaller if the jobs are slower, and there is none if they are slow", async () => {
-    const handler = (): void => run.clock.advance(240);
-    const run = await startRounds(await newShop(), { jobs: numerals(7), warmUpMs: 80, handler });
+    const handler = (): void => run.clock.advance(60);
+    const run = await startRounds(await newShop(), { jobs: numerals(7), warmUpMs: 20, handler });
     await run.expectDone();
     expect(run.rounds).toEqual([4]);
   });
@@ -45,7 +44,6 @@ describe("a round", () => {
     ["delays", (i: number) => ({ delaySeconds: i % 100 === 0 ? 0 : 3_600 })],
   ])("shrinks while %s spread its jobs over large records, and grows again afterwards", async (_, fieldsAt) => {
     const shop = await newShop();
-    const warnings = watchWarnings();
     const fieldsOf = (body: string): object => fieldsAt(Number(body));
     const run = await startRounds(shop, { jobs: numerals(2_500), fieldsOf });
     await expect.poll(() => run.rounds.length).toBeGreaterThan(2);
@@ -55,7 +53,6 @@ describe("a round", () => {
     await shop.queue.sendAll(numerals(150).map((body) => ({ body: `plain ${body}` })));
     await expect.poll(() => Math.max(...run.rounds)).toBeGreaterThan(8);
     run.expectFirstAttempts();
-    expect(warnings.codes()).toEqual([]);
   });
 
   it("leaves out a job on its last attempt", async () => {
@@ -92,16 +89,6 @@ describe("a round", () => {
     const items = (await shop.items()).map(String);
     expect(items.toSorted((a, b) => a.charCodeAt(0) - b.charCodeAt(0))).toEqual(jobs);
   });
-});
-
-it("without the option, a consumer leases nothing ahead", async () => {
-  const shop = await newShop();
-  stopRoundClock();
-  const { calls } = watchRounds();
-  await shop.queue.sendAll(JOBS.map((body) => ({ body })));
-  await using _ = (await shop.open()).consume(shop.queue, () => {}, shop.quick);
-  await shop.expectEmpty();
-  expect(calls.filter(asksAhead)).toEqual([]);
 });
 
 it("the real clock of rounds runs, and fires the timers that were not cancelled", async () => {
@@ -156,7 +143,7 @@ describe("a part", () => {
       await expect
         .poll(() => shop.column("select 1 from pg_locks where not granted and locktype = 'transactionid'"))
         .toEqual([1]);
-      run.clock.advance(1_000);
+      run.clock.advance(250);
       await expectStats(shop, { settled: 2, held: 1, available: 3 });
       void run.consumer.stop();
     } finally {
@@ -170,10 +157,9 @@ describe("a part", () => {
     expect(shop.errors).toEqual([]);
   });
 
-  it("swallows neither a timer nor a two-phase send, and a rare one gets no warning", async () => {
+  it("swallows neither a timer nor a two-phase send", async () => {
     const shop = await newShop();
     const next = await newTarget(shop);
-    const warnings = watchWarnings();
     const run = await startRounds(shop, {
       jobs: numerals(10),
       async handler({ body }, tx) {
@@ -185,14 +171,14 @@ describe("a part", () => {
     expect(await shop.bodiesOn(next.name)).toEqual(["receipt"]);
     expect(await next.timer("reminder")).toBeDefined();
     run.expectFirstAttempts();
-    expect([...shop.errors, ...warnings.codes()]).toEqual([]);
+    expect(shop.errors).toEqual([]);
   });
 
   it("serves a job that sends through the outbox, and accepts its own message", async () => {
     const shop = await newShop();
     const next = await newTarget(shop);
     const run = await startRounds(shop, {
-      db: await shop.open({ outbox: true }),
+      db: await shop.open({ ...RECOVERING, outbox: true }),
       handler: (message, tx) => Promise.all([tx.send(next, message.body), tx.accept(message)]),
     });
     await run.expectDone();
@@ -205,10 +191,9 @@ it.each(["send", "throw", "fail at their COMMIT"])("rounds pause while many jobs
   const shop = await newShop();
   const next = await newTarget(shop);
   await shop.admin.query("create table seats (seat int unique deferrable initially deferred)");
-  const warnings = watchWarnings();
   const run = await startRounds(shop, {
     jobs: numerals(20),
-    warmUpMs: 80,
+    warmUpMs: 20,
     holdAt: "5",
     options: { retryDelaySeconds: 3_600 },
     handler({ body }, tx) {
@@ -221,14 +206,13 @@ it.each(["send", "throw", "fail at their COMMIT"])("rounds pause while many jobs
   run.resume();
   await expect.poll(() => run.rounds.length).toBeGreaterThan(1);
   await expectStats(shop, miss === "send" ? { settled: 21 } : { settled: 19, retrying: 2 });
-  expect(warnings.text()).toMatch(miss === "send" ? /^.* prefetch pauses .* outbox: true$/ : /^$/);
 });
 
 describe("unstarted jobs return uncounted", () => {
-  it("after a second, when the running job gets its lease back", async () => {
+  it("after 250 ms, when the running job gets its lease back", async () => {
     const shop = await newShop();
     const run = await startRounds(shop, { holdAt: "1" });
-    run.clock.advance(999);
+    run.clock.advance(249);
     await expectStats(shop, { held: 5 });
     run.clock.advance(1);
     await expectStats(shop, { settled: 2, leased: 1, held: 0, available: 3 });
@@ -243,7 +227,7 @@ describe("unstarted jobs return uncounted", () => {
     const shop = await newShop();
     const run = await startRounds(shop, { holdAt: "1" });
     await shop.queue.change({ paused: true });
-    run.clock.freezeFor(1_000);
+    run.clock.freezeFor(250);
     const { length } = run.calls;
     run.resume();
     await expectStats(shop, { settled: 3, leased: 0, held: 0, available: 3 });
@@ -260,7 +244,7 @@ describe("unstarted jobs return uncounted", () => {
     const [, ...waiting] = partsOf(run.calls.find(preparesRound)?.path.split("/")[2] ?? "");
     for (const xid of waiting) await shop.call("POST", `/dtx/${xid}/rollback`);
     await expectStats(shop, { leased: 4, held: 1 });
-    run.clock.advance(1_000);
+    run.clock.advance(250);
     await expectStats(shop, { leased: 1, held: 0, available: 4 });
     run.resume();
     await run.expectDone();
@@ -281,7 +265,7 @@ describe("unstarted jobs return uncounted", () => {
   it.each(["the consumer", "the client"])("as soon as %s stops, which leaves no commit behind", async (what) => {
     const shop = await newShop();
     const cairn = await shop.newCairn();
-    const db = await shop.open({}, undefined, cairn);
+    const db = await shop.open(RECOVERING, undefined, cairn);
     const run = await startRounds(shop, {
       db,
       queue: cairn.queue<string>(shop.name),

@@ -1,14 +1,16 @@
 // tags: slow
-/** What a recovery does with the round of a consumer with `prefetch` that has died, or slept. */
+/** What a recovery does with the round of a consumer that has died, or slept. */
 import { fork } from "node:child_process";
 import { once } from "node:events";
 import { describe, expect, it, onTestFinished, vi } from "vitest";
-import { newGtrid } from "../../../../client/src/coordinator/branch.ts";
+import { Background } from "../../../../client/src/coordinator/background.ts";
+import { newGtrid, RECOVERED_AFTER_MS } from "../../../../client/src/coordinator/branch.ts";
 import { withByte, xidOf } from "../../../../client/src/xid-format.ts";
 import { sampleOf } from "../../../support/suite/size.ts";
 import { partsOf } from "../../support/crowd.ts";
 import { useInlineService } from "../../support/inline-service.ts";
 import { makeJobsQuick, roundIn } from "../../support/quick-jobs.ts";
+import { RECOVERING } from "../../support/rounds.ts";
 import { type aMinuteLater, down, insert, intercept, type Shop, useShops } from "../../support/shop.ts";
 import { driver } from "../../support/sql/database.ts";
 
@@ -117,6 +119,55 @@ describe("a recovery counts an attempt only for the jobs of a round that may hav
   });
 });
 
+describe("a consumer looks for abandoned rounds", () => {
+  /** Returns the pauses before the looks that are planned, and a way to take the next look at once. */
+  const watchLooks = () => {
+    const planned = new Map<() => Promise<unknown>, number>();
+    const { runLater } = Background.prototype;
+    const spy = vi.spyOn(Background.prototype, "runLater").mockImplementation(function (this: Background, ms, work) {
+      // That is the next recovery.
+      if (ms > 600_000) return runLater.call(this, ms, work);
+      planned.set(work, ms);
+      return () => void planned.delete(work);
+    });
+    onTestFinished(() => spy.mockRestore());
+    return { pauses: () => [...planned.values()], look: () => Promise.all([...planned.keys()].map((work) => work())) };
+  };
+
+  it("so that their jobs end within its lease, long before the next recovery", async () => {
+    const shop = await newShop();
+    const { pauses, look } = watchLooks();
+    const db = await shop.open(RECOVERING);
+    await db.recover();
+    const { parts, attempts } = await crashedRound(shop, 2);
+    const inDoubt = async (): Promise<unknown[]> =>
+      (await shop.call("GET", "/dtx")).branches.filter(({ xid }: { xid: string }) => parts.includes(xid));
+    await using _ = db.consume(shop.queue, () => {}, shop.quick);
+
+    await look();
+    expect(await inDoubt()).toHaveLength(6);
+    // A round that was just too young at this look is found by the next one.
+    expect(pauses()).toEqual([expect.toSatisfy((ms) => RECOVERED_AFTER_MS + 1_000 + ms < 30_000)]);
+    intercept(muchLater);
+    await look();
+    expect(await inDoubt()).toEqual([]);
+    expect([await attempts(), shop.errors]).toEqual([{ 1: 1, 2: 1, 3: 0, 4: 0, 5: 0 }, []]);
+  });
+
+  it("together with the others of its db, by their shortest lease, and only while it runs", async () => {
+    const shop = await newShop();
+    const { pauses } = watchLooks();
+    const db = await shop.open(RECOVERING);
+    const usual = db.consume(shop.queue, () => {}, shop.quick);
+    const short = db.consume(shop.queue, () => {}, { ...shop.quick, leaseSeconds: 15 });
+    expect(pauses()).toEqual([expect.toSatisfy((ms) => ms <= 3_000)]);
+    await short.stop();
+    expect(pauses()).toHaveLength(1);
+    await usual.stop();
+    expect(pauses()).toEqual([]);
+  });
+});
+
 const crashes = [2, 3, 4].flatMap((maxDeliveries) => [1, 4].map((concurrency) => ({ concurrency, maxDeliveries })));
 
 it.each(sampleOf(crashes, 3))(
@@ -184,8 +235,8 @@ it("a consumer whose machine has slept for days commits no job of its round a se
     await sleeping;
     return run();
   });
-  const db = await shop.open({}, pool);
-  db.consume(shop.queue, ({ body }, tx) => tx.query(insert, [body]), { ...shop.quick, prefetch: true });
+  const db = await shop.open(RECOVERING, pool);
+  db.consume(shop.queue, ({ body }, tx) => tx.query(insert, [body]), shop.quick);
   await shop.expectEmpty();
 
   await expect(sleeping).resolves.toBeUndefined();

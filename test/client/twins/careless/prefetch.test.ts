@@ -2,6 +2,7 @@
 import { expect, it, onTestFinished } from "vitest";
 import { sampleOf } from "../../../support/suite/size.ts";
 import { makeJobsQuick, roundIn } from "../../support/quick-jobs.ts";
+import { RECOVERING } from "../../support/rounds.ts";
 import { intercept, useShops } from "../../support/shop.ts";
 import { ends, setUps } from "./postgres.ts";
 import { AT_ONCE, type OpenJobs, type Work, wrongPrograms } from "./trial.ts";
@@ -29,7 +30,7 @@ function jobsInRounds() {
         job?.deliveries.push(deliveryId);
         return job?.deliveries.length === 1 ? job.work(tx) : undefined;
       },
-      { prefetch: true, concurrency: AT_ONCE, retryDelaySeconds: 0, waitSeconds: 1, onError() {} },
+      { concurrency: AT_ONCE, retryDelaySeconds: 0, waitSeconds: 1, onError() {} },
     );
     await queue.sendAll([...EMPTY_JOBS, ...EMPTY_JOBS, ...EMPTY_JOBS]);
     await expect.poll(() => queue.stats()).toMatchObject({ available: 0, leased: 0, held: 0 });
@@ -54,8 +55,8 @@ it.each(sampleOf(titles, titles.length))(
     const setUp = setUps[title] ?? expect.unreachable();
     const shop = await newShop();
     const { database, limits: own = [], items = shop.items, ...orm } = await setUp(shop);
-    const outbox = await shop.open<unknown>({ outbox: true }, database as never);
-    const dbs = [await shop.open<unknown>({}, database as never), outbox];
+    const outbox = await shop.open<unknown>({ ...RECOVERING, outbox: true }, database as never);
+    const dbs = [await shop.open<unknown>(RECOVERING, database as never), outbox];
     const { openJobs, endsInRounds } = jobsInRounds();
     onTestFinished(makeJobsQuick());
     // A handler that cancels its own job would wait for the end of its round, and may be too late.
