@@ -86,5 +86,5 @@ const openSql = (cairn: Cairn, options: { readonly packs: boolean }): DatabaseTr
     return result;
   };
   const health = { blame: () => "message" as const, probe: async () => {} };
-  return new DatabaseTransactions(cairn, { coordinator, health, run, recover: async () => {} }, 0);
+  return new DatabaseTransactions(cairn, { coordinator, health, run, recover: async () => {} });
 };

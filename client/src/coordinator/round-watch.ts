@@ -49,8 +49,11 @@ export class RoundWatch {
   async #look(): Promise<void> {
     this.#lookedAtMs = Date.now();
     this.#planNext();
+    const id = this.#databaseId();
+    // A limited token may list only the branches of its own database.
+    if (id === "") return;
     // The consumers and the recoveries report an outage.
-    const inDoubt = await listInDoubt(this.#coordinator, this.#databaseId()).catch(() => undefined);
+    const inDoubt = await listInDoubt(this.#coordinator, id).catch(() => undefined);
     const isAnyAbandoned = inDoubt?.branches.some(
       ({ state, early, ageMs }) => state === "prepared" && early !== undefined && ageMs > RECOVERED_AFTER_MS,
     );
