@@ -4,7 +4,7 @@
  * So both pools ask the server which database they have reached.
  */
 
-import { PLACE } from "../../client/src/databases/postgres/serving.ts";
+import { PLACE } from "../../client/src/databases/postgres/place.ts";
 import type { Sql } from "../../client/src/databases/postgres/sql.ts";
 import { likePool } from "../storage/postgres/connect.ts";
 import { placeOf } from "./place.ts";

@@ -45,6 +45,8 @@ export interface Context {
   readonly sqsFifoRuns?: boolean | undefined;
   /** Writes that record the result of the call. They are made in the transaction that has its effect. */
   readonly extraWrites?: ExtraWrites;
+  /** A send puts at most so many messages without a group into a record. Its transaction must have room for that. */
+  readonly messagesPerRecord?: number;
 }
 
 /** The history, as one call sees it. */

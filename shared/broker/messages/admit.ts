@@ -1,6 +1,6 @@
 /**
- * A new message has four ways into the store: a send, the work of a branch, a stored command and a timer. Each calls `admit` before
- * it writes anything, so a rule for new messages is written here once, and holds for all of them.
+ * A new message has five ways into the store: a send, the work of a branch, a stored command, a timer, and a row of an outbox beside
+ * the store. Each calls `admit` before it writes anything, so a rule for new messages is written here once, and holds for all of them.
  */
 import { cohortOf } from "../../domain/cohort.ts";
 import type { Routing } from "../../domain/enqueue.ts";

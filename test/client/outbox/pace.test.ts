@@ -42,6 +42,15 @@ describe("the wait for more rows", () => {
     expect(pace.shouldWait).toBe(false);
   });
 
+  it("also comes between the hand-overs of processes that take turns, even if they are quiet", () => {
+    vi.spyOn(Math, "random").mockReturnValueOnce(0.5);
+    const { clock, pace } = start({ tookMs: 5, isShared: true });
+    clock.ms += 39;
+    expect(pace.shouldWait).toBe(true);
+    clock.ms += 1;
+    expect(pace.shouldWait).toBe(false);
+  });
+
   it("ends although the clock has stopped", async () => {
     const { pace } = start();
     await pace.wait(new AbortController().signal);

@@ -31,6 +31,7 @@ const REASON_CHARACTERS = 10_000;
 
 /** The statements on the outbox and on its lock row. Rows are read without locks, and changed by their ids, so senders never wait. */
 export class OutboxTable implements Outbox {
+  readonly isBesideStore = false;
   readonly name: string;
   readonly #sql: Sql;
   readonly #records: MysqlRecords;

@@ -1,5 +1,6 @@
 import type { Rows } from "../sql/connection.ts";
 import type { Query } from "./marks.ts";
+import { type Floor, newestOver, rowsOver } from "./outbox-floor.ts";
 
 /** The first page usually has all that a hand-over takes. */
 const FIRST_PAGE_ROWS = 1_000;
@@ -12,6 +13,7 @@ export interface Scan {
   readonly values?: readonly string[];
   /** Default: the newest row when the scan begins. */
   readonly upToId?: string | undefined;
+  readonly floor?: Floor | undefined;
 }
 
 /**
@@ -23,11 +25,13 @@ export interface Scan {
 export async function* pagesOf(query: Query, table: string, scan: Scan): AsyncGenerator<Rows[number]> {
   let { upToId } = scan;
   for (let afterId: unknown = "0", size = FIRST_PAGE_ROWS; typeof afterId === "string"; size = PAGE_ROWS) {
+    const choice = "where id > $1::text::bigint order by id";
+    const rows = rowsOver(table, scan.floor, { most: size, choice });
     // With a limit that it can see, and without statistics, PostgreSQL may sort the whole table.
     const [row = {}] = await query(
-      `with bound as (select coalesce($2::text::bigint, (select max(id) from ${table})) as newest),
-            page as (select * from (select id, queue, exchange, created_at, set_aside from ${table}
-                                    where id > $1::text::bigint order by id limit (select ${size})) as scanned
+      `with bound as (select coalesce($2::text::bigint, (select max(id) from ${newestOver(table, scan.floor)})) as newest),
+            page as (select * from (select id, queue, exchange, created_at, set_aside from ${rows}
+                                    ${choice} limit (select ${size})) as scanned
                      where id <= (select newest from bound))
        select summary.*, newest::text, (select max(id)::text from page having count(*) = ${size}) as next
        from bound, (${scan.summary}) as summary`,

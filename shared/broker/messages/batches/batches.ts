@@ -22,7 +22,7 @@ import {
   type QueueSettings,
 } from "../../../domain/queue.ts";
 import { ignoreUnavailable } from "../../../domain/refusal.ts";
-import { divideBatches } from "../../../domain/small-records.ts";
+import { cutBatches, divideBatches } from "../../../domain/small-records.ts";
 import { batchItem, readBatchOf } from "../../../records/batch.ts";
 import { cohortIdOf } from "../../../records/cohort.ts";
 import { batchId, batchPk, batchSk, partitionName, partitionNamed } from "../../../records/keys.ts";
@@ -138,6 +138,7 @@ interface BuildOptions {
   readonly enqueuedAtMs?: number;
   readonly spareRecords?: number;
   readonly maxBatches?: number;
+  readonly messagesPerRecord?: number | undefined;
   /** The name of the session that sends the messages. */
   readonly session?: string | undefined;
 }
@@ -152,10 +153,11 @@ export const buildBatches = async (
   queue: Queue,
   defaultHash: number,
   messages: readonly Message[],
-  { enqueuedAtMs, spareRecords = 0, maxBatches, session }: BuildOptions = {},
+  { enqueuedAtMs, spareRecords = 0, maxBatches, messagesPerRecord, session }: BuildOptions = {},
 ): Promise<readonly MessageBatch[] | undefined> => {
   const lanes = maxBatches === undefined ? queue.settings : finestSplit(queue.settings, messages, maxBatches);
-  const batches = divideBatches(splitIntoBatches(lanes, messages), spareRecords);
+  const whole = splitIntoBatches(lanes, messages);
+  const batches = messagesPerRecord ? cutBatches(whole, messagesPerRecord) : divideBatches(whole, spareRecords);
   // Before the positions are allocated, so that `announceAdded` can tell how long they were empty.
   const nowMs = enqueuedAtMs ?? context.now();
   const places = await allocatePositions(

@@ -9,6 +9,7 @@ import { executeWork } from "../../../../shared/broker/send/route-work.ts";
 import { submitMessages } from "../../../../shared/broker/send/submit.ts";
 import type { Delivered } from "../../../../shared/domain/delivery.ts";
 import type { Xid } from "../../../../shared/domain/xid.ts";
+import { pickListKey } from "../../../../shared/records/keys.ts";
 import type { ScannableStore } from "../../../../shared/store/port.ts";
 import { answered } from "../../../support/steps/branches.ts";
 import { counts, declared, messageOf, put } from "../../../support/steps/messages.ts";
@@ -68,6 +69,20 @@ it("a late copy of its write doesn't bring back a lease ahead that was released"
   }
   expect(await writes[0]?.()).toMatchObject({ done: false });
   expect(await counts(table.call(), queue)).toMatchObject({ leased: 0 });
+});
+
+it("a round that loses a record to another takes the next one, and stores no list", async () => {
+  const queue = await declared(table.call());
+  for (const bodies of ["ab", "cd", "ef"]) await put(table.call(), queue, [...bodies]);
+  let winner: Promise<unknown> | undefined;
+  const loser = callAt(async ({ method }, next) => {
+    if (method === "commit") winner ??= takeAhead(queue.name);
+    await winner;
+    return next();
+  });
+
+  expect(answered(await takeAhead(queue.name, loser)).map(({ batch }) => batch.position)).toEqual([2, 2]);
+  expect(await table.call().store.read(pickListKey({ ...queue, partition: 0 }))).toBeUndefined();
 });
 
 /** Cancels the first job of a round. Each poll takes a second by the call's clock, and `end` runs before the second one. */
