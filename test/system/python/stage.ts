@@ -45,7 +45,11 @@ export async function newStage(database: Database, choices: Choices = {}) {
   const receipts = await cairn.queue("receipts").declare();
   await database.query("create table items (item varchar(100))");
   if (hasRelay) {
-    const relay = startRelay({ DATABASE_URL: database.url, CAIRN_URL: url }, "--recover-seconds", String(recoverSeconds));
+    const relay = startRelay(
+      { DATABASE_URL: database.url, CAIRN_URL: url },
+      "--recover-seconds",
+      String(recoverSeconds),
+    );
     await untilSaid(relay, "Cairn relays from");
   }
 
