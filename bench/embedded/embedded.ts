@@ -242,8 +242,8 @@ const rows: readonly Row[] = [
   ...rateRows("1 process, 8 senders, 12 handlers", { ...inProcesses(1), sendersAtOnce: 8, atOnce: 12, orders: 400 }),
   ...rateRows("4 processes, 8 senders, 12 handlers", { ...inProcesses(4), sendersAtOnce: 8, atOnce: 12, orders: 240 }),
   ...rateRows(
-    "4 senders with the outbox, 1 for 20 handlers",
-    { senders: [1, 2, 3, 4], handlers: [0], outbox: true, atOnce: 20, orders: 800 },
+    "4 senders, 1 for 20 handlers",
+    { senders: [1, 2, 3, 4], handlers: [0], atOnce: 20, orders: 800 },
     { leastRatio: 1.16 },
   ),
   ...workerRows,

@@ -21,8 +21,6 @@ export interface Application extends Pick<Stage, "pool" | "scale"> {
 export interface Layout extends Pick<Setup, "hasKeys" | "batchSize"> {
   readonly senders: readonly number[];
   readonly handlers: readonly number[];
-  /** For the senders. A process that only runs handlers doesn't use it. */
-  readonly outbox?: boolean;
 }
 
 export interface Load extends Layout {
@@ -139,7 +137,7 @@ export const idleCountsOf = async (application: Application, number: number, has
 const inRound = async <T>(
   { pool, instance, releaseRoot }: Application,
   way: Setup["way"],
-  { outbox = false, senders: senderNumbers, handlers: handlerNumbers, ...options }: Layout,
+  { senders: senderNumbers, handlers: handlerNumbers, ...options }: Layout,
   orders: number,
   work: (instances: Readonly<Record<"senders" | "handlers" | "all", readonly Instance[]>>) => Promise<T>,
 ): Promise<T> => {
@@ -151,7 +149,7 @@ const inRound = async <T>(
   const setup = { ...options, way, table, releaseRoot, payments: newName(), receipts: newName() };
   // The jobs of earlier rounds would slow pg-boss down.
   await pool.query("truncate pgboss.job");
-  await Promise.all(all.map((one) => one("open", { ...setup, outbox: outbox && senders.includes(one) })));
+  await Promise.all(all.map((one) => one("open", setup)));
   const result = await work({ senders, handlers, all });
   await Promise.all(all.map((one) => one("finish")));
   const left = async (queue: string): Promise<readonly number[]> => (await all[0]?.("left", queue)) ?? [];

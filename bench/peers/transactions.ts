@@ -49,7 +49,7 @@ export const waitingJobs = async ({ pool }: Pick<Stage, "pool">, name: string): 
 };
 
 export const openDb = ({ cairn, withPostgres, schema, pool }: Stage, outbox = false) =>
-  withPostgres(cairn, pool, { outbox, recoverEverySeconds: 0, ...(schema && { schema }) });
+  withPostgres(cairn, pool, { outbox, ...(schema && { schema }) });
 
 export const sending = (callers: number, messages: number): Contest => {
   const withCairn =
@@ -60,7 +60,7 @@ export const sending = (callers: number, messages: number): Contest => {
         await repeat(count, callers, (n) =>
           db.transaction((tx) => insert(tx, [n]).then(() => tx.send(queue, { ...order, n }))),
         );
-        if (outbox) await db.flush();
+        await db.flush();
         await db.stop();
       });
       expectOnce("rows", await takeRows(stage.pool), upTo(count));
@@ -89,7 +89,7 @@ export const sending = (callers: number, messages: number): Contest => {
         ),
       "two rows, no message": (stage) => withPeer(stage, (tx, n) => insert(tx, [n])),
       "Cairn, outbox": withCairn(true),
-      "Cairn, two phases": withCairn(false),
+      Cairn: withCairn(false),
     },
   };
 };

@@ -49,6 +49,7 @@ const allowed: Readonly<Record<string, readonly (readonly [right: string, Attemp
   "GET /queues/{queue}/keys": [["receive", (name) => [`/queues/${name}/keys?key=k`]]],
   "GET /queues/{queue}/outcomes": [["receive", (name) => [`/queues/${name}/outcomes?key=k`]]],
   "DELETE /queues/{queue}/keys": [["send", (name) => [`/queues/${name}/keys?key=k`]]],
+  "GET /queues/{queue}/settings": [["send", (name) => [`/queues/${name}/settings`]]],
   "POST /exchanges/{exchange}/messages": [["publish", (name) => [`/exchanges/${name}/messages`, { messages }]]],
   "POST /deliveries/accept": settling("accept"),
   "POST /deliveries/release": settling("release"),
