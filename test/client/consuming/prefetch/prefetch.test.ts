@@ -159,7 +159,7 @@ describe("a part", () => {
 
   it("swallows neither a timer nor a two-phase send", async () => {
     const shop = await newShop();
-    const next = await newTarget(shop);
+    const next = await shop.cairn.queue(`${shop.name}-next`).declare({ maxMessages: 100 });
     const run = await startRounds(shop, {
       jobs: numerals(10),
       async handler({ body }, tx) {
@@ -189,7 +189,8 @@ describe("a part", () => {
 
 it.each(["send", "throw", "fail at their COMMIT"])("rounds pause while many jobs %s, and then go on", async (miss) => {
   const shop = await newShop();
-  const next = await newTarget(shop);
+  // A send to a queue with a limit needs the transaction's own branch.
+  const next = await shop.cairn.queue(`${shop.name}-next`).declare({ maxMessages: 100 });
   await shop.admin.query("create table seats (seat int unique deferrable initially deferred)");
   const run = await startRounds(shop, {
     jobs: numerals(20),
