@@ -182,7 +182,7 @@ describe("a transaction with messages", () => {
   });
 
   it("sends the message although the answer to COMMIT was lost", async () => {
-    const { open, newPool, items, sendInTwoPhases, sentInTwoPhases } = await newShop();
+    const { name, open, newPool, items, sendInTwoPhases, sentInTwoPhases } = await newShop();
     let toLose = 0;
     const pool = driver.around(newPool(), async (text, run) => {
       const result = await run();
@@ -194,6 +194,8 @@ describe("a transaction with messages", () => {
     await db.transaction(async (tx) => {
       await tx.query(insert, ["coffee"]);
       await sendInTwoPhases(tx, "coffee");
+      // Beside the store, only this gives the transaction a commit record.
+      await tx.cancelTimer(name, "none");
     }, unhurried);
 
     expect(toLose).toBeLessThan(1);

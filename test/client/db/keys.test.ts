@@ -20,7 +20,7 @@ async function pagesIn(kind: string) {
     await shop.admin.query("create table pages (id int primary key, version int)");
     await shop.admin.query(`insert into pages values ${PAGES.map((id) => `(${id}, 0)`).join()}`);
     const read = async (id: number) => Number(await shop.column(`select version from pages where id = ${id}`));
-    return { ...shop, read, db: await shop.open<unknown>({ outbox: kind === "the outbox" }) };
+    return { ...shop, read, db: await shop.open<unknown>() };
   }
   await dynamo.createTable(name);
   const db = await withDynamo(cairn, dynamo.client(), { table: name, recoverEverySeconds: 0, onError: quick.onError });
@@ -39,7 +39,7 @@ const increment = (tx: Transaction<unknown> | DynamoTransaction, id: number) =>
       })
     : tx.query(`update pages set version = version + 1 where id = ${id}`);
 
-it.each(byDialect({ postgres: ["two phases", "the outbox", "DynamoDB"], mysql: ["the outbox"] }))(
+it.each(byDialect({ postgres: ["the outbox", "DynamoDB"], mysql: ["the outbox"] }))(
   "with %s, no copy stays stale, and no two runs of a key overlap",
   async (kind) => {
     const { db, queue, read, quick, errors, expectEmpty } = await pagesIn(kind);

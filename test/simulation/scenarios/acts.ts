@@ -51,6 +51,8 @@ export const change = (queue: string, settings: QueueSettings): Act =>
 export const deleteQueue = (queue: string, flags: Parameters<Client["deleteQueue"]>[1] = { force: true }): Act =>
   call("DELETE /queues/{queue}", (c) => c.deleteQueue(queue, flags));
 export const getQueue = (queue: string): Act => call("GET /queues/{queue}", (c) => c.getQueue(queue));
+export const getSettings = (queue: string): Act =>
+  call("GET /queues/{queue}/settings", (c) => c.call("GET", `/queues/${queue}/settings`));
 export const browse = (...args: Parameters<Client["browse"]>): Act =>
   call("GET /queues/{queue}/messages", (c) => c.browse(...args));
 export const purge = (...args: Parameters<Client["purge"]>): Act =>
