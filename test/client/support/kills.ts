@@ -74,8 +74,6 @@ export const longJobsOf = (shop: Shop, outbox = !isPostgres): Store => ({
 export const roundsOf = (shop: Shop, outbox = true): Store => ({
   ...longJobsOf(shop, outbox),
   steps: { round: outbox ? 2 + 2 * PARTS.length : 1 + 3 * PARTS.length },
-  // Each consumer would warn that its rounds don't pay.
-  ...(!outbox && { env: { NODE_NO_WARNINGS: "1" } }),
   // A restart for another process could lose the answer with the round's jobs.
   isRestarted: true,
 });

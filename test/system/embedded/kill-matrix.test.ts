@@ -25,7 +25,8 @@ const mount = { baseUrl: "" };
 const expectAgreement = killsOn(useShops(mount, server), () => crashPostgres(server.pool));
 
 const stores: Record<string, (shop: Shop) => Store> = {
-  "a send or an accept": sqlOf,
+  // Beside the store, a send is only a COMMIT. The traps below strike its hand-over.
+  "an accept": (shop) => ({ ...sqlOf(shop), steps: { consume: 9 } }),
   "a consumer with a backlog": backlogOf,
   "a long job": longJobsOf,
   "a long job with the outbox": (shop) => longJobsOf(shop, true),
@@ -63,8 +64,9 @@ const traps: readonly Trap[] = [
   { isOfStore: true, statement: "^BEGIN(?!.*COMMIT$).*lock_records" },
   { isOfStore: true, statement: "write_records" },
   { isOfStore: true, statement: "pg_notify" },
-  { isOfStore: false, statement: "^commit" },
-  { isOfStore: false, statement: "delete from \\S*cairn_outbox" },
+  { isOfStore: false, statement: "commit$" },
+  // The hand-over, which stores the jobs and deletes their rows.
+  { isOfStore: true, statement: "^EXECUTE write_beside" },
   { isOfStore: false, statement: "insert into effects" },
 ].flatMap((trap) => (["after", "before"] as const).map((when) => ({ ...trap, when })));
 

@@ -37,7 +37,8 @@ const takeOne = async (cairn: Cairn, queue: string) => {
 it("packs two transactions that run at once", async () => {
   const app = await newApp();
   const cairn = await app.embed();
-  await cairn.queue("orders").declare();
+  // Without a limit, the jobs would become rows.
+  await cairn.queue("orders").declare({ maxMessages: 10 });
   const db = await withPostgres(cairn, app.pool);
   const call = vi.spyOn(cairn.connection, "call");
   const meet = meetingOf(2);
