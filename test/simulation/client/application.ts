@@ -41,6 +41,7 @@ export const queues = {
 export interface Surroundings {
   readonly name: string;
   readonly chance: Chance;
+  /** It sets `outbox: true`. Otherwise, Cairn gets or checks some of its jobs before the commit. */
   readonly hasOutbox: boolean;
   /** With an ORM, the client has to look up whether a transaction has committed. */
   readonly hasOrm: boolean;
@@ -50,7 +51,7 @@ export interface Surroundings {
   readonly hasCancels: boolean;
   /** Its consumers with a database, and its pushed function, run long jobs. */
   readonly hasLongJobs: boolean;
-  /** Its consumer of `orders` has `prefetch`. It also sends backlogs, and its handlers are seldom slow. */
+  /** Its consumer of `orders` can take rounds: it sends backlogs without priorities, and its handlers are seldom slow. */
   readonly hasPrefetch: boolean;
   /** It believes that it runs in Lambda, so it shares hand-overs, and starts no timer for recovery. */
   readonly isFunction: boolean;
@@ -134,7 +135,7 @@ export class Application {
     this.#consumePlainly(cairn);
     this.#at.serve(this.#pushHandler(db), () => !this.#isStopping).catch(this.#noteBug);
     for (let left = this.#at.isMixed ? 1 : chance.whole(1, 3); left > 0; left--) this.#produce(db).catch(this.#noteBug);
-    if (this.#at.hasOutbox && chance.isOneIn(2)) this.#keepFlushing(db).catch(this.#noteBug);
+    if (!this.#at.isMixed && chance.isOneIn(2)) this.#keepFlushing(db).catch(this.#noteBug);
   }
 
   /** As the manual says. What is left at a deadline is the work of other processes. */
@@ -193,9 +194,8 @@ export class Application {
   }
 
   async #transact(db: Transactions<unknown>, meeting?: Meeting): Promise<void> {
-    const { chance, hasOutbox, note } = this.#at;
+    const { chance, note } = this.#at;
     const transaction = this.#newName();
-    // Of the transactions that share a group or a key, a pack takes only one, which must keep its order with the others.
     const isApart = meeting?.kind === "usual" && !chance.isOneIn(6);
     const work = async (tx: Tx): Promise<void> => {
       if (meeting?.kind === "bulk") await this.#sendBulk(tx, transaction);
@@ -206,7 +206,7 @@ export class Application {
       if (chance.isOneIn(12)) throw new Abort();
       if (!isOwn) note({ what: "return", transaction });
     };
-    const isOwn = hasOutbox && !this.#at.hasOrm && chance.isOneIn(5);
+    const isOwn = !this.#at.isMixed && !this.#at.hasOrm && chance.isOneIn(5);
     try {
       await (isOwn ? this.#inOwnTransaction(db, work) : db.transaction(work));
       note({ what: "result", transaction, result: "committed" });
@@ -238,15 +238,15 @@ export class Application {
   }
 
   async #sendAny(tx: Tx, transaction: string, isApart: boolean): Promise<void> {
-    const { chance, hasOutbox, isMixed, writesInvalidRows } = this.#at;
+    const { chance, isMixed, writesInvalidRows } = this.#at;
     const any = chance.of(["orders", "orders", "pushed", "pushed", "plain", "plain", "archive", "archive", "small"]);
     const queue = isMixed && !chance.isOneIn(4) ? "orders" : any;
     const group = chance.of<{ group?: string }>([{}, { group: "g" }, { group: "g" }, { group: "h" }]);
-    const contested = queue === "orders" && !chance.isOneIn(3) ? anyKey(chance, 2) : group;
+    const contested = queue === "orders" && !chance.isOneIn(3) ? this.#anyKey(2) : group;
     const isToCancel = this.#at.hasCancels && ["orders", "pushed"].includes(queue) && !chance.isOneIn(4);
     const usual = isApart ? this.#fieldsApart(queue) : contested;
     const options = isToCancel ? { key: `cancel ${queue} ${this.#newName()}` } : usual;
-    if (hasOutbox && writesInvalidRows && chance.isOneIn(10)) {
+    if (writesInvalidRows && chance.isOneIn(10)) {
       const message = await this.#write(tx, { transaction, queue, fate: "invalid" });
       await tx.query("insert into cairn.cairn_outbox (queue, body, options) values ($1, $2, '[]')", [queue, message]);
     } else if (chance.isOneIn(12)) {
@@ -258,14 +258,20 @@ export class Application {
     if (this.#at.hasOrm) this.#reach("a send through an ORM");
   }
 
-  /** The transactions of one meeting seldom share these, but a later pack has the same groups and keys again. */
+  /** The transactions of one meeting seldom share these, but a later meeting has the same groups and keys again. */
   #fieldsApart(queue: string): Pick<Send, "group" | "key" | "priority"> {
     const chance = this.#chance;
     const group = { group: `g${chance.whole(1, 6)}` };
     const priority = this.#at.hasPrefetch ? {} : { priority: anyPriority(chance) };
     return queue === "orders"
-      ? chance.of<JobFields>([{}, priority, priority, group, anyKey(chance)])
+      ? chance.of<JobFields>([{}, priority, priority, group, this.#anyKey()])
       : chance.of([{}, {}, group]);
+  }
+
+  /** A queue without priorities refuses one. */
+  #anyKey(count?: number): Pick<Send, "key" | "priority"> {
+    const keyed = anyKey(this.#chance, count);
+    return this.#at.hasPrefetch ? { key: keyed.key } : keyed;
   }
 
   async #sendBulk(tx: Tx, transaction: string): Promise<void> {
@@ -332,15 +338,15 @@ export class Application {
   #consume(db: Transactions<unknown>, queue: string): void {
     const chance = this.#chance;
     const { isMixed, name } = this.#at;
-    const prefetch = this.#at.hasPrefetch && queue === "orders";
-    const concurrency = isMixed || (prefetch && chance.isOneIn(2)) ? 4 : chance.whole(1, 3);
-    const leaseSeconds = chance.of(prefetch ? [15, 15, 30] : [3, 3, 30]);
+    const hasRounds = this.#at.hasPrefetch && queue === "orders";
+    const concurrency = isMixed || (hasRounds && chance.isOneIn(2)) ? 4 : chance.whole(1, 3);
+    const leaseSeconds = chance.of(hasRounds ? [15, 15, 30] : [3, 3, 30]);
     const options = { name, concurrency, leaseSeconds, onError: this.report };
     // A transaction that accepts several messages is never packed.
     const consumer = this.#at.hasLongJobs
       ? db.consumeLong<string>(queue, this.#longHandler(), options)
-      : isMixed || prefetch || chance.isOneIn(2)
-        ? db.consume<string>(queue, (message, tx) => this.#handle([message], tx), { ...options, prefetch })
+      : isMixed || hasRounds || chance.isOneIn(2)
+        ? db.consume<string>(queue, (message, tx) => this.#handle([message], tx), options)
         : db.consumeBatch<string>(queue, (messages, tx) => this.#handle(messages, tx), { ...options, batchSize: 5 });
     consumer.done.catch(this.#noteBug);
     this.#consumers.push(consumer);
@@ -391,9 +397,8 @@ export class Application {
     tx: Tx,
     batch: "a batch" | "a pushed batch" = "a batch",
   ): Promise<void> {
-    const { chance, hasOutbox, hasPrefetch, isMixed, isOver, note } = this.#at;
-    // Rounds pause if many jobs send in two phases, fail, or are slow.
-    const sendsOneIn = hasPrefetch && !hasOutbox ? 16 : 3;
+    const { chance, hasPrefetch, isMixed, isOver, note } = this.#at;
+    // Rounds pause if many jobs fail, or are slow.
     const failsOneIn = hasPrefetch ? 16 : 8;
     const dawdlesOneIn = hasPrefetch || isMixed ? 30 : 6;
     const transaction = this.#newName();
@@ -406,8 +411,7 @@ export class Application {
           [message],
         );
         note({ what: "handle", message, isRowVisible: rows[0]?.seen === true });
-        if (chance.isOneIn(sendsOneIn))
-          await tx.send("archive", await this.#write(tx, { transaction, queue: "archive" }));
+        if (chance.isOneIn(3)) await tx.send("archive", await this.#write(tx, { transaction, queue: "archive" }));
         if (!isOver() && chance.isOneIn(dawdlesOneIn)) await sleep(chance.whole(0, hasPrefetch ? 2_000 : 5_000));
       } finally {
         // A lost lease rolls the transaction back, so a statement above may have thrown.

@@ -8,15 +8,15 @@ const anomaliesIn = (lines: readonly Line[]) =>
   check(lines.map((line, i) => ({ n: i + 1, who: "p1", atMs: i, ...line }))).map(({ name }) => name);
 
 /** By default, each message has a transaction of its own. */
-const send = (message: string, more: Partial<Send & { who: string }> = {}): Line => ({
+const plain = (message: string, more: Partial<Send & { who: string }> = {}): Line => ({
   what: "send",
   transaction: message,
   message,
   queue: "q",
-  group: "g",
   hasOutbox: false,
   ...more,
 });
+const send: typeof plain = (message, more) => plain(message, { group: "g", ...more });
 const told = (transaction: string, result: "committed" | "aborted" | "failed" | "unknown" = "committed"): Line => ({
   what: "result",
   transaction,
@@ -28,7 +28,6 @@ const each =
     messages.map((message): Line => ({ what, message }));
 const [rows, effects, drained] = [each("row"), each("effect"), each("drained")];
 const fault: Line = { what: "fault", name: "a COMMIT is lost" };
-const outbox = { hasOutbox: true };
 const key = { key: "k" };
 const handled = (message: string): Line => ({ what: "handle", message, isRowVisible: true });
 const swapped = [...rows("a", "b"), ...effects("b", "a")];
@@ -73,14 +72,8 @@ describe("a correct history of clients", () => {
     ["a repeated cancel that finds no job", [...cancel("none", failedCancel), ...cancelled]],
     ["concurrent transactions in any order", [send("a"), send("b"), told("a"), told("b"), ...swapped]],
     ["two groups in any order", [send("a"), told("a"), send("b", { group: "h" }), ...swapped]],
-    [
-      "two processes in any order, without the outbox",
-      [send("a", outbox), told("a"), send("b", { who: "p2" }), ...swapped],
-    ],
-    [
-      "a flush that began before the commit",
-      [send("a", outbox), fault, told("a"), flush(2), ...rows("a"), ...drained("a")],
-    ],
+    ["a flush that misses a plain job of a branch", [plain("a"), told("a"), flush(3), ...rows("a"), ...drained("a")]],
+    ["a flush that began before the commit", [send("a"), fault, told("a"), flush(2), ...rows("a"), ...drained("a")]],
     [
       "an invalid row that is set aside",
       [send("a", { fate: "invalid" }), ...rows("a"), { what: "set aside", count: 1 }],
@@ -126,11 +119,8 @@ describe("an incorrect history of clients", () => {
       [send("b"), send("a"), told("a"), { what: "return", transaction: "b" }, ...swapped],
     ],
     ["reordered", "within a process", [send("a"), told("a"), send("b"), ...swapped]],
-    [
-      "reordered",
-      "between processes with the outbox",
-      [send("a", outbox), told("a"), send("b", { ...outbox, who: "p2" }), ...swapped],
-    ],
+    ["reordered", "between processes", [send("a"), told("a"), send("b", { who: "p2" }), ...swapped]],
+    ["reordered", "within a key", [plain("a", key), told("a"), plain("b", key), ...swapped]],
     ["wrong cancel", "a cancelled job commits", [...cancel("cancelled"), ...cancelled, ...effects("a")]],
     ["wrong cancel", "a success changes nothing", [...cancel("cancelled"), ...effects("a")]],
     ["wrong cancel", "a cancel that is too late takes the job", [...cancel("too-late"), ...cancelled]],
@@ -149,8 +139,13 @@ describe("an incorrect history of clients", () => {
     ],
     [
       "flushed too early",
-      "a message is missing",
-      [send("a", outbox), told("a"), fault, flush(3), ...rows("a"), ...drained("a")],
+      "a plain job is missing, with `outbox: true`",
+      [plain("a", { hasOutbox: true }), told("a"), fault, flush(3), ...rows("a"), ...drained("a")],
+    ],
+    [
+      "flushed too early",
+      "a job of a group is missing",
+      [send("a"), told("a"), flush(3), ...rows("a"), ...drained("a")],
     ],
     [
       "row dropped",

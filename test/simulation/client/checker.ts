@@ -1,6 +1,6 @@
 /** Holds the rows of the database against the messages. */
 import { CONSUMERS_PER_BATCH } from "../../../shared/domain/limits.ts";
-import { described, type Event } from "./history.ts";
+import { described, type Event, type Send } from "./history.ts";
 
 export const promises = {
   lost: "guarantees 1 and 2: the message of a committed row arrives, and stays until a handler commits",
@@ -189,13 +189,14 @@ const mayBeAbsorbed = ({ key, queue, n }: Of<"send">, traces: readonly Trace[]):
 const isKnownBefore = ({ result }: Trace, n: number): boolean => result?.result === "committed" && result.n < n;
 
 const mustPrecede = (a: Trace, b: Trace): boolean =>
-  a.send.transaction === b.send.transaction
-    ? a.send.n < b.send.n
-    : isKnownBefore(a, b.placedAfter) && (a.send.who === b.send.who || (a.send.hasOutbox && b.send.hasOutbox));
+  a.send.transaction === b.send.transaction ? a.send.n < b.send.n : isKnownBefore(a, b.placedAfter);
+
+/** A key is the default group of its job. */
+const groupOf = ({ group, key }: Send): string | undefined => group ?? key;
 
 const order = (traces: readonly Trace[]): readonly Anomaly[] => {
-  const grouped = traces.filter(({ send, arrivals }) => send.group !== undefined && arrivals.length > 0);
-  return [...Map.groupBy(grouped, ({ send }) => `${send.group} on ${send.queue}`)].flatMap(([group, members]) => {
+  const grouped = traces.filter(({ send, arrivals }) => groupOf(send) !== undefined && arrivals.length > 0);
+  return [...Map.groupBy(grouped, ({ send }) => `${groupOf(send)} on ${send.queue}`)].flatMap(([group, members]) => {
     const arrived = members.toSorted((a, b) => (a.arrivals[0]?.n ?? 0) - (b.arrivals[0]?.n ?? 0));
     for (const [i, early] of arrived.entries()) {
       const late = arrived.slice(i + 1).find((one) => mustPrecede(one, early));
@@ -207,9 +208,11 @@ const order = (traces: readonly Trace[]): readonly Anomaly[] => {
   });
 };
 
+/** Without `outbox: true`, a plain job may be in its transaction's branch, for which no flush waits. */
 const flushed = (flush: Of<"flush">, traces: readonly Trace[]): readonly Anomaly[] =>
   traces
-    .filter(({ send }) => send.hasOutbox && send.queue === flush.queue && send.fate === undefined)
+    .filter(({ send }) => send.hasOutbox || groupOf(send) !== undefined)
+    .filter(({ send }) => send.queue === flush.queue && send.fate === undefined)
     .filter((trace) => isKnownBefore(trace, flush.since) && !flush.found.includes(trace.send.message))
     .map(({ send, events }) => anomaly("flushed too early", `${send.message} was on no queue`, [...events, flush]));
 

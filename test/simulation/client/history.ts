@@ -13,8 +13,6 @@ export const situationsOfPacks = [
   "a sender and a later consumer of one pack ended differently",
   "parts of a pack with several batches for a queue ended differently",
   "a part that shares its batch of a queue with a byte limit committed alone",
-  "a pack with a group committed whole",
-  "a pack with a key committed whole",
   "parts of a pack with different priorities ended differently",
   "concurrent transactions of one process shared a group",
   "concurrent transactions of one process shared a key",
@@ -36,7 +34,7 @@ export const situationsOfLongJobs = [
   "a long job rolled back after its prepare",
 ] as const;
 
-/** And for these, in the runs with `prefetch`. */
+/** And for these, in the runs with rounds. */
 export const situationsOfRounds = [
   "a round committed whole",
   "a prepare of a round repeated",
@@ -102,6 +100,7 @@ export interface Send {
   readonly group?: string;
   readonly key?: string;
   readonly priority?: number;
+  /** Its process has `outbox: true`, or MySQL. */
   readonly hasOutbox: boolean;
   /** `undone`: a savepoint is rolled back over it and its row. `invalid`: the outbox must set it aside. */
   readonly fate?: "undone" | "invalid";

@@ -44,8 +44,6 @@ export const mixedSituationsIn = (events: readonly Event[]): readonly Situation[
         (a, b) => a.batch?.queue === "orders" && a.batch.id === b.batch?.id && !(a.isRolledBack && b.isRolledBack),
       ),
     ],
-    ["a pack with a group committed whole", hasWholePack(calls, "group")],
-    ["a pack with a key committed whole", hasWholePack(calls, "key")],
     [
       "parts of a pack with different priorities ended differently",
       // The lanes put the message of the later part first.
@@ -74,15 +72,6 @@ const dividedPacksIn = (calls: readonly string[]): readonly (readonly Part[])[] 
       return { batch: batch && { id: batchId(batch), queue: batch.name }, queues, priorities, isRolledBack };
     };
     return [parts.map(partOf)];
-  });
-};
-
-/** Whether a pack was committed whole in which a message has this field. */
-const hasWholePack = (calls: readonly string[], field: "group" | "key"): boolean => {
-  const committed = new Set(calls.map((line) => /^POST \/dtx\/(\S+)\/commit .*→ 200/.exec(line)?.[1]));
-  return calls.some((line) => {
-    const [, xid = "", body = ""] = /^POST \/dtx\/(\S+)\/prepare (.*) → 200/.exec(line) ?? [];
-    return committed.has(xid) && body.includes('"parts":') && body.includes(`"${field}":`);
   });
 };
 

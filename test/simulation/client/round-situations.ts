@@ -1,4 +1,4 @@
-/** Finds in the calls of a run how the rounds of consumers with `prefetch` have ended. */
+/** Finds in the calls of a run how the rounds of consumers have ended. */
 import { partsOf } from "../../client/support/crowd.ts";
 import type { Event, Situation } from "./history.ts";
 

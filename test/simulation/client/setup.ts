@@ -34,19 +34,16 @@ export const onPostgres =
   (server: PostgresServer): NewSetup =>
   (scheduler, network, reach) => {
     const database = new Database(server, scheduler, reach);
-    let hasOutbox = false;
     return {
       name: "PostgreSQL",
       isAboutCancels: false,
       open: () => database.open(TABLES),
       close: () => database.close(),
-      newApplication(host, surroundings) {
-        hasOutbox ||= surroundings.hasOutbox;
-        return new Application(surroundings, () => new SimulatedSocket(host, network, database.connect()));
-      },
+      newApplication: (host, surroundings) =>
+        new Application(surroundings, () => new SimulatedSocket(host, network, database.connect())),
       read: (text) => database.read(text),
       messagesIn: (table) => database.read(`select message from app.${table} order by ${table === "rows" ? 1 : "id"}`),
       countOutbox: async (condition) =>
-        hasOutbox ? (await database.read(`select from cairn.cairn_outbox where ${condition}`)).length : 0,
+        (await database.read(`select from cairn.cairn_outbox where ${condition}`)).length,
     };
   };
