@@ -419,7 +419,8 @@ export class Application {
       }
     }
     if (!isOver() && isMixed && !hasPrefetch && messages.length === 1) await this.#joinSenders(tx, transaction);
-    if (!isOver() && this.#at.hasCancels)
+    // Also after the faults, which often keep most jobs in the outbox until then.
+    if (this.#at.hasCancels)
       for (const message of messages) cancelSoon(this.#at, message, messages.length > 1).catch(this.report);
     // Few batches hold a run, so those fail more often.
     if (isOver() || !chance.isOneIn(hasRun ? 2 : failsOneIn)) return;
