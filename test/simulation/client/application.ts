@@ -5,7 +5,7 @@ import { inspect } from "node:util";
 import { Kysely, PostgresDialect } from "kysely";
 import pg from "pg";
 import { fromKysely } from "../../../client/src/databases/postgres/adapters/kysely.ts";
-import { Cairn, CairnError, type Consumer, type Message } from "../../../client/src/index.ts";
+import { Cairn, CairnError, type Consumer, type Message, outsideTransaction } from "../../../client/src/index.ts";
 import {
   type LongHandler,
   OutcomeUnknownError,
@@ -431,9 +431,9 @@ export class Application {
 
   /** Lets a handler share a pack with senders, and with the other handlers that run now. */
   async #joinSenders(tx: Tx, transaction: string): Promise<void> {
-    if (this.#meeting === undefined && this.#db !== undefined && !this.#isStopping) {
-      this.#meet(this.#db, BURST - 1).catch(this.#noteBug);
-    }
+    const db = this.#db;
+    if (this.#meeting === undefined && db !== undefined && !this.#isStopping)
+      outsideTransaction(() => this.#meet(db, BURST - 1)).catch(this.#noteBug);
     if (this.#meeting !== undefined) await this.#endWith(this.#meeting.isComplete, tx, transaction);
   }
 }
