@@ -26,7 +26,7 @@ afterAll(server.stop);
 
 const usual = sampleOf(FIXED_SEEDS.slice(0, USUAL_RUNS), 6);
 /** These reached the rarest situations when they were last chosen. If they no longer do, the search only takes longer. */
-const LIKELY_SEEDS = [6, 21, 32, 53, 98, 51];
+const LIKELY_SEEDS = [6, 21, 32, 53, 98, 51, 201];
 const further = FIXED_SEEDS.slice(USUAL_RUNS).filter((seed) => isFull || isMixed(seed));
 const seeds = [...new Set([...usual, ...LIKELY_SEEDS, ...further])];
 /** The tests below, `prefetch.test.ts` and `restores.test.ts` search for these among the few seeds that can reach them. */
