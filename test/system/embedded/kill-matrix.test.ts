@@ -66,7 +66,7 @@ const traps: readonly Trap[] = [
   { isOfStore: true, statement: "pg_notify" },
   { isOfStore: false, statement: "commit$" },
   // The hand-over, which stores the jobs and deletes their rows.
-  { isOfStore: true, statement: "^EXECUTE write_beside" },
+  { isOfStore: true, statement: "write_beside" },
   { isOfStore: false, statement: "insert into effects" },
 ].flatMap((trap) => (["after", "before"] as const).map((when) => ({ ...trap, when })));
 
