@@ -37,7 +37,8 @@ export const packs: readonly Pack[] = [
     keepResults: true,
     consumers: {
       grouped: [["jobs-mixed", { group: "g" }]],
-      "consumer fails": [["jobs-mixed", { key: "undone" }]],
+      // With a key, it would check its constraints early, and fail before its prepare.
+      "consumer fails": [["jobs-mixed"]],
       keyed: [["jobs-mixed", { key: "k", priority: 0 }]],
     },
     senders: {
