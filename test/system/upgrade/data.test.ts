@@ -7,7 +7,7 @@ import { gunzipSync } from "node:zlib";
 import pg from "pg";
 import { describe, expect, it, onTestFinished } from "vitest";
 import { Cairn } from "../../../client/src/index.ts";
-import { withPostgres } from "../../../client/src/postgres.ts";
+import { tables, withPostgres } from "../../../client/src/postgres.ts";
 import { type Client, client } from "../../support/http/client.ts";
 import { useInProcessService } from "../../support/in-process.ts";
 import { usePostgres } from "../../support/postgres.ts";
@@ -90,6 +90,7 @@ describe.each(releases)("the client's tables that commit %s wrote", (release) =>
       create schema public;
       create role ${user} login ${grant === "all" ? "superuser" : ""};
       ${fixture(release, "postgres.sql")}
+      ${tables("public")}
       grant usage on schema public to ${user};
       grant select, insert, update, delete on cairn_transactions, cairn_databases, orders to ${user};
     `);
@@ -110,6 +111,10 @@ describe.each(releases)("the client's tables that commit %s wrote", (release) =>
       recoverEverySeconds: 0,
       onError: (error) => errors.push(error),
     });
+    // The changelog's steps are the SQL of `tables()` above, and these grants.
+    if (grant === "rows")
+      await expect(db.recover()).rejects.toThrow(/grant select, insert, update, delete on .*outbox/);
+    await postgres.pool.query(`grant select, insert, update, delete on cairn_outbox, cairn_outbox_lock to ${user}`);
     await db.recover();
     expect(await prepared()).toEqual(others);
     await db.transaction(async (tx) => {
