@@ -31,8 +31,8 @@ export const python: readonly Bug[] = [
     guarantee: 2,
     rule: "After a COMMIT without an answer, the worker rolls a branch back only if it has aborted the transaction.",
     file: "python/cairn/_attempt.py",
-    find: "    self._may_be_committed = True",
-    replace: "self._may_be_committed = True",
+    find: "    self.state = State.COMMITTING",
+    replace: "self.state = State.COMMITTING",
   },
   {
     name: "python-rolls-back-after-duplicate-record",

@@ -1,0 +1,253 @@
+"""A queue of an application: its sends, its handler and its declaration."""
+
+from __future__ import annotations
+
+import asyncio
+import inspect
+from collections.abc import Callable, Mapping
+from contextvars import copy_context
+from typing import TYPE_CHECKING, Any, Generic, Literal, Protocol, TypeVar, Union, overload
+
+from . import _outcomes
+from ._bodies import BodyType
+from ._cron import Crons
+from ._database import Database
+from ._errors import CairnError, log
+from ._job import Job, Lease, call_as
+from ._outbox import Row, SendOptions, integer, row_of, short_text
+from ._plan import Handling, Plan, RetryDelay, check_handler, check_options, lease_seconds_of
+from ._service import Service
+from ._trace import trace_headers
+
+if TYPE_CHECKING:
+    from typing import Concatenate
+
+    from typing_extensions import Unpack
+
+T = TypeVar("T")
+R = TypeVar("R")
+
+# A queue's default.
+USUAL_DELIVERIES = 20
+# One call renews the leases of all jobs of a queue.
+_MOST_THREADS = 500
+
+
+class _Executes(Protocol):
+    def execute(self, *args: Any, **kwargs: Any) -> Any: ...
+
+
+class _HasConnection(Protocol):
+    @property
+    def connection(self) -> Any: ...
+
+
+# For a type checker: a session, a connection or a cursor of either library, or a Transaction of psycopg.
+Transaction = Union[_Executes, _HasConnection]
+
+
+class Queue(Generic[T]):
+    """`App.queue` makes it."""
+
+    def __init__(
+        self, database: Database, service: Service, name: str, body: BodyType, settings: dict[str, Any] | None
+    ) -> None:
+        self.name = name
+        self._database = database
+        self._service = service
+        self._body = body
+        self._settings = settings
+        # Settings that nobody has asked for, and that only a new queue can get.
+        self._if_new: dict[str, Any] = {}
+        self._handling: Handling | None = None
+        self._crons = Crons(service, name)
+        # A worker calls it at its start. It raises if the queue's functions can't run.
+        self._check: Callable[[], None] = lambda: None
+
+    @overload
+    def send(self, body: T, /, **options: Unpack[SendOptions]) -> None: ...
+    @overload
+    def send(self, tx: Transaction, body: T, /, **options: Unpack[SendOptions]) -> None: ...
+    def send(self, *args: Any, **options: Any) -> None:
+        """Sends a job if and only if the transaction `tx` commits. With Django, leave out `tx`.
+
+        It only inserts a row into the outbox. A wrong body or option raises TypeError or ValueError before that.
+        """
+        self._database._send(*self._outgoing(args, options))
+
+    @overload
+    async def asend(self, body: T, /, **options: Unpack[SendOptions]) -> None: ...
+    @overload
+    async def asend(self, tx: Transaction, body: T, /, **options: Unpack[SendOptions]) -> None: ...
+    async def asend(self, *args: Any, **options: Any) -> None:
+        """Like `send`, for an AsyncSession, an AsyncConnection, or async code of Django."""
+        await self._database._asend(*self._outgoing(args, options))
+
+    def send_now(self, body: T, /, **options: Unpack[SendOptions]) -> None:
+        """Sends a job in a transaction of its own, which commits at once. It is for code that writes no rows."""
+        self._database._send_now(self._row_of(body, options))
+
+    async def asend_now(self, body: T, /, **options: Unpack[SendOptions]) -> None:
+        """Like `send_now`, for async code."""
+        await self._asend_now(self._row_of(body, options))
+
+    async def _asend_now(self, row: Row) -> None:
+        database = self._database
+        if database._passes_transaction:
+            await asyncio.get_running_loop().run_in_executor(None, copy_context().run, database._send_now, row)
+        else:
+            from asgiref.sync import sync_to_async
+
+            await sync_to_async(database._send_now)(row)
+
+    def cron(self, name: str, cron: str, body: T | None = None, *, time_zone: str = "UTC") -> None:
+        """Sends `body` at the times of a cron expression such as "0 3 * * *", once for all workers.
+
+        The queue's workers keep it in Cairn while it is in their code. A tick waits for the job of the one before.
+        """
+        self._crons.add(name, cron, self._body.write(body, None), time_zone)
+
+    def _outgoing(self, args: tuple[Any, ...], options: dict[str, Any]) -> tuple[Any, Row]:
+        if self._database._passes_transaction and len(args) != 2:
+            raise TypeError("a send takes your transaction and a body, as in send(tx, body)")
+        if not self._database._passes_transaction and len(args) != 1:
+            raise TypeError("with Django, a send joins the current transaction, and takes only a body")
+        return args[0], self._row_of(args[-1], options)
+
+    def _row_of(self, body: Any, options: Mapping[str, Any]) -> Row:
+        text = self._body.write(body, options.get("content_type") or options.get("contentType"))
+        return row_of(self.name, text, options, trace_headers())
+
+    @overload
+    def handler(self, function: Callable[Concatenate[Job[T], ...], R], /) -> Callable[Concatenate[Job[T], ...], R]: ...
+    @overload
+    def handler(
+        self,
+        /,
+        *,
+        concurrency: int = 1,
+        lease_seconds: int = 30,
+        timeout_seconds: float | None = None,
+        retry_delay_seconds: RetryDelay = None,
+        keep_results: bool = False,
+        transaction: bool = True,
+    ) -> Callable[[Callable[Concatenate[Job[T], ...], R]], Callable[Concatenate[Job[T], ...], R]]: ...
+    def handler(
+        self,
+        function: Any = None,
+        /,
+        *,
+        concurrency: int = 1,
+        lease_seconds: int = 30,
+        timeout_seconds: float | None = None,
+        retry_delay_seconds: RetryDelay = None,
+        keep_results: bool = False,
+        transaction: bool = True,
+    ) -> Any:
+        """Decorates the queue's handler, which takes `(job, tx)`, or with Django only `(job)`.
+
+        The job is removed if and only if the handler's transaction commits. A worker runs `concurrency` handlers at
+        once, each on a thread. If it dies, its jobs return after `lease_seconds`. An attempt fails after
+        `timeout_seconds`, which is 15 minutes by default. With `keep_results`, `outcome` has what the handler returns.
+        `retry_delay_seconds` is the pause after a failed attempt: a number, or a function of `(job, error)`.
+
+        With `transaction=False`, the handler takes only `(job)`, commits as it likes, and runs at least once. If it
+        returns a function, that last step gets the transaction, and commits exactly once.
+        """
+        _check_threads(concurrency, lease_seconds)
+        options = {
+            "transaction": transaction,
+            "timeout_seconds": timeout_seconds,
+            "retry_delay_seconds": retry_delay_seconds,
+            "keep_results": keep_results,
+        }
+        check_options(options)
+        names = ("job", "tx") if transaction and self._database._passes_transaction else ("job",)
+
+        def register(function: Any) -> Any:
+            check_handler(function)
+            try:
+                inspect.signature(function, follow_wrapped=False).bind(*names)
+            except TypeError as error:
+                raise TypeError(f"the handler of {self.name} must take ({', '.join(names)}): {error}") from None
+
+            def call(lease: Lease, tx: Any) -> Any:
+                job = Job(self._body.read(lease.delivery), lease)
+                return call_as(job, function, *(job, tx)[: len(names)])
+
+            self._handle(lambda lease: self._plan_of(lease, call, options), concurrency, lease_seconds)
+            return function
+
+        return register if function is None else register(function)
+
+    def _handle(self, plan: Callable[[Lease], Plan], concurrency: int, lease_seconds: int) -> None:
+        if self._handling is not None:
+            raise ValueError(
+                f"the queue {self.name} has a handler already: give each kind of job its own queue, or use app.tasks()"
+            )
+        concurrency, lease_seconds = _check_threads(concurrency, lease_seconds)
+        self._handling = Handling(
+            self.name,
+            lambda lease: self._crons.plan_if_unknown(lease.delivery) or plan(lease),
+            lease_seconds,
+            concurrency,
+        )
+
+    def _plan_of(self, lease: Lease, call: Callable[[Lease, Any], Any], options: Mapping[str, Any]) -> Plan:
+        def finish(step: Any, tx: Any) -> Any:
+            return call_as(lease.job or Job(None), step, *[tx][: self._database._passes_transaction])
+
+        # Cairn applies the queue's own limit, which an operator may raise.
+        declared = self._settings and self._settings.get("maxDeliveries")
+        if self._settings is not None and options.get("max_deliveries") == (declared or USUAL_DELIVERIES):
+            options = {**options, "max_deliveries": None}
+        return Plan(call, finish, **options)
+
+    @property
+    def _lacks_handler(self) -> bool:
+        """Only the workers that handle a queue keep its crons."""
+        return self._handling is None and bool(self._crons.timers)
+
+    def declare(self) -> None:
+        """Creates the queue, or gives it any settings. A worker does this at its start, if its token has `manage`."""
+        if self._settings is None:
+            raise TypeError(f"the queue {self.name} has declare=False: declare it in the program that has its settings")
+        path, settings = f"/queues/{self.name}", {**self._settings, "declare": True}
+        # A declaration would reset what another program has declared.
+        if not self._settings:
+            return self._create(path)
+        try:
+            self._service.call("PATCH", path, {**self._if_new, **settings})
+        except CairnError as error:
+            if error.code != "invalid-argument" or not self._if_new:
+                raise
+            self._service.call("PATCH", path, settings)
+            self._warn_of_other_settings()
+
+    def _create(self, path: str) -> None:
+        try:
+            self._service.call("PUT", path, self._if_new)
+        except CairnError as error:
+            # The queue exists with other settings, which the error names.
+            if error.code != "precondition-failed":
+                raise
+            if any(f"{name} is " in str(error) for name in self._if_new):
+                self._warn_of_other_settings()
+
+    def _warn_of_other_settings(self) -> None:
+        names = " and ".join(self._if_new)
+        log.warning("the queue %s was created with other %s, or none, and keeps them", self.name, names)
+
+    def outcome(self, key: Any, wait_seconds: float = 20) -> _outcomes.Outcome:
+        """Waits for the end of the key's newest job that has reached Cairn. Call it after your commit."""
+        if not isinstance(wait_seconds, (int, float)) or not wait_seconds >= 0:
+            raise ValueError(f"wait_seconds must be a number from 0, not {wait_seconds!r}")
+        return _outcomes.outcome_of(self._service, self.name, short_text("key", key), wait_seconds)
+
+    def cancel(self, key: Any) -> Literal["cancelled", "too-late", "none"]:
+        """Cancels the key's jobs that have reached Cairn, even a running one. After "cancelled", none commits."""
+        return _outcomes.cancel(self._service, self.name, short_text("key", key))
+
+
+def _check_threads(concurrency: int, lease_seconds: int) -> tuple[int, int]:
+    return integer(1, _MOST_THREADS, "concurrency", concurrency), lease_seconds_of(lease_seconds)
