@@ -61,7 +61,7 @@ export interface CairnScheduleProps {
 
 /**
  * Declares a cron timer, which sends a message at each occurrence. A deployment keeps its due time unless `cron` or `timeZone` has
- * changed. Deleting the construct, or changing its key or queue, cancels the former timer. The construct replaces a timer with that key
+ * changed before that time. Deleting the construct, or changing its key or queue, cancels the former timer. The construct replaces a timer with that key
  * which a program has set. If another construct has set it, the deployment fails, so to rename or move a construct, deploy once without
  * it. If an operator changes the timer, that change lasts until you change the construct.
  */

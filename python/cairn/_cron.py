@@ -16,51 +16,70 @@ import hashlib
 import re
 import threading
 import time
+from collections.abc import Callable
 from datetime import datetime
 from typing import Any
 from urllib.parse import quote
 
 from ._errors import CairnError, NoAnswer, RetryLater, is_forbidden, is_outage, log
 from ._job import Delivery
-from ._outbox import as_json, short_text
+from ._outbox import as_json, integer, short_text
 from ._plan import Plan
 from ._service import Service
 
 EVERY_SECONDS = 60
+# The options that say when a cron is due.
+SCHEDULE = ("cron", "every_seconds", "time_zone")
 _PREFIX = "python-cron."
 # It has the digest of a cron's definition, because Cairn respells expressions.
 _HEADER = "cairn-cron"
 _DUE_SOON_SECONDS = 3 * EVERY_SECONDS
 _ORPHAN_SECONDS = 300
 _BODY_BYTES = 16 * 1024
+_LONGEST_INTERVAL_SECONDS = 366 * 86_400
 _FIELDS = (("minute", 0, 59), ("hour", 0, 23), ("day of the month", 1, 31), ("month", 1, 12), ("day of the week", 0, 7))
 
 
 class Crons:
-    def __init__(self, service: Service, queue: str) -> None:
+    def __init__(self, service: Service, queue: str, usual_zone: Callable[[], str]) -> None:
         self._service = service
         self._queue = queue
-        # The bodies of the calls that set them, by their keys.
-        self.timers: dict[str, dict[str, Any]] = {}
+        # Django's settings may not be ready when a cron is defined.
+        self._usual_zone = usual_zone
+        # The expression, the zone and the body of each, by its key.
+        self.timers: dict[str, tuple[str, str | None, str]] = {}
         # For each unknown cron, the sequence of its latest tick, and when this worker first got that.
         self._unknown: dict[str, tuple[str, float]] = {}
 
-    def add(self, name: str, cron: str, body: str | bytes, time_zone: str) -> None:
+    def add(
+        self, name: str, body: str | bytes, cron: Any = None, every_seconds: Any = None, time_zone: Any = None
+    ) -> None:
         key = _PREFIX + short_text("a cron's name", name)
-        _check_schedule(name, cron, time_zone)
+        if every_seconds is None:
+            _check_schedule(name, cron, time_zone)
+        elif cron is None and time_zone is None:
+            cron = f"@every {integer(1, _LONGEST_INTERVAL_SECONDS, 'every_seconds', every_seconds)}s"
+        else:
+            raise TypeError(f"{name} has every_seconds, so it can have neither cron nor time_zone: leave one out")
         if key in self.timers:
             raise ValueError(f"the queue {self._queue} has a cron {name} already: give each cron its own name")
         if not isinstance(body, str) or len(body) > _BODY_BYTES:
             raise ValueError(f"the body of the cron {name} must be JSON of at most {_BODY_BYTES} bytes: send an id")
+        self.timers[key] = cron, time_zone, body
+
+    def _timer_of(self, key: str) -> dict[str, Any]:
+        cron, time_zone, body = self.timers[key]
+        time_zone = self._usual_zone() if time_zone is None else time_zone
         digest = hashlib.sha256(as_json([cron, time_zone, body]).encode()).hexdigest()[:16]
         # The key keeps the jobs of a slow cron from overlapping or piling up.
         message = {"body": body, "contentType": "application/json", "key": key, "headers": {_HEADER: digest}}
-        self.timers[key] = {"cron": cron, "timeZone": time_zone, "message": message}
+        return {"cron": cron, "timeZone": time_zone, "message": message}
 
     def set(self, *, is_start: bool) -> None:
         """Raises ValueError if Cairn refuses a cron for good."""
         stored = self._list()
-        for key, timer in self.timers.items():
+        for key in self.timers:
+            timer = self._timer_of(key)
             if stored.get(key, {}).get("message", {}).get("headers") != timer["message"]["headers"]:
                 try:
                     self._service.call("PUT", self._path_of(key), timer)
@@ -73,7 +92,9 @@ class Crons:
                 self._remove(key)
 
     def keep(self, stop: threading.Event) -> None:
-        schedules = (f"{key[len(_PREFIX) :]} ({one['cron']}, {one['timeZone']})" for key, one in self.timers.items())
+        schedules = (
+            "{} ({cron}, {timeZone})".format(key[len(_PREFIX) :], **self._timer_of(key)) for key in self.timers
+        )
         log.info("the crons of %s are %s", self._queue, ", ".join(schedules))
         while not stop.wait(EVERY_SECONDS):
             try:
@@ -137,7 +158,7 @@ def _check_schedule(name: str, cron: Any, time_zone: Any) -> None:
     for text, (field, least, most) in zip(fields, _FIELDS):
         if any(not least <= int(number) <= most for number in re.findall(r"(?<![/#\d])\d+", text)):
             raise ValueError(f"the {field} of the cron {name} must be from {least} to {most}, not {text}")
-    if not isinstance(time_zone, str):
+    if not isinstance(time_zone, str | None):
         raise TypeError(f'the time_zone of the cron {name} must be a name such as "Europe/Berlin", not {time_zone!r}')
 
 

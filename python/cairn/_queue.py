@@ -60,7 +60,7 @@ class Queue(Generic[T]):
         # Settings that nobody has asked for, and that only a new queue can get.
         self._if_new: dict[str, Any] = {}
         self._handling: Handling | None = None
-        self._crons = Crons(service, name)
+        self._crons = Crons(service, name, database._time_zone)
         # A worker calls it at its start. It raises if the queue's functions can't run.
         self._check: Callable[[], None] = lambda: None
 
@@ -100,12 +100,21 @@ class Queue(Generic[T]):
 
             await sync_to_async(database._send_now)(row)
 
-    def cron(self, name: str, cron: str, body: T | None = None, *, time_zone: str = "UTC") -> None:
-        """Sends `body` at the times of a cron expression such as "0 3 * * *", once for all workers.
+    def cron(
+        self,
+        name: str,
+        cron: str | None = None,
+        body: T | None = None,
+        *,
+        every_seconds: int | None = None,
+        time_zone: str | None = None,
+    ) -> None:
+        """Sends `body` at the times of a cron expression such as "0 3 * * *", or `every_seconds`, once for all workers.
 
         The queue's workers keep it in Cairn while it is in their code. A tick waits for the job of the one before.
+        The default zone is UTC, or Django's TIME_ZONE.
         """
-        self._crons.add(name, cron, self._body.write(body, None), time_zone)
+        self._crons.add(name, self._body.write(body, None), cron, every_seconds, time_zone)
 
     def _outgoing(self, args: tuple[Any, ...], options: dict[str, Any]) -> tuple[Any, Row]:
         if self._database._passes_transaction and len(args) != 2:

@@ -1,5 +1,8 @@
 """`cairn-worker`, as a process."""
 
+import os
+import time
+
 import pytest
 from support import until
 from support.server import refusal
@@ -70,3 +73,24 @@ def test_a_suspect_runs_beside_no_last_attempt_of_another_app_of_the_command(sta
     worker.process.stdin.flush()
     service.until_ended(last, suspect)
     assert (last.state, suspect.state) == ("done", "done")
+
+
+def test_the_check_says_whether_the_worker_beside_it_can_take_jobs(stage, service, python, tmp_path):
+    def says(code, text):
+        check = python("-m", "cairn", "--check", TMPDIR=str(tmp_path))
+        return check.wait() == code and text in check.output
+
+    assert says(1, "no worker has reported")
+    service.fail("receive", refusal(503, "unavailable"), times=1000)
+    worker = stage.start(
+        "app.queue('orders').handler(lambda job, tx: None)", "-m", "cairn", "jobs", TMPDIR=str(tmp_path)
+    )
+    worker.until_said("cannot consume")
+    until(lambda: says(1, "unavailable"))
+    service.end_faults()
+    service.until_ended(service.send("orders", "tea"))
+    until(lambda: says(0, "healthy"))
+    # It leaves its file behind, as a frozen worker does.
+    worker.kill()
+    os.utime(next(tmp_path.glob("cairn-worker-*")), (0, time.time() - 31))
+    assert says(1, "no worker has reported")

@@ -5,6 +5,7 @@ import datetime
 import pytest
 from support import until
 from support.server import refusal
+from support.stage import on
 
 import cairn
 
@@ -146,3 +147,28 @@ def test_an_old_worker_that_keeps_running_leaves_the_crons_of_a_new_one_alone(st
 
     until_with_minutes(clock, lambda: rounds() >= 2)
     assert crons_in(service) == {"old": "0 3 * * *", "new": "0 4 * * *"}
+
+
+@on("django")
+def test_with_django_the_default_zone_is_that_of_the_settings(stage, service):
+    from django.test import override_settings
+
+    task = stage.app.tasks()
+    task(lambda: None, name="local", cron="0 3 * * *")
+    task(lambda: None, name="named", cron="0 3 * * *", time_zone="UTC")
+    with override_settings(TIME_ZONE="America/New_York"):
+        start(stage, stage.app).stop()
+    assert [timer["timeZone"] for timer in service.timers.values()] == ["America/New_York", "UTC"]
+
+
+def test_an_interval_is_a_cron_in_seconds(stage, service):
+    task = stage.app.tasks()
+    task(lambda tx: None, name="poll", every_seconds=30)
+    inbox = stage.app.queue("inbox", str)
+    inbox.handler(lambda job, tx: None)
+    inbox.cron("inbox", body="all", every_seconds=90)
+    for wrong in [{"every_seconds": 0}, {"every_seconds": "30"}, {"every_seconds": 30, "cron": "@daily"}]:
+        with pytest.raises((TypeError, ValueError), match="every_seconds"):
+            task(lambda tx: None, name="wrong", **wrong)
+    start(stage, stage.app)
+    assert crons_in(service) == {"poll": "@every 30s", "inbox": "@every 90s"}

@@ -1,9 +1,10 @@
 /** Reads, describes and runs timers, for the command and the console. It also runs in a browser. */
 
-import type { Enqueued, Timer, TimerPage } from "../../client/src/api.ts";
+import type { Enqueued, KeyedMessages, Timer, TimerPage } from "../../client/src/api.ts";
+import { isCode } from "../../client/src/errors.ts";
 import { withQuery } from "../../client/src/query.ts";
 import { LIFETIME_SECONDS_MAX } from "../domain/limits.ts";
-import { timerHeaders } from "../domain/timer.ts";
+import { TIMER_HEADER, timerHeaders } from "../domain/timer.ts";
 import { type Api, PAGE, pagesOf } from "./pages.ts";
 import { queuePath } from "./paths.ts";
 import { age, left } from "./words.ts";
@@ -36,14 +37,29 @@ export type Sent = Enqueued["messages"][number];
  * The job of a cron, as an occurrence at this moment would send it. With the timer's headers, the handler gets its `message.timer`, and
  * the history lists the run under the cron.
  */
-export const cronJobOf = ({ key, message }: Timer, nowMs: number): object => ({
+export const cronJobOf = ({ key, message }: Timer, nowMs: number): Timer["message"] => ({
   ...message,
   headers: { ...message.headers, ...timerHeaders(key, nowMs) },
 });
 
-/** Doesn't write the timer. */
-export const sendCronJob = async (service: Api, queue: string, job: object): Promise<Sent> =>
-  (await service.call<Enqueued>("POST", `${queuePath(queue)}/messages`, { messages: [job] })).messages[0] as Sent;
+/** Doesn't write the timer. Like an occurrence, it ends the pause of the cron's earlier job, for which the new one would wait. */
+export const sendCronJob = async (service: Api, queue: string, job: Timer["message"]): Promise<Sent> => {
+  const { key, headers } = job;
+  const path = queuePath(queue);
+  const found =
+    key === undefined ? undefined : await service.call<KeyedMessages>("GET", withQuery(`${path}/keys`, { key }));
+  const sequences = (found?.messages ?? [])
+    .filter((one) => one.state === "retrying" || one.state === "delayed")
+    .filter((one) => one.headers?.[TIMER_HEADER] === headers?.[TIMER_HEADER])
+    .map(({ sequence }) => sequence);
+  if (sequences.length > 0) {
+    // A token that may only send leaves that to the next occurrence.
+    await service.call("POST", `${path}/delays/end`, { sequences }).catch((error) => {
+      if (!isCode(error, "forbidden")) throw error;
+    });
+  }
+  return (await service.call<Enqueued>("POST", `${path}/messages`, { messages: [job] })).messages[0] as Sent;
+};
 
 export const sentLine = ({ messageId, duplicate }: Sent): string =>
   duplicate

@@ -1,4 +1,4 @@
-/** The spellings of a cron expression. Timers store five plain fields, which every version reads. */
+/** The spellings of a cron expression. Timers store five plain fields, or an interval such as `@every 30s`. */
 
 const MACROS: ReadonlyMap<string, string> = new Map([
   ["@yearly", "0 0 1 1 *"],
@@ -13,11 +13,16 @@ const MACROS: ReadonlyMap<string, string> = new Map([
 const FIVE_FIELDS = "five fields (minute, hour, day of the month, month, day of the week)";
 const BY_NAME = "name the days of the week, as in MON-FRI, because 1 is Sunday there and Monday here";
 
+/** Undefined for five fields. With its eight digits, an interval is shorter than a timer's longest life. */
+export const intervalMsOf = (expression: string): number | undefined =>
+  /^@every [1-9]\d{0,7}s$/.test(expression) ? 1000 * Number(expression.slice("@every ".length, -1)) : undefined;
+
 /** Translates macros, a field of seconds and steps such as `5/15`. It doesn't check the values of the five fields. */
 export const plainCron = (given: string): string | { readonly fault: string } => {
   const text = given.trim();
+  if (intervalMsOf(text) !== undefined) return text;
   if (text.startsWith("@")) {
-    const fault = `has an unknown macro: use one of ${[...MACROS.keys()].join(", ")}, or ${FIVE_FIELDS}, as in "*/5 * * * *"`;
+    const fault = `has an unknown macro: use one of ${[...MACROS.keys()].join(", ")}, an interval in seconds such as "@every 30s", or ${FIVE_FIELDS}, as in "*/5 * * * *"`;
     return MACROS.get(text.toLowerCase()) ?? { fault };
   }
   const all = text.split(/\s+/);

@@ -1,10 +1,13 @@
 import { CronDate, Cron as Pattern } from "croner";
+import { intervalMsOf } from "../../domain/cron.ts";
 import { CRON_SKEW_MS, POSTPONED_MS } from "../../domain/limits.ts";
 import { type Refusal, refuseFields } from "../../domain/refusal.ts";
 import type { Cron, Timer } from "../../domain/timer.ts";
 
 /** The first occurrence after this time. Undefined if there is none. */
 export const nextOccurrence = ({ expression, timeZone }: Cron, afterMs: number): number | undefined => {
+  const intervalMs = intervalMsOf(expression);
+  if (intervalMs !== undefined) return (Math.floor(afterMs / intervalMs) + 1) * intervalMs;
   const domAndDow = needsBoth(dayFieldsOf(expression));
   // As in Vixie cron, `30 2,14 * * *` has fixed times: a change of daylight saving time neither skips nor repeats one.
   const pattern = new Pattern(expression, { timezone: timeZone, domAndDow, fixedTimeRule: "no-wildcard" });
@@ -66,8 +69,8 @@ export const firstOccurrence = (cron: Cron, nowMs: number, path: string): number
   if (!isTimeZone(cron.timeZone)) {
     return wrong("timeZone", "is not a known time zone: use an IANA name, such as Europe/Berlin or UTC");
   }
-  const checked = Pattern.validate(cron.expression);
-  if (!checked.valid) return wrong("cron", `is not valid: ${checked.message.replace(/^CronPattern: /, "")}`);
+  const checked = intervalMsOf(cron.expression) === undefined ? Pattern.validate(cron.expression) : undefined;
+  if (checked?.valid === false) return wrong("cron", `is not valid: ${checked.message.replace(/^CronPattern: /, "")}`);
   return nextOccurrence(cron, nowMs) ?? wrong("cron", "never occurs: check its day and month");
 };
 

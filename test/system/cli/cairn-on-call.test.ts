@@ -209,3 +209,28 @@ it.each([
   expect(await cairn("purge", queue, ...args)).toMatchObject({ code: 1, err: expect.stringContaining(text) });
   expect((await c.stats(queue)).available).toBe("1");
 });
+
+it("runs a cron now, although its failed job pauses", async () => {
+  const queue = unique();
+  await c.declare(queue);
+  await client.queue(queue).schedule("poll", 1, { cron: "@yearly", key: "poll" });
+  await cairn("timer", "run-now", queue, "poll");
+  await c.release(idsOf(await take(c, queue, 1)), { delaySeconds: 3_600 });
+  await cairn("timer", "run-now", queue, "poll");
+  expect(await take(c, queue, 1)).toMatchObject([{ deliveryCount: 2 }]);
+});
+
+it("names the functions of Python whose jobs have failed", async () => {
+  const [queue, failed] = [unique(), unique()];
+  await c.declare(failed);
+  await c.declare(queue, { deadLetterQueue: failed });
+  const failing = (name: string) => running(queue, 2, { body: `{"task": "${name}", "args": [], "kwargs": {}}` });
+  await c.reject([...(await failing("shop.pick")), ...(await failing("s\\u00e4ubern"))], "no stock");
+  await c.release(await failing("shop.mail"), { delaySeconds: 600, reason: "no route" });
+  for (const name of "abcde") await c.reject(await failing(name), "no database");
+  const text = await out("failures", queue);
+  expect(text).toMatch(/^messages +queue +function +now/m);
+  expect(text).toMatch(/ shop\.pick, säubern +in .* no stock$/m);
+  expect(text).toMatch(/ shop\.mail +retrying .* no route$/m);
+  expect(text).toMatch(/ a, b, c, … +in .* no database$/m);
+});

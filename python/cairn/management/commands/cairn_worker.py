@@ -7,7 +7,7 @@ from typing import Any
 from django.conf import settings
 from django.core.management.base import BaseCommand, CommandError
 
-from ... import _command
+from ... import _command, _pulse
 
 
 class Command(BaseCommand):
@@ -16,9 +16,11 @@ class Command(BaseCommand):
     )
 
     def add_arguments(self, parser: Any) -> None:
-        _command.add_arguments(parser, "*")
+        _command.add_arguments(parser)
 
     def handle(self, *args: Any, **given: Any) -> None:
+        if given["check"]:
+            return _pulse.check()
         apps = [_command.load(target) for target in given["apps"]]
         if not apps and getattr(settings, "TASKS", None):
             from ...tasks import worker_apps
