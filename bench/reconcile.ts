@@ -43,7 +43,6 @@ const repair = (count: number): Promise<{ readonly ms: number; readonly megabyte
     const cairn = new Cairn({ url: service.baseUrl });
     for (const stop of [postgres.stop, service.stop, () => pool.end()]) defer(stop);
     const db = await withPostgres(cairn, pool, { recoverEverySeconds: 0 });
-    await pool.query("alter table cairn.cairn_transactions add jobs text, add sent text");
     await db.recover();
     await cairn.queue("jobs").declare();
     await cairn.exchange("events").create({ type: "fanout" });

@@ -16,7 +16,6 @@ import { printable, printableLine } from "./output.ts";
 import { addProxyCommand } from "./proxy/command.ts";
 import { addQueueCommands } from "./queues/create-change-delete.ts";
 import { addDeclareCommand } from "./queues/declare.ts";
-import { addRedoLogCommand } from "./redo-log/command.ts";
 import { addRelayCommand } from "./relay/command.ts";
 import { addStartCommand } from "./start.ts";
 import { addStoreCommands } from "./store/command.ts";
@@ -47,7 +46,6 @@ The exit code is 0, or 2 if something is left for you to do, or 1 after an error
 addStartCommand(program);
 addProxyCommand(program);
 addBackupCommands(program);
-addRedoLogCommand(program);
 addRelayCommand(program);
 
 program.commandsGroup("Everyday work:");

@@ -3,7 +3,6 @@ import { dirname, resolve } from "node:path";
 import { pathAsMeant } from "../../local/as-typed.ts";
 import { hasRecords } from "../../local/storage/engine-files.ts";
 import { loadFormat } from "../../shared/broker/base/format.ts";
-import { type KnownDatabase, loadDatabases } from "../../shared/broker/restore/hold.ts";
 import { backupAt } from "../../shared/domain/restore.ts";
 import { setRestore } from "../../shared/records/store.ts";
 import type { Store } from "../../shared/store/port.ts";
@@ -12,7 +11,6 @@ import { Failure } from "../failure.ts";
 import { print, printableLine } from "../output.ts";
 import { changing, copyDatabase, explaining } from "./copy.ts";
 import { type Folder, type FolderWanted, folderOf } from "./folder.ts";
-import { withoutLogText } from "./report.ts";
 
 export const backUp = (name: string, wanted: FolderWanted, mayReplace: boolean): Promise<void> =>
   explaining(`cannot back up to ${name}`, async () => {
@@ -27,26 +25,23 @@ export const backUp = (name: string, wanted: FolderWanted, mayReplace: boolean):
     checkSource(folder);
     checkTarget(target, folder, mayReplace);
     const begunAtMs = Date.now();
-    const databases = await copyDatabase(folder.file, target, async (copy) => {
-      const known = hasRecords(copy) ? await changing(copy, (store) => noteTime(store, begunAtMs)) : [];
+    await copyDatabase(folder.file, target, async (copy) => {
+      if (hasRecords(copy)) await changing(copy, (store) => noteTime(store, begunAtMs));
       // Again, because the copy takes a while.
       checkTarget(target, folder, mayReplace);
-      return known;
     });
     print(
       `backed up ${printableLine(folder.file)} to ${printableLine(target)} (${statSync(target).size.toLocaleString("en")} bytes)\n`,
     );
-    print(withoutLogText(databases));
     if (!hasRecords(target)) {
       process.stderr.write("cairn: warning: the backup is empty: the service is new, or keeps its table in DynamoDB\n");
     }
   });
 
-/** Notes the time in the copy, because a file's own time changes when it is copied. Returns the databases that the copy knows. */
-async function noteTime(store: Store, begunAtMs: number): Promise<readonly KnownDatabase[]> {
+/** Notes the time in the copy, because a file's own time changes when it is copied. */
+async function noteTime(store: Store, begunAtMs: number): Promise<void> {
   await loadFormat(store);
   await store.commit([setRestore(backupAt(begunAtMs))]);
-  return loadDatabases(store);
 }
 
 function checkSource({ dataDir, table, file }: Folder): void {

@@ -109,9 +109,6 @@ export async function startProcesses(
     await start("the shop", process.execPath, ["--conditions=cairn-source", "shop.ts"], "the shop is open"),
   ];
   const databases = [env.SHOP_DATABASE, env.WAREHOUSE_DATABASE];
-  for (const url of databases) await cairn("redo-log", "on", "--database", url);
-  // Otherwise the first order would have to wait a minute, until all of them have noticed the logs.
-  for (const program of programs) await program.kill();
 
   const backups: string[] = [];
   /** The shop and the warehouse keep running during the restore. */

@@ -98,7 +98,6 @@ it("the redo log names a pushed job as the store does, even if it is a dead lett
   const shop = await openShop(
     (request): Promise<Response> => routeHandler(shop.db.handler(shop.work), { secret })(request),
   );
-  await postgres.pool.query(`alter table ${shop.schema}.cairn_transactions add jobs text, add sent text`);
   await shop.db.recover();
   await shop.change({ paused: true });
   const cairn = new Cairn({ url: shop.url });

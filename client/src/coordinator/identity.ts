@@ -22,8 +22,9 @@ export const otherStore = (owner: string, storeId: string): CopyError =>
 
 /** A database's row for each store of Cairn. `adopt` and `resume` also set the outbox's waiting rows aside, in the same transaction. */
 export interface IdentityTable {
-  /** Creates the row with `newId` if there is none. Also finds out whether the database keeps a redo log. */
-  read(storeId: string, newId: string): Promise<Pick<Found, "id" | "keepsLog"> & { readonly turn: number }>;
+  readonly keepsLog: boolean;
+  /** Creates the row with `newId` if there is none. */
+  read(storeId: string, newId: string): Promise<{ readonly id: string; readonly turn: number }>;
   /** For tables that several databases may share: notes which store this one uses, and rejects with a `CopyError` if they serve another. */
   register?(storeId: string): Promise<void>;
   /** False if the database no longer has this id. */
@@ -97,7 +98,7 @@ export class Identity {
       await this.#connection.call("PUT", sessionOf(this.id), {
         ...options,
         body: { timeoutSeconds: 1 },
-        headers: { ...heartbeat, "cairn-redo-log": found.keepsLog ? "on" : "off", "idempotency-key": randomUUID() },
+        headers: { ...heartbeat, "cairn-redo-log": this.#table.keepsLog ? "on" : "off", "idempotency-key": randomUUID() },
         retryForMs: 0,
       });
     });
@@ -142,7 +143,7 @@ export class Identity {
       const epoch = Number(session?.epoch ?? 0);
       // Another process may have taken a turn since the row was read.
       if (epoch > row.turn) row = await this.#table.read(storeId, newId());
-      if (row.id === id) return { storeId, id, epoch, isCopy: epoch > row.turn, keepsLog: row.keepsLog };
+      if (row.id === id) return { storeId, id, epoch, isCopy: epoch > row.turn };
     }
   }
 
@@ -167,7 +168,6 @@ interface Found {
   readonly id: string;
   readonly epoch: number;
   readonly isCopy: boolean;
-  readonly keepsLog: boolean;
 }
 
 const sessionOf = (id: string): string => `/sessions/db-${id}`;

@@ -20,14 +20,16 @@ DATABASE_ID = "0123456789abcdef"
 
 _TABLES = {
     "postgres": [
-        "cairn_transactions (gtrid text primary key, outcome text not null, decided_at timestamptz default now())",
+        "cairn_transactions (gtrid text primary key, outcome text not null, decided_at timestamptz default now(),"
+        " jobs text, sent text)",
         "cairn_databases (store_id text primary key, id text not null, turn bigint not null default 0)",
         "cairn_outbox (id bigint generated always as identity primary key, queue text, exchange text, routing_key text,"
         " body text, bytes bytea, options json, created_at timestamptz default clock_timestamp(), set_aside text)",
         "cairn_outbox_lock (id int primary key default 1, store_id text not null, last_gtrid text)",
     ],
     "mariadb": [
-        "cairn_transactions (gtrid varbinary(128) primary key, outcome varchar(16) not null, decided_at datetime(6))",
+        "cairn_transactions (gtrid varbinary(128) primary key, outcome varchar(16) not null, decided_at datetime(6),"
+        " jobs longtext, sent longtext)",
         "cairn_databases (store_id varbinary(255) primary key, id varbinary(64) not null, turn bigint not null)",
         "cairn_outbox (id bigint auto_increment primary key, queue text, exchange text, routing_key text,"
         " body longtext, bytes longblob, options longtext, created_at datetime(6), set_aside text)",

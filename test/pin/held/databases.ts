@@ -1,5 +1,4 @@
 /** The two databases of a held store. Both do the same work, on queues whose names begin with `postgres-` and `mysql-`. */
-import { mock } from "node:test";
 import type { Cairn } from "../../../client/src/index.ts";
 import type { Transaction, Transactions } from "../../../client/src/postgres.ts";
 import { clientTables, mysqlTables } from "../../system/upgrade/releases.ts";
@@ -49,14 +48,7 @@ export const createTables: Work = async (stage) => {
   files[mysqlTables(kind)] = await createInMysql(stage);
 };
 
-export const dumpTables: Work = async ({ code, kind, files, postgres, mysql }) => {
-  const switchOf = async (printSql: Application["name"]): Promise<string> => {
-    const write = mock.method(process.stdout, "write", () => true);
-    await code
-      .runSwitch("on", { printSql, ...(printSql === "postgres" && { schema: "public" }) })
-      .finally(() => write.mock.restore());
-    return write.mock.calls.map(({ arguments: [text] }) => text).join("");
-  };
-  files[clientTables[kind]] += (await switchOf("postgres")) + (await postgresDump(postgres));
-  files[mysqlTables(kind)] += (await switchOf("mysql")) + (await mysqlDump(mysql));
+export const dumpTables: Work = async ({ kind, files, postgres, mysql }) => {
+  files[clientTables[kind]] += await postgresDump(postgres);
+  files[mysqlTables(kind)] += await mysqlDump(mysql);
 };

@@ -6,16 +6,14 @@ import { declare, HOUR, type Stage, until } from "../stage.ts";
 import { threeOrders } from "../work/clients.ts";
 import type { Step } from "./databases.ts";
 
-/** The first commit record has no log, and the second can't name its job. Both are in each backup. */
-export const turnLogOn: Step = async ({ name, cairn, db, commit }, stage) => {
-  const { c, code, urls } = stage;
+/** The first commit record can't name its job. It is in each backup. */
+export const declareQueues: Step = async ({ name, cairn, db, commit }, stage) => {
+  const { c } = stage;
   const plain = ["dead", "in", "out", "relayed", "routed", "later", "yearly", "doubt"];
   await declare(c, Object.fromEntries(plain.map((queue) => [`${name}-${queue}`, {}])));
   await declare(c, { [`${name}-failing`]: { deadLetterQueue: `${name}-dead` } });
   await cairn.exchange(`${name}-events`).create({ type: "fanout" });
   await cairn.exchange(`${name}-events`).bind(`${name}-routed`);
-  await commit((tx) => tx.send(`${name}-out`, "before the log"));
-  await code.runSwitch("on", { database: urls[name] });
   await db.recover();
   await cairn.queue(`${name}-in`).send("unnamed");
   const { deliveryId } = await leaseJob(stage, `${name}-in`, "unnamed");

@@ -11,11 +11,11 @@ import { allRecords } from "../../support/tables/all-records.ts";
 import type { Story } from "../stage.ts";
 import type { NewStore } from "../stores.ts";
 import { createTables, dumpTables, inEachDatabase } from "./databases.ts";
-import { afterBackup, beforeBackup, firstLoss, inDoubt, recovery, turnLogOn } from "./jobs.ts";
+import { afterBackup, beforeBackup, firstLoss, inDoubt, recovery, declareQueues } from "./jobs.ts";
 import { pythonAfterBackup, pythonBeforeBackup } from "./python.ts";
 
 export const twoLosses: Story = async (serve, store, { code, urls }) => {
-  await serve(createTables, inEachDatabase(turnLogOn));
+  await serve(createTables, inEachDatabase(declareQueues));
   const restoreFirst = await backUp(store);
   await serve(inEachDatabase(firstLoss));
   await restoreFirst();

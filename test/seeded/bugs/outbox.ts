@@ -35,14 +35,6 @@ export const outbox: readonly Bug[] = [
     replace: "",
   },
   {
-    name: "one-step-bypasses-redo-log",
-    guarantee: 47,
-    rule: "With a redo log, each hand-over has a commit record.",
-    file: "client/src/databases/postgres/outbox-table.ts",
-    find: " && !this.#records.keepsLog",
-    replace: "",
-  },
-  {
     name: "one-step-drops-at",
     rule: "A hand-over in one statement keeps the time of a message.",
     file: "client/src/outbox/one-step.ts",

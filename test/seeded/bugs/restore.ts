@@ -39,8 +39,8 @@ export const restore: readonly Bug[] = [
     guarantee: 47,
     rule: "A record with a log has the time of its insert.",
     file: "client/src/databases/postgres/commit-records.ts",
-    find: "'decided_at', clock_timestamp()",
-    replace: "'decided_at', now()",
+    find: "'committed', clock_timestamp()",
+    replace: "'committed', now()",
   },
   {
     name: "reconcile-cut-by-time",

@@ -116,18 +116,6 @@ it("writes nothing to a held store", async () => {
   expect([await bodies(), (await db.outbox()).waiting]).toEqual([[], 1]);
 });
 
-it("takes two phases if the database keeps a redo log", async () => {
-  const { pool } = await newApp();
-  const { db, send } = await start(pool);
-  await pool.query("alter table cairn.cairn_transactions add jobs text, add sent text");
-  await db.recover();
-  await send("logged");
-  await db.flush();
-
-  const { rows } = await pool.query("select sent from cairn.cairn_transactions where sent is not null");
-  expect(rows).toEqual([{ sent: expect.stringContaining("logged") }]);
-});
-
 it("takes two phases if the store is in another database", async () => {
   const [{ pool }, { embed, pool: ofStore }] = await Promise.all([newApp(), newApp()]);
   // It has an outbox of the same name.

@@ -1,7 +1,7 @@
 import { createPool } from "mysql2/promise";
 import { withMysql } from "../../../client/src/mysql.ts";
 import type { MysqlUnderTest } from "../../support/mysql.ts";
-import { ADD_LOG, type Application, newName, type Site } from "./site.ts";
+import { type Application, newName, type Site } from "./site.ts";
 
 export async function onMysql(site: Site, mysql: MysqlUnderTest, options = {}): Promise<Application> {
   const name = newName();
@@ -13,7 +13,6 @@ export async function onMysql(site: Site, mysql: MysqlUnderTest, options = {}): 
   const query = async (text: string) => (await pool.query(text))[0] as Record<string, unknown>[];
   const age = (seconds: number) =>
     query(`update cairn_transactions set decided_at = decided_at - interval ${seconds} second`);
-  await query(ADD_LOG);
   await db.recover();
   // The tests use only what both databases have.
   const application = { url, db: db as unknown as Application["db"], query, age, hasOutbox: true };

@@ -99,13 +99,11 @@ it("after a second restore, leaves out a lost send whose handler seems older tha
   expect(await jobs()).toBe("");
 });
 
-it("names a database that is missing or keeps no log, by the digest of its id", async () => {
+it("names a database that is missing, by the digest of its id", async () => {
   const { site, app, backup, jobs, refuses, acceptLosses } = await begin("sqlite", (site) =>
-    onPostgres(site, postgres, {}, false),
+    onPostgres(site, postgres),
   );
-  const [id = "", other = ""] = await Promise.all(site.applications.map(({ db }) => db.databaseId()));
-  const told = await site.succeeds("backup", `${site.flags()[1]}.backup`, ...site.flags());
-  expect([told.includes(digestOf(id)), told.includes(`(${digestOf(other)}) keeps no redo log`)]).toEqual([false, true]);
+  const [, other = ""] = await Promise.all(site.applications.map(({ db }) => db.databaseId()));
   await site.restore(backup);
   const out = await refuses(`(${digestOf(other)}) has used this store, but no --from`, [
     "reconcile",
@@ -113,8 +111,7 @@ it("names a database that is missing or keeps no log, by the digest of its id", 
     "--from",
     app.url,
   ]);
-  expect(out + told).not.toContain(other);
-  await refuses(`(${digestOf(other)}) kept no redo log`);
+  expect(out).not.toContain(other);
   await refuses("has no tables of Cairn that know this store", site.reconciling("--from", await newDatabase(postgres)));
   await acceptLosses();
   expect(await jobs()).toBe("a b");

@@ -4,7 +4,7 @@ import type { Branch, CommitRecords } from "../../coordinator/coordinator.ts";
 import type { Decision } from "../../coordinator/endings.ts";
 import { type Columns, columnsOf, withMarks } from "../../coordinator/redo-log.ts";
 import { CLEAN_MS, KEPT_HOURS, LONGEST_HOURS } from "../sql/retention.ts";
-import { DUPLICATE_KEY, hasNumber, UNKNOWN_COLUMN, wasRefused } from "./errors.ts";
+import { DUPLICATE_KEY, hasNumber, wasRefused } from "./errors.ts";
 import type { Query } from "./pool.ts";
 import { IMPATIENT, type Sql } from "./sql.ts";
 import type { Names } from "./tables.ts";
@@ -19,8 +19,6 @@ const ROLL_BACK = new Error("the probe has written its row");
 export class MysqlRecords implements CommitRecords {
   readonly wasRefused = wasRefused;
   readonly table: string;
-  /** As the last check of the database's identity has found it. Each record comes after one. */
-  keepsLog = false;
   readonly #databases: string;
   readonly #sql: Sql;
   /** An SQL condition for the records that an unfinished cleaning has not seen. */
@@ -34,8 +32,8 @@ export class MysqlRecords implements CommitRecords {
 
   /** The last step of a transaction: when the record commits, so does everything else. */
   async prepareAndRecord(query: Query, begunAtMs: number, branch: Branch, gtrid: string, plain: Work): Promise<void> {
-    const work = this.keepsLog ? withMarks(plain) : plain;
-    const log = this.keepsLog ? columnsOf(work) : undefined;
+    const work = withMarks(plain);
+    const log = columnsOf(work);
     await branch.prepare(gtrid, work);
     if (!(await this.#insert(query, gtrid, "committed", log))) throw new TransactionAbortedError(gtrid);
     // After the insert, because the process may freeze between the two.
@@ -112,11 +110,7 @@ export class MysqlRecords implements CommitRecords {
       `insert into ${this.table} (gtrid, outcome${columns}) values (${literal(gtrid)}, '${outcome}'${values})`,
     ).then(
       () => true,
-      (error) => {
-        // The log has just been turned off. In MySQL, a transaction survives a failed statement.
-        if (log && hasNumber(error, UNKNOWN_COLUMN)) return this.#insert(query, gtrid, outcome);
-        return hasNumber(error, DUPLICATE_KEY) ? false : Promise.reject(error);
-      },
+      (error) => (hasNumber(error, DUPLICATE_KEY) ? false : Promise.reject(error)),
     );
   }
 }

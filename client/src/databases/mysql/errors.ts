@@ -2,7 +2,6 @@ import { warnOnce } from "../../warn.ts";
 import { DatabaseTimeoutError, unwrapped } from "../sql/errors.ts";
 
 export const UNKNOWN_DATABASE = 1049;
-export const UNKNOWN_COLUMN = 1054;
 export const DUPLICATE_COLUMN = 1060;
 export const DUPLICATE_KEY = 1062;
 export const SYNTAX_ERROR = 1064;

@@ -1,16 +1,14 @@
 import type { IdentityTable } from "../../coordinator/identity.ts";
-import type { MysqlRecords } from "./commit-records.ts";
 import type { Origins } from "./origins.ts";
 import type { OutboxTable } from "./outbox-table.ts";
 import type { Query } from "./pool.ts";
 import type { Sql } from "./sql.ts";
-import { keepsLog, type Tables } from "./tables.ts";
+import type { Tables } from "./tables.ts";
 import { literal } from "./text.ts";
 
 export const identityTableOf = (
   sql: Sql,
-  { names: { databases }, schema }: Tables,
-  records: MysqlRecords,
+  { names: { databases } }: Tables,
   outbox: OutboxTable,
   origins: Origins,
 ): IdentityTable => {
@@ -20,18 +18,14 @@ export const identityTableOf = (
       return (await query(`update ${databases} set ${change} where id = ${literal(id)}`)).affectedRows > 0;
     });
   return {
+    keepsLog: true,
     read: (storeId, newId) =>
       sql.own(async (query) => {
         await query(
           `insert into ${databases} (store_id, id) values (${literal(storeId)}, ${literal(newId)}) on duplicate key update turn = turn`,
         );
-        const [row] = (
-          await query(
-            `select id, turn, ${keepsLog(schema)} as logs from ${databases} where store_id = ${literal(storeId)}`,
-          )
-        ).rows;
-        records.keepsLog = row?.logs === "1";
-        return { id: String(row?.id), turn: Number(row?.turn), keepsLog: records.keepsLog };
+        const [row] = (await query(`select id, turn from ${databases} where store_id = ${literal(storeId)}`)).rows;
+        return { id: String(row?.id), turn: Number(row?.turn) };
       }),
     register: (storeId) => origins.register(storeId),
     takeTurn: (id) => update(id, "turn = turn + 1"),

@@ -118,7 +118,6 @@ it.each([
   async ({ former, outbox, path, isMigrated }) => {
     const { open, owner, newPool, schemas, bodies, warnings, refusal, move, leave } = await start();
     await leave(former, outbox, [1, 2]);
-    await owner.query(`alter table "${former}".cairn_transactions add jobs text, add sent text`);
     // A migration has made new tables, which no process has used.
     if (isMigrated) await owner.query(tables("cairn", { outbox }));
     const pool = newPool({ options: `-c search_path=${path}` });
