@@ -14,12 +14,20 @@ interface Markable {
 }
 
 /** Names the message with this index among all that its transaction sends. A handler may have passed on its own job's id and headers. */
-export const marked = <Message extends Markable>(message: Message, mark: string | undefined, index: number): Message => {
+export const marked = <Message extends Markable>(
+  message: Message,
+  mark: string | undefined,
+  index: number,
+): Message => {
   if (mark === undefined) return message;
   const name = `${mark}-${index}`;
   const { messageId, headers = {} } = message;
   const needsHeader = messageId !== undefined || MARK_HEADER in headers || "cairn-timer" in headers;
-  return { ...message, messageId: messageId ?? name, ...(needsHeader && { headers: { ...headers, [MARK_HEADER]: name } }) };
+  return {
+    ...message,
+    messageId: messageId ?? name,
+    ...(needsHeader && { headers: { ...headers, [MARK_HEADER]: name } }),
+  };
 };
 
 /** The headers that count towards their limit. A job's name takes none of that room. */

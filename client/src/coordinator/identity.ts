@@ -98,7 +98,11 @@ export class Identity {
       await this.#connection.call("PUT", sessionOf(this.id), {
         ...options,
         body: { timeoutSeconds: 1 },
-        headers: { ...heartbeat, "cairn-redo-log": this.#table.keepsLog ? "on" : "off", "idempotency-key": randomUUID() },
+        headers: {
+          ...heartbeat,
+          "cairn-redo-log": this.#table.keepsLog ? "on" : "off",
+          "idempotency-key": randomUUID(),
+        },
         retryForMs: 0,
       });
     });

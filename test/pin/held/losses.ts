@@ -11,7 +11,7 @@ import { allRecords } from "../../support/tables/all-records.ts";
 import type { Story } from "../stage.ts";
 import type { NewStore } from "../stores.ts";
 import { createTables, dumpTables, inEachDatabase } from "./databases.ts";
-import { afterBackup, beforeBackup, firstLoss, inDoubt, recovery, declareQueues } from "./jobs.ts";
+import { afterBackup, beforeBackup, declareQueues, firstLoss, inDoubt, recovery } from "./jobs.ts";
 import { pythonAfterBackup, pythonBeforeBackup } from "./python.ts";
 
 export const twoLosses: Story = async (serve, store, { code, urls }) => {
