@@ -1,12 +1,15 @@
 /** The time and the memory of `cairn reconcile` for a store in SQLite, with a tenth of the lost transactions, and with all. */
+
 import { execFile } from "node:child_process";
 import { join } from "node:path";
 import { promisify } from "node:util";
 import pg from "pg";
 import { type Addressed, newGtrid } from "../client/src/coordinator/branch.ts";
-import { columnsOf, digestOf, withMarks } from "../client/src/coordinator/redo-log.ts";
+import { columnsOf, withMarks } from "../client/src/coordinator/redo-log.ts";
 import { Cairn } from "../client/src/index.ts";
+import { marked } from "../client/src/job-marks.ts";
 import { withPostgres } from "../client/src/postgres.ts";
+import { identityOfSent } from "../shared/domain/identity.ts";
 import { startPostgres, urlOf } from "../test/support/servers/postgres.ts";
 import { startService } from "../test/support/servers/service.ts";
 import { withStops } from "./peers/stage.ts";
@@ -55,9 +58,9 @@ const repair = (count: number): Promise<{ readonly ms: number; readonly megabyte
         i % 10 === 0
           ? { target: { exchange: "events", routingKey: "" }, message: { ...message, key: `key-${i}` } }
           : { target: { queue: "jobs" }, message };
-      const [marked = job] = withMarks({ accepted: [], sent: [job] }).sent;
-      digests.push(digestOf({ ...marked.message, queue: "jobs" }));
-      return marked;
+      const named = marked(job.message, withMarks({ accepted: [], sent: [job] }).mark, 0);
+      digests.push(identityOfSent("jobs", named));
+      return { ...job, message: named };
     };
     for (let i = 0; i < count / 4; i += PER_CALL) {
       const messages = Array.from({ length: PER_CALL }, () => newJob(1).message);

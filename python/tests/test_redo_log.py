@@ -4,9 +4,7 @@ import pytest
 from support.stage import LIBRARIES, on
 
 EVERYWHERE = (*LIBRARIES, "sqlalchemy on mariadb", "django on mariadb")
-# The first example of the page for other languages, and its digest.
-MARKED = {"messageId": "order-7", "headers": {"cairn-job": "Zk3xw1Qe9aBc"}}
-DIGEST = "8469aa40afb791a8e906"
+IDENTITY = "8469aa40afb791a8e906"
 
 
 def logs(stage, prefix=""):
@@ -21,8 +19,8 @@ def test_names_the_job_as_it_has_arrived(stage, service):
 
     stage.app.queue("orders", str).handler()(write)
     stage.work()
-    service.until_ended(service.send("orders", "first", **MARKED))
-    assert logs(stage) == [(DIGEST, None)]
+    service.until_ended(service.send("orders", "first", identity=IDENTITY))
+    assert logs(stage) == [(IDENTITY, None)]
 
 
 @pytest.mark.parametrize("name", ["psycopg", "sqlalchemy", "sqlalchemy on mariadb"])
@@ -33,11 +31,11 @@ def test_a_worker_waits_for_the_columns_of_the_log(new_stage, name, service, unt
     stage.app.queue("orders").handler()(lambda job, tx: None)
     stage.db.query(f"alter table {prefix}cairn_transactions drop jobs")
     stage.work()
-    job = service.send("orders", "a", **MARKED)
+    job = service.send("orders", "a", identity=IDENTITY)
     until_logged("upgrade the relay")
     stage.db.query(f"alter table {prefix}cairn_transactions add jobs text")
     service.until_ended(job)
-    assert (logs(stage, prefix), job.attempts) == ([(DIGEST, None)], 1)
+    assert (logs(stage, prefix), job.attempts) == ([(IDENTITY, None)], 1)
 
 
 def test_a_last_step_is_logged_at_the_time_of_its_record(stage, service):
@@ -46,7 +44,7 @@ def test_a_last_step_is_logged_at_the_time_of_its_record(stage, service):
 
     stage.app.queue("orders").handler(transaction=False)(lambda job: last_step)
     stage.work()
-    service.until_ended(service.send("orders", "a", **MARKED))
+    service.until_ended(service.send("orders", "a", identity=IDENTITY))
     assert stage.db.query("select jobs, decided_at > item::timestamptz from cairn_transactions, items") == [
-        (DIGEST, True)
+        (IDENTITY, True)
     ]

@@ -2,7 +2,6 @@
 import { type ChildProcess, fork } from "node:child_process";
 import { once } from "node:events";
 import { expect, it, onTestFinished, vi } from "vitest";
-import { digestOf, type Job } from "../../client/src/coordinator/redo-log.ts";
 import { Cairn, routeHandler } from "../../client/src/index.ts";
 import { withPostgres } from "../../client/src/postgres.ts";
 import type { StartCairnOptions } from "../../local/index.ts";
@@ -108,9 +107,10 @@ it("the redo log names a pushed job as the store does, even if it is a dead lett
   await call("POST", "/deliveries/reject", { deliveryIds: deliveries.map(({ deliveryId }) => deliveryId) });
   await shop.orders.sendAll([{ body: "plain" }, { body: "with an id", messageId: "7" }]);
   await shop.db.transaction((tx) => tx.send("orders", "marked"));
-  const listed = async () => (await call<{ messages: Job[] }>("GET", "/queues/orders/messages")).messages;
+  const listed = async () =>
+    (await call<{ messages: { identity: string }[] }>("GET", "/queues/orders/messages")).messages;
   await expect.poll(listed).toHaveLength(4);
-  const digests = (await listed()).map((job) => digestOf({ ...job, queue: "orders" }));
+  const digests = (await listed()).map(({ identity }) => identity);
   await shop.change({ paused: false });
   await shop.emptied();
 

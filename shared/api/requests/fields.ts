@@ -1,6 +1,5 @@
 /** Fields that several requests have. */
 import * as z from "zod";
-import { withoutMark } from "../../../client/src/job-marks.ts";
 import { ERRORS_PER_ANSWER, HEADERS_BYTES, MESSAGES_PER_CALL, TEXT_LENGTH } from "../../domain/limits.ts";
 import type { HeaderValue } from "../../domain/message.ts";
 import { isName, NAME_SHAPE } from "../../domain/name.ts";
@@ -119,7 +118,7 @@ export const scalars = <V>(isAllowed: (value: unknown) => value is V, kinds: str
         if (context.issues.length === ERRORS_PER_ANSWER) return;
       }
       // Only scalars are safe to stringify: deep nesting overflows the stack.
-      if (context.issues.length === 0 && Buffer.byteLength(JSON.stringify(withoutMark(object))) > HEADERS_BYTES) {
+      if (context.issues.length === 0 && Buffer.byteLength(JSON.stringify(object)) > HEADERS_BYTES) {
         context.addIssue(TOO_LARGE);
       }
     });

@@ -384,8 +384,8 @@ it("decides nothing by an outdated copy of a database", async () => {
   await refuses("is a copy, or was restored itself");
 });
 
-it("names jobs from outside a transaction that it can't tell apart", async () => {
-  const twins = ["c", "d"].map((job) => ({ body: JSON.stringify(job), messageId: "7" }));
+it("names jobs that it can't tell apart, because their sender has repeated a mark", async () => {
+  const twins = ["c", "d"].map((job) => ({ body: JSON.stringify(job), mark: "7" }));
   const { site, app, backup, jobs, refuses, acceptLosses } = await begin("sqlite", async ({ cairn }) => {
     await cairn.queue("twins").declare();
     await cairn.connection.call("POST", "/queues/twins/messages", { body: { messages: twins } });
