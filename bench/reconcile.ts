@@ -18,6 +18,7 @@ import { lineOf } from "./support/table.ts";
 const PER_CALL = 250;
 /** With ten times the transactions, each may take this much longer, and the command may need this much more memory. */
 const MOST_GROWTH = 1.5;
+const MOST_MEGABYTES = 400;
 const WIDTHS = [14, 10, 22, 16];
 const SCRIPT = join(import.meta.dirname, "../cli/cairn.ts");
 const PRINT_PEAK = `data:text/javascript,process.on("exit", () => console.log("peak KB", process.resourceUsage().maxRSS))`;
@@ -32,14 +33,17 @@ export async function measureReconcile(print: (line: string) => void, transactio
   };
   const tenth = await measure(transactions / 10);
   const all = await measure(transactions);
-  return all.each <= MOST_GROWTH * tenth.each && all.megabytes <= MOST_GROWTH * tenth.megabytes;
+  const large = await repair(transactions / 1_000, 4);
+  print(`\n${transactions / 1_000} transactions of 4 MiB each: peak memory ${large.megabytes.toFixed(0)} MB`);
+  const isLinear = all.each <= MOST_GROWTH * tenth.each && all.megabytes <= MOST_GROWTH * tenth.megabytes;
+  return isLinear && large.megabytes < MOST_MEGABYTES;
 }
 
 /**
  * Each lost transaction has sent a job, every tenth through an exchange and with a key. The first quarter has handled the jobs of the
- * backup, and the second those of the first.
+ * backup, and the second those of the first. Each has also sent a job of 1 MiB for each of `mebibytes`.
  */
-const repair = (count: number): Promise<{ readonly ms: number; readonly megabytes: number }> =>
+const repair = (count: number, mebibytes = 0): Promise<{ readonly ms: number; readonly megabytes: number }> =>
   withStops(async (defer) => {
     const [service, postgres] = await Promise.all([startService(), startPostgres("fsync=off")]);
     const pool = new pg.Pool(postgres.connection);
@@ -51,6 +55,12 @@ const repair = (count: number): Promise<{ readonly ms: number; readonly megabyte
     await cairn.exchange("events").create({ type: "fanout" });
     await cairn.exchange("events").bind("jobs");
     const id = await db.databaseId();
+    const perCall = mebibytes > 0 ? 1 : PER_CALL;
+    const large = Array.from({ length: mebibytes }, () => ({
+      target: { queue: "jobs" },
+      message: { body: "x".repeat(2 ** 20) },
+    }));
+    const routes = [{ queue: "jobs", messages: [0, ...large.map((_, i) => i + 1)] }];
     const digests: string[] = [];
     const newJob = (i: number): Addressed => {
       const message = { body: JSON.stringify({ i, text: "x".repeat(80) }) };
@@ -62,8 +72,8 @@ const repair = (count: number): Promise<{ readonly ms: number; readonly megabyte
       digests.push(identityOfSent("jobs", named));
       return { ...job, message: named };
     };
-    for (let i = 0; i < count / 4; i += PER_CALL) {
-      const messages = Array.from({ length: PER_CALL }, () => newJob(1).message);
+    for (let i = 0; i < count / 4; i += perCall) {
+      const messages = Array.from({ length: perCall }, () => newJob(1).message);
       await cairn.connection.call("POST", "/queues/jobs/messages", { body: { messages } });
     }
     await cairn.stop();
@@ -73,11 +83,11 @@ const repair = (count: number): Promise<{ readonly ms: number; readonly megabyte
     const restored = join(service.dataDir, "restored");
     const backup = join(service.dataDir, "cairn.sqlite");
     await run("restore", backup, "--data", restored);
-    for (let first = 0; first < count; first += PER_CALL) {
-      const records = Array.from({ length: PER_CALL }, (_, i) => ({
+    for (let first = 0; first < count; first += perCall) {
+      const records = Array.from({ length: perCall }, (_, i) => ({
         gtrid: newGtrid(id),
         jobs: first + i < count / 2 ? digests[first + i] : "",
-        sent: columnsOf({ accepted: [], sent: [newJob(first + i)] }).sent,
+        sent: columnsOf({ accepted: [], sent: [newJob(first + i), ...large] }, routes).sent,
       }));
       await pool.query(
         `insert into cairn.cairn_transactions select gtrid, 'committed', clock_timestamp(), jobs, sent
@@ -94,6 +104,7 @@ const repair = (count: number): Promise<{ readonly ms: number; readonly megabyte
     defer(again.stop);
     const { queues } = (await (await fetch(`${again.baseUrl}/queues`)).json()) as { queues: Record<string, string>[] };
     const depth = Number(queues.find(({ queue }) => queue === "jobs")?.depth);
-    if (depth !== 0.75 * count) throw new Error(`the queue has ${depth} jobs instead of ${0.75 * count}`);
+    const open = Math.ceil(count / 4) + (0.5 + mebibytes) * count;
+    if (depth !== open) throw new Error(`the queue has ${depth} jobs instead of ${open}`);
     return { ms, megabytes: Number(/peak KB (\d+)/.exec(said)?.[1]) / 1_024 };
   });

@@ -45,7 +45,7 @@ export function addBackupCommands(program: CairnCommand): void {
     .option("--from <URL>", "an application's database, postgres://… or mysql://…; repeat it for each", repeated)
     .option(
       "--since <TIME>",
-      "hold the store first: its backup began at this time, such as 2025-11-30T09:30:00Z, or this long ago; 2d fills a new store",
+      "look back at least to this time, such as 2025-11-30T09:30:00Z, or this long; 2d fills a new store; default: the store's newest change",
       (text) => (millisecondsIn(text) === undefined ? pastTime(text) : Date.now() - secondsOf(text) * 1_000),
     )
     .option("--lost <STORE>", "also repeat the transactions of the lost store with this id; repeatable", repeated)

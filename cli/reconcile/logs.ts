@@ -23,6 +23,8 @@ export interface Log {
   decide(gtrid: string): Promise<Decision>;
   /** The committed transactions, in no order. It first waits for those that have written their record, and may still commit. */
   since(atMs: number): AsyncGenerator<CommitRecord>;
+  /** The last transaction before this time that has committed under this id of the database. */
+  lastBefore(id: string, atMs: number): Promise<Pick<CommitRecord, "gtrid" | "atMs"> | undefined>;
 }
 
 export interface OpenedLog extends Log {
@@ -40,14 +42,20 @@ interface Dialect {
   prefixes(): Promise<readonly string[]>;
   /** Inserts an `aborted` record unless the key is taken, and reads the record. */
   abort(table: string, gtrid: string): Promise<readonly Row[]>;
-  /** Each row has the table's columns, and its time in `at_ms`. */
+  /** Each row has the table's columns, and its time in `at_ms`. It keeps only a few megabytes in memory. */
   committed(table: string, sinceMs: number): AsyncIterable<Row>;
-  readonly nowMs: string;
+  /** An expression for the milliseconds of a time. */
+  inMs(time: string): string;
+  readonly now: string;
+  /** Stands for the first value of a statement. */
+  readonly value: string;
   end(): Promise<void>;
 }
 
 /** How long a statement waits for an application's transaction. */
 const LOCK_SECONDS = 30;
+/** A longer record is read alone. */
+const SHARED_BYTES = 50_000;
 const CONNECT_MS = 10_000;
 
 /** Adds to `closers` what ends the connection. */
@@ -59,7 +67,7 @@ export async function openLogs(url: DatabaseUrl, closers: (() => Promise<void>)[
   try {
     const sql = await dialects[url.kind](url.secret);
     closers.push(sql.end);
-    const [clock] = await sql.query(`select ${sql.nowMs} as now_ms`);
+    const [clock] = await sql.query(`select ${sql.inMs(sql.now)} as now_ms`);
     const aheadMs = Number(clock?.now_ms) - Date.now();
     const logs: OpenedLog[] = [];
     for (const prefix of await sql.prefixes()) {
@@ -80,6 +88,17 @@ export async function openLogs(url: DatabaseUrl, closers: (() => Promise<void>)[
           const [row] = await sql.abort(table, gtrid).catch(explain);
           if (row === undefined) explain(new Error("a commit record is hidden from this user"));
           return row?.outcome === "committed" ? "commit" : "rollback";
+        },
+        async lastBefore(id, atMs) {
+          const [row] = await sql
+            .query(
+              `select gtrid, ${sql.inMs("decided_at")} as at_ms from ${table}
+               where outcome = 'committed' and left(gtrid, ${DATABASE_ID_DIGITS}) = ${sql.value} and ${sql.inMs("decided_at")} < ${atMs + aheadMs}
+               order by decided_at desc limit 1`,
+              [id],
+            )
+            .catch(explain);
+          return row && { gtrid: String(row.gtrid), atMs: Number(row.at_ms) - aheadMs };
         },
         async *since(atMs) {
           try {
@@ -112,7 +131,9 @@ const dialects: Readonly<Record<Kind, (url: string) => Promise<Dialect>>> = {
                    set local statement_timeout = 0; set local idle_in_transaction_session_timeout = 0; set local synchronous_commit = on`;
     return {
       query,
-      nowMs: "extract(epoch from clock_timestamp()) * 1000",
+      inMs: (time) => `extract(epoch from ${time}) * 1000`,
+      now: "clock_timestamp()",
+      value: "$1",
       end: () => client.end(),
       async prefixes() {
         const rows = await query(
@@ -130,11 +151,20 @@ const dialects: Readonly<Record<Kind, (url: string) => Promise<Dialect>>> = {
       },
       async *committed(table, sinceMs) {
         await query(`${begin}; lock table ${table} in share mode; commit`);
+        // A table from before the log lacks its columns, whose names then refer to `missing`.
         await query(`${begin}; declare records no scroll cursor for
-                     select *, extract(epoch from decided_at) * 1000 as at_ms from ${table}
-                     where outcome = 'committed' and decided_at >= to_timestamp(${sinceMs / 1_000})`);
+                     select found.* from (select null::text as jobs, null::text as sent) missing, lateral (
+                       select gtrid, jobs, extract(epoch from decided_at) * 1000 as at_ms, octet_length(sent) as bytes,
+                              case when octet_length(sent) <= ${SHARED_BYTES} then sent end as sent
+                       from ${table} where outcome = 'committed' and decided_at >= to_timestamp(${sinceMs / 1_000})) found`);
         const fetch = (): Promise<readonly Row[]> => query("fetch 100 from records");
-        for (let rows = await fetch(); rows.length > 0; rows = await fetch()) yield* rows;
+        for (let rows = await fetch(); rows.length > 0; rows = await fetch()) {
+          for (const row of rows) {
+            const isLong = Number(row.bytes) > SHARED_BYTES;
+            const [whole] = isLong ? await query(`select sent from ${table} where gtrid = $1`, [row.gtrid]) : [];
+            yield { ...row, ...whole };
+          }
+        }
         await query("commit");
       },
     };
@@ -148,7 +178,9 @@ const dialects: Readonly<Record<Kind, (url: string) => Promise<Dialect>>> = {
     const inMs = (time: string): string => `timestampdiff(microsecond, '1970-01-01', ${time}) / 1000`;
     return {
       query,
-      nowMs: inMs("utc_timestamp(6)"),
+      inMs,
+      now: "utc_timestamp(6)",
+      value: "?",
       end: async () => connection.destroy(),
       prefixes: async () => ((await query("show tables like 'cairn\\_databases'")).length > 0 ? [""] : []),
       async abort(table, gtrid) {
@@ -160,7 +192,7 @@ const dialects: Readonly<Record<Kind, (url: string) => Promise<Dialect>>> = {
         const since = `'1970-01-01' + interval ${Math.floor(sinceMs / 1_000)} second`;
         const records = `from ${table} where outcome = 'committed' and decided_at >= ${since}`;
         await query(`select count(*) ${records} lock in share mode`);
-        yield* connection.query(`select *, ${inMs("decided_at")} as at_ms ${records}`).stream();
+        yield* connection.query(`select *, ${inMs("decided_at")} as at_ms ${records}`).stream({ highWaterMark: 1 });
       },
     };
   },

@@ -5,10 +5,10 @@
  */
 import { parseDatabaseUrl } from "../../local/database-url.ts";
 import { oneLine } from "../../local/start-failure.ts";
-import { reopenSnapshot } from "../../shared/broker/restore/after-snapshot.ts";
+import { newestChangeOf, reopenSnapshot } from "../../shared/broker/restore/after-snapshot.ts";
 import { loadRestore } from "../../shared/broker/restore/backup-time.ts";
 import { endHold, loadHold, planHold } from "../../shared/broker/restore/hold.ts";
-import { type Hold, REACH_HOURS } from "../../shared/domain/restore.ts";
+import { estimateBackup, type Hold, REACH_HOURS } from "../../shared/domain/restore.ts";
 import { storeKey } from "../../shared/records/keys.ts";
 import { readStore } from "../../shared/records/store.ts";
 import type { ScannableStore } from "../../shared/store/port.ts";
@@ -22,6 +22,7 @@ import { takePlace } from "./new-store.ts";
 import { repair } from "./repair.ts";
 import { Replay } from "./replay.ts";
 import { Report } from "./report.ts";
+import { hasNewestCommits } from "./start.ts";
 import { withStore } from "./store.ts";
 import { survey } from "./survey.ts";
 
@@ -42,11 +43,15 @@ export async function reconcile(options: ReconcileOptions): Promise<void> {
     const ledger = openLedger();
     const closers: (() => Promise<void>)[] = [];
     try {
-      // First, so that the store stays held whatever fails.
-      const found = await holdOf(store, options);
-      if (found === undefined) return;
       const logs: (readonly OpenedLog[])[] = [];
-      for (const url of urls) logs.push(await openLogs(url, closers));
+      const open = async (): Promise<typeof logs> => {
+        for (const url of urls.slice(logs.length)) logs.push(await openLogs(url, closers));
+        return logs;
+      };
+      // First, so that the store stays held whatever fails.
+      const found = await holdOf(store, options, open);
+      if (found === undefined) return;
+      await open();
       const { storeIds, hold } = await takePlace(store, found, logs.flat(), options);
       const report = new Report();
       if (urls.length === 0) report.problem("No database is given: add --from URL for each.");
@@ -55,9 +60,10 @@ export async function reconcile(options: ReconcileOptions): Promise<void> {
         report.problem(`${shown} has no tables of Cairn that know this store: check the URL, and its user's rights.`);
       }
       const replay = new Replay(opened, ledger, opened.hasSnapshots ? undefined : hold.sinceMs);
-      const run = { store, hold, storeIds, ledger, report, replay };
+      const run = { store, hold, givenMs: since, storeIds, ledger, report, replay };
       const inDoubt = await survey(run, logs.flat());
       const mayGoOn = !report.show("read", "lost", "inDoubt", "handled", "open") || acceptLosses;
+      report.showRepeats();
       if (hold.isNew) print(`This store is new, so it gets only the open jobs of the last ${REACH_HOURS} hours.\n`);
       if (dryRun) print("This was a dry run, which has changed nothing.\n");
       else if (mayGoOn && (await repair(run, inDoubt, acceptLosses))) {
@@ -92,24 +98,37 @@ const outboxAdvice = ({ shown, outboxStore = "" }: OpenedLog, [own, ...gone]: re
     ? `The outbox of ${shown} still belongs to a lost store. So then run \`cairn relay adopt\` and \`cairn relay resolve send --all\` for it, and restart its programs.\n`
     : "";
 
-/** With --since, this holds the store. Undefined if it is reconciled already. */
-async function holdOf(store: ScannableStore, { since, dryRun }: ReconcileOptions): Promise<Hold | undefined> {
-  if (readStore(await store.read(storeKey)).configuration !== null) {
+/** Holds a store that was restored by other means. Undefined if it is reconciled already. */
+async function holdOf(
+  store: ScannableStore,
+  { from = [], since, dryRun }: ReconcileOptions,
+  logs: () => Promise<readonly (readonly OpenedLog[])[]>,
+): Promise<Hold | undefined> {
+  const { configuration, storeId } = readStore(await store.read(storeKey));
+  if (configuration !== null) {
     throw new Failure([
       "this store is in a cluster, whose replicas would miss the repair: run `cairn store repair` first",
     ]);
   }
   const hold = await loadHold(store);
-  if (since !== undefined && since < (hold?.sinceMs ?? Number.POSITIVE_INFINITY)) {
-    if (dryRun) return planHold(store, since, Date.now(), true);
-    return (await reopenSnapshot(store, Date.now(), since)).hold as Hold;
-  }
   if (hold !== undefined) return hold;
-  const restore = await loadRestore(store);
-  const otherwise = "by other means than `cairn restore`, give the time of its backup with --since";
-  if (!restore?.isReconciled) throw new Failure([`this store is not held. If it was restored ${otherwise}`]);
-  const time = new Date(Number(restore.restoredAtMs)).toISOString();
-  print(`The store is already reconciled, after its restore at ${time}. Start the service.\n`);
-  print(`If you have restored it again since, ${otherwise}.\n`);
-  return undefined;
+  if (since === undefined) {
+    if (from.length === 0)
+      throw new Failure(["this store is not held. If it was restored, add --from URL for each database"]);
+    const { isReconciled, restoredAtMs } = (await loadRestore(store)) ?? {};
+    // A later backup of a reconciled store says so, too.
+    if (
+      isReconciled &&
+      restoredAtMs &&
+      (await hasNewestCommits(store, storeId ?? "", (await logs()).flat(), restoredAtMs))
+    ) {
+      print(
+        `The store is already reconciled, after its restore at ${new Date(restoredAtMs).toISOString()}. Start the service.\n`,
+      );
+      return undefined;
+    }
+  }
+  if (!dryRun) return (await reopenSnapshot(store, Date.now(), true)).hold as Hold;
+  const { backupAtMs } = estimateBackup(await loadRestore(store), await newestChangeOf(store));
+  return planHold(store, backupAtMs, Date.now(), true);
 }

@@ -17,11 +17,15 @@ const NAMES = {
   sent: "jobs and timers sent again",
 } as const;
 
+/** Of one queue. `keyed`: the lost sends with a key, among the open ones. */
+type Jobs = Record<"open" | "ended" | "keyed", number>;
+
 export class Report {
   /** Something could not be repaired. */
   hasLosses = false;
   readonly #counts = new Map<keyof typeof NAMES, number>();
   readonly #problems = new Map<string, { readonly unit: string | undefined; count: number; lastMs: number }>();
+  readonly #jobs = new Map<string, Jobs>();
   #shownAtMs = performance.now();
 
   count(what: keyof typeof NAMES, more = 1): void {
@@ -37,6 +41,25 @@ export class Report {
     const line = this.#problems.size < MOST_PROBLEMS || this.#problems.has(text) ? text : "There are further problems.";
     const { count = 0, lastMs = 0 } = this.#problems.get(line) ?? {};
     this.#problems.set(line, { unit, count: count + 1, lastMs: Math.max(lastMs, atMs) });
+  }
+
+  /** Counts a job of this queue that will run, or one whose end the log has. */
+  countJob(queue: string, kind: keyof Jobs): void {
+    this.#jobs.getOrInsertComputed(queue, () => ({ open: 0, ended: 0, keyed: 0 }))[kind]++;
+  }
+
+  /** Prints how many jobs may run once more. No log can rule that out, so it is no reason to stop. */
+  showRepeats(): void {
+    const note = (text: string): void => print(`note      ${printableLine(text)}\n`);
+    for (const [queue, { open, ended, keyed }] of this.#jobs) {
+      if (ended === 0) {
+        note(
+          `The log has no finished job of ${queue}. If its workers have no database, jobs that have run already will run again. (jobs: at most ${open})`,
+        );
+      }
+      if (keyed > 0)
+        note(`Each lost send with a key will run on ${queue}, even if a waiting job had absorbed it. (jobs: ${keyed})`);
+    }
   }
 
   /** Prints these counts, and the problems since the last call. Returns whether there were any. */

@@ -84,8 +84,8 @@ export async function newPostgresStore(code: Code, url: string): Promise<NewStor
     const dump = execFileSync(join(postgresPrograms(), "pg_dump"), flags, { maxBuffer: Number.POSITIVE_INFINITY });
     return { "store.sql.gz": gzip(String(dump).replace(NOT_PORTABLE, "")), "store.json": jsonLines(facts) };
   };
-  // The first step of `cairn reconcile --since`
-  const reopen = (backupAtMs: number) => code.reopenSnapshot(storage.store(), Date.now(), backupAtMs);
+  // The first step of `cairn reconcile`
+  const reopen = () => code.reopenSnapshot(storage.store(), Date.now(), true);
   return { kind: "store in PostgreSQL", storage, place: { database: url }, reopen, finish };
 }
 

@@ -39,6 +39,8 @@ export interface Context {
   readonly isReplicated?: boolean;
   /** A query or a backup shows the store at one moment. So a search reads less, and no bodies are kept for a backup's repair. */
   readonly hasSnapshots?: boolean | undefined;
+  /** `cairn reconcile` repeats lost work. A waiting job may since have failed or been removed, so it absorbs no send with its key. */
+  readonly isReplay?: boolean;
   /** How far a user's test has moved the clock with `advanceTime`. */
   readonly skippedMs?: (() => number) | undefined;
   /** FIFO queues that SQS clients create deliver several messages of a group at once, as on AWS. */

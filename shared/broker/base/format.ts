@@ -44,6 +44,10 @@ export const loadFormatAndHold = async (
   return { format: known(readFormat(item)), isHeld: readHold(item) !== undefined };
 };
 
+/** A held store deletes no expired record, because `cairn reconcile` repeats transactions at the times when it was valid. */
+export const unlessHeld = async <T>(store: Store, deleteExpired: () => Promise<T>): Promise<T | undefined> =>
+  readHold(await store.read(formatKey)) === undefined ? deleteExpired() : undefined;
+
 /** Never lowers it. Throws `NewerFormat`. */
 export const raiseFormat = async ({ store, now }: StoreContext): Promise<void> => {
   const item = await store.read(formatKey);

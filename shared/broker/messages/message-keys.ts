@@ -116,7 +116,7 @@ export const findWaiting = async (
   );
   const keys = new Map(names.map((key, i) => [key, states[i] as KeyState]));
   const waiting = new Map<string, OriginalMessage>();
-  await forEachConcurrently([...keys], async ([key, state]) => {
+  await forEachConcurrently(context.isReplay ? [] : [...keys], async ([key, state]) => {
     const batch =
       waitingOf(state, queue, context.now()) ?? (join ? joinableOf(state, queue, context.now()) : undefined);
     const message = batch && (await loadMessages(context, batch.payload, [0])).get(0);

@@ -72,6 +72,7 @@ it("a dry run counts, and changes nothing", async () => {
   const out = await site.succeeds(...site.reconciling("--dry-run"));
   expect(out).toContain("transactions that the backup lacks: 1\n");
   expect(out).toContain("jobs and timers to send again: 1\n");
+  expect(out).toMatch(/^note +The log has no finished job of jobs\. .*\(jobs: at most 2\)$/m);
   expect(await records()).toEqual(before);
   await site.succeeds(...site.reconciling());
   expect(await jobs()).toBe("a b");
@@ -144,6 +145,70 @@ it("waits for a queue that the backup lacks, which a held service can declare", 
   await site.kill();
   await site.succeeds(...site.reconciling());
   expect([await jobs(), await jobs("new")]).toEqual(["a b", "c"]);
+});
+
+it("names a binding that the backup lacks, whose queue gets its copies all the same", async () => {
+  const { site, app, backup, jobs, refuses, acceptLosses } = await begin("sqlite", ({ cairn }) =>
+    cairn.exchange("events").create({ type: "fanout" }),
+  );
+  await site.cairn.exchange("events").bind("jobs");
+  await app.db.transaction((tx) => tx.publish("events", "", "c"));
+  await app.db.flush();
+  await site.restore(backup);
+  await refuses('The binding of queue jobs to exchange "events" is missing');
+  await acceptLosses();
+  expect(await jobs()).toBe("a b c");
+});
+
+it("names a publish whose routes the log lacks", async () => {
+  const { site, app, backup, jobs, refuses, acceptLosses } = await begin("sqlite", async ({ cairn }) => {
+    await cairn.exchange("events").create({ type: "fanout" });
+    await cairn.exchange("events").bind("jobs");
+  });
+  await app.db.transaction((tx) => tx.publish("events", "", "c"));
+  await app.db.flush();
+  await app.query("update cairn_transactions set sent = sent::jsonb - 'routes'");
+  await site.restore(backup);
+  await refuses("The log doesn't say where some publishes went");
+  await acceptLosses();
+  expect(await jobs()).toBe("a b c");
+});
+
+it.each(["no time", "a late time", "a wrong year first", "a newer job in the store"])(
+  "finds the start of the loss in a store that was copied back, with %s",
+  async (how) => {
+    const { site, app, jobs, send } = await begin();
+    // The copy is of a store that was reconciled once.
+    await site.restore(await site.backUp());
+    await site.succeeds(...site.reconciling());
+    const copy = await site.records();
+    await site.start();
+    await app.db.recover();
+    await send("c");
+    await site.passTime(HOURS);
+    await site.lose();
+    await site.start();
+    await site.kill();
+    await site.fill(copy);
+    if (how === "a newer job in the store") {
+      await site.start();
+      await site.cairn.queue("other").declare();
+      await site.cairn.queue("other").send("x");
+      await site.kill();
+    }
+    if (how === "a wrong year first") await site.run("reconcile", ...site.flags(), "--since", "2020-01-01T00:00:00Z");
+    await site.succeeds(...site.reconciling(...(how === "a late time" ? ["--since", "1m"] : [])));
+    expect(await jobs()).toBe("a b c");
+  },
+);
+
+it("doesn't keep a dead letter's job, which the repair of a table has put back", async () => {
+  const { site, backup, jobs } = await begin("dynamodb", async ({ cairn }) => {
+    for await (const job of cairn.queue("jobs").deliveries()) return job.reject("frozen");
+  });
+  await site.restore(backup);
+  await site.succeeds(...site.reconciling());
+  expect(await jobs()).toBe("b");
 });
 
 it("with --accept-losses, a missing queue costs a transaction only the jobs for that queue", async () => {
@@ -255,13 +320,14 @@ it("doesn't put a job back that an earlier repair has committed and removed, lon
 
 it("doesn't send a job again whose transaction the store has only forgotten", async () => {
   const { site, backup, jobs, acceptLosses } = await begin();
+  await site.cairn.connection.call("POST", "/queues/jobs/deliveries", { body: { settle: "none" } });
   await site.kill();
   await site.passTime(30 * HOURS);
   await site.expire();
   const ran = await site.run(...site.reconciling("--since", new Date(backup.atMs).toISOString()));
   expect(ran).toMatchObject({ code: 2, out: expect.stringContaining("The store has forgotten") });
   await acceptLosses();
-  expect(await jobs()).toBe("a b");
+  expect(await jobs()).toBe("b");
 });
 
 it.each(["sqlite", "postgres", "dynamodb"] as const)(

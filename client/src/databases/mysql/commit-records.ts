@@ -33,8 +33,7 @@ export class MysqlRecords implements CommitRecords {
   /** The last step of a transaction: when the record commits, so does everything else. */
   async prepareAndRecord(query: Query, begunAtMs: number, branch: Branch, gtrid: string, plain: Work): Promise<void> {
     const work = withMarks(plain);
-    const log = columnsOf(work);
-    await branch.prepare(gtrid, work);
+    const log = columnsOf(work, (await branch.prepare(gtrid, work)).routes);
     if (!(await this.#insert(query, gtrid, "committed", log))) throw new TransactionAbortedError(gtrid);
     // After the insert, because the process may freeze between the two.
     if (Date.now() - begunAtMs >= LONGEST_HOURS * 3_600_000) {
