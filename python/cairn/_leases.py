@@ -20,10 +20,10 @@ def renew(service: Service, leases: list[Lease], lease_seconds: int) -> None:
     now = time.monotonic()
 
     def is_due(lease: Lease) -> bool:
-        pause = period if lease.progress == lease.sent_progress else min(period, _PROGRESS_EVERY_SECONDS)
+        pause = period if _progress_of(lease) == lease.sent_progress else min(period, _PROGRESS_EVERY_SECONDS)
         return lease.is_renewed and lease.renewed_at + pause <= now < lease.began_at + _LONGEST_SECONDS
 
-    due = [(lease, lease.delivery["deliveryId"], lease.progress) for lease in leases if is_due(lease)]
+    due = [(lease, lease.delivery["deliveryId"], _progress_of(lease)) for lease in leases if is_due(lease)]
     if not due:
         return
     body = {"deliveryIds": [delivery_id for _, delivery_id, _ in due], "leaseSeconds": lease_seconds}
@@ -41,5 +41,12 @@ def renew(service: Service, leases: list[Lease], lease_seconds: int) -> None:
         if outcome.get("cancelled") or outcome["status"] != "extended":
             # If a branch holds the job by now, its handler has returned, and this changes nothing.
             lease.is_renewed = False
-            lease.is_cancelled = outcome.get("cancelled", False)
-            lease.interrupt("the job was cancelled" if lease.is_cancelled else LEASE_ENDED)
+            if outcome.get("cancelled"):
+                lease.cancel()
+            else:
+                lease.interrupt(LEASE_ENDED)
+
+
+def _progress_of(lease: Lease) -> str | None:
+    """Cairn keeps only that of a job with a key."""
+    return lease.progress if "key" in lease.delivery else None

@@ -2,10 +2,8 @@
 
 from __future__ import annotations
 
-import asyncio
 import inspect
 from collections.abc import Callable, Mapping
-from contextvars import copy_context
 from typing import TYPE_CHECKING, Any, Generic, Literal, Protocol, TypeVar, Union, overload
 
 from . import _outcomes
@@ -89,16 +87,7 @@ class Queue(Generic[T]):
 
     async def asend_now(self, body: T, /, **options: Unpack[SendOptions]) -> None:
         """Like `send_now`, for async code."""
-        await self._asend_now(self._row_of(body, options))
-
-    async def _asend_now(self, row: Row) -> None:
-        database = self._database
-        if database._passes_transaction:
-            await asyncio.get_running_loop().run_in_executor(None, copy_context().run, database._send_now, row)
-        else:
-            from asgiref.sync import sync_to_async
-
-            await sync_to_async(database._send_now)(row)
+        await self._database._in_thread(self._database._send_now, self._row_of(body, options))
 
     def cron(
         self,

@@ -11,6 +11,8 @@ from support import need, until
 from support.server import refusal
 from support.stage import on
 
+import cairn
+
 pytestmark = on("django")
 
 CHORES = """
@@ -242,3 +244,31 @@ def test_an_enqueue_has_its_time_and_the_lane_of_its_priority(stage, project, cl
         chores.pair.using(**options).enqueue()
     sent = [(options.get("priority"), options.get("delaySeconds")) for *_, options in stage.outbox()]
     assert sent == [(None, None), (9, None), (0, None), (None, 600)]
+
+
+def test_get_result_follows_a_task_if_its_backend_keeps_results(stage, service, project):
+    from django.db import connection
+
+    cairn.create_outbox(connection)
+    chores = project(default={"keep_results": True, "max_deliveries": 2}, plain={})
+    later = datetime.datetime.now(datetime.timezone.utc) + datetime.timedelta(days=1)
+    good = chores.pair.using(priority=5, run_after=later).enqueue(value=2**60)
+    bad, cancelled = chores.strict.enqueue("tea"), chores.strict.enqueue("milk")
+    assert chores.pair.get_result(good.id) == good
+    assert stage.app.cancel(cancelled.id) == "cancelled"
+    stage.relay()
+    chores.work()
+    service.until_ended("default")
+    until(lambda: len(chores.finished) == 2)
+    for result in (good, bad, cancelled):
+        result.refresh()
+    assert (good.return_value, good.attempts) == ([1, 2**60], 1)
+    assert good.enqueued_at <= good.started_at == good.last_attempted_at <= good.finished_at
+    assert (bad.status, [one.exception_class for one in bad.errors]) == ("FAILED", [ValueError] * 2)
+    assert bad.started_at < bad.last_attempted_at and bad.errors[0].traceback.endswith("ValueError: no stock\n")
+    assert (cancelled.status, cancelled.attempts) == ("FAILED", 0)
+    assert cancelled.errors[0].exception_class is cairn.Interrupted
+    with pytest.raises(need("cairn.tasks").exceptions.TaskResultDoesNotExist):
+        chores.pair.get_result("123")
+    with pytest.raises(NotImplementedError, match="keep_results"):
+        chores.pair.using(backend="plain").enqueue().refresh()

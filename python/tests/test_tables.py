@@ -42,7 +42,7 @@ def test_the_tables_are_those_of_the_typescript_client(folder, vendor):
         origin = re.search(r'const ORIGIN = "(.*)"', source)[1]
         columns = re.search(r"outbox: `([^`]*)`,", source)[1].replace("${ORIGIN}", origin)
         definition = "(" + columns + "\n" + re.search(r"\\n(\) engine = [^`]*)`", source)[1]
-        assert set(re.findall(r'"(cairn_\w+)"', source)) == set(_tables._TABLES)
+        assert set(re.findall(r'"(cairn_\w+)"', source)) == set(_tables._TABLES) - {"cairn_results"}
     else:
         definition = re.search(r"exists \$\{names\.outbox\} ([^`]*)`", source)[1]
     assert _tables.OUTBOXES[vendor] == definition

@@ -1,0 +1,204 @@
+"""A job's row in the table of results: its state, progress and value by its id, and its cancel."""
+
+import asyncio
+import itertools
+import threading
+
+import pytest
+from support import need, until
+from support.server import refusal
+from support.stage import on
+
+import cairn
+from cairn import _results
+from cairn.testing import run_jobs, sent_jobs
+
+ALL = ("psycopg", "sqlalchemy", "django", "sqlalchemy on mariadb", "django on mariadb")
+
+
+@pytest.fixture(autouse=True)
+def _quick_looks(monkeypatch):
+    monkeypatch.setattr(_results, "_LOOK_EVERY_SECONDS", 0.02)
+
+
+def tasks_of(stage, **options):
+    with stage.lib.begin() as tx:
+        cairn.create_outbox(tx or stage.lib.connections["default"])
+    return stage.app.tasks(keep_results=True, **options)
+
+
+def define(stage, task, run, **options):
+    """`run` takes the transaction, which is None with Django, and the item."""
+    has_tx = stage.lib.database._passes_transaction and options.get("transaction", True)
+    function = (lambda tx, item: run(tx, item)) if has_tx else (lambda item: run(None, item))
+    return task(function, **{"name": "pick", **options})
+
+
+def finish(stage, service):
+    stage.relay()
+    stage.work()
+    service.until_ended("default")
+
+
+@on(*ALL)
+def test_a_row_follows_its_job_and_a_cancel_stops_only_that_job(stage, service):
+    go, started = threading.Event(), []
+
+    def run(tx, item):
+        started.append(item)
+        stage.lib.write(tx, item)
+        job = cairn.current_job()
+        job.report_progress({"item": item})
+        (job.interrupted if item == "running" else go).wait()
+        if item == "bad":
+            raise ValueError("no stock")
+        return {"number": 2**60, "item": "чай"}
+
+    app, pick = stage.app, define(stage, tasks_of(stage, concurrency=2), run, max_deliveries=2)
+    good, running, waiting, bad = map(pick.send_now, ("good", "running", "waiting", "bad"))
+    assert app.result(good) == cairn.Result(good, "pick", "waiting", 0, None, None, None)
+    assert app.cancel(waiting) == "cancelled"
+    stage.relay()
+    stage.work()
+    until(lambda: app.result(good).progress == {"item": "good"} and "running" in started)
+    assert (app.result(good).state, app.cancel(running)) == ("running", "cancelled")
+    until(lambda: service.jobs[1].state == "done")
+    go.set()
+    service.until_ended("default")
+    until(lambda: app.result(bad).state == "failed")
+
+    value = {"number": 2**60, "item": "чай"}
+    assert app.result(good) == cairn.Result(good, "pick", "done", 1, {"item": "good"}, value, None)
+    assert (app.result(bad).attempts, app.result(bad).reason) == (2, "ValueError('no stock')")
+    assert [app.result(one).state for one in (running, waiting)] == ["cancelled"] * 2
+    assert (stage.db.items(), sorted(started)) == (["good"], ["bad", "bad", "good", "running"])
+    assert [app.cancel(one) for one in (good, bad, waiting, "é\0")] == ["too-late", "too-late", "cancelled", "none"]
+    assert app.result("'; --") is None
+
+
+@on("psycopg", "sqlalchemy on mariadb")
+def test_a_cancel_that_the_worker_has_not_seen_still_stops_the_commit(stage, service, monkeypatch):
+    monkeypatch.setattr(_results.ResultRow, "look", lambda *_: None)
+
+    def run(tx, item):
+        stage.lib.execute(tx, "select count(*) from items")
+        stage.lib.write(tx, item)
+        if item == "victim":
+            stage.in_thread(lambda _: stage.app.cancel(ids[0])).join()
+
+    ids = list(map(define(stage, tasks_of(stage), run).send_now, ("victim", "healthy")))
+    finish(stage, service)
+    assert ([stage.app.result(one).state for one in ids], stage.db.items()) == (["cancelled", "done"], ["healthy"])
+
+
+def test_a_result_commits_only_with_its_rows_even_with_progress_under_a_snapshot(new_stage, service):
+    stage = new_stage("sqlalchemy", isolation_level="REPEATABLE READ")
+    seen = []
+
+    def run(tx, item):
+        stage.lib.write(tx, item)
+        job = cairn.current_job()
+        job.report_progress(job.attempt)
+        until(lambda: stage.app.result(job.id).progress == job.attempt)
+        return job.attempt
+
+    job = define(stage, tasks_of(stage), run, max_deliveries=2).send_now("tea")
+    service.intercept(
+        "prepare", lambda *_: seen.append(stage.app.result(job).state) or refusal(400, "invalid-argument")
+    )
+    finish(stage, service)
+    assert (seen, stage.app.result(job).value, stage.db.items()) == (["running"], 2, ["tea"])
+
+
+def test_a_job_without_a_transaction_has_a_result_and_needs_no_branch(stage, service):
+    values = {"plain": [1], "huge": "x" * 2**20, "odd": object()}
+    pick = define(stage, tasks_of(stage), lambda tx, item: values[item], transaction=False)
+    ids = list(map(pick.send_now, values))
+    finish(stage, service)
+    plain, huge, odd = map(stage.app.result, ids)
+    assert (plain.state, plain.value, service.sent("prepare")) == ("done", [1], [])
+    assert (huge.state, odd.state) == ("done", "done")
+    assert "more than 1048576 bytes" in huge.reason and "can't be encoded" in odd.reason
+
+
+def test_a_job_waits_again_after_a_failure_and_after_a_drain(stage, service):
+    def run(tx, item):
+        if cairn.current_job().attempt == 1:
+            raise OSError("down")
+        stage.over.wait()
+
+    job = define(stage, tasks_of(stage), run, retry_delay_seconds=600).send_now("tea")
+    stage.relay()
+    worker = stage.work(drain_seconds=0)
+    until(lambda: stage.app.result(job) == cairn.Result(job, "pick", "waiting", 1, None, None, "OSError('down')"))
+    service.end_delays()
+    until(lambda: stage.app.result(job).state == "running")
+    worker.stop()
+    assert stage.app.result(job).state == "waiting"
+
+
+def test_other_jobs_need_no_table(stage, service):
+    task = stage.app.tasks()
+    plain = define(stage, task, stage.lib.write, name="plain")
+    kept = define(stage, task, stage.lib.write, keep_results=True)
+    ids = [plain.send_now("a"), kept.options(key=1).send_now("b"), kept.options(deduplication_id=1).send_now("c")]
+    with pytest.raises(Exception, match="table of results is missing"):
+        kept.send_now("d")
+    finish(stage, service)
+    assert (stage.db.items(), [job.fields["messageId"] for job in service.jobs]) == (["a", "b", "c"], ids)
+
+
+@on("psycopg", "sqlalchemy on mariadb")
+def test_rows_expire_a_week_after_their_job_was_due(stage, service, monkeypatch):
+    pick, now = define(stage, tasks_of(stage), stage.lib.write), _results._now
+    monkeypatch.setattr(_results, "_now", lambda later_seconds=0: now(later_seconds - 8 * 86_400))
+    old, delayed = pick.send_now("old"), pick.options(delay_seconds=2 * 86_400, message_id="é 1").send_now("delayed")
+    monkeypatch.setattr(_results, "_now", now)
+    monkeypatch.setattr(_results, "_attempts", itertools.count())
+    assert (stage.app.result(old), stage.app.result(delayed).state) == (None, "waiting")
+    stage.db.query(f"delete from {stage._prefix}cairn_outbox")
+    pick.send_now("new")
+    finish(stage, service)
+    assert stage.db.query(f"select count(*) from {stage._prefix}cairn_results") == [(2,)]
+
+
+@on("psycopg", "sqlalchemy")
+def test_a_row_and_a_cancel_are_part_of_the_transaction_and_the_kit_knows_them(stage):
+    def run(tx, item):
+        cairn.current_job().report_progress(item)
+        return 1 / item
+
+    app, pick = stage.app, define(stage, tasks_of(stage), run)
+    with pytest.raises(KeyError), stage.lib.begin() as tx:
+        good, cancelled, bad = (pick.send(tx, item) for item in (2, 4, 0))
+        assert (app.result(good), app.cancel(cancelled, tx)) == (None, "cancelled")
+        assert [job.options for job in sent_jobs(app, tx)] == [{}] * 3
+        assert [job.value for job in run_jobs(app, tx, limit=1)] == [0.5]
+        with pytest.raises(ZeroDivisionError):
+            run_jobs(app, tx)
+        assert app.result(good, tx) == cairn.Result(good, "pick", "done", 1, 2, 0.5, None)
+        assert [app.result(one, tx).state for one in (cancelled, bad)] == ["cancelled", "failed"]
+        raise KeyError
+    assert app.result(good) is None
+
+
+@pytest.mark.parametrize("driver", ["psycopg", "asyncpg"])
+def test_an_async_send_has_a_row(new_stage, driver):
+    need(driver)
+    stage = new_stage("psycopg" if driver == "psycopg" else "sqlalchemy")
+    pick = define(stage, tasks_of(stage), stage.lib.write)
+
+    async def send():
+        if driver == "psycopg":
+            async with await need("psycopg").AsyncConnection.connect(stage.db.url) as tx:
+                return await pick.asend(tx, "tea")
+        url = stage.db.url.replace("postgresql:", "postgresql+asyncpg:")
+        engine = need("sqlalchemy.ext.asyncio").create_async_engine(url)
+        async with engine.begin() as tx:
+            job = await pick.asend(tx, "tea")
+        await engine.dispose()
+        return job
+
+    job = asyncio.run(send())
+    assert asyncio.run(stage.app.aresult(job)).state == "waiting"
+    assert asyncio.run(stage.app.acancel(job)) == "cancelled"
