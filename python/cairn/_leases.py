@@ -8,8 +8,6 @@ from ._errors import CairnError, NoAnswer, log
 from ._job import LEASE_ENDED, Lease
 from ._service import CALL_SECONDS, Service
 
-# A lease ends after this time, even if its handler has no time limit.
-_LONGEST_SECONDS = 24 * 3600
 _PROGRESS_EVERY_SECONDS = 1
 
 
@@ -21,7 +19,7 @@ def renew(service: Service, leases: list[Lease], lease_seconds: int) -> None:
 
     def is_due(lease: Lease) -> bool:
         pause = period if _progress_of(lease) == lease.sent_progress else min(period, _PROGRESS_EVERY_SECONDS)
-        return lease.is_renewed and lease.renewed_at + pause <= now < lease.began_at + _LONGEST_SECONDS
+        return lease.is_renewed and lease.renewed_at + pause <= now
 
     due = [(lease, lease.delivery["deliveryId"], _progress_of(lease)) for lease in leases if is_due(lease)]
     if not due:

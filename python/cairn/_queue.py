@@ -145,8 +145,8 @@ class Queue(Generic[T]):
         """Decorates the queue's handler, which takes `(job, tx)`, or with Django only `(job)`.
 
         The job is removed if and only if the handler's transaction commits. A worker runs `concurrency` handlers at
-        once, each on a thread. If it dies, its jobs return after `lease_seconds`. An attempt fails after
-        `timeout_seconds`, which is 15 minutes by default. With `keep_results`, `outcome` has what the handler returns.
+        once, each on a thread. If it dies, its jobs return after `lease_seconds`. `timeout_seconds` is 15 minutes by
+        default, or none without a transaction. With `keep_results`, `outcome` has what the handler returns.
         `retry_delay_seconds` is the pause after a failed attempt: a number, or a function of `(job, error)`.
 
         With `transaction=False`, the handler takes only `(job)`, commits as it likes, and runs at least once. If it

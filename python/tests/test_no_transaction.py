@@ -1,6 +1,8 @@
 """Handlers with `transaction=False`, and their last steps."""
 
 import functools
+import threading
+from types import SimpleNamespace
 
 import pytest
 from support import until
@@ -96,19 +98,91 @@ def test_after_a_cancel_or_the_time_limit_no_last_step_runs(stage, service, cloc
     assert "more than 20 s" in service.failed("orders")["slow"]
 
 
-def test_a_last_step_has_only_the_rest_of_the_time(stage, service, clock):
+def hold(stage, service, then=lambda job: None, **options):
+    """Starts a worker, and returns its job, its runs, and the event for which its handler now waits."""
+    runs, go_on = [], threading.Event()
+
+    @stage.app.queue("orders", max_deliveries=3).handler(transaction=False, concurrency=2, **options)
+    def handle(job):
+        if job.body == "slow":
+            runs.append(job.attempt)
+            until(lambda: go_on.is_set() or stage.over.is_set())
+            return then(job)
+
+    job = service.send("orders", "slow")
+    worker = stage.work(drain_seconds=0)
+    until(lambda: runs)
+    return SimpleNamespace(job=job, runs=runs, go_on=go_on, worker=worker)
+
+
+def pass_time(service, clock, seconds, lease_seconds):
+    """Each step waits for the renewal of the lease."""
+    for _ in range(0, seconds, lease_seconds // 2):
+        count = len(service.sent("extend"))
+        clock.advance(lease_seconds // 2)
+        until(lambda: len(service.sent("extend")) > count and service.jobs[0].due_at >= service.now() + lease_seconds)  # noqa: B023
+
+
+def test_has_no_time_limit_by_default(stage, service, clock):
+    slow = hold(stage, service, lambda job: job.raise_if_interrupted(), lease_seconds=40_000)
+    pass_time(service, clock, 2 * 24 * 3600, 40_000)
+    slow.go_on.set()
+    service.until_ended(slow.job)
+    assert (slow.job.state, slow.runs) == ("done", [1])
+
+
+@pytest.mark.parametrize("has_step", [False, True])
+def test_keeps_its_job_after_its_time_limit_and_may_still_succeed(stage, service, clock, until_logged, has_step):
+    step = (lambda tx: stage.lib.write(tx, "late")) if has_step else None
+    slow = hold(stage, service, lambda job: step, timeout_seconds=5)
+    pass_time(service, clock, 120, 30)
+    until_logged("stays with its handler until that returns")
+    service.until_ended(service.send("orders", "healthy"))
+    slow.go_on.set()
+    service.until_ended(slow.job)
+    assert (slow.job.state, slow.runs, stage.db.items()) == ("done", [1], ["late"] * has_step)
+
+
+def test_a_handler_that_heeds_its_time_limit_has_not_succeeded(stage, service, clock):
+    slow = hold(stage, service, lambda job: job.attempt == 1 and job.interrupted.wait(), timeout_seconds=5)
+    slow.go_on.set()
+    clock.advance(6)
+    service.until_ended(slow.job)
+    assert (slow.job.state, slow.runs) == ("done", [1, 2])
+
+
+@pytest.mark.parametrize(("seconds", "attempts"), [(0, 0), (15, 1)])
+def test_a_worker_that_stops_frees_a_job_only_for_after_its_exit(stage, service, clock, seconds, attempts):
+    slow = hold(stage, service, timeout_seconds=5)
+    pass_time(service, clock, seconds, 30)
+    slow.worker.stop()
+    assert (slow.job.state, slow.job.attempts, slow.job.due_at) == ("waiting", attempts, service.now() + 5)
+
+
+def test_a_job_whose_lease_has_ended_waits_for_its_former_run(stage, service, clock):
+    slow = hold(stage, service)
+    service.end_leases()
+    assert service.until_called("release").body["countDelivery"] is False
+    assert slow.runs == [1]
+    slow.go_on.set()
+    service.until_ended(slow.job)
+
+
+@pytest.mark.parametrize(("limit", "seconds"), [(20, 20), (None, 900)])
+def test_a_last_step_has_a_time_limit_of_its_own(stage, service, clock, limit, seconds):
     orders = stage.app.queue("orders", max_deliveries=1)
 
-    @orders.handler(transaction=False, timeout_seconds=20, lease_seconds=600)
+    @orders.handler(transaction=False, timeout_seconds=limit, lease_seconds=40_000)
     def handle(job):
-        clock.advance(15)
-        return lambda tx: (stage.lib.write(tx, "late"), clock.advance(15))
+        clock.advance(seconds - 1)
+        return lambda tx: (stage.lib.write(tx, job.body), clock.advance(seconds + (1 if job.body == "late" else -1)))
 
-    service.send("orders", "a")
+    for item in ("in time", "late"):
+        service.send("orders", item)
     stage.work()
     service.until_ended("orders")
-    assert "more than 20 s" in service.failed("orders")["a"]
-    assert stage.db.items() == []
+    assert f"more than {seconds} s" in service.failed("orders")["late"]
+    assert stage.db.items() == ["in time"]
 
 
 def test_repeats_an_accept_that_has_failed(stage, service):

@@ -18,8 +18,8 @@ import cairn
 def test_says_that_threads_hang_and_ends_only_when_all_have_for_a_minute(stage, service, clock, until_logged):
     orders, started = stage.app.queue("orders", max_deliveries=1), []
 
-    @orders.handler(concurrency=2, timeout_seconds=5, transaction=False)
-    def handle(job):
+    @orders.handler(concurrency=2, timeout_seconds=5)
+    def handle(job, tx):
         started.append(job.body)
         if job.body == "hangs":
             stage.over.wait()
@@ -44,6 +44,21 @@ def test_says_that_threads_hang_and_ends_only_when_all_have_for_a_minute(stage, 
         worker.join()
 
 
+def test_ends_if_all_handlers_without_a_transaction_hang_and_starts_none_beside_them(stage, service, clock):
+    orders, started = stage.app.queue("orders", max_deliveries=1), []
+    options = {"timeout_seconds": 5, "lease_seconds": 40_000, "transaction": False}
+    orders.handler(**options)(lambda job: (started.append(job.body), stage.over.wait()))
+    for item in "ab":
+        service.send("orders", item)
+    worker = stage.work(drain_seconds=0)
+    until(lambda: started)
+    until(lambda: worker.stop_event.is_set() or clock.advance(1))
+    with pytest.raises(RuntimeError, match="handlers of orders hang"):
+        worker.join()
+    assert started == ["a"]
+    assert "more than 5 s" in service.failed("orders")["a"]
+
+
 def test_goes_on_if_a_handler_that_hung_returns(stage, service, clock, until_logged):
     started, back = [], threading.Event()
     orders = stage.app.queue("orders", max_deliveries=2)
@@ -65,8 +80,8 @@ def test_has_a_thread_again_for_each_handler_that_returns(stage, service, clock,
     started, back = [], threading.Event()
     orders = stage.app.queue("orders", max_deliveries=1)
 
-    @orders.handler(concurrency=2, timeout_seconds=5, transaction=False)
-    def handle(job):
+    @orders.handler(concurrency=2, timeout_seconds=5)
+    def handle(job, tx):
         started.append(job.body)
         if job.body != "healthy":
             (back if job.body == "returns" else stage.over).wait()
