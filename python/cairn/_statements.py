@@ -1,4 +1,4 @@
-"""Tells whether a text of SQL would end a transaction, write rows, or release a lock.
+"""Tells whether a text of SQL would end a transaction, write rows, or take or release a lock.
 
 A text may have several statements. Quoted text and comments are removed first, so that the rest can be split at each
 semicolon, and judged by its first words.
@@ -40,6 +40,7 @@ _WRITES = re.compile(
     r"|with\b.*[()]\s*((insert|merge)\s+into|update|delete\s+from))\b",
     _FLAGS,
 )
+_LOCKS = re.compile(r"\b(pg_(try_)?advisory_lock|get_lock)\s*\(", _FLAGS)
 _RELEASES = re.compile(r"\b(pg_advisory_unlock|release_lock)\s*\(", _FLAGS)
 
 
@@ -51,6 +52,10 @@ def ending_in(statements: list[str], is_mysql: bool) -> str | None:
 
 def writes(statements: list[str]) -> bool:
     return any(map(_WRITES.match, statements))
+
+
+def takes_lock(statements: list[str]) -> bool:
+    return any(map(_LOCKS.search, statements))
 
 
 def releases_lock(statements: list[str]) -> bool:

@@ -3,6 +3,7 @@
 import datetime
 import importlib
 import sys
+import threading
 import uuid
 from types import SimpleNamespace
 
@@ -76,7 +77,8 @@ def project(stage, tmp_path, monkeypatch):
 
         def work():
             for app in backend.worker_apps(None):
-                stage.work(app)
+                if app._queues:
+                    stage.work(app)
 
         return SimpleNamespace(**vars(chores), finished=finished, work=work)
 
@@ -93,6 +95,33 @@ def run_all(stage, chores):
     chores.work()
     stage.service.until_ended("default")
     until(lambda: len(chores.finished) == len(stage.service.jobs))
+
+
+@pytest.mark.parametrize(
+    ("options", "attempts", "rows"),
+    [
+        ({}, 1, 1),
+        ({"declare": False}, 1, 1),
+        ({"max_deliveries": 2}, 2, 2),
+        ({"tasks": {"chores.strict": {"max_deliveries": 2}}}, 2, 2),
+        ({"transaction": True}, 20, 0),
+        ({"tasks": {"chores.strict": {"retry_delay_seconds": 0}}}, 20, 20),
+    ],
+)
+def test_a_task_has_no_transaction_and_no_retry_unless_it_asks(stage, service, project, options, attempts, rows):
+    service.queues["default"] = {"maxDeliveries": 20}
+    chores = project(default=options)
+    chores.strict.enqueue("charged")
+    run_all(stage, chores)
+    assert ([job.attempts for job in service.jobs], stage.db.items()) == ([attempts], ["charged"] * rows)
+    assert chores.finished[0].status == "FAILED"
+
+
+def test_a_task_without_retries_still_returns_after_a_crash(stage, service, project):
+    chores = project(default={})
+    job = service.send("default", {"task": "chores.pair", "args": [], "kwargs": {}}, attempts=1)
+    run_all(stage, chores)
+    assert job.state == "done"
 
 
 def test_a_task_can_differ_from_its_backend(stage, service, project):
@@ -145,14 +174,27 @@ def test_an_id_is_a_uuid_unless_the_backend_names_its_task_there(stage, service,
 
 
 def test_backends_that_share_a_queue_keep_their_own_options(stage, service, project):
-    chores = project(default={"max_deliveries": 1}, loose={"transaction": False, "max_deliveries": 2})
+    chores = project(default={"transaction": True, "max_deliveries": 1}, loose={"max_deliveries": 2})
     for _ in range(3):
         chores.fail.enqueue("never")
         chores.fail.using(backend="loose").enqueue("kept")
     run_all(stage, chores)
     assert stage.db.items() == ["kept loose"] * 6
     assert [job.attempts for job in service.jobs] == [1, 2] * 3
-    assert [call["maxDeliveries"] for call in service.sent("declare")] == [2, 2]
+    assert [call["maxDeliveries"] for call in service.sent("declare")] == [2]
+
+
+def test_backends_that_share_a_queue_share_its_threads(stage, project):
+    from django.core.exceptions import ImproperlyConfigured
+
+    chores, threads = project(default={}, serial={"concurrency": 1}), set()
+    chores.hooks["look"] = lambda: threads.add(threading.current_thread())
+    for _ in range(10):
+        chores.call.using(backend="serial").enqueue("look")
+    run_all(stage, chores)
+    assert len(threads) == 1
+    with pytest.raises(ImproperlyConfigured, match="'default' and 'serial' share the queue default"):
+        project(default={"concurrency": 8}, serial={}).work()
 
 
 def test_a_task_keeps_the_time_limit_of_its_backend(stage, service, project, clock):
@@ -168,7 +210,7 @@ def test_a_task_keeps_the_time_limit_of_its_backend(stage, service, project, clo
 def test_a_task_of_another_database_waits_for_the_threads_of_its_backend(stage, service, project):
     from django.db import connections
 
-    chores = project(default={}, second={"using": "other"})
+    chores = project(default={}, second={"using": "other", "transaction": True})
     blocks = []
     chores.hooks["look"] = lambda: blocks.append(connections["other"].in_atomic_block)
     for _ in range(4):
@@ -209,7 +251,7 @@ def test_crons_run_tasks_in_the_projects_time_zone(stage, service, project):
     named = {"task": "chores.pair", "cron": "@daily", "kwargs": {"value": 2}, "time_zone": "UTC"}
     chores = project(default={"crons": {"chores.pair": "0 3 * * *", "named": named}}, other={})
     chores.work()
-    until(lambda: len(service.sent("status")) == 2)
+    until(lambda: service.sent("status"))
     assert [timer["timeZone"] for timer in service.timers.values()] == ["Europe/Berlin", "UTC"]
     for timer in list(service.timers):
         service.until_ended(service.fire(*timer))

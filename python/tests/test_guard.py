@@ -191,17 +191,23 @@ def test_only_the_comments_of_postgresql_nest(sql, is_mysql, ending):
     assert ending_in(statements_of(sql, None, is_mysql), is_mysql) == ending
 
 
+TEA = "insert into items values ('tea')"
+LOCK, UNLOCK = "select pg_advisory_lock(7)", "select pg_advisory_unlock(7)"
+
+
 @pytest.mark.parametrize(
-    ("library", "lock", "work", "unlock", "warns"),
+    ("library", "statements", "fails"),
     [
-        ("django", "pg_advisory_lock(7)", "insert into items values ('tea')", "pg_advisory_unlock(7)", True),
-        ("sqlalchemy on mariadb", "get_lock('a', 9)", "insert into items values ('tea')", "release_lock('a')", True),
-        ("django", "pg_advisory_lock(7)", "select * from items", "pg_advisory_unlock(7)", False),
-        ("django", "pg_advisory_xact_lock(7)", "insert into items values ('tea')", "'pg_advisory_unlock(7)'", False),
+        ("django", [LOCK, TEA, UNLOCK], True),
+        ("django", [LOCK, TEA, "select pg_advisory_lock(8)", UNLOCK], True),
+        ("sqlalchemy on mariadb", ["select get_lock('a', 9)", TEA, "select release_lock('a')"], True),
+        ("django", [LOCK, "select * from items", UNLOCK, TEA], False),
+        ("django", [TEA, LOCK, "select * from items", UNLOCK], False),
+        ("django", ["select pg_advisory_xact_lock(7)", TEA, "select 'pg_advisory_unlock(7)'"], False),
     ],
 )
-def test_warns_of_a_lock_that_ends_before_its_rows_commit(new_stage, caplog, library, lock, work, unlock, warns):
+def test_refuses_to_release_a_lock_before_its_rows_commit(new_stage, library, statements, fails):
     stage = new_stage(library)
-    statements = [f"select {lock}", work, f"select {unlock}"]
-    assert handle(stage, lambda body, tx: [stage.lib.execute(tx, sql) for sql in statements]) == {}
-    assert ("releases a lock before its rows commit" in caplog.text) == warns
+    failed = handle(stage, lambda body, tx: [stage.lib.execute(tx, sql) for sql in statements])
+    assert ("releases a lock before its rows commit" in str(failed)) == fails
+    assert stage.db.items() == ([] if fails else ["tea"])

@@ -6,7 +6,7 @@ import { isFull } from "../../support/suite/size.ts";
 import { LONG, untilSaid, useDatabase } from "../cli/relay.ts";
 import { newStage } from "./stage.ts";
 
-const TASKS = { default: { BACKEND: "cairn.tasks.Backend", OPTIONS: { max_deliveries: 2 } } };
+const TASKS = { default: { BACKEND: "cairn.tasks.Backend", OPTIONS: { transaction: true, max_deliveries: 2 } } };
 const env = { SETTINGS: JSON.stringify({ TASKS }) };
 const WORKER = "import libraries, django.core.management as m; m.call_command('cairn_worker')";
 
