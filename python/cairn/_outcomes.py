@@ -10,6 +10,9 @@ from dataclasses import dataclass
 from typing import Any, Literal
 from urllib.parse import quote
 
+from ._arrival import await_arrival
+from ._database import Database
+from ._errors import NoAnswer
 from ._service import Service
 
 _LONGEST_WAIT_SECONDS = 20
@@ -28,8 +31,10 @@ class Outcome:
     cancelled: bool = False
 
 
-def outcome_of(service: Service, queue: str, key: str, wait_seconds: float) -> Outcome:
+def outcome_of(database: Database, service: Service, queue: str, key: str, wait_seconds: float) -> Outcome:
     last = time.monotonic() + wait_seconds
+    if await_arrival(database, service, queue, key, last) == "waiting":
+        return Outcome("pending")
     # The first call doesn't wait. If it did, its repetition could choose a job that was sent in the meantime.
     job = None
     while True:
@@ -40,7 +45,7 @@ def outcome_of(service: Service, queue: str, key: str, wait_seconds: float) -> O
         if "movedTo" in answer:
             queue, job = answer["movedTo"]["queue"], answer["movedTo"]["job"]
             continue
-        # An unknown job may still be in the outbox.
+        # An unknown job may still be on its way, as from another database.
         if answer["state"] not in ("pending", "unknown") or time.monotonic() >= last:
             value, progress = (json.loads(answer.get(name, "null")) for name in ("value", "progress"))
             reason = answer["reason"].partition("\n    at ")[0] if "reason" in answer else None
@@ -50,8 +55,13 @@ def outcome_of(service: Service, queue: str, key: str, wait_seconds: float) -> O
         job = job or answer.get("job")
 
 
-def cancel(service: Service, queue: str, key: str) -> Literal["cancelled", "too-late", "none"]:
+def cancel(database: Database, service: Service, queue: str, key: str) -> Literal["cancelled", "too-late", "none"]:
+    arrival = await_arrival(database, service, queue, key, time.monotonic() + _LONGEST_WAIT_SECONDS)
+    if arrival == "waiting":
+        raise NoAnswer(f"a job with the key {key!r} has not left the outbox: commit it, check the relay, and try again")
     # Without this header, a repeated call would find no job, or cancel one that was sent in the meantime.
     headers = {"Idempotency-Key": secrets.token_hex(16)}
     answer = service.repeat("DELETE", f"/queues/{queue}/keys?key={quote(key, safe='')}&cancel=true", headers=headers)
+    if arrival == "unknown" and not answer["removed"] and not answer.get("tooLate"):
+        raise NoAnswer(f"a job with the key {key!r} may wait in the outbox, which can't be read just now: try again")
     return "too-late" if answer.get("tooLate") else "cancelled" if answer["removed"] else "none"

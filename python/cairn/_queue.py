@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import inspect
 from collections.abc import Callable, Mapping
 from typing import TYPE_CHECKING, Any, Generic, Literal, Protocol, TypeVar, Union, overload
 
@@ -13,7 +12,7 @@ from ._database import Database
 from ._errors import CairnError, log
 from ._job import Job, Lease, call_as
 from ._outbox import Row, SendOptions, integer, row_of, short_text
-from ._plan import Handling, Plan, RetryDelay, check_handler, check_options, lease_seconds_of
+from ._plan import Handling, Plan, RetryDelay, check_handler, check_options, lease_seconds_of, signature_of
 from ._service import Service
 from ._trace import trace_headers
 
@@ -165,7 +164,7 @@ class Queue(Generic[T]):
         def register(function: Any) -> Any:
             check_handler(function)
             try:
-                inspect.signature(function, follow_wrapped=False).bind(*names)
+                signature_of(function, follow_wrapped=False).bind(*names)
             except TypeError as error:
                 raise TypeError(f"the handler of {self.name} must take ({', '.join(names)}): {error}") from None
 
@@ -237,14 +236,14 @@ class Queue(Generic[T]):
         log.warning("the queue %s was created with other %s, or none, and keeps them", self.name, names)
 
     def outcome(self, key: Any, wait_seconds: float = 20) -> _outcomes.Outcome:
-        """Waits for the end of the key's newest job that has reached Cairn. Call it after your commit."""
+        """Waits for the end of the key's newest job. Call it after your commit."""
         if not isinstance(wait_seconds, (int, float)) or not wait_seconds >= 0:
             raise ValueError(f"wait_seconds must be a number from 0, not {wait_seconds!r}")
-        return _outcomes.outcome_of(self._service, self.name, short_text("key", key), wait_seconds)
+        return _outcomes.outcome_of(self._database, self._service, self.name, short_text("key", key), wait_seconds)
 
     def cancel(self, key: Any) -> Literal["cancelled", "too-late", "none"]:
-        """Cancels the key's jobs that have reached Cairn, even a running one. After "cancelled", none commits."""
-        return _outcomes.cancel(self._service, self.name, short_text("key", key))
+        """Cancels the key's jobs, even a running one. After "cancelled", none commits."""
+        return _outcomes.cancel(self._database, self._service, self.name, short_text("key", key))
 
 
 def _check_threads(concurrency: int, lease_seconds: int) -> tuple[int, int]:

@@ -9,7 +9,9 @@ from cairn._service import Service, _Connection
 
 GREENLETS = """
 import cairn
-reports = cairn.App(cairn.Psycopg("")).queue("reports")
+# It has no database, and would warn of that.
+cairn.log.setLevel("ERROR")
+reports = cairn.App(cairn.Psycopg("unused")).queue("reports")
 
 import gevent.monkey
 gevent.monkey.patch_all()

@@ -238,13 +238,19 @@ def test_a_result_has_pythons_traceback_and_djangos_form_of_a_value(stage, proje
     assert done.return_value == [1, None]
 
 
-def test_warns_of_keys_that_arrive_as_strings(stage, project, caplog):
+def test_a_task_may_come_from_the_decorator_of_the_backport_0_9(stage, project):
+    chores, backends = project(default={}), need("cairn.tasks").task_backends
+    fields = {"priority": 0, "queue_name": "default", "backend": "default", "takes_context": False, "run_after": None}
+    backends["default"].task_class(func=chores.pair.func, enqueue_on_commit=None, **fields).enqueue(1)
+    assert stage.outbox()[0][1]["args"] == [1]
+
+
+def test_refuses_keys_that_would_arrive_as_strings(stage, project):
     chores = project(default={})
     chores.pair.enqueue({"a": [{"b": 1}]})
-    assert "keys" not in caplog.text
-    chores.pair.enqueue(value={"a": [{17: 1}]})
-    assert "an argument of chores.pair is a dict whose keys are not strings" in caplog.text
-    assert len(stage.outbox()) == 2
+    with pytest.raises(TypeError, match="an argument of chores.pair is a dict whose keys are not strings"):
+        chores.pair.enqueue(value={"a": [{17: 1}]})
+    assert len(stage.outbox()) == 1
 
 
 def test_crons_run_tasks_in_the_projects_time_zone(stage, service, project):

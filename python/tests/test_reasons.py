@@ -37,7 +37,7 @@ def test_all_errors_have_one_base(name):
 
 def test_outcome_raises_an_error_that_is_also_a_connection_error(clock):
     with pytest.raises(cairn.NoAnswer) as raised:
-        cairn.App(cairn.Psycopg("")).queue("orders").outcome("a")
+        cairn.App(cairn.Psycopg("unused")).queue("orders").outcome("a")
     assert isinstance(raised.value, ConnectionError)
 
 

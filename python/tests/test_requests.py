@@ -15,7 +15,8 @@ def queue_of(**options):
 
 
 @pytest.fixture
-def orders(service, clock):
+def orders(service, clock, monkeypatch):
+    monkeypatch.setattr("cairn._arrival._look", lambda *_: (False, None))
     clock.moves_in_sleep = True
     return queue_of()
 
@@ -103,6 +104,13 @@ def test_no_call_takes_a_foreign_answer_for_cairns(service, orders, name):
     for call in (orders.declare, lambda: orders.cancel("a"), lambda: orders.outcome("a", 0)):
         with pytest.raises(ConnectionError, match="CAIRN_URL"):
             call()
+
+
+def test_an_address_may_end_with_a_carriage_return(service, monkeypatch):
+    monkeypatch.setenv("CAIRN_URL", f"{service.url}/\r")
+    monkeypatch.setenv("CAIRN_TOKEN", "usual\r")
+    queue_of().declare(), queue_of(url=os.environ["CAIRN_URL"]).declare()
+    assert [call.headers["Authorization"] for call in service.calls] == ["Bearer usual"] * 2
 
 
 def test_the_environments_token_goes_only_to_the_environments_service(service, monkeypatch, nowhere):

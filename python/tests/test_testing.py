@@ -182,10 +182,11 @@ SETTINGS = """
         pymysql.install_as_MySQLdb()
 """
 TESTS = """
+    from unittest import mock
     import cairn
     from cairn.testing import run_jobs, sent_jobs
     from django.core.management import call_command
-    from django.db import transaction
+    from django.db import Error, models, transaction
     from django.tasks import signals, task
     from django.test import TestCase, TransactionTestCase, override_settings
 
@@ -204,7 +205,31 @@ TESTS = """
         if fails:
             raise ValueError("no paper")
 
+    class Parcel(models.Model):
+        class Meta:
+            managed = False
+
+    @app.tasks("parcels", transaction=False)
+    def ship(has_table):
+        pack.send_now()
+        raise ValueError("no van") if has_table else Parcel().save()
+
     class Orders(TestCase):
+        def test_a_failure_without_a_transaction(self):
+            ship.send(False)
+            self.assertRaises(Error, run_jobs, app)
+            self.assertEqual(sent_jobs(app), [])
+            ship.send(True)
+            self.assertRaises(ValueError, run_jobs, app)
+            self.assertEqual([job.task for job in sent_jobs(app)], [pack.name])
+
+        def test_a_mocked_task(self):
+            real = pick
+            with mock.patch(real.module_path) as mocked:
+                real.enqueue(1, fails=True)
+                run_jobs()
+            mocked.call.assert_called_once_with(1, fails=True)
+
         def test_tasks(self):
             signals.task_finished.connect(finish := lambda task_result, **_: seen.append(task_result.status))
             self.addCleanup(signals.task_finished.disconnect, finish)
@@ -252,7 +277,7 @@ def test_a_project_of_django_tests_its_tasks_in_a_fresh_database(servers, python
     for name, source in {"settings": SETTINGS, "shop/__init__": "", "shop/tests": TESTS}.items():
         (tmp_path / f"{name}.py").write_text(textwrap.dedent(source))
     tests = python("-m", "django", "test", "--noinput", DJANGO_SETTINGS_MODULE="settings", DATABASE=database)
-    assert "Ran 7 tests" in "".join(tests.lines())
+    assert "Ran 9 tests" in "".join(tests.lines())
 
 
 @on("sqlalchemy")
