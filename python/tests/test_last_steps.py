@@ -32,12 +32,24 @@ def load_again(tx, parcel):
     tx.get(type(parcel), parcel.id).label = "new"
 
 
+def save_with_sql(tx, parcel):
+    parcel.label = "new"
+    tx.connection().exec_driver_sql("update parcels set label = 'new'")
+
+
+def write_elsewhere(tx, parcel):
+    parcel.label = "new"
+    tx.connection().exec_driver_sql("insert into items values ('tea')")
+
+
 @pytest.mark.parametrize(
-    ("session", "step", "label", "warns"),
+    ("session", "step", "label", "fails"),
     [
         ("closed", only_change, "old", True),
         ("open", only_change, "old", True),
         ("scoped", only_change, "old", True),
+        ("closed", write_elsewhere, "old", True),
+        ("closed", save_with_sql, "new", False),
         ("closed", only_read, "old", False),
         ("closed", merge, "new", False),
         ("open", merge, "new", False),
@@ -45,7 +57,7 @@ def load_again(tx, parcel):
         ("closed", load_again, "new", False),
     ],
 )
-def test_warns_if_and_only_if_a_change_is_lost(stage, service, caplog, session, step, label, warns):
+def test_fails_if_and_only_if_a_change_is_lost(stage, service, session, step, label, fails):
     sqlalchemy, orm = need("sqlalchemy"), need("sqlalchemy.orm")
 
     class Parcel(orm.declarative_base()):
@@ -71,5 +83,6 @@ def test_warns_if_and_only_if_a_change_is_lost(stage, service, caplog, session, 
     stage.work(app)
     service.until_ended(job)
     others[0].close()
-    assert (job.state, stage.db.query("select label from parcels")) == ("done", [(label,)])
-    assert ("a last step has changed a Parcel of another session" in caplog.text) == warns
+    assert (job.state, stage.db.query("select label from parcels")) == ("failed" if fails else "done", [(label,)])
+    assert ("a last step has changed a Parcel of another session" in (job.reason or "")) == fails
+    assert stage.db.items() == []
