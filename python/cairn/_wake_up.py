@@ -10,10 +10,12 @@ import math
 import time
 
 # A transaction that has notified can't be prepared, and nothing tells us whether this one will be. So no send notifies
-# on a server that allows two-phase commits. The lock is never waited for. There is one for each tenth of a second, so
-# a long transaction keeps only a tenth of the others from notifying.
+# on a server that allows two-phase commits. A commit fails if the server's queue of notifications is full, as another
+# program's stuck listener can make it. The lock is never waited for. There is one for each tenth of a second, so a long
+# transaction keeps only a tenth of the others from notifying.
 _NOTIFY = (
     " returning case when current_setting('max_prepared_transactions') <> '0' then null"
+    " when pg_notification_queue_usage() > 0.5 then null"
     " when pg_try_advisory_xact_lock(1129467393,"
     " mod(cast(date_part('milliseconds', clock_timestamp()) as integer) / 100, 10))"
     " then cast(pg_notify('cairn_outbox', '') as text) end"

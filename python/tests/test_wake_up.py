@@ -98,6 +98,16 @@ def test_a_role_that_may_only_insert_notifies(stage):
     assert notifications() == 1
 
 
+def test_a_send_does_not_notify_while_the_servers_queue_of_notifications_is_filling_up(stage):
+    # Before PostgreSQL 17, that queue has 8 GB. So this function stands in for the server's.
+    stage.db.query("create function public.pg_notification_queue_usage() returns float return 0.9")
+    notifications = listen(stage.db)
+    with stage.lib.begin() as tx:
+        stage.lib.execute(tx, "set local search_path = public, pg_catalog")
+        stage.app.queue("orders", str).send(tx, "tea")
+    assert (notifications(), len(stage.outbox())) == (0, 1)
+
+
 class TwoPhasePostgres(Postgres):
     def _start(self, start, *args, **options):
         super()._start(f"{start} -c max_prepared_transactions=1", *args, **options)
