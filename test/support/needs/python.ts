@@ -1,8 +1,8 @@
 import { existsSync } from "node:fs";
 import { join } from "node:path";
 
-/** Environments of conda-forge, as `.ci/pythons` installs them in the folder that `PYTHONS` names. Debian's has the oldest libraries. */
-export type Python = "debian" | "newest" | "lts";
+/** Environments of conda-forge, as `.ci/pythons` installs them in the folder that `PYTHONS` names. Debian's has the oldest libraries, and `latest` has only a few. */
+export type Python = "debian" | "newest" | "latest" | "lts";
 
 export const programOf = (python: Python): string =>
   python === "debian" ? "/usr/bin/python3" : join(process.env.PYTHONS ?? "/", `python-${python}`, "bin/python");
