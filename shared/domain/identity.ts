@@ -6,8 +6,7 @@
  * because they are the id that Cairn generates, or a timer's key and time. A job that leaves its first queue takes the digest with it.
  */
 import { hash } from "node:crypto";
-import type { MessageInput } from "../../client/src/api.ts";
-import type { Message } from "./message.ts";
+import type { Message, Properties } from "./message.ts";
 import { type MessageBatch, messageIdOf } from "./message-batch.ts";
 import { firedMessage, SCHEDULED_HEADER, TIMER_HEADER, type Timer } from "./timer.ts";
 
@@ -35,8 +34,10 @@ export const identityOf = (message: Message, place: Place): string => {
 export const identityAt = (message: Message, batch: MessageBatch, index: number): string =>
   identityOf(message, placeOf(message, batch, index));
 
+type Sent = { readonly [Name in "mark" | "messageId" | "headers"]?: Properties[Name] | undefined };
+
 /** Of a message in the redo log, when it has reached this queue. */
-export const identityOfSent = (queue: string, { mark, messageId = "", headers = {} }: MessageInput): string => {
+export const identityOfSent = (queue: string, { mark, messageId = "", headers = {} }: Sent): string => {
   const properties = { ...BODILESS.properties, headers, ...(mark !== undefined && { mark }) };
   return identityOf({ ...BODILESS, properties }, { queue, messageId, enqueuedAtMs: 0 });
 };

@@ -176,8 +176,8 @@ export const coordinator: readonly Bug[] = [
     guarantee: 1,
     rule: "The commit record of a part has the gtrid under which it was prepared.",
     file: "client/src/coordinator/coordinator.ts",
-    find: "return result.name.gtrid;",
-    replace: "return gtrid;",
+    find: "return { gtrid: result.name.gtrid,",
+    replace: "return { gtrid,",
   },
   {
     name: "client-pack-shares-group",

@@ -15,8 +15,8 @@ export const jobs: readonly Bug[] = [
     guarantee: 39,
     rule: "Two messages of one key never run at the same time.",
     file: "shared/api/requests/messages.ts",
-    find: "{ ...one, group: one.group ?? one.key }",
-    replace: "one",
+    find: "group: one.group ?? one.key",
+    replace: "group: one.group",
   },
   {
     name: "timer-ignores-hold",

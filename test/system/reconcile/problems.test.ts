@@ -101,9 +101,7 @@ it("after a second restore, leaves out a lost send whose handler seems older tha
 });
 
 it("names a database that is missing, by the digest of its id", async () => {
-  const { site, app, backup, jobs, refuses, acceptLosses } = await begin("sqlite", (site) =>
-    onPostgres(site, postgres),
-  );
+  const { site, app, backup, jobs, refuses } = await begin("sqlite", (site) => onPostgres(site, postgres));
   const [, other = ""] = await Promise.all(site.applications.map(({ db }) => db.databaseId()));
   await site.restore(backup);
   const out = await refuses(`(${digestOf(other)}) has used this store, but no --from`, [
@@ -113,8 +111,9 @@ it("names a database that is missing, by the digest of its id", async () => {
     app.url,
   ]);
   expect(out).not.toContain(other);
-  await refuses("has no tables of Cairn that know this store", site.reconciling("--from", await newDatabase(postgres)));
-  await acceptLosses();
+  const withWrongUrl = site.reconciling("--from", await newDatabase(postgres));
+  await refuses("has no tables of Cairn that know this store", withWrongUrl);
+  await site.succeeds(...withWrongUrl, "--accept-losses");
   expect(await jobs()).toBe("a b");
   await site.start();
   expect(await site.cairn.connection.call("GET", "/store/status")).toMatchObject({ restore: { hasLosses: true } });
