@@ -1,7 +1,6 @@
 /** Reads, describes and runs timers, for the command and the console. It also runs in a browser. */
 
 import type { Enqueued, KeyedMessages, Timer, TimerPage } from "../../client/src/api.ts";
-import { isCode } from "../../client/src/errors.ts";
 import { withQuery } from "../../client/src/query.ts";
 import { LIFETIME_SECONDS_MAX } from "../domain/limits.ts";
 import { TIMER_HEADER, timerHeaders } from "../domain/timer.ts";
@@ -54,8 +53,8 @@ export const sendCronJob = async (service: Api, queue: string, job: Timer["messa
     .map(({ sequence }) => sequence);
   if (sequences.length > 0) {
     // A token that may only send leaves that to the next occurrence.
-    await service.call("POST", `${path}/delays/end`, { sequences }).catch((error) => {
-      if (!isCode(error, "forbidden")) throw error;
+    await service.call("POST", `${path}/delays/end`, { sequences }).catch((error: { readonly code?: string }) => {
+      if (error.code !== "forbidden") throw error;
     });
   }
   return (await service.call<Enqueued>("POST", `${path}/messages`, { messages: [job] })).messages[0] as Sent;
