@@ -72,6 +72,7 @@ const commands = {
     });
   },
   progress: async () => progress,
+  peakMegabytes: async () => process.resourceUsage().maxRSS / 1_000,
   /** Returns the counts since its last call. */
   async takeCounts(): Promise<Counts> {
     const taken = { ...counts };

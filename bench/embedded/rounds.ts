@@ -18,7 +18,7 @@ export interface Application extends Pick<Stage, "pool" | "scale"> {
 }
 
 /** Which processes do what, by their numbers. */
-export interface Layout extends Pick<Setup, "hasKeys" | "batchSize"> {
+export interface Layout extends Partial<Pick<Setup, "hasKeys" | "batchSize" | "payments" | "receipts">> {
   readonly senders: readonly number[];
   readonly handlers: readonly number[];
 }
@@ -133,7 +133,7 @@ export const idleCountsOf = async (application: Application, number: number, has
   return { ofPool: ofPool / seconds, ofStore: ofStore / seconds, connections };
 };
 
-/** Runs the work on new queues. Throws unless each order was paid once, and has one receipt. */
+/** Runs the work on new queues, unless the layout names them. Throws unless each order was paid once, and has one receipt. */
 const inRound = async <T>(
   { pool, instance, releaseRoot }: Application,
   way: Setup["way"],
@@ -146,7 +146,7 @@ const inRound = async <T>(
   const all = [...new Set([...senders, ...handlers])];
   // Each version has a store of its own.
   const table = way.toLowerCase().replaceAll(/\W/g, "");
-  const setup = { ...options, way, table, releaseRoot, payments: newName(), receipts: newName() };
+  const setup = { payments: newName(), receipts: newName(), ...options, way, table, releaseRoot };
   // The jobs of earlier rounds would slow pg-boss down.
   await pool.query("truncate pgboss.job");
   await Promise.all(all.map((one) => one("open", setup)));

@@ -2,6 +2,8 @@
 import { expect, it } from "vitest";
 import { measureDefaults } from "../../../bench/embedded/defaults.ts";
 import { measureEmbedded } from "../../../bench/embedded/embedded.ts";
+import { measureEndurance } from "../../../bench/embedded/endurance.ts";
+import { measureInterfaces } from "../../../bench/interfaces.ts";
 
 it("measures a row of each table in real processes, and pays each order once", async () => {
   const lines: string[] = [];
@@ -26,4 +28,18 @@ it("compares the defaults with pg-boss, and handles each job once", async () => 
     expect.stringMatching(/^\| an import.*\(\d+\) +\| [\d.]+ +\|/),
     ...Array(2).fill(expect.stringMatching(/: [\d.]+ (round trips|ms)/)),
   ]);
+});
+
+it("measures the rate and the memory with a long backlog, and beside a snapshot", async () => {
+  const lines: string[] = [];
+  await measureEndurance((line) => lines.push(line), { scale: 0.005, rounds: 1 });
+
+  expect(lines.slice(2)).toEqual(Array(2).fill(expect.stringMatching(/(\| [\d.]+ +){4}\| m/)));
+});
+
+it("compares each interface on PostgreSQL with the last release", async () => {
+  const lines: string[] = [];
+  await measureInterfaces((line) => lines.push(line), { only: "^[^M].*KB", scale: 0.05, rounds: 1 });
+
+  expect(lines.slice(2)).toEqual(Array(4).fill(expect.stringMatching(/(\| [\d.]+ +){2}\| m/)));
 });
