@@ -7,6 +7,7 @@ import { version } from "../shared/version.ts";
 import { addBackupCommands } from "./backup/command.ts";
 import { CairnCommand } from "./command.ts";
 import { addConsoleCommand } from "./console/command.ts";
+import { addDatabaseCommands } from "./copies/command.ts";
 import { addExchangeCommands } from "./exchange/command.ts";
 import { Failure } from "./failure.ts";
 import { addReceiveCommand } from "./messages/receive.ts";
@@ -47,6 +48,7 @@ addStartCommand(program);
 addProxyCommand(program);
 addBackupCommands(program);
 addRelayCommand(program);
+addDatabaseCommands(program);
 
 program.commandsGroup("Everyday work:");
 addDeclareCommand(program);

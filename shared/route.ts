@@ -1,6 +1,6 @@
 import { type Description, isAnsweredInHold, type ResponseOf } from "./api/description.ts";
 import { isRefusal, type Refusal, refuse } from "./domain/refusal.ts";
-import { HELD_DETAIL } from "./domain/restore.ts";
+import { heldDetail } from "./domain/restore.ts";
 import type { Call } from "./edge/http/parsing.ts";
 import { type Submitted, submitResponse } from "./edge/http/responses/results.ts";
 import { type HttpHandler, httpHandler } from "./edge/http/route.ts";
@@ -40,7 +40,9 @@ const openerOf = ({ call, tableAccess = "write" }: Description): typeof openCall
 const unlessHeld = <D extends Description, Result>(description: D, run: Run<D, Result>): Run<D, Result> => {
   if (isAnsweredInHold(description)) return run;
   return (context, call) =>
-    context.format.isHeld ? Promise.resolve(refuse("unavailable", HELD_DETAIL)) : run(context, call);
+    context.format.holdReason
+      ? Promise.resolve(refuse("unavailable", heldDetail(context.format.holdReason)))
+      : run(context, call);
 };
 
 const responding =

@@ -30,7 +30,7 @@ import {
 import { age, counted, left, oneLine } from "../../shared/diagnosis/words.ts";
 import { historyByMode, isHistoryMode } from "../../shared/domain/history.ts";
 import { unusedSettings } from "../../shared/domain/optional-settings.ts";
-import { HELD_TEXT } from "../../shared/domain/restore.ts";
+import { HELD_TEXTS } from "../../shared/domain/restore.ts";
 import { TIME_SHAPE } from "../command.ts";
 import { Failure } from "../failure.ts";
 import { printableLine } from "../output.ts";
@@ -57,7 +57,7 @@ export const showQueue = async (service: Service, name: string): Promise<Report>
   const { origins } = await deadLettersOf(service, listed, sourcesOf(listed, queues));
   const deadLetters = await ifExists(failedJobsOf(service, listed, queues));
   const sources = sourcesOf(listed, queues, origins);
-  const state = { listed, sources, ...found, origins, deadLetters, heldBy, isStoreHeld: await findHold(service) };
+  const state = { listed, sources, ...found, origins, deadLetters, heldBy, holdReason: await findHold(service) };
   const problems = problemsOf(state, service.nowMs());
   const { leases } = found;
   return {
@@ -71,7 +71,7 @@ export const showQueue = async (service: Service, name: string): Promise<Report>
       notes: notesOf(listed),
     },
     text: paragraphs(
-      state.isStoreHeld && HELD_TEXT,
+      state.holdReason !== undefined && HELD_TEXTS[state.holdReason],
       problems.length === 0
         ? `${name} has no ${found.stats.floods ? "stuck messages, but a tenant floods it" : "problem"}.`
         : [`${name}:`, ...linesOf(problems).map((line) => `  ${printableLine(line)}`)].join("\n"),

@@ -71,7 +71,11 @@ export function addRelayCommand(program: CairnCommand): void {
     });
 
   const declarations = [
-    ["adopt", "Separates a copy of a database from its original.", "Run it on the copy, before anything else uses it."],
+    [
+      "adopt",
+      "Gives a database a new id, as for a move to another service.",
+      "For a staging copy, run `cairn database adopt` instead.",
+    ],
     ["resume", "Continues with a database after its restore or failover.", "Stop the former server first."],
   ] as const;
   for (const [verb, summary, advice] of declarations) {
@@ -81,7 +85,7 @@ export function addRelayCommand(program: CairnCommand): void {
   }
 }
 
-const databaseCommand = (parent: CairnCommand, name: string): CairnCommand =>
+export const databaseCommand = (parent: CairnCommand, name: string): CairnCommand =>
   parent
     .command(name)
     .option("--database <URL>", "postgres://… or mysql://…; default: DATABASE_URL, which ps doesn't show")

@@ -1,5 +1,5 @@
 import { CopyError } from "../../client/src/coordinator/identity.ts";
-import { ONLY_LOOKS } from "../../client/src/databases/mysql/origins.ts";
+import { ONLY_LOOKS } from "../../client/src/databases/sql/options.ts";
 import type { Relayed } from "../../local/relay/databases.ts";
 import { explain, inCommands } from "../../local/relay/errors.ts";
 import { OLD_SECONDS } from "../../shared/diagnosis/diagnosis.ts";

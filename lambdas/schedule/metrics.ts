@@ -2,7 +2,7 @@ import { findOpenCommands } from "../../shared/broker/async/open-commands.ts";
 import { findBacklogs } from "../../shared/broker/queues/inspect/backlogs.ts";
 import { loadRestore } from "../../shared/broker/restore/backup-time.ts";
 import { listOutboxes, reportOutbox } from "../../shared/broker/sessions/outboxes.ts";
-import { HELD_TEXT, isRecentRestore } from "../../shared/domain/restore.ts";
+import { HELD_TEXTS, isRecentRestore } from "../../shared/domain/restore.ts";
 import { scheduled } from "../../shared/edge/triggers.ts";
 import { openCallToRead } from "../../shared/runtime/invocation.ts";
 import { logProblem } from "../../shared/telemetry/log.ts";
@@ -28,9 +28,9 @@ export const handler = scheduled(openCallToRead, async (context) => {
   if (restore !== undefined && isRecentRestore(restore, context.now())) {
     metrics.report({ RestoredBackupTimestamp: restore.backupAtMs / 1_000 });
   }
-  if (context.format.isHeld) {
+  if (context.format.holdReason) {
     metrics.report({ HeldStore: 1 });
-    logProblem(HELD_TEXT, {});
+    logProblem(HELD_TEXTS[context.format.holdReason], {});
   }
   for (const outbox of databases.outboxes) reportOutbox(metrics, outbox);
   if (databases.next !== undefined) logProblem("the metrics lack outboxes, because there was no time to read all", {});

@@ -1,6 +1,6 @@
 import { type Action, scopeOfAction } from "../../shared/api/sqs.ts";
 import { refuse } from "../../shared/domain/refusal.ts";
-import { HELD_DETAIL } from "../../shared/domain/restore.ts";
+import { heldDetail } from "../../shared/domain/restore.ts";
 import { sqsHandler } from "../../shared/edge/sqs/handler.ts";
 import { openCall } from "../../shared/runtime/invocation.ts";
 import { actions } from "../../shared/sqs/actions.ts";
@@ -10,7 +10,7 @@ const isAnsweredInHold = (action: Action): boolean =>
   ["read", "manage"].includes(scopeOfAction[action]) && action !== "DeleteQueue";
 
 export const handler = sqsHandler(openCall, (context, call) =>
-  context.format.isHeld && !isAnsweredInHold(call.action)
-    ? Promise.resolve(refuse("unavailable", HELD_DETAIL))
+  context.format.holdReason && !isAnsweredInHold(call.action)
+    ? Promise.resolve(refuse("unavailable", heldDetail(context.format.holdReason)))
     : actions[call.action](context, call),
 );

@@ -5,6 +5,7 @@
  */
 import type { StoreStatus } from "../../client/src/api.ts";
 import type { Cairn } from "../../client/src/cairn.ts";
+import { NOWHERE } from "../../client/src/coordinator/home.ts";
 import type { Sql } from "../../client/src/databases/postgres/sql.ts";
 import { isMissing, namesIn } from "../../client/src/databases/postgres/tables.ts";
 
@@ -18,14 +19,22 @@ interface Owner {
 export async function readOwner<Tx>(sql: Sql<Tx>, schema: string): Promise<Owner | undefined> {
   const { outboxLock, databases } = namesIn(schema);
   const storesIn = async (table: string): Promise<unknown[]> =>
-    (await isMissing(sql, table)) ? [] : (await sql.outside(`select store_id as id from ${table}`)).map(({ id }) => id);
+    (await isMissing(sql, table))
+      ? []
+      : (
+          await sql.outside(
+            `select store_id as id from ${table} t where to_jsonb(t) ->> 'home' is distinct from $1::text`,
+            [NOWHERE],
+          )
+        ).map(({ id }) => id);
   const ofOutbox = await storesIn(outboxLock);
   const owners = ofOutbox.length > 0 ? ofOutbox : await storesIn(databases);
   if (owners.length === 0) return undefined;
   const refuseNewStore = (): never => {
     throw new Error(
       `the schema "${schema}" belongs to another Cairn store (${owners.join(", ")}), whose workers would never see the jobs of this process. ` +
-        "Pass the same service or table as your other processes do, or give a second store its own schema. If that store is gone for good, " +
+        "Pass the same service or table as your other processes do, or give a second store its own schema. If this database is a copy, " +
+        "run `cairn database adopt --database URL`, which deletes its jobs. If that store is gone for good, " +
         "open once with { service: await embedCairn(pool) }, and call db.adopt()",
     );
   };

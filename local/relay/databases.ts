@@ -1,5 +1,5 @@
 import type { Cairn } from "../../client/src/cairn.ts";
-import type { ONLY_LOOKS } from "../../client/src/databases/mysql/origins.ts";
+import type { ONLY_LOOKS } from "../../client/src/databases/sql/options.ts";
 import type { SqlTransactions } from "../../client/src/databases/sql/transactions.ts";
 import * as mysql from "../../client/src/mysql.ts";
 import { IS_RELAY } from "../../client/src/outbox/heartbeat.ts";

@@ -1,5 +1,7 @@
 """A worker takes jobs only while its database has a relay for this store, and is not a copy."""
 
+import json
+
 import pytest
 from support import until
 from support.databases import DATABASE_ID
@@ -54,6 +56,56 @@ def test_a_worker_takes_no_job_on_a_copy_of_the_database_or_from_another_store(s
     service.store_id, service.sessions = "store-2", {}
     until_logged("the service's store has changed")
     expect_no_receive(service)
+
+
+def home_of(db):
+    """As a relay notes it."""
+    if db.is_postgres:
+        [(table, database_id, server)] = db.query(
+            "select 'cairn_databases'::regclass::oid::text, oid::text,"
+            " (date_part('epoch', pg_postmaster_start_time()) * 1e6)::bigint::text"
+            " from pg_database where datname = current_database()"
+        )
+    else:
+        table, database_id = "", db.name
+        [(server,)] = db.query("select concat(@@hostname, ':', @@port, ' ', uuid_short() >> 24)")
+    return {"table": table, "databaseId": database_id, "database": db.name, "server": server, "addresses": ["db:1"]}
+
+
+@on("psycopg", "django", "sqlalchemy on mariadb")
+def test_a_worker_takes_no_job_away_from_its_home_but_knows_that_after_a_restart(
+    stage, service, clock, until_logged, monkeypatch
+):
+    def note(home):
+        stage.db.query("update cairn_databases set home = %s", json.dumps(home))
+        clock.advance(11)
+
+    def noted():
+        return json.loads(stage.db.query("select home from cairn_databases")[0][0])
+
+    def is_reported(count):
+        until_logged("`cairn database adopt --database URL`", count)
+
+    home, shop = home_of(stage.db), Shop(stage, max_deliveries=1)
+    note({**home, "server": "another"})
+    shop.send("tea")
+    stage.work()
+    is_reported(1)
+    assert service.calls_of("receive") == []
+
+    note(home)
+    shop.expect_handled("tea")
+    assert len(noted()["addresses"]) == 2
+    note({**noted(), "server": "before the restart"})
+    shop.send("milk")
+    shop.expect_handled("tea", "milk")
+
+    until(lambda: service.calls[-1].step == "receive")
+    note({**noted(), "databaseId": "another", "database": "production"})
+    is_reported(2)
+    shop.send("jam")
+    monkeypatch.setenv("CAIRN_IS_ORIGINAL", "1")
+    shop.expect_handled("tea", "milk", "jam")
 
 
 def test_a_worker_with_a_backlog_notices_a_copy_too(stage, service, clock, until_logged):

@@ -1,4 +1,5 @@
 import type { LeasePage, Message, QueuePage, QueueWithStats } from "../../client/src/api.ts";
+import type { HoldReason } from "../domain/restore.ts";
 import { failureLine, type Origins, type OwnDeadLetters } from "./failing.ts";
 import { API_TERMS, age, counted, duration, oneLine, someQueues, type Terms } from "./words.ts";
 
@@ -23,7 +24,7 @@ export interface QueueState {
   /** The transactions that hold messages, if they were looked up. */
   readonly heldBy?: readonly string[];
   /** The store waits for `cairn reconcile`. */
-  readonly isStoreHeld?: boolean;
+  readonly holdReason?: HoldReason | undefined;
 }
 
 /** The most urgent first. */
@@ -93,9 +94,10 @@ const describe: Readonly<
     const reserved = isReserved ? ", also by transactions in doubt" : "";
     return `${used.join(", ")}${reserved}: new ${terms.message}s ${overflow === "ring" ? "replace old ones" : "are refused"}`;
   },
-  "store-held"({ listed: { depth }, sources, isStoreHeld }, terms) {
-    return isStoreHeld && depth !== "0" && sources.length === 0
-      ? `the store is held: no consumer gets ${terms.message}s until cairn reconcile has run`
+  "store-held"({ listed: { depth }, sources, holdReason }, terms) {
+    const command = holdReason === "copy" ? "database resume or adopt" : "reconcile";
+    return holdReason && depth !== "0" && sources.length === 0
+      ? `the store is held: no consumer gets ${terms.message}s until cairn ${command} has run`
       : undefined;
   },
   paused({ listed: { paused, depth } }, terms) {
@@ -150,7 +152,7 @@ const describe: Readonly<
   },
   "rate-limit"(state, terms) {
     const { rateLimit, paused } = state.listed;
-    if (rateLimit === undefined || paused || state.isStoreHeld || !isHeldBack(state)) return undefined;
+    if (rateLimit === undefined || paused || state.holdReason || !isHeldBack(state)) return undefined;
     const available = deliverable(state.stats);
     const seconds = Math.ceil(available / rateLimit.messages) * rateLimit.seconds;
     return `${counted(available, terms.message)} waiting: the rate limit of ${rateText(rateLimit)} takes about ${duration(seconds)} for that, if a consumer runs`;
@@ -209,8 +211,8 @@ export const deliverable = (stats: QueueState["stats"]): number =>
   Number(stats?.available ?? 0) - Number(stats?.behindGroup ?? 0);
 
 /** Whether the settings explain why messages wait. A rate limit doesn't if one window has room for all, and has passed. */
-const isHeldBack = ({ listed: { paused, rateLimit, oldestAgeSeconds }, stats, isStoreHeld }: QueueState): boolean => {
-  if (paused || isStoreHeld) return true;
+const isHeldBack = ({ listed: { paused, rateLimit, oldestAgeSeconds }, stats, holdReason }: QueueState): boolean => {
+  if (paused || holdReason) return true;
   if (rateLimit === undefined || deliverable(stats) === 0) return false;
   return deliverable(stats) > rateLimit.messages || (oldestAgeSeconds ?? 0) <= rateLimit.seconds;
 };

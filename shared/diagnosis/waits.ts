@@ -81,7 +81,7 @@ const sentenceOf = (
   const rest = until && duration(Math.ceil((Date.parse(until) - nowMs) / 1_000));
   switch (reason) {
     case "store-held":
-      return "The store is held after a restore, and delivers no job until you have run cairn reconcile.";
+      return "The store is held after a restore or a copy, and delivers no job. cairn queues says what to run.";
     case "paused":
       return "The queue is paused.";
     case "push-paused":

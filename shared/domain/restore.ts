@@ -23,11 +23,17 @@ export interface Hold {
   readonly isNew: boolean;
 }
 
-export const HELD_TEXT =
-  "This store is held: it was restored, and delivers and accepts no job until it agrees with your databases again. Stop the service, and run `cairn reconcile`, with `--from URL` for each database.";
+/** Why a store does no work. */
+export type HoldReason = "restore" | "copy";
+
+export const HELD_TEXTS: Readonly<Record<HoldReason, string>> = {
+  restore:
+    "This store is held: it was restored, and delivers and accepts no job until it agrees with your databases again. Stop the service, and run `cairn reconcile`, with `--from URL` for each database.",
+  copy: "This store is held: its database is a copy, which would run the jobs, timers and webhooks of the original again. If it replaces the original, as after a restore or a move, run `cairn database resume --database URL`. If it is for staging or tests, run `cairn database adopt --database URL`, which deletes its jobs.",
+};
 
 /** Callers add their own sentences to a refusal's text. */
-export const HELD_DETAIL = HELD_TEXT.slice(0, -1);
+export const heldDetail = (reason: HoldReason): string => HELD_TEXTS[reason].slice(0, -1);
 
 /** How far back `cairn reconcile` can look. Databases keep their commit records for two hours longer. */
 export const REACH_HOURS = 46;
@@ -93,7 +99,7 @@ export const backupTimeText = ({ backupAt, isExact }: RestoreDocument): string =
 /** For the commands, and the start of a service. */
 export const lossText = (restore: Restore, isHeld = false): string => {
   const backup = `The backup is from ${backupTimeText(restoreDocument(restore))}.`;
-  if (isHeld) return `${backup} ${HELD_TEXT}`;
+  if (isHeld) return `${backup} ${HELD_TEXTS.restore}`;
   if (restore.hasLosses)
     return `${backup} \`cairn reconcile\` could not repeat all transactions after it, and --accept-losses has ended the hold.`;
   if (restore.isReconciled) return `${backup} \`cairn reconcile\` has repeated the transactions after it.`;

@@ -1,10 +1,12 @@
 import { randomBytes, randomUUID } from "node:crypto";
+import { isDeepStrictEqual } from "node:util";
 import type { Session, StoreStatus } from "../api.ts";
 import { ifExists } from "../errors.ts";
 import type { CallOptions, Connection } from "../http/connection.ts";
 import { joinable } from "../platform.ts";
 import { DATABASE_ID_DIGITS } from "../xid-format.ts";
 import { newGtrid } from "./branch.ts";
+import { type Home, homeAt, idOfHome, isDeclaredOriginal, isElsewhere, type Place } from "./home.ts";
 
 /** The database may not be the one that Cairn knows. Only `adopt()` or `resume()` ends that. */
 export class CopyError extends Error {}
@@ -24,7 +26,10 @@ export const otherStore = (owner: string, storeId: string): CopyError =>
 export interface IdentityTable {
   readonly keepsLog: boolean;
   /** Creates the row with `newId` if there is none. */
-  read(storeId: string, newId: string): Promise<{ readonly id: string; readonly turn: number }>;
+  read(storeId: string, newId: string): Promise<Pick<Found, "id" | "home" | "place"> & { readonly turn: number }>;
+  /** A command that only looks, perhaps through a tunnel, leaves this out. */
+  noteHome: ((id: string, home: Home) => Promise<unknown>) | undefined;
+  hasOutboxRows(): Promise<boolean>;
   /** For tables that several databases may share: notes which store this one uses, and rejects with a `CopyError` if they serve another. */
   register?(storeId: string): Promise<void>;
   /** False if the database no longer has this id. */
@@ -41,14 +46,15 @@ export interface IdentityTable {
  * A copy of the database would roll back transactions that the original has committed. So each recovery increments the `turn` in
  * its own database, and then the epoch of a session that all copies share. If the epoch is ahead, another copy has been active.
  *
- * So a copy is recognized only once the original has run its next recovery. A restore of Cairn sets the epoch back, which hides a copy
- * until the epoch has caught up. A copy that was made before the database first used this store is never recognized.
+ * That shows a copy only once the original has run its next recovery. Most copies show at once, because they are not at the home that
+ * their row names: see `home.ts`. Such a database is held, and so is one whose store is a copy. Its sends wait in the outbox.
  */
 export class Identity {
   readonly #connection: Connection;
   readonly #table: IdentityTable;
   readonly #report: (error: unknown) => void;
   #isCopy = false;
+  #heldAs: Found["heldAs"];
   #lastChange: Promise<unknown> = Promise.resolve();
   /** Both are empty until the first check for copies has ended. So no branch can begin before that. */
   storeId = "";
@@ -60,6 +66,10 @@ export class Identity {
     this.#connection = connection;
     this.#table = table;
     this.#report = report;
+  }
+
+  get isHeld(): boolean {
+    return this.#heldAs !== undefined;
   }
 
   /** The first check. It takes no turn, so that a copy can still call `adopt()` without the original being refused. */
@@ -78,6 +88,7 @@ export class Identity {
   }
 
   refuseCopy(): void {
+    if (this.#heldAs !== undefined) throw new CopyError(HELD_AS[this.#heldAs]);
     if (!this.#isCopy) return;
     throw new CopyError(
       "another copy of this database has used the same Cairn service. If this is a copy, such as a staging system, give it a service of its own. " +
@@ -121,22 +132,44 @@ export class Identity {
       this.#remember(found);
       if (what === "copy") await this.#table.adopt(storeId, id, newId());
       else await this.#table.resume(storeId, id, epoch);
-      this.#remember({ ...found, ...(await this.#table.read(storeId, newId())), isCopy: false });
+      const row = await this.#table.read(storeId, newId());
+      await this.#table.noteHome?.(row.id, homeAt({ ...row.place, address: undefined }));
+      this.#remember({ ...found, ...row, isCopy: false, heldAs: found.heldAs === "store" ? "store" : undefined });
     });
   }
 
   async #look(options?: CallOptions): Promise<Found> {
     const found = await this.#find(options);
-    await this.#table.register?.(found.storeId);
-    return found;
+    const heldAs = await this.#checkHome(found, options);
+    if (heldAs === undefined) await this.#table.register?.(found.storeId);
+    return { ...found, heldAs };
+  }
+
+  /** A store in this very database has judged for both, but its role may be unable to read the outbox. */
+  async #checkHome({ id, home, place, status }: Found, options?: CallOptions): Promise<Found["heldAs"]> {
+    const hasMoved = home !== undefined && isElsewhere(home, place);
+    const mayBeCopy = !isDeclaredOriginal() && hasMoved;
+    const store = status ?? (mayBeCopy || this.isHeld ? await this.#status(options) : undefined);
+    if (store?.holdReason === "copy") return "store";
+    if (mayBeCopy) {
+      if (store?.home !== idOfHome(place)) return "database";
+      if (isElsewhere(home, { ...place, address: undefined }) && (await this.#table.hasOutboxRows())) return "database";
+    }
+    const next = homeAt(place, hasMoved ? undefined : home);
+    if (!isDeepStrictEqual(next, home)) await this.#table.noteHome?.(id, next);
+    return undefined;
+  }
+
+  #status(options?: CallOptions): Promise<StoreStatus> {
+    return this.#connection.call("GET", "/store/status", options);
   }
 
   /** The status reads the counters of all queues. It is not needed while the store has the session, which no other store has. */
   async #find(options?: CallOptions): Promise<Found> {
     const found = this.storeId === "" ? undefined : await this.#lookIn(this.storeId, options);
     if (found !== undefined && found.epoch > 0) return found;
-    const { storeId } = await this.#connection.call<StoreStatus>("GET", "/store/status", options);
-    return storeId === found?.storeId ? found : this.#lookIn(storeId, options);
+    const status = await this.#status(options);
+    return { ...(status.storeId === found?.storeId ? found : await this.#lookIn(status.storeId, options)), status };
   }
 
   /** A database without an id for this store, such as one whose tables were truncated, gets a new one, without `adopt()` or `resume()`. */
@@ -147,15 +180,17 @@ export class Identity {
       const epoch = Number(session?.epoch ?? 0);
       // Another process may have taken a turn since the row was read.
       if (epoch > row.turn) row = await this.#table.read(storeId, newId());
-      if (row.id === id) return { storeId, id, epoch, isCopy: epoch > row.turn };
+      if (row.id === id) return { ...row, storeId, epoch, isCopy: epoch > row.turn };
     }
   }
 
-  #remember({ storeId, id, isCopy }: Found): void {
+  #remember({ storeId, id, isCopy, heldAs }: Found): void {
     if (this.id !== "" && this.id !== id) this.formerIds.add(this.id);
     this.storeId = storeId;
     this.id = id;
     this.#isCopy = isCopy;
+    this.#heldAs = heldAs;
+    this.#connection.databases.note(this, heldAs === "database" ? HELD_AS.database : undefined);
   }
 
   #alone(change: () => Promise<void>): Promise<void> {
@@ -172,7 +207,22 @@ interface Found {
   readonly id: string;
   readonly epoch: number;
   readonly isCopy: boolean;
+  readonly home: Home | undefined;
+  readonly place: Place;
+  /** Set if the search had to read it. */
+  readonly status?: StoreStatus;
+  /** Which of the two is a copy. */
+  readonly heldAs?: keyof typeof HELD_AS | undefined;
 }
+
+const IF_ORIGINAL =
+  "If it replaces the original, as after a restore or a move, run `cairn database resume --database URL`";
+const ADOPT = "run `cairn database adopt --database URL`, which deletes its jobs";
+
+const HELD_AS = {
+  store: `Cairn's store is held, because its database is a copy, so jobs wait in the outbox. ${IF_ORIGINAL}. If it is for staging or tests, ${ADOPT}`,
+  database: `this database is a copy, and its Cairn service is that of the original, so it takes no jobs, and its own wait in the outbox. ${IF_ORIGINAL}. If it is for staging or tests, give it a service of its own, and ${ADOPT}`,
+} as const;
 
 const sessionOf = (id: string): string => `/sessions/db-${id}`;
 

@@ -23,6 +23,7 @@ import { checkOutboxes } from "../../../shared/diagnosis/outboxes.ts";
 import type { Api } from "../../../shared/diagnosis/pages.ts";
 import { type ListedQueue, linesOf, notesOf, problemsOf, type QueueState } from "../../../shared/diagnosis/problems.ts";
 import { duration, oneLine } from "../../../shared/diagnosis/words.ts";
+import type { HoldReason } from "../../../shared/domain/restore.ts";
 import { nowMs } from "../api.ts";
 import { ALL_QUEUES, Depth, Line, ratesOf, record } from "../charts/depth.tsx";
 import { SmallBars } from "../charts/plot.tsx";
@@ -53,7 +54,7 @@ export function QueuesView({ query }: { readonly query: Query }): VNode {
   const oldSeconds = /^\d+$/.test(query.old ?? "") ? Number(query.old) : OLD_SECONDS;
   const changed = useMemo(() => new ChangedOrigins(), [oldSeconds, useContext(Revision)]);
   const live = useLive(async (api) => {
-    const [{ entries, unreadable }, inDoubt, checked, isHeld] = await Promise.all([
+    const [{ entries, unreadable }, inDoubt, checked, holdReason] = await Promise.all([
       listQueues(api),
       oldInDoubt(api, oldSeconds),
       checkOutboxes(api, oldSeconds),
@@ -62,7 +63,7 @@ export function QueuesView({ query }: { readonly query: Query }): VNode {
     for (const { queue, depth, enqueued } of entries) record(queue, Number(depth), enqueued);
     record(ALL_QUEUES, depthOf(workQueues(entries)));
     await changed.update(api, entries);
-    return { entries, unreadable, inDoubt, checked, isHeld };
+    return { entries, unreadable, inDoubt, checked, holdReason };
   }, oldSeconds);
   const tools = (
     <label class="inline">
@@ -78,9 +79,9 @@ export function QueuesView({ query }: { readonly query: Query }): VNode {
   );
   return (
     <View title="Queues" tools={tools}>
-      {shown(live, ({ entries, unreadable, inDoubt, checked, isHeld }) => (
+      {shown(live, ({ entries, unreadable, inDoubt, checked, holdReason }) => (
         <>
-          {isHeld && <Held />}
+          {holdReason && <Held reason={holdReason} />}
           <Unreadable keys={unreadable} />
           <Outboxes {...checked} />
           {inDoubt.length > 0 && (
@@ -93,7 +94,13 @@ export function QueuesView({ query }: { readonly query: Query }): VNode {
               Create one with <code>cairn declare orders</code>, and it appears here.
             </Empty>
           ) : (
-            <Overview queues={entries} oldSeconds={oldSeconds} query={query} changed={changed} isHeld={isHeld} />
+            <Overview
+              queues={entries}
+              oldSeconds={oldSeconds}
+              query={query}
+              changed={changed}
+              holdReason={holdReason}
+            />
           )}
         </>
       ))}
@@ -106,10 +113,10 @@ interface OverviewProps {
   readonly oldSeconds: number;
   readonly query: Query;
   readonly changed: ChangedOrigins;
-  readonly isHeld: boolean;
+  readonly holdReason: HoldReason | undefined;
 }
 
-function Overview({ queues, oldSeconds, query, changed, isHeld }: OverviewProps): VNode {
+function Overview({ queues, oldSeconds, query, changed, holdReason }: OverviewProps): VNode {
   const filter = query.name ?? "";
   const charts = useCharts(
     workQueues(queues).map(({ queue }) => queue),
@@ -132,7 +139,7 @@ function Overview({ queues, oldSeconds, query, changed, isHeld }: OverviewProps)
       // A consumer renews the lease of a job that hangs, so leases are judged at the time of their count.
       const atMs = (found?.leases?.length && counts.data?.atMs) || nowMs();
       const problems = problemsOf(
-        { listed, sources, deadLetters, ...messages, origins, isStoreHeld: isHeld },
+        { listed, sources, deadLetters, ...messages, origins, holdReason },
         atMs,
         oldSeconds,
         JOB_TERMS,

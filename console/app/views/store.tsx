@@ -1,6 +1,6 @@
 import type { VNode } from "preact";
 import type { StoreStatus } from "../../../client/src/api.ts";
-import { backupTimeText, HELD_TEXT } from "../../../shared/domain/restore.ts";
+import { backupTimeText, HELD_TEXTS, type HoldReason } from "../../../shared/domain/restore.ts";
 import { useLive } from "../load.ts";
 import { Card, Empty, Facts, number, shown, Table, View } from "../parts.tsx";
 
@@ -10,8 +10,8 @@ const states: Readonly<Record<StoreStatus["state"], string>> = {
   clean: "clean: unchanged since an orderly shutdown",
 };
 
-const lossesOf = ({ isHeld, restore }: StoreStatus): readonly (readonly [string, string])[] => {
-  if (isHeld) return [["transactions after the backup", "wait for cairn reconcile"]];
+const lossesOf = ({ holdReason, restore }: StoreStatus): readonly (readonly [string, string])[] => {
+  if (holdReason === "restore") return [["transactions after the backup", "wait for cairn reconcile"]];
   if (restore?.hasLosses)
     return [["transactions after the backup", "some may be lost: cairn reconcile has ended with --accept-losses"]];
   if (restore?.isReconciled) return [["transactions after the backup", "were repeated by cairn reconcile"]];
@@ -21,10 +21,10 @@ const lossesOf = ({ isHeld, restore }: StoreStatus): readonly (readonly [string,
   ];
 };
 
-export function Held(): VNode {
+export function Held({ reason }: { readonly reason: HoldReason }): VNode {
   return (
     <p class="notice bad">
-      {HELD_TEXT.split("`").map((part, i) => (i % 2 === 0 ? part : <code key={part}>{part}</code>))}
+      {HELD_TEXTS[reason].split("`").map((part, i) => (i % 2 === 0 ? part : <code key={part}>{part}</code>))}
     </p>
   );
 }
@@ -35,7 +35,7 @@ export function StoreView(): VNode {
     <View title="Store">
       {shown(live, (status) => (
         <>
-          {status.isHeld && <Held />}
+          {status.holdReason && <Held reason={status.holdReason} />}
           <Card title="Status">
             <Facts
               rows={[

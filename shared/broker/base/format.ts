@@ -1,6 +1,7 @@
 import { FORMAT, NewerFormat } from "../../domain/format.ts";
 import { SETTINGS_CACHE_MS } from "../../domain/limits.ts";
-import { putFormat, readFormat, readHold } from "../../records/format.ts";
+import type { HoldReason } from "../../domain/restore.ts";
+import { putFormat, readFormat, readHoldReason, readHome } from "../../records/format.ts";
 import { formatKey } from "../../records/keys.ts";
 import type { Store } from "../../store/port.ts";
 import type { StoreContext } from "./context.ts";
@@ -14,17 +15,24 @@ const HELD_CACHE_MS = 1_000;
 /** The store's format and hold as one process knows them. */
 export class StoreFormat {
   /** See `restore/hold.ts`. */
-  isHeld = false;
+  holdReason: HoldReason | undefined;
   #isOutdated = false;
   #readAtMs = Number.NEGATIVE_INFINITY;
+  #copiesFound = 0;
 
-  /** Reads the record at most every 30 s, and raises an older format before a write. Throws `NewerFormat`. */
-  async check(context: StoreContext, intent: Intent): Promise<void> {
+  get isHeld(): boolean {
+    return this.holdReason !== undefined;
+  }
+
+  /** Reads the record at most every 30 s, or when `copiesFound` has risen. Raises an older format before a write. Throws `NewerFormat`. */
+  async check(context: StoreContext, intent: Intent, copiesFound = 0): Promise<void> {
     const nowMs = context.now();
-    if (nowMs - this.#readAtMs >= (this.isHeld ? HELD_CACHE_MS : SETTINGS_CACHE_MS)) {
-      const { format, isHeld } = await loadFormatAndHold(context.store);
+    const isOld = nowMs - this.#readAtMs >= (this.isHeld ? HELD_CACHE_MS : SETTINGS_CACHE_MS);
+    if (isOld || copiesFound !== this.#copiesFound) {
+      const { format, holdReason } = await loadFormatAndHold(context.store);
+      this.#copiesFound = copiesFound;
       this.#isOutdated = format < FORMAT;
-      this.isHeld = isHeld;
+      this.holdReason = holdReason;
       this.#readAtMs = nowMs;
     }
     if (intent === "write" && this.#isOutdated) {
@@ -37,16 +45,24 @@ export class StoreFormat {
 /** Throws `NewerFormat` if this code must not use the store. */
 export const loadFormat = async (store: Store): Promise<number> => (await loadFormatAndHold(store)).format;
 
+/** With the fields of a store's status. */
 export const loadFormatAndHold = async (
   store: Store,
-): Promise<{ readonly format: number; readonly isHeld: boolean }> => {
+): Promise<{
+  readonly format: number;
+  readonly isHeld?: true;
+  readonly holdReason?: HoldReason;
+  readonly home?: string;
+}> => {
   const item = await store.read(formatKey);
-  return { format: known(readFormat(item)), isHeld: readHold(item) !== undefined };
+  const holdReason = readHoldReason(item);
+  const home = readHome(item)?.id;
+  return { format: known(readFormat(item)), ...(holdReason && { isHeld: true, holdReason }), ...(home && { home }) };
 };
 
 /** A held store deletes no expired record, because `cairn reconcile` repeats transactions at the times when it was valid. */
 export const unlessHeld = async <T>(store: Store, deleteExpired: () => Promise<T>): Promise<T | undefined> =>
-  readHold(await store.read(formatKey)) === undefined ? deleteExpired() : undefined;
+  readHoldReason(await store.read(formatKey)) === undefined ? deleteExpired() : undefined;
 
 /** Never lowers it. Throws `NewerFormat`. */
 export const raiseFormat = async ({ store, now }: StoreContext): Promise<void> => {

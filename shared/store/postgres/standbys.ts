@@ -18,6 +18,9 @@ export const HAS_STANDBYS = "current_setting('synchronous_standby_names') <> ''"
  */
 export const SERVER = `${START_TIME}, ${HAS_STANDBYS}`;
 
+/** Where the search path has the store's schema: this changes if its tables are replaced, as by a restore. */
+export const STORE_FILE = "pg_relation_filepath(to_regclass('store'))";
+
 /** At a transaction's end, it tells whether the commit will wait for the standbys. One that has written nothing doesn't. */
 export const HAS_WRITTEN =
   "txid_current_if_assigned() IS NOT NULL AND current_setting('synchronous_commit') IN ('on', 'remote_apply')";

@@ -240,7 +240,8 @@ describe("recovery", () => {
   it("refuses to decide for another copy of the database", async () => {
     const [{ name, db: original }, other] = [await start(), await newShop()];
     await original.recover();
-    await other.admin.query(`${driver.tables} insert into cairn_databases select * from ${name}.cairn_databases`);
+    await other.admin.query(`${driver.tables} insert into cairn_databases (store_id, id, turn)
+      select store_id, id, turn from ${name}.cairn_databases`);
     await original.recover();
     const copy = await other.open();
 

@@ -6,6 +6,7 @@ import { embedCairn, openCairn } from "../../../local/index.ts";
 import { blocks, page } from "../../../scripts/docs/markdown.ts";
 import { generatedPrisma } from "../../client/support/prisma.ts";
 import { usePostgres } from "../../support/postgres.ts";
+import { callCairn } from "../cli/cairn.ts";
 import { useOwnService } from "./own-service.ts";
 import { programsIn, runProgram } from "./programs.ts";
 
@@ -48,13 +49,12 @@ it("the example of long-jobs.md prints its result, and ends on its own", async (
   expect(await run(example?.code)).toEqual({ stdout: example?.output, stderr: "" });
 });
 
-it("the script of backups.md lets a database without its store start again", async () => {
+it("the command of postgresql.md lets a database without its store start again", async () => {
   await (await openCairn(postgres.pool)).cairn.stop();
   await postgres.pool.query("drop schema cairn_service cascade");
   await expect(openCairn(postgres.pool)).rejects.toThrow("another Cairn store");
 
-  const script = programsIn(page("docs/operations/backups.md")).find(({ code }) => code.includes("embedCairn"));
-  expect(await run(script?.code)).toEqual({ stdout: "", stderr: "" });
+  expect(await callCairn(["database", "adopt", "--force", "--database", postgres.url])).toMatchObject({ code: 0 });
   await (await openCairn(postgres.pool)).cairn.stop();
   const { rows } = await postgres.pool.query(String(blocks(page("docs/operations/retention.md"))[0]?.lines.join(" ")));
   expect(rows).toContainEqual(expect.objectContaining({ relname: "records" }));

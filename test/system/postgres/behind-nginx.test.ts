@@ -7,6 +7,7 @@ import { type TestContext, test } from "vitest";
 import { eventually } from "../../support/poll.ts";
 import { type PostgresServer, startPostgres, startStandby, urlOf } from "../../support/servers/postgres.ts";
 import { bodiesOf, countsOf } from "../../support/steps/moves.ts";
+import { callCairn } from "../cli/cairn.ts";
 import { makeSynchronous, startWire } from "./rig.ts";
 import { type Shop, setUpShop, startShop } from "./shop.ts";
 import { guide, type OnEnd, replaced, type Server, type Site, startSite } from "./site.ts";
@@ -90,6 +91,7 @@ test.concurrent("orders and receipts agree after a failover to a synchronous sta
   await Promise.all([shop.kill9(), ...site.servers.map(({ service }) => service.stop())]);
   await runOfGuide(/^createdb .*\npg_restore .*/m, site, standby, { OWNER: standby.connection.user });
   const url = urlOf({ ...standby, connection: { ...standby.connection, database: "restored" } });
+  expect((await callCairn(["database", "resume", "--database", url])).code).toBe(0);
   const pool = poolOf(url, onTestFinished);
   expect(await ordersIn(pool)).toEqual(dumped);
   expect(dumped).not.toContain(shop.placed.at(-1));

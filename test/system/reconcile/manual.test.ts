@@ -7,7 +7,7 @@ import { promisify } from "node:util";
 import { expect, it } from "vitest";
 import { blocks, page, section } from "../../../scripts/docs/markdown.ts";
 import { usePostgres } from "../../support/postgres.ts";
-import { bundled, compileCache } from "../cli/cairn.ts";
+import { bundled, callCairn, compileCache } from "../cli/cairn.ts";
 import { newFolder } from "../disk/rig.ts";
 import { newName, onPostgres, openSite, type StoreKind } from "./site.ts";
 
@@ -95,6 +95,20 @@ it("restores PostgreSQL", async () => {
   await goOn();
   await run(commands.slice(restoring), { "=OWNER": `=${postgres.env.PGUSER}`, restored: name }, { STORE });
   site.moveTo({ database: STORE });
+  await check();
+});
+
+it("copies a database for staging", async () => {
+  const { site, run, goOn, check } = await begin("postgres");
+  const name = newName();
+  const STAGING = Object.assign(new URL(postgres.url), { pathname: `/${name}` }).href;
+  await run(commandsOf("Back up and restore PostgreSQL").slice(0, 1), { ".dump shop": `.dump ${site.flags()[1]}` });
+  await run(commandsOf("Copy a database for staging"), { staging: name }, { STAGING });
+  expect(await callCairn(["queues", "--json", "--database", STAGING])).toMatchObject({
+    code: 0,
+    out: expect.not.stringContaining("jobs"),
+  });
+  await goOn();
   await check();
 });
 

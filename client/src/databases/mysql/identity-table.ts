@@ -1,3 +1,4 @@
+import { homeIn, type Place } from "../../coordinator/home.ts";
 import type { IdentityTable } from "../../coordinator/identity.ts";
 import type { Origins } from "./origins.ts";
 import type { OutboxTable } from "./outbox-table.ts";
@@ -6,11 +7,21 @@ import type { Sql } from "./sql.ts";
 import type { Tables } from "./tables.ts";
 import { literal } from "./text.ts";
 
+/** `uuid_short()` has the time of the server's start above its counter. */
+export const SERVER = "concat(cast(@@hostname as binary), ':', @@port, ' ', uuid_short() >> 24)";
+
+/** The tables have no ids that outlast an upgrade or OPTIMIZE TABLE. Some servers ignore the case of a database's name. */
+export const placeIn = (schema: string, server: unknown, address: string | undefined): Place => {
+  const database = schema.toLowerCase();
+  return { table: "", databaseId: database, database, server: String(server), address };
+};
+
 export const identityTableOf = (
   sql: Sql,
-  { names: { databases } }: Tables,
+  { names: { databases }, schema }: Tables,
   outbox: OutboxTable,
   origins: Origins,
+  onlyLooks: boolean,
 ): IdentityTable => {
   const update = (id: string, change: string, before?: (query: Query) => Promise<void>): Promise<boolean> =>
     sql.own(async (query) => {
@@ -20,13 +31,24 @@ export const identityTableOf = (
   return {
     keepsLog: true,
     read: (storeId, newId) =>
-      sql.own(async (query) => {
+      sql.own(async (query, watch) => {
         await query(
           `insert into ${databases} (store_id, id) values (${literal(storeId)}, ${literal(newId)}) on duplicate key update turn = turn`,
         );
-        const [row] = (await query(`select id, turn from ${databases} where store_id = ${literal(storeId)}`)).rows;
-        return { id: String(row?.id), turn: Number(row?.turn) };
+        const [row] = (
+          await query(
+            `select id, turn, home, ${SERVER} as server from ${databases} where store_id = ${literal(storeId)}`,
+          )
+        ).rows;
+        return {
+          id: String(row?.id),
+          turn: Number(row?.turn),
+          home: homeIn(row?.home),
+          place: placeIn(schema, row?.server, watch.connection?.address),
+        };
       }),
+    noteHome: onlyLooks ? undefined : (id, home) => update(id, `home = ${literal(JSON.stringify(home))}`),
+    hasOutboxRows: async () => (await outbox.newestId()) !== "0",
     register: (storeId) => origins.register(storeId),
     takeTurn: (id) => update(id, "turn = turn + 1"),
     adopt: (storeId, id, newId) =>

@@ -1,3 +1,4 @@
+import { addressOf } from "../../coordinator/home.ts";
 import type { TakenConnection } from "../sql/connection.ts";
 import type { Server } from "../sql/watchdog.ts";
 import { hasNumber, isAnswer, SYNTAX_ERROR, UNKNOWN_THREAD } from "./errors.ts";
@@ -83,6 +84,7 @@ export const resultOf = (answer: unknown): Result => {
 
 export const takenFrom = (connection: MysqlConnection): TakenConnection => ({
   pid: connection.threadId,
+  address: addressIn(coreOf(connection)?.config ?? {}),
   close(): void {
     const core = coreOf(connection);
     // The pool listens only for a connection's first error, and one without a listener ends the process.
@@ -147,6 +149,16 @@ const exists = (connection: MysqlConnection, pid: number): Promise<boolean> =>
       () => true,
       (error) => (isAnswer(error) ? !hasNumber(error, UNKNOWN_THREAD) : Promise.reject(error)),
     );
+
+const addressIn = ({
+  socketPath,
+  host,
+  port,
+}: {
+  socketPath?: string;
+  host?: string;
+  port?: number;
+}): string | undefined => addressOf(socketPath || host, port);
 
 const coreOf = (connection: MysqlConnection | undefined): Core | undefined => Object(connection).connection;
 

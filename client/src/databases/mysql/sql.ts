@@ -130,7 +130,7 @@ export class Sql<Connection extends MysqlConnection = MysqlConnection> {
   }
 
   /** A transaction of the client itself. At the default level of isolation, its gap locks would block senders. */
-  own<R>(work: (query: Query) => Promise<R>, more: Settings = {}): Promise<R> {
+  own<R>(work: (query: Query, watch: Watch) => Promise<R>, more: Settings = {}): Promise<R> {
     return this.transaction("client", async (session) => {
       const { query, restoreWith } = session;
       const settings = Object.entries({ ...OWN_SETTINGS, ...more });
@@ -139,7 +139,7 @@ export class Sql<Connection extends MysqlConnection = MysqlConnection> {
       await query(each((name, value) => `@cairn_${name} = @@session.${name}, session ${name} = ${value}`));
       restoreWith(each((name) => `session ${name} = @cairn_${name}, @cairn_${name} = null`));
       await this.#beginReadCommitted(session);
-      return work(query);
+      return work(query, session.watch);
     });
   }
 

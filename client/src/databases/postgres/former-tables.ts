@@ -2,7 +2,7 @@
  * Up to 0.10.0, the connection's search path decided where the tables were created. Each set of tables has outbox rows and transactions
  * in doubt that no other set finishes, so a program that names no schema must not begin a new set in `cairn` beside such a former one.
  *
- * A table that `cairn` lacks is moved, with its sequence, indexes and triggers. The rows of any other are copied. Only the database's id
+ * A table that `cairn` lacks is moved, with its sequence, indexes and triggers. The rows of any other are copied, without their home. Only the database's id
  * can't be merged: if both sets have one, the former set must first finish its transactions.
  */
 import type { Query } from "./marks.ts";
@@ -31,7 +31,8 @@ const FORMER_TABLES = `with found as (
   from found where nspname = (${FORMER_SCHEMA})
 ), tables as (
   select *, (select string_agg(quote_ident(attname), ', ' order by attnum) from pg_attribute
-             where attrelid = former.oid and attnum > 0 and not attisdropped and attidentity = '') as columns
+             where attrelid = former.oid and attnum > 0 and not attisdropped and attidentity = ''
+               and attname <> 'home') as columns
   from former where relkind <> 'S'
 ), grantees as (
   select coalesce(quote_ident(rolname), 'public') as name, bool_or(r.oid is null or (

@@ -6,6 +6,8 @@ export interface TakenConnection {
   readonly pid?: number | undefined;
   /** @internal The IP address and the port of the client's socket, with a space between them. */
   readonly localAddress?: string | undefined;
+  /** @internal The server, as `addressOf` names it. */
+  readonly address?: string | undefined;
   /** Called if it is silent or read-only, or if its transaction must end. Its statements must then fail, and the pool must not use it again. */
   close(): void;
   /** @internal Like `close`, if that first waits for a statement to be cancelled. The process is about to be frozen. */

@@ -16,3 +16,6 @@ export interface SqlOptions extends BackgroundOptions {
    */
   readonly databaseTimeoutMs?: number;
 }
+
+/** An option for commands such as `cairn relay status`, which note nothing. They may have a wrong URL, or come through a tunnel. */
+export const ONLY_LOOKS = Symbol("onlyLooks");

@@ -10,8 +10,10 @@
  *
  * A loan is `lent`, and then either `returned`, or `closing` and `closed`. It is closing while its statement is being cancelled.
  */
+
 import { type EventEmitter, errorMonitor, once } from "node:events";
 import type { Socket } from "node:net";
+import { addressOf } from "../../../coordinator/home.ts";
 import { endsWithin } from "../../../waiting.ts";
 import type { OnConnect, TakenConnection } from "../../sql/connection.ts";
 import { cancelAndThen } from "./pg-cancel.ts";
@@ -19,6 +21,8 @@ import { onSavepointTimeout } from "./pg-savepoints.ts";
 
 /** A client of `pg`. Its native binding has `native` instead of `connection`. */
 interface Client extends Partial<Pick<EventEmitter, "on" | "listeners">> {
+  readonly host?: string;
+  readonly port?: number;
   readonly processID?: number;
   readonly readyForQuery?: boolean;
   readonly connection?: EventEmitter & { readonly stream?: Socket };
@@ -73,6 +77,7 @@ export const withLoan = async <R>(
 export class Loan implements TakenConnection {
   readonly pid: number | undefined;
   readonly localAddress: string | undefined;
+  readonly address: string | undefined;
   wasLeftOpen = false;
   onLost: TakenConnection["onLost"];
   readonly #client: Client;
@@ -91,6 +96,7 @@ export class Loan implements TakenConnection {
     const { localAddress, localPort } = this.#client.connection?.stream ?? {};
     this.pid = this.#client.processID;
     this.localAddress = localAddress && `${localAddress} ${localPort}`;
+    this.address = addressOf(this.#client.host, this.#client.port);
     this.#heard.isInTransaction = /[TE]/.test(this.#client.getTransactionStatus?.() ?? "");
     listenTo(this.#client, this.#heard);
   }

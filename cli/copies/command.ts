@@ -1,0 +1,37 @@
+import type { CairnCommand } from "../command.ts";
+import { databaseCommand } from "../relay/command.ts";
+import type { CopyOptions } from "./verbs.ts";
+
+/** `cairn database …`: a person says what a copied database is. */
+export function addDatabaseCommands(program: CairnCommand): void {
+  const database = program
+    .command("database")
+    .explain(
+      "Says whether a copied database is the original, or a staging system.",
+      "Cairn runs no jobs in a restored, moved or copied PostgreSQL or MySQL database until you have said which it is.",
+    );
+  const verb = (name: string): CairnCommand =>
+    databaseCommand(database, name).option(
+      "--table <NAME>",
+      "the table of a store in this database, if it is not cairn",
+    );
+
+  verb("resume")
+    .explain(
+      "Says that this database replaces the original, so that its jobs run.",
+      `Stop using the former database first. If the store is not in this database, the command needs the service, and sets the
+      waiting rows of the outbox aside, because they may have been sent.`,
+    )
+    .action(async (options: CopyOptions) => (await verbs()).resume(options));
+
+  verb("adopt")
+    .explain(
+      "Deletes the original's jobs from this copy, and makes it a database of its own.",
+      `Empties the outbox, the commit records, and a store in this database, with its queues, timers and subscriptions. It needs no
+      service, and the copy then refuses that of the original. It changes nothing unless it finds that the database is a copy.`,
+    )
+    .option("--force", "even if the database looks like the original")
+    .action(async (options: CopyOptions) => (await verbs()).adopt(options));
+}
+
+const verbs = (): Promise<typeof import("./verbs.ts")> => import("./verbs.ts");
