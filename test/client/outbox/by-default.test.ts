@@ -170,7 +170,7 @@ describe("the rows and the COMMIT", () => {
     expect(statements.slice(0, 3)).toEqual([
       "begin",
       insert,
-      expect.stringMatching(/^insert into \S+cairn_outbox .*; commit$/),
+      expect.stringMatching(/^with [^;]* insert into \S+cairn_outbox [^;]*; commit$/),
     ]);
     expect([statements.filter((text) => /secret|InNlY3Jl/.test(text)), await bodies()]).toEqual([[], ["secret"]]);
   });

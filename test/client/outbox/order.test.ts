@@ -319,13 +319,13 @@ describe("messages beyond the limit of memory", () => {
   );
 });
 
-/** A role that may only insert into the outbox, which is enough after SET ROLE. */
+/** A role that may only insert, which is enough after SET ROLE. */
 const createSender = ({ name, admin }: Shop) =>
   admin.query(
-    `${driver.tables} create role ${name}; grant usage on schema ${name} to ${name}; grant insert on cairn_outbox to ${name}`,
+    `${driver.tables} create role ${name}; grant usage on schema ${name} to ${name}; grant insert on cairn_outbox, cairn_transactions to ${name}`,
   );
 
-postgresOnly.it("a role that may only insert into the outbox sends to groups", async () => {
+postgresOnly.it("a role that may only insert sends to groups", async () => {
   const shop = await newShop();
   const { name, open, bodies } = shop;
   await createSender(shop);
@@ -344,7 +344,7 @@ postgresOnly.it.each([1, 60])(
   async (count) => {
     const { name, open, newPool, column } = await newShop();
     const pool = driver.around(newPool(), async (text, run, connection) => {
-      if (/^insert into \S+cairn_outbox /.test(text)) await connection.query("rollback and chain");
+      if (/insert into \S+cairn_outbox /.test(text)) await connection.query("rollback and chain");
       return run();
     });
     const selling = (await open(outbox, pool)).transaction(async ({ client, send }) => {

@@ -105,7 +105,7 @@ export const sampleOfFirsts = (all: readonly Case[]): readonly Case[] => {
 
 const resetsLastWrite = ({ flow, faults: [first] }: Case): boolean =>
   /^reset/.test(String(first?.kind)) &&
-  String(first?.label).includes(flows[flow].outbox ? "into cairn_outbox" : "orders");
+  String(first?.label).match(flows[flow].outbox ? /into cairn_outbox|^with recorded/ : /orders/) !== null;
 
 export const sampleOfSeconds = (all: readonly Case[]): readonly Case[] =>
   oneOfEach(all, ({ faults: [, second] }) => [second?.kind]);

@@ -2,7 +2,7 @@
 import { once } from "node:events";
 import { type AddressInfo, connect, createServer } from "node:net";
 import { describe, it } from "vitest";
-import { OutcomeUnknownError, type Transaction } from "../../../../client/src/postgres.ts";
+import type { Transaction } from "../../../../client/src/postgres.ts";
 import { isFull } from "../../../support/suite/size.ts";
 import { loadOrms, orms } from "../../support/orms.ts";
 import { down, insert, intercept, useShops } from "../../support/shop.ts";
@@ -170,9 +170,8 @@ describe.concurrent.each(ways)("$title, outbox: $outbox", ({ title, connect, out
     const verbs = new Set(["prepare", "commit"]);
     intercept(({ path, pass }) => verbs.delete(path.split("/").at(-1) ?? "") && pass().then(down));
     wire.loses = "COMMIT";
-    const result = await db.transaction((tx) => sell(tx, "coffee")).catch((error) => error);
+    await db.transaction((tx) => sell(tx, "coffee"));
 
-    expect(result).toEqual(outbox ? expect.any(OutcomeUnknownError) : undefined);
     await expectSold("coffee");
     expect([wire.loses, verbs.size]).toEqual(["", 0]);
   });

@@ -160,12 +160,12 @@ describe("commits nothing", () => {
   });
 });
 
-it("follows the record when the request or its answer is lost", async () => {
+it.each([false, true])("follows the record when the request or its answer is lost, outbox: %s", async (outbox) => {
   const shop = await newShop();
   const wire = await startSilentWire(shop.settings.port);
   // Only connections that are opened after the start use the wire, so the client takes them for direct ones.
   const pool = shop.newPool({ maxUses: 1 });
-  const db = await shop.open({ databaseTimeoutMs: 400 }, pool);
+  const db = await shop.open({ databaseTimeoutMs: 400, outbox }, pool);
   Object.assign(pool.options, { port: wire.port });
   const sell = (item: string, server: "executed" | "nothing") => {
     wire.next = { at: /cairn_transactions .*\0commit\0/s, server };
@@ -173,6 +173,7 @@ it("follows the record when the request or its answer is lost", async () => {
   };
   await sell("coffee", "executed");
   await expect(sell("lost", "nothing")).rejects.toThrow(DatabaseTimeoutError);
+  await db.flush();
   wire.cut();
 
   await expectNoBranch(shop);

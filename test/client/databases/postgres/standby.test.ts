@@ -124,6 +124,23 @@ describe.each(["cancel", "terminate"] as const)("after pg_%s_backend has ended t
   });
 });
 
+it("a transaction that only sends, and whose connection ends during that wait, succeeds only when the standby has it", async () => {
+  const { open, sell, both } = await start();
+  const db = await open({ outbox: true });
+  pauseLink();
+  let hasEnded = false;
+  const selling = db.transaction(sell).finally(() => {
+    hasEnded = true;
+  });
+  await interrupt("terminate");
+  await untilCommitWaits();
+  expect([await both(), hasEnded]).toEqual([[["coffee"], 0], false]);
+  resumeLink();
+
+  await selling;
+  await expect.poll(both).toEqual([["coffee"], 1]);
+});
+
 it("the messages of a transaction within another wait for the standby, too", async () => {
   const shop = await start();
   const [pool, outer] = [fromPool(shop.newPool()), await shop.newPool().connect()];

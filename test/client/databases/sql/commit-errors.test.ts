@@ -202,18 +202,29 @@ describe("after an error of an SQL database's COMMIT", () => {
     expect([(await shop.items()).sort(), (await shop.bodies()).sort()]).toEqual([sold.sort(), sold]);
   });
 
-  it("a transaction that sends through the outbox says that its outcome is unknown, unless the error proves a rollback", async () => {
+  it("a transaction that sends through the outbox follows its record, and on MySQL, where it has none, guesses nothing", async () => {
     const shop = await start({ outbox: true });
-    for (const one of singleFaults) {
+    const cases = isPostgres ? sqlCases : singleFaults;
+    for (const one of cases) {
       shop.strike(one);
       const selling = shop.db.transaction((tx) =>
         tx.query(insert, [one.item]).then(() => tx.send(shop.name, one.item)),
       );
-      expect(await resultOf(selling), one.item).toBe(one.isProof ? "rejected" : "unknown");
+      expect(await resultOf(selling), one.item).toBe(isPostgres || one.isProof ? truthOf(one) : "unknown");
     }
     await shop.db.flush();
 
-    expect(await shop.both()).toEqual([committedOf(singleFaults), committedOf(singleFaults)]);
+    expect(await shop.both()).toEqual([committedOf(cases), committedOf(cases)]);
+  });
+
+  postgresOnly.it("a transaction that only sends says that its outcome is unknown if all look-ups fail", async () => {
+    const shop = await start({ outbox: true });
+    shop.strike({ ...(singleFaults[0] as Case), lookUps: Array(100).fill("is lost") });
+    const selling = shop.db.transaction((tx) => tx.query(insert, ["tea"]).then(() => tx.send(shop.name, "tea")));
+
+    expect(await resultOf(selling)).toBe("unknown");
+    shop.lookUps.length = 0;
+    await expect.poll(shop.both).toEqual([["tea"], ["tea"]]);
   });
 
   it("a hand-over sends each row of the outbox once", async () => {
@@ -254,18 +265,18 @@ describe("after an error of an SQL database's COMMIT", () => {
 
 postgresOnly.describe.each(Object.entries(adapters))("with %s", (_, connect) => {
   it.each([
-    ["two phases", false, "resolved", false],
-    ["the outbox", true, "unknown", false],
-    ["two phases, and a broken look-up", false, "resolved", true],
-    ["the outbox, and a broken look-up", true, "unknown", true],
-  ])("a COMMIT that is cancelled too late keeps its message, with %s", async (_, outbox, result, breaksLookUp) => {
+    ["two phases", false, false],
+    ["the outbox", true, false],
+    ["two phases, and a broken look-up", false, true],
+    ["the outbox, and a broken look-up", true, true],
+  ])("a COMMIT that is cancelled too late keeps its message, with %s", async (_, outbox, breaksLookUp) => {
     const shop = await newShop();
     const wire = await startSilentWire(shop.settings.port);
     const orm = await connect({ ...shop, settings: { ...shop.settings, port: wire.port } });
     onTestFinished(() => wire.cut());
     const db = await shop.open<unknown>({ outbox }, orm.pool ?? orm.database);
     const breakLookUp = (answer: Buffer, client: Socket): Buffer => {
-      if (!answer.includes("committed")) return answer;
+      if (!answer.includes("committed") && !answer.includes("\x04sent")) return answer;
       wire.rewrite = undefined;
       client.destroy();
       return answer;
@@ -275,13 +286,12 @@ postgresOnly.describe.each(Object.entries(adapters))("with %s", (_, connect) => 
       await tx.send(shop.name, "coffee");
       wire.rewrite = (answer) => {
         const rewritten = withErrorForCommit(answer, "57014");
-        // With the outbox, only an ORM's error needs a look-up.
-        if (rewritten !== undefined) wire.rewrite = breaksLookUp && (!outbox || !orm.pool) ? breakLookUp : undefined;
+        if (rewritten !== undefined) wire.rewrite = breaksLookUp ? breakLookUp : undefined;
         return rewritten ?? answer;
       };
     });
 
-    expect([await resultOf(selling), wire.rewrite]).toEqual([result, undefined]);
+    expect([await resultOf(selling), wire.rewrite]).toEqual(["resolved", undefined]);
     await expect.poll(shop.both).toEqual([["coffee"], ["coffee"]]);
   });
 });
@@ -301,7 +311,7 @@ postgresOnly.it.each([
   };
   errors.push({ code: "40001" });
 
-  expect(await resultOf(db.transaction(sell, { retries: 1 }))).toBe("unknown");
+  expect(await resultOf(db.transaction(sell, { retries: 1 }))).toBe(outbox ? "resolved" : "unknown");
   await expect.poll(both).toEqual([["coffee"], outbox ? ["coffee"] : []]);
 });
 
