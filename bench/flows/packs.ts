@@ -5,7 +5,6 @@ import { Background } from "../../client/src/coordinator/background.ts";
 import { newGtrid } from "../../client/src/coordinator/branch.ts";
 import { Coordinator } from "../../client/src/coordinator/coordinator.ts";
 import { DatabaseTransactions, type Plan } from "../../client/src/db/transactions.ts";
-import type { SendOptions } from "../../client/src/index.ts";
 import { Collector, type Outgoing } from "../../client/src/queues/collector.ts";
 import { type Order, type Part, QUEUE } from "./flow.ts";
 
@@ -19,20 +18,11 @@ interface Transaction extends Outgoing {
   afterCommit(effect: () => void): void;
 }
 
-interface Options {
-  readonly packs: boolean;
-  /** The key, group or priority of the order with this number. Receipts have none. */
-  readonly fieldsOf?: (n: number) => SendOptions;
-}
-
 /** Each process has 20 senders and a consumer with a concurrency of 20. The senders wait while five for each of them are queued. */
 export const crowded =
-  (processes: number, { packs, fieldsOf }: Options): Part =>
+  (processes: number, { packs }: { readonly packs: boolean }): Part =>
   async (stage) => {
-    const place = (tx: Transaction): Promise<unknown> => {
-      const order = stage.newOrder();
-      return tx.send(QUEUE, order, fieldsOf?.(order.n));
-    };
+    const place = (tx: Transaction): Promise<unknown> => tx.send(QUEUE, stage.newOrder());
     const send = async (db: DatabaseTransactions<Transaction>): Promise<void> => {
       while (stage.isSending) {
         if (stage.waiting >= 5 * AT_ONCE * processes) await sleep(20);

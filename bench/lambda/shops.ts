@@ -1,15 +1,10 @@
 /** The README's example as two functions, on each database. One stores an order and sends it. The other pays it, and sends a receipt. */
-import { setTimeout as sleep } from "node:timers/promises";
-import pg from "pg";
 import type { DatabaseTransactions } from "../../client/src/db/transactions.ts";
 import type { Message } from "../../client/src/message.ts";
-import { type PostgresOptions, type PushHandler, withPostgres } from "../../client/src/postgres.ts";
-import { Database } from "../../test/simulation/client/database.ts";
-import type { Network } from "../../test/simulation/client/network.ts";
-import { SimulatedSocket } from "../../test/simulation/client/socket.ts";
-import { actors } from "../../test/simulation/scheduler/virtual.ts";
+import type { PostgresOptions, PushHandler } from "../../client/src/postgres.ts";
 import type { PostgresServer } from "../../test/support/servers/postgres.ts";
 import { type Order, QUEUE, type Stage } from "../flows/flow.ts";
+import { openPostgres } from "../flows/postgres.ts";
 
 export const RECEIPTS = "receipts";
 
@@ -28,38 +23,15 @@ export interface Shop {
 /** As with `CairnRecovery`. */
 const recoverEverySeconds = 0;
 
-const TABLES = `
-  drop schema if exists app, cairn cascade;
-  create schema app;
-  create schema cairn;
-  create table app.orders (n int primary key, payments int not null default 0);`;
-
-/** The socket takes 1 ms for each statement. A COMMIT also waits for the disk. */
-const FLUSH_MS = 2;
-
-const network: Pick<Network, "trip" | "errorOfCommit"> = {
-  trip: (_, request, send) => (request === "a COMMIT" ? sleep(FLUSH_MS).then(send) : send()),
-  errorOfCommit: () => undefined,
-};
-
 /** `server` comes from `startVirtualPostgres`, and `ofApi` has the options of the sending function. */
 export const onPostgres = async (stage: Stage, server: PostgresServer, ofApi: PostgresOptions): Promise<Shop> => {
-  const { scheduler } = stage;
-  const database = new Database(server, scheduler, () => {});
-  await scheduler.outside(() => database.open(TABLES));
-  const host = { actor: actors.getStore() as never, crash: () => {}, crashed: new Promise<void>(() => {}) };
+  const postgres = await openPostgres(stage, server);
   const errors: unknown[] = [];
   const open = (options: PostgresOptions) => {
-    const stream = (): SimulatedSocket => new SimulatedSocket(host, network, database.connect());
-    const pool = new pg.Pool({ user: "postgres", database: "postgres", ssl: false, idleTimeoutMillis: 0, stream });
     const onError = (error: unknown): void => void errors.push(error);
     // The client reads it before its first statement.
     process.env.AWS_LAMBDA_FUNCTION_NAME = "shop";
-    const opening = withPostgres(stage.openCairn(), pool, {
-      recoverEverySeconds,
-      onError,
-      ...options,
-    });
+    const opening = postgres.open(stage.openCairn(), { recoverEverySeconds, onError, ...options });
     delete process.env.AWS_LAMBDA_FUNCTION_NAME;
     return opening;
   };
@@ -81,7 +53,7 @@ export const onPostgres = async (stage: Stage, server: PostgresServer, ofApi: Po
         await tx.query("update app.orders set payments = payments + 1 where n = any($1)", [numbers]);
         for (const { body } of messages) await tx.send(RECEIPTS, body);
       }),
-    close: () => scheduler.outside(() => database.close()),
+    close: postgres.close,
   };
 };
 

@@ -13,12 +13,13 @@ const service = await useHttpApi();
 
 /** Each kind of message that a pack takes, with the settings that give it the most records. Its name is unique. */
 const kinds: readonly (readonly [string, (name: string, i: number) => Partial<MessageInput>, object])[] = [
-  ["groups", (group) => ({ group }), { partitions: 4 }],
-  ["keys", (key) => ({ key }), { maxMessages: 1_000 }],
-  ["delayed keys between plain messages", (key, i) => (i % 2 ? { ttlSeconds: 600 } : { key, delaySeconds: 600 }), {}],
-  ["groups between priorities", (group, i) => (i === 0 ? { group } : { priority: i * 3 }), { priorities: 4 }],
+  [
+    "tenants with delays",
+    (tenant, i) => ({ tenant, ...(i % 2 ? { ttlSeconds: 600 } : { delaySeconds: 600 }) }),
+    { tenants: true },
+  ],
   ["tenants", (tenant) => ({ tenant, maxPerTenant: 1 }), { tenants: true }],
-  ["keys of tenants", (key) => ({ key, tenant: key }), { tenants: true, maxPerTenant: 1 }],
+  ["tenants of a queue with limits", (tenant) => ({ tenant }), { tenants: true, maxPerTenant: 1 }],
 ];
 
 it.each(kinds)("the service commits the client's fullest pack of results and %s", async (_, fieldsOf, settings) => {

@@ -32,41 +32,23 @@ const chosenOf = (works: readonly Work[]): readonly number[] =>
     .choose(works.map((work, number) => ({ gtrid: newGtrid("aa"), work, number })))
     .map(({ number }) => number);
 
-it.each([{ group: "g" }, { key: "k" }, { priority: 0 }, { tenant: "t" }, { tenant: "t", maxPerTenant: 1 }])(
-  "takes %o",
-  (fields) => expect(packerFor().takes(workOf({}, fields))).toBe(true),
+it.each([{ priority: 0 }, { tenant: "t" }, { tenant: "t", maxPerTenant: 1 }])("takes %o", (fields) =>
+  expect(packerFor().takes(workOf({}, fields))).toBe(true),
 );
 
-it("takes no branch that sends a key twice to one queue", () => {
-  const works = [workOf({ key: "k" }, { key: "k" }), workOf({ key: "k" }, { key: "k", queue: "other" })];
-  expect(works.map((work) => packerFor().takes(work))).toEqual([false, true]);
-});
-
-it("chooses one part for each group and each key", () => {
-  const works = [
-    workOf({ group: "a" }, { group: "a" }),
-    workOf({ key: "b", group: "c" }),
-    workOf({ group: "d" }, { key: "a" }),
-    workOf({ key: "b", group: "e" }),
-    workOf({ group: "c" }),
-    workOf({ group: "d" }),
-    workOf({}),
-  ];
-  expect(chosenOf(works)).toEqual([0, 1, 5, 6]);
-});
+it.each([{ group: "g" }, { key: "k" }])("takes no %o, which must keep its order", (fields) =>
+  expect(packerFor().takes(workOf({}, fields))).toBe(false),
+);
 
 it.each<[string, (part: number) => Work, number]>([
   ["plain messages", () => workOf(...Array(20).fill({})), 25],
   ["priorities", () => workOf(...Array.from({ length: 10 }, (_, priority) => ({ priority }))), 25],
-  [
-    "a key and an accept",
-    (i) => ({ ...workOf({ key: `k${i}` }), accepted: [{ deliveryId: `${i}`, queue: "in" }] }),
-    25,
-  ],
-  ["three keys", (i) => workOf({ key: `a${i}` }, { key: `b${i}` }, { key: `c${i}` }), 15],
-  ["keys between plain messages", (i) => workOf({ key: `a${i}` }, {}, { key: `b${i}` }, {}), 15],
   ["four tenants", (i) => workOf(...[..."abcd"].map((name) => ({ tenant: name + i }))), 22],
-  ["a key, and an accept with a result", (i) => ({ ...workOf({ key: `k${i}` }), accepted: [withResult(`${i}`)] }), 22],
+  [
+    "two tenants, and an accept with a result",
+    (i) => ({ ...workOf({ tenant: `a${i}` }, { tenant: `b${i}` }), accepted: [withResult(`${i}`)] }),
+    22,
+  ],
   ["queues of their own", (i) => workOf({ queue: `a${i}` }, { queue: `b${i}` }), 22],
 ])("chooses no more parts than one table transaction can commit: %s", (_, work, count) => {
   expect(chosenOf(Array.from({ length: 25 }, (_, i) => work(i)))).toHaveLength(count);

@@ -180,14 +180,6 @@ export const coordinator: readonly Bug[] = [
     replace: "return { gtrid,",
   },
   {
-    name: "client-pack-shares-group",
-    guarantee: 3,
-    rule: "Two parts of a pack never share a group.",
-    file: "client/src/coordinator/packer.ts",
-    find: "[group ?? [], key ?? []]",
-    replace: "[key ?? []]",
-  },
-  {
     name: "rounds-start-without-prepare",
     guarantee: 2,
     rule: "A job that was leased ahead starts only after its round's prepare.",

@@ -1,6 +1,7 @@
 // tags: nightly
 import { expect, test } from "vitest";
 import { measureFlow } from "../../../bench/flows/flow.ts";
+import { measureJobs } from "../../../bench/flows/jobs.ts";
 import { crowded } from "../../../bench/flows/packs.ts";
 import { batchConsumers, batchHandler, consumers, outbox, twoPhases } from "../../../bench/flows/parts.ts";
 import { measureRate } from "../../../bench/flows/rate-rows.ts";
@@ -38,11 +39,10 @@ test("packs stay cheap while those of other processes take messages from the sam
   expect(result.limits).toMatchObject(nothingLeftOrDoubled);
 });
 
-test("orders with a key each are packed, and leased side by side", async () => {
-  const parts = [crowded(1, { packs: true, fieldsOf: (n) => ({ key: `order:${n}` }) })];
-  const result = await measureFlow({ parts, warmMs: 3_000, measuredMs: 2_000 });
+test("orders with a key each share their hand-overs, and are leased side by side", async () => {
+  const result = await measureJobs({ fieldsOf: (n) => ({ key: `order:${n}` }), warmMs: 3_000, measuredMs: 3_000 });
 
-  expect(result.perSecond).toBeGreaterThan(140);
+  expect(result.perSecond).toBeGreaterThan(100);
   expect(result.wru).toBeLessThan(19);
   expect(result.limits).toMatchObject(nothingLeftOrDoubled);
 });
