@@ -217,7 +217,7 @@ describe("one transaction", () => {
     const { name, open, newPool } = await newShop();
     const statements: string[] = [];
     const pool = driver.around(newPool(), (text, run) => {
-      statements.push(...text.split("; ").map((one) => String(one.split(" ")[0])));
+      statements.push(...text.split("; ").map((one) => String(one.split(" ")[0]).replace("with", "insert")));
       return run();
     });
     const db = await open(outbox, pool);

@@ -217,5 +217,8 @@ it("only a look-up pays for the standby: transactions and hand-overs that succee
   for (const db of [...processes, ...processes]) await db.transaction(sell).then(() => db.flush());
 
   expect(await both()).toEqual([Array(5).fill("coffee"), 5]);
-  expect(await column(`select distinct outcome from ${name}.cairn_transactions`)).toEqual(["committed"]);
+  expect(await column(`select distinct outcome from ${name}.cairn_transactions order by 1`)).toEqual([
+    "committed",
+    "sent",
+  ]);
 });
