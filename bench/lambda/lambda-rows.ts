@@ -14,9 +14,12 @@ const ORDERS = { 1: 60, 10: 160, 30: 240, 100: 600 } as const;
 type Run = (openShop: (stage: Stage) => Promise<Shop>, seed: number) => Promise<Figures>;
 
 const orders =
-  (perSecond: keyof typeof ORDERS, handling?: Handling): Run =>
+  (perSecond: keyof typeof ORDERS, handling?: Handling, warmOrders?: number): Run =>
   (openShop, seed) =>
-    measureOrders(openShop, { perSecond, orders: ORDERS[perSecond], handling }, seed);
+    measureOrders(openShop, { perSecond, orders: ORDERS[perSecond], handling, warmOrders }, seed);
+
+/** Without an option, functions need a while to notice each other. */
+const UNTIL_SHARED = 400;
 
 const turns: Run = (openShop, seed) => measureTurns(openShop, 2_000, seed);
 
@@ -45,7 +48,7 @@ const postgresRow =
 
 const outbox = postgresRow("outbox", { outbox: true });
 const recovering = postgresRow("outbox", { outbox: true, recoverEverySeconds: 1 });
-const twoPhases = postgresRow("two phases", {});
+const byDefault = postgresRow("no option", {});
 
 const dynamo = (name: string, run: Run): LoadRow<undefined> => ({
   name: `lambda: DynamoDB, ${name}`,
@@ -65,7 +68,10 @@ export const lambdaRows: readonly LoadRow<undefined>[] = [
   outbox("batchHandler 30/s", orders(30, "batchHandler"), { dollars: 10.5 }),
   outbox("batchHandler 100/s", orders(100, "batchHandler"), { dollars: 5.5, p50Ms: 10 }),
   outbox("no concurrency 100/s", orders(100, "serial")),
-  twoPhases("handler 100/s", orders(100, "handler")),
+  byDefault("handler 1/s", orders(1, "handler")),
+  byDefault("handler 10/s", orders(10, "handler", UNTIL_SHARED)),
+  byDefault("handler 30/s", orders(30, "handler", UNTIL_SHARED)),
+  byDefault("handler 100/s", orders(100, "handler", UNTIL_SHARED)),
   dynamo("batchHandler 1/s", orders(1, "batchHandler")),
   dynamo("batchHandler 10/s", orders(10, "batchHandler")),
   dynamo("batchHandler 100/s", orders(100, "batchHandler")),

@@ -11,6 +11,9 @@
  *
  * No row is missed, because a function asks after its commit, and the collector looks for rows after it has released the lock. The lock
  * lasts for one statement, so a collector that freezes or dies doesn't keep it. Its rows then wait for the next hand-over.
+ *
+ * A plain job can also go straight to Cairn, which is cheaper unless others share the hand-over. Only a hand-over shows whether they do.
+ * So a busy process tries some, and keeps to them as long as it meets others. A loop in a lone function is busy, too, but meets none.
  */
 import { messageOf } from "../errors.ts";
 import { joinable } from "../platform.ts";
@@ -21,6 +24,9 @@ export const LONGEST_COLLECT_MS = 100;
 
 /** How long a process assumes that others are still sending, after it has met them. */
 const OTHERS_MS = 1_000;
+/** A process keeps to the outbox for `TRIES` transactions after it has met others. A busy one tries as many in each `TRIES_EVERY`. */
+const TRIES = 10;
+const TRIES_EVERY = 50;
 
 export class Collecting {
   readonly #source: Source;
@@ -28,9 +34,17 @@ export class Collecting {
   #role: Promise<boolean> | undefined;
   #hasReported = false;
   #othersUntilMs = 0;
+  /** The transactions that are left to try the outbox. It is negative while a busy process waits for its next tries. */
+  #triesLeft = TRIES - TRIES_EVERY;
 
   constructor(source: Source) {
     this.#source = source;
+  }
+
+  /** Whether plain jobs should become rows. Call it once for each transaction that sends. */
+  isWorthSharing(isQuiet: boolean): boolean {
+    if (!isQuiet && this.#triesLeft <= TRIES - TRIES_EVERY) this.#triesLeft = TRIES;
+    return this.#triesLeft-- > 0;
   }
 
   /**
@@ -61,6 +75,7 @@ export class Collecting {
   /** At moderate load, most functions find no other's row, although one would arrive during a wait. So a process remembers others. */
   noteOthers(): void {
     this.#othersUntilMs = performance.now() + OTHERS_MS;
+    this.#triesLeft = TRIES;
   }
 
   async #collect(sent: number): Promise<boolean> {

@@ -7,10 +7,17 @@
 const BURST = 20;
 /** A pause of this length makes room for one more. */
 const PAUSE_MS = 50;
+/** A function has one request at a time, so the rest of that request lies between two transactions, however high the load is. */
+const FUNCTION_PAUSE_MS = 500;
 
 export class Quiet {
+  readonly #pauseMs: number;
   #count = 0;
   #endedAtMs = 0;
+
+  constructor(isFunction = false) {
+    this.#pauseMs = isFunction ? FUNCTION_PAUSE_MS : PAUSE_MS;
+  }
 
   /** For a transaction that has begun at this time. */
   isQuiet(startMs: number): boolean {
@@ -24,6 +31,6 @@ export class Quiet {
   }
 
   #countAt(startMs: number): number {
-    return Math.max(0, this.#count - Math.max(0, startMs - this.#endedAtMs) / PAUSE_MS);
+    return Math.max(0, this.#count - Math.max(0, startMs - this.#endedAtMs) / this.#pauseMs);
   }
 }

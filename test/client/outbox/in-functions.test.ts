@@ -5,6 +5,7 @@ import { Cairn } from "../../../client/src/index.ts";
 import { startPgbouncer } from "../../support/servers/postgres.ts";
 import { holdCollectors, sendAsOther, useLambda } from "../support/functions.ts";
 import { useInlineService } from "../support/inline-service.ts";
+import { setPace } from "../support/pace.ts";
 import { down, intercept, useShops } from "../support/shop.ts";
 import { allAdapters } from "../support/sql/adapters.ts";
 import { type Around, byDialect, driver } from "../support/sql/database.ts";
@@ -58,6 +59,45 @@ function newHalt() {
 
 const isCollecting = (text: string) => text.includes("sleep(");
 const isNote = (text: string) => !text.includes("store_id") && text.includes("skip locked");
+
+postgresOnly.describe("the plain jobs of a function without an option", () => {
+  async function startPlain() {
+    const { name, gate, shop, newFunction, column } = await start();
+    const db = await newFunction({ outbox: false });
+    const send = () => db.transaction((tx) => tx.send(name, 1));
+    const sendMany = async (count: number) => {
+      for (let sent = 0; sent < count; sent++) await send();
+    };
+    const countRows = async () => (await column("select gtrid from cairn_transactions where outcome = 'sent'")).length;
+    return { gate, shop, send, sendMany, countRows };
+  }
+
+  it("go straight to Cairn while it is quiet, and after a few tries if it is busy but alone", async () => {
+    const { sendMany, countRows } = await startPlain();
+    const changePace = setPace("quiet");
+    await sendMany(3);
+    expect(await countRows()).toBe(0);
+    changePace("busy");
+    await sendMany(13);
+
+    expect(await countRows()).toBe(10);
+  });
+
+  it("stay rows while it meets others, even if it is quiet by then", async () => {
+    const { gate, shop, send, sendMany, countRows } = await startPlain();
+    const changePace = setPace("busy");
+    await sendMany(9);
+    await sendAsOther(shop, 0);
+    const returned = send();
+    expect(await gate.roleOf(returned)).toBe("collects");
+    await gate.release();
+    await returned;
+    changePace("quiet");
+    await send();
+
+    expect(await countRows()).toBe(11);
+  });
+});
 
 describe("a lone function", () => {
   it("hands over before it returns, without a wait, and with two calls after another function", async () => {

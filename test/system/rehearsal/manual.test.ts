@@ -94,9 +94,11 @@ test.each([[[GUIDE]], [[GUIDE, REFERENCE]]])("the functions of %j take orders, p
       const receipts = async () =>
         (await rehearsal.call<MessagePage>("GET /queues/receipts/messages")).messages.map(({ body }) => body);
       await withoutPayments(rehearsal, async () => {
-        await invoke(rehearsal, "order", { id: "1" });
-        expect((await postgres.pool.query("select from cairn.cairn_outbox")).rowCount).toBe(1);
+        expect(await invoke(rehearsal, "order", { id: "1" })).not.toMatchObject({ kind: "returned" });
       });
+      // As a function leaves it that dies after its commit.
+      await postgres.pool.query(`insert into orders (id) values ('1');
+        insert into cairn.cairn_outbox (queue, body, options) values ('payments', '{"order":"1"}', '{"contentType":"application/json"}')`);
       expect(await invoke(rehearsal, "recovery", {})).toMatchObject({ kind: "returned" });
       await rehearsal.until("the first receipt", async () => (await receipts()).length > 0);
       await invoke(rehearsal, "order", { id: "2" });
@@ -108,7 +110,7 @@ test.each([[[GUIDE]], [[GUIDE, REFERENCE]]])("the functions of %j take orders, p
         { payments: 1 },
       ]);
     },
-    { tolerated: /^Shop\/recovery\w+ failed/ },
+    { tolerated: /^Shop\/(order|recovery)\w+ failed/ },
   );
 });
 
