@@ -11,7 +11,6 @@ import { endHold, loadHold, planHold } from "../../shared/broker/restore/hold.ts
 import { estimateBackup, type Hold, REACH_HOURS } from "../../shared/domain/restore.ts";
 import { storeKey } from "../../shared/records/keys.ts";
 import { readStore } from "../../shared/records/store.ts";
-import type { ScannableStore } from "../../shared/store/port.ts";
 import { withoutDatabaseIds } from "../../shared/telemetry/database-ids.ts";
 import { Failure, misuse } from "../failure.ts";
 import { print } from "../output.ts";
@@ -23,7 +22,7 @@ import { repair } from "./repair.ts";
 import { Replay } from "./replay.ts";
 import { Report } from "./report.ts";
 import { hasNewestCommits } from "./start.ts";
-import { withStore } from "./store.ts";
+import { type OpenedStore, withStore } from "./store.ts";
 import { survey } from "./survey.ts";
 
 export interface ReconcileOptions extends PlaceWanted {
@@ -49,7 +48,7 @@ export async function reconcile(options: ReconcileOptions): Promise<void> {
         return logs;
       };
       // First, so that the store stays held whatever fails.
-      const found = await holdOf(store, options, open);
+      const found = await holdOf(opened, options, open);
       if (found === undefined) return;
       await open();
       const { storeIds, hold } = await takePlace(store, found, logs.flat(), options);
@@ -100,7 +99,7 @@ const outboxAdvice = ({ shown, outboxStore = "" }: OpenedLog, [own, ...gone]: re
 
 /** Holds a store that was restored by other means. Undefined if it is reconciled already. */
 async function holdOf(
-  store: ScannableStore,
+  { store, hasSnapshots }: OpenedStore,
   { from = [], since, dryRun }: ReconcileOptions,
   logs: () => Promise<readonly (readonly OpenedLog[])[]>,
 ): Promise<Hold | undefined> {
@@ -111,8 +110,13 @@ async function holdOf(
     ]);
   }
   const hold = await loadHold(store);
-  if (hold !== undefined) return hold;
-  if (since === undefined) {
+  if (hold !== undefined && !hold.isNoticed) return hold;
+  if (hold !== undefined && !hasSnapshots) {
+    throw new Failure([
+      "this table has gone back, and may have only parts of its last transactions: run `cairn store repair` first",
+    ]);
+  }
+  if (hold === undefined && since === undefined) {
     if (from.length === 0)
       throw new Failure(["this store is not held. If it was restored, add --from URL for each database"]);
     const { isReconciled, restoredAtMs } = (await loadRestore(store)) ?? {};

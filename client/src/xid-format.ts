@@ -18,6 +18,10 @@ export const DATABASE_ID_DIGITS = 16;
 export const RANDOM_DIGITS = 24;
 const BYTE_DIGITS = 2;
 
+/** The detail with which a server asks a client to read its database again, for the header `Cairn-Evidence`. */
+export const EVIDENCE_NEEDED =
+  "this server must first compare its store with your database: read the newest commit record, and repeat the call";
+
 export const xidOf = (gtrid: string): string => `${xidPrefixOf(gtrid)}.`;
 
 /** The text with which all xids begin whose gtrids begin with these digits. */

@@ -1,6 +1,10 @@
 """What a worker's commit records say for the redo log."""
 
+from urllib.parse import parse_qsl
+
 import pytest
+from support.databases import DATABASE_ID
+from support.server import refusal
 from support.stage import LIBRARIES, on
 
 EVERYWHERE = (*LIBRARIES, "sqlalchemy on mariadb", "django on mariadb")
@@ -48,3 +52,22 @@ def test_a_last_step_is_logged_at_the_time_of_its_record(stage, service):
     assert stage.db.query("select jobs, decided_at > item::timestamptz from cairn_transactions, items") == [
         (IDENTITY, True)
     ]
+
+
+@on("psycopg", "sqlalchemy on mariadb")
+def test_a_prepare_says_what_the_database_has_seen_of_the_store(stage, service):
+    newest = DATABASE_ID + "aa" * 12
+    stage.db.query("update cairn_databases set epoch = 7")
+    for gtrid, outcome, day in [(DATABASE_ID + "bb", "committed", 1), (newest, "committed", 2), ("cc", "committed", 3)]:
+        stage.db.query(f"insert into cairn_transactions values ('{gtrid}', '{outcome}', '2020-01-0{day}', '', null)")
+    stage.app.queue("orders").handler()(lambda job, tx: None)
+    stage.work()
+    service.until_ended(service.send("orders", "a"))
+    service.fail("prepare", refusal(503, "unavailable", "this server must first compare its store with your database"))
+    job = service.send("orders", "b")
+    service.until_ended(job)
+
+    first, asked, repeated = (dict(parse_qsl(call.headers["Cairn-Evidence"])) for call in service.calls_of("prepare"))
+    assert (first["database"], first["epoch"], first["gtrid"]) == (DATABASE_ID, "7", newest)
+    assert asked["gtrid"] in service.calls_of("prepare")[0].path
+    assert ("final" in asked, repeated["final"], job.attempts) == (False, "true", 1)

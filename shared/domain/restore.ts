@@ -21,14 +21,33 @@ export interface Hold {
   readonly unsureUntilMs: number;
   /** The store has known no database, so it replaces one that was lost without a backup. */
   readonly isNew: boolean;
+  /** A server has found that the store has gone back. No command has readied it for a repair yet. */
+  readonly isNoticed?: true;
+}
+
+/** What a database has seen of its store: see `broker/restore/gone-back.ts`. */
+export interface Evidence {
+  readonly store: string;
+  readonly database: string;
+  /** That of its last recovery. */
+  readonly epoch: number;
+  /** Its newest commit record. The time is by its own clock. */
+  readonly commit: { readonly gtrid: string; readonly atMs: number; readonly ageMs: number } | undefined;
+  readonly readMsAgo: number;
+  /** The caller can't read its database again. */
+  readonly isFinal: boolean;
+  /** The caller's token is limited to some queues. */
+  readonly isLimited: boolean;
 }
 
 /** Why a store does no work. */
-export type HoldReason = "restore" | "copy";
+export type HoldReason = "restore" | "gone-back" | "copy";
 
 export const HELD_TEXTS: Readonly<Record<HoldReason, string>> = {
   restore:
     "This store is held: it was restored, and delivers and accepts no job until it agrees with your databases again. Stop the service, and run `cairn reconcile`, with `--from URL` for each database.",
+  "gone-back":
+    "This store is held: it lacks what a database has seen of it, so it has gone back, as after a restore or an asynchronous failover. It delivers and accepts no job until it agrees with your databases again. Stop the service, and run `cairn reconcile`, with `--from URL` for each database.",
   copy: "This store is held: its database is a copy, which would run the jobs, timers and webhooks of the original again. If it replaces the original, as after a restore or a move, run `cairn database resume --database URL`. If it is for staging or tests, run `cairn database adopt --database URL`, which deletes its jobs.",
 };
 

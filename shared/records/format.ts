@@ -42,8 +42,11 @@ export const readHome = (item: Item | undefined): NotedHome | undefined =>
 export const setHome = (home: NotedHome, read: Item | undefined): Write =>
   update(formatKey, { set: attributes({ hm: JSON.stringify(home) }) }, mustExist, hasValue("hm", read?.hm));
 
-export const readHoldReason = (item: Item | undefined): HoldReason | undefined =>
-  readHome(item)?.isCopy ? "copy" : readHold(item) && "restore";
+export const readHoldReason = (item: Item | undefined): HoldReason | undefined => {
+  if (readHome(item)?.isCopy) return "copy";
+  const hold = readHold(item);
+  return hold && (hold.isNoticed ? "gone-back" : "restore");
+};
 
 const formatItem = (format: number, hold: Hold | undefined, read: Item | undefined, nowMs: number): Item => ({
   l: format,

@@ -3,6 +3,7 @@ import { isDeepStrictEqual } from "node:util";
 import type { Session, StoreStatus } from "../api.ts";
 import { ifExists } from "../errors.ts";
 import type { CallOptions, Connection } from "../http/connection.ts";
+import { Evidence, type ReadEvidence } from "../http/evidence.ts";
 import { joinable } from "../platform.ts";
 import { DATABASE_ID_DIGITS } from "../xid-format.ts";
 import { newGtrid } from "./branch.ts";
@@ -25,8 +26,12 @@ export const otherStore = (owner: string, storeId: string): CopyError =>
 /** A database's row for each store of Cairn. `adopt` and `resume` also set the outbox's waiting rows aside, in the same transaction. */
 export interface IdentityTable {
   readonly keepsLog: boolean;
-  /** Creates the row with `newId` if there is none. */
-  read(storeId: string, newId: string): Promise<Pick<Found, "id" | "home" | "place"> & { readonly turn: number }>;
+  /** Creates the row with `newId` if there is none. If the database has commits with another store, and `mustBeOnly`, its turn is -1. */
+  read(
+    storeId: string,
+    newId: string,
+    mustBeOnly?: boolean,
+  ): Promise<Pick<Found, "id" | "home" | "place"> & { readonly turn: number }>;
   /** A command that only looks, perhaps through a tunnel, leaves this out. */
   noteHome: ((id: string, home: Home) => Promise<unknown>) | undefined;
   hasOutboxRows(): Promise<boolean>;
@@ -34,6 +39,9 @@ export interface IdentityTable {
   register?(storeId: string): Promise<void>;
   /** False if the database no longer has this id. */
   takeTurn(id: string): Promise<boolean>;
+  /** These two are used only with the redo log. */
+  readEvidence(id: string): ReturnType<ReadEvidence>;
+  noteEpoch(id: string, epoch: number): Promise<unknown>;
   /** Replaces the id, and begins at turn 0. */
   adopt(storeId: string, id: string, newId: string): Promise<unknown>;
   /** Raises the turn to at least this. */
@@ -55,6 +63,7 @@ export class Identity {
   readonly #report: (error: unknown) => void;
   #isCopy = false;
   #heldAs: Found["heldAs"];
+  #evidence: Evidence | undefined;
   #lastChange: Promise<unknown> = Promise.resolve();
   /** Both are empty until the first check for copies has ended. So no branch can begin before that. */
   storeId = "";
@@ -81,6 +90,7 @@ export class Identity {
 
   newGtrid(): string {
     this.refuseCopy();
+    this.#offerEvidence();
     if (this.id !== "") return newGtrid(this.id);
     throw new Error(
       "nothing was committed: timers and accepts need Cairn, which this process has not reached since its start. Try again when Cairn is running",
@@ -106,7 +116,7 @@ export class Identity {
       if (!(await this.#table.takeTurn(this.id))) return;
       // One turn must raise the epoch only once, although a proxy may repeat any PUT. The key ensures that.
       // The client doesn't repeat the call, because the next recovery takes another turn.
-      await this.#connection.call("PUT", sessionOf(this.id), {
+      const { epoch } = await this.#connection.call<Session>("PUT", sessionOf(this.id), {
         ...options,
         body: { timeoutSeconds: 1 },
         headers: {
@@ -116,6 +126,9 @@ export class Identity {
         },
         retryForMs: 0,
       });
+      if (this.#evidence === undefined) return;
+      await this.#table.noteEpoch(this.id, Number(epoch));
+      this.#evidence.epoch = Number(epoch);
     });
   }
 
@@ -133,6 +146,7 @@ export class Identity {
       if (what === "copy") await this.#table.adopt(storeId, id, newId());
       else await this.#table.resume(storeId, id, epoch);
       const row = await this.#table.read(storeId, newId());
+      await this.#openEvidence(storeId, row.id);
       await this.#table.noteHome?.(row.id, homeAt({ ...row.place, address: undefined }));
       this.#remember({ ...found, ...row, isCopy: false, heldAs: found.heldAs === "store" ? "store" : undefined });
     });
@@ -140,8 +154,9 @@ export class Identity {
 
   async #look(options?: CallOptions): Promise<Found> {
     const found = await this.#find(options);
-    const heldAs = await this.#checkHome(found, options);
+    const heldAs = (await this.#checkHome(found, options)) ?? (found.turn < 0 ? "further" : undefined);
     if (heldAs === undefined) await this.#table.register?.(found.storeId);
+    await this.#openEvidence(found.storeId, found.id);
     return { ...found, heldAs };
   }
 
@@ -164,17 +179,31 @@ export class Identity {
     return this.#connection.call("GET", "/store/status", options);
   }
 
+  async #openEvidence(storeId: string, id: string): Promise<void> {
+    if (!this.#table.keepsLog || this.#evidence?.database === id) return;
+    this.#evidence = new Evidence(storeId, id, () => this.#table.readEvidence(id));
+    await this.#evidence.refresh();
+  }
+
+  /** Several clients of a database may share the connection. The last one that was active still has its pool. */
+  #offerEvidence(): void {
+    if (this.#evidence !== undefined) this.#connection.evidence.set(this.#evidence.database, this.#evidence);
+  }
+
   /** The status reads the counters of all queues. It is not needed while the store has the session, which no other store has. */
   async #find(options?: CallOptions): Promise<Found> {
     const found = this.storeId === "" ? undefined : await this.#lookIn(this.storeId, options);
     if (found !== undefined && found.epoch > 0) return found;
     const status = await this.#status(options);
-    return { ...(status.storeId === found?.storeId ? found : await this.#lookIn(status.storeId, options)), status };
+    return {
+      ...(status.storeId === found?.storeId ? found : await this.#lookIn(status.storeId, options, mustBeOnly(status))),
+      status,
+    };
   }
 
   /** A database without an id for this store, such as one whose tables were truncated, gets a new one, without `adopt()` or `resume()`. */
-  async #lookIn(storeId: string, options?: CallOptions): Promise<Found> {
-    for (let row = await this.#table.read(storeId, newId()); ;) {
+  async #lookIn(storeId: string, options?: CallOptions, isOnly = false): Promise<Found> {
+    for (let row = await this.#table.read(storeId, newId(), isOnly && this.#table.keepsLog); ;) {
       const { id } = row;
       const session = await ifExists(this.#connection.call<Session>("GET", sessionOf(id), options));
       const epoch = Number(session?.epoch ?? 0);
@@ -191,6 +220,7 @@ export class Identity {
     this.#isCopy = isCopy;
     this.#heldAs = heldAs;
     this.#connection.databases.note(this, heldAs === "database" ? HELD_AS.database : undefined);
+    this.#offerEvidence();
   }
 
   #alone(change: () => Promise<void>): Promise<void> {
@@ -206,12 +236,13 @@ interface Found {
   readonly storeId: string;
   readonly id: string;
   readonly epoch: number;
+  readonly turn: number;
   readonly isCopy: boolean;
   readonly home: Home | undefined;
   readonly place: Place;
   /** Set if the search had to read it. */
   readonly status?: StoreStatus;
-  /** Which of the two is a copy. */
+  /** Which of the two is a copy, or that the store is a further one. */
   readonly heldAs?: keyof typeof HELD_AS | undefined;
 }
 
@@ -222,7 +253,11 @@ const ADOPT = "run `cairn database adopt --database URL`, which deletes its jobs
 const HELD_AS = {
   store: `Cairn's store is held, because its database is a copy, so jobs wait in the outbox. ${IF_ORIGINAL}. If it is for staging or tests, ${ADOPT}`,
   database: `this database is a copy, and its Cairn service is that of the original, so it takes no jobs, and its own wait in the outbox. ${IF_ORIGINAL}. If it is for staging or tests, give it a service of its own, and ${ADOPT}`,
+  further: `this database has committed with another Cairn store than that of this service, so it takes no jobs, and its own wait in the outbox. Check the URL, and that Cairn's data outlives its process, as on a volume. ${IF_LOST}. Or, to move to this service without the former jobs, call adopt(), or run \`cairn relay adopt\``,
 } as const;
+
+/** A test's store ends with its process, and a promoted replica has all that its primary had. */
+const mustBeOnly = ({ isTemporary, clusterId }: StoreStatus): boolean => !isTemporary && !clusterId;
 
 const sessionOf = (id: string): string => `/sessions/db-${id}`;
 

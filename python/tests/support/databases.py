@@ -22,7 +22,8 @@ _TABLES = {
     "postgres": [
         "cairn_transactions (gtrid text primary key, outcome text not null, decided_at timestamptz default now(),"
         " jobs text, sent text)",
-        "cairn_databases (store_id text primary key, id text not null, turn bigint not null default 0, home text)",
+        "cairn_databases (store_id text primary key, id text not null, turn bigint not null default 0, home text,"
+        " epoch bigint not null default 0)",
         "cairn_outbox (id bigint generated always as identity primary key, queue text, exchange text, routing_key text,"
         " body text, bytes bytea, options json, created_at timestamptz default clock_timestamp(), set_aside text)",
         "cairn_outbox_lock (id int primary key default 1, store_id text not null, last_gtrid text)",
@@ -31,7 +32,7 @@ _TABLES = {
         "cairn_transactions (gtrid varbinary(128) primary key, outcome varchar(16) not null, decided_at datetime(6),"
         " jobs longtext, sent longtext)",
         "cairn_databases (store_id varbinary(255) primary key, id varbinary(64) not null, turn bigint not null,"
-        " home blob)",
+        " home blob, epoch bigint not null default 0)",
         "cairn_outbox (id bigint auto_increment primary key, queue text, exchange text, routing_key text,"
         " body longtext, bytes longblob, options longtext, created_at datetime(6), set_aside text)",
         "cairn_outbox_lock (id int primary key default 1, store_id varbinary(255) not null, last_gtrid varbinary(128))",
@@ -71,7 +72,7 @@ class Database:
         prefix = f"{schema}." if schema else ""
         for table in _TABLES["postgres" if self.is_postgres else "mariadb"]:
             self.query(f"create table {prefix}{table}")
-        self.query(f"insert into {prefix}cairn_databases values ('{store_id}', '{DATABASE_ID}', 1, null)")
+        self.query(f"insert into {prefix}cairn_databases values ('{store_id}', '{DATABASE_ID}', 1, null, 0)")
 
     def items(self) -> list[str]:
         return sorted(item for (item,) in self.query("select item from items"))

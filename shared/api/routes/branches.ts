@@ -84,7 +84,7 @@ export const branchRoutes = {
       "With `early`, a consumer prepares a pack before its handlers run. Its parts send nothing, and accept the deliveries of one acquire. The consumer starts them in their order, at most `early` at once, and listings repeat that number for a recovery. While their queue is paused, the prepare is refused with `illegal-state`.",
       "A branch that can't be prepared is refused with `other-outcome`. XA_RBROLLBACK (it failed, or a queue is full): its work is undone, and it stays `rollback-only` until `rollback` or `commit` is called. XA_RBTIMEOUT: the branch has ended, and a repeated call is 404.",
     ],
-    headers: ["Session", "Traceparent"],
+    headers: ["Session", "Traceparent", "Cairn-Evidence"],
     responses: { 200: ["Prepared.", "verb"] },
     problems: ["not-found", "illegal-state", "other-outcome", ...workProblems],
   },

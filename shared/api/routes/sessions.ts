@@ -31,7 +31,7 @@ export const sessionRoutes = {
       "`timeoutSeconds` defaults to 300 on an attach and stays unchanged on a keep-alive. If a `Session` header names another session than the path does, `Session-Epoch` belongs to that one and is ignored here.",
       "With an `Idempotency-Key`, a repeated attach returns the epoch of the first one, and doesn't raise it again. A keep-alive ignores that header.",
     ],
-    headers: ["Session-Epoch", "Idempotency-Key", "Cairn-Heartbeat", "Cairn-Redo-Log"],
+    headers: ["Session-Epoch", "Idempotency-Key", "Cairn-Heartbeat", "Cairn-Redo-Log", "Cairn-Evidence"],
     responses: { 201: ["Attached a new session.", "attached"], 200: ["Resumed or kept alive.", "attached"] },
     problems: ["not-found", "not-allowed"],
   },

@@ -22,7 +22,7 @@ export const storeRoutes = {
       "`state` is `clean` while the counter has not changed since an orderly shutdown, `empty` if no queue was ever declared and there is no cluster, otherwise `dirty`. To find the most up-to-date of several stores, run `npm run cairn -- store identify`.",
       "`format` is the number of the store's format: see `docs/operations/upgrading.md`.",
       "Only a store that was restored has `restore`. Changes after `backupAt` were lost. Unless `isExact` is true, the backup may be later. A time that is unknown is null.",
-      "`isHeld` is there while a store does no work, and `holdReason` says why: after a `restore`, it waits for `cairn reconcile`, and as a `copy`, for `cairn database resume` or `cairn database adopt`. Until then, it answers only reads, declarations (also of cron timers) and the calls of sessions, and refuses all others with `unavailable`. Afterwards, `restore` has `isReconciled`: the transactions after the backup were repeated. With `hasLosses`, some could not be, and an operator has accepted that.",
+      "`isHeld` is there while a store does no work, and `holdReason` says why: after a `restore`, or as `gone-back`, it waits for `cairn reconcile`, and as a `copy`, for `cairn database resume` or `cairn database adopt`. Until then, it answers only reads, declarations (also of cron timers) and the calls of sessions, and refuses all others with `unavailable`. Afterwards, `restore` has `isReconciled`: the transactions after the backup were repeated. With `hasLosses`, some could not be, and an operator has accepted that.",
       "A store in PostgreSQL has a `home`, by which a client recognizes that the store is in its own database.",
     ],
     responses: { 200: ["The status.", "storeStatus"] },

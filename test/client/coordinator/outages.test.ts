@@ -319,7 +319,7 @@ describe("recovery", () => {
     const { open, admin, column } = await newShop();
     const db = await open();
     await admin.query(`insert into cairn_databases (store_id, id) values ('other', 'aa');
-      insert into cairn_transactions select concat(id, '01'), 'committed', '2000-01-01' from cairn_databases`);
+      insert into cairn_transactions (gtrid, outcome, decided_at) select concat(id, '01'), 'committed', '2000-01-01' from cairn_databases`);
     await db.recover();
 
     expect(await column("select gtrid from cairn_transactions")).toEqual(["aa01"]);
@@ -329,7 +329,7 @@ describe("recovery", () => {
     const { open, newPool, admin, column } = await newShop();
     await open();
     await admin.query(`drop index cairn_transactions_decided_at;
-      insert into cairn_transactions select n, 'committed', now() - (n / 5000) * interval '3 days' from generate_series(1, 5000) n`);
+      insert into cairn_transactions (gtrid, outcome, decided_at) select n, 'committed', now() - (n / 5000) * interval '3 days' from generate_series(1, 5000) n`);
     const pool = newPool({ max: 1 });
     const db = await open({}, pool);
     const rowsRead = async () => {

@@ -14,7 +14,7 @@ export const heartbeats: Work = async ({ c, wait }) => {
 export const namedSender: Work = async ({ code, store }) => {
   const rows = { waiting: 0, setAside: 0, more: false, oldestAgeSeconds: 0 };
   const heartbeat = { name: "named", ...rows, periodSeconds: HOUR, sender: "shop-relay" };
-  const session = code.attach(undefined, `db-${"b".repeat(16)}`, 1, Date.now(), heartbeat);
+  const session = code.attach(undefined, `db-${"b".repeat(16)}`, 1, Date.now(), { heartbeat });
   assert((await store.commit(code.writeSession(undefined, session))).done);
 };
 

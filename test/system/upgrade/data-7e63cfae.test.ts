@@ -36,17 +36,17 @@ describe.each(copiesSince("7e63cfae"))("a %s that commit %s wrote", (kind, relea
     expect(await outboxOf("troubled")).toBeUndefined();
   });
 
-  it("is not held, and its database goes on without a log", async () => {
+  it("is not held, and its database begins its log", async () => {
     const { c, url } = await serve(await copy(kind, release));
     await postgres.pool.query(
       `drop schema public cascade; create schema public; ${fixture(release, clientTables[kind])}`,
     );
     await using db = await withPostgres(new Cairn({ url }), postgres.pool, inPublic);
+    await db.recover();
     await db.transaction((tx) => tx.send("payments", "new"));
 
     await expect.poll(() => jobsOn(c, "payments")).toContain("new");
-    expect((await browseAll(c, "payments")).map(({ headers }) => headers?.["cairn-job"]).filter(Boolean)).toEqual([]);
-    expect(expectOk(await c.getSession(`db-${await db.databaseId()}`))).not.toHaveProperty("keepsLog");
+    expect(expectOk(await c.getSession(`db-${await db.databaseId()}`))).toHaveProperty("keepsLog");
     expect(expectOk(await c.storeStatus())).not.toHaveProperty("isHeld");
   });
 });

@@ -25,10 +25,10 @@ describe.each(flavours.slice(0, isFull ? undefined : 1))("on %s", (flavour) => {
   };
 
   /** Does what the errors of a client say that may not change its tables. */
-  async function migrate(url: string): Promise<void> {
+  async function migrate(url: string, hasOrigins: boolean): Promise<void> {
     const refusal = (): Promise<string> =>
       withMysql(new Cairn({ url }), mysql.pool, { createTables: false }).then(() => expect.unreachable(), String);
-    expect(await refusal()).toMatch(/cairn_origins.* must exist.*run the SQL of tables\(\)/);
+    if (!hasOrigins) expect(await refusal()).toMatch(/cairn_origins.* must exist.*run the SQL of tables\(\)/);
     await runAll(tablesSql());
     await runAll(String((await refusal()).split("with your migrations: ")[1]));
   }
@@ -43,7 +43,7 @@ describe.each(flavours.slice(0, isFull ? undefined : 1))("on %s", (flavour) => {
         "drop table if exists cairn_transactions, cairn_databases, cairn_outbox, cairn_outbox_lock, cairn_origins, orders",
       );
       for (const statement of statements) await mysql.pool.query(statement);
-      if (tables === "migrated by hand" && !since("10fb16d4").includes(release)) await migrate(url);
+      if (tables === "migrated by hand") await migrate(url, since("10fb16d4").includes(release));
       const before = await c.recover();
       wait(60);
       const errors: unknown[] = [];

@@ -18,7 +18,7 @@ export const placeIn = (schema: string, server: unknown, address: string | undef
 
 export const identityTableOf = (
   sql: Sql,
-  { names: { databases }, schema }: Tables,
+  { names: { databases, transactions }, schema }: Tables,
   outbox: OutboxTable,
   origins: Origins,
   onlyLooks: boolean,
@@ -30,10 +30,13 @@ export const identityTableOf = (
     });
   return {
     keepsLog: true,
-    read: (storeId, newId) =>
+    read: (storeId, newId, mustBeOnly) =>
       sql.own(async (query, watch) => {
+        // Not within the insert, which would lock the records that it reads.
+        const hasCommits = `select 1 from ${transactions} where outcome = 'committed' and exists (select 1 from ${databases}) limit 1`;
+        const turn = mustBeOnly && (await query(hasCommits)).rows.length > 0 ? -1 : 0;
         await query(
-          `insert into ${databases} (store_id, id) values (${literal(storeId)}, ${literal(newId)}) on duplicate key update turn = turn`,
+          `insert into ${databases} (store_id, id, turn) values (${literal(storeId)}, ${literal(newId)}, ${turn}) on duplicate key update turn = turn`,
         );
         const [row] = (
           await query(
@@ -50,9 +53,19 @@ export const identityTableOf = (
     noteHome: onlyLooks ? undefined : (id, home) => update(id, `home = ${literal(JSON.stringify(home))}`),
     hasOutboxRows: async () => (await outbox.newestId()) !== "0",
     register: (storeId) => origins.register(storeId),
+    async readEvidence(id) {
+      const inMs = (time: string): string => `timestampdiff(microsecond, '1970-01-01', ${time}) div 1000`;
+      const { rows } = await sql.read(
+        `select (select epoch from ${databases} where id = ${literal(id)}) as epoch, gtrid, ${inMs("decided_at")} as at_ms, ${inMs("utc_timestamp(6)")} as now_ms
+         from (select 1) as one left join (select gtrid, decided_at from ${transactions}
+           where outcome = 'committed' and jobs is not null and left(gtrid, ${id.length}) = ${literal(id)} order by decided_at desc limit 1) as newest on true`,
+      );
+      return rows[0];
+    },
+    noteEpoch: (id, epoch) => update(id, `epoch = ${epoch}`),
     takeTurn: (id) => update(id, "turn = turn + 1"),
     adopt: (storeId, id, newId) =>
-      update(id, `id = ${literal(newId)}, turn = 0`, (query) => outbox.restart(query, storeId, "copy")),
+      update(id, `id = ${literal(newId)}, turn = 0, epoch = 0`, (query) => outbox.restart(query, storeId, "copy")),
     resume: (storeId, id, turn) =>
       update(id, `turn = greatest(turn, ${turn})`, (query) => outbox.restart(query, storeId, "original")),
   };

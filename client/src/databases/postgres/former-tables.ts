@@ -32,7 +32,7 @@ const FORMER_TABLES = `with found as (
 ), tables as (
   select *, (select string_agg(quote_ident(attname), ', ' order by attnum) from pg_attribute
              where attrelid = former.oid and attnum > 0 and not attisdropped and attidentity = ''
-               and attname <> 'home') as columns
+               and attname not in ('home', 'epoch')) as columns
   from former where relkind <> 'S'
 ), grantees as (
   select coalesce(quote_ident(rolname), 'public') as name, bool_or(r.oid is null or (

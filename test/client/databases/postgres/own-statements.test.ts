@@ -131,7 +131,7 @@ describe("with large tables", () => {
     "old records are deleted in pages: %s",
     async (change) => {
       const fill = () => `${change} insert into cairn_databases (store_id, id) values ('other', 'aa');
-      insert into cairn_transactions select concat(case when n <= 5000 then 'aa' else 'bb' end, n), 'committed',
+      insert into cairn_transactions (gtrid, outcome, decided_at) select concat(case when n <= 5000 then 'aa' else 'bb' end, n), 'committed',
         ${secondsAgo("(case when n <= 5000 then 4 when n <= 6000 then 0 else 3 end) * 86400")}
       from ${series(1, ROWS)}`;
       const { db, column, expectPages } = await start("cairn_transactions", fill, { createTables: false });
@@ -166,7 +166,7 @@ describe("with large tables", () => {
     const { open, admin, column } = await newShop();
     const db = await open();
     await admin.query(`
-      insert into cairn_transactions select n, 'aborted', '2000-01-01' from generate_series(1, 1000) n;
+      insert into cairn_transactions (gtrid, outcome, decided_at) select n, 'aborted', '2000-01-01' from generate_series(1, 1000) n;
       create function time_out() returns trigger language plpgsql as $$ begin
         if (select count(*) from gone) > 300 then raise query_canceled; end if; return null; end $$;
       create trigger time_out after delete on cairn_transactions referencing old table as gone execute function time_out()`);
@@ -183,7 +183,7 @@ describe("with large tables", () => {
       byDialect({
         postgres: `create function refuse() returns trigger language plpgsql as $$ begin raise 'no cleaning'; end $$;
           create trigger refuse before delete on cairn_transactions execute function refuse()`,
-        mysql: `insert into cairn_transactions values ('old', 'aborted', '2000-01-01');
+        mysql: `insert into cairn_transactions (gtrid, outcome, decided_at) values ('old', 'aborted', '2000-01-01');
           create trigger refuse before delete on cairn_transactions for each row signal sqlstate '45000' set message_text = 'no cleaning'`,
       }),
     );
@@ -195,7 +195,9 @@ describe("with large tables", () => {
   it("the recovery handler doesn't wait a day to continue a clean-up", async () => {
     const { open, admin, column } = await newShop();
     const db = await open();
-    await admin.query(`insert into cairn_transactions select n, 'aborted', '2000-01-01' from ${series(1, 3_000)}`);
+    await admin.query(
+      `insert into cairn_transactions (gtrid, outcome, decided_at) select n, 'aborted', '2000-01-01' from ${series(1, 3_000)}`,
+    );
     const left = () => db.recoveryHandler().then(() => recordsIn(column));
     let nowMs = Date.now();
     using _ = vi.spyOn(Date, "now").mockImplementation(() => (nowMs += 6_000));
