@@ -21,8 +21,11 @@ export interface Log {
   readonly ids: readonly { readonly storeId: string; readonly id: string; readonly turn: number }[];
   /** Makes sure that a transaction without a record can no longer commit. */
   decide(gtrid: string): Promise<Decision>;
-  /** The committed transactions, in no order. It first waits for those that have written their record, and may still commit. */
-  since(atMs: number): AsyncGenerator<CommitRecord>;
+  /**
+   * The committed transactions, in no order. It first waits for those that have written their record, and may still commit. A record
+   * that `isFinished` has no branch, and names jobs that were finished without a transaction.
+   */
+  since(atMs: number): AsyncGenerator<CommitRecord & { readonly isFinished: boolean }>;
   /** The last transaction before this time that has committed under this id of the database. */
   lastBefore(id: string, atMs: number): Promise<Pick<CommitRecord, "gtrid" | "atMs"> | undefined>;
 }
@@ -104,7 +107,8 @@ export async function openLogs(url: DatabaseUrl, closers: (() => Promise<void>)[
           try {
             for await (const row of sql.committed(table, atMs + aheadMs)) {
               const [jobs = null, sent = null] = [row.jobs, row.sent] as (string | null | undefined)[];
-              yield { gtrid: String(row.gtrid), atMs: Number(row.at_ms) - aheadMs, jobs, sent };
+              const isFinished = row.outcome === "finished";
+              yield { gtrid: String(row.gtrid), atMs: Number(row.at_ms) - aheadMs, jobs, sent, isFinished };
             }
           } catch (error) {
             explain(error as Error);
@@ -154,9 +158,9 @@ const dialects: Readonly<Record<Kind, (url: string) => Promise<Dialect>>> = {
         // A table from before the log lacks its columns, whose names then refer to `missing`.
         await query(`${begin}; declare records no scroll cursor for
                      select found.* from (select null::text as jobs, null::text as sent) missing, lateral (
-                       select gtrid, jobs, extract(epoch from decided_at) * 1000 as at_ms, octet_length(sent) as bytes,
+                       select gtrid, outcome, jobs, extract(epoch from decided_at) * 1000 as at_ms, octet_length(sent) as bytes,
                               case when octet_length(sent) <= ${SHARED_BYTES} then sent end as sent
-                       from ${table} where outcome = 'committed' and decided_at >= to_timestamp(${sinceMs / 1_000})) found`);
+                       from ${table} where outcome <> 'aborted' and decided_at >= to_timestamp(${sinceMs / 1_000})) found`);
         const fetch = (): Promise<readonly Row[]> => query("fetch 100 from records");
         for (let rows = await fetch(); rows.length > 0; rows = await fetch()) {
           for (const row of rows) {
@@ -190,7 +194,7 @@ const dialects: Readonly<Record<Kind, (url: string) => Promise<Dialect>>> = {
       },
       async *committed(table, sinceMs) {
         const since = `'1970-01-01' + interval ${Math.floor(sinceMs / 1_000)} second`;
-        const records = `from ${table} where outcome = 'committed' and decided_at >= ${since}`;
+        const records = `from ${table} where outcome <> 'aborted' and decided_at >= ${since}`;
         await query(`select count(*) ${records} lock in share mode`);
         yield* connection.query(`select *, ${inMs("decided_at")} as at_ms ${records}`).stream({ highWaterMark: 1 });
       },

@@ -17,9 +17,17 @@ export interface Stoppable {
   stop(options: { readonly withinMs: number }): Promise<unknown>;
 }
 
+/** A database's redo log, as consumers without a transaction use it. */
+export interface FinishedLog {
+  add(identity: string): void;
+  /** Writes what is waiting. Never rejects. */
+  flush(): Promise<void>;
+}
+
 export class Parts {
   /** Each removes itself when it has ended. */
   readonly consumers = new Set<Stoppable>();
+  readonly logs = new Set<FinishedLog>();
   readonly #databases = new Set<{ deref(): Stoppable | undefined }>();
   readonly #work = newSetOfRequest<Promise<unknown>>();
   /** Each ends an attempt of a call, or the pause after one, which would keep the process alive after `stop`. */
@@ -32,6 +40,11 @@ export class Parts {
 
   get isStopped(): boolean {
     return this.#state === "stopped";
+  }
+
+  /** `cairn reconcile` reads the logs of all databases, so one of them is enough. */
+  get log(): FinishedLog | undefined {
+    return this.logs.values().next().value;
   }
 
   /** Returns a function that removes it again. A function may make a `db` for each request and never stop it, so that one is held weakly. */

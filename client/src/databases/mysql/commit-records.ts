@@ -18,6 +18,7 @@ const ROLL_BACK = new Error("the probe has written its row");
 /** The records that say which transactions MySQL has committed. */
 export class MysqlRecords implements CommitRecords {
   readonly wasRefused = wasRefused;
+  readonly keepsLog = true;
   readonly table: string;
   readonly #databases: string;
   readonly #sql: Sql;
@@ -54,6 +55,10 @@ export class MysqlRecords implements CommitRecords {
   async read(gtrid: string): Promise<Decision | undefined> {
     const { rows } = await this.#sql.read(`select outcome from ${this.table} where gtrid = ${literal(gtrid)}`);
     return rows[0] && (rows[0].outcome === "committed" ? "commit" : "rollback");
+  }
+
+  addFinished(gtrid: string, jobs: string): Promise<unknown> {
+    return this.#sql.own((query) => this.#insert(query, gtrid, "finished", { jobs, sent: null }));
   }
 
   mayBeCommitted(gtrid: string): Promise<boolean> {
@@ -102,7 +107,7 @@ export class MysqlRecords implements CommitRecords {
   }
 
   /** False if the key is taken. Only a plain INSERT says that reliably. */
-  #insert(query: Query, gtrid: string, outcome: "committed" | "aborted", log?: Columns): Promise<boolean> {
+  #insert(query: Query, gtrid: string, outcome: "committed" | "aborted" | "finished", log?: Columns): Promise<boolean> {
     const columns = log ? ", jobs, sent" : "";
     const values = log ? `, ${literal(log.jobs)}, ${log.sent === null ? "null" : literal(log.sent)}` : "";
     return query(
