@@ -45,6 +45,7 @@ export function openLedger() {
   file.exec(SCHEMA);
   const addLost = file.prepare("INSERT OR IGNORE INTO lost VALUES (?, ?, ?, ?, ?)");
   const inOrder = file.prepare("SELECT * FROM lost ORDER BY atMs");
+  const newest = file.prepare("SELECT gtrid FROM lost WHERE NOT isPartial ORDER BY atMs DESC LIMIT ?");
   const addHandled = file.prepare(
     "INSERT INTO handled (identity, lost) VALUES (?, ?) ON CONFLICT DO UPDATE SET lost = lost + excluded.lost",
   );
@@ -58,6 +59,7 @@ export function openLedger() {
       void addLost.run(gtrid, atMs, jobs, sent, isPartial),
     /** The oldest first. */
     lost: (): Iterable<Lost> => inOrder.iterate() as Iterable<unknown> as Iterable<Lost>,
+    newestLost: (count: number): readonly string[] => newest.all(count).map(({ gtrid }) => String(gtrid)),
     /** `isLost`: the store lacks the transaction that has handled the job, or may lack that part of it. */
     addHandled: (identity: string, isLost: boolean): void => void addHandled.run(identity, Number(isLost)),
     wasHandled: (identity: string): boolean => handled.get(identity) !== undefined,

@@ -3,6 +3,8 @@
 import { join } from "node:path";
 import pg from "pg";
 import { expect, it } from "vitest";
+import { isUnavailable } from "../../../client/src/errors.ts";
+import type { Message } from "../../../client/src/index.ts";
 import { xidOf } from "../../../client/src/xid-format.ts";
 import { loadHold } from "../../../shared/broker/restore/hold.ts";
 import { digestOf } from "../../../shared/telemetry/database-ids.ts";
@@ -11,6 +13,7 @@ import { runCairn } from "../cli/cairn.ts";
 import { newFolder } from "../disk/rig.ts";
 import {
   type Application,
+  COMMITS,
   depthOf,
   newDatabase,
   newName,
@@ -482,6 +485,36 @@ it("waits for a transaction that has written its record, and has yet to commit",
   await late.query("commit");
   await reconciling;
   expect(await jobs()).toBe("a b c");
+});
+
+it("a running application reports no loss if the store was lost between the two phases of its transactions", async () => {
+  const site = await openSite("sqlite", postgres);
+  const errors: unknown[] = [];
+  const { db } = await onPostgres(site, postgres, { onError: (error: unknown) => void errors.push(error) });
+  const [jobs, replies] = [await site.cairn.queue("jobs").declare(), await site.cairn.queue("replies").declare()];
+  await jobs.sendAll(["a", "b", "c"].map((body) => ({ body })));
+  const backup = await site.backUp();
+  const path = "/queues/jobs/deliveries";
+  const body = { maxMessages: 3, leaseSeconds: 600 };
+  const { deliveries } = await site.cairn.connection.call<{ deliveries: Message[] }>("POST", path, { body });
+  site.failingCalls = COMMITS;
+  // Only one of them has anything to send again. They may share a pack.
+  await Promise.all(
+    deliveries.map((job, i) =>
+      db.transaction(async (tx) => {
+        await tx.accept({ ...job, queue: "jobs" });
+        if (i === 0) await tx.send(replies, "reply");
+      }),
+    ),
+  );
+  await site.restore(backup);
+  await site.succeeds(...site.reconciling());
+  site.failingCalls = undefined;
+  await site.start();
+  await db.recover();
+  await db.stop();
+  expect(errors.filter((error) => !isUnavailable(error))).toEqual([]);
+  expect([await depthOf(site, "jobs"), await depthOf(site, "replies")]).toEqual([0, 1]);
 });
 
 it("keeps a password out of its error, and the store held", async () => {
