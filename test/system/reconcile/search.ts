@@ -21,7 +21,8 @@ const LIMITS = [
   "an absorbed send runs",
 ] as const;
 
-type Limit = (typeof LIMITS)[number];
+/** A search need not reach the last two. In a block of seeds, the transactions of other histories make the repair fire each hour's timers. */
+type Limit = (typeof LIMITS)[number] | "a cron timer skips occurrences" | "a job that is back absorbs a timer's";
 
 /** All that a search with enough seeds must reach. */
 export const CASES: readonly string[] = [...SITUATIONS, ...LIMITS];
@@ -194,7 +195,9 @@ function compare(history: History, without: readonly Delivered[] = [], restored:
         .sort();
     const [expected, found] = [placesIn(without), placesIn(restored)];
     if (isDeepStrictEqual(expected, found)) continue;
-    const limit = limitFor(history, name, expected.length, found.length);
+    const limit =
+      limitFor(history, name, expected.length, found.length) ??
+      (found.length === 0 ? limitForTimer(history, name, without, restored) : undefined);
     if (limit === undefined) faults.push(`${name} is delivered on [${found}] instead of [${expected}]`);
     else limits.add(limit);
   }
@@ -213,6 +216,25 @@ function compare(history: History, without: readonly Delivered[] = [], restored:
     if (expected !== found) faults.push(`the group ${series} has the order ${found} instead of ${expected}`);
   }
   return { faults, limits };
+}
+
+/** The limit by which another job stands for a timer's job that the restored store doesn't deliver. */
+function limitForTimer(
+  history: History,
+  name: string,
+  without: readonly Delivered[],
+  restored: readonly Delivered[],
+): Limit | undefined {
+  const fate = history.fateOf(name);
+  const hour = without.find((one) => one.name === name)?.hour ?? 0;
+  if (fate.kind !== "timer" && fate.kind !== "cron") return undefined;
+  if (hour === 0) {
+    const isLate = restored.some((one) => history.fateOf(one.name) === fate && one.name < name);
+    return isLate ? "a cron timer skips occurrences" : undefined;
+  }
+  const { key } = fate.options;
+  const waits = (one: Delivered): boolean => one.hour >= hour && history.fateOf(one.name).options.key === key;
+  return key !== undefined && restored.some(waits) ? "a job that is back absorbs a timer's" : undefined;
 }
 
 /** The limit by which the restored store may deliver a job `found` times instead of `expected`, or elsewhere. None repeats a handled job. */
