@@ -7,7 +7,8 @@ from cairn import Reject
 
 
 def records(stage):
-    return [jobs.split() for (jobs,) in stage.db.query("select jobs from cairn_transactions where outcome = 'finished'")]
+    rows = stage.db.query("select jobs from cairn_transactions where outcome = 'finished' order by decided_at")
+    return [jobs.split() for (jobs,) in rows]
 
 
 @on(*LIBRARIES, "sqlalchemy on mariadb")
