@@ -139,7 +139,7 @@ async function expectRepaired(c: Client, name: string): Promise<void> {
     { body: '"grüße 🪨"', group: "g", messageId: "m-1", headers: { text: "a", number: 1.5, flag: true } },
     { body: "AP8=", bodyEncoding: "base64", group: "g" },
     { body: '"keyed"', key: "k" },
-    { body: '"new"', ...marked },
+    { body: '"new"' },
   ]);
   const expected = {
     in: ["open marked", "open plain", "open named", "open timer"],
