@@ -68,7 +68,8 @@ it("the README's first program runs through the promotion of a standby, and no m
   await cairn.queue("payments").send({ order: 1 });
   await expect.poll(() => address.refusedWrites, patiently).toBeGreaterThan(10);
   await after.query("select pg_promote()");
-  const all = await order(after);
+  // At the standby's own address, it would look like a copy until the program has noted the new server.
+  const all = await order(poolOf({ connection: { ...standby.connection, port: address.port }, stop: async () => {} }));
 
   const receipts = async () =>
     (await bodiesOf(service.client, "receipts")).map((body) => JSON.parse(body).order).toSorted((a, b) => a - b);
