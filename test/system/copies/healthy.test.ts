@@ -7,16 +7,21 @@ import { messageOf } from "../../../client/src/errors.ts";
 import { withPostgres } from "../../../client/src/postgres.ts";
 import { type OpenOptions, startCairn } from "../../../local/index.ts";
 import { startPgbouncer } from "../../support/servers/postgres.ts";
-import { sqlAt } from "../postgres/rig.ts";
+import { sqlAt, useDatabase } from "../postgres/rig.ts";
 import { fixture } from "../upgrade/releases.ts";
 import { at, BIN, dumpInto, expectHeld, expectWork, leaveMail, newMachine, openShop } from "./rig.ts";
+
+const store = await useDatabase();
 
 describe.each(["embedded", "separate"])("with the store %s", (way) => {
   async function newProduction(more: OpenOptions = {}) {
     const machine = await newMachine();
     await machine.create("data");
     const server = await machine.start("data");
-    const service = way === "separate" ? await startCairn({ log() {} }) : undefined;
+    const service =
+      way === "separate"
+        ? await startCairn({ database: store.url, table: `store${server.port}`, log() {} })
+        : undefined;
     if (service !== undefined) onTestFinished(service.stop);
     const options = service === undefined ? {} : { service: service.url };
     await leaveMail(server.url, "waiting", { ...options, ...more });

@@ -14,8 +14,11 @@ import { at, BOTH_COMMANDS, dumpInto, expectHeld, expectWork, leaveMail, newMach
 
 const server = await useDatabase();
 
+let services = 0;
+
+/** Its store lasts, as that of production does. */
 async function newService(): Promise<string> {
-  const service = await startCairn({ log() {} });
+  const service = await startCairn({ database: server.url, table: `store${++services}`, log() {} });
   onTestFinished(service.stop);
   return service.url;
 }

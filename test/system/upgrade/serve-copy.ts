@@ -6,10 +6,13 @@ import { gunzipSync } from "node:zlib";
 import pg from "pg";
 import { onTestFinished } from "vitest";
 import { runService, type Storage } from "../../../local/service.ts";
+import { connect } from "../../../local/storage/postgres/connect.ts";
+import { StoreHome } from "../../../local/storage/postgres/home.ts";
 import { openPostgres } from "../../../local/storage/postgres/open.ts";
 import { fileSources } from "../../../local/triggers/file-source.ts";
 import { onDynamodb } from "../../../shared/runtime/aws.ts";
 import { onSqlite } from "../../../shared/runtime/sqlite.ts";
+import { tableIn } from "../../../shared/store/postgres/store.ts";
 import { secret } from "../../api/push/support.ts";
 import { client } from "../../support/http/client.ts";
 import { type InProcessService, useInProcessService } from "../../support/in-process.ts";
@@ -83,7 +86,14 @@ async function copyToPostgres(release: Release, { url }: PostgresUnderTest, fold
   // Commands follow the clock of the database, which may be behind that of the dump.
   const makeDue = "update cairn_service.commands set visible_at = least(visible_at, now())";
   await loader.query(`drop schema if exists cairn_service cascade; ${dump}; ${makeDue}`).finally(() => loader.end());
-  const open = () => openPostgres({ url, setting: "the copy's URL", table: "cairn" }, () => {}, facts.clock);
+  const place = { url, setting: "the copy's URL", table: "cairn" };
+  // As `cairn database resume` does. Only stores from 0.11.0 on have a home.
+  await connect(place, async (connected) => {
+    const home = new StoreHome(tableIn(connected.database), connected, () => {}, true);
+    if (await home.looksLikeCopy()) await home.settleHere();
+    await connected.database.close();
+  });
+  const open = () => openPostgres(place, () => {}, facts.clock);
   return { ...facts, flags: ["--database", url], open };
 }
 
