@@ -154,10 +154,22 @@ export class Identity {
 
   async #look(options?: CallOptions): Promise<Found> {
     const found = await this.#find(options);
+    if (await this.#adoptInTest(found)) return this.#look(options);
     const heldAs = (await this.#checkHome(found, options)) ?? (found.turn < 0 ? "further" : undefined);
     if (heldAs === undefined) await this.#table.register?.(found.storeId);
     await this.#openEvidence(found.storeId, found.id);
     return { ...found, heldAs };
+  }
+
+  /** The tests of a suite may share a temporary store, each with a copy of one template. Returns whether it has given this one an id. */
+  async #adoptInTest({ storeId, id, home, place, status }: Found): Promise<boolean> {
+    const { noteHome } = this.#table;
+    const isClone = status?.isTemporary === true && home !== undefined && isElsewhere(home, place);
+    if (!isClone || noteHome === undefined || (await this.#table.hasOutboxRows())) return false;
+    const ownId = newId();
+    await this.#table.adopt(storeId, id, ownId);
+    await noteHome(ownId, homeAt(place));
+    return true;
   }
 
   /** A store in this very database has judged for both, but its role may be unable to read the outbox. */

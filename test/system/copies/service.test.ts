@@ -66,6 +66,16 @@ describe("PostgreSQL", () => {
     await expectWork(url, ["for Ann", "from the copy"], { service });
   });
 
+  it("the copies of a test's template share a temporary service without a command", async () => {
+    const { url: service, stop } = await startCairn({ log() {} });
+    onTestFinished(stop);
+    await expectWork(await newDatabase("pattern"), [], { service });
+    for (const name of ["first", "second"]) {
+      await server.sql(`create database ${name} template pattern`);
+      await expectWork(at(server.url, { pathname: name }), [], { service });
+    }
+  });
+
   it("a relay hands over no row of a copy", async () => {
     const [production, copy] = [await newDatabase("c"), await newDatabase("d")];
     const insert = (body: number) => `insert into cairn.cairn_outbox (queue, body) values ('orders', '${body}')`;
