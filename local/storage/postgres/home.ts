@@ -17,12 +17,11 @@ import {
   type Place,
 } from "../../../client/src/coordinator/home.ts";
 import { placeIn, placeSql } from "../../../client/src/databases/postgres/place.ts";
-import { pagesOf } from "../../../shared/broker/base/paging.ts";
+import { hasWork } from "../../../shared/broker/restore/has-work.ts";
 import { ignoreUnavailable, Outage } from "../../../shared/domain/refusal.ts";
 import { HELD_TEXTS, heldDetail } from "../../../shared/domain/restore.ts";
 import { readHome, setHome } from "../../../shared/records/format.ts";
-import { branchPrefix, formatKey, keyOf, pushedPk, timerAt } from "../../../shared/records/keys.ts";
-import { readTimerState } from "../../../shared/records/timer.ts";
+import { formatKey } from "../../../shared/records/keys.ts";
 import type { Item, Write } from "../../../shared/records/write.ts";
 import type { CommitResult } from "../../../shared/store/port.ts";
 import { PostgresStore, type PostgresTable } from "../../../shared/store/postgres/store.ts";
@@ -123,17 +122,8 @@ export class StoreHome {
     for (const table of [`${database.schema}.commands`, ...outboxes.flat()]) {
       if ((await database.read(`SELECT 1 FROM ${table} LIMIT 1`)).length > 0) return true;
     }
-    for await (const items of pagesOf(new PostgresStore(this.#table))) if (items.some(isWork)) return true;
-    return false;
+    return hasWork(new PostgresStore(this.#table));
   }
-}
-
-/** A job, a subscription, an open transaction, or a timer that fires once. The application declares its cron timers anyway. */
-function isWork(item: Item): boolean {
-  const key = keyOf(item);
-  const ref = timerAt(key);
-  if (ref !== undefined) return readTimerState(ref, item).timer?.cron === undefined;
-  return Number(item.live) > 0 || key.pk === pushedPk || key.sk.startsWith(branchPrefix);
 }
 
 /** The table for one call. A call that began before the hold, such as a long poll, commits nothing in the copy. */

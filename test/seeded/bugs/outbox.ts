@@ -109,7 +109,7 @@ export const outbox: readonly Bug[] = [
     name: "queue-not-looked-up",
     rule: "A missing or full queue fails its transaction.",
     file: "client/src/databases/postgres/placing.ts",
-    find: "if (!needsCairn) return [];",
+    find: "if (!this.#mayCallCairn) return [];",
     replace: "return [];",
   },
   {
