@@ -2,7 +2,9 @@
  * What `cairn reconcile` has read from the logs: the transactions to repeat, and the jobs that were handled or are stored. There may be
  * millions, so they are in a temporary file of SQLite, which has no name, and is gone when the process ends.
  */
+
 import { DatabaseSync } from "node:sqlite";
+import { collectGarbage } from "./garbage.ts";
 import type { CommitRecord } from "./logs.ts";
 
 const SCHEMA = `
@@ -58,7 +60,12 @@ export function openLedger() {
     addLost: ({ gtrid, atMs, jobs, sent, isPartial }: Lost): void =>
       void addLost.run(gtrid, atMs, jobs, sent, isPartial),
     /** The oldest first. */
-    lost: (): Iterable<Lost> => inOrder.iterate() as Iterable<unknown> as Iterable<Lost>,
+    *lost(): Iterable<Lost> {
+      for (const record of inOrder.iterate() as Iterable<unknown> as Iterable<Lost>) {
+        collectGarbage(record);
+        yield record;
+      }
+    },
     newestLost: (count: number): readonly string[] => newest.all(count).map(({ gtrid }) => String(gtrid)),
     /** `isLost`: the store lacks the transaction that has handled the job, or may lack that part of it. */
     addHandled: (identity: string, isLost: boolean): void => void addHandled.run(identity, Number(isLost)),
