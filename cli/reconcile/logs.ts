@@ -25,7 +25,7 @@ export interface Log {
    * The committed transactions, in no order. It first waits for those that have written their record, and may still commit. A record
    * that `isFinished` has no branch, and names jobs that were finished without a transaction.
    */
-  since(atMs: number): AsyncGenerator<CommitRecord & { readonly isFinished: boolean }>;
+  since(atMs: number): AsyncGenerator<CommitRecord & { readonly isFinished?: boolean }>;
   /** The last transaction before this time that has committed under this id of the database. */
   lastBefore(id: string, atMs: number): Promise<Pick<CommitRecord, "gtrid" | "atMs"> | undefined>;
 }
@@ -160,7 +160,7 @@ const dialects: Readonly<Record<Kind, (url: string) => Promise<Dialect>>> = {
                      select found.* from (select null::text as jobs, null::text as sent) missing, lateral (
                        select gtrid, outcome, jobs, extract(epoch from decided_at) * 1000 as at_ms, octet_length(sent) as bytes,
                               case when octet_length(sent) <= ${SHARED_BYTES} then sent end as sent
-                       from ${table} where outcome <> 'aborted' and decided_at >= to_timestamp(${sinceMs / 1_000})) found`);
+                       from ${table} where outcome in ('committed', 'finished') and decided_at >= to_timestamp(${sinceMs / 1_000})) found`);
         const fetch = (): Promise<readonly Row[]> => query("fetch 100 from records");
         for (let rows = await fetch(); rows.length > 0; rows = await fetch()) {
           for (const row of rows) {
@@ -194,7 +194,7 @@ const dialects: Readonly<Record<Kind, (url: string) => Promise<Dialect>>> = {
       },
       async *committed(table, sinceMs) {
         const since = `'1970-01-01' + interval ${Math.floor(sinceMs / 1_000)} second`;
-        const records = `from ${table} where outcome <> 'aborted' and decided_at >= ${since}`;
+        const records = `from ${table} where outcome in ('committed', 'finished') and decided_at >= ${since}`;
         await query(`select count(*) ${records} lock in share mode`);
         yield* connection.query(`select *, ${inMs("decided_at")} as at_ms ${records}`).stream({ highWaterMark: 1 });
       },

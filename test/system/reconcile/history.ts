@@ -68,7 +68,7 @@ const ROLES: readonly Role[] = ["main", "other", "dead", "deader"];
 const REUSED_IDS = ["7", "subscription-42", "abcdefghijkl-0"];
 
 /** The jobs of a cron timer differ by their time. */
-export const nameOf = ({ body, headers }: Pick<Message, "body" | "headers">): string =>
+export const nameOf = ({ body, headers }: Partial<Pick<Message, "body" | "headers">>): string =>
   String(body).startsWith("cron") ? `${body}@${headers?.["cairn-scheduled-at"]}` : String(body);
 
 export class History {

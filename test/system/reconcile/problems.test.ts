@@ -502,7 +502,7 @@ it("a running application reports no loss if the store was lost between the two 
   await Promise.all(
     deliveries.map((job, i) =>
       db.transaction(async (tx) => {
-        await tx.accept({ ...job, queue: "jobs" });
+        await tx.accept(job);
         if (i === 0) await tx.send(replies, "reply");
       }),
     ),
