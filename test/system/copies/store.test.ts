@@ -1,6 +1,7 @@
 // tags: slow
 /** A database that has the store is copied. */
 import { expect, it, onTestFinished, vi } from "vitest";
+import { Cairn } from "../../../client/src/index.ts";
 import { startCairn } from "../../../local/index.ts";
 import { itInRelease } from "../../support/suite/release-only.ts";
 import { callCairn } from "../cli/cairn.ts";
@@ -71,8 +72,11 @@ type Shop = Awaited<ReturnType<typeof openShop>>;
 const WORK: Record<string, (shop: Shop) => Promise<unknown>> = {
   "a delayed job": ({ mails }) => mails.send("later", { delaySeconds: 600 }),
   "a timer": ({ mails }) => mails.schedule("once", "reminder", { at: new Date(Date.now() + 3_600_000) }),
-  "a subscription": ({ mails }) =>
-    mails.declare({ push: { target: { url: "http://127.0.0.1:1/hook", secret: "shop" } } }),
+  async "a subscription"({ pool }) {
+    const service = await startCairn({ database: pool.options.connectionString, push: { mailer() {} }, log() {} });
+    const mails = new Cairn({ url: service.url }).queue("mails");
+    await mails.declare({ push: { target: { function: "mailer" } } }).finally(service.stop);
+  },
   "a row in the outbox": ({ pool }) =>
     pool.query("insert into cairn.cairn_outbox (queue, body) values ('undeclared', '1')"),
 };
