@@ -91,7 +91,6 @@ describe.each(releases)("the client's tables that commit %s wrote", (release) =>
       create role ${user} login ${grant === "all" ? "superuser" : ""};
       ${fixture(release, "postgres.sql")}
       ${tables("public")}
-      ${grant === "all" ? "" : "alter table cairn_databases add home text; alter table cairn_transactions add jobs text, add sent text;"}
       grant usage on schema public to ${user};
       grant select, insert, update, delete on cairn_transactions, cairn_databases, orders to ${user};
     `);
