@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Coroutine, Mapping
 from typing import TYPE_CHECKING, Any, Generic, Literal, Protocol, TypeVar, Union, overload
 
 from . import _outcomes
@@ -127,7 +127,7 @@ class Queue(Generic[T]):
         timeout_seconds: float | None = None,
         retry_delay_seconds: RetryDelay = None,
         keep_results: bool = False,
-        transaction: bool = True,
+        transaction: bool | None = None,
     ) -> Callable[[Callable[Concatenate[Job[T], ...], R]], Callable[Concatenate[Job[T], ...], R]]: ...
     def handler(
         self,
@@ -139,7 +139,7 @@ class Queue(Generic[T]):
         timeout_seconds: float | None = None,
         retry_delay_seconds: RetryDelay = None,
         keep_results: bool = False,
-        transaction: bool = True,
+        transaction: bool | None = None,
     ) -> Any:
         """Decorates the queue's handler, which takes `(job, tx)`, or with Django only `(job)`.
 
@@ -149,20 +149,21 @@ class Queue(Generic[T]):
         `retry_delay_seconds` is the pause after a failed attempt: a number, or a function of `(job, error)`.
 
         With `transaction=False`, the handler takes only `(job)`, commits as it likes, and runs at least once. If it
-        returns a function, that last step gets the transaction, and commits exactly once.
+        returns a function, that last step gets the transaction, and commits exactly once. An `async def` handler has
+        no transaction, and runs on the worker's event loop. Any other has one by default.
         """
         _check_threads(concurrency, lease_seconds)
         options = {
-            "transaction": transaction,
+            "transaction": True if transaction is None else transaction,
             "timeout_seconds": timeout_seconds,
             "retry_delay_seconds": retry_delay_seconds,
             "keep_results": keep_results,
         }
         check_options(options)
-        names = ("job", "tx") if transaction and self._database._passes_transaction else ("job",)
 
         def register(function: Any) -> Any:
-            check_handler(function)
+            own = {**options, "transaction": False} if check_handler(function, transaction) else options
+            names = ("job", "tx") if own["transaction"] and self._database._passes_transaction else ("job",)
             try:
                 signature_of(function, follow_wrapped=False).bind(*names)
             except TypeError as error:
@@ -172,7 +173,7 @@ class Queue(Generic[T]):
                 job = Job(self._body.read(lease.delivery), lease)
                 return call_as(job, function, *(job, tx)[: len(names)])
 
-            self._handle(lambda lease: self._plan_of(lease, call, options), concurrency, lease_seconds)
+            self._handle(lambda lease: self._plan_of(lease, call, own), concurrency, lease_seconds)
             return function
 
         return register if function is None else register(function)
@@ -191,6 +192,10 @@ class Queue(Generic[T]):
         )
 
     def _plan_of(self, lease: Lease, call: Callable[[Lease, Any], Any], options: Mapping[str, Any]) -> Plan:
+        def call_and_wait(lease: Lease, tx: Any) -> Any:
+            result = call(lease, tx)
+            return self._database._await(result, lease.job or Job(None)) if isinstance(result, Coroutine) else result
+
         def finish(step: Any, tx: Any) -> Any:
             return call_as(lease.job or Job(None), step, *[tx][: self._database._passes_transaction])
 
@@ -198,7 +203,7 @@ class Queue(Generic[T]):
         declared = self._settings and self._settings.get("maxDeliveries")
         if self._settings is not None and options.get("max_deliveries") == (declared or USUAL_DELIVERIES):
             options = {**options, "max_deliveries": None}
-        return Plan(call, finish, **options)
+        return Plan(call if options["transaction"] else call_and_wait, finish, **options)
 
     @property
     def _lacks_handler(self) -> bool:

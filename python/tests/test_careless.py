@@ -73,7 +73,7 @@ def ends_of(library, is_postgres):
         "other_sql select 1; insert into items values ('never')": OTHER,
         "other_sql select '; insert'": DONE,
         "other_read": DONE,
-        "coroutine": "not async",
+        "coroutine": "not be async",
         "generator": "no generator",
         "function": "returned a method",
         "exit": r"^SystemExit\(3\)",
@@ -144,6 +144,7 @@ def notes_after(stage, service, bodies, **env):
     return sorted(note for (note,) in stage.db.query("select note from notes")), worker.output
 
 
+ON_ASYNC = ["sqlalchemy-asyncpg", "sqlalchemy-psycopg_async"]
 # Only Debian's mysqlclient can log in to MariaDB.
 ON_MYSQL = ["django on mariadb", "sqlalchemy on mysql", "django-mysqldb on mysql", "sqlalchemy-mysqldb on mysql"]
 if sys.prefix == "/usr":
@@ -151,7 +152,7 @@ if sys.prefix == "/usr":
 
 
 @pytest.mark.parametrize(
-    "name", [*LIBRARIES, "sqlalchemy on mariadb", *nightly("django-pool", "sqlalchemy-psycopg2", *ON_MYSQL)]
+    "name", [*LIBRARIES, "sqlalchemy on mariadb", *nightly("django-pool", "sqlalchemy-psycopg2", *ON_ASYNC, *ON_MYSQL)]
 )
 def test_a_careless_handler_commits_once_or_never(new_stage, service, name):
     stage, library = new_stage(name), name.partition(" on ")[0]

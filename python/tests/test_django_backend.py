@@ -17,7 +17,8 @@ import cairn
 pytestmark = on("django")
 
 CHORES = """
-import cairn
+import asyncio, cairn
+from asgiref.sync import sync_to_async
 from django.db import connection
 try:
     from django.tasks import task
@@ -49,6 +50,11 @@ def two_steps():
 @task
 def call(name):
     hooks[name]()
+
+@task
+async def look():
+    await sync_to_async(write)("async")
+    hooks.setdefault("loops", []).append((asyncio.get_running_loop(), cairn.current_job().id))
 
 hooks = {}
 """
@@ -122,6 +128,14 @@ def test_a_task_without_retries_still_returns_after_a_crash(stage, service, proj
     job = service.send("default", {"task": "chores.pair", "args": [], "kwargs": {}}, attempts=1)
     run_all(stage, chores)
     assert job.state == "done"
+
+
+def test_async_tasks_share_one_loop_with_or_without_a_transaction(stage, project):
+    chores = project(default={}, strict={"transaction": True})
+    ids = [chores.look.using(backend=name).enqueue().id for name in ("default", "strict", "default")]
+    run_all(stage, chores)
+    loop = chores.hooks["loops"][0][0]
+    assert (chores.hooks["loops"], stage.db.items()) == ([(loop, one) for one in ids], ["async"] * 3)
 
 
 def test_a_task_can_differ_from_its_backend(stage, service, project):

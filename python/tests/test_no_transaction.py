@@ -221,7 +221,7 @@ def test_work_that_nothing_awaits_fails_its_job(stage, service):
     service.send("orders", "a")
     stage.work()
     service.until_ended("orders")
-    assert "not async" in service.failed("orders")["a"]
+    assert "not be async" in service.failed("orders")["a"]
 
 
 def test_refuses_a_wrong_signature_or_option():

@@ -135,7 +135,7 @@ def test_a_wrong_queue_or_handler_is_refused_with_a_clear_error():
         (lambda: app.queue("orders"), "this app has the queue orders already"),
         (lambda: app.queue("a b"), "queue must be 1 to 127 characters"),
         (lambda: app.queue(".."), "queue must be 1 to 127 characters"),
-        (lambda: anything.handler(later), "the handler must be a function that is not async"),
+        (lambda: anything.handler(later), "must take .job.:"),
         (lambda: anything.handler(lambda job: None), r"the handler of anything must take \(job, tx\)"),
         (lambda: orders.handler(lambda job, tx: None), "the queue orders has a handler already"),
         (lambda: anything.handler(concurrency=0), "concurrency must be an integer from 1 to 500"),

@@ -1,0 +1,67 @@
+"""Runs the coroutines of `async def` functions on one event loop, and cancels one whose attempt is interrupted.
+
+An engine or an HTTP client that a module has made belongs to the loop that first uses it. So all jobs of a process
+share one loop, which lives as long as that process. A job still has its thread, which only waits for the coroutine to
+end. That thread then settles the job like any other, and runs its last step, so neither can hold up the loop.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import os
+import threading
+from collections.abc import Callable, Coroutine
+from contextlib import suppress
+from typing import Any, TypeVar
+
+from ._errors import Interrupted
+from ._job import Lease
+
+T = TypeVar("T")
+
+# A child of a fork has none of its parent's threads, so the key has the process's id.
+_loops: dict[tuple[str, int], asyncio.AbstractEventLoop] = {}
+
+
+def loop_for(purpose: str) -> asyncio.AbstractEventLoop:
+    """The first call starts it. `setdefault` is atomic."""
+    key = purpose, os.getpid()
+    if key not in _loops:
+        loop = asyncio.new_event_loop()
+        if _loops.setdefault(key, loop) is loop:
+            threading.Thread(target=_keep_running, args=[loop], name=f"cairn-loop-{purpose}", daemon=True).start()
+        else:
+            loop.close()
+    return _loops[key]
+
+
+def block_on(function: Callable[[], Coroutine[Any, Any, T]], purpose: str = "jobs") -> T:
+    """Waits for a coroutine of that loop, which gets a copy of the caller's context."""
+    return asyncio.run_coroutine_threadsafe(function(), loop_for(purpose)).result()
+
+
+async def until_interrupted(coroutine: Coroutine[Any, Any, T], lease: Lease) -> T:
+    """It ends only when the coroutine has, with its clean-up, so a retry never runs beside that."""
+    task = asyncio.ensure_future(coroutine)
+
+    def cancel() -> None:
+        # A coroutine that swallows the cancel has not finished its work.
+        lease.is_heeded |= task.cancel()
+
+    lease.on_interruption = lambda: task.get_loop().call_soon_threadsafe(cancel)
+    if lease.interruption is not None:
+        cancel()
+    try:
+        return await task
+    except asyncio.CancelledError as error:
+        why = lease.interruption or "the function has awaited something that was cancelled"
+        raise Interrupted(why).with_traceback(error.__traceback__) from None
+    finally:
+        lease.on_interruption = None
+
+
+def _keep_running(loop: asyncio.AbstractEventLoop) -> None:
+    """A job that calls `sys.exit` stops the loop, and must not take the other jobs with it."""
+    while True:
+        with suppress(SystemExit, KeyboardInterrupt):
+            loop.run_forever()

@@ -1,0 +1,185 @@
+"""`async def` functions, and apps that have only async sessions."""
+
+import asyncio
+import sys
+import threading
+
+import pytest
+from support import need, until
+from support.stage import on
+
+import cairn
+from cairn._address import address_of
+from cairn.testing import run_jobs
+
+ASYNC_SESSIONS = ("sqlalchemy-asyncpg", "sqlalchemy-psycopg_async")
+
+
+def call(service, name, **kwargs):
+    return service.send("default", {"task": name, "kwargs": kwargs})
+
+
+@on("psycopg", "django")
+def test_jobs_run_together_on_one_loop_and_each_has_its_own_job_and_error(stage, service):
+    task, seen, all_here = stage.app.tasks(concurrency=40, max_deliveries=2), {}, asyncio.Event()
+
+    @task(name="meet", max_deliveries=1)
+    async def meet(number: int):
+        seen[number] = asyncio.get_running_loop()
+        if len(seen) == 40:
+            all_here.set()
+        await all_here.wait()
+        assert cairn.current_job().body["kwargs"] == {"number": number}
+        if number == 1:
+            sys.exit(3)
+        if number == 2:
+            raise asyncio.CancelledError
+
+    jobs = [call(service, "meet", number=number) for number in range(41)]
+    stage.work()
+    service.until_ended("default")
+    assert [job.body["kwargs"]["number"] for job in jobs if job.state != "done"] == [1, 2]
+    assert len(set(seen.values())) == 1
+    assert service.branches == {}
+
+
+def test_a_poll_takes_jobs_for_a_share_of_many_idle_threads(stage, service):
+    stage.app.queue("orders").handler(concurrency=32, transaction=False)(lambda job: stage.over.wait())
+    stage.work()
+    until(lambda: service.end_waits() or any(one.get("max") == 4 for one in service.sent("receive")))
+    with service.lock:
+        jobs = [service.send("orders", number) for number in range(40)]
+    until(lambda: len(service.bodies("orders", "leased")) == 32)
+    stage.over.set()
+    service.until_ended("orders")
+    assert {job.attempts for job in jobs} == {1}
+
+
+@on("psycopg", "django")
+def test_a_time_limit_a_cancel_and_a_drain_stop_the_coroutine_and_wait_for_its_clean_up(stage, service, clock):
+    orders, started, ended = stage.app.queue("orders", max_deliveries=1), [], {}
+
+    @orders.handler(concurrency=4, timeout_seconds=20)
+    async def handle(job):
+        started.append(job.body)
+        try:
+            await asyncio.sleep(0 if job.body == "healthy" else 3600)
+        except asyncio.CancelledError:
+            await asyncio.sleep(0)
+            ended[job.body] = jobs[job.body].state
+            if job.body != "stubborn":
+                raise
+
+    jobs = {item: service.send("orders", item, key=item) for item in ("cancelled", "slow", "stubborn")}
+    worker = stage.work(drain_seconds=0)
+    until(lambda: len(started) == 3)
+    assert orders.cancel("cancelled") == "cancelled"
+    clock.advance(11)
+    until(lambda: "cancelled" in ended)
+    clock.advance(11)
+    service.until_ended(service.send("orders", "healthy"), "orders")
+    assert ended == {"cancelled": "cancelled", "slow": "leased", "stubborn": "leased"}
+    assert all("more than 20 s" in jobs[item].reason for item in ("slow", "stubborn"))
+    assert f"at handle ({__file__}:" in jobs["slow"].reason
+    jobs["drained"] = service.send("orders", "drained")
+    until(lambda: "drained" in started)
+    worker.stop()
+    until(lambda: "drained" in ended)
+    assert (jobs["drained"].state, jobs["drained"].attempts) == ("waiting", 0)
+
+
+@on("psycopg", "django", *ASYNC_SESSIONS)
+def test_a_last_step_commits_once_and_not_on_the_loop(stage, service):
+    @stage.app.tasks()(name="label")
+    async def label():
+        loop_thread = threading.current_thread()
+
+        def store(tx=None):
+            stage.lib.write(tx, f"on the loop: {threading.current_thread() is loop_thread}")
+            if cairn.current_job().attempt == 1:
+                raise ValueError("no paper")
+
+        return store
+
+    job = call(service, "label")
+    stage.work()
+    service.until_ended(job)
+    assert (stage.db.items(), job.attempts) == (["on the loop: False"], 2)
+
+
+@on(*ASYNC_SESSIONS)
+def test_jobs_share_the_apps_only_engine_and_send_through_it(stage, service):
+    task, text = stage.app.tasks(concurrency=4, max_deliveries=1), need("sqlalchemy").text
+    follow = task(lambda tx, item: None, name="follow")
+
+    @task(name="pick")
+    async def pick(item: str):
+        async with stage.lib.async_sessions.begin() as tx:
+            await tx.execute(text("insert into items values (:item)"), {"item": item})
+            await follow.asend(tx, item)
+        await follow.asend_now(item)
+        follow.send_now(item)
+
+    for item in "abcdef":
+        call(service, "pick", item=item)
+    stage.work()
+    service.until_ended("default")
+    assert (service.failed("default"), stage.db.items(), len(stage.outbox())) == ({}, list("abcdef"), 18)
+    with stage.app._database._transaction("") as db:
+        address, _ = address_of(db)
+    assert (address["port"], address["user"], address["ssl"]) == (stage.db.server.port, "postgres", False)
+
+
+@on("django")
+def test_the_orm_of_django_uses_the_thread_of_each_job(stage, service):
+    from asgiref.sync import sync_to_async
+
+    both = threading.Barrier(2)
+
+    @stage.app.queue("orders").handler(concurrency=2)
+    async def handle(job):
+        await sync_to_async(lambda: (both.wait(), stage.lib.write(None, job.body)))()
+
+    for item in "ab":
+        service.send("orders", item)
+    stage.work()
+    service.until_ended("orders")
+    assert stage.db.items() == ["a", "b"]
+
+
+@on("psycopg")
+def test_a_test_runs_an_async_function_and_its_last_step(stage):
+    @stage.app.tasks()
+    async def double(number: int):
+        await asyncio.sleep(0)
+        return lambda tx: 2 * number
+
+    with stage.lib.begin() as tx:
+        double.send(tx, 21)
+        assert [job.value for job in run_jobs(stage.app, tx)] == [42]
+
+
+@on("sqlalchemy-asyncpg")
+def test_an_async_test_runs_its_jobs_on_its_own_loop(stage):
+    @stage.app.tasks()
+    async def look():
+        return asyncio.get_running_loop()
+
+    async def test():
+        async with stage.lib.async_sessions() as tx:
+            await look.asend(tx)
+            [job] = await tx.run_sync(lambda session: run_jobs(stage.app, session))
+        await tx.bind.dispose()
+        assert job.value is asyncio.get_running_loop()
+
+    asyncio.run(test())
+
+
+def test_an_async_function_that_expects_the_transaction_is_refused():
+    async def pick(tx, order):
+        pass
+
+    app = cairn.App(cairn.Psycopg("unused"))
+    for decorate in (app.tasks(), app.queue("orders").handler(transaction=True)):
+        with pytest.raises(TypeError, match="an async function can't have the job's transaction"):
+            decorate(pick)
