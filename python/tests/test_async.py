@@ -46,7 +46,7 @@ def test_jobs_run_together_on_one_loop_and_each_has_its_own_job_and_error(stage,
 def test_a_poll_takes_jobs_for_a_share_of_many_idle_threads(stage, service):
     stage.app.queue("orders").handler(concurrency=32, transaction=False)(lambda job: stage.over.wait())
     stage.work()
-    until(lambda: service.end_waits() or any(one.get("max") == 4 for one in service.sent("receive")))
+    until(lambda: service.end_waits() or any(one.get("maxMessages") == 4 for one in service.sent("receive")))
     with service.lock:
         jobs = [service.send("orders", number) for number in range(40)]
     until(lambda: len(service.bodies("orders", "leased")) == 32)
