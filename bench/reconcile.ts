@@ -68,7 +68,7 @@ const repair = (count: number, mebibytes = 0): Promise<{ readonly ms: number; re
         i % 10 === 0
           ? { target: { exchange: "events", routingKey: "" }, message: { ...message, key: `key-${i}` } }
           : { target: { queue: "jobs" }, message };
-      const named = marked(job.message, withMarks({ accepted: [], sent: [job] }).mark, 0);
+      const named = marked<Addressed["message"]>(job.message, withMarks({ accepted: [], sent: [job] }).mark, 0);
       digests.push(identityOfSent("jobs", named));
       return { ...job, message: named };
     };
