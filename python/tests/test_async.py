@@ -107,6 +107,23 @@ def test_a_last_step_commits_once_and_not_on_the_loop(stage, service):
     assert (stage.db.items(), job.attempts) == (["on the loop: False"], 2)
 
 
+@on("psycopg")
+@pytest.mark.filterwarnings("ignore:coroutine .* was never awaited")
+def test_an_async_last_step_fails_its_job_and_says_what_to_do(stage, service):
+    async def store(tx):
+        stage.lib.write(tx, "never")
+
+    @stage.app.tasks(max_deliveries=1)(name="label")
+    async def label():
+        return store
+
+    job = call(service, "label")
+    stage.work()
+    service.until_ended(job)
+    assert "define a last step with a plain def" in job.reason
+    assert stage.db.items() == []
+
+
 @on(*ASYNC_SESSIONS)
 def test_jobs_share_the_apps_only_engine_and_send_through_it(stage, service):
     task, text = stage.app.tasks(concurrency=4, max_deliveries=1), need("sqlalchemy").text
