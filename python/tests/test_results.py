@@ -201,4 +201,26 @@ def test_an_async_send_has_a_row(new_stage, driver):
 
     job = asyncio.run(send())
     assert asyncio.run(stage.app.aresult(job)).state == "waiting"
+    with pytest.raises(TypeError, match="this call (can join only|needs your transaction's AsyncSession)"):
+        asyncio.run(stage.app.acancel(job, "no transaction"))
     assert asyncio.run(stage.app.acancel(job)) == "cancelled"
+
+
+@on("sqlalchemy-asyncpg", "sqlalchemy-psycopg_async")
+def test_an_async_read_and_cancel_join_the_transaction_of_a_request(stage):
+    pick = define(stage, tasks_of(stage), lambda tx, item: None)
+
+    async def request():
+        async with stage.lib.async_sessions() as tx:
+            job = await pick.asend(tx, "tea")
+            assert (await stage.app.aresult(job, tx)).state == "waiting"
+            await tx.commit()
+            for end, state in ((tx.rollback, "waiting"), (tx.commit, "cancelled")):
+                assert await stage.app.acancel(job, tx) == "cancelled"
+                await end()
+                assert (await stage.app.aresult(job)).state == state
+            with pytest.raises(TypeError, match=r"await asend\(\), aresult\(\) or acancel\(\)"):
+                stage.app.cancel(job, tx)
+        await tx.bind.dispose()
+
+    asyncio.run(request())
