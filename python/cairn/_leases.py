@@ -8,17 +8,18 @@ from ._errors import CairnError, NoAnswer, log
 from ._job import LEASE_ENDED, Lease
 from ._service import CALL_SECONDS, Service
 
-_PROGRESS_EVERY_SECONDS = 1
+# The pause before new progress is sent, and before a renewal that has failed is repeated.
+_SOON_SECONDS = 1
 
 
 def renew(service: Service, leases: list[Lease], lease_seconds: int) -> None:
     """Renews those that are due."""
-    # Two renewals may fail before the lease ends.
     period = lease_seconds / 3
     now = time.monotonic()
 
     def is_due(lease: Lease) -> bool:
-        pause = period if _progress_of(lease) == lease.sent_progress else min(period, _PROGRESS_EVERY_SECONDS)
+        is_urgent = lease.has_missed_renewal or _progress_of(lease) != lease.sent_progress
+        pause = min(period, _SOON_SECONDS) if is_urgent else period
         return lease.is_renewed and lease.renewed_at + pause <= now
 
     due = [(lease, lease.delivery["deliveryId"], _progress_of(lease)) for lease in leases if is_due(lease)]
@@ -32,10 +33,15 @@ def renew(service: Service, leases: list[Lease], lease_seconds: int) -> None:
         body = {**body, "progress": progress} if progress else body
         answer = service.call("POST", "/deliveries/extend", body, timeout_seconds=min(period, CALL_SECONDS))
     except (CairnError, NoAnswer) as error:
-        log.warning("cannot renew the lease of message %s: %s", due[0][0].delivery["messageId"], error)
+        news = [lease for lease, _, _ in due if not lease.has_missed_renewal]
+        for lease in news:
+            lease.has_missed_renewal = True
+        if news:
+            log.warning("cannot renew the lease of message %s: %s", news[0].delivery["messageId"], error)
         return
     for (lease, _, value), outcome in zip(due, answer["outcomes"]):
         lease.sent_progress = value
+        lease.has_missed_renewal = False
         if outcome.get("cancelled") or outcome["status"] != "extended":
             # If a branch holds the job by now, its handler has returned, and this changes nothing.
             lease.is_renewed = False

@@ -51,6 +51,22 @@ def test_a_renewal_without_cairns_answer_is_followed_by_the_next(stage, service,
     assert shop.attempts == ["tea 1"]
 
 
+def test_a_lease_survives_an_outage_that_spans_two_of_its_renewals(stage, service, clock, caplog):
+    service.fail("extend", times=2)
+    shop = Shop(stage, max_deliveries=1)
+    hold = shop.hold("tea")
+    stage.work()
+    hold.until_held()
+    for count in (1, 2):
+        clock.advance(10)
+        service.until_called("extend", count)
+    clock.advance(1)
+    until_renewed(service, "tea")
+    assert caplog.text.count("cannot renew the lease") == 1
+    hold.let_go()
+    shop.expect_handled("tea")
+
+
 def test_a_cancel_interrupts_only_its_job_even_if_the_others_are_renewed_at_other_times(stage, service, clock):
     shop, holds = Shop(stage, concurrency=5, max_deliveries=1), {}
     stage.work()
