@@ -143,6 +143,17 @@ def test_keeps_its_job_after_its_time_limit_and_may_still_succeed(stage, service
     assert (slow.job.state, slow.runs, stage.db.items()) == ("done", [1], ["late"] * has_step)
 
 
+def test_a_handler_that_has_failed_does_not_hang_while_its_job_is_given_back(stage, service, clock, caplog):
+    release = service.hang("release")
+    slow = hold(stage, service, lambda job: 1 / (job.attempt - 1), timeout_seconds=5)
+    slow.go_on.set()
+    release.until_struck()
+    pass_time(service, clock, 45, 30)
+    assert "stays with its handler" not in caplog.text and "lacks 1 of its" not in caplog.text
+    release.end()
+    until(lambda: service.end_delays() or slow.job.state == "done")
+
+
 def test_a_handler_that_heeds_its_time_limit_has_not_succeeded(stage, service, clock):
     slow = hold(stage, service, lambda job: job.attempt == 1 and job.interrupted.wait(), timeout_seconds=5)
     slow.go_on.set()
