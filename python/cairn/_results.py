@@ -40,6 +40,7 @@ _LOOK_EVERY_SECONDS = 1
 _DELETING_EVERY = 50
 _DELETED_AT_ONCE = 1000
 # So often, with a second between, a worker tries to note the end of a job that no transaction of its own has ended.
+# The tries in an outage don't count, because the row would then say "running" for a week.
 _TRIES = 30
 _COLUMNS = ("state", "job", "attempts", "worker", "started_at", "attempted_at", "finished_at", "value", "errors")
 
@@ -124,10 +125,13 @@ def encoded(value: Any, most_bytes: int, encode: Callable[[Any], str]) -> dict[s
 class ResultRow:
     """The row of a job, during one attempt."""
 
-    def __init__(self, lease: Lease, transaction: Transactions, stop: threading.Event) -> None:
+    def __init__(
+        self, lease: Lease, transaction: Transactions, takes_writes: Callable[[], bool], stop: threading.Event
+    ) -> None:
         self.is_cancelled = False
         self._lease = lease
         self._transaction = transaction
+        self._takes_writes = takes_writes
         self._stop = stop
         self._key = _key_of(lease.delivery["messageId"])
         # It tells this attempt from a later one, which may begin as soon as this one has given the job back.
@@ -204,13 +208,16 @@ class ResultRow:
 
     def _end_alone(self, tries: int, condition: str, state: str, **fields: Any) -> None:
         self._has_ended = True
-        for left in reversed(range(tries)):
+        while True:
             try:
                 with self._transaction() as db:
                     self._end(db, condition, state, **fields)
                 return
             except Exception as error:
-                if not left or self._stop.wait(1):
+                # The next attempt corrects the row of a job that waits.
+                if state == "waiting" or self._takes_writes():
+                    tries -= 1
+                if not tries or self._stop.wait(1):
                     return log.error("cannot note that the job %s is %s: %s", self._key, state, error)
 
 

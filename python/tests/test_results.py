@@ -121,6 +121,20 @@ def test_a_job_without_a_transaction_has_a_result_and_needs_no_branch(stage, ser
     assert "more than 1048576 bytes" in huge.reason and "can't be encoded" in odd.reason
 
 
+def test_a_job_that_ends_in_a_long_outage_gets_its_result_afterwards(new_stage, service, clock, monkeypatch):
+    monkeypatch.setattr(_results, "_TRIES", 2)
+    stage = new_stage("psycopg-url", has_gate=True)
+    pick = define(stage, tasks_of(stage), lambda tx, item: stage.gate.go_down() or item, transaction=False)
+    job = pick.send_now("tea")
+    stage.relay()
+    stage.work()
+    until(lambda: not stage.gate.is_open)
+    clock.until_pauses(100)
+    stage.gate.is_open = True
+    service.until_ended("default")
+    assert stage.app.result(job) == cairn.Result(job, "pick", "done", 1, None, "tea", None)
+
+
 def test_a_job_waits_again_after_a_failure_and_after_a_drain(stage, service):
     def run(tx, item):
         if cairn.current_job().attempt == 1:
