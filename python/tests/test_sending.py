@@ -235,17 +235,20 @@ def test_a_send_through_aiomysql_is_refused_with_autocommit_which_older_adapters
 
 
 @on("django")
-def test_a_send_from_on_commit_which_a_crash_would_lose_causes_one_warning(stage, caplog):
+def test_a_send_from_on_commit_which_a_crash_would_lose_causes_one_warning_for_each_function(stage, caplog):
     from django.db import transaction
 
     orders = stage.app.queue("orders")
+    pick = stage.app.tasks("default")(lambda order: None, name="shop.pick")
     orders.send("outside")
     with transaction.atomic():
         orders.send("inside")
         for _ in range(2):
             transaction.on_commit(lambda: orders.send("after"))
+            transaction.on_commit(lambda: pick.send(17))
         assert caplog.messages == []
-    assert ["sent from on_commit" in text for text in caplog.messages] == [True]
+    names = [text.partition(" is sent from on_commit")[0] for text in caplog.messages]
+    assert names == ["a job of orders", "a job of shop.pick"]
 
 
 @pytest.mark.parametrize("library", LIBRARIES)
