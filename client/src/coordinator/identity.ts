@@ -155,7 +155,7 @@ export class Identity {
   async #look(options?: CallOptions): Promise<Found> {
     const found = await this.#find(options);
     if (await this.#adoptInTest(found)) return this.#look(options);
-    const heldAs = (await this.#checkHome(found, options)) ?? (found.turn < 0 ? "further" : undefined);
+    const heldAs = (await this.#checkHome(found, options)) ?? (found.turn === -1 ? "further" : undefined);
     if (heldAs === undefined) await this.#table.register?.(found.storeId);
     await this.#openEvidence(found.storeId, found.id);
     return { ...found, heldAs };
@@ -194,7 +194,7 @@ export class Identity {
   async #openEvidence(storeId: string, id: string): Promise<void> {
     if (!this.#table.keepsLog || this.#evidence?.database === id) return;
     this.#evidence = new Evidence(storeId, id, () => this.#table.readEvidence(id));
-    await this.#evidence.refresh();
+    await this.#evidence.renew();
   }
 
   /** Several clients of a database may share the connection. The last one that was active still has its pool. */

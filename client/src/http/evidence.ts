@@ -54,7 +54,7 @@ export class Evidence {
   }
 
   /** Never rejects. */
-  async refresh(): Promise<void> {
+  async renew(): Promise<void> {
     this.#reading = joinable(this.#reading) ?? this.#readNow();
     if (!(await endsWithin(READ_MS, this.#reading))) this.#withoutReadUntilMs = Date.now() + WITHOUT_READ_MS;
   }

@@ -25,8 +25,8 @@ export const encodeMessage = (
   given: Passed<SendAtOptions> | undefined,
   format: Format = {},
 ): MessageInput | Promise<MessageInput> => {
-  // JSON leaves out the fields that are undefined.
-  const { at, ...options } = (given ?? {}) as SendAtOptions;
+  // JSON leaves out the fields that are undefined. A handler may pass on those of its message, but the new job has its own identity.
+  const { at, identity: _, ...options } = (given ?? {}) as SendAtOptions & { readonly identity?: string };
   const dueAtMs = dueAtMsOf(at, options.delaySeconds);
   refuseBareHandle(options);
   checkPerTenant(options?.maxPerTenant);
