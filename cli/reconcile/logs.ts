@@ -1,5 +1,6 @@
 /** Reads the commit records of applications' databases, on PostgreSQL and MySQL. It writes only the decisions of branches in doubt. */
 import type { Decision } from "../../client/src/coordinator/endings.ts";
+import { PLACE } from "../../client/src/databases/postgres/place.ts";
 import { DATABASE_ID_DIGITS } from "../../client/src/xid-format.ts";
 import { pgOptionsOf } from "../../local/database-tls.ts";
 import type { DatabaseUrl, Kind } from "../../local/database-url.ts";
@@ -17,6 +18,8 @@ export interface CommitRecord {
 export interface Log {
   /** The URL, without its password. */
   readonly shown: string;
+  /** The value of `PLACE`, on PostgreSQL. */
+  readonly place?: unknown;
   /** The database has an id for each store that it has used. */
   readonly ids: readonly { readonly storeId: string; readonly id: string; readonly turn: number }[];
   /** Makes sure that a transaction without a record can no longer commit. */
@@ -50,6 +53,7 @@ interface Dialect {
   /** An expression for the milliseconds of a time. */
   inMs(time: string): string;
   readonly now: string;
+  readonly place: string;
   /** Stands for the first value of a statement. */
   readonly value: string;
   end(): Promise<void>;
@@ -70,8 +74,8 @@ export async function openLogs(url: DatabaseUrl, closers: (() => Promise<void>)[
   try {
     const sql = await dialects[url.kind](url.secret);
     closers.push(sql.end);
-    const [clock] = await sql.query(`select ${sql.inMs(sql.now)} as now_ms`);
-    const aheadMs = Number(clock?.now_ms) - Date.now();
+    const [server] = await sql.query(`select ${sql.inMs(sql.now)} as now_ms, ${sql.place} as place`);
+    const aheadMs = Number(server?.now_ms) - Date.now();
     const logs: OpenedLog[] = [];
     for (const prefix of await sql.prefixes()) {
       const table = `${prefix}cairn_transactions`;
@@ -84,6 +88,7 @@ export async function openLogs(url: DatabaseUrl, closers: (() => Promise<void>)[
       const [lock] = await sql.query(`select store_id from ${prefix}cairn_outbox_lock`).catch(() => []);
       logs.push({
         shown,
+        place: server?.place,
         usedStores: used.map((row) => String(row.store_id)),
         outboxStore: lock && String(lock.store_id),
         ids: rows.map((row) => ({ storeId: String(row.store_id), id: String(row.id), turn: Number(row.turn) })),
@@ -137,6 +142,7 @@ const dialects: Readonly<Record<Kind, (url: string) => Promise<Dialect>>> = {
       query,
       inMs: (time) => `extract(epoch from ${time}) * 1000`,
       now: "clock_timestamp()",
+      place: PLACE,
       value: "$1",
       end: () => client.end(),
       async prefixes() {
@@ -184,6 +190,7 @@ const dialects: Readonly<Record<Kind, (url: string) => Promise<Dialect>>> = {
       query,
       inMs,
       now: "utc_timestamp(6)",
+      place: "null",
       value: "?",
       end: async () => connection.destroy(),
       prefixes: async () => ((await query("show tables like 'cairn\\_databases'")).length > 0 ? [""] : []),

@@ -38,7 +38,7 @@ export async function reconcile(options: ReconcileOptions): Promise<void> {
   const { from = [], since, dryRun = false, acceptLosses = false } = options;
   const urls = from.map((url) => parseDatabaseUrl(url, ["postgres", "mysql"], (rule) => misuse(`--from must ${rule}`)));
   await withStore(options, since !== undefined && !dryRun, async (opened) => {
-    const { store } = opened;
+    const { store, inside } = opened;
     const ledger = openLedger();
     const closers: (() => Promise<void>)[] = [];
     try {
@@ -59,7 +59,11 @@ export async function reconcile(options: ReconcileOptions): Promise<void> {
         report.problem(`${shown} has no tables of Cairn that know this store: check the URL, and its user's rights.`);
       }
       const replay = new Replay(opened, ledger, opened.hasSnapshots ? undefined : hold.sinceMs);
-      const run = { store, hold, givenMs: since, storeIds, ledger, report, replay };
+      const beside = inside && {
+        place: inside.place,
+        logs: await openLogs(parseDatabaseUrl(inside.url, ["postgres"], misuse), closers),
+      };
+      const run = { store, hold, givenMs: since, storeIds, beside, ledger, report, replay };
       const inDoubt = await survey(run, logs.flat());
       const mayGoOn = !report.show("read", "lost", "inDoubt", "handled", "open") || acceptLosses;
       report.showRepeats();

@@ -26,6 +26,7 @@ export class Report {
   readonly #counts = new Map<keyof typeof NAMES, number>();
   readonly #problems = new Map<string, { readonly unit: string | undefined; count: number; lastMs: number }>();
   readonly #jobs = new Map<string, Jobs>();
+  readonly #restored = new Set<string>();
   #shownAtMs = performance.now();
 
   count(what: keyof typeof NAMES, more = 1): void {
@@ -48,9 +49,18 @@ export class Report {
     this.#jobs.getOrInsertComputed(queue, () => ({ open: 0, ended: 0, keyed: 0 }))[kind]++;
   }
 
+  /** An application's database that also has the store. */
+  noteRestored(shown: string): void {
+    this.#restored.add(shown);
+  }
+
   /** Prints how many jobs may run once more. No log can rule that out, so it is no reason to stop. */
   showRepeats(): void {
     const note = (text: string): void => print(`note      ${printableLine(text)}\n`);
+    for (const shown of this.#restored)
+      note(
+        `${shown} has the store, and must be from the same backup. It then repeats its work since, and sends those jobs again.`,
+      );
     for (const [queue, { open, ended, keyed }] of this.#jobs) {
       if (ended === 0) {
         note(

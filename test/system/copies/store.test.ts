@@ -4,7 +4,7 @@ import { expect, it, onTestFinished, vi } from "vitest";
 import { Cairn } from "../../../client/src/index.ts";
 import { startCairn } from "../../../local/index.ts";
 import { itInRelease } from "../../support/suite/release-only.ts";
-import { callCairn } from "../cli/cairn.ts";
+import { callCairn, runCairn } from "../cli/cairn.ts";
 import { sqlAt, useDatabase } from "../postgres/rig.ts";
 import { at, BOTH_COMMANDS, dumpInto, expectHeld, expectWork, leaveMail, newMachine, openShop, say } from "./rig.ts";
 
@@ -44,6 +44,27 @@ it("lets a copy without work run, although it has a cron timer and a history", a
   await Promise.all([leaveMail(copy, "a"), leaveMail(copy, "b")]);
   await expectWork(copy, ["a", "b"]);
 });
+
+itInRelease(
+  "reconciles a store that was restored with an application's rows, but not from their former database",
+  async () => {
+    const [production, restored] = [await newProduction(), await newDatabase()];
+    await dumpInto(production, restored);
+    await expectWork(production, ["for Ann"]);
+    await say("resume", restored);
+    const reconcile = (from: string) => runCairn(["reconcile", "--database", restored, "--from", from]);
+
+    expect(await reconcile(production)).toMatchObject({
+      code: 2,
+      out: expect.stringMatching(/^check .* was restored with the store: give --from /m),
+    });
+    expect(await reconcile(restored)).toMatchObject({
+      code: 0,
+      out: expect.stringMatching(/^note .* has the store, and must be/m),
+    });
+    await expectWork(restored, ["for Ann"]);
+  },
+);
 
 itInRelease("holds a dump, says so everywhere, and goes on without a restart after `resume`", async () => {
   const restored = await newDatabase();

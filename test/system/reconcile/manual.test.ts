@@ -103,7 +103,11 @@ it("copies a database for staging", async () => {
   const name = newName();
   const STAGING = Object.assign(new URL(postgres.url), { pathname: `/${name}` }).href;
   await run(commandsOf("Back up and restore PostgreSQL").slice(0, 1), { ".dump shop": `.dump ${site.flags()[1]}` });
-  await run(commandsOf("Copy a database for staging"), { staging: name }, { STAGING });
+  await run(
+    commandsOf("Copy a database for staging"),
+    { "=OWNER": `=${postgres.env.PGUSER}`, staging: name },
+    { STAGING },
+  );
   expect(await callCairn(["queues", "--json", "--database", STAGING])).toMatchObject({
     code: 0,
     out: expect.not.stringContaining("jobs"),
