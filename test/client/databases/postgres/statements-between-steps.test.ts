@@ -124,7 +124,7 @@ describe("code that outlives the function of a transaction", () => {
     let kept: pg.PoolClient | undefined;
     const pool = driver.around(newPool(), async (text, run) => {
       const result = await run();
-      if (text.includes("'committed' where")) await kept?.query("rollback");
+      if (text.includes("select $1::text, 'committed'")) await kept?.query("rollback");
       return result;
     });
     const selling = (await open({}, pool)).transaction(async (tx: Transaction<pg.PoolClient>) => {
