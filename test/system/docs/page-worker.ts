@@ -46,6 +46,7 @@ class CallError extends Error {
 
 interface Delivery {
   readonly deliveryId: string;
+  readonly identity: string;
   readonly sequence: string;
   readonly body: string;
   readonly deliveryCount: number;
@@ -250,7 +251,11 @@ async function work(delivery: Delivery): Promise<Delivery | undefined> {
     const body = { ...JSON.parse(quote('{"accept":["DELIVERY_ID"]}', values)), ...JSON.parse(`{${results ?? ""}}`) };
     const startMs = Date.now();
     await call(quote("POST /dtx/XID/prepare", values), "xa", body);
-    await sql(quote("insert into cairn.cairn_transactions (gtrid, outcome) values ('GTRID', 'committed')", values));
+    const record = quote(
+      "insert into cairn.cairn_transactions (gtrid, outcome, decided_at, jobs) values ('GTRID', 'committed', clock_timestamp(), 'IDENTITY')",
+      { GTRID, IDENTITY: delivery.identity },
+    );
+    await sql(DATABASE_URL.startsWith("mysql") ? record.replaceAll(/ (decided_at|clock_timestamp\(\)),/g, "") : record);
     if (Date.now() - startMs > 24 * 3_600_000) throw new Error("the transaction took too long");
     at = 5;
     await sql("commit");
