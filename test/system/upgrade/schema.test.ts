@@ -65,7 +65,7 @@ it("`openCairn` refuses it before it creates a store, but goes on with tables th
 
 it("each relay offers both ways in its own words, and the one in a service goes on after the move", async () => {
   await load();
-  await postgres.pool.query(`truncate cairn_outbox, cairn_outbox_lock;
+  await postgres.pool.query(`truncate cairn_outbox, cairn_outbox_lock, cairn_transactions;
     insert into cairn_outbox (queue, body) values ('orders', '1')`);
   const service = await startRelaying([postgres.url]);
   await service.said("To keep them there, add public= in front of the URL. To move them");
