@@ -1,3 +1,15 @@
+/**
+ * Routes with the same rights share a function. A function for each route would make a stack of over 350 resources, in
+ * which most calls find their function cold, and it would protect little, because most routes may write the whole
+ * table. A single function would let every call write, and waiting acquires could use up the executions that commits
+ * need. All functions have the same asset, because separate ones would make the package too large. A route that moves
+ * to another function may answer 503 during that deployment.
+ *
+ * In AWS, there are no permissions for single queues. IAM sees only the path, but bodies name queues, too, so every
+ * call would have to read stored permissions. Separate deployments are simpler and safer. In IAM, `*` also matches
+ * slashes, so a scope that allows `GET /queues/{queue}` must also allow the routes below it.
+ */
+
 /** A function's permissions on the table. `scan` also allows reading and writing. */
 export type TableAccess = "none" | "read" | "write" | "scan";
 

@@ -1,3 +1,13 @@
+/**
+ * With polling alone, an idle consumer would get a message most of a second late. So the broker reports each write that
+ * may have made a message available, and that wakes one waiting acquire. If that one fills its response, or has lost
+ * its caller, it wakes the next. Acquires still poll, for leases that end and for the writes of other processes. In
+ * AWS, nothing wakes a function, so an acquire watches a busy group instead (`polling.ts`), for about 10 RRU.
+ *
+ * If all acquires woke, all but one would lose the race. The store can't report the writes, because it can't tell a
+ * lease from a release. Nor can an acquire watch the counters, because a send raises them before it stores its batch.
+ */
+
 import type { Idle, Waiter, WakeCause, WakeUps } from "./port.ts";
 
 interface Waiting {

@@ -1,3 +1,12 @@
+/**
+ * A failure counts as an attempt, unless an outage (`outages.ts`) or another message of its batch may be the cause. A
+ * batch can't be split if its COMMIT has failed, or if its handler was interrupted or has thrown `RetryLater`. All its
+ * messages then return without a count, and run one at a time.
+ *
+ * A handler of `queue.consume` can accept its message in a `db.transaction` of its own. If that commit fails, the
+ * attempt counts, and the message returns after the default delay, whatever `retryDelaySeconds` says.
+ */
+
 import { isUnavailable, Reject, RetryLater } from "../errors.ts";
 import type { Message, Redelivery } from "../message.ts";
 import { reasonOf } from "../reason.ts";

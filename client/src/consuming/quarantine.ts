@@ -5,6 +5,8 @@
  *
  * A crash also uses up the attempt of a job that is only leased. While the quarantine has a suspect, the consumer therefore asks the
  * service to skip last deliveries.
+ *
+ * A suspect doesn't wait for all other handlers, because that would stop the consumer for as long as its longest job.
  */
 import type { Failures } from "./failures.ts";
 import type { Leased } from "./leases.ts";

@@ -3,6 +3,9 @@
  * So the transactions of one process take turns for a key, which saves most refusals. A transaction keeps its database connection
  * while it waits, although the key's holder, or a recovery, may need one to end its branch. So a waiter helps the holder on its own
  * connection, and starts a recovery if the holder seems to be dead.
+ *
+ * If the key is still held 2 s later, the transaction fails. That also ends a deadlock which PostgreSQL can't see: a
+ * deferred constraint makes the holder's COMMIT wait for a row that the waiter has locked.
  */
 import type { CallOptions } from "../http/connection.ts";
 import { endsWithin, unlessAborted } from "../waiting.ts";

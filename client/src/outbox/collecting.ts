@@ -14,6 +14,10 @@
  *
  * A plain job can also go straight to Cairn, which is cheaper unless others share the hand-over. Only a hand-over shows whether they do.
  * So a busy process tries some, and keeps to them as long as it meets others. A loop in a lone function is busy, too, but meets none.
+ *
+ * The lock only saves work: order and exactly-once delivery rest on the outbox's own lock and the commit record. If the
+ * database refuses it, each function hands over its own rows. A lease in the outbox's row would cost a write for each
+ * turn, and outlast a dead collector. A waiting function never commits another's branch, because such commits conflict.
  */
 import { messageOf } from "../errors.ts";
 import { joinable } from "../platform.ts";

@@ -1,4 +1,14 @@
-/** Completes a branch that is too large for one transaction. */
+/**
+ * Completes a branch that is too large for one transaction.
+ *
+ * Its commit must still be all or nothing, so one write first decides it: that write stores the state `deciding`, the
+ * outcome and the allocated positions. Each step then applies a block of operations, and deletes or shortens that
+ * block. Any call on the branch continues the work, and so does the cleanup. Until the last step, a reader may see a
+ * part of the commit. `recover` doesn't list the branch, because it is not in doubt.
+ *
+ * A prepare stores such a branch only if it asks for `inSteps`. A consumer of batches and the outbox's hand-over rely
+ * on the refusal to find out how much fits one transaction.
+ */
 
 import { type Branch, type BranchOutcome, hasOperations, withNextVersion } from "../../domain/branch.ts";
 import { RECORDS_OF_OPERATIONS, RECORDS_PER_COMMIT } from "../../domain/limits.ts";

@@ -1,4 +1,14 @@
-/** Responses in the form that Lambda returns to the gateway. */
+/**
+ * Responses in the form that Lambda returns to the gateway.
+ *
+ * A response over Lambda's limit becomes a 500 after the call has taken effect, and escaping can nearly double nested
+ * JSON. So the entries of an answer have at most `ANSWER_BYTES`, and a large body is sent as base64. Counting the
+ * second escape instead could halve the messages of an answer, and only some callers accept compression.
+ *
+ * A single message always fits, because its request was measured with its escapes, too. Without `Content-Type:
+ * application/json`, the gateway passes a request as base64, so it can have only 4.7 MB.
+ */
+
 import { isRefusal, type Refusal } from "../../domain/refusal.ts";
 import { problemOf } from "./problem.ts";
 

@@ -1,6 +1,8 @@
 /**
  * The frequent statements are functions of the schema. Planning them takes longer than running them, and the server keeps a function's
  * plans, also behind a pooler. They find their table by the search path, so a renamed schema never writes to its namesake.
+ *
+ * A service replaces an earlier version's functions at its start, so a function whose results change needs a new name.
  */
 import { hash } from "node:crypto";
 import { PAGE_BYTES } from "../like-dynamodb.ts";

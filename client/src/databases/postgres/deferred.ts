@@ -1,3 +1,8 @@
+/**
+ * A deferred constraint may wait for locks at the COMMIT, after a group's rows have got their place. So if the database
+ * has any, a transaction checks them before it inserts those rows. The client notices the first one within 10 s.
+ */
+
 import type { Query } from "./marks.ts";
 
 /** A migration may add a constraint while the process runs. */

@@ -1,3 +1,10 @@
+/**
+ * A send commits or rolls back exactly as an INSERT at the same point of the transaction would, and so does an accept
+ * or a change of a timer. The client marks that point with a local setting, so `RESET ALL` fails the transaction. A
+ * send after a failed statement is undone by the next rollback to a savepoint, and with postgres.js it fails the whole
+ * transaction. If an ORM turns the transaction into a savepoint, its messages wait for the outer commit.
+ */
+
 import type { Marks } from "../../queues/collector.ts";
 import { endsWithin, nextTurn } from "../../waiting.ts";
 import type { Rows } from "../sql/connection.ts";

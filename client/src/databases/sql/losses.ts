@@ -3,6 +3,10 @@
  * ends an idle transaction look alike. But the first is an outage, and the second would happen again at each attempt.
  *
  * Only the time of the handler is watched. After that the transaction waits for Cairn, so an idle timeout is not the job's fault.
+ *
+ * MySQL may close an idle connection without a reason, so the client compares the handler's pause with its timeouts. If
+ * an adapter hides its connections, the loss shows only when a statement fails, or with postgres.js 3 at once. After
+ * most of the idle timeout has passed, the client blames that setting, even if a restart was the cause.
  */
 import { noteEvidence } from "../../consuming/outages.ts";
 import type { RunOptions } from "../../coordinator/coordinator.ts";

@@ -2,6 +2,9 @@
  * Adds up runs by the minute, so that a chart need not read them. A minute is *open* while only its runs are stored. When no more of
  * them can arrive, the recovery job *closes* it by storing its sums. It closes the oldest minute first, so the newest stored one divides
  * the two kinds: each earlier minute is stored or had no runs, and each later one is open. That needs no cursor and no lock.
+ *
+ * A run that reaches the table more than 40 s late, as in an outage, may be in the history but not in the chart. For an
+ * idle queue with up to four partitions, each job makes two queries, or three if the queue keeps all runs.
  */
 import { addRun, CHART_MS, emptySums, MINUTE_MS, type RunSums, stepOf } from "../../../domain/chart.ts";
 import { secondsOf } from "../../../domain/history.ts";

@@ -2,6 +2,12 @@
  * Records runs in two steps. A run is described before the write that ends it, because that write removes its lease and its body. It is
  * recorded only after the table has confirmed the write to this call. The write's conditions let only one call end a delivery, so the
  * history has each run at most once. It may lack a run, but it never has one that didn't happen.
+ *
+ * A record in the same transaction would be exact. But a plain accept would cost twice as much, a commit would have
+ * room for fewer records, and a throttled history would stop the queue. Only DynamoDB has a stream, and a deletion in
+ * it doesn't say why the messages have left. An index by id or key would cost a write for each run, where 50 share one.
+ *
+ * A run expires by the retention that applied when it ended, so a longer one applies only to new runs.
  */
 import { type Ending, type History, historyByMode, kindOf, type Outcome, secondsOf } from "../../../domain/history.ts";
 import type { MessageBatch } from "../../../domain/message-batch.ts";

@@ -7,6 +7,14 @@
  * such batches costs one query for each partition. A cursor has the start of the last round, and how far it has come in each partition.
  *
  * A round also stores the pointer to a job again if its key has lost it, for example while the service was not running.
+ *
+ * Records that never expire would need a scan of the whole table. Renewing them costs an old job about two write units
+ * every five days, and a queue that is older than ten days half a read unit in each run.
+ *
+ * If a round takes more than 15 days, a record can expire. Until the round reaches that job, its key can't find or
+ * cancel it, and another job may wait beside it. If a prepared branch has held it all that time, it doesn't count for
+ * its tenant's limit, or hold back its key in other lanes. Dead letters are not renewed, because only their bodies say
+ * whether they have a key. So after 30 days, `queue.job` and `queue.outcome` may not know one until it is redriven.
  */
 import { RENEWAL } from "../../../domain/limits.ts";
 import { effectiveStateOf, hasExpired, type MessageBatch, mayBeJob } from "../../../domain/message-batch.ts";

@@ -1,4 +1,13 @@
-/** The sweeps of the recovery job. A run reads a bounded part of the store, and the next one continues from its cursors. */
+/**
+ * The sweeps of the recovery job. A run reads a bounded part of the store, and the next one continues from its cursors.
+ *
+ * Each message can have its own time to live, and an index of those times would cost each enqueue a write. So the sweep
+ * reads the queues, and needs a minute for each 1,000 queues, or for each 1,000 batches of a deep queue. If both
+ * numbers are large, they multiply. An expired message that no consumer meets can reach its dead-letter queue that much
+ * later, and after newer ones. But it is never delivered, and a full queue is swept at once. An unreadable record is
+ * logged and counted only in the run that reaches it, which may be too seldom to raise the alarm.
+ */
+
 import { DELETED_QUEUE_SWEEP_MS, SWEEP_BUDGET } from "../../../domain/limits.ts";
 import {
   isLimited,
