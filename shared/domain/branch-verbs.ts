@@ -1,6 +1,6 @@
 /**
  * The branch verbs as pure functions. Each returns what happens to the branch and the XA status, or a refusal; the
- * rules are in `docs/protocol/branch-states.md`. Checks run in this order: timed out, still associated, rollback-only, phase
+ * rules are in `docs/protocol/xa.md`. Checks run in this order: timed out, still associated, rollback-only, phase
  * flag.
  */
 import {

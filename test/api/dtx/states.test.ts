@@ -23,7 +23,7 @@ import {
 } from "../../support/steps/moves.ts";
 
 /**
- * The rules of `docs/protocol/branch-states.md`, cell by cell. A row is a command and who gives it; a cell is what it answers in one situation, and the state that
+ * The rules of `docs/protocol/xa.md`, cell by cell. A row is a command and who gives it; a cell is what it answers in one situation, and the state that
  * `GET /dtx/{xid}` tells afterwards. A refusal, and a status that says nothing of a change, must leave the whole branch as it was.
  */
 interface Row {

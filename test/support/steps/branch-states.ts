@@ -10,7 +10,7 @@ export interface Cast {
   readonly stranger: Client;
 }
 
-/** Every state of `docs/protocol/branch-states.md`, and of each state the forms in which commands answer differently. */
+/** Every state of `docs/protocol/xa.md`, and of each state the forms in which commands answer differently. */
 export const situations = [
   "none",
   "active",

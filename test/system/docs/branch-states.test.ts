@@ -30,7 +30,7 @@ import {
 import { isRefusal, type Refusal } from "../../../shared/domain/refusal.ts";
 import { deadlineMs, here, nowMs, other, startedMs, xid } from "../../unit/domain/branches.ts";
 
-const text = page("docs/protocol/branch-states.md");
+const text = page("docs/protocol/xa.md");
 
 type Standing = "active" | "suspended" | "not in it";
 
@@ -267,7 +267,7 @@ const answers = (column: string, of: Call["of"], cell: (branch: Branch) => strin
   return [...new Set(meant.map(({ branch }) => cell(branch)))].join(" / ") || "–";
 };
 
-const verbs = cellsOf("Verbs", ["none", ...columnsOf(false)]);
+const verbs = cellsOf("Branch states", ["none", ...columnsOf(false)]);
 const deciding = cellsOf("Deciding", columnsOf(true));
 const deadlines = cellsOf("Sessions and deadlines", columnsOf(false));
 

@@ -101,7 +101,7 @@ interface Row {
 }
 
 /**
- * The verbs of `docs/protocol/branch-states.md`, written from the page. Cells that the page leaves empty follow from its other
+ * The verbs of `docs/protocol/xa.md`, written from the page. Cells that the page leaves empty follow from its other
  * rules.
  */
 const rows: readonly Row[] = [

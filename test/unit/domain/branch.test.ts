@@ -40,7 +40,7 @@ const neverChanged = unchanged(
 type Cells = readonly (readonly [Situation, string])[];
 
 /**
- * The section "Sessions and deadlines" of `docs/protocol/branch-states.md`, for a branch that `here` and `other` were associated
+ * The section "Sessions and deadlines" of `docs/protocol/xa.md`, for a branch that `here` and `other` were associated
  * with.
  */
 const rows: readonly { readonly event: string; readonly meeting: (b: Branch) => Branch; readonly cells: Cells }[] = [

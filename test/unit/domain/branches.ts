@@ -75,7 +75,7 @@ const forms = {
 
 export type Situation = keyof typeof forms;
 
-/** Every state of `docs/protocol/branch-states.md`, in each form for which some call returns something else. */
+/** Every state of `docs/protocol/xa.md`, in each form for which some call returns something else. */
 export const situations = Object.keys(forms) as Situation[];
 
 /** A branch in this situation. `here` and `other` have been associated with it. */
