@@ -14,6 +14,9 @@ const enclosing = sharedByCopies("enclosingTransaction", new AsyncLocalStorage<{
  * Lets `work` send jobs and run transactions while a transaction's function is running, and returns its result. What it commits stays
  * after a rollback, and a retry repeats it.
  *
+ * An inner `db.transaction` takes a second connection. A socket keeps the asynchronous context of the code that has
+ * opened it, so also use this to open a shared connection whose callbacks send jobs for other requests.
+ *
  * @example
  * import { outsideTransaction } from "cairn-client";
  *

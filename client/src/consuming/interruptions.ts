@@ -2,6 +2,7 @@
  * A handler ends by returning, by throwing, or because something interrupts it. JavaScript can't stop a function, so an interruption
  * only aborts the message's signal, which also rolls its transaction back. The handler may run on. The table below says what each kind
  * of consumer then does. Only `interrupt` aborts a signal, and only `Attempt` waits for a handler.
+ * A pushed function has no lease to wait for, so it waits until its own deadline instead.
  */
 
 interface Consequences {

@@ -2,6 +2,7 @@
  * After a crash, nobody knows which job has caused it. Each job that is left with one attempt is a suspect: it may crash the process
  * again, and must not take another job's last attempt with it. So a suspect and the other jobs at risk take turns, in the order of
  * their arrival. All other jobs run beside them.
+ * Only `onError` reports that wait: `cairn why` can't see it.
  *
  * A crash also uses up the attempt of a job that is only leased. While the quarantine has a suspect, the consumer therefore asks the
  * service to skip last deliveries.

@@ -7,6 +7,7 @@
  *
  * A rollback doesn't undo what the step has done to its message, such as taking rows out of the body. Such a step would commit only the
  * rest, so its whole job runs again. Changes of the handler's own variables can't be seen here.
+ * Nor can changes of the body's private fields.
  */
 import { isDeepStrictEqual } from "node:util";
 import { OUTAGE_PAUSE_MS } from "../consuming/leases.ts";

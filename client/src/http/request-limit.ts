@@ -5,7 +5,7 @@
  * - Calls that wait get half. One that finds this share used up asks without waiting, so its caller polls.
  * - The polls of `outcome`, of which a process may have thousands, get a quarter, and queue for it.
  *
- * Other runtimes have no such limit, so there no call waits for another.
+ * `BUN_CONFIG_MAX_HTTP_REQUESTS` raises the limit. Other runtimes have none, so there no call waits for another.
  */
 import { sharedByCopies } from "../brand.ts";
 import { unlessAborted } from "../waiting.ts";

@@ -5,6 +5,9 @@
  *
  * The caller, or the very job that it wants to cancel, may be holding the pool's last connection. So a slow read is repeated beside
  * the pool, and a call never waits long for it.
+ *
+ * If the read fails or takes two seconds, the call goes on without it, but `cancelJob` throws instead of answering
+ * `none`. If the outbox is too long to tell (`serving.ts`), `job` and `retryJob` wait for `retryForMs`, and then throw.
  */
 import { joinable } from "../platform.ts";
 import { endsWithin, unlessAborted } from "../waiting.ts";

@@ -4,6 +4,9 @@
  *
  * That takes a connection, which the caller may be holding. So a key is forgotten as soon as the relay has handed over all rows, for
  * whatever reason, in a run that began after the key's commit. Calls for other keys never use the database.
+ *
+ * The keys are noted without their queues, so until Cairn has such a job, `job(key)` says `waiting` on other queues,
+ * too.
  */
 import type { Coordinator } from "../coordinator/coordinator.ts";
 import { endsWithin, pause, unlessAborted } from "../waiting.ts";

@@ -1,6 +1,7 @@
 /**
  * Handlers that have all connections of their pool wait for ever as soon as each needs a second one, and so does the rest of the
  * application. So the handlers of all queues take turns, and together leave one connection free.
+ * The connections of `db.transaction` don't count.
  */
 import { sharedByCopies } from "../../brand.ts";
 import { unlessAborted } from "../../waiting.ts";
