@@ -59,16 +59,15 @@ it("the README's program runs on PostgreSQL, and then with one changed line agai
   expect(readme.whole.split("\n").filter((line) => !readme.onPostgres.includes(line))).toHaveLength(1);
 });
 
-it("the worker of adapters.md keeps the jobs that throw, are rejected or hang, and the program of failed-jobs.md retries one", async () => {
+it("the worker of adapters.md keeps the jobs that throw, are rejected or hang, and another process retries one", async () => {
   await postgres.pool.query("create database drinks");
   const pool = new pg.Pool({ ...postgres.pool.options, database: "drinks" });
   onTestFinished(() => pool.end());
   await pool.query("create table orders (item text)");
   const cairn = await embedCairn(pool);
   onTestFinished(() => cairn.stop());
-  const [worker = "", second = ""] = ["reference/adapters", "guides/failed-jobs"].map(
-    (guide) => programsIn(page(`docs/${guide}.md`)).find(({ code }) => code.includes('"drinks"'))?.code,
-  );
+  const programs = programsIn(page("docs/reference/adapters.md"));
+  const worker = programs.find(({ code }) => code.includes('"drinks"'))?.code ?? "";
   const env = { ...postgres.env, PGDATABASE: "drinks" };
   const { output } = start(worker.replace("concurrency: 5", "$&, handlerTimeoutSeconds: 2"), env);
   const drinks = cairn.queue("drinks");
@@ -85,7 +84,8 @@ it("the worker of adapters.md keeps the jobs that throw, are rejected or hang, a
   expect(output()).toContain("no milk");
   expect((await pool.query("select item from orders")).rows).toEqual([{ item: "tea" }]);
 
-  expect(await runProgram(second, env)).toEqual({ stdout: `${/\/\/ (.*)/.exec(second)?.[1]}\n`, stderr: "" });
+  expect(await drinks.job("beer")).toMatchObject({ error: "not on the menu" });
+  expect(await drinks.retryJob("beer")).toBe(true);
   expect(await drinks.job("beer")).toMatchObject({ state: "waiting" });
 });
 
