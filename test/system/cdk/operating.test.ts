@@ -11,7 +11,8 @@ import { blocks, page, section } from "../../../scripts/docs/markdown.ts";
 import { resourcesOf, synthesized, testApp } from "./synthesized.ts";
 
 const commands = blocks(
-  ["operating", "upgrading", "replicas"].map((name) => page(`docs/operations/${name}.md`)).join("") +
+  section(page("docs/operations/deploying.md"), "Operate the deployment") +
+    ["upgrading", "replicas"].map((name) => page(`docs/operations/${name}.md`)).join("") +
     section(page("docs/operations/backups.md"), "Restore DynamoDB"),
 )
   .filter(({ language }) => language === "console")

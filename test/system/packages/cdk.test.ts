@@ -56,8 +56,30 @@ it("publint and arethetypeswrong find nothing", async () => {
   expect(await project.npx("attw", tarball)).toContain("No problems found");
 });
 
+const APP_WITH_OPTIONS = `import { App, Stack } from "aws-cdk-lib";
+import { Certificate } from "aws-cdk-lib/aws-certificatemanager";
+import { Key } from "aws-cdk-lib/aws-kms";
+import { RetentionDays } from "aws-cdk-lib/aws-logs";
+import { Cairn } from "cairn-cdk";
+
+const app = new App();
+const stack = new Stack(app, "Messages", { env: { account: "123456789012", region: "eu-west-1" } });
+const certificateArn = "arn:aws:acm:eu-west-1:123456789012:certificate/1a2b3c4d";
+const cairn = new Cairn(stack, "Cairn", {
+  existingTable: { tableName: "restored" },
+  encryptionKey: Key.fromKeyArn(stack, "Key", "arn:aws:kms:eu-west-1:123456789012:key/5e6f7a8b"),
+  jwtAuthorizer: { issuer: "https://login.example.com", audience: ["cairn"] },
+  customDomain: {
+    domainName: "messages.example.com",
+    certificate: Certificate.fromCertificateArn(stack, "Certificate", certificateArn),
+  },
+  logRetention: RetentionDays.ONE_YEAR,
+  alarmTarget: "arn:aws:sns:eu-west-1:123456789012:on-call",
+  tags: { team: "payments" },
+});`;
+
 // The project has neither this repository nor esbuild. It is CommonJS, like the one that `cdk init` creates.
-describe("the apps of docs/operations/deploying.md", () => {
+describe("the app of docs/operations/deploying.md", () => {
   /** Fails if cdk-nag finds anything. */
   const checked = [
     'import { Validations } from "aws-cdk-lib";',
@@ -66,10 +88,11 @@ describe("the apps of docs/operations/deploying.md", () => {
   ];
 
   beforeAll(() => {
-    const examples = blocks(page("docs/operations/deploying.md")).filter(({ lines }) =>
+    const ofPage = blocks(page("docs/operations/deploying.md")).find(({ lines }) =>
       lines.includes("const app = new App();"),
     );
-    for (const [i, { lines }] of examples.entries()) project.write(`${i}.ts`, [...lines, ...checked].join("\n"));
+    const examples = [ofPage?.lines.join("\n") ?? expect.unreachable("the page has no app"), APP_WITH_OPTIONS];
+    for (const [i, code] of examples.entries()) project.write(`${i}.ts`, [code, ...checked].join("\n"));
     const files = examples.map((_, i) => `${i}.ts`);
     const types = { types: ["node"], typeRoots: [join(repository, "node_modules/@types")] };
     expect(compile(project, files, { module: "nodenext", target: "es2022", ...types })).toBe("");
