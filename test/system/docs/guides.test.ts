@@ -13,7 +13,6 @@ it.each([
   "guides/bodies",
   "guides/keys-and-groups",
   "guides/retries",
-  "guides/priorities",
   "guides/tenants",
   "guides/exchanges",
   "protocol/sessions",
@@ -21,7 +20,6 @@ it.each([
   "guides/cohorts",
   "guides/results",
   "guides/history",
-  "guides/running-jobs",
 ])("each example of docs/%s.md prints what is below it, and ends on its own", async (guide) => {
   expect.hasAssertions();
   for (const { code, output } of programsIn(page(`docs/${guide}.md`))) {

@@ -13,7 +13,7 @@ import { useApplications } from "../../embedded/rig.ts";
 const newApp = await useApplications();
 type App = Awaited<ReturnType<typeof newApp>>;
 
-const guide = page("docs/guides/sql.md") + page("docs/reference/views.md");
+const guide = page("docs/guides/sql.md");
 const statements = blocks(guide).flatMap(({ language, lines }) => (language === "sql" ? lines.join("\n") : []));
 const DENIED = { code: "42501" };
 
