@@ -166,7 +166,7 @@ const hasTooManyConsumers = (queue: string, history: readonly Event[]): boolean 
   return new Set(acquires.map(({ who }) => who)).size > CONSUMERS_PER_BATCH;
 };
 
-/** docs/guides/running-jobs.md: if the service dies during a cancel, the repeated call may answer `none`. */
+/** `Queue.cancelJob`: if the service dies during a cancel, the repeated call may answer `none`. */
 const isNoneAfterFailure = (own: readonly Event[], history: readonly Event[]): boolean =>
   all(own, "cancel answered").some(({ answer, who, n }) => {
     const since = all(own, "cancel").find((cancel) => cancel.who === who)?.n ?? n;
