@@ -5,6 +5,7 @@
  * Missing tables don't prove that the old outbox is gone. The address may now lead to another server, or someone may have renamed the
  * old database, and its rows would then wait unnoticed. So the relay notes PostgreSQL's own numbers for the database and its outbox, and
  * forgets the id only if the same run of the server no longer has them. MySQL has no such numbers for an ordinary user.
+ * Without that proof, the relay only logs the command. To forget an id, `cairn relay` needs the scope `operate`.
  */
 import type { Cairn } from "../../client/src/cairn.ts";
 import { digestOf } from "../../shared/telemetry/database-ids.ts";

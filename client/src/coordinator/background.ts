@@ -23,6 +23,8 @@ export interface BackgroundOptions {
    * The platform's function that keeps a request alive until a promise settles. A transaction then returns without waiting for the
    * outbox's hand-over or for a recovery. It is called during each request that leaves such work, so it must not be bound to one
    * request unless `db` is. Default: none.
+   *
+   * Import it from `@vercel/functions` or from `cloudflare:workers`.
    */
   readonly waitUntil?: (work: Promise<unknown>) => void;
   /** Called with errors of the background work and of `handler`. Default: `console.error`. */

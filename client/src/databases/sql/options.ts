@@ -8,6 +8,8 @@ export interface SqlOptions extends BackgroundOptions {
    * In a function, makes each committed transaction wait up to so many ms until Cairn has its messages, even with `waitUntil`. Its
    * `context` can shorten that. Without it, functions share their hand-overs, which is faster and cheaper under load: a transaction may
    * leave its messages to another function, and otherwise waits up to 1,000 ms. Default: none.
+   *
+   * Choose 5,000 or more to outlast a cold start of Cairn.
    */
   readonly outboxWaitMs?: number;
   /**
