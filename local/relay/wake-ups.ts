@@ -2,6 +2,15 @@
  * Lets a sender on PostgreSQL end the relay's pause between two polls, by `NOTIFY cairn_outbox` in its transaction.
  *
  * A notification is only a hint. The poll finds each row without one, so nothing here reports an error.
+ * The relay ignores the payload, and doesn't listen through a pooler, though senders may use one. A worker with
+ * `openCairn` only polls. The Python package notifies with this statement, and other languages may do the same:
+ *
+ *     select pg_notify('cairn_outbox', '')
+ *     where pg_notification_queue_usage() < 0.5 and pg_try_advisory_xact_lock(1129467393, 0);
+ *
+ * Transactions that have notified commit one at a time, so the lock lets only one notify, and the others skip it. A
+ * commit would fail if the server's queue of notifications were full. Leave the statement out in a process that sends
+ * more than about 50 jobs a second, and in a transaction that runs `PREPARE TRANSACTION`.
  */
 import type { Pool, PoolClient } from "pg";
 import { endsWithin, pause } from "../../client/src/waiting.ts";

@@ -1,4 +1,4 @@
-/** What the client can't prevent. The manual names each of these limits, in `guides/orms.md`, `reference/adapters.md`, `guides/mysql.md` or ADR 0042. */
+/** What the client can't prevent. The manual names each of these limits, in `guides/orms.md`, `guides/mysql.md` or ADR 0042. */
 import { databaseName } from "../support/sql/database.ts";
 import type { Violation } from "./bench.ts";
 import type { Case } from "./cases.ts";

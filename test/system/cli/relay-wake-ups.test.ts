@@ -17,10 +17,10 @@ const LISTENERS =
 const untilListening = (database: Database) =>
   expect.poll(() => database.query(`select pid ${LISTENERS}`), LONG).toHaveLength(1);
 
-const guide = readFileSync(new URL("../../../docs/reference/relay.md", import.meta.url), "utf8");
-const WAKE_UP = String(/```sql\n(select pg_notify.*?)```/s.exec(guide)?.[1]);
+const source = readFileSync(new URL("../../../local/relay/wake-ups.ts", import.meta.url), "utf8");
+const WAKE_UP = String(/select pg_notify.*?;/s.exec(source)?.[0]).replaceAll("\n *", "");
 
-it("the guide's statement wakes a relay that would not poll for an hour, even during a hand-over", async () => {
+it("the documented statement wakes a relay that would not poll for an hour, even during a hand-over", async () => {
   const [database, queue] = [await newDatabase(), await newQueue(service.client)];
   const env = { DATABASE_URL: database.url, CAIRN_URL: service.baseUrl };
   const relay = startRelay(env, "--poll-ms", "3600000", "--recover-seconds", "3600");

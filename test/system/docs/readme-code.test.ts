@@ -59,17 +59,44 @@ it("the README's program runs on PostgreSQL, and then with one changed line agai
   expect(readme.whole.split("\n").filter((line) => !readme.onPostgres.includes(line))).toHaveLength(1);
 });
 
-it("the worker of adapters.md keeps the jobs that throw, are rejected or hang, and another process retries one", async () => {
+const drizzleWorker = `
+  import { openCairn } from "cairn-server";
+  import { Reject } from "cairn-server/client";
+  import { fromDrizzle } from "cairn-server/client/drizzle";
+  import { drizzle } from "drizzle-orm/node-postgres";
+  import { pgTable, text } from "drizzle-orm/pg-core";
+  import pg from "pg";
+
+  const orders = pgTable("orders", { item: text() });
+  const pool = new pg.Pool();
+  const { cairn, db } = await openCairn(fromDrizzle(drizzle({ client: pool })));
+  const drinks = await cairn.queue<{ item: string }>("drinks").declare();
+  process.once("SIGTERM", () => cairn.stop().then(() => pool.end()));
+
+  db.consume(
+    drinks,
+    async ({ body: { item } }, tx) => {
+      await tx.client.insert(orders).values({ item });
+      if (item === "latte") throw new Error("no milk");
+      if (item === "beer") throw new Reject("not on the menu");
+      if (item === "cocoa") await new Promise(() => {}); // hangs
+    },
+    { concurrency: 5, handlerTimeoutSeconds: 2 },
+  );
+
+  await db.transaction(async (tx) => {
+    for (const item of ["tea", "latte", "beer", "cocoa"]) await tx.send(drinks, { item }, { key: item });
+  });`;
+
+it("a worker with Drizzle keeps the jobs that throw, are rejected or hang, and another process retries one", async () => {
   await postgres.pool.query("create database drinks");
   const pool = new pg.Pool({ ...postgres.pool.options, database: "drinks" });
   onTestFinished(() => pool.end());
   await pool.query("create table orders (item text)");
   const cairn = await embedCairn(pool);
   onTestFinished(() => cairn.stop());
-  const programs = programsIn(page("docs/reference/adapters.md"));
-  const worker = programs.find(({ code }) => code.includes('"drinks"'))?.code ?? "";
   const env = { ...postgres.env, PGDATABASE: "drinks" };
-  const { output } = start(worker.replace("concurrency: 5", "$&, handlerTimeoutSeconds: 2"), env);
+  const { output } = start(drizzleWorker, env);
   const drinks = cairn.queue("drinks");
   const jobs = () => Promise.all(["tea", "latte", "beer", "cocoa"].map((key) => drinks.job(key)));
   await expect

@@ -16,6 +16,42 @@ const postgres = usePostgres("fsync=on");
 const run = (code = "") => runProgram(code, postgres.env);
 const programsOf = (guide: string) => programsIn(page(`docs/guides/${guide}.md`));
 
+/** orms.md says that Knex needs the option `direct`, and that Kysely with its pool needs none. */
+const withKnex = `
+  import { openCairn } from "cairn-server";
+  import { fromKnex } from "cairn-server/client/knex";
+  import knex from "knex";
+  import pg from "pg";
+
+  const orm = knex({ client: "pg", connection: {} });
+  const { cairn, db } = await openCairn(fromKnex(orm), { direct: new pg.Pool() });
+  await db.transaction(async (tx) => {
+    const [{ id }] = await tx.client("orders").insert({ item: "tea" }, "id");
+    await tx.send("payments", { order: id });
+  });
+  await cairn.stop();
+  await orm.destroy();`;
+const withKysely = `
+  import { openCairn } from "cairn-server";
+  import { fromKysely } from "cairn-server/client/kysely";
+  import { type Generated, Kysely, PostgresDialect } from "kysely";
+  import pg from "pg";
+
+  interface Tables {
+    orders: { id: Generated<number>; item: string };
+  }
+  const pool = new pg.Pool();
+  const orm = new Kysely<Tables>({ dialect: new PostgresDialect({ pool }) });
+  const { cairn, db } = await openCairn(fromKysely(orm, { pool }));
+
+  await orm.transaction().execute(async (trx) => {
+    const { id } = await trx.insertInto("orders").values({ item: "tea" }).returning("id").executeTakeFirstOrThrow();
+    await db.within(trx).send("payments", { order: id });
+  });
+
+  await cairn.stop();
+  await orm.destroy();`;
+
 it("the examples of transactions.md, consumers.md and orms.md run in their order on an empty database, and end on their own", async () => {
   const [first] = programsOf("transactions");
 
@@ -32,9 +68,8 @@ it("the examples of transactions.md, consumers.md and orms.md run in their order
   const prisma = await generatedPrisma();
   const cairn = await embedCairn(postgres.pool);
   onTestFinished(() => cairn.stop());
-  // The worker, which keeps running, has its test in readme-code.test.ts.
-  const ofOrms = [...programsOf("orms"), ...programsIn(page("docs/reference/adapters.md"))];
-  for (const { code } of ofOrms.filter(({ code }) => !code.includes("db.consume("))) {
+  expect(programsOf("orms")).not.toEqual([]);
+  for (const code of [...programsOf("orms").map((program) => program.code), withKnex, withKysely]) {
     expect(await run(code.replace("./generated", prisma))).toEqual({ stdout: "", stderr: "" });
 
     const { rows } = await postgres.pool.query('select max(id) as "order" from orders');

@@ -39,12 +39,7 @@ const compilerOptions = {
 };
 
 it("each program of the README and the guides compiles as pasted in strict TypeScript", async () => {
-  const programs = globSync([
-    "README.md",
-    "client/README.md",
-    "docs/guides/*.md",
-    "docs/reference/{adapters,push}.md",
-  ]).flatMap((path) =>
+  const programs = globSync(["README.md", "client/README.md", "docs/guides/*.md"]).flatMap((path) =>
     programsIn(page(path))
       .filter(({ language }) => language === "ts")
       .map(({ code, file }, i) => [join(path.slice(0, -3), file ?? `${i + 1}.mts`), code] as const),

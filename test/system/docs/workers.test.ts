@@ -13,7 +13,7 @@ import { Project, repository, useFolder, workerd } from "../packages/project.ts"
 const postgres = usePostgres();
 const project = new Project(useFolder());
 
-const [sending, handling] = blocks(page("docs/reference/push.md"))
+const [sending, handling] = blocks(page("docs/guides/serverless.md"))
   .map(({ lines }) => lines.join("\n"))
   .filter((code) => code.includes("waitUntil(db.stop()"));
 

@@ -15,7 +15,6 @@ import { type Rehearsal, rehearse } from "./rehearsal.ts";
 import { withoutPayments } from "./shop.ts";
 
 const GUIDE = "docs/guides/serverless.md";
-const REFERENCE = "docs/reference/push.md";
 const HANDLER = /^export (const|(async )?function) handler\b|^def (lambda_)?handler\(event/m;
 
 const folder = useFolder();
@@ -33,6 +32,23 @@ const functionsIn = (path: string) =>
     .map(({ file = "functions/order.ts", code }) => ({ file, code }));
 const stack = codeIn(GUIDE, /\baddFunction\b/).join("\n");
 const [forSqs = ""] = codeIn(GUIDE, /^\/\/ handler\.mjs/);
+/** The guide describes this function for a database that scales to zero. */
+const closingRecovery = {
+  file: "functions/recovery.ts",
+  code: `
+    import { openCairn } from "cairn-server";
+    import pg from "pg";
+
+    export const handler = async () => {
+      const pool = new pg.Pool();
+      try {
+        const { db } = await openCairn(pool, { service: process.env.CAIRN_URL, outbox: true, recoverEverySeconds: 0 });
+        await db.recoveryHandler();
+      } finally {
+        await pool.end();
+      }
+    };`,
+};
 
 beforeAll(async () => {
   const copy = await copyRepository(join(folder, "cairn"));
@@ -79,13 +95,14 @@ test("this file knows each function of the manual", () => {
   });
   const shown = pages.flatMap((path) => codeIn(path, HANDLER));
 
-  expect(shown.toSorted()).toEqual(
-    [...[GUIDE, REFERENCE].flatMap(functionsIn).map(({ code }) => code), forSqs].toSorted(),
-  );
+  expect(shown.toSorted()).toEqual([...functionsIn(GUIDE).map(({ code }) => code), forSqs].toSorted());
 });
 
-test.each([[[GUIDE]], [[GUIDE, REFERENCE]]])("the functions of %j take orders, pay them and recover", async (pages) => {
-  const assembly = await synthesize(pages.flatMap(functionsIn));
+test.each([
+  ["keeps", []],
+  ["closes", [closingRecovery]],
+])("the guide's functions take orders and pay them, with a recovery that %s its pool", async (_, replacements) => {
+  const assembly = await synthesize([...functionsIn(GUIDE), ...replacements]);
 
   await rehearse(
     async (rehearsal) => {

@@ -40,7 +40,7 @@ describe.each(flavours.slice(0, isFull ? undefined : 1))("%s", (flavour) => {
   /** Runs the guide's SQL. */
   async function moveOut(staging: Awaited<ReturnType<typeof newShop>>, schema: string) {
     const { storeId } = await staging.get("/store/status");
-    const [steps] = blocks(page("docs/reference/mysql.md")).filter(({ language }) => language === "sql");
+    const [steps] = blocks(page("docs/guides/mysql.md")).filter(({ language }) => language === "sql");
     const move = String(steps?.lines.join("\n")).replaceAll("staging", staging.name).replaceAll("cairn.", `${schema}.`);
     await staging.admin.query(`${tables()} ${move.replaceAll("STORE", storeId)}`);
   }
