@@ -146,7 +146,9 @@ class Queue(Generic[T]):
         The job is removed if and only if the handler's transaction commits. A worker runs `concurrency` handlers at
         once, each on a thread. If it dies, its jobs return after `lease_seconds`. `timeout_seconds` is 15 minutes by
         default, or none without a transaction. With `keep_results`, `outcome` has what the handler returns.
-        `retry_delay_seconds` is the pause after a failed attempt: a number, or a function of `(job, error)`.
+        `retry_delay_seconds` is the pause after a failed attempt: a number, or a function of `(job, error)`. It is
+        rounded up to seconds, ends after 12 hours, and has no jitter. If the function returns None or fails, the job
+        gets the usual pause. Keep it quick, because after a timeout it runs on a thread that other jobs need, too.
 
         With `transaction=False`, the handler takes only `(job)`, commits as it likes, and runs at least once. If it
         returns a function, that last step gets the transaction, and commits exactly once. An `async def` handler has
@@ -241,13 +243,22 @@ class Queue(Generic[T]):
         log.warning("the queue %s was created with other %s, or none, and keeps them", self.name, names)
 
     def outcome(self, key: Any, wait_seconds: float = 20) -> _outcomes.Outcome:
-        """Waits for the end of the key's newest job. Call it after your commit."""
+        """Waits for the end of the key's newest job. Call it after your commit. Its value may have 16 KB.
+
+        Like `cancel`, it first waits until the outbox has handed over the key's jobs. Both can miss a job that was just
+        sent if your role may not read `cairn_outbox` and `cairn_outbox_lock`, if your token has neither `transact` nor
+        `operate`, or if the app's sessions are async.
+        """
         if not isinstance(wait_seconds, (int, float)) or not wait_seconds >= 0:
             raise ValueError(f"wait_seconds must be a number from 0, not {wait_seconds!r}")
         return _outcomes.outcome_of(self._database, self._service, self.name, short_text("key", key), wait_seconds)
 
     def cancel(self, key: Any) -> Literal["cancelled", "too-late", "none"]:
-        """Cancels the key's jobs, even a running one. After "cancelled", none commits."""
+        """Cancels the key's jobs, even a running one. After "cancelled", none commits.
+
+        Its worker learns of that within a third of `lease_seconds`. If a job is still in the outbox after 20 seconds,
+        this raises NoAnswer.
+        """
         return _outcomes.cancel(self._database, self._service, self.name, short_text("key", key))
 
 
