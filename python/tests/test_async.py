@@ -10,6 +10,7 @@ from support.stage import on
 
 import cairn
 from cairn._address import address_of
+from cairn._consumer import Consumer
 from cairn.testing import run_jobs
 
 ASYNC_SESSIONS = ("sqlalchemy-asyncpg", "sqlalchemy-psycopg_async")
@@ -53,6 +54,50 @@ def test_a_poll_takes_jobs_for_a_share_of_many_idle_threads(stage, service):
     stage.over.set()
     service.until_ended("orders")
     assert {job.attempts for job in jobs} == {1}
+
+
+@pytest.mark.parametrize("is_answer_lost", [False, True])
+def test_jobs_that_end_together_share_a_call_and_each_learns_its_outcome(
+    stage, service, clock, caplog, monkeypatch, is_answer_lost
+):
+    ends, runs, consumers = [threading.Event() for _ in range(20)], [], []
+    start = Consumer.start
+    monkeypatch.setattr(Consumer, "start", lambda self: (consumers.append(self), start(self)))
+
+    @stage.app.queue("orders").handler(concurrency=20, transaction=False)
+    def handle(job):
+        runs.append(job.body)
+        (ends[job.body] if job.body < 20 else stage.over).wait()
+
+    jobs = [service.send("orders", number) for number in range(40)]
+    stage.work()
+    until(lambda: len(runs) == 20)
+    # Each of the first eight has a call at once.
+    slow = service.hang("receive", times=8)
+    for number in range(8):
+        ends[number].set()
+        slow.until_struck(number + 1)
+    jobs[13].state = "cancelled"
+    if is_answer_lost:
+        service.lose_answer("receive", when=lambda call: len(call.body.get("accept", [])) > 1)
+    for end in ends:
+        end.set()
+    until(lambda: len(consumers[0]._next_accept[0]) == 12)
+    slow.end()
+
+    assert service.until_called("release").body["deliveryIds"] == [jobs[13].delivery_id]
+    until(lambda: len(service.sent("accept")) == 12 if is_answer_lost else len(runs) == 40)
+    assert sorted(len(one["accept"]) for one in service.sent("receive") if "accept" in one) == [1] * 8 + [12]
+    assert [job.body for job in jobs[:20] if job.state != "done"] == [13]
+    if not is_answer_lost:
+        assert service.sent("accept") == []
+        assert "may run again" not in caplog.text
+    stage.over.set()
+    if is_answer_lost:
+        until(lambda: len(service.bodies("orders")) == 12)
+        service.end_leases()
+    service.until_ended("orders")
+    assert sorted(runs) == list(range(40))
 
 
 @on("psycopg", "django")
