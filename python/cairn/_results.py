@@ -286,7 +286,8 @@ def _exact_json(value: Any) -> str:
 
 def _key_of(job_id: Any) -> str:
     """Only ASCII without spaces, which every connection and collation leaves as it is."""
-    text = job_id if isinstance(job_id, str) else short_text("a job's id", job_id)
+    # An application's column for the id is null until it has a job. No job has the empty id.
+    text = (job_id or "") if isinstance(job_id, str | None) else short_text("a job's id", job_id)
     is_plain = re.fullmatch("[!-~]{1,255}", text)
     return text if is_plain else "digest " + hashlib.sha256(text.encode(errors="surrogatepass")).hexdigest()
 

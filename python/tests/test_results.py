@@ -74,6 +74,7 @@ def test_a_row_follows_its_job_and_a_cancel_stops_only_that_job(stage, service):
     assert (stage.db.items(), sorted(started)) == (["good"], ["bad", "bad", "good", "running"])
     assert [app.cancel(one) for one in (good, bad, waiting, "é\0")] == ["too-late", "too-late", "cancelled", "none"]
     assert app.result("'; --") is None
+    assert (app.result(None), app.cancel(None)) == (None, "none")
 
 
 @on("psycopg", "sqlalchemy on mariadb")
