@@ -9,6 +9,7 @@ from __future__ import annotations
 
 import asyncio
 import os
+import sys
 import threading
 from collections.abc import Callable, Coroutine
 from contextlib import suppress
@@ -55,7 +56,9 @@ async def until_interrupted(coroutine: Coroutine[Any, Any, T], lease: Lease) -> 
         return await task
     except asyncio.CancelledError as error:
         why = lease.interruption or "the function has awaited something that was cancelled"
-        raise Interrupted(why).with_traceback(error.__traceback__) from None
+        # Python 3.10 raises a new error, which lacks the coroutine's frames.
+        original = (error.__context__ or error) if sys.version_info < (3, 11) else error
+        raise Interrupted(why).with_traceback(original.__traceback__) from None
     finally:
         lease.on_interruption = None
 
