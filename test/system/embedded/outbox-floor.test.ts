@@ -123,6 +123,17 @@ describe.each(WAYS)("%s", (way) => {
   });
 });
 
+it("a process that starts beside an old snapshot has its floor after a second", async () => {
+  const { pool, deleteMany, pagesOf } = await start();
+  await deleteMany();
+  const { db } = await open(pool, { outbox: true, recoverEverySeconds: 0 });
+  await db.flush();
+  vi.mocked(performance.now).mockReturnValue(performance.now() + 1_000);
+  await db.flush();
+
+  expect(await pagesOf(() => db.flush())).toBeLessThan(MANY_PAGES / 5);
+});
+
 it("more rows stay than the floor lists", async () => {
   const { pool, db, bodies, deleteMany, raiseFloor, hasFloor } = await start();
   await deleteMany();

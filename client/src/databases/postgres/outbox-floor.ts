@@ -17,7 +17,7 @@ import type { Query } from "./marks.ts";
 import { PLACE } from "./place.ts";
 import type { Sql } from "./sql.ts";
 
-/** Without a floor, one of so many reads begins with a survey. */
+/** Without a floor, one of so many reads begins with a survey. So does the first, because the snapshot may be older than the process. */
 const READS_PER_SURVEY = 50;
 /** Without an old snapshot, a survey rarely visits so many pages for nothing. */
 const WASTED_PAGES = 100;
@@ -78,7 +78,7 @@ export class FloorKeeper<Tx> {
   readonly #sql: Sql<Tx>;
   readonly #table: string;
   #isNeeded = false;
-  #reads = 0;
+  #reads = READS_PER_SURVEY;
   #renewAtMs = 0;
   #wholeAtMs = 0;
   /** Its writers may still be running. */
@@ -115,7 +115,10 @@ export class FloorKeeper<Tx> {
     if (!isOfMark || (isWhole && wastedPages < WASTED_PAGES)) return this.#drop();
     if (isWhole) this.#wholeAtMs = startMs + Math.max(WHOLE_MS, WHOLE_FACTOR * (performance.now() - startMs));
     this.#isNeeded = true;
-    if (mark === undefined) return;
+    if (mark === undefined) {
+      this.#open ??= await this.#readMark();
+      return;
+    }
     const older = ids.filter((id) => id <= mark.lastId);
     this.last = { mark, fromId: older[MOST_LISTED] ?? mark.lastId + 1n, listed: older.slice(0, MOST_LISTED) };
   }
