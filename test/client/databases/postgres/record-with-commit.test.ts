@@ -53,6 +53,19 @@ it.each(["on", "off"])("takes three round trips, with standard_conforming_string
   expect([await both(), await column("select outcome from cairn_transactions")]).toEqual([sold, ["committed"]]);
 });
 
+it("checks deferred constraints in that request, too, before the row of a job with a key", async () => {
+  const { name, admin, db, sell, statements, both } = await start(undefined, { max: 1 });
+  await admin.query("alter table orders add unique (item) deferrable initially deferred");
+  await sell();
+  const selling = db.transaction((tx) => tx.query(insert, ["coffee"]).then(() => tx.send(name, "again", { key: "k" })));
+
+  await expect(selling).rejects.toMatchObject({ code: "23505" });
+  expect(statements.filter((text) => text.includes("set constraints"))).toEqual([
+    expect.stringMatching(/^set constraints all immediate; .*cairn_outbox.*; commit$/s),
+  ]);
+  expect(await both()).toEqual(sold);
+});
+
 it("sends its COMMIT alone through a proxy, because Pgpool-II would not pass it on to a standby", async () => {
   const wire = await startSilentWire((await newShop()).settings.port);
   const { sell, statements, both } = await start(undefined, { port: wire.port });
