@@ -9,8 +9,8 @@ import { BRANCHES_PER_CALL, SizeThatFits } from "../sending/limits.ts";
 import { ROUND_MS } from "./round.ts";
 import { roundClock, type Stopwatch } from "./round-clock.ts";
 
-/** A round still ends in time if its jobs take three times as long as the recent ones. */
-const PLANNED_MS = ROUND_MS / 3;
+/** A round still ends in time if its jobs take twice as long as the recent ones. */
+const PLANNED_MS = ROUND_MS / 2;
 /** Jobs that are too slow for a round of this size spend little of their time in calls. */
 const SMALLEST_SIZE = 4;
 /** In the averages, so that they reflect about one round. */

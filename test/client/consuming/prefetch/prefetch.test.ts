@@ -34,7 +34,7 @@ describe("a round", () => {
 
   it("is smaller if the jobs are slower, and there is none if they are slow", async () => {
     const handler = (): void => run.clock.advance(60);
-    const run = await startRounds(await newShop(), { jobs: numerals(7), warmUpMs: 20, handler });
+    const run = await startRounds(await newShop(), { jobs: numerals(7), warmUpMs: 30, handler });
     await run.expectDone();
     expect(run.rounds).toEqual([4]);
   });
@@ -194,7 +194,7 @@ it.each(["send", "throw", "fail at their COMMIT"])("rounds pause while many jobs
   await shop.admin.query("create table seats (seat int unique deferrable initially deferred)");
   const run = await startRounds(shop, {
     jobs: numerals(20),
-    warmUpMs: 20,
+    warmUpMs: 30,
     holdAt: "5",
     options: { retryDelaySeconds: 3_600 },
     handler({ body }, tx) {
