@@ -54,7 +54,7 @@ it("the steps after a disaster restore every completed message, on the replica t
   names.set("restored", "cairn");
   await follow("Restore DynamoDB");
   names.delete("restored");
-  await follow("Disaster recovery: promote a replica");
+  await follow("Disaster recovery: find the newest store, and promote it");
   expectXa(await c.commit(xid), "XA_OK");
   const { messages } = expectOk(await c.browse("orders", { limit: 10 }));
   expect(messages.map(({ body }) => body)).toEqual(["one", "two", "three"]);
