@@ -109,6 +109,23 @@ it("a busy process doesn't wait for its hand-over, and asks Cairn about a queue 
   expect(paths.filter((path) => path.startsWith("/queues"))).toEqual([`/queues/${name}/settings`]);
 });
 
+it("a busy process sends a large job straight to Cairn, unless it would pass a row", async () => {
+  const { name, open, rows, bodies } = await start("busy");
+  const db = await open();
+  const large = "x".repeat(100_000);
+  const send = (body: string) => db.transaction((tx) => tx.send(name, body));
+  await send(large);
+  expect(await rows()).toEqual([]);
+
+  const { promise, resolve } = Promise.withResolvers<void>();
+  intercept(({ path, pass }) => path.endsWith("/prepare") && promise.then(pass));
+  await send("small");
+  await send(large);
+  expect(await rows().finally(resolve)).toHaveLength(2);
+  await db.flush();
+  expect(await bodies()).toEqual([large, "small", large]);
+});
+
 it("a row that Cairn refuses makes no later call wait for a hand-over", async () => {
   const { admin, queue, connection, sell, errors } = await start("busy");
   await admin.query("insert into cairn_outbox (queue, body) values ('missing', '1')");
