@@ -16,12 +16,13 @@ import { nameOf, redactedMessageOf } from "./causes.ts";
 import { RetryLater } from "./errors.ts";
 import type { Message, SendOptions } from "./message.ts";
 import { reasonOf } from "./reason.ts";
+import { HEADERS_BYTES } from "./sending/limits.ts";
 
 type Headers = Message["headers"];
 
 /**
  * Adds the sender's trace, if the process uses OpenTelemetry. The service would take it from the call, but messages of several
- * traces share a call.
+ * traces share a call. Like the service, it leaves out a trace for which the headers have no room.
  */
 export const withTrace = (options: SendOptions): SendOptions => {
   if (options.headers?.traceparent !== undefined) return options;
@@ -30,7 +31,9 @@ export const withTrace = (options: SendOptions): SendOptions => {
     if (name === "traceparent" || name === "tracestate") carried[name] = value;
   };
   propagation.inject(context.active(), carried, { set });
-  return carried.traceparent === undefined ? options : { ...options, headers: { ...options.headers, ...carried } };
+  if (carried.traceparent === undefined) return options;
+  const headers = { ...options.headers, ...carried };
+  return Buffer.byteLength(JSON.stringify(headers)) > HEADERS_BYTES ? options : { ...options, headers };
 };
 
 /**

@@ -80,6 +80,15 @@ it("the trace goes through db.within", async () => {
   await expectOneTrace(bench, (tx) => (bench.db as Transactions<unknown>).within(Object(tx).client).send("out", 1));
 });
 
+it("a job whose headers have no room for the trace is sent without it", async () => {
+  const { queue, messagesOn } = await newBench("SQL: consume");
+  const headers = { note: "x".repeat(16 * 1024 - '{"note":""}'.length) };
+
+  await inSpan(() => queue.send("a", { headers }));
+
+  expect((await messagesOn("work")).map((message) => message.headers)).toEqual([headers]);
+});
+
 it("a batch has a trace of its own, with a link to each sender", async () => {
   const bench = await newBench("SQL: consumeBatch");
   const senders = [];

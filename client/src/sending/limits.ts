@@ -28,6 +28,9 @@ export const WAIT_SECONDS_MAX = 20;
 export const BODY_BYTES = 1024 * 1024;
 export const TIMER_BODY_BYTES = 16 * 1024;
 
+/** Of all headers of a message, as JSON. */
+export const HEADERS_BYTES = 16 * 1024;
+
 export const bodyTooLarge = (): Error =>
   wrongOption(
     "body",
