@@ -2,14 +2,9 @@
 import type { Leased } from "./leases.ts";
 
 /** A message without a group is a series of its own. So is a dead letter, which doesn't wait for its group. */
-export const seriesOf = (all: readonly Leased[]): readonly (readonly Leased[])[] => {
-  const byGroup = new Map<string | Leased, readonly Leased[]>();
-  for (const one of all) {
-    const key = groupOf(one) ?? one;
-    byGroup.set(key, [...(byGroup.get(key) ?? []), one]);
-  }
-  return [...byGroup.values()];
-};
+export const seriesOf = (all: readonly Leased[]): readonly (readonly Leased[])[] => [
+  ...Map.groupBy(all, (one) => groupOf(one) ?? one).values(),
+];
 
 const groupOf = ({ form }: Leased): string | undefined => (form.deadLetter === undefined ? form.group : undefined);
 

@@ -39,10 +39,8 @@ export class KeyTurns {
   take({ timers = [] }: Work): Turn {
     const keys = timers.map(({ queue, key }) => `${queue}/${key}`);
     const earlier = keys.flatMap((key) => this.#last.get(key) ?? []);
-    let end = (): void => {};
-    const ended: Promise<void> = new Promise<void>((resolve) => {
-      end = resolve;
-    }).then(() => {
+    const { promise, resolve: end } = Promise.withResolvers<void>();
+    const ended: Promise<void> = promise.then(() => {
       for (const key of keys) if (this.#last.get(key) === ended) this.#last.delete(key);
     });
     for (const key of keys) this.#last.set(key, ended);

@@ -15,7 +15,10 @@ export const withoutFollowers = async (lock: HeldOutbox, rows: readonly Row[]): 
   const named = [...new Set(groups)].filter((group) => group !== undefined);
   if (named.length === 0) return rows;
   const aside = await lock.groupsSetAside(named, (rows.at(-1) as Row).id);
-  const byFirst = groupBy(rows, (row, i) => aside.find((one) => one.group === groups[i] && mayPrecede(one, row))?.id);
+  const byFirst = Map.groupBy(
+    rows,
+    (row, i) => aside.find((one) => one.group === groups[i] && mayPrecede(one, row))?.id,
+  );
   for (const [first, followers] of byFirst) {
     const ids = followers.map(({ id }) => id);
     if (first !== undefined) await lock.setAside(ids, FOLLOWS + first);
@@ -29,14 +32,3 @@ type Placed = Pick<Row, "id" | "destination">;
 const mayPrecede = (one: Placed, other: Placed): boolean =>
   BigInt(one.id) < BigInt(other.id) &&
   (one.destination === other.destination || [one, other].some(({ destination }) => !destination.startsWith("queue ")));
-
-/** The client is compiled without `Map.groupBy`. */
-const groupBy = <T, Key>(items: Iterable<T>, keyOf: (item: T, index: number) => Key): Map<Key, T[]> => {
-  const groups = new Map<Key, T[]>();
-  for (const [index, item] of [...items].entries()) {
-    const key = keyOf(item, index);
-    const group = groups.get(key) ?? [];
-    if (group.push(item) === 1) groups.set(key, group);
-  }
-  return groups;
-};

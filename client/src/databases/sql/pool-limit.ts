@@ -46,10 +46,7 @@ export class PoolLimit {
         `Kysely hides its pool, so the client assumes ${USUAL_SIZE} connections, and lets handlers take all but one: call fromKysely(db, { pool })`,
       );
     }
-    let admit = (): void => {};
-    const admitted = new Promise<void>((resolve) => {
-      admit = resolve;
-    });
+    const { promise: admitted, resolve: admit } = Promise.withResolvers<void>();
     this.#waiting.add(admit);
     return unlessAborted(signal, admitted).catch((error) => {
       if (!this.#waiting.delete(admit)) this.#passOn();
