@@ -10,6 +10,10 @@ type Link = Pick<Network, "trip" | "errorOfCommit">;
 
 const ROLLBACK = requestOf("rollback");
 
+/** The message Parse for a COMMIT, which the client prepares once, and then sends by name behind a transaction's last statements. */
+const PARSE_COMMIT = /P\0\0\0.(\w+)\0commit\0/s;
+const PARSE_UNNAMED_ROLLBACK = "P\0\0\0\x10\0rollback\0\0\0";
+
 /** The socket of the real driver `pg`. All that it writes in one turn is one request, to which PostgreSQL gives one answer. */
 export class SimulatedSocket extends Duplex {
   /** The virtual server reports the same, so the client finds no pooler between them. */
@@ -23,6 +27,7 @@ export class SimulatedSocket extends Duplex {
   #hasHungUp = false;
   /** Then the network decides when the server learns of it. */
   #isBroken = false;
+  #nameOfCommit: string | undefined;
 
   constructor(host: Host, network: Link, session: Session) {
     super();
@@ -61,10 +66,11 @@ export class SimulatedSocket extends Duplex {
     if (this.destroyed) return;
     const text = request.toString("latin1");
     const statement = text.includes("'last step'") ? "a statement of a last step" : "a statement";
-    const kind = /^Q.{4}(.*; )?commit\b/is.test(text) ? "a COMMIT" : statement;
+    const withRollback = this.#withRollbackForCommit(text);
+    const kind = withRollback === undefined ? statement : "a COMMIT";
     const send = async (): Promise<Buffer | undefined> => {
-      const error = kind === "a COMMIT" ? this.#network.errorOfCommit(this.#host) : undefined;
-      const answer = await this.#session.send(error?.commits === false ? ROLLBACK : request);
+      const error = withRollback && this.#network.errorOfCommit(this.#host);
+      const answer = await this.#session.send(withRollback && error?.commits === false ? withRollback : request);
       this.#isTravelling = false;
       if (this.#hasHungUp) this.#hangUp();
       return (error && answer && withErrorForCommit(answer, error.code)) ?? answer;
@@ -77,6 +83,18 @@ export class SimulatedSocket extends Duplex {
     this.#isBroken = answer === undefined;
     if (this.#isBroken) this.#reset();
     else if (!this.destroyed) this.push(answer);
+  }
+
+  /** Undefined if the request has no COMMIT. */
+  #withRollbackForCommit(request: string): Buffer | undefined {
+    if (/^Q.{4}(.*; )?commit\b/is.test(request)) return ROLLBACK;
+    this.#nameOfCommit ??= PARSE_COMMIT.exec(request)?.[1];
+    const name = this.#nameOfCommit;
+    const bind = name === undefined ? null : new RegExp(`B\\0\\0\\0(.)\\0${name}\\0`, "s").exec(request);
+    if (name === undefined || bind === null) return undefined;
+    const length = String.fromCharCode(String(bind[1]).charCodeAt(0) - name.length);
+    const changed = request.replace(bind[0], () => `${PARSE_UNNAMED_ROLLBACK}B\0\0\0${length}\0\0`);
+    return Buffer.from(changed, "latin1");
   }
 
   /** The server learns of it after the request that is on its way. */

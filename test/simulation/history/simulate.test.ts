@@ -28,7 +28,7 @@ describe("npm run simulate", () => {
       import { Backend } from "${new URL("../client/backend.ts", import.meta.url)}";
       const { send } = Backend.prototype;
       Backend.prototype.send = function (request) {
-        const isLost = request.includes("'committed') returning") && request.includes("commit\\0");
+        const isLost = request.includes("'committed'") && request.includes("\\0commit\\0");
         return send.call(this, isLost ? Buffer.from("Q\\0\\0\\0\\x1aabort; begin; commit;\\0") : request);
       };`;
     const { code, output } = await command(
