@@ -5,11 +5,13 @@ import { expect, onTestFinished, test, vi } from "vitest";
 import { withDynamo } from "../../../client/src/dynamodb.ts";
 import { Cairn } from "../../../client/src/index.ts";
 import { useDynamo } from "../../client/support/dynamo.ts";
+import { useQuietPace } from "../../client/support/pace.ts";
 import { aMinuteLater, down, intercept, useShops } from "../../client/support/shop.ts";
 import { referenced, resourcesOf, testApp } from "./synthesized.ts";
 
 const newShop = useShops();
 const dynamo = useDynamo();
+useQuietPace();
 
 const template = Template.fromStack(testApp({ reservedConcurrency: 5 }).stack);
 const { Resources } = template.toJSON();
@@ -35,27 +37,31 @@ function useUpExecutions(): readonly string[] {
 }
 
 const databases = {
-  PostgreSQL: async (shop, cairn) => () => shop.open({}, undefined, cairn),
-  DynamoDB: async ({ name }, cairn) => {
+  PostgreSQL: async (shop) => (cairn: Cairn) => shop.open({}, undefined, cairn),
+  DynamoDB: async ({ name }) => {
     await dynamo.createTable(name);
-    return () => withDynamo(cairn, dynamo.client(), { table: name, recoverEverySeconds: 0, onError: () => {} });
+    return (cairn: Cairn) =>
+      withDynamo(cairn, dynamo.client(), { table: name, recoverEverySeconds: 0, onError: () => {} });
   },
-} satisfies Record<string, (shop: Awaited<ReturnType<typeof newShop>>, cairn: Cairn) => unknown>;
+} satisfies Record<string, (shop: Awaited<ReturnType<typeof newShop>>) => unknown>;
 
 test.each(Object.entries(databases))("a new process recovers with %s by reserved routes alone", async (_, prepare) => {
   const shop = await newShop();
-  const open = await prepare(shop, new Cairn({ url: shop.url, retryForMs: 0 }));
-  const dying = await open();
-  const send = (body: string) => dying.transaction((tx) => tx.send(shop.name, body));
+  const openWith = await prepare(shop);
+  const open = () => openWith(new Cairn({ url: shop.url, retryForMs: 0 }));
+  // Each send has its own process, because one that has met the outage would use the outbox.
+  const sendAndDie = async (body: string) => {
+    const dying = await open();
+    await dying.transaction((tx) => tx.send(shop.name, body)).finally(() => dying.stop({ withinMs: 0 }));
+  };
   let losesPrepare = false;
   const endOutage = intercept(({ path, pass }) => {
     if (path.endsWith("/prepare")) return losesPrepare && pass().then(down);
     return /\/(commit|rollback)$/.test(path) && down();
   });
-  await send("committed");
+  await sendAndDie("committed");
   losesPrepare = true;
-  await expect(send("rolled back")).rejects.toThrow();
-  await dying.stop({ withinMs: 0 });
+  await expect(sendAndDie("rolled back")).rejects.toThrow();
   endOutage();
   expect((await shop.call("GET", "/dtx")).branches).toHaveLength(2);
 

@@ -86,9 +86,10 @@ describe("an operator who only hears that messages are stuck finds and fixes", (
       await c.reject(idsOf(await take(c, queue)), "no such item");
     };
     for (const queue of [sources[4], sources[2], sources[2]]) await reject(queue);
-    expect((await cairn("queues")).out).toMatch(
-      new RegExp(`${sources[2]} .* 2 failed jobs\\n${sources[4]} .* 1 failed job\\n`),
-    );
+    // Their random names decide the order.
+    const { out } = await cairn("queues");
+    expect(out).toMatch(new RegExp(`${sources[2]} .* 2 failed jobs\\n`));
+    expect(out).toMatch(new RegExp(`${sources[4]} .* 1 failed job\\n`));
     for (const queue of [sources[0], sources[1], sources[3]]) await reject(queue);
     expect((await cairn("queue", deadLetterQueue)).out).toContain(
       `6 dead letters from ${sources[2]}, ${sources[4]}, ${sources[0]} and 2 other queues\n`,
