@@ -188,7 +188,9 @@ export class Network {
     const { server, rarity } = requests[request];
     const oneIn = this.#oneIn * rarity * (server === "Cairn" ? 1 : this.databaseRarity);
     if (this.isCalm || !this.#chance.isOneIn(oneIn)) return undefined;
-    const mishap = this.#mishaps[this.#chance.whole(0, this.#mishaps.length - 1)];
+    // A run with outages has hardly any last steps, so these meet every mishap in every run.
+    const possible = request === "a statement of a last step" ? mishaps : this.#mishaps;
+    const mishap = possible[this.#chance.whole(0, possible.length - 1)];
     if (mishap !== undefined) this.#note(actor.name, { what: "fault", name: `${request} ${mishap}` });
     return mishap;
   }

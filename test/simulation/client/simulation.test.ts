@@ -13,7 +13,7 @@ import {
   situationsOfRestores,
   situationsOfRounds,
 } from "./history.ts";
-import { secondFaults } from "./network.ts";
+import { faults, secondFaults } from "./network.ts";
 import { onPostgres } from "./setup.ts";
 import { hasCancels, hasLongJobs, isInLambda, simulateClients } from "./simulation.ts";
 import { startVirtualPostgres } from "./virtual-postgres.ts";
@@ -29,11 +29,13 @@ const usual = sampleOf(FIXED_SEEDS.slice(0, USUAL_RUNS), 6);
 const LIKELY_SEEDS = [6, 21, 32, 53, 98, 51, 201];
 const further = FIXED_SEEDS.slice(USUAL_RUNS).filter((seed) => isFull || isMixed(seed));
 const seeds = [...new Set([...usual, ...LIKELY_SEEDS, ...further])];
+const faultsOfLastSteps = isFull ? faults.filter((name) => name.startsWith("a statement of a last step")) : [];
 /** The tests below, `prefetch.test.ts` and `restores.test.ts` search for these among the few seeds that can reach them. */
 const searchedApart: readonly string[] = [
   ...situationsOfFunctions,
   ...situationsOfCancels,
   ...situationsOfLongJobs,
+  ...faultsOfLastSteps,
   ...situationsOfRounds,
   ...situationsOfRestores,
   "Cairn is restored from a backup",
@@ -51,9 +53,9 @@ async function reachedBy(seed: number, signal: AbortSignal): Promise<Tally> {
 }
 
 async function check(seed: number): Promise<Tally> {
-  const { anomalies, faults, situations } = await simulateClients(seed, onPostgres(server));
-  expect(report(anomalies), `npm run simulate -- --only client --seed ${seed}`).toBe("");
-  return { ...faults, ...situations };
+  const run = await simulateClients(seed, onPostgres(server));
+  expect(report(run.anomalies), `npm run simulate -- --only client --seed ${seed}`).toBe("");
+  return { ...run.faults, ...run.situations };
 }
 
 // As tests of their own, these runs don't count towards the time limits of the searches below.
@@ -105,7 +107,7 @@ it(
 );
 
 it("fixed seeds with long jobs have no anomaly, and repeat last steps", { timeout: 1_800_000 }, ({ signal }) =>
-  searchUntil(situationsOfLongJobs, hasLongJobs, signal),
+  searchUntil([...situationsOfLongJobs, ...faultsOfLastSteps], hasLongJobs, signal),
 );
 
 it("fixed seeds with second faults have no anomaly, and reach each of those often", async ({ signal }) => {
