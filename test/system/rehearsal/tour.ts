@@ -34,7 +34,8 @@ async function useQueues(rehearsal: Rehearsal): Promise<void> {
       ...(verb === "extend" && { leaseSeconds: 900 }),
     });
   }
-  for (const path of ["", "/tour", "/tour/messages", "/tour/leases"]) await rehearsal.call(`GET /queues${path}`);
+  for (const path of ["", "/tour", "/tour/settings", "/tour/messages", "/tour/leases"])
+    await rehearsal.call(`GET /queues${path}`);
   await rehearsal.call("GET /queues/tour/messages/summary");
   await rehearsal.call("GET /queues/tour/waits?sequence=0");
   await rehearsal.call("GET /queues/tour/chart");
