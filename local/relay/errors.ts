@@ -8,7 +8,7 @@ import { type Kind, withoutPasswords } from "../database-url.ts";
 const COMMANDS: readonly (readonly [method: RegExp, command: string])[] = [
   [/call resolveSetAside\(\)/g, "run `cairn relay resolve`"],
   [/resolveSetAside\("(send|delete)"\)/g, "`cairn relay resolve $1 --all`"],
-  [/call (adopt|resume)\(\)/g, "run `cairn relay $1`"],
+  [/call (adopt|resume)\(\)(?:, or run `cairn relay \1`)?/g, "run `cairn relay $1`"],
   [/(adopt|resume)\(\) was called/g, "`cairn relay $1`"],
   [
     /: run the SQL of tables\("([^"]+)".*?\)(?= with)/g,

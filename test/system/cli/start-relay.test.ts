@@ -196,7 +196,7 @@ describe.each(kinds)("on %s", (kind) => {
     await insert(database, ["2"]);
 
     const second = await startRelaying([database.url]);
-    await second.said(/cannot use .* belongs to .* `cairn relay adopt`/);
+    await second.said(/cannot use .* another Cairn store .* former jobs, run `cairn relay adopt`\./);
     expect([await gauges(second), await second.bodies()]).toEqual([{ [nameOf(database.url)]: 0 }, []]);
     for (const args of [["adopt"], ["resolve", "send", "--all"]]) {
       await startRelay({ DATABASE_URL: database.url, CAIRN_URL: second.baseUrl }, ...args).ended;
