@@ -101,6 +101,12 @@ def test_a_reason_has_no_statement_or_parameters_of_sqlalchemy():
         ("Invalid header value b'Bearer S3CRET\\n'", "Invalid header value"),
         ("401 with {'Authorization': 'Bearer S3CRET', \"Accept\": 'text/plain'}", "text/plain"),
         (str(subprocess.CalledProcessError(1, ["git", "--token", "S3CRET"])), "exit status 1"),
+        (str(subprocess.TimeoutExpired(("git", "--token", "S3CRET"), 5)), "timed out"),
+        ("Command '[PosixPath('/bin/git'), 'S3CRET']' died with <Signals.SIGKILL: 9>.", "SIGKILL"),
+        ("Command 'git --token S3CRET' returned non-zero exit status 1.", "exit status 1"),
+        # As Python 3.15 writes them.
+        ("Command ['git', '--token', 'S3CRET'] returned non-zero exit status 1.", "exit status 1"),
+        ("Command \"git --token 'S3CRET'\" returned non-zero exit status 1.", "exit status 1"),
     ],
 )
 def test_a_reason_has_no_values_that_a_library_quotes(message, kept):
