@@ -29,8 +29,11 @@ _MASKS = (
     (r"(Duplicate entry |ncorrect \w+ value: )\\*'.*'(?= for (?:key|column|function) )", r"\1'…'"),
     (r"""(Truncated incorrect \w+ value: )\\*'.*?(?=\\*"\)|\Z)""", r"\1'…'"),
     (r"""(syntax to use near \\*'[^'"\\]{0,80})[\\'"].*'(?= at line )""", r"\1'…'"),
-    # subprocess, which shows a list, a tuple or a string. From Python 3.15 on, it may put no quotes around the first two.
-    (rf"""(Command (?:\\*'?[\[(](?:\w*\(?'[^']*'\)?|[^\s,]*(?=,))|\\*['"][^\s'"]*))[, ].*?(?={_COMMAND_END}|\Z)""", r"\1…"),
+    # subprocess, which shows a list, a tuple or a string. Python 3.15 may put no quotes around the first two.
+    (
+        rf"""(Command (?:\\*'?[\[(](?:\w*\(?'[^']*'\)?|[^\s,]*(?=,))|\\*['"][^\s'"]*))[, ].*?(?={_COMMAND_END}|\Z)""",
+        r"\1…",
+    ),
     # requests and http.client
     (r"""(Invalid URL |header value:? b?)(\\*['"]).*?\2""", r"\1\2…\2"),
     (rf"""(?i)((?:{_SECRET})\\*['"]?(?:: ?|=)b?)(\\*['"])(?:\\.|[^\\])*?\2""", r"\1\2…\2"),
