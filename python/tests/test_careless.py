@@ -2,10 +2,11 @@
 
 import re
 import sys
+from importlib.machinery import PathFinder
 from importlib.util import find_spec
 
 import pytest
-from support import need
+from support import missing, need
 from support.shop import Shop
 from support.stage import LIBRARIES, on
 
@@ -155,6 +156,9 @@ if sys.prefix == "/usr":
     "name", [*LIBRARIES, "sqlalchemy on mariadb", *nightly("django-pool", "sqlalchemy-psycopg2", *ON_ASYNC, *ON_MYSQL)]
 )
 def test_a_careless_handler_commits_once_or_never(new_stage, service, name):
+    # In this process, PyMySQL may have taken that name. The worker's process needs the real one.
+    if "mysqldb" in name and PathFinder.find_spec("MySQLdb") is None:
+        missing("MySQLdb")
     stage, library = new_stage(name), name.partition(" on ")[0]
     if stage.db.is_postgres:
         stage.db.query("create table parents (id int primary key)")
