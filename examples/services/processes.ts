@@ -62,6 +62,8 @@ export async function startProcesses(
     WAREHOUSE_DATABASE: warehouseDatabase.url.replace(/^\w+/, python.scheme),
     // The clone's own package needs no installation.
     PYTHONPATH: join(root, "python"),
+    // A worker that is killed leaves a temporary file behind.
+    TMPDIR: folder,
   };
 
   /** Resolves when the program has printed `ready`. */
