@@ -12,7 +12,7 @@ import { newFolder, serviceOn } from "./rig.ts";
 
 const postgres = usePostgres();
 
-it("prepared branches follow the database without resume(), the outbox goes on, and later messages are lost", async () => {
+it("prepared branches follow the database without resume(), the outbox goes on, and a reconcile sends later messages again", async () => {
   const { pool } = postgres;
   const [dataDir, restored, backup] = [newFolder(), newFolder(), join(newFolder(), "backup")];
   const original = await serviceOn(dataDir);
@@ -48,6 +48,8 @@ it("prepared branches follow the database without resume(), the outbox goes on, 
   await original.stop();
 
   expect(await runCairn(["restore", backup, "--data", restored])).toMatchObject({ code: 0 });
+  const reconciled = await runCairn(["reconcile", "--data", restored, "--from", postgres.url]);
+  expect(reconciled, reconciled.out + reconciled.err).toMatchObject({ code: 0 });
   const { c, baseUrl } = await serviceOn(restored);
   const after = await connect(baseUrl, true);
   const recovered = async () => {
@@ -58,5 +60,5 @@ it("prepared branches follow the database without resume(), the outbox goes on, 
   await after.transaction((tx) => tx.send("q", "outbox, after"));
   await after.flush();
   await after.stop();
-  expect(await bodiesOf(c, "q")).toEqual(['"outbox, before"', '"committed"', '"outbox, after"']);
+  expect(await bodiesOf(c, "q")).toEqual(['"outbox, before"', '"committed"', '"after the backup"', '"outbox, after"']);
 });
