@@ -90,9 +90,10 @@ export class Search {
     const program = isPython ? "/usr/bin/python3" : process.execPath;
     // Node can't load the console's files, so they are bundled instead.
     const bundle = ["--eval", 'import("./console/build.ts").then(({ consoleFiles }) => consoleFiles())'];
-    // A module of the Python package can't run alone, and the example's loader imports them all.
-    const file = isPython ? "examples/python/cairn.py" : bug.file;
-    const args = bug.file.startsWith("console/app/") ? bundle : [file];
+    // A module of the Python package can't run alone, and the package imports only those that need no library.
+    const ofPython = `import ast, sys; ast.parse(open("${bug.file}").read()); sys.path.insert(0, "python"); import cairn`;
+    const ofNode = bug.file.startsWith("console/app/") ? bundle : [bug.file];
+    const args = isPython ? ["-B", "-c", ofPython] : ofNode;
     const env = { ...environmentIn(this.#copy), ...withSnapshot() };
     const load = () => promisify(execFile)(program, args, { cwd: this.#copy, env });
     await this.#with(bug, load).catch(({ stderr }) => {
