@@ -98,6 +98,16 @@ test("a message that SQS can't take stays until there is a dead-letter queue", a
   expect(await receiveAll()).toMatchObject([{ Body: "good" }]);
 });
 
+test("a group waits for its message that SQS can't take", async () => {
+  const { call, QueueUrl, receiveAll } = await forwardTo("ordered");
+  await call("PUT", "/queues/grouped", { push: { target: { sqs: QueueUrl } } });
+  const messages = [{ body: "", group: "g" }, { body: "later", group: "g" }, { body: "other" }];
+  await call("POST", "/queues/grouped/messages", { messages });
+
+  await expect.poll(() => call("GET", "/queues/grouped")).toMatchObject({ stats: { stuck: { messages: "1" } } });
+  await expect.poll(receiveAll).toMatchObject([{ Body: "other" }]);
+});
+
 test("a missing queue is refused when it is set, and loses nothing if it is deleted later", async () => {
   const { send, call, change, fails, emptied, create, QueueUrl, receiveAll } = await forwardTo("deleted");
   await expect(change({ target: { sqs: `${QueueUrl}-not` } })).rejects.toThrow(/push.target can't be used/);

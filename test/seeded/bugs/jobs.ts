@@ -140,9 +140,9 @@ export const jobs: readonly Bug[] = [
     replace: 'return { kind: "declined", reason };',
   },
   {
-    name: "push-drops-invalid",
-    guarantee: 4,
-    rule: "A message that the target can't take stays unless a dead-letter queue takes it.",
+    name: "push-passes-invalid",
+    guarantee: 7,
+    rule: "A group waits for its message that the target can't take.",
     file: "shared/broker/push/settle-pushed.ts",
     find: "reason, false)",
     replace: "reason)",
