@@ -226,9 +226,14 @@ it("with --accept-losses, a missing queue costs a transaction only the jobs for 
 });
 
 it("stops at a transaction that a full queue refuses, and goes on a day later without sending any twice", async () => {
-  const { site, backup, send, jobs } = await begin("sqlite", (site) =>
+  const { site, app, backup, send, jobs } = await begin("sqlite", (site) =>
     site.cairn.queue("small").declare({ maxMessages: 1 }),
   );
+  // A stored job shows that its send was repeated. For a timer that fires and is cancelled, only the outcomes of the branches show it.
+  await app.db.transaction((tx) => tx.schedule("jobs", "timer", "t", { inSeconds: 60 }));
+  await expect.poll(() => site.cairn.queue("jobs").timer("timer")).toBeDefined();
+  await site.passTime(120);
+  await app.db.transaction((tx) => tx.cancelTimer("jobs", "timer"));
   await site.cairn.queue("small").change({ maxMessages: 9 });
   for (const job of "cd") await send(job, "small");
   await send("e");
@@ -237,14 +242,14 @@ it("stops at a transaction that a full queue refuses, and goes on a day later wi
     code: 2,
     out: expect.stringContaining("The store refuses"),
   });
-  expect(await jobs()).toBe("a b");
+  expect(await jobs()).toBe("a b t");
   await site.passTime(26 * HOURS);
   await site.expire();
   await site.start();
   await site.cairn.queue("small").change({ maxMessages: 9 });
   await site.kill();
   await site.succeeds(...site.reconciling());
-  expect([await jobs(), await jobs("small")]).toEqual(["a b e", "c d"]);
+  expect([await jobs(), await jobs("small")]).toEqual(["a b t e", "c d"]);
 });
 
 it.each(["sqlite", "postgres", "dynamodb"] as const)(
