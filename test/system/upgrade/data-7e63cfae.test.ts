@@ -15,7 +15,7 @@ import { outboxesOf } from "../../support/steps/outboxes.ts";
 import { isFull } from "../../support/suite/size.ts";
 import { runCairn } from "../cli/cairn.ts";
 import { runFunctions } from "./python-functions.ts";
-import { clientTables, fixture, HELD, mysqlTables } from "./releases.ts";
+import { clientTables, fixture, HELD, isNewer, mysqlTables, type Release } from "./releases.ts";
 import { copiesSince, serve, useCopies } from "./serve-copy.ts";
 
 const { copy, postgres } = useCopies();
@@ -102,7 +102,7 @@ describe.each(flavours.slice(0, isFull ? undefined : 1))("with databases in Post
         await db.transaction((tx) => tx.send(`${name}-out`, "new"));
         await db.flush();
         await expect.poll(() => c.recover()).toEqual([]);
-        await expectRepaired(c, name);
+        await expectRepaired(c, name, release);
         expect(await cairn.queue(`${name}-yearly`).timer("yearly")).toMatchObject({ cron: "0 0 1 1 *" });
       }
 
@@ -131,10 +131,12 @@ describe.each(flavours.slice(0, isFull ? undefined : 1))("with databases in Post
   });
 });
 
-async function expectRepaired(c: Client, name: string): Promise<void> {
-  const marked = { headers: { "cairn-job": expect.any(String) } };
+async function expectRepaired(c: Client, name: string, release: Release): Promise<void> {
+  // Newer releases can't send without the log, and name a job without a header.
+  const isFirst = !isNewer(release, "7e63cfae");
+  const marked = isFirst ? { headers: { "cairn-job": expect.any(String) } } : { identity: expect.any(String) };
   expect(await browseAll(c, `${name}-out`)).toMatchObject([
-    { body: '"before the log"' },
+    ...(isFirst ? [{ body: '"before the log"' }] : []),
     { body: '"first loss"', ...marked },
     { body: '"grüße 🪨"', group: "g", messageId: "m-1", headers: { text: "a", number: 1.5, flag: true } },
     { body: "AP8=", bodyEncoding: "base64", group: "g" },

@@ -25,7 +25,7 @@ import {
 } from "../../support/steps/moves.ts";
 import { isFull } from "../../support/suite/size.ts";
 import { type OldTable, serveOldTable } from "../../support/tables/old-table.ts";
-import { fixture, type Release, releases, since } from "./releases.ts";
+import { fixture, isNewer, type Release, releases, since } from "./releases.ts";
 import { readFacts, serveCopy, servePostgresCopy } from "./serve-copy.ts";
 
 /** What the old version answered just before it stopped. */
@@ -153,8 +153,8 @@ function opensWhole(open: () => Promise<Opened>, start = open): void {
         correlationId: "c",
         replyTo: "r",
         headers: { text: "a", number: 1.5, flag: true },
-        // Today, a queue without priorities refuses any but the default.
-        priority: process.env.LAST_FIXTURES ? 4 : 3,
+        // In newer releases, a queue without priorities refuses any but the default.
+        priority: isNewer(release, "7e63cfae") ? 4 : 3,
         ttlSeconds: 86_400,
       },
       { body: "AP8=", bodyEncoding: "base64" },

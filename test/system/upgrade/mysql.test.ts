@@ -7,7 +7,7 @@ import { useMysql } from "../../support/mysql.ts";
 import { flavours } from "../../support/needs/mysql.ts";
 import { bodiesOf, browseAll, take } from "../../support/steps/moves.ts";
 import { isFull } from "../../support/suite/size.ts";
-import { fixture, lastRelease, since, waitingRowsOf } from "./releases.ts";
+import { fixture, isNewer, lastRelease, type Release, since, waitingRowsOf } from "./releases.ts";
 import { serveCopy } from "./serve-copy.ts";
 
 const cases = [
@@ -25,12 +25,13 @@ describe.each(flavours.slice(0, isFull ? undefined : 1))("on %s", (flavour) => {
   };
 
   /** Does what the errors of a client say that may not change its tables. */
-  async function migrate(url: string, hasOrigins: boolean): Promise<void> {
+  async function migrate(url: string, release: Release): Promise<void> {
     const refusal = (): Promise<string> =>
       withMysql(new Cairn({ url }), mysql.pool, { createTables: false }).then(() => expect.unreachable(), String);
-    if (!hasOrigins) expect(await refusal()).toMatch(/cairn_origins.* must exist.*run the SQL of tables\(\)/);
+    if (!isNewer(release, "5e856ea7"))
+      expect(await refusal()).toMatch(/cairn_origins.* must exist.*run the SQL of tables\(\)/);
     await runAll(tablesSql());
-    await runAll(String((await refusal()).split("with your migrations: ")[1]));
+    if (!isNewer(release, "7e63cfae")) await runAll(String((await refusal()).split("with your migrations: ")[1]));
   }
 
   it.each(cases)(
@@ -43,7 +44,7 @@ describe.each(flavours.slice(0, isFull ? undefined : 1))("on %s", (flavour) => {
         "drop table if exists cairn_transactions, cairn_databases, cairn_outbox, cairn_outbox_lock, cairn_origins, orders",
       );
       for (const statement of statements) await mysql.pool.query(statement);
-      if (tables === "migrated by hand") await migrate(url, since("10fb16d4").includes(release));
+      if (tables === "migrated by hand") await migrate(url, release);
       const before = await c.recover();
       wait(60);
       const errors: unknown[] = [];

@@ -29,6 +29,10 @@ const folderOf = (release: Release): string =>
   (release === lastRelease && process.env.LAST_FIXTURES) ||
   fileURLToPath(new URL(`../../support/fixtures/${release}`, import.meta.url));
 
+/** Whether a release's data is from newer code than `than`. That of `LAST_FIXTURES` is from today's code. */
+export const isNewer = (release: Release, than: Release): boolean =>
+  releases.indexOf(release) > releases.indexOf(than) || (release === lastRelease && Boolean(process.env.LAST_FIXTURES));
+
 export const fixturePath = (release: Release, name: string): string => join(folderOf(release), name);
 
 export const fixture = (release: Release, name: string): Buffer => readFileSync(fixturePath(release, name));
