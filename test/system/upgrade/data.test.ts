@@ -56,6 +56,7 @@ function withSortedTenants(view: QueueFacts): QueueFacts {
 
 describe.each(releases)("a SQLite file that commit %s wrote", (release) =>
   opensWhole(
+    release,
     () => (isFull ? openFile(release) : openFileInProcess(release)),
     () => openFile(release),
   ),
@@ -63,7 +64,7 @@ describe.each(releases)("a SQLite file that commit %s wrote", (release) =>
 
 describe.each(releases)("a table that commit %s wrote", (release) => {
   const service = useInProcessService("dynamodb");
-  opensWhole(async () => {
+  opensWhole(release, async () => {
     const old: Facts & Pick<OldTable, "items" | "queued"> = readFacts(release, "table.json");
     const process = await serveOldTable(service, old);
     await service.queues.fill(service.tableName, old.queued);
@@ -74,7 +75,7 @@ describe.each(releases)("a table that commit %s wrote", (release) => {
 
 describe.each(since("7dbf3cb1"))("a store in PostgreSQL that commit %s wrote", (release) => {
   const postgres = usePostgres("fsync=on");
-  opensWhole(async () => aMinuteLater(await servePostgresCopy(release, postgres)));
+  opensWhole(release, async () => aMinuteLater(await servePostgresCopy(release, postgres)));
 });
 
 describe.each(releases)("the client's tables that commit %s wrote", (release) => {
@@ -132,7 +133,7 @@ describe.each(releases)("the client's tables that commit %s wrote", (release) =>
 });
 
 /** `start` also does what a service does at its start. */
-function opensWhole(open: () => Promise<Opened>, start = open): void {
+function opensWhole(release: Release, open: () => Promise<Opened>, start = open): void {
   it("keeps its identity, settings, counters, messages and bindings", async () => {
     const { c, old } = await start();
     const { storeId, changeCounter } = expectOk(await c.storeStatus());
