@@ -95,9 +95,10 @@ describe.each(Object.entries(ways))("after %s", (_, fail) => {
     expect(await next(queue)).toEqual([]);
     expect(await c.stats(queue)).toMatchObject({ retrying: "2", settled: "0", stuck: { messages: "2" } });
     expect(await isListedAsStuck(queue)).toBe(true);
-    service.wait(HOUR_MS - 1_000);
+    // The clock also runs during the calls.
+    service.wait(HOUR_MS - 60_000);
     expect(await next(queue)).toEqual([]);
-    service.wait(2_000);
+    service.wait(61_000);
     expect(await next(queue)).toMatchObject([{ body: "a", deliveryCount: 2, lastDelivery: true, stuck: true }]);
   });
 
