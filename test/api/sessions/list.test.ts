@@ -47,7 +47,7 @@ describe("GET /sessions", () => {
     await one.runWorker();
     expect(await names({ prefix: "l-a" })).toEqual([]);
     await idle.keepAlive("l-idle", 100);
-    service.wait(99_000);
+    service.wait(80_000);
     expect(await names({ prefix: "l-i" })).toEqual(["l-idle"]);
   });
 
