@@ -14,6 +14,7 @@ import { delayIndex, grownQueue, lanes, pauseAndRate, quietList, runs, spansWith
 import { results } from "./results.ts";
 import { rounds } from "./rounds.ts";
 import { runningJobs } from "./running-jobs.ts";
+import { stuckJob } from "./stuck.ts";
 import { slots, tenantSpans, tenants } from "./tenants.ts";
 import { timers, wideTimers } from "./timers.ts";
 import { backoffs, dueTime } from "./times.ts";
@@ -60,6 +61,7 @@ export const allWork: readonly Work[] = [
   rounds,
   dueTime,
   backoffs,
+  stuckJob,
   clientOnPostgres,
   clientOnMysql,
   cursorAndCollisions,

@@ -15,6 +15,7 @@ export const releases = [
   "5e856ea7",
   "10fb16d4",
   "7e63cfae",
+  "c0d72445",
 ] as const;
 
 export type Release = (typeof releases)[number];
