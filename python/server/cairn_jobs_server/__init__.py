@@ -8,7 +8,7 @@ import shutil
 import subprocess
 import sys
 
-__version__ = "0.11.0"
+__version__ = "0.12.0"
 
 _GET_NODE = (
     "install Node 26 from https://nodejs.org or with your package manager, and put it on the PATH, or name its program"
