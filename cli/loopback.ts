@@ -1,5 +1,6 @@
 /** A server on this machine that calls the service with the operator's credentials. Web pages of other origins can't use it. */
 import type { IncomingMessage } from "node:http";
+import { fetchOverHttp1 } from "../client/src/http/http1.ts";
 import { Signer } from "../client/src/http/signing.ts";
 import { problemReply, type Reply } from "../local/http/reply.ts";
 import { type HttpApi, startServer } from "../local/http/server.ts";
@@ -62,7 +63,7 @@ async function forward(base: string, signer: Signer, call: Forwarded, { socket }
   socket.once("close", hangUp);
   try {
     const { headers } = await signer.sign({ url, method, headers: call.headers, body });
-    const response = await fetch(url, { method, headers, body, redirect: "error", signal: ending.signal });
+    const response = await fetchOverHttp1(url, { method, headers, body, redirect: "error", signal: ending.signal });
     return {
       status: response.status,
       headers: Object.fromEntries([...response.headers].filter(([name]) => returnedHeaders.test(name))),

@@ -1,4 +1,5 @@
 import { setMaxListeners } from "node:events";
+import { fetchOverHttp1 } from "../../client/src/http/http1.ts";
 import { ringAll } from "../../shared/broker/push/ring.ts";
 import { subscribe, unsubscribe } from "../../shared/broker/push/subscriptions.ts";
 import { pushedQueues, tick } from "../../shared/broker/push/tick.ts";
@@ -66,7 +67,7 @@ export class LocalDispatcher implements Dispatcher {
     this.#shared = isShared ? new SharedQueues(this.presets) : undefined;
     this.#functions = new LocalFunctions(options.log, signal);
     const senders = localSenders(options, (url, request) =>
-      fetch(url, { ...request, signal: AbortSignal.any([signal, request.signal ?? signal]) }),
+      fetchOverHttp1(url, { ...request, signal: AbortSignal.any([signal, request.signal ?? signal]) }),
     );
     this.#targets = createTargets({ ...senders, functions: this.#functions });
     for (const queue of Object.keys(options.push ?? {})) {

@@ -1,4 +1,5 @@
 import { GetSecretValueCommand, SecretsManagerClient } from "@aws-sdk/client-secrets-manager";
+import { fetchOverHttp1 } from "../../../client/src/http/http1.ts";
 import { createTargets } from "../../edge/push/targets.ts";
 import { reasonOf, UnusableTarget } from "../../edge/push/unusable.ts";
 import type { Webhooks } from "../../edge/push/webhook.ts";
@@ -12,7 +13,7 @@ const SECRET_CACHE_MS = 60_000;
 const SECRET_READ_MS = 5_000;
 
 /** The targets that the stack describes in the dispatcher's environment. */
-export const targetsOf = (env: NodeJS.ProcessEnv, send: Webhooks["send"] = fetch): Targets => {
+export const targetsOf = (env: NodeJS.ProcessEnv, send: Webhooks["send"] = fetchOverHttp1): Targets => {
   const config = env.AWS_ENDPOINT_URL === undefined ? {} : { endpoint: env.AWS_ENDPOINT_URL };
   const allowed = new Map<string, readonly string[]>(Object.entries(JSON.parse(env.CAIRN_WEBHOOKS ?? "{}")));
   const readSecret = cachedSecrets(new SecretsManagerClient(config));
