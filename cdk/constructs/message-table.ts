@@ -13,7 +13,7 @@ export interface MessageTableProps {
   readonly removalPolicy?: RemovalPolicy | undefined;
   /** Default: unless the policy is to destroy. */
   readonly deletionProtection?: boolean | undefined;
-  /** Default: a key that AWS manages. */
+  /** Default: DynamoDB's own. A new account lacks the key `aws/dynamodb`, so its first table could fail with that one. */
   readonly encryptionKey?: IKey | undefined;
 }
 
@@ -34,10 +34,9 @@ export class MessageTable extends TableV2 {
       sortKey: { name: table.sortKey, type: AttributeType.STRING },
       timeToLiveAttribute: table.timeToLiveAttribute,
       billing: Billing.onDemand(),
-      encryption:
-        encryptionKey === undefined
-          ? TableEncryptionV2.awsManagedKey()
-          : TableEncryptionV2.customerManagedKey(encryptionKey),
+      encryption: encryptionKey
+        ? TableEncryptionV2.customerManagedKey(encryptionKey)
+        : TableEncryptionV2.dynamoOwnedKey(),
       pointInTimeRecoverySpecification: { pointInTimeRecoveryEnabled: true },
       deletionProtection,
       removalPolicy: props.removalPolicy ?? retain,

@@ -46,7 +46,7 @@ test("the stack has at most 175 resources, besides the log groups that nothing w
 });
 
 describe("the table", () => {
-  test("is billed on demand, restorable, encrypted, and kept when the stack is deleted", () => {
+  test("is billed on demand, restorable, encrypted with DynamoDB's own key, and kept when the stack is deleted", () => {
     template.resourceCountIs("AWS::DynamoDB::GlobalTable", 1);
     expect(tableResource).toMatchObject({
       DeletionPolicy: "Retain",
@@ -57,7 +57,7 @@ describe("the table", () => {
           { AttributeName: table.partitionKey, KeyType: "HASH" },
           { AttributeName: table.sortKey, KeyType: "RANGE" },
         ],
-        SSESpecification: { SSEEnabled: true, SSEType: "KMS" },
+        SSESpecification: { SSEEnabled: false },
         TimeToLiveSpecification: { AttributeName: table.timeToLiveAttribute, Enabled: true },
         Replicas: [
           {

@@ -56,11 +56,31 @@ function lostBetween(before: Stack, after: Stack): readonly string[] {
     .map(([id]) => id);
 }
 
+/** The logical ids and the properties of the stack's own tables, as JSON. A restored table is not among them. */
+const tablesOf = (stack: Stack): string =>
+  JSON.stringify(
+    Object.entries(partsOf(stack))
+      .filter(([, { Type }]) => Type.startsWith("AWS::DynamoDB::"))
+      .map(([id, { Properties }]) => [id, Properties]),
+  );
+
+/**
+ * The one change to a table: the key `aws/dynamodb` gives way to DynamoDB's own, and a user's key stays. CloudFormation's reference for
+ * `AWS::DynamoDB::GlobalTable` says "Update requires: No interruption" of both fields of `SSESpecification`.
+ */
+const withTodaysKey = (tables: string): string =>
+  tables.includes("KMSMasterKeyId")
+    ? tables
+    : tables.replaceAll('{"SSEEnabled":true,"SSEType":"KMS"}', '{"SSEEnabled":false}');
+
 it.each(Object.entries(apps))(
   "the app %s keeps the stateful resources and exports of the last release",
   (app, make) => {
     const before = released.apps[app]?.() ?? {};
-    for (const [name, stack] of Object.entries(make())) expect(lostBetween(before[name] as Stack, stack)).toEqual([]);
+    for (const [name, stack] of Object.entries(make())) {
+      expect(lostBetween(before[name] as Stack, stack)).toEqual([]);
+      expect(tablesOf(stack)).toBe(withTodaysKey(tablesOf(before[name] as Stack)));
+    }
   },
 );
 
