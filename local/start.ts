@@ -6,7 +6,7 @@ import { loopbackNames } from "./http/web-pages.ts";
 import { logLine, logStart, setLogFormat } from "./log-line.ts";
 import { nodeProblem } from "./node-version.ts";
 import { runService } from "./service.ts";
-import { readLogFormat, readSettings, type Settings, type StartOptions } from "./settings.ts";
+import { readLogFormat, readSettings, type StartOptions } from "./settings.ts";
 import { onShutdown } from "./shutdown.ts";
 import { oneLine, StartFailure } from "./start-failure.ts";
 import { openStorage } from "./storage/open.ts";
@@ -34,9 +34,9 @@ export async function start(options: StartOptions = {}): Promise<void> {
     if (problem !== undefined) throw new StartFailure(problem);
     const settings = readSettings(process.env, options);
     const tokens = settings.tokenFile === undefined ? undefined : await Tokens.open(settings.tokenFile, logLine);
-    if (tokens === undefined) requireLoopback(settings.host);
-    // Copied first: the storage may replace the AWS credentials, which handlers need.
-    const pushing = { env: { ...process.env }, secrets: process.env, isOpened: isOpened(settings) };
+    if (tokens === undefined) requireLoopback(settings.host, settings.allowHosts);
+    // Copied first: the storage may replace the AWS credentials, which handlers need. Only a service with tokens has remote callers.
+    const pushing = { env: { ...process.env }, secrets: process.env, isOpened: tokens !== undefined };
     const inService = settings.relays.length === 0 ? undefined : await import("./relay/in-service.ts");
     const service = await runService(await openStorage(settings, running), {
       ...settings,
@@ -46,8 +46,6 @@ export async function start(options: StartOptions = {}): Promise<void> {
       startRelays: inService && ((host) => inService.startRelays(settings.relays, host)),
     });
     running.defer(service.stop);
-    if (tokens === undefined && settings.allowHosts.some((name) => !loopbackNames.includes(name)))
-      logLine(openWarning, "warn");
     if (tokens !== undefined && !loopbackNames.includes(settings.host)) logLine(plainTextWarning, "warn");
     process.stdout.write(`Cairn listens on ${service.url}\n`);
     // Not on stdout, where scripts read the address.
@@ -56,13 +54,6 @@ export async function start(options: StartOptions = {}): Promise<void> {
     shutDown(error instanceof StartFailure ? error.message : `cannot start: ${oneLine(error)}`);
   }
 }
-
-/** A service with tokens is probably behind a proxy, which may call it as 127.0.0.1. */
-const isOpened = ({ host, allowHosts, tokenFile }: Settings): boolean =>
-  tokenFile !== undefined || [host, ...allowHosts].some((name) => !loopbackNames.includes(name));
-
-const openWarning =
-  "cairn: warning: this service has no tokens, so every caller that a proxy lets through can read and delete all jobs. Let the proxy check its callers, or use --token-file.";
 
 const plainTextWarning =
   "cairn: warning: this service does not encrypt, so the network can read tokens and messages. Put a proxy with TLS in front of it.";

@@ -1,4 +1,5 @@
 // tags: nightly
+
 import { execFileSync, spawn, spawnSync } from "node:child_process";
 import { mkdir, mkdtemp, readdir, readFile, readlink, rm, stat, writeFile } from "node:fs/promises";
 import { get } from "node:http";
@@ -23,6 +24,7 @@ import { table } from "../../../shared/resources.ts";
 import { isAlive } from "../../support/servers/processes.ts";
 import { type Service, type ServiceWanted, startEngines, startService } from "../../support/servers/service.ts";
 import { isFull } from "../../support/suite/size.ts";
+import { tokenFileWith, tokenOf } from "../../support/token-file.ts";
 
 /** These tests always use the local engines, even if the rest of the suite runs against another endpoint. */
 const ownEngines = { DYNAMODB_ENDPOINT: undefined, SQS_ENDPOINT: undefined, CAIRN_SCHEDULE_SECONDS: "0" };
@@ -137,11 +139,11 @@ describe("a start", () => {
     expect(service.baseUrl).toMatch(/^http:\/\/127\.0\.0\.1:\d+$/);
   });
 
-  test("with another address and host name serves both, refuses other names, and warns of a proxy", async () => {
-    const service = await started({ env: { CAIRN_HOST: "127.0.0.2", CAIRN_ALLOW_HOST: "cairn" } });
+  test("with another address and host name serves both, and refuses other names", async () => {
+    const env = { CAIRN_HOST: "127.0.0.2", CAIRN_ALLOW_HOST: "cairn", CAIRN_TOKEN_FILE: tokenFileWith(tokenOf("ops")) };
+    const service = await started({ env });
     const { hostname, port } = new URL(service.baseUrl);
     expect(hostname).toBe("127.0.0.2");
-    await expect.poll(service.output).toContain("warning: this service has no tokens");
     const statusOf = (host: string) =>
       new Promise((resolve) => {
         get(`${service.baseUrl}/health`, { headers: { host } }, (response) => resolve(response.resume().statusCode));

@@ -43,8 +43,10 @@ test("the command works with a token, and each line of a JSON log has a time and
 });
 
 test("a text log has a time and a level too, and keeps the start lines and the JSON of audit lines", async () => {
-  const { baseUrl, lines, output } = await started({ args: ["--allow-host", "cairn"] });
-  await fetch(`${baseUrl}/queues/none/purge`, { method: "POST" });
+  const { baseUrl, lines, output } = await started({
+    args: ["--host", "127.0.0.2", `--token-file=${tokenFileWith(tokenOf("ops"))}`],
+  });
+  await fetch(`${baseUrl}/queues/none/purge`, { method: "POST", headers: bearer("ops") });
   await expect.poll(output).toContain('"operator"');
   const [warning = "", listens, itsConsole, audit = ""] = lines().sort();
   expect(warning.split(" ", 4)).toEqual([time, "warn", "cairn:", "warning:"]);
@@ -78,14 +80,18 @@ test("a short line keeps an error's request and stack, names a token, and escape
   ]);
 });
 
-test("only a loopback address needs no token file", async () => {
-  for (const host of ["127.0.0.1", "127.8.0.2", "localhost", "[::1]"]) requireLoopback(host);
+test("only a loopback address without other names needs no token file", async () => {
+  for (const host of ["127.0.0.1", "127.8.0.2", "localhost", "[::1]"]) requireLoopback(host, [host]);
   for (const host of ["0.0.0.0", "[::]", "10.0.0.1", "cairn", "127.0.0.1.example"]) {
-    expect(() => requireLoopback(host)).toThrow(`${host} needs --token-file`);
+    expect(() => requireLoopback(host, [])).toThrow(`--host (CAIRN_HOST) ${host} needs --token-file`);
+    expect(() => requireLoopback("127.0.0.1", ["localhost", host])).toThrow(
+      `--allow-host (CAIRN_ALLOW_HOST) ${host} needs --token-file`,
+    );
   }
   // The data folder is a file, so that a service without this check would not listen either.
   const env = { CAIRN_HOST: "0.0.0.0", CAIRN_DATA: tokenFileWith() };
   await expect(started({ env })).rejects.toThrow("0.0.0.0 needs --token-file");
+  await expect(started({ args: ["--allow-host", "cairn"] })).rejects.toThrow("cairn needs --token-file");
 });
 
 test("cairn start with an empty token file fails before it makes a data folder", async () => {
