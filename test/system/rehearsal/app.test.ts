@@ -54,9 +54,19 @@ describe("the trial, in a new account", () => {
       expect(await rehearsal.verify(ADMINISTRATOR)).toMatchObject([{ step: "sqs", result: "skipped" }]);
     }));
 
-  test("a manager that is killed after prepares gets its xids from the recovery Lambda, and moves each line once", () =>
+  test("its gateway offers HTTP/2, which Node's own fetch takes", () =>
     inTrial(async (rehearsal) => {
-      const text = readFileSync(join(repository, "LICENSE"), "utf8");
+      const code = 'console.log((await fetch(process.env.CAIRN_URL + "/health")).status)';
+
+      expect(await rehearsal.run(ADMINISTRATOR, ["--input-type=module", "--eval", code])).toMatchObject({
+        out: "200\n",
+      });
+      expect(rehearsal.account.gateway.versions).toEqual(["2.0"]);
+    }));
+
+  test("a manager moves each line of a file once, through kills after its prepares and a silent connection", () =>
+    inTrial(async (rehearsal) => {
+      const text = readFileSync(join(repository, "examples/lines/declaration-of-independence.txt"), "utf8");
       const lines = text.split(/(?<=\n)/);
       // Nothing but the manager prevents a second copy: the messages have no ids, and the lines have no unique key.
       await postgres.pool.query("create table lines (id serial, body text)");
@@ -71,16 +81,19 @@ describe("the trial, in a new account", () => {
           PGHOST: DATABASE_HOST,
         });
         expect(ending, err).toBe(death.length > 0 ? "SIGKILL" : 0);
-        return /^dies in (.+)/m.exec(out)?.[1];
+        return out;
       };
+      const dieAt = async (...death: readonly string[]) => /^dies in (.+)/m.exec(await manage(...death))?.[1];
       const verbOf = async (xid: string | undefined) =>
         (await postgres.pool.query("select verb from decisions where xid = $1", [xid])).rows[0]?.verb;
 
-      const undecided = await manage("prepared", "3");
+      const undecided = await dieAt("prepared", "3");
       expect(await verbOf(undecided)).toBeUndefined();
-      const decided = await manage("decided", "5");
+      const decided = await dieAt("decided", "5");
       expect([await verbOf(undecided), await verbOf(decided)]).toEqual(["rollback", "commit"]);
-      await manage();
+      // The service applies this prepare, but its answer never arrives.
+      const silenced = rehearsal.account.gateway.silenceAt(/^POST \S+\/prepare$/);
+      expect(await manage()).toContain(`repeats ${await silenced}\n`);
 
       expect(resumes).toEqual([[], [undecided], [decided]].map((xids) => ({ handler: "api/recovery.handler", xids })));
       const { rows } = await postgres.pool.query("select body from lines order by id");

@@ -1,21 +1,19 @@
 /**
- * A transaction manager that knows only Cairn's HTTP API. It moves messages from the queue `unread` to the queue `read` and to the
- * table `lines`, with three calls for each transaction: a receive, a prepare that has the work in its body, and a commit.
- * Between the last two, it stores the lines and its decision in one transaction of the database.
+ * A transaction manager on Cairn's HTTP API, whose calls the client signs and sends. It moves messages from the queue `unread` to the
+ * queue `read` and to the table `lines`, with three calls for each transaction: a receive, a prepare that has the work in its body, and a
+ * commit. Between the last two, it stores the lines and its decision in one transaction of the database.
  *
  * Its arguments say how many messages a transaction has, and at which point of which transaction it dies: `5 decided 3`.
  */
-import { AwsClient } from "aws4fetch";
 import pg from "pg";
+import { CairnError } from "../../../client/src/errors.ts";
+import { Connection } from "../../../client/src/http/connection.ts";
+
+/** A verb is safe to repeat, so it need not wait long for an answer. */
+const VERB_MS = 5_000;
 
 const [size, deadlyPoint, deadlyTransaction] = process.argv.slice(2);
-const { CAIRN_URL, AWS_ACCESS_KEY_ID = "", AWS_SECRET_ACCESS_KEY = "", AWS_SESSION_TOKEN = "" } = process.env;
-// It takes the service and the region from the URL, and repeats a call after a status from 500 on.
-const aws = new AwsClient({
-  accessKeyId: AWS_ACCESS_KEY_ID,
-  secretAccessKey: AWS_SECRET_ACCESS_KEY,
-  sessionToken: AWS_SESSION_TOKEN,
-});
+const connection = new Connection({});
 const database = new pg.Client();
 await database.connect();
 
@@ -64,15 +62,19 @@ function finish(xid: string, verb: "commit" | "rollback"): Promise<void> {
   return callXa(`POST /dtx/${xid}/${verb}`);
 }
 
-async function callXa(line: string, body?: object, headers?: object): Promise<void> {
-  const { xa } = await call<{ xa: string }>(line, body, headers);
-  if (xa !== "XA_OK") throw new Error(`${line} was answered ${xa}`);
+/** Repeats the verb until it is answered. */
+async function callXa(line: string, body?: object, headers?: Record<string, string>): Promise<void> {
+  try {
+    const { xa } = await call<{ xa: string }>(line, body, headers, VERB_MS);
+    if (xa !== "XA_OK") throw new Error(`${line} was answered ${xa}`);
+  } catch (error) {
+    if (!(error instanceof CairnError && error.retryable)) throw error;
+    console.log("repeats", line);
+    await callXa(line, body, headers);
+  }
 }
 
-async function call<T>(line: string, body: object = {}, headers: object = {}): Promise<T> {
-  const [method = "", path] = line.split(" ");
-  const init = { method, headers: { "Content-Type": "application/json", ...headers }, body: JSON.stringify(body) };
-  const response = await aws.fetch(`${CAIRN_URL}${path}`, init);
-  if (!response.ok) throw new Error(`${line} was answered ${response.status}: ${await response.text()}`);
-  return (await response.json()) as T;
+function call<T>(line: string, body = {}, headers: Record<string, string> = {}, retryForMs = 300_000): Promise<T> {
+  const [method = "", path = ""] = line.split(" ");
+  return connection.call(method, path, { body, headers, retryForMs });
 }

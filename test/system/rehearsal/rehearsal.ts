@@ -92,7 +92,8 @@ export class Rehearsal {
 
   /** Runs a program of Node against the API, with the rights of a role. */
   run(role: string, args: readonly string[], more: NodeJS.ProcessEnv = {}): Promise<Ran> {
-    const env = { ...environmentOf(role, this.account.port), CAIRN_URL: this.#api.attributes.ApiEndpoint, ...more };
+    const { port, gateway } = this.account;
+    const env = { ...environmentOf(role, port, gateway), CAIRN_URL: this.#api.attributes.ApiEndpoint, ...more };
     return new Promise((resolve) => {
       const child = execFile(process.execPath, [...inNetwork, ...args], { env }, (_, out, err) =>
         resolve({ ending: child.signalCode ?? child.exitCode, out, err }),

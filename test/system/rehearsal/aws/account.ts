@@ -13,11 +13,10 @@ import { startTableEngine } from "../../../../local/storage/table-engine.ts";
 import { startQueueEngine } from "../../../support/servers/queue-engine.ts";
 import { CloudFormation } from "./cloudformation.ts";
 import { callAws } from "./endpoints.ts";
-import { callApi } from "./gateway.ts";
+import { type Gateway, startGateway } from "./gateway-server.ts";
 import { Iam } from "./iam.ts";
 import { Lambda, type Quotas } from "./lambda.ts";
 import { jsonReply, type Request } from "./request.ts";
-import { checkSignature } from "./signature.ts";
 import { REGION, SECRET_KEY, State } from "./state.ts";
 
 export interface Services {
@@ -35,8 +34,9 @@ export interface Services {
 
 export interface Account extends Services {
   readonly cloudFormation: CloudFormation;
-  /** Of the server that answers for all hosts. */
+  /** Of the server that answers for all hosts but those of API Gateway. */
   readonly port: number;
+  readonly gateway: Gateway;
   /** The errors and warnings that the functions have logged. */
   readonly log: readonly string[];
   stop(): Promise<void>;
@@ -48,13 +48,12 @@ export async function openAccount(quotas: Quotas): Promise<Account> {
   const [tables, queues] = await Promise.all([startTableEngine(folder, false), startQueueEngine()]);
   // It never closes an idle connection, which a busy or frozen function might be about to use.
   const server = createServer({ keepAliveTimeout: 0 }, async (incoming, response) => {
-    const requestId = randomUUID();
-    response.setHeader("apigw-requestid", requestId);
-    send(response, await replyTo(services, incoming, requestId));
+    send(response, await replyTo(services, incoming));
     response.end();
   });
   await once(server.listen(0, "127.0.0.1"), "listening");
   const { port } = server.address() as AddressInfo;
+  const gateway = await startGateway(() => services);
 
   const state = new State();
   const iam = new Iam(state);
@@ -62,7 +61,7 @@ export async function openAccount(quotas: Quotas): Promise<Account> {
   const services: Services = {
     state,
     iam,
-    lambda: new Lambda(state, iam, { ...quotas, port, folder }),
+    lambda: new Lambda(state, iam, { ...quotas, port, gateway, folder }),
     engines: { dynamodb: tables.endpoint, sqs: queues.endpoint },
     dynamodb: new DynamoDB({ ...direct, endpoint: tables.endpoint }),
     sqs: new SQS({ ...direct, endpoint: queues.endpoint, useQueueUrlAsEndpoint: false }),
@@ -73,23 +72,20 @@ export async function openAccount(quotas: Quotas): Promise<Account> {
     await services.lambda.stop();
     await Promise.all([...state.resources.values()].map((resource) => resource.stop?.()));
     server.close().closeAllConnections();
+    gateway.close();
     services.dynamodb.destroy();
     services.sqs.destroy();
     await Promise.all([tables.stop(), queues.stop()]);
     await rm(folder, { recursive: true });
   };
-  return { ...services, cloudFormation: new CloudFormation(services), port, log: services.lambda.log, stop };
+  return { ...services, cloudFormation: new CloudFormation(services), port, gateway, log: services.lambda.log, stop };
 }
 
-async function replyTo(services: Services, incoming: IncomingMessage, requestId: string): Promise<Reply> {
+async function replyTo(services: Services, incoming: IncomingMessage): Promise<Reply> {
   const { host = "" } = incoming.headers;
-  const [, apiId, service] = new RegExp(`^(?:(\\w+)\\.)?([\\w-]+)\\.${REGION}\\.amazonaws\\.com$`).exec(host) ?? [];
+  const [, service] = new RegExp(`^(?:\\w+\\.)?([\\w-]+)\\.${REGION}\\.amazonaws\\.com$`).exec(host) ?? [];
   try {
-    const request = Object.assign(incoming, { body: await buffer(incoming), requestId });
-    if (service === "execute-api") {
-      await checkSignature(services, request);
-      return await callApi(services, apiId ?? "", request);
-    }
+    const request = Object.assign(incoming, { body: await buffer(incoming), requestId: randomUUID() });
     if (service !== undefined) return await callAws(services, service, request);
     const site = services.sites.get(host);
     if (site === undefined) throw new Error("the account has no such host");

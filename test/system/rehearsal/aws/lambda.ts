@@ -5,6 +5,7 @@ import { devNull } from "node:os";
 import { join } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
 import { fileURLToPath } from "node:url";
+import type { Http2Server } from "../../../support/servers/http2.ts";
 import { Execution } from "./execution.ts";
 import type { Iam } from "./iam.ts";
 import { type Deployed, REGION, SECRET_KEY, type State } from "./state.ts";
@@ -167,7 +168,7 @@ export class Lambda {
       for (const action of ["CreateLogStream", "PutLogEvents"]) this.#iam.allows(role, `logs:${action}`, logGroup);
     const env = {
       ...Environment?.Variables,
-      ...environmentOf(role, this.#options.port),
+      ...environmentOf(role, this.#options.port, this.#options.gateway),
       AWS_EXECUTION_ENV: `AWS_Lambda_${Runtime}`,
       AWS_LAMBDA_FUNCTION_NAME: target.ref,
       AWS_LAMBDA_FUNCTION_VERSION: "$LATEST",
@@ -213,6 +214,7 @@ export interface Quotas {
 interface LambdaOptions extends Quotas {
   /** Of the rehearsal's server. */
   readonly port: number;
+  readonly gateway: Http2Server;
   /** An empty folder. */
   readonly folder: string;
 }
@@ -223,7 +225,7 @@ const reservedFor = ({ properties }: LambdaFunction): number | undefined => prop
 export const DATABASE_HOST = "database.invalid";
 
 /** For code that has loaded `network.mjs`, and calls as this role. */
-export const environmentOf = (role: string, port: number): Record<string, string> => ({
+export const environmentOf = (role: string, port: number, gateway?: Http2Server): Record<string, string> => ({
   AWS_REGION: REGION,
   AWS_ACCESS_KEY_ID: role,
   AWS_SECRET_ACCESS_KEY: SECRET_KEY,
@@ -233,4 +235,5 @@ export const environmentOf = (role: string, port: number): Record<string, string
   AWS_SHARED_CREDENTIALS_FILE: devNull,
   AWS_EC2_METADATA_DISABLED: "true",
   REHEARSAL_PORT: String(port),
+  ...(gateway && { REHEARSAL_GATEWAY_PORT: String(gateway.port), REHEARSAL_CERTIFICATE: gateway.certificate }),
 });

@@ -1,14 +1,17 @@
 /**
- * Loaded first in each process that runs in the rehearsal. It leads every connection to the rehearsal's server, without TLS
- * and without a DNS lookup. So the code uses AWS's real addresses, needs no setting of an endpoint, and can reach nothing else.
- * Only the host `database.invalid` keeps its port, so that it leads to the test's own database.
+ * Loaded first in each process that runs in the rehearsal. It leads every connection to the rehearsal's servers, without a DNS
+ * lookup. So the code uses AWS's real addresses, needs no setting of an endpoint, and can reach nothing else. Only connections to
+ * API Gateway have TLS. The host `database.invalid` keeps its port, so that it leads to the test's own database.
  * JavaScript, because the removal of types would slow down each cold start.
  */
 import net from "node:net";
 import tls from "node:tls";
 
 const server = { host: "127.0.0.1", port: Number(process.env.REHEARSAL_PORT), noDelay: true };
+const gateway = { ...server, port: Number(process.env.REHEARSAL_GATEWAY_PORT) };
+const isGateway = (host = "") => host.includes(".execute-api.");
 const { connect } = net.Socket.prototype;
+const { connect: connectWithTls } = tls;
 
 net.Socket.prototype.connect = function (...args) {
   const [first, second] = args.flat();
@@ -16,10 +19,12 @@ net.Socket.prototype.connect = function (...args) {
   // The runtime client reports a failed start with Node's own HTTP.
   const isDirect = host === "database.invalid" || `${host}:${port}` === process.env.AWS_LAMBDA_RUNTIME_API;
   const onConnect = args.flat().filter((argument) => typeof argument === "function");
-  return connect.call(this, isDirect ? { ...server, port } : server, ...onConnect);
+  if (isDirect) return connect.call(this, { ...server, port }, ...onConnect);
+  return connect.call(this, isGateway(host) ? gateway : server, ...onConnect);
 };
 
-tls.connect = (...args) => {
-  const socket = net.connect(...args);
+tls.connect = (options, ...others) => {
+  if (isGateway(options.host)) return connectWithTls({ ...options, ca: process.env.REHEARSAL_CERTIFICATE }, ...others);
+  const socket = net.connect(options, ...others);
   return socket.once("connect", () => socket.emit("secureConnect"));
 };
