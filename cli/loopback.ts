@@ -1,7 +1,7 @@
 /** A server on this machine that calls the service with the operator's credentials. Web pages of other origins can't use it. */
 import type { IncomingMessage } from "node:http";
-import { fetchOverHttp1 } from "../client/src/http/http1.ts";
 import { Signer } from "../client/src/http/signing.ts";
+import { fetchOverHttp1 } from "../client/src/http/transport.ts";
 import { problemReply, type Reply } from "../local/http/reply.ts";
 import { type HttpApi, startServer } from "../local/http/server.ts";
 import { oneLine, StartFailure } from "../local/start-failure.ts";

@@ -1,5 +1,5 @@
 import { setMaxListeners } from "node:events";
-import { fetchOverHttp1 } from "../../client/src/http/http1.ts";
+import { fetchOverHttp1 } from "../../client/src/http/transport.ts";
 import { ringAll } from "../../shared/broker/push/ring.ts";
 import { subscribe, unsubscribe } from "../../shared/broker/push/subscriptions.ts";
 import { pushedQueues, tick } from "../../shared/broker/push/tick.ts";

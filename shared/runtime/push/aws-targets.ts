@@ -1,5 +1,5 @@
 import { GetSecretValueCommand, SecretsManagerClient } from "@aws-sdk/client-secrets-manager";
-import { fetchOverHttp1 } from "../../../client/src/http/http1.ts";
+import { fetchOverHttp1 } from "../../../client/src/http/transport.ts";
 import { createTargets } from "../../edge/push/targets.ts";
 import { reasonOf, UnusableTarget } from "../../edge/push/unusable.ts";
 import type { Webhooks } from "../../edge/push/webhook.ts";

@@ -8,8 +8,7 @@ import { getCACertificates, setDefaultCACertificates } from "node:tls";
 import { promisify } from "node:util";
 import { expect, it, onTestFinished, vi } from "vitest";
 import { serveLoopback } from "../../../cli/loopback.ts";
-import { fetchOverHttp1 } from "../../../client/src/http/http1.ts";
-import { exchange } from "../../../client/src/http/transport.ts";
+import { exchange, fetchOverHttp1 } from "../../../client/src/http/transport.ts";
 import { Cairn } from "../../../client/src/index.ts";
 import { startCairn } from "../../../local/index.ts";
 import { defaultPush } from "../../../shared/domain/push.ts";
@@ -86,7 +85,7 @@ it("the application's own calls keep HTTP/2", async () => {
 it("even the first call of a process avoids HTTP/2", async () => {
   const { url, certificate } = await startGateway();
   const code = `
-    import { fetchOverHttp1 } from "./client/src/http/http1.ts";
+    import { fetchOverHttp1 } from "./client/src/http/transport.ts";
     tls.setDefaultCACertificates([process.env.CERTIFICATE]);
     console.log(await (await fetchOverHttp1("${url}", {})).text());`;
   const args = ["--input-type=module", "--eval", code];
@@ -132,6 +131,7 @@ it("so do the webhooks of a local service", async () => {
 /** Replaces one of undici's global dispatchers until the end of the test. */
 function setDispatcher(version: 1 | 2, dispatcher: object | undefined): void {
   const name = Symbol.for(`undici.globalDispatcher.${version}`);
+  // This loads undici, which would otherwise overwrite the dispatcher.
   new Headers();
   const before = Reflect.get(globalThis, name);
   Reflect.set(globalThis, name, dispatcher);
@@ -148,10 +148,10 @@ async function initThatFetchGets(): Promise<RequestInit | undefined> {
 it.each([
   ["undici's MockAgent, which needs the body as it was given", { isMockActive: true }],
   ["no global dispatcher, as in Jest, Bun, Deno and Workers", undefined],
-])("a call stays as it is with %s", async (_, dispatcher) => {
+])("a call names no dispatcher with %s", async (_, dispatcher) => {
   setDispatcher(2, dispatcher);
 
-  expect(await initThatFetchGets()).toStrictEqual({ method: "POST" });
+  expect(await initThatFetchGets()).toStrictEqual({ method: "POST", dispatcher: undefined });
 });
 
 it("the fetch of an older undici reaches its own global dispatcher", async () => {
