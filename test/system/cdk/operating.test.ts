@@ -17,7 +17,8 @@ const commands = blocks(
 )
   .filter(({ language }) => language === "console")
   .flatMap(({ lines }) => lines.join("\n").split(/(?<!\\)\n/))
-  .map((command) => command.replaceAll(/\\\n\s*/g, "").trim());
+  .map((command) => command.replaceAll(/\\\n\s*/g, "").trim())
+  .map((command) => command.replaceAll("$REPLICA", "eu-north-1").replaceAll("$AWS_REGION", "eu-west-1"));
 
 const app = readFileSync(new URL("../../../cdk/app.ts", import.meta.url), "utf8");
 const template = synthesized();
@@ -81,9 +82,10 @@ const checks: readonly (readonly [RegExp, (command: string) => void])[] = [
 
 /** These name nothing of the templates, or only what a command before them has printed. */
 const general = [
-  /^aws dynamodb (restore-table-to-point-in-time|describe-table) /,
+  /^aws dynamodb restore-table-to-point-in-time /,
+  /^STREAM=\$\(aws dynamodb describe-table /,
   /^aws lambda (put|delete)-function-concurrency --function-name \$name/,
-  /^(for name in (\$\((dispatcher|others)\) ?){2}; do|done|export AWS_REGION=\S+)$/,
+  /^(for name in (\$\((dispatcher|others)\) ?){2}; do|done)$/,
   /^cairn /,
   /^(systemctl|npm install) /,
 ];

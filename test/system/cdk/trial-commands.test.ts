@@ -12,6 +12,7 @@ import { newFolder } from "../disk/rig.ts";
 import { emptyApp, type Resource } from "./synthesized.ts";
 
 const STAND_INS = `
+AWS_REGION=eu-north-1
 aws() { echo aws "$@"; }
 npm() { echo npm "$@"; }
 npx() {
@@ -36,13 +37,13 @@ function follow(path: string, heading: string, app: App): string {
 it.each([
   ["README.md", "As a service"],
   ["docs/operations/deploying.md", "A trial stack"],
-])("the commands of %s sign in, choose a region, and verify the trial without a copied URL", (path, heading) => {
+])("the commands of %s sign in, keep that region, and verify the trial without a copied URL", (path, heading) => {
   const app = emptyApp();
   const { stackName } = trialStack(app, "demo", {});
   const ran = follow(path, heading, app);
 
   expect(ran).toMatch(/^aws login\n/);
-  expect(ran).toContain("npx cdk bootstrap in us-east-1\n");
+  expect(ran).toContain("npx cdk bootstrap in eu-north-1\n");
   expect(ran).toContain("verify --url <ApiUrl>\n");
   expect(ran).toContain(`npx cdk destroy ${stackName} -c trial=demo`);
 });

@@ -78,6 +78,34 @@ test.each([
   expect(mistakesIn("README.md", text)).toEqual([expect.stringContaining(mistake)]);
 });
 
+const inBlock = (line: string, fence = "```console"): string => `${fence}\n${line}\n${fence.replace(/\w+/, "")}`;
+
+test.each([
+  ["aws login  # or sign in", "a comment"],
+  ["# First sign in.", "a comment"],
+  ["echo \"it's\" # it's done", "a comment"],
+  ["curl http://127.0.0.1:8080/dtx?state=prepared", "a pattern"],
+  ["pip install pymysql[rsa]", "a pattern"],
+  ["cairn start --database postgres://…", "use a variable"],
+  ['cairn send mails "hello!world"', "from its history"],
+  ['curl --aws-sigv4 "aws:amz:$AWS_REGION:execute-api"', "a modifier"],
+  ["export AWS_REGION=us-east-1", "only its own region"],
+])("no block of commands may have: %s", (line, mistake) => {
+  for (const fence of ["```console", "```sh", "  ```bash"]) {
+    expect(mistakesIn("python/README.md", inBlock(line, fence))).toEqual([expect.stringContaining(mistake)]);
+  }
+  expect(mistakesIn("python/README.md", inBlock(line, "```text"))).toEqual([]);
+});
+
+test.each([
+  "cairn retry mails --error 'mailbox # … is full!?'",
+  'curl "$cairn/dtx?state=prepared#top" -d "{\\"ids\\":[\\"$id\\"]}"',
+  "curl http://127.0.0.1:$PORT/a#b; echo $? $!",
+  "npm install ./cairn-server-*.tgz",
+])("a block of commands may have: %s", (line) => {
+  expect(mistakesIn("python/README.md", inBlock(line))).toEqual([]);
+});
+
 test("the contents must link to every page of the manual", () => {
   const text = page("docs/README.md").replace("(guides/push.md)", "(guides/retries.md)");
 
