@@ -50,6 +50,7 @@ jobs:
       - uses: actions/setup-node@v5
         with:
           node-version: 26
+      - run: npm run crash
       - run: npm run first
       # GitHub sets CI. With it, the tests that need a missing program would fail, instead of being left out.
       - run: |

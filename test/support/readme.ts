@@ -25,7 +25,8 @@ export function programsOf(
     onPostgres: changed(printed, all("diff")[0] ?? []),
     /** After all changes: on a real PostgreSQL, and on the service at `CAIRN_URL`. So are `setup` and `shop`, which are JavaScript. */
     whole,
-    output: `${all("text")[0]?.join("\n")}\n`,
+    /** The last block of text, because that of `npm run crash` comes first. */
+    output: `${all("text").at(-1)?.join("\n")}\n`,
     /** Creates the table and the queues, and ends. */
     setup: [imports, start, ...closing].join("\n\n"),
     /** Places an order, and keeps consuming. It leaves the receipts on their queue. */

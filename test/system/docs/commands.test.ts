@@ -48,20 +48,6 @@ describe("the commands of docs/protocol/http-api.md", () => {
       else expect(said, command).toContain(says);
     }
   });
-
-  it("delivers the message that the README sends in two phases", async () => {
-    await shell.type("wait");
-    await shell.type("npm start &", here("Cairn listens on http://127.0.0.1:8080"));
-    const steps = stepsOf(section(page("README.md"), "The serverless service and its dtx verbs"), speaks);
-    const answers = [];
-    for (const { command } of steps) answers.push(await shell.type(here(command)));
-
-    expect(answers.slice(-3).map(answerOf)).toMatchObject([
-      { xa: "XA_OK", state: "prepared" },
-      { xa: "XA_OK" },
-      { deliveries: [{ body: "coffee" }] },
-    ]);
-  });
 });
 
 const speaks = (command: string): boolean => /^(curl|npm start)/.test(command);

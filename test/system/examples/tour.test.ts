@@ -28,7 +28,7 @@ it.runIf(hasDynamodb)("the tour plays the four designs on a DynamoDB API", async
 });
 
 it("the tour, its service and its command import no development package, which `npm run tour` doesn't install", async () => {
-  const entryPoints = ["examples/tour/tour.ts", "local/start.ts", "cli/cairn.ts"];
+  const entryPoints = ["examples/tour/tour.ts", "examples/tour/crash.ts", "local/start.ts", "cli/cairn.ts"];
   const only = { bundle: true, write: false, metafile: true, outdir: "unused" } as const;
   const { metafile } = await build({ ...only, entryPoints, platform: "node", format: "esm", packages: "external" });
   const imports = Object.values(metafile.inputs).flatMap((file) => file.imports);

@@ -62,7 +62,7 @@ test("installs development packages and the CDK only when a script other than th
 
 test("adds PGlite for the first example only, and installs no PostgreSQL for it, and nothing more for the tour", async () => {
   for (const folder of ["local", "examples", "examples/tour"]) await mkdir(join(clone, folder));
-  const scripts = ["local/start.ts", "examples/first.ts", "examples/tour/tour.ts"];
+  const scripts = ["local/start.ts", "examples/first.ts", "examples/tour/tour.ts", "examples/tour/crash.ts"];
   for (const script of scripts) await writeFile(join(clone, script), "");
   const lean = { "node_modules/one": { version: "1.0.0" } };
   const first = { ...lean, "node_modules/@electric-sql/pglite": { version: "2.0.0", dev: true } };

@@ -32,7 +32,7 @@ beforeAll(async () => {
 function commandsOf(path: string, text: string): readonly string[] {
   const block = blocks(page(path)).find(({ lines }) => lines.some((line) => line.includes(text)));
   const lines = block?.lines ?? expect.unreachable(`${path} has no block with ${text}`);
-  return lines.map((line) => line.replace(/ +#.*/, "").replace("/path/to/cairn", clone.folder));
+  return lines.map((line) => line.replace("/path/to/cairn", clone.folder));
 }
 
 /** The README's command that begins so. */
@@ -146,8 +146,7 @@ describe.each(isFull ? sources : sources.slice(0, 1))("from $name", ({ database,
     expect(await project.run("node", "shop.mts")).toBe(readme.output);
 
     project.env.PORT = "0";
-    const command = inReadme("npx ").replace("…", `/${database}`);
-    const url = await urlIn(project.start("sh", "-c", command));
+    const url = await urlIn(project.start("sh", "-c", `DATABASE_URL=postgres:///${database}; ${inReadme("npx ")}`));
     project.env.CAIRN_URL = url;
     project.write("shop.mts", readme.whole);
 
