@@ -21,8 +21,11 @@ const INTERRUPTED = 130;
 
 const dataDir = await mkdtemp(join(tmpdir(), "cairn-crash-"));
 let starting = startService({ dataDir });
-for (const signal of ["SIGINT", "SIGTERM"]) process.on(signal, () => cleanUp().then(() => process.exit(INTERRUPTED)));
-await play().finally(cleanUp);
+const interrupted = new Promise<void>((resolve) => {
+  for (const signal of ["SIGINT", "SIGTERM"]) process.on(signal, () => resolve());
+});
+const code = await Promise.race([play().then(() => 0), interrupted.then(() => INTERRUPTED)]).finally(cleanUp);
+if (code === INTERRUPTED) process.exit(code);
 
 async function play(): Promise<void> {
   await send((await starting).baseUrl, {}, "PATCH", "/queues/orders", { declare: true });

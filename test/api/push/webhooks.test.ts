@@ -124,7 +124,7 @@ test.each([
   ["http://localhost.other.test/in", "shop", false, false],
   ["http://localhost:3000/in", "shop", false, true],
   ["http://localhost:3000/in", "shop", true, false],
-])("%s with the secret %s, on a service with --host (%s), is called: %s", async (url, name, isOpened, isCalled) => {
+])("%s with the secret %s, on a service with tokens (%s), is called: %s", async (url, name, isOpened, isCalled) => {
   const send = vi.fn(async () => new Response());
   const { allowTargets } = readSettings({ CAIRN_ALLOW_TARGET: "https://Hooks.test:443/=shop" });
   const secrets = { CAIRN_SECRET_SHOP: secret, CAIRN_SECRET_OTHER: secret };
