@@ -1,4 +1,4 @@
-"""Makes Django's `migrate` create the outbox, and move the tables of an earlier version into the schema `cairn`.
+"""Makes Django's `migrate` create the outbox.
 
 Django imports this module if "cairn" is in INSTALLED_APPS. There is no model and no migration. A signal also comes with
 `--no-migrations`, follows the project's own migrations, which may create the table themselves, and adds nothing to the
@@ -12,14 +12,13 @@ from typing import Any
 from django.apps import apps
 from django.conf import settings
 from django.core.management import CommandError
-from django.db import DatabaseError, connections, router, transaction
+from django.db import DatabaseError, connections, router
 from django.db.models.signals import post_migrate
 
-from ._database import DEFAULT_SCHEMA
 from ._django import Django
 from ._errors import log
-from ._former_tables import IN_SETTINGS, FormerTables, find, refuse
-from ._tables import OUTBOXES, create_outbox, schema_in_django, would_become_current
+from ._former_tables import FORMER_TABLES, IN_SETTINGS, FormerTables, refuse
+from ._tables import OUTBOXES, create_outbox, schema_in_django
 
 
 def _create_outboxes(sender: Any, using: str, **_: Any) -> None:
@@ -31,7 +30,7 @@ def _create_outboxes(sender: Any, using: str, **_: Any) -> None:
         return
     schemas = schemas_in(using)
     if connection.vendor == "postgresql" and None in schemas:
-        _move_former_tables(connection, schemas)
+        _refuse_former_tables(connection)
     for schema in schemas:
         try:
             if schema is not None or not _has_outbox_elsewhere(connection):
@@ -40,35 +39,14 @@ def _create_outboxes(sender: Any, using: str, **_: Any) -> None:
             log.warning("cannot create Cairn's outbox in the database %r, so a relay must do it: %s", using, error)
 
 
-def _move_former_tables(connection: Any, named: set[str | None]) -> None:
-    """If it can't, `migrate` fails, so that no code is deployed whose jobs the former tables would miss."""
-
-    def execute(sql: str, _: object) -> Any:
-        with connection.cursor() as cursor:
-            cursor.execute(sql)
-            return cursor.fetchone() if cursor.description else None
-
-    row = find(execute)
-    if row is None:
-        return
-    former, are_rivals, statements = row
-    failure = ""
-    if not are_rivals and former not in named:
-        current = execute("select current_schema()", {})
+def _refuse_former_tables(connection: Any) -> None:
+    """Fails `migrate`, so that no code is deployed whose jobs the former tables would miss."""
+    with connection.cursor() as cursor:
+        cursor.execute(FORMER_TABLES)
         try:
-            # The statements come first, so that their lock precedes the transaction's snapshot.
-            with transaction.atomic(connection.alias):
-                execute(statements, {})
-                if execute("select current_schema()", {}) != current:
-                    raise would_become_current(DEFAULT_SCHEMA)
-            log.warning('Cairn\'s tables have moved from the schema "%s" to "cairn": restart their programs', former)
-        except (DatabaseError, ValueError) as error:
-            failure = f"cannot move Cairn's tables: {error}\n"
-    try:
-        # Another `migrate` may have moved them first.
-        refuse(find(execute), IN_SETTINGS)
-    except FormerTables as refusal:
-        raise CommandError(f"{failure}{refusal}") from None
+            refuse(cursor.fetchone(), IN_SETTINGS)
+        except FormerTables as refusal:
+            raise CommandError(str(refusal)) from None
 
 
 def schemas_in(using: str) -> set[str | None]:

@@ -147,9 +147,7 @@ def test_migrate_goes_on_if_its_role_may_not_create_tables(stage, caplog):
 
 def test_the_search_for_former_tables_is_that_of_the_typescript_client():
     source = (ROOT / "client/src/databases/postgres/former-tables.ts").read_text()
-    schema, tables = re.findall(r"const FORMER_\w+ = `([^`]*)`", source)
-    assert schema == _former_tables.FORMER_SCHEMA
-    assert tables.replace("${FORMER_SCHEMA}", schema) == _former_tables.FORMER_TABLES
+    assert re.findall(r"const FORMER_TABLES = `([^`]*)`", source) == [_former_tables.FORMER_TABLES]
 
 
 def use_former_tables(stage):
@@ -188,42 +186,61 @@ def test_an_async_send_refuses_to_choose_between_two_sets(stage):
     assert stage.outbox() == []
 
 
-@on("django")
-def test_migrate_moves_a_database_of_the_last_release_unless_its_schema_is_named(stage):
-    def rows_in(schema):
-        tables = ("transactions", "databases", "outbox", "outbox_lock")
-        return [stage.db.query(f"select t::text from {schema}.cairn_{name} t order by 1") for name in tables]
-
+def load_tables_in_public(stage):
+    """The database that 0.10.0 has left, in which a visitor gets all rights on each new table. Returns that role."""
     anon = f"anon_of_{stage.db.name}"
     stage.db.query(f"drop schema cairn cascade; create role {anon}")
     stage.db.query(f"alter default privileges in schema public grant all on tables to {anon}")
     stage.db.query((ROOT / "test/support/fixtures/7e63cfae/postgres.sql").read_text())
-    before = rows_in("public")
-    with need("django.test").override_settings(CAIRN_SCHEMA="public"):
-        migrate()
-    assert outboxes_in(stage) == ["public"]
-    # As in a new process, with other settings.
-    cairn.Django._places.clear()
-    migrate()
-    assert (outboxes_in(stage), rows_in("cairn")) == (["cairn"], before)
+    return anon
+
+
+def rows_in(stage, schema):
+    tables = ("transactions", "databases", "outbox", "outbox_lock")
+    return [stage.db.query(f"select t::text from {schema}.cairn_{name} t order by 1") for name in tables]
+
+
+def statements_in(refusal):
+    return re.search("begin; .* commit;", str(refusal.value))[0]
+
+
+@on()
+def test_the_statements_of_the_refusal_move_a_database_of_an_earlier_release(stage):
+    anon = load_tables_in_public(stage)
+    create(stage, "public")
+    before = rows_in(stage, "public")
+    with pytest.raises(RuntimeError, match="To move them") as refusal:
+        create(stage)
+    stage.db.query(statements_in(refusal))
     assert all(before)
-    assert stage.db.query(f"select has_table_privilege('{anon}', 'cairn.cairn_outbox', 'select, insert')") == [(False,)]
+    assert rows_in(stage, "cairn") == before
+    assert stage.db.query("select distinct schemaname from pg_tables where tablename ~ '^cairn_'") == [("cairn",)]
+    assert stage.db.query(f"select has_schema_privilege('{anon}', 'cairn', 'usage')") == [(False,)]
     send(stage)
     assert stage.outbox()[-1] == ("orders", "a", {})
 
 
 @on("django")
-def test_migrate_fails_if_it_cannot_move_the_tables(stage):
-    refusal = need("django.core.management").CommandError
+def test_migrate_refuses_former_tables_unless_their_schema_is_named(stage):
+    load_tables_in_public(stage)
+    before = rows_in(stage, "public")
+    with need("django.test").override_settings(CAIRN_SCHEMA="public"):
+        migrate()
+    # As in a new process, with other settings.
+    cairn.Django._places.clear()
+    with pytest.raises(need("django.core.management").CommandError, match='CAIRN_SCHEMA = "public"') as refusal:
+        migrate()
+    assert (outboxes_in(stage), rows_in(stage, "public")) == (["public"], before)
+    stage.db.query(statements_in(refusal))
+    migrate()
+    assert (outboxes_in(stage), rows_in(stage, "cairn")) == (["cairn"], before)
+
+
+@on("django")
+def test_migrate_refuses_to_choose_between_two_sets(stage):
     stage.db.create_tables(stage.service.store_id)
-    with pytest.raises(refusal, match='"public" and "cairn" both have'):
+    with pytest.raises(need("django.core.management").CommandError, match='"public" and "cairn" both have'):
         migrate()
-    role = f"guest_of_{stage.db.name}"
-    stage.db.query(f"drop schema cairn cascade; create role {role}; grant all on schema public to {role}")
-    stage.lib.execute(None, f"set role {role}")
-    with pytest.raises(refusal, match=r"cannot move.*permission denied(.|\n)*CAIRN_SCHEMA.*set schema cairn"):
-        migrate()
-    assert outboxes_in(stage) == ["public"]
 
 
 @on("django")

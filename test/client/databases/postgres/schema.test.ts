@@ -1,6 +1,7 @@
 // tags: nightly-on-newest-postgres
 /** Cairn's tables are not the application's. */
 import { expect, it, onTestFinished, vi } from "vitest";
+import { namesIn } from "../../../../client/src/databases/postgres/tables.ts";
 import { messageOf } from "../../../../client/src/errors.ts";
 import { Cairn } from "../../../../client/src/index.ts";
 import { tables } from "../../../../client/src/postgres.ts";
@@ -124,6 +125,7 @@ it.each([
     const advice = await refusal(pool);
     expect(advice).toContain(`pass { schema: "${former}" }`);
     expect([await refusal(pool, { createTables: false }), await bodies()]).toEqual([advice, []]);
+    if (isMigrated) await owner.query(`drop table ${Object.values(namesIn("cairn"))}`);
     await move(advice);
     intercept(aMinuteLater);
     await (await open({ ...unnamed, outbox, createTables: false }, pool)).recover();
@@ -134,43 +136,39 @@ it.each([
   },
 );
 
-it("merges two sets that are both in use, with the rows of a sender that was late", async () => {
-  const { name, open, owner, schemas, bodies, warnings, refusal, move, leave } = await start();
+it("refuses to choose between two sets that are in use, and each goes on if it is named", async () => {
+  const { open, owner, schemas, bodies, warnings, refusal, move, leave } = await start();
   await leave("cairn", true, [1]);
   await leave("public", false, [2]);
-  await owner.query(tables("public", { outbox: true }));
   const advice = await refusal();
-  expect(advice).toMatch(/"public" and "cairn" both have .* finish its transactions in doubt/);
+  expect(advice).toMatch(/"public" and "cairn" both have .* If those in "cairn" have no rows/);
+  await expect(move(advice)).rejects.toThrow("already exists");
   intercept(aMinuteLater);
   await (await open({ schema: "cairn", outbox: true }, owner)).recover();
   expect(warnings()).toEqual([expect.stringContaining(`for programs that use the other tables: ${advice}`)]);
-
   await (await open({ schema: "public" }, owner)).recover();
-  const sender = await owner.connect();
-  await sender.query(`begin; insert into public.cairn_outbox (queue, body) values ('${name}', '3')`);
-  const moving = move(advice);
-  await expect.poll(async () => (await owner.query("select from pg_locks where not granted")).rowCount).toBe(1);
-  await sender.query("commit").finally(() => sender.release());
-  await moving;
-  await (await open({ ...unnamed, outbox: true }, owner)).flush();
 
-  expect([await bodies(), await schemas()]).toEqual([[1, 2, 3], ["cairn"]]);
+  expect([await bodies(), await schemas()]).toEqual([
+    [1, 2],
+    ["cairn", "public"],
+  ]);
 });
 
-it("moves the tables without the rights that other roles got in passing, and with those of its own roles", async () => {
+it("moves the tables out of the reach of other roles, but not of their owner and of the role that was refused", async () => {
   const { name, open, owner, newPool, bodies, warnings, refusal, move } = await start();
-  const [anon, blanket, sender] = ["anon", "blanket", "sender"].map((role) => `${name}_${role}`);
-  await owner.query(`create role ${name} login; create role ${anon}; create role ${blanket}; create role ${sender} login;
-    alter default privileges in schema public grant all on tables to ${anon}, ${name};
-    alter default privileges in schema public grant all on sequences to ${anon};
-    ${tables("public", { outbox: true })} grant all on all tables in schema public to ${blanket};
-    grant select on cairn_outbox to public; grant insert on cairn_outbox to ${sender}`);
+  const [anon, migrator] = ["anon", "migrator"].map((role) => `${name}_${role}`);
+  await owner.query(`create role ${name} login; create role ${anon} login; create role ${migrator} login;
+    grant create on schema public to ${migrator}`);
+  await newPool({ user: migrator }).query(
+    `alter default privileges in schema public grant all on tables to ${anon}, ${name}; ${tables("public")}`,
+  );
   const pool = newPool({ user: name });
   await move(await refusal(pool));
-  await newPool({ user: sender }).query(`insert into cairn.cairn_outbox (queue, body) values ('${name}', '1')`);
+  const insert = (user?: string) =>
+    newPool({ user }).query(`insert into cairn.cairn_outbox (queue, body) values ('${name}', '1')`);
+  await insert(migrator);
+  await expect(insert(anon)).rejects.toThrow("permission denied for schema cairn");
   await (await open({ ...unnamed, outbox: true }, pool)).flush();
 
-  const { rows } = await owner.query(`select distinct grantee::regrole::text as role from pg_class, aclexplode(relacl)
-    where relnamespace = 'cairn'::regnamespace and grantee <> relowner order by 1`);
-  expect([rows, await bodies(), warnings()]).toEqual([[{ role: name }, { role: sender }], [1], []]);
+  expect([await bodies(), warnings()]).toEqual([[1], []]);
 });
