@@ -37,7 +37,7 @@ export const withStartFlags = (command: CairnCommand): CairnCommand =>
     .option("--dynamodb-endpoint <URL>", "keep the table in this DynamoDB [DYNAMODB_ENDPOINT]")
     .option("--sqs-endpoint <URL>", "keep the command queue in this SQS [SQS_ENDPOINT]")
     .option("--schedule-seconds <N>", "run the jobs so often; 0 = never; default: 60 [CAIRN_SCHEDULE_SECONDS]")
-    .option("--replicas <TABLES>", "up to two, as name[@endpoint],... [CAIRN_REPLICAS]")
+    .option("--replicas <TABLES>", "up to two, as name[@endpoint],..., for a table in DynamoDB [CAIRN_REPLICAS]")
     .option("--push <QUEUE=MODULE>", "call the module's Lambda handler with the queue's messages; repeatable", repeated)
     .option(
       "--allow-target <TARGET>",

@@ -9,7 +9,7 @@ import pg from "pg";
 import { PgBoss } from "pg-boss";
 import { Cairn } from "../../client/src/index.ts";
 import { withPostgres } from "../../client/src/postgres.ts";
-import { freePort } from "../../local/storage/free-port.ts";
+import { freePort } from "../../test/support/servers/free-port.ts";
 import { startPostgres } from "../../test/support/servers/postgres.ts";
 import { type Service, startService } from "../../test/support/servers/service.ts";
 import { stopOnInterrupt } from "../support/interrupt.ts";

@@ -29,8 +29,7 @@ export function folderOf(wanted: FolderWanted): Folder {
   }
   if (isInEngine(dataDir, table)) {
     throw new Failure([
-      `the table ${table} is in the table engine of ${dataDir}, because it has replicas or is from the first release: ` +
-        "stop the service, and copy or replace the whole folder",
+      `the table ${table} is still in table.db, where an earlier release kept it: start Cairn on ${dataDir} once to import it, or stop the service and copy the whole folder`,
     ]);
   }
   return { dataDir, table, file: fileOf(dataDir, table) };

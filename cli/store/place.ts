@@ -1,6 +1,7 @@
 import { existsSync } from "node:fs";
-import { join } from "node:path";
+import { dirname, join } from "node:path";
 import { dataDirOf, trimmed } from "../../local/as-typed.ts";
+import { fileOf } from "../../local/storage/data-folder.ts";
 import type { TableLocation } from "../../shared/broker/cluster/membership.ts";
 import { isRegion } from "../../shared/resources.ts";
 import { Failure, misuse } from "../failure.ts";
@@ -49,7 +50,10 @@ export const placeBeside = (own: Place, other: TableLocation): Place => {
     return { table: other.table, at: { endpoint: endpointUrl(other.endpoint), ...regionOf(other.region) } };
   }
   if ("file" in own.at) {
-    throw new Failure([`${own.table} is in a file, which can't have replicas: run the service with CAIRN_REPLICAS`]);
+    // Up to 0.11.0, a data folder could have a whole cluster.
+    const file = fileOf(dirname(own.at.file), other.table);
+    if (existsSync(file)) return { table: other.table, at: { file } };
+    throw missingTable(other.table, dirname(file));
   }
   if (other.region === undefined) return { table: other.table, at: own.at };
   const { endpoint } = own.at;
@@ -81,8 +85,6 @@ export const missingTable = (table: string, dataDir: string): Failure =>
   new Failure([
     `there is no table ${table} in ${dataDir} (CAIRN_DATA): name the data folder with --data, or add --endpoint or --region`,
   ]);
-
-const fileOf = (dataDir: string, table: string): string => join(dataDir, `${table}.sqlite`);
 
 const regionOf = (region: string | undefined) => (region === undefined ? {} : { region: regionName(region) });
 

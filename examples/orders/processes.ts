@@ -4,7 +4,7 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { fileURLToPath } from "node:url";
 import pg from "pg";
-import { freePort } from "../../local/storage/free-port.ts";
+import { freePort } from "../../test/support/servers/free-port.ts";
 import { startPostgres } from "../../test/support/servers/postgres.ts";
 import { endProcesses } from "../../test/support/servers/processes.ts";
 import { type Service, startService } from "../../test/support/servers/service.ts";

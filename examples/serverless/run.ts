@@ -9,9 +9,9 @@ import pg from "pg";
 import { startCairn } from "../../local/index.ts";
 import { Workers } from "../../local/push/workers.ts";
 import { awsEnvironment, setEnvironment } from "../../local/storage/credentials.ts";
-import { startTableEngine } from "../../local/storage/table-engine.ts";
 import { startPostgres, urlOf } from "../../test/support/servers/postgres.ts";
 import { dropSettings } from "../../test/support/servers/shell-settings.ts";
+import { startTableEngine } from "../../test/support/servers/table-engine.ts";
 
 const helpText = `Usage: npm run example:serverless -- [--postgres] [--orders N]
 

@@ -6,7 +6,7 @@ import { mkdtempSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { text } from "node:stream/consumers";
-import { freePort } from "../../local/storage/free-port.ts";
+import { freePort } from "../../test/support/servers/free-port.ts";
 import { withoutSettings } from "../../test/support/servers/shell-settings.ts";
 import { type Database, type Server, startDatabase } from "./databases.ts";
 import type { Contents, Parcel } from "./proof.ts";

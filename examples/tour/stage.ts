@@ -8,12 +8,12 @@ import { promisify } from "node:util";
 import { DeleteTableCommand, paginateScan } from "@aws-sdk/client-dynamodb";
 import { unmarshall } from "@aws-sdk/util-dynamodb";
 import { awsEnvironment, setEnvironment } from "../../local/storage/credentials.ts";
-import { type Engine, startTableEngine } from "../../local/storage/table-engine.ts";
 import type { Item } from "../../shared/records/write.ts";
 import { tableClient } from "../../shared/store/client.ts";
 import { hasDynoxide } from "../../test/support/needs/dynoxide.ts";
 import { type Service, startService } from "../../test/support/servers/service.ts";
 import { dropSettings } from "../../test/support/servers/shell-settings.ts";
+import { type Engine, startTableEngine } from "../../test/support/servers/table-engine.ts";
 import { headersOf, type Scope, send } from "../lines/calls.ts";
 import { say, show, withFewFields } from "./output.ts";
 

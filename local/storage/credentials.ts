@@ -1,6 +1,6 @@
 /**
  * The AWS settings for the SDK. An AWS endpoint gets the user's credentials. Other endpoints given by the user get them too, or
- * dummy credentials if there are none. Engines started by Cairn always get dummy credentials. `undefined` means: delete the
+ * dummy credentials if there are none. Without an endpoint, the SDK gets dummy credentials, too. `undefined` means: delete the
  * variable.
  */
 export function awsEnvironment(

@@ -1,8 +1,8 @@
 /**
- * The files of the table engine and the queue engine in a data folder. The first release kept everything in them. Today only a
- * service with replicas uses the table engine, because replicas need a table's stream.
+ * Imports the files that two engines, Dynoxide and fauxqs, have left in a data folder. The prototype kept everything in them. Up to
+ * 0.11.0, a service with replicas kept its tables in Dynoxide's file. Both files are SQLite databases, so neither engine is needed.
  */
-import { copyFileSync, existsSync, readFileSync, rmSync, statSync, writeFileSync } from "node:fs";
+import { existsSync, readFileSync, renameSync, statSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { DatabaseSync } from "node:sqlite";
 import { type QueueRef, queueId } from "../../shared/domain/queue.ts";
@@ -18,39 +18,28 @@ import { fileOf } from "./data-folder.ts";
 
 const engineFile = (dataDir: string): string => join(dataDir, "table.db");
 
-/** Takes the place of the imported file. It is no database, so an older version fails instead of serving stale messages. */
+/** Takes the place of the imported file. It is no database, so the prototype fails instead of starting an empty store. */
 const note = "Cairn has imported this file into the *.sqlite files next to it. Older versions can't use this folder.\n";
 
 /** Whether the engine's file has the current records of a table. */
 export const isInEngine = (dataDir: string, tableName: string): boolean =>
-  engineTables(dataDir).some(({ name }) => name === tableName) && !hasRecords(fileOf(dataDir, tableName));
-
-/** Whether the engine's file is current, and a service has used it with replicas. */
-export function hasReplicas(dataDir: string): boolean {
-  const tables = engineTables(dataDir);
-  return tables.some(({ hasStream }) => hasStream) && !tables.some(({ name }) => hasRecords(fileOf(dataDir, name)));
-}
+  engineTables(dataDir).includes(tableName) && !hasRecords(fileOf(dataDir, tableName));
 
 /** Moves each table of the engine to a file of its own, unless that has records, which are newer. Can be repeated after a crash. */
 export async function importTables(dataDir: string): Promise<void> {
   const path = engineFile(dataDir);
   const tables = engineTables(dataDir);
   if (tables.length === 0) return;
-  for (const { name } of tables.filter((table) => !hasRecords(fileOf(dataDir, table.name)))) {
+  for (const name of tables.filter((table) => !hasRecords(fileOf(dataDir, table)))) {
     const rows = run(path, `SELECT item_json FROM "${name}"`);
     const items = imagesOf(rows.map((row) => ({ dynamodb: { NewImage: JSON.parse(String(row.item_json)) } })));
     const file = new SqliteFile(fileOf(dataDir, name));
     await new SqliteTable(file).fill(items).finally(() => file.close());
     logLine(`cairn: imported ${items.length} records from ${path} into ${fileOf(dataDir, name)}`, "info");
   }
-  copyFileSync(path, `${path}.imported`);
+  renameSync(path, `${path}.imported`);
   writeFileSync(path, note);
-  logLine(`cairn: older versions can't use ${dataDir} any more; their data is kept in ${path}.imported`, "warn");
-}
-
-/** Lets the engine create its file again. */
-export function removeNote(dataDir: string): void {
-  if (isNote(engineFile(dataDir))) rmSync(engineFile(dataDir));
+  logLine(`cairn: ${path}.imported is no longer used, and you can delete it`, "info");
 }
 
 /** Moves the messages that wait in the queue engine's file. A crash may move them twice, which the worker notices. */
@@ -79,10 +68,9 @@ export const isNewFile = (file: string): boolean => !hasTable(file, "records");
 export const hasRecords = (file: string): boolean =>
   hasTable(file, "records") && run(file, "SELECT 1 FROM records LIMIT 1").length > 0;
 
-function engineTables(dataDir: string): readonly { readonly name: string; readonly hasStream: boolean }[] {
+function engineTables(dataDir: string): readonly string[] {
   if (!hasTable(engineFile(dataDir), "_tables")) return [];
-  const rows = run(engineFile(dataDir), "SELECT table_name, stream_enabled FROM _tables");
-  return rows.map((row) => ({ name: String(row.table_name), hasStream: Boolean(row.stream_enabled) }));
+  return run(engineFile(dataDir), "SELECT table_name FROM _tables").map((row) => String(row.table_name));
 }
 
 /** Throws if the file is damaged. */

@@ -31,21 +31,6 @@ export async function ensureTable(endpoint: string, name: string, wanted: TableW
   }
 }
 
-/** Throws `StartFailure` for a replica's table: direct writes to it would be lost, or separate it from its cluster. */
-export async function mustBePrimary(endpoint: string, tableName: string): Promise<void> {
-  const client = new DynamoDB({ endpoint, maxAttempts: 3 });
-  try {
-    const Key = { [table.partitionKey]: { S: "STORE" }, [table.sortKey]: { S: "STATUS" } };
-    const { Item } = await client.getItem({ TableName: tableName, Key, ConsistentRead: true });
-    if (Item?.role?.S !== "replica") return;
-  } finally {
-    client.destroy();
-  }
-  throw new StartFailure(
-    `the table "${tableName}" is a replica: to make it the primary, run \`npm run -s cairn -- store promote --table ${tableName}\``,
-  );
-}
-
 async function isActive(client: DynamoDB, name: string): Promise<boolean> {
   try {
     const { Table } = await client.describeTable({ TableName: name });

@@ -27,7 +27,7 @@ const firstPauseMs = 100;
 const longestPauseMs = 2_000;
 /** How long the list of shards is cached. A real stream gets new shards about every 4 hours. */
 const shardsForMs = 10_000;
-/** DynamoDB keeps changes for a day. The local engine keeps them forever, so older ones are skipped. */
+/** DynamoDB keeps changes for a day. Dynoxide keeps them forever, so older ones are skipped. */
 const keptMs = 24 * 3_600_000;
 const timeoutMs = 30_000;
 

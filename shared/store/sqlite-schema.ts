@@ -1,9 +1,7 @@
 /** The SQL of the table in a SQLite file. */
 import type { DatabaseSync, StatementSync } from "node:sqlite";
 
-export type Statements = Readonly<
-  Record<"get" | "put" | "remove" | "clear" | "expire" | "range" | "all", StatementSync>
->;
+export type Statements = Readonly<Record<"get" | "put" | "remove" | "expire" | "range" | "all", StatementSync>>;
 
 /** The name of the table once it is fenced. */
 const FENCED = "fenced_records";
@@ -28,7 +26,6 @@ export const openStatements = (connection: DatabaseSync): Statements => {
        ON CONFLICT DO UPDATE SET item = ?3, bytes = ?4, ttl = ?5`,
     ),
     remove: connection.prepare(`DELETE FROM ${table} WHERE pk = ? AND sk = ?`),
-    clear: connection.prepare(`DELETE FROM ${table}`),
     // By key, because older files have no rowids.
     expire: connection.prepare(
       `DELETE FROM ${table} WHERE (pk, sk) IN (SELECT pk, sk FROM ${table} WHERE ttl <= ? ORDER BY ttl LIMIT ?)`,

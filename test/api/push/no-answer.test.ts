@@ -5,10 +5,10 @@ import type { ServerResponse } from "node:http";
 import type { Socket } from "node:net";
 import { setTimeout as sleep } from "node:timers/promises";
 import { afterEach, beforeEach, describe, expect, test, vi } from "vitest";
-import { freePort } from "../../../local/storage/free-port.ts";
 import { defaultPush, type Target } from "../../../shared/domain/push.ts";
 import { hasNeverLeft } from "../../../shared/edge/push/no-answer.ts";
 import { targetsOf } from "../../../shared/runtime/push/aws-targets.ts";
+import { freePort } from "../../support/servers/free-port.ts";
 import { delivered, env, secret, startReceiver } from "./support.ts";
 
 beforeEach(() => {

@@ -8,6 +8,7 @@ import { type RunOptions, runService } from "../../../local/service.ts";
 import { fileSources } from "../../../local/triggers/file-source.ts";
 import { onSqlite } from "../../../shared/runtime/sqlite.ts";
 import { startService } from "../../support/servers/service.ts";
+import { startTableEngine } from "../../support/servers/table-engine.ts";
 import { ordersAt, secret, startReceiver } from "./support.ts";
 
 test("a stop returns the messages of running calls, and a start without --push ends the subscription", async () => {
@@ -35,7 +36,9 @@ test("a stop returns the messages of running calls, and a start without --push e
 test("on a DynamoDB API with a replica, a subscription goes on after kill -9", async () => {
   let status = 503;
   const { url, requests } = await startReceiver((response) => response.writeHead(status).end());
-  const env = { CAIRN_REPLICAS: "copy", CAIRN_SECRET_SHOP: secret, DYNAMODB_ENDPOINT: undefined };
+  const engine = await startTableEngine(tmpdir(), false);
+  onTestFinished(engine.stop);
+  const env = { CAIRN_REPLICAS: "copy", CAIRN_SECRET_SHOP: secret, DYNAMODB_ENDPOINT: engine.endpoint };
   const first = await startService({ env });
   onTestFinished(async () => void (await first.stop()));
   const orders = ordersAt(first.baseUrl);

@@ -5,7 +5,7 @@ import { join } from "node:path";
 import { it } from "vitest";
 import { withDynamo } from "../../../client/src/dynamodb.ts";
 import { Cairn } from "../../../client/src/index.ts";
-import { freePort } from "../../../local/storage/free-port.ts";
+import { freePort } from "../../support/servers/free-port.ts";
 import { startService } from "../../support/servers/service.ts";
 import { isFull, sampleOf } from "../../support/suite/size.ts";
 import { useDynamo } from "../support/dynamo.ts";

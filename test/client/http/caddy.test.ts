@@ -6,7 +6,7 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { expect, it, onTestFinished } from "vitest";
 import { Cairn } from "../../../client/src/index.ts";
-import { freePort } from "../../../local/storage/free-port.ts";
+import { freePort } from "../../support/servers/free-port.ts";
 import { insert, useShops } from "../support/shop.ts";
 
 const newShop = useShops();

@@ -5,7 +5,7 @@ import { afterEach, describe, expect, it, onTestFinished, vi } from "vitest";
 import * as z from "zod";
 import { Cairn, CairnError, type Message, Reject } from "../../../client/src/index.ts";
 import { startCairn } from "../../../local/index.ts";
-import { freePort } from "../../../local/storage/free-port.ts";
+import { freePort } from "../../support/servers/free-port.ts";
 import { useService } from "../../support/service.ts";
 import { down, intercept } from "../support/calls.ts";
 

@@ -2,7 +2,7 @@ import { tmpdir } from "node:os";
 import { DynamoDB, type ScalarAttributeType } from "@aws-sdk/client-dynamodb";
 import { unmarshall } from "@aws-sdk/util-dynamodb";
 import { afterAll, beforeAll } from "vitest";
-import { type Engine, startTableEngine } from "../../../local/storage/table-engine.ts";
+import { type Engine, startTableEngine } from "../../support/servers/table-engine.ts";
 
 /** A DynamoDB API for an application's own tables. */
 export function useDynamo() {

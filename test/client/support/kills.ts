@@ -1,7 +1,7 @@
 /** Lets `victim.ts` meet faults at the steps of its transactions, and holds their rows against their messages. */
 import { fork } from "node:child_process";
 import { expect } from "vitest";
-import { freePort } from "../../../local/storage/free-port.ts";
+import { freePort } from "../../support/servers/free-port.ts";
 import { useService } from "../../support/service.ts";
 import { isFull, isLong } from "../../support/suite/size.ts";
 import { isPart, PARTS } from "./crowd.ts";

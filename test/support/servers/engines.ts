@@ -1,6 +1,6 @@
 import { makePrivateFolder } from "../../../local/storage/data-folder.ts";
-import { type Engine, startTableEngine } from "../../../local/storage/table-engine.ts";
 import { startQueueEngine } from "./queue-engine.ts";
+import { type Engine, startTableEngine } from "./table-engine.ts";
 
 export interface EnginesWanted {
   readonly dataDir: string;

@@ -7,8 +7,8 @@ import { tmpdir, userInfo } from "node:os";
 import { join } from "node:path";
 import { fileURLToPath } from "node:url";
 import { promisify } from "node:util";
-import { freePort } from "../../../local/storage/free-port.ts";
 import { type Flavour, howToInstall, serverProgramOf } from "../needs/mysql.ts";
+import { freePort } from "./free-port.ts";
 
 export interface MysqlServer {
   readonly connection: {

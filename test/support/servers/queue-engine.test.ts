@@ -1,6 +1,6 @@
 // tags: slow
 import { expect, onTestFinished, test } from "vitest";
-import { freePort } from "../../../local/storage/free-port.ts";
+import { freePort } from "./free-port.ts";
 import { startQueueEngine } from "./queue-engine.ts";
 
 test("other servers can listen while engines start, and afterwards", async () => {

@@ -4,7 +4,7 @@ import { Server } from "node:net";
 import { join } from "node:path";
 import { DatabaseSync } from "node:sqlite";
 import type { FauxqsServer } from "fauxqs";
-import type { Engine } from "../../../local/storage/table-engine.ts";
+import type { Engine } from "./table-engine.ts";
 
 export interface QueueEngine extends Engine {
   /** For direct access in the same process. */

@@ -9,9 +9,9 @@ import { DynamoDB } from "@aws-sdk/client-dynamodb";
 import { expect, onTestFinished } from "vitest";
 import { awsEnvironment, setEnvironment } from "../../../local/storage/credentials.ts";
 import { ensureTable } from "../../../local/storage/table.ts";
-import { startTableEngine } from "../../../local/storage/table-engine.ts";
 import { client } from "../http/client.ts";
 import { startService } from "../servers/service.ts";
+import { startTableEngine } from "../servers/table-engine.ts";
 import { enqueueBodies } from "../steps/moves.ts";
 import { root } from "./tags.ts";
 

@@ -16,7 +16,7 @@ import {
 import { afterAll, beforeAll, beforeEach, describe, expect, it } from "vitest";
 import { awsEnvironment } from "../../../local/storage/credentials.ts";
 import { ensureTable } from "../../../local/storage/table.ts";
-import { type Engine, startTableEngine } from "../../../local/storage/table-engine.ts";
+import { type Engine, startTableEngine } from "../servers/table-engine.ts";
 import { AwsTable } from "./aws-table.ts";
 import { type DynamodbProxy, startDynamodbProxy } from "./dynamodb-proxy.ts";
 

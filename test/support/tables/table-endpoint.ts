@@ -1,5 +1,5 @@
-import { startTableEngine } from "../../../local/storage/table-engine.ts";
 import { unique } from "../names.ts";
+import { startTableEngine } from "../servers/table-engine.ts";
 import { startDynamodbProxy } from "./dynamodb-proxy.ts";
 
 /** The run's `DYNAMODB_ENDPOINT`. It may have a user's tables, so use only names from `newTableName` there. */

@@ -1,7 +1,7 @@
 // tags: nightly
 import { describe, expect, it } from "vitest";
-import { freePort } from "../../../local/storage/free-port.ts";
 import { statusDocument } from "../../../shared/domain/store-status.ts";
+import { freePort } from "../../support/servers/free-port.ts";
 import { member, shutDown, status } from "../../unit/domain/store-statuses.ts";
 import { callCairn, runCairn, useCommandLine } from "./cairn.ts";
 

@@ -5,9 +5,9 @@ import { describe, expect, it } from "vitest";
 import { callBranch, newGtrid } from "../../../client/src/coordinator/branch.ts";
 import { Cairn } from "../../../client/src/index.ts";
 import { xidOf } from "../../../client/src/xid-format.ts";
-import { freePort } from "../../../local/storage/free-port.ts";
 import manifest from "../../../package.json" with { type: "json" };
 import { newXid, unique } from "../../support/names.ts";
+import { freePort } from "../../support/servers/free-port.ts";
 import { useService } from "../../support/service.ts";
 import {
   begin,

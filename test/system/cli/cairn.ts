@@ -8,7 +8,6 @@ import { text } from "node:stream/consumers";
 import { fileURLToPath } from "node:url";
 import { afterAll, beforeAll } from "vitest";
 import { ensureTable } from "../../../local/storage/table.ts";
-import { type Engine, startTableEngine } from "../../../local/storage/table-engine.ts";
 import type { StoreStatus } from "../../../shared/domain/store-status.ts";
 import { statusDocument } from "../../../shared/domain/store-status.ts";
 import { keyOf, storeKey } from "../../../shared/records/keys.ts";
@@ -16,6 +15,7 @@ import type { Item } from "../../../shared/records/write.ts";
 import { tableClient } from "../../../shared/store/client.ts";
 import { DynamoStore } from "../../../shared/store/dynamodb.ts";
 import { bundleOf } from "../../support/servers/bundle.ts";
+import { type Engine, startTableEngine } from "../../support/servers/table-engine.ts";
 import { isFull } from "../../support/suite/size.ts";
 import { runOn } from "./in-process.ts";
 

@@ -7,7 +7,7 @@ import { promisify } from "node:util";
 import pg from "pg";
 import { expect, onTestFinished } from "vitest";
 import { type OpenOptions, openCairn } from "../../../local/index.ts";
-import { freePort } from "../../../local/storage/free-port.ts";
+import { freePort } from "../../support/servers/free-port.ts";
 import { newFolder, runGuarded } from "../../support/servers/postgres.ts";
 import { callCairn } from "../cli/cairn.ts";
 

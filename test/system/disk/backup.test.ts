@@ -209,13 +209,7 @@ it("a backup replaces no file unasked, and never a live one", async () => {
 });
 
 it("a backup says so if the service keeps its table elsewhere", async () => {
-  const [data, backup] = [newFolder(), join(newFolder(), "backup")];
-  const service = await serviceOn(data, { env: { CAIRN_REPLICAS: "copy" } });
-  await expect(backUp(backup, { data }, false)).rejects.toThrow(
-    "stop the service, and copy or replace the whole folder",
-  );
-  await service.stop();
-
+  const backup = join(newFolder(), "backup");
   vi.stubEnv("DYNAMODB_ENDPOINT", "http://127.0.0.1:1");
   onTestFinished(() => void vi.unstubAllEnvs());
   await expect(backUp(backup, {}, false)).rejects.toThrow("DYNAMODB_ENDPOINT is set");

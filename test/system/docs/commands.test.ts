@@ -3,9 +3,9 @@ import { mkdtemp, rm } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { afterAll, beforeAll, describe, expect, it } from "vitest";
-import { freePort } from "../../../local/storage/free-port.ts";
 import { page, section } from "../../../scripts/docs/markdown.ts";
 import { unique } from "../../support/names.ts";
+import { freePort } from "../../support/servers/free-port.ts";
 import { type Shell, startShell } from "./shell.ts";
 import { answerOf, stepsOf } from "./steps.ts";
 

@@ -4,9 +4,9 @@ import { once } from "node:events";
 import { expect, it, onTestFinished } from "vitest";
 import { Cairn } from "../../../client/src/index.ts";
 import { withPostgres } from "../../../client/src/postgres.ts";
-import { freePort } from "../../../local/storage/free-port.ts";
 import { crashPostgres, usePostgres } from "../../support/postgres.ts";
 import { readme } from "../../support/readme.ts";
+import { freePort } from "../../support/servers/free-port.ts";
 import { useService } from "../../support/service.ts";
 
 const service = useService({ PORT: String(await freePort()) });

@@ -9,7 +9,6 @@ import type { Context } from "../../../local/handlers.ts";
 import type { Running } from "../../../local/shutdown.ts";
 import { StartFailure } from "../../../local/start-failure.ts";
 import { awsEnvironment } from "../../../local/storage/credentials.ts";
-import { freePort } from "../../../local/storage/free-port.ts";
 import { ensureQueues, type LocalQueues } from "../../../local/storage/queues.ts";
 import { startEventSources } from "../../../local/triggers/event-source.ts";
 import { failedMessages } from "../../../local/triggers/queue-event.ts";
@@ -18,6 +17,7 @@ import { queued } from "../../../shared/edge/triggers.ts";
 import { consumers } from "../../../shared/resources.ts";
 import type { ReceivedFrom } from "../../../shared/transport/port.ts";
 import { commandQueueClient, SqsCommandQueue } from "../../../shared/transport/sqs.ts";
+import { freePort } from "../../support/servers/free-port.ts";
 import { type SharedEngines, startEngines } from "../../support/servers/service.ts";
 
 let dataDir = "";

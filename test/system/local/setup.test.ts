@@ -60,9 +60,9 @@ test("installs development packages and the CDK only when a script other than th
   ]);
 });
 
-test("adds PGlite for the first example only, and installs no PostgreSQL for it, and nothing more for the tour", async () => {
+test("adds PGlite for the first example only, and installs no PostgreSQL for it, and nothing more for the crash", async () => {
   for (const folder of ["local", "examples", "examples/tour"]) await mkdir(join(clone, folder));
-  const scripts = ["local/start.ts", "examples/first.ts", "examples/tour/tour.ts", "examples/tour/crash.ts"];
+  const scripts = ["local/start.ts", "examples/first.ts", "examples/tour/crash.ts"];
   for (const script of scripts) await writeFile(join(clone, script), "");
   const lean = { "node_modules/one": { version: "1.0.0" } };
   const first = { ...lean, "node_modules/@electric-sql/pglite": { version: "2.0.0", dev: true } };
@@ -86,6 +86,29 @@ test("adds PGlite for the first example only, and installs no PostgreSQL for it,
     expect.stringMatching(/^ci .*--omit=dev/),
     expect.stringMatching(/^install @electric-sql\/pglite@2\.0\.0 --save-prod --no-save .*--omit=dev/),
   ]);
+});
+
+test.each([
+  ["linux", [/^install @dynoxide\/linux-x64@1\.0\.0 --save-prod --no-save .*--omit=dev/]],
+  ["darwin", []],
+])("on %s, adds Dynoxide only for the tour, and only if it can run", async (platform, forTour) => {
+  for (const folder of ["local", "examples", "examples/tour"]) await mkdir(join(clone, folder));
+  const scripts = ["local/start.ts", "examples/tour/tour.ts"];
+  for (const script of scripts) await writeFile(join(clone, script), "");
+  const packages = { "node_modules/@dynoxide/linux-x64": { version: "1.0.0", dev: true, optional: true } };
+  const one = { "node_modules/one": { version: "1.0.0" } };
+  await writeFile(join(clone, "package-lock.json"), JSON.stringify({ packages: { ...one, ...packages } }));
+  await fakeNpm(
+    `mkdir -p node_modules; case "$*" in *dynoxide*) cat package-lock.json;; *) echo '${JSON.stringify({ packages: one })}';; esac > node_modules/.package-lock.json`,
+  );
+  const pretend = `Object.defineProperties(process, { platform: { value: "${platform}" }, arch: { value: "x64" } });`;
+  await writeFile(join(clone, "pretend.cjs"), pretend);
+
+  for (const script of [...scripts, ...scripts]) {
+    const args = ["--require=./pretend.cjs", "scripts/setup.mjs", script];
+    expect((await end(spawn(process.execPath, args, { cwd: clone, env: environment() }))).code).toBe(0);
+  }
+  expect(await npmCalls()).toEqual([/^ci .*--omit=dev/, ...forTour].map((call) => expect.stringMatching(call)));
 });
 
 test.each([

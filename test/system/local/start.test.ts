@@ -19,10 +19,10 @@ import { afterAll, beforeAll, describe, expect, onTestFinished, test } from "vit
 import { loadLambda } from "../../../local/handlers.ts";
 import { StartFailure } from "../../../local/start-failure.ts";
 import { ensureTable } from "../../../local/storage/table.ts";
-import { startTableEngine } from "../../../local/storage/table-engine.ts";
 import { table } from "../../../shared/resources.ts";
 import { isAlive } from "../../support/servers/processes.ts";
 import { type Service, type ServiceWanted, startEngines, startService } from "../../support/servers/service.ts";
+import { startTableEngine } from "../../support/servers/table-engine.ts";
 import { isFull } from "../../support/suite/size.ts";
 import { tokenFileWith, tokenOf } from "../../support/token-file.ts";
 
@@ -207,15 +207,6 @@ describe("a start", () => {
     // A terminal signals the whole process group.
     process.kill(-(terminal.pid ?? 0), "SIGINT");
     expect(await ended).toBe(0);
-  });
-
-  test("without a table engine for this platform says what to do", async () => {
-    const platform = Object.getOwnPropertyDescriptor(process, "platform") ?? {};
-    onTestFinished(() => void Object.defineProperty(process, "platform", platform));
-    Object.defineProperty(process, "platform", { ...platform, value: "plan9" });
-    const starting = startTableEngine(folder);
-    await expect(starting).rejects.toThrow(StartFailure);
-    await expect(starting).rejects.toThrow(/@dynoxide\/plan9-.* is not installed.*set DYNAMODB_ENDPOINT/);
   });
 
   test("names the missing file of a handler", async () => {

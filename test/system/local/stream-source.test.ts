@@ -9,7 +9,6 @@ import { afterEach, beforeEach, expect, onTestFinished, test } from "vitest";
 import type { Running } from "../../../local/shutdown.ts";
 import { awsEnvironment } from "../../../local/storage/credentials.ts";
 import { ensureTable } from "../../../local/storage/table.ts";
-import { type Engine, startTableEngine } from "../../../local/storage/table-engine.ts";
 import { startFeeds } from "../../../local/triggers/feeds.ts";
 import { StreamSource } from "../../../local/triggers/stream-source.ts";
 import { tableClient } from "../../../shared/store/client.ts";
@@ -26,6 +25,7 @@ import {
 } from "../../broker/cluster/feeding.ts";
 import { eventually } from "../../support/poll.ts";
 import { startService } from "../../support/servers/service.ts";
+import { type Engine, startTableEngine } from "../../support/servers/table-engine.ts";
 
 const until = (isSo: () => boolean | Promise<boolean>): Promise<void> =>
   eventually(async () => expect(await isSo()).toBe(true), { everyMs: 10 });

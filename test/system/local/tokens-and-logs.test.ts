@@ -112,8 +112,3 @@ test("an empty path does not start an open service", () => {
   expect(() => readSettings({ CAIRN_TOKEN_FILE: " " })).toThrow("(CAIRN_TOKEN_FILE) is empty");
   expect(() => readSettings({ CAIRN_TOKEN_FILE: "tokens" }, { tokenFile: "" })).toThrow("(CAIRN_TOKEN_FILE) is empty");
 });
-
-test("a service with tokens does not start the table engine, whose port needs none", async () => {
-  const env = { CAIRN_TOKEN_FILE: tokenFileWith(tokenOf("a")), CAIRN_REPLICAS: "second", DYNAMODB_ENDPOINT: undefined };
-  await expect(started({ env })).rejects.toThrow("--token-file can't protect a data folder with replicas");
-});

@@ -126,12 +126,13 @@ describe.each(isFull ? sources : sources.slice(0, 1))("from $name", ({ database,
     expect(await project.npx("cairn", "--version")).toBe(`${manifest.version}\n`);
   });
 
-  it("has one copy of the SDK's core, and at most 60 MB with its dependencies", async () => {
+  it("has one copy of the SDK's core, no Dynoxide, and at most 60 MB with its dependencies", async () => {
     const found = await project.run("npm", "query", '[name="cairn-server"], [name="cairn-server"] *');
     const packages: { name: string; path: string }[] = JSON.parse(found);
     const sizes = await project.run("du", "--total", "--summarize", "-m", ...packages.map(({ path }) => path));
 
     expect(packages.filter(({ name }) => name === "@smithy/core")).toHaveLength(1);
+    expect(packages.filter(({ name }) => name.includes("dynoxide"))).toEqual([]);
     expect(Number(/(\d+)\s+total\n$/.exec(sizes)?.[1])).toBeLessThanOrEqual(60);
     // With an exact version, an application with a newer SDK would get a second one.
     // `client/src/trace.ts` says why this one must stay old.

@@ -26,7 +26,7 @@ import {
 import { isFull } from "../../support/suite/size.ts";
 import { type OldTable, serveOldTable } from "../../support/tables/old-table.ts";
 import { fixture, isNewer, type Release, releases, since } from "./releases.ts";
-import { readFacts, serveCopy, servePostgresCopy } from "./serve-copy.ts";
+import { clockAhead, readFacts, serveCopy, servePostgresCopy } from "./serve-copy.ts";
 
 /** What the old version answered just before it stopped. */
 interface Facts extends Pick<OldTable, "writtenAt" | "storeId" | "changeCounter" | "deliveries"> {
@@ -238,9 +238,8 @@ async function openFile(release: Release): Promise<Opened> {
   writeFileSync(join(dataDir, "cairn.sqlite"), gunzipSync(fixture(release, "cairn.sqlite.gz")));
   let aheadMs = Date.parse(old.writtenAt) + 60_000 - Date.now();
   const start = (): Promise<Service> => {
-    const clock = encodeURIComponent(`const { now } = Date; Date.now = () => now() + ${aheadMs};`);
     const env = {
-      NODE_OPTIONS: `--import=data:text/javascript,${clock}`,
+      ...clockAhead(aheadMs),
       DYNAMODB_ENDPOINT: undefined,
       SQS_ENDPOINT: undefined,
       CAIRN_TABLE: undefined,

@@ -7,7 +7,7 @@ import { embedCairn } from "../../../local/index.ts";
 import { runService } from "../../../local/service.ts";
 import { hasRecords } from "../../../local/storage/engine-files.ts";
 import { fileSources } from "../../../local/triggers/file-source.ts";
-import { loadFormat, raiseFormat } from "../../../shared/broker/base/format.ts";
+import { loadFormat } from "../../../shared/broker/base/format.ts";
 import { changeHold, loadHold } from "../../../shared/broker/restore/hold.ts";
 import { FIRST_FORMAT, FORMAT } from "../../../shared/domain/format.ts";
 import type { Hold } from "../../../shared/domain/restore.ts";
@@ -182,14 +182,5 @@ describe("a SQLite file", () => {
     const dataDir = newFolder();
     await (await start({ dataDir, env: { ...env, ...newTable(), CAIRN_TABLE: "beside" } })).stop();
     expect(hasRecords(join(dataDir, "beside.sqlite"))).toBe(false);
-  });
-
-  it("takes its format along when its records move to the table engine, which replicas need", async () => {
-    const dataDir = newFolder();
-    const file = onSqlite(join(dataDir, "cairn.sqlite"));
-    await raiseFormat({ store: file.store(), now: Date.now });
-    file.close();
-    const { c } = await start({ dataDir, env: { ...env, CAIRN_REPLICAS: "copy" } });
-    expect(expectOk(await c.storeStatus()).format).toBe(FORMAT);
   });
 });

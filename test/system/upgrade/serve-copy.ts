@@ -125,3 +125,9 @@ export function readFacts(release: Release, file: string) {
   }));
   return old;
 }
+
+/** The variable that shifts the clock of a process. */
+export function clockAhead(aheadMs: number): Readonly<Record<string, string>> {
+  const clock = `const { now } = Date; Date.now = () => now() + ${aheadMs};`;
+  return { NODE_OPTIONS: `--import=data:text/javascript,${encodeURIComponent(clock)}` };
+}

@@ -8,7 +8,6 @@ import * as fc from "fast-check";
 import { afterAll, beforeAll, describe, expect, it } from "vitest";
 import { awsEnvironment, setEnvironment } from "../../../local/storage/credentials.ts";
 import { ensureTable } from "../../../local/storage/table.ts";
-import { type Engine, startTableEngine } from "../../../local/storage/table-engine.ts";
 import { olderThan } from "../../../shared/records/replication/metadata.ts";
 import {
   atVersion,
@@ -26,6 +25,7 @@ import type { Query } from "../../../shared/store/port.ts";
 import { SqliteStore, SqliteTable } from "../../../shared/store/sqlite.ts";
 import { SqliteFile } from "../../../shared/store/sqlite-file.ts";
 import { Table } from "../../simulation/scheduler/table.ts";
+import { type Engine, startTableEngine } from "../../support/servers/table-engine.ts";
 import { isFull } from "../../support/suite/size.ts";
 import type { ProductStore } from "../../support/tables/observed-store.ts";
 import { PostgresBackend } from "../../support/tables/postgres-backend.ts";

@@ -1,12 +1,12 @@
 import type { SQSClient } from "@aws-sdk/client-sqs";
 import { afterAll, afterEach, beforeAll, beforeEach, describe, expect, test } from "vitest";
 import { awsEnvironment } from "../../../local/storage/credentials.ts";
-import type { Engine } from "../../../local/storage/table-engine.ts";
 import { SQS_BATCH_BYTES, SQS_MESSAGE_BYTES } from "../../../shared/domain/limits.ts";
 import { commandQueueClient, SqsCommandQueue } from "../../../shared/transport/sqs.ts";
 import { unique } from "../../support/names.ts";
 import { SqsQueues } from "../../support/queues.ts";
 import { startQueueEngine } from "../../support/servers/queue-engine.ts";
+import type { Engine } from "../../support/servers/table-engine.ts";
 
 interface Batch {
   readonly Entries: readonly { readonly Id: string; readonly MessageBody: string; readonly MessageGroupId: string }[];

@@ -1,7 +1,7 @@
 import { once } from "node:events";
 import { createServer } from "node:net";
 import { expect, onTestFinished, test, vi } from "vitest";
-import { freePort } from "../../../local/storage/free-port.ts";
+import { freePort } from "./free-port.ts";
 
 test("a port that is taken is not given out", async () => {
   const taken = await freePort();

@@ -4,7 +4,6 @@ import { createRequire } from "node:module";
 import type { Socket } from "node:net";
 import { dirname, join } from "node:path";
 import { DatabaseSync } from "node:sqlite";
-import { StartFailure } from "../start-failure.ts";
 import { freePort } from "./free-port.ts";
 
 export interface Engine {
@@ -28,8 +27,7 @@ export async function startTableEngine(dataDir: string, isKept = true): Promise<
       if (database !== undefined) indexStreams(database);
       return started;
     }
-    if (attempt === attempts || !/in use/.test(started))
-      throw new StartFailure(`the table engine did not start: ${started}`);
+    if (attempt === attempts || !/in use/.test(started)) throw new Error(`the table engine did not start: ${started}`);
   }
 }
 
@@ -75,7 +73,7 @@ async function launch(binary: string, database: string | undefined, port: number
     child.stderr.on("data", hear);
     // Only the engine has its output open, so the output closes when the engine ends.
     child.stdout.on("close", () => resolve(false));
-    child.on("error", (error) => reject(new StartFailure(`the table engine did not start: ${error.message}`)));
+    child.on("error", (error) => reject(new Error(`the table engine did not start: ${error.message}`)));
   });
   child.stdin.on("error", () => {});
   const exited = new Promise<void>((resolve) => child.once("exit", () => resolve()));
@@ -91,7 +89,7 @@ async function launch(binary: string, database: string | undefined, port: number
   return said.trim().split("\n").at(-1) || "no output";
 }
 
-export function findBinary(): string {
+function findBinary(): string {
   const name = `@dynoxide/${process.platform}-${process.arch}`;
   try {
     const binary = join(dirname(createRequire(import.meta.url).resolve(`${name}/package.json`)), "dynoxide");
@@ -99,7 +97,7 @@ export function findBinary(): string {
   } catch {
     // Not installed: the error below says what to do.
   }
-  throw new StartFailure(
+  throw new Error(
     `no table engine for this platform (${name} is not installed); set DYNAMODB_ENDPOINT to DynamoDB or DynamoDB Local`,
   );
 }
