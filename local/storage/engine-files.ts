@@ -25,6 +25,8 @@ const note = "Cairn has imported this file into the *.sqlite files next to it. O
 export const isInEngine = (dataDir: string, tableName: string): boolean =>
   engineTables(dataDir).includes(tableName) && !hasRecords(fileOf(dataDir, tableName));
 
+export const wasImported = (dataDir: string): boolean => isNote(engineFile(dataDir));
+
 /** Moves each table of the engine to a file of its own, unless that has records, which are newer. Can be repeated after a crash. */
 export async function importTables(dataDir: string): Promise<void> {
   const path = engineFile(dataDir);

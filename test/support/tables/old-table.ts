@@ -2,6 +2,9 @@
 import { deflateRawSync, inflateRawSync } from "node:zlib";
 import { BatchWriteItemCommand, type DynamoDBClient, UpdateTimeToLiveCommand } from "@aws-sdk/client-dynamodb";
 import { marshall } from "@aws-sdk/util-dynamodb";
+import { awsEnvironment, setEnvironment } from "../../../local/storage/credentials.ts";
+import { ensureTable } from "../../../local/storage/table.ts";
+import { tableClient } from "../../../shared/store/client.ts";
 import type { InProcess, InProcessService } from "../in-process.ts";
 import type { Queued } from "../queues.ts";
 
@@ -33,14 +36,27 @@ export const serveOldTable = async (
   { writtenAt, items }: { readonly writtenAt: string; readonly items: readonly StoredItem[] },
 ): Promise<InProcess> => {
   const table = await service.newTable();
-  // The engine would expire the items by the real clock.
-  const TimeToLiveSpecification = { AttributeName: "ttl", Enabled: false };
-  await service.table.send(new UpdateTimeToLiveCommand({ TableName: table, TimeToLiveSpecification }));
+  await keepItems(service.table, table);
   await putItems(service.table, table, items);
   service.wait(Date.parse(writtenAt) - service.now());
   const process = await service.process("new");
   await process.restart(table);
   return process;
+};
+
+/** Creates a table with the items. */
+export const fillTable = async (endpoint: string, table: string, items: readonly StoredItem[]): Promise<void> => {
+  setEnvironment(awsEnvironment(process.env, []));
+  await ensureTable(endpoint, table);
+  const client = tableClient(endpoint);
+  await keepItems(client, table);
+  await putItems(client, table, items);
+};
+
+/** The engine would expire the items by the real clock. */
+const keepItems = async (client: DynamoDBClient, TableName: string): Promise<void> => {
+  const TimeToLiveSpecification = { AttributeName: "ttl", Enabled: false };
+  await client.send(new UpdateTimeToLiveCommand({ TableName, TimeToLiveSpecification }));
 };
 
 export const putItems = async (client: DynamoDBClient, table: string, items: readonly StoredItem[]): Promise<void> => {

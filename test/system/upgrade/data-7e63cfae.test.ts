@@ -16,7 +16,7 @@ import { isFull } from "../../support/suite/size.ts";
 import { runCairn } from "../cli/cairn.ts";
 import { runFunctions } from "./python-functions.ts";
 import { clientTables, fixture, HELD, isNewer, mysqlTables, type Release } from "./releases.ts";
-import { copiesSince, serve, useCopies } from "./serve-copy.ts";
+import { copiesSince, copyToEngineFile, serve, useCopies } from "./serve-copy.ts";
 
 const { copy, postgres } = useCopies();
 
@@ -54,10 +54,16 @@ describe.each(copiesSince("7e63cfae"))("a %s that commit %s wrote", (kind, relea
 describe.each(flavours.slice(0, isFull ? undefined : 1))("with databases in PostgreSQL and %s", (flavour) => {
   const mysql = useMysql(flavour);
 
-  describe.each(copiesSince("7e63cfae"))("a held %s that commit %s wrote", (kind, release) => {
+  const inFolder = "table in a data folder";
+  const stores = [...copiesSince("7e63cfae"), [inFolder, "c0d72445"] as const];
+
+  describe.each(stores)("a held %s that commit %s wrote", (place, release) => {
+    const kind = place === inFolder ? "table" : place;
+    const copyHeld = () => (place === inFolder ? copyToEngineFile(release, HELD) : copy(kind, release, HELD));
+
     /** The store's clock is set back, but those of the databases can't be. So their records move forward by the same time. */
     async function load() {
-      const held = await copy(kind, release, HELD);
+      const held = await copyHeld();
       const behindMs = Date.now() - held.clock();
       const move = `update cairn_transactions set decided_at = decided_at + interval '${Math.round(behindMs / 1_000)}' second`;
       const [inPostgres, inMysql] = [clientTables[kind], mysqlTables(kind)].map((name) =>
@@ -76,7 +82,7 @@ describe.each(flavours.slice(0, isFull ? undefined : 1))("with databases in Post
     }
 
     it("is still held, and knows that its databases keep a log", async () => {
-      const { c, old, store } = await serve(await copy(kind, release, HELD));
+      const { c, old, store } = await serve(await copyHeld());
       const status = expectOk(await c.storeStatus());
       expect(status).toMatchObject({ storeId: old.storeId, isHeld: true });
       // Only the restore before this one was reconciled.

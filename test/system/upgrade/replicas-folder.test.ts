@@ -116,5 +116,8 @@ it("a backup refuses it until it is imported, and then restores it whole", async
   expect((await cairn("backup", backup)).code).toBe(0);
   rmSync(dataDir, { recursive: true });
   expect((await cairn("restore", backup)).code).toBe(0);
-  await expectWhole((await start()).c);
+  const { c } = await start();
+  await expectWhole(c);
+  // `cairn reconcile` refuses a member of a cluster.
+  expect(expectOk(await c.storeStatus()).members).toEqual([]);
 });

@@ -6,6 +6,7 @@ import { gunzipSync } from "node:zlib";
 import pg from "pg";
 import { onTestFinished } from "vitest";
 import { runService, type Storage } from "../../../local/service.ts";
+import { importTables } from "../../../local/storage/engine-files.ts";
 import { connect } from "../../../local/storage/postgres/connect.ts";
 import { StoreHome } from "../../../local/storage/postgres/home.ts";
 import { openPostgres } from "../../../local/storage/postgres/open.ts";
@@ -17,7 +18,8 @@ import { secret } from "../../api/push/support.ts";
 import { client } from "../../support/http/client.ts";
 import { type InProcessService, useInProcessService } from "../../support/in-process.ts";
 import { type PostgresUnderTest, usePostgres } from "../../support/postgres.ts";
-import { serveOldTable } from "../../support/tables/old-table.ts";
+import { startTableEngine } from "../../support/servers/table-engine.ts";
+import { fillTable, serveOldTable } from "../../support/tables/old-table.ts";
 import { fixture, type Kind, type Release, since } from "./releases.ts";
 
 /** Each store that this release or a later one wrote. */
@@ -75,6 +77,21 @@ async function copyOf(release: Release, tables: InProcessService | undefined, fo
   };
   const flags = tables ? ["--endpoint", tables.endpoint, "--table", tables.tableName] : ["--data", data];
   return { ...facts, flags, open };
+}
+
+/** A copy of a release's table in a data folder that has had replicas. The first command or service imports it. */
+export async function copyToEngineFile(release: Release, folder = ""): Promise<Copy> {
+  const facts = factsOf(release, `${folder}table.json`);
+  const data = mkdtempSync(join(tmpdir(), "cairn-upgrade-"));
+  onTestFinished(() => rmSync(data, { recursive: true }));
+  const engine = await startTableEngine(data);
+  await fillTable(engine.endpoint, "cairn", facts.old.items).finally(engine.stop);
+  const open: Copy["open"] = async () => {
+    await importTables(data);
+    const file = onSqlite(join(data, "cairn.sqlite"), facts.clock);
+    return { ...file, hasSnapshots: true, sources: fileSources(file.queues), close: async () => file.close() };
+  };
+  return { ...facts, flags: ["--data", data], open };
 }
 
 async function copyToPostgres(release: Release, { url }: PostgresUnderTest, folder = ""): Promise<Copy> {
