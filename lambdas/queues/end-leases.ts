@@ -6,9 +6,9 @@ import { route } from "../../shared/route.ts";
 
 export const handler = route(messageRoutes["queues/end-leases"], (context, call) =>
   unlessAnswered(context, idempotencyOf(call), async () => {
-    const { sequences, deliveryCounts, leasedAt } = call.body;
+    const { sequences, deliveryCounts, leasedAt, purge } = call.body;
     const startsMs = leasedAt?.map((time) => (time === null ? undefined : Date.parse(time)));
-    const ended = await endLeases(context, call.name("queue"), sequences, deliveryCounts, startsMs);
+    const ended = await endLeases(context, call.name("queue"), sequences, deliveryCounts, startsMs, purge);
     return isRefusal(ended) ? ended : { ended };
   }),
 );

@@ -6,6 +6,10 @@
 import { LONGEST_BACK_OFF_SECONDS } from "../../client/src/retry-policy.ts";
 import { attemptOf, type MessageBatch, messageStateAt, visibleAfter } from "./message-batch.ts";
 
+export const STUCK_CAUSES = ["group", "no-dead-letter-queue", "dead-letters-full", "dead-letters-deleted"] as const;
+
+export type StuckCause = (typeof STUCK_CAUSES)[number];
+
 /** Lets these messages stay, although `after` may have settled them. */
 export const withStuck = (
   before: MessageBatch,

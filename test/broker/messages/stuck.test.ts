@@ -1,6 +1,6 @@
 /** A failed message that can't become a dead letter stays, whichever call finds it, and is retried each hour. */
 import { beforeAll, describe, expect, it } from "vitest";
-import type { QueuePage } from "../../../client/src/api.ts";
+import type { LeasePage, MessageWait, QueuePage, Summary } from "../../../client/src/api.ts";
 import type { Client } from "../../support/http/client.ts";
 import { type InProcess, useInProcessService } from "../../support/in-process.ts";
 import { unique } from "../../support/names.ts";
@@ -170,4 +170,83 @@ it("a stuck message moves to the dead-letter queue when its queue is deleted", a
   expectOk(await c.deleteQueue(queue), 204);
 
   expect(await next(`${queue}.dead-letters`)).toMatchObject([{ body: "pay" }, { body: "ship" }]);
+});
+
+const listed = async (queue: string, state: string) => expectOk(await c.browse(queue, { state })).messages;
+
+describe.each([
+  ["group", async () => ({})],
+  ["no-dead-letter-queue", async () => ({ deadLetterQueue: null })],
+  ["dead-letters-full", async () => ({ deadLetterQueue: await newQueue(c, ["other"], { maxMessages: 1 }) })],
+  ["dead-letters-full", async () => ({ deadLetterQueue: await newQueue(c, [], { maxBytes: 2 }) })],
+  ["dead-letters-deleted", async () => ({ deadLetterQueue: await newQueue(c) })],
+  [undefined, async () => ({ deadLetterQueue: await newQueue(c, ["other"], { maxMessages: 1, overflow: "ring" }) })],
+  [undefined, async () => ({ deadLetterQueue: await newQueue(c, ["other"], { maxMessages: 2 }) })],
+])("with the cause %s", (stuckCause, settingsOf) => {
+  it("the lists foretell what the end of a last delivery does, and then name the cause", async () => {
+    const settings: { readonly deadLetterQueue?: string | null } = await settingsOf();
+    const { queue, ids } = await groupInLastDelivery([["pay"]], settings);
+    if (stuckCause === "dead-letters-deleted")
+      expectOk(await c.call("DELETE", `/queues/${settings.deadLetterQueue}?force=true`), 204);
+    // Processes keep the settings of a queue for so long.
+    service.wait(31_000);
+    const { leases } = (await c.call("GET", `/queues/${queue}/leases`)).body as LeasePage;
+    for (const one of [leases[0], (await listed(queue, "leased"))[0]])
+      expect([one?.lastDelivery, one?.stuckCause]).toEqual([true, stuckCause]);
+
+    await c.release(ids);
+    const stuck = stuckCause === undefined ? [] : [{ body: "pay", state: "delayed", stuck: true, stuckCause }];
+    expect(await listed(queue, "stuck")).toMatchObject(stuck);
+    expect(await listed(queue, "retrying")).toMatchObject(stuck);
+  });
+});
+
+it("a delivery that is not the last, and a job that only retries, have no marks", async () => {
+  const { queue, ids } = await groupInLastDelivery([["pay"]], { maxDeliveries: 2 });
+  const [running] = await listed(queue, "leased");
+  await c.release(ids, { delaySeconds: 600 });
+  for (const one of [running, (await listed(queue, "retrying"))[0]])
+    expect([one?.body, one?.lastDelivery, one?.stuck, one?.stuckCause]).toEqual([
+      "pay",
+      undefined,
+      undefined,
+      undefined,
+    ]);
+  expect(await listed(queue, "stuck")).toEqual([]);
+  expect(expectOk(await c.purge(queue, undefined, "stuck")).purged).toBe(0);
+});
+
+it("a stuck message is listed in each state, and is purged unless it runs", async () => {
+  const { queue, ids, sequences } = await groupInLastDelivery([["pay", "ship"]]);
+  await c.release(ids, { reason: "down" });
+  const get = async (path: string) => (await c.call("GET", `/queues/${queue}/${path}`)).body;
+  expect(((await get("messages/summary?state=retrying")) as Summary).groups).toMatchObject([{ count: 1, stuck: 1 }]);
+  expect(await get("waits?sequence=0")).toMatchObject({ stuck: true, reasons: [{ reason: "retry" }] });
+  const [{ messageId } = { messageId: "" }] = await listed(queue, "stuck");
+  expect(((await get("waits?sequence=1")) as MessageWait).reasons).toMatchObject([{ messageId, stuck: true }]);
+
+  service.wait(HOUR_MS + 1_000);
+  expect(await listed(queue, "stuck")).toMatchObject([{ state: "available", stuck: true }]);
+  const retried = await taken(queue, 1);
+  expect(await listed(queue, "stuck")).toMatchObject([{ state: "leased", stuck: true, lastDelivery: true }]);
+  expect(expectOk(await c.purge(queue, sequences, "stuck")).purged).toBe(0);
+  expectOk(await c.prepare("1.cc.01", { accept: retried.ids }));
+  expect(expectOk(await c.purge(queue, undefined, "stuck")).purged).toBe(0);
+  expectOk(await c.rollback("1.cc.01"));
+  expect(expectOk(await c.purge(queue, undefined, "stuck")).purged).toBe(1);
+  expect(await next(queue)).toMatchObject([{ body: "ship" }]);
+});
+
+it("the end of a lease with purge deletes only that message, whose transaction then can't commit", async () => {
+  const queue = await newQueue(c);
+  const messages = ["hangs", "works"].map((body) => ({ body, cohort: queue }));
+  expectOk(await c.enqueue(queue, messages), 201);
+  const { ids, sequences } = await taken(queue, 2);
+  const body = { sequences: sequences.slice(0, 1), purge: true };
+  expect((await c.call("POST", `/queues/${queue}/leases/end`, { body })).body).toEqual({ ended: 1 });
+
+  expect((await c.prepare("1.dd.01", { accept: ids.slice(0, 1) })).status).toBeGreaterThanOrEqual(400);
+  expect(expectOk(await c.accept(ids)).outcomes).toMatchObject([{ status: "not-found" }, { status: "accepted" }]);
+  expect((await c.call("GET", `/cohorts?id=${queue}`)).body).toMatchObject({ done: 1, removed: 1, pending: 0 });
+  expect(await c.stats(queue)).toMatchObject({ available: "0", leased: "0", deadLettered: "0" });
 });
