@@ -10,7 +10,7 @@ import { showFailures } from "./history/failures.ts";
 import { retryFailures } from "./history/retry.ts";
 import { addRunsCommand } from "./history/runs.ts";
 import { cancelKey, purgeKey, showKey, showOutcome } from "./messages/by-key.ts";
-import { purge, redrive, runNow, showMessages, type Wanted } from "./messages/list-redrive-purge.ts";
+import { PURGED_STATES, purge, redrive, runNow, showMessages, type Wanted } from "./messages/list-redrive-purge.ts";
 import { showWait, showWaitOfKey } from "./messages/why.ts";
 import { showQueues } from "./queues/list.ts";
 import { changeQueue, endLeases, showQueue } from "./queues/show.ts";
@@ -53,7 +53,7 @@ export function addOperatorCommands(program: CairnCommand): void {
   const failures = serviceCommand(program, "failures [QUEUE]")
     .explain(
       "Groups the messages that have failed by their error.",
-      "It counts the dead letters, the retrying messages and the dropped ones of all queues, or of one.",
+      "It counts the dead letters, the retrying messages and the dropped ones of all queues, or of one, and lists the stuck ones.",
     )
     .option("--all", "show more than the first 20 groups")
     .addOption(new Option("--sort <ORDER>", "which groups come first; default: newest").choices(["newest", "largest"]))
@@ -82,7 +82,7 @@ export function addOperatorCommands(program: CairnCommand): void {
 
   const messages = serviceCommand(program, "messages <QUEUE>")
     .explain("Shows the messages of a queue without taking them.", "--json shows whole bodies and errors.")
-    .option("--state <STATE>", "available (the default), retrying, delayed, leased or held")
+    .option("--state <STATE>", "available (the default), retrying, stuck, delayed, leased or held")
     .option("--id <ID>", "find messages by their id, in any state, or else in the dead-letter queue")
     .addOption(keyOption("find the messages with this key, in any state", ["state", "id", "after", "limit"]))
     .option("--after <SEQUENCE>", "begin after this message")
@@ -137,8 +137,8 @@ export function addOperatorCommands(program: CairnCommand): void {
   withFilters(redriving, "source", "messageId", "key", "cohort");
 
   const purging = serviceCommand(program, "purge <QUEUE> [SEQUENCE...]")
-    .explain("Deletes messages.", "Leased and held ones stay.")
-    .option("--state <STATE>", "available (the default), retrying, or delayed, which includes retrying")
+    .explain("Deletes messages.", "Held ones stay. Leased ones need --state leased and their sequences.")
+    .option("--state <STATE>", "available (the default), retrying, delayed, which includes retrying, stuck or leased")
     .option("--all", "delete all messages in that state")
     .addOption(keyOption("delete the waiting, delayed and retrying messages with this key", ["state", "all", "id"]))
     .action(onService(onPurge));
@@ -222,12 +222,12 @@ function onRunNow(service: Service, queue: string, sequences: string[], options:
 }
 
 function onPurge(service: Service, queue: string, sequences: string[], options: Options): Promise<Report> {
-  const { all, state, messageKey } = options;
+  const { all, messageKey } = options;
   if (messageKey !== undefined && sequences.length > 0) throw misuse("sequences and --message-key can't be combined");
   if (messageKey !== undefined) return purgeKey(service, queue, messageKey);
-  if (state !== undefined && state !== "available" && state !== "retrying" && state !== "delayed") {
-    throw misuse(`--state must be available, retrying or delayed, not ${state}`);
-  }
+  const state = PURGED_STATES.find((one) => one === options.state);
+  if (state !== options.state) throw misuse(`--state must be one of ${PURGED_STATES.join(", ")}, not ${options.state}`);
+  if (state === "leased" && (all || sequences.length === 0)) throw misuse("--state leased needs sequences");
   const where = filterInstead(service, sequences, options);
   return purge(service, queue, where ? [] : chosen(sequences, all), state, where);
 }

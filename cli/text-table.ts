@@ -19,3 +19,12 @@ export const textTable = (given: readonly (readonly string[])[]): string => {
   );
   return `${lines.join("\n")}\n`;
 };
+
+/** `columns` has the cell of each heading. A column in which no row has a value is left out. */
+export const tableOfRows = <Row>(
+  rows: readonly Row[],
+  columns: Readonly<Record<string, (row: Row) => string | undefined>>,
+): string => {
+  const used = Object.entries(columns).filter(([, cellOf]) => rows.some((row) => cellOf(row) !== undefined));
+  return textTable([used.map(([name]) => name), ...rows.map((row) => used.map(([, cellOf]) => cellOf(row) ?? "-"))]);
+};

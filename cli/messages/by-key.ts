@@ -3,25 +3,16 @@ import { QueueKeys } from "../../client/src/queues/keys.ts";
 import { REASON_LENGTH } from "../../client/src/sending/limits.ts";
 import { CANCEL_MEANINGS, keyedState, OUTCOME_MEANINGS } from "../../shared/diagnosis/descriptions.ts";
 import { checkedName } from "../../shared/diagnosis/paths.ts";
-import { age, counted, oneLine } from "../../shared/diagnosis/words.ts";
+import { counted, oneLine } from "../../shared/diagnosis/words.ts";
 import { facts, paragraphs, type Report, type Steps } from "../service/report.ts";
 import type { Service } from "../service/service.ts";
 import { typed } from "../service/typed.ts";
-import { textTable } from "../text-table.ts";
-import { bodyLine, wholeError, withProgress } from "./list-redrive-purge.ts";
+import { messageTable, wholeError } from "./list-redrive-purge.ts";
 
 /** `cairn messages --message-key`. */
 export const showKey = async (service: Service, queue: string, key: string): Promise<Report> => {
   const all = await keysOf(service, queue).list(key);
   const nowMs = service.nowMs();
-  const rows = all.map((message) => [
-    message.queue,
-    message.sequence,
-    oneLine(message.messageId, 40),
-    age(message.enqueuedAt, nowMs),
-    withProgress(keyedState(message, nowMs), message, nowMs),
-    bodyLine(message),
-  ]);
   return {
     // Apart, because a script would use the sequences of dead letters on the wrong queue.
     data: {
@@ -34,7 +25,7 @@ export const showKey = async (service: Service, queue: string, key: string): Pro
             `No message that was sent to ${queue} has the key ${oneLine(key, 255)}.`,
             "For a dead letter, name the queue that it came from. For a timer, use cairn timer show.",
           )
-        : paragraphs(textTable([["queue", "sequence", "id", "age", "state", "body"], ...rows]), wholeError(all, nowMs)),
+        : paragraphs(messageTable(all, keyedState, nowMs), wholeError(all, nowMs)),
     next: all.flatMap((message) => stepsFor(message, key)),
   };
 };

@@ -1,10 +1,16 @@
 import type { Message, MessagePage, Purged, QueueWithStats } from "../../client/src/api.ts";
-import { ifExists } from "../../client/src/errors.ts";
 import { withQuery } from "../../client/src/query.ts";
 import { redriveToEnd } from "../../client/src/queues/continued.ts";
-import { deadLetterQueuesOf, type Query, redriveMatching, wholeSummary } from "../../client/src/queues/matching.ts";
-import { filteringCaller, queryOfAction } from "../../client/src/queues/where.ts";
-import { countsLine, messageState, whyDead } from "../../shared/diagnosis/descriptions.ts";
+import {
+  deadLetterQueuesOf,
+  type Query,
+  redriveMatching,
+  runMatchingNow,
+  wholeSummary,
+} from "../../client/src/queues/matching.ts";
+import { effectOfEnding, waitingGroup } from "../../shared/diagnosis/attempts.ts";
+import { bodyLine, countsLine, messageState, whyDead } from "../../shared/diagnosis/descriptions.ts";
+import { purgeRunning } from "../../shared/diagnosis/diagnosis.ts";
 import { failureLine, findDeadLetters, lastErrorOf } from "../../shared/diagnosis/failing.ts";
 import { firstPage } from "../../shared/diagnosis/pages.ts";
 import { queuePath } from "../../shared/diagnosis/paths.ts";
@@ -16,7 +22,7 @@ import { paragraphs, type Report, type Steps } from "../service/report.ts";
 import type { Service } from "../service/service.ts";
 import { queueOf } from "../service/service.ts";
 import { typed } from "../service/typed.ts";
-import { textTable } from "../text-table.ts";
+import { tableOfRows } from "../text-table.ts";
 
 export interface Wanted {
   /** Finds messages in any state; without it or `state`, only available ones are listed. */
@@ -31,9 +37,7 @@ export interface Wanted {
 export const showMessages = async (service: Service, queue: string, wanted: Wanted): Promise<Report> => {
   const { id, state, after, limit = "20", where } = wanted;
   const filter = { ...where, ...(id !== undefined && { messageId: id }), ...(state !== undefined && { state }) };
-  const summary =
-    where &&
-    (await wholeSummary(filteringCaller(service.cairn.connection), `${queuePath(queue)}/messages/summary`, filter));
+  const summary = where && (await wholeSummary(service, `${queuePath(queue)}/messages/summary`, filter));
   const path = withQuery(`${queuePath(queue)}/messages`, { limit, ...filter, after });
   const page = await firstPage<MessagePage>(service, path, (one) => one.messages);
   const report =
@@ -51,7 +55,7 @@ const reportOf = (service: Service, queue: string, page: MessagePage, wanted: Wa
   return {
     data: page,
     text: paragraphs(
-      textTable(rowsOf(messages, service.nowMs())),
+      messageTable(messages, messageState, service.nowMs()),
       wholeError(messages, service.nowMs()),
       cursor !== undefined && `There may be more: ${commandFor(queue, { ...wanted, after: cursor })}`,
     ),
@@ -94,27 +98,24 @@ const nothingFound = async (service: Service, queue: string, data: MessagePage, 
 
 /** The message may have become a dead letter. */
 const notOnQueue = async (service: Service, queue: string, data: MessagePage, id: string): Promise<Report> => {
-  const searched = deadLetterQueuesOf(await service.call<QueueWithStats>("GET", queuePath(queue)));
+  const source = await service.call<QueueWithStats>("GET", queuePath(queue));
   const missing = `${queue} has no message with the messageId ${printableLine(id)}`;
-  if (searched.length === 0) return { data, text: `${missing}.\n` };
-  for (const deadLetterQueue of searched.toReversed()) {
-    const messages = (await ifExists(findDeadLetters(service, queue, deadLetterQueue, id))) ?? [];
-    if (messages.length === 0) continue;
-    const report = reportOf(service, deadLetterQueue, { messages }, { id });
-    return {
-      ...report,
-      // Not in `messages`: a script would use their sequences on the wrong queue.
-      data: { ...data, deadLetterQueue, deadLetters: messages },
-      text: paragraphs(`${missing}. It is a dead letter in ${deadLetterQueue}:`, report.text),
-    };
+  const found = await findDeadLetters(service, source, id);
+  if (found === undefined) {
+    const searched = deadLetterQueuesOf(source).join(" or ");
+    return { data, text: `${missing}${searched && `, and no such dead letter in ${searched}`}.\n` };
   }
-  return { data, text: `${missing}, and no such dead letter in ${searched.join(" or ")}.\n` };
+  const { deadLetterQueue, messages } = found;
+  const report = reportOf(service, deadLetterQueue, { messages }, { id });
+  return {
+    ...report,
+    // Not in `messages`: a script would use their sequences on the wrong queue.
+    data: { ...data, deadLetterQueue, deadLetters: messages },
+    text: paragraphs(`${missing}. It is a dead letter in ${deadLetterQueue}:`, report.text),
+  };
 };
 
-/** A body has what is left of a wide terminal. */
-const BODY_WIDTH = 60;
-
-export const withProgress = (
+const withProgress = (
   state: string,
   { progress, progressAt }: Pick<Message, "progress" | "progressAt">,
   nowMs: number,
@@ -124,50 +125,53 @@ export const withProgress = (
   return `${state}, progress ${progressLine(progress)}${changed}`;
 };
 
-export const bodyLine = ({ body, bodyEncoding }: Pick<Message, "body" | "bodyEncoding">): string =>
-  `${bodyEncoding === "utf8" ? "" : "(binary) "}${oneLine(body, BODY_WIDTH)}`;
+export const messageTable = <Row extends Omit<Message, "state"> & { readonly queue?: string }>(
+  messages: readonly Row[],
+  stateOf: (message: Row, nowMs: number) => string,
+  nowMs: number,
+): string =>
+  tableOfRows(messages, {
+    queue: ({ queue }) => queue,
+    sequence: ({ sequence }) => sequence,
+    id: ({ messageId }) => oneLine(messageId, 40),
+    age: ({ enqueuedAt }) => age(enqueuedAt, nowMs),
+    key: ({ key }) => key && oneLine(key, 40),
+    tenant: ({ tenant }) => tenant && oneLine(tenant, 40),
+    priority: ({ priority }) => priority?.toString(),
+    state: (one) => ("state" in one || one.stuck ? withProgress(stateOf(one, nowMs), one, nowMs) : undefined),
+    from: ({ queue, deadLetter }) => (queue ? undefined : deadLetter?.queue),
+    why: (one) => (one.queue ? undefined : one.deadLetter && whyDead(one)[1]),
+    "last error": (one) => (one.lastFailure ?? one.stuck) && failureLine(one, 60),
+    // A body has what is left of a wide terminal.
+    body: (one) => bodyLine(one, 60),
+  });
 
-const rowsOf = (messages: readonly Message[], nowMs: number): readonly (readonly string[])[] => {
-  const isDead = messages.some(({ deadLetter }) => deadLetter !== undefined);
-  const hasFailed = messages.some(({ lastFailure }) => lastFailure !== undefined);
-  const hasState = messages.some(({ state }) => state !== undefined);
-  const hasPriority = messages.some(({ priority }) => priority !== undefined);
-  const hasKey = messages.some(({ key }) => key !== undefined);
-  const hasTenant = messages.some(({ tenant }) => tenant !== undefined);
-  const head = [
-    "sequence",
-    "id",
-    "age",
-    ...(hasKey ? ["key"] : []),
-    ...(hasTenant ? ["tenant"] : []),
-    ...(hasPriority ? ["priority"] : []),
-    ...(hasState ? ["state"] : []),
-    ...(isDead ? ["from", "why"] : []),
-    ...(hasFailed ? ["last error"] : []),
-    "body",
-  ];
-  return [
-    head,
-    ...messages.map((message) => [
-      message.sequence,
-      oneLine(message.messageId, 40),
-      age(message.enqueuedAt, nowMs),
-      ...(hasKey ? [oneLine(message.key ?? "-", 40)] : []),
-      ...(hasTenant ? [oneLine(message.tenant ?? "-", 40)] : []),
-      ...(hasPriority ? [String(message.priority ?? "-")] : []),
-      ...(hasState ? [withProgress(messageState(message, nowMs), message, nowMs)] : []),
-      ...(isDead ? whyDead(message) : []),
-      ...(hasFailed ? [message.lastFailure === undefined ? "-" : failureLine(message, 60)] : []),
-      bodyLine(message),
-    ]),
-  ];
-};
+export const stepsForStuck = (queue: string, job: Message): Steps => [
+  job.state === "delayed" && {
+    command: typed("run-now", [queue, job.sequence]),
+    does: "once the cause is fixed: retry this stuck message at once",
+  },
+  {
+    command: typed("purge", [queue, job.sequence], { state: "stuck" }),
+    does: `delete it${waitingGroup(job) ? `, so that the group ${waitingGroup(job)} goes on without it` : ""}`,
+  },
+];
 
 const stepsFor = (queue: string, wanted: Wanted, messages: readonly Message[]): Steps => {
-  const [{ sequence, deadLetter, state, xid } = { sequence: "" }] = messages;
-  if (state === "leased")
-    return [{ command: typed("queue", [queue, sequence], { "end-leases": true }), does: "give it to other consumers" }];
+  const [first] = messages;
+  if (first === undefined) return [];
+  const { sequence, deadLetter, state, xid } = first;
+  if (state === "leased") {
+    return [
+      {
+        command: typed("queue", [queue, sequence], { "end-leases": true }),
+        does: `end its lease, which ${effectOfEnding([first])}`,
+      },
+      { command: typed("purge", [queue, sequence], { state }), does: "if it always hangs: delete it" },
+    ];
+  }
   if (xid !== undefined) return [{ command: typed("in-doubt", [xid]), does: "see this transaction" }];
+  if (first.stuck) return stepsForStuck(queue, first);
   const isDelayed = state === "delayed";
   return [
     { command: commandFor(queue, wanted, true), does: "see the whole messages" },
@@ -191,15 +195,7 @@ export const redrive = async (
 ): Promise<Report> => {
   const body = { ...(to !== undefined && { to }), ...(sequences.length > 0 && { sequences }) };
   const redriven = where
-    ? {
-        ...(await redriveMatching(
-          filteringCaller(service.cairn.connection),
-          queuePath(queue),
-          queryOfAction("redrive", { ...body, where }, "to"),
-          body,
-        )),
-        more: false,
-      }
+    ? { ...(await redriveMatching(service, queuePath(queue), where, body)), more: false }
     : await redriveToEnd((one) => service.call("POST", `${queuePath(queue)}/redrive`, one), body);
   const isMissing = !redriven.more && redriven.redriven + redriven.left < sequences.length;
   return {
@@ -231,14 +227,12 @@ export const runNow = async (
   service: Service,
   name: string,
   sequences: readonly string[],
-  where?: Query,
+  where: Query = {},
 ): Promise<Report> => {
-  const queue = queueOf(service, name);
-  const chosen = [...sequences];
-  if (chosen.length === 0 && where === undefined) {
-    for await (const { sequence } of queue.messages({ state: "retrying" })) chosen.push(sequence);
-  }
-  const ended = await queue.runNow(where ? { where } : chosen);
+  const ended =
+    sequences.length > 0
+      ? await queueOf(service, name).runNow(sequences)
+      : await runMatchingNow(service, queuePath(name), where);
   const others = sequences.length - ended;
   return {
     data: { ended },
@@ -250,28 +244,28 @@ export const runNow = async (
   };
 };
 
-type PurgedState = "available" | "delayed" | "retrying";
+export const PURGED_STATES = ["available", "retrying", "delayed", "stuck", "leased"] as const;
 
 /** Without `sequences` or `where`, deletes all messages in this state, by default the available ones. */
 export const purge = async (
   service: Service,
   queue: string,
   sequences: readonly string[],
-  state: PurgedState | undefined,
+  state: (typeof PURGED_STATES)[number] | undefined,
   where?: Query,
 ): Promise<Report> => {
-  const purged = await queueOf(service, queue).purge(
-    sequences.length > 0 ? sequences : where && { where },
-    state && { state },
-  );
+  const purged =
+    state === "leased"
+      ? await purgeRunning(service, queue, sequences)
+      : await queueOf(service, queue).purge(sequences.length > 0 ? sequences : where && { where }, state && { state });
   const isMissing = purged < sequences.length;
   return {
     data: { purged, more: false } satisfies Purged,
     text: paragraphs(
       `Deleted ${counted(purged, "message")} of ${queue}.`,
       isMissing &&
-        (state === "delayed" || state === "retrying"
-          ? `${counted(sequences.length - purged, "message is", "messages are")} not ${state}.`
+        (state !== undefined && state !== "available"
+          ? `${counted(sequences.length - purged, "message is", "messages are")} not ${state}${state === "stuck" ? ", or running now" : ""}.`
           : `${notAvailable(sequences.length - purged)} A delayed one needs --state delayed.`),
     ),
     isOpen: isMissing,

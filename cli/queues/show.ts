@@ -1,8 +1,9 @@
-import type { EndedLeases, Queue } from "../../client/src/api.ts";
+import type { Queue } from "../../client/src/api.ts";
 import { ifExists } from "../../client/src/errors.ts";
 import type { QueueSettings } from "../../client/src/queues/queue.ts";
 import { inUnit, millisecondsIn } from "../../local/time-as-typed.ts";
 import { changeBody } from "../../shared/api/requests/queues.ts";
+import { effectOfEnding } from "../../shared/diagnosis/attempts.ts";
 import { queueFacts } from "../../shared/diagnosis/descriptions.ts";
 import {
   bySession,
@@ -15,7 +16,6 @@ import {
   sourcesOf,
 } from "../../shared/diagnosis/diagnosis.ts";
 import { findHold } from "../../shared/diagnosis/hold.ts";
-import { queuePath } from "../../shared/diagnosis/paths.ts";
 import {
   isNearlyFull,
   type Lease,
@@ -33,6 +33,7 @@ import { unusedSettings } from "../../shared/domain/optional-settings.ts";
 import { HELD_TEXTS } from "../../shared/domain/restore.ts";
 import { TIME_SHAPE } from "../command.ts";
 import { Failure } from "../failure.ts";
+import { stepsForStuck } from "../messages/list-redrive-purge.ts";
 import { printableLine } from "../output.ts";
 import { facts, paragraphs, type Report, type Steps } from "../service/report.ts";
 import type { Service } from "../service/service.ts";
@@ -168,7 +169,7 @@ const stepsFor = (
       return [
         session !== undefined && {
           command: typed("queue", [queue], { "end-leases": true, session }),
-          does: "if it hangs: give its messages to other consumers",
+          does: `if it hangs: end its leases, which ${effectOfEnding(leases.filter((one) => one.session === session))}`,
         },
         session !== undefined && {
           command: typed("session", [session]),
@@ -184,7 +185,13 @@ const stepsFor = (
     case "waiting":
       return [look];
     case "stuck":
-      return [{ command: typed("run-now", [queue], { all: true }), does: "once the cause is fixed: retry at once" }];
+      return [
+        ...(failing ? stepsForStuck(queue, failing) : []),
+        {
+          command: typed("messages", [queue], { state: "stuck" }),
+          does: "see all stuck messages, and the whole error",
+        },
+      ];
     case "failed":
       return [seeFailures(queue)];
     case "dead-letters":
@@ -202,20 +209,18 @@ export const endLeases = async (
   sequences: readonly string[],
   session?: string,
 ): Promise<Report> => {
-  const path = `${queuePath(name)}/leases/end`;
-  const isMeant = (lease: Lease): boolean => session === undefined || lease.session === session;
-  const ended =
-    sequences.length > 0
-      ? (await service.call<EndedLeases>("POST", path, { sequences })).ended
-      : await endListedLeases(service, name, (await listLeases(service, name)).filter(isMeant));
-  const others = sequences.length - ended;
+  const isMeant = (lease: Lease): boolean =>
+    sequences.length > 0 ? sequences.includes(lease.sequence) : session === undefined || lease.session === session;
+  const leases = (await listLeases(service, name)).filter(isMeant);
+  const ended = await endListedLeases(service, name, leases);
+  const others = Math.max(sequences.length, leases.length) - ended;
   return {
     data: { ended },
     text: paragraphs(
-      `Ended ${counted(ended, "lease")} of ${name}.${ended > 0 ? " Other consumers can have the messages now." : ""}`,
+      `Ended ${counted(ended, "lease")} of ${name}.${ended > 0 ? ` That ${effectOfEnding(leases)}.` : ""}`,
       others > 0 && `${counted(others, "message is", "messages are")} not leased.`,
     ),
-    isOpen: others > 0,
+    isOpen: ended < sequences.length,
   };
 };
 

@@ -1,9 +1,16 @@
 import type { Session } from "../../client/src/api.ts";
 import { sessionState } from "../../shared/diagnosis/descriptions.ts";
 import { listSessions } from "../../shared/diagnosis/diagnosis.ts";
-import { activeBranches, preparedBranches } from "../../shared/diagnosis/pages.ts";
+import { branchesOf } from "../../shared/diagnosis/pages.ts";
 import { sessionPath } from "../../shared/diagnosis/paths.ts";
-import { abandonSession, lastKeepAlive, leasesLine, leasesOfSessions } from "../../shared/diagnosis/sessions.ts";
+import {
+  abandonSession,
+  effectOfSessionEnd,
+  lastKeepAlive,
+  leasesLine,
+  leasesOfSessions,
+  mayEnd,
+} from "../../shared/diagnosis/sessions.ts";
 import { counted } from "../../shared/diagnosis/words.ts";
 import { facts, paragraphs, type Report } from "../service/report.ts";
 import type { Service } from "../service/service.ts";
@@ -41,8 +48,8 @@ export const showSessions = async (service: Service, isAll: boolean): Promise<Re
 /** One session, its leases, the branches that it has started, and its commands. */
 export const showSession = async (service: Service, name: string): Promise<Report> => {
   const session: Session = await service.call("GET", sessionPath(name));
-  const [prepared, active] = await Promise.all([preparedBranches(service), activeBranches(service)]);
-  const branches = [...prepared.entries, ...active.entries].filter((branch) => branch.session === name);
+  const { prepared, active } = await branchesOf(service, name);
+  const branches = [...prepared, ...active];
   const [first] = branches;
   const keptAlive = lastKeepAlive(session, service.nowMs());
   return {
@@ -56,9 +63,9 @@ export const showSession = async (service: Service, name: string): Promise<Repor
     ]),
     next: [
       first && { command: typed("in-doubt", [first.xid]), does: "see what this transaction does" },
-      session.state === "attached" && {
+      mayEnd(session, active) && {
         command: typed("session", [name], { end: true }),
-        does: "only if its client is gone: end its leases on all queues, and roll back what it has not prepared",
+        does: `only if its client is gone: end it, which ${await effectOfSessionEnd(service, name)}`,
       },
     ],
   };
@@ -66,12 +73,14 @@ export const showSession = async (service: Service, name: string): Promise<Repor
 
 /** Ends a session whose process is gone, before its timeout does. */
 export const endSession = async (service: Service, name: string): Promise<Report> => {
+  const session = await service.call<Session>("GET", sessionPath(name));
+  const effect = await effectOfSessionEnd(service, name);
   // A repeated call must not end the session of a process that has attached since.
-  const isReplaced = !(await abandonSession(service, await service.call<Session>("GET", sessionPath(name))));
+  const isReplaced = !(await abandonSession(service, session));
   return {
     data: { session: name, ended: true },
     text: paragraphs(
-      `Session ${name} is ended: its leases are over, and its open transactions are rolled back.`,
+      `Session ${name} is ended. That ${effect}.`,
       isReplaced && "A client has attached to it again since then.",
     ),
   };

@@ -1,30 +1,13 @@
 /** Actions on all messages that match a filter. */
 import type { VNode } from "preact";
-import { purgeMatching, redriveEach, redriveMatching, runMatchingNow } from "../../client/src/queues/matching.ts";
+import { purgeMatching, runMatchingNow, total, wholeSummary } from "../../client/src/queues/matching.ts";
+import { countedOnly, type Matches, retryCounted } from "../../shared/diagnosis/failures.ts";
 import { queuePath } from "../../shared/diagnosis/paths.ts";
 import { atLeast, counted } from "../../shared/diagnosis/words.ts";
 import type { Action, Plan, Progress } from "./dialog.tsx";
 import { conditionsOf, type Filter } from "./filters.tsx";
 import { localTime } from "./format.tsx";
 import { Facts, number } from "./parts.tsx";
-
-/** What a summary has counted. */
-export interface Matches {
-  /** Where the messages are now. */
-  readonly queue: string;
-  readonly filter: Filter;
-  readonly count: number;
-  /** The count is only a lower bound, so an action may take more. */
-  readonly exact?: false;
-  /** The time of the summary. */
-  readonly at: string;
-}
-
-/** An action takes no message that has arrived or failed, or whose delay or lease has run out, since the operator saw the count. */
-const countedOnly = ({ filter, at }: Matches): Filter => ({
-  ...filter,
-  until: filter.until && Date.parse(filter.until) < Date.parse(at) ? filter.until : at,
-});
 
 const detailsOf = (matches: Matches, consequence: string): VNode => (
   <>
@@ -33,8 +16,6 @@ const detailsOf = (matches: Matches, consequence: string): VNode => (
     <p>{consequence}</p>
   </>
 );
-
-const stepOf = ({ count }: Matches, done: number, text: string): Progress => ({ text, fraction: done / count });
 
 /** Short enough for a button or a cell. */
 export const countText = ({ count, exact }: Matches): string => `${number(count)}${exact === false ? "+" : ""}`;
@@ -46,20 +27,31 @@ const isSingle = (matches: Matches): boolean => countText(matches) === "1";
 
 const retryVerb = (matches: Matches): string => (isSingle(matches) ? "Retry 1" : `Retry all ${countText(matches)}`);
 
-export const retryAll = (matches: Matches): Action => ({
+export const AFTER_RETRY =
+  "Each failed job returns to the queue that it came from. Fix the cause first, or it will fail again.";
+
+export const retryAll = (matches: Matches): Action & Plan => ({
   verb: retryVerb(matches),
   question: `Retry ${inWords(matches, "failed job")}?`,
-  details: detailsOf(
-    matches,
-    "Each returns to the queue that it came from. Fix the cause first, or it will fail again.",
-  ),
-  async *run(api, _, report) {
-    const step = (done: number): Progress => stepOf(matches, done, `Moved ${counted(done, "job")} back.`);
-    yield step(0);
-    const { redriven, left } = await redriveMatching(api, queuePath(matches.queue), countedOnly(matches), {
-      onProgress: (done) => report(step(done)),
-    });
-    yield { text: `${step(redriven).text}${left > 0 ? ` ${left} not moved: their queue is full or deleted.` : ""}` };
+  details: detailsOf(matches, AFTER_RETRY),
+  async run(api, _, report) {
+    const textOf = (done: number): string => `Moved ${counted(done, "job")} back.`;
+    const { redriven, left } = await retryCounted(api, [matches], startProgress(matches.count, textOf, report));
+    return `${textOf(redriven)}${left > 0 ? ` ${left} not moved: their queue is full or deleted.` : ""}`;
+  },
+});
+
+/** The list of a queue's jobs has no count, so the dialog makes one. */
+export const retryWholeQueue = (queue: string): Action => ({
+  verb: "Retry all",
+  question: `Retry all failed jobs of ${queue}?`,
+  async load(api) {
+    const { at, sources = [] } = await wholeSummary(api, `${queuePath(queue)}/messages/summary`, {});
+    const matches = { queue, filter: {}, at, count: total(sources) };
+    return {
+      run: retryAll(matches).run,
+      details: detailsOf(matches, `It has ${inWords(matches, "failed job")}. ${AFTER_RETRY}`),
+    };
   },
 });
 
@@ -76,20 +68,13 @@ export interface Place extends Matches {
   readonly ungrouped: number;
 }
 
-const isRetrying = ({ filter }: Matches): boolean => filter.state === "retrying";
-
-const sum = (counts: readonly number[]): number => counts.reduce((total, count) => total + count, 0);
-
-/**
- * Retries everything that a page has counted. It repeats the page's own searches, each up to the time of its summary. So it reads a queue
- * once for all its groups, keeps the order of its messages, and spares a job that fails again while it runs.
- */
+/** Retries everything that a page has counted. It reads a queue once for all its groups. */
 export function retryAllThatMatch(places: readonly Place[], conditions: Filter): Action {
-  const count = sum(places.map((place) => place.count));
-  const ungrouped = sum(places.map((place) => place.ungrouped));
+  const count = total(places);
+  const ungrouped = places.reduce((sum, place) => sum + place.ungrouped, 0);
   const countedAt = String(places.map(({ at }) => at).toSorted()[0]);
   const partOf = (place: Place): string =>
-    isRetrying(place)
+    place.filter.state
       ? `${counted(number(place.count), "job")} of ${place.queue} will not wait any longer for a retry.`
       : `${counted(number(place.count), "failed job")} in ${place.queue} will return to ${place.filter.source ?? (place.count === 1 ? "its queue" : "their queues")}.`;
   return {
@@ -114,26 +99,16 @@ export function retryAllThatMatch(places: readonly Place[], conditions: Filter):
         </p>
       </>
     ),
-    async *run(api, _, report) {
-      let retried = 0;
+    async run(api, _, report) {
       const textOf = (done: number): string => `Retried ${number(done)} of ${counted(number(count), "job")}.`;
-      const onProgress = (done: number): void =>
-        report({ text: textOf(retried + done), fraction: (retried + done) / count });
-      const searchOf = (place: Place) => ({ path: queuePath(place.queue), query: countedOnly(place) });
-      onProgress(0);
-      const dead = places.filter((place) => !isRetrying(place));
-      const { redriven, left } = await redriveEach(api, dead.map(searchOf), { onProgress });
-      retried = redriven;
-      for (const { path, query } of places.filter(isRetrying).map(searchOf)) {
-        const ended = await runMatchingNow(api, path, query, onProgress);
-        retried += ended;
-      }
+      const { redriven, ended, left } = await retryCounted(api, places, startProgress(count, textOf, report));
+      const retried = redriven + ended;
       const gone = count - retried - left;
       const notes = [
         left > 0 && `${number(left)} not moved: their queue is full or deleted.`,
         gone > 0 && `${number(gone)} had been retried or deleted since the count.`,
       ];
-      yield { text: [textOf(retried), ...notes].filter(Boolean).join(" ") };
+      return [textOf(retried), ...notes].filter(Boolean).join(" ");
     },
   };
 }
@@ -146,9 +121,16 @@ export const deleteAll = (matches: Matches): Action => ({
   run: counting(matches, purgeMatching, (done) => `Deleted ${counted(done, "job")}.`),
 });
 
-const counting = (matches: Matches, work: typeof purgeMatching, textOf: (done: number) => string): Plan["run"] =>
-  async function* (api, _, report) {
-    const onProgress = (done: number): void => report(stepOf(matches, done, textOf(done)));
-    onProgress(0);
-    yield { text: textOf(await work(api, queuePath(matches.queue), countedOnly(matches), onProgress)) };
+const counting =
+  (matches: Matches, work: typeof purgeMatching, textOf: (done: number) => string): Plan["run"] =>
+  async (api, _, report) => {
+    const onProgress = startProgress(matches.count, textOf, report);
+    return textOf(await work(api, queuePath(matches.queue), countedOnly(matches), onProgress));
   };
+
+/** Shows the bar at once, so that the operator can stop the action. */
+function startProgress(count: number, textOf: (done: number) => string, report: (step: Progress) => void) {
+  const onProgress = (done: number): void => report({ text: textOf(done), fraction: done / (count || 1) });
+  onProgress(0);
+  return onProgress;
+}

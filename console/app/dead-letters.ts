@@ -2,15 +2,15 @@
  * Only a dead-letter queue's messages say where they came from, and reading them is too expensive to repeat every few seconds. But the
  * list of queues is live, and tells when such a queue has changed. Only then are its messages read again.
  */
+
 import { useRef } from "preact/hooks";
-import type { QueuePage } from "../../client/src/api.ts";
-import { withQuery } from "../../client/src/query.ts";
 import { deadLetterQueuesOf } from "../../client/src/queues/matching.ts";
 import { sourcesOf } from "../../shared/diagnosis/diagnosis.ts";
 import { type Origins, type OwnDeadLetters, originsOf, ownDeadLetters } from "../../shared/diagnosis/failing.ts";
-import type { Api } from "../../shared/diagnosis/pages.ts";
+import { type Api, nullIfMissing } from "../../shared/diagnosis/pages.ts";
 import type { ListedQueue } from "../../shared/diagnosis/problems.ts";
 import { forEachQueue, type Loaded, useLive } from "./load.ts";
+import { readQueue } from "./setting-actions.tsx";
 
 /** It changes whenever a message arrives or leaves. */
 const versionOf = ({ depth, enqueued }: ListedQueue): string => `${depth} ${enqueued}`;
@@ -40,10 +40,8 @@ export function useFailedJobs(listed: ListedQueue): Loaded<OwnDeadLetters> {
   const names = deadLetterQueuesOf(listed);
   return useLive(async (api) => {
     for (const name of names) {
-      const {
-        queues: [found],
-      } = await api.call<QueuePage>("GET", withQuery("/queues", { limit: 1, prefix: name }));
-      if (found?.queue !== name || found.depth === "0") known.delete(name);
+      const found = await readQueue(api, name).catch(nullIfMissing);
+      if (found === null || found.depth === "0") known.delete(name);
       else if (known.get(name)?.version !== versionOf(found))
         known.set(name, { version: versionOf(found), origins: await originsOf(api, name) });
     }

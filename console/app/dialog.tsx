@@ -1,4 +1,4 @@
-import { type ComponentChildren, createContext, type VNode } from "preact";
+import { type ComponentChildren, type ComponentProps, createContext, type VNode } from "preact";
 import { useContext, useLayoutEffect, useRef, useState } from "preact/hooks";
 import type { Api } from "../../shared/diagnosis/pages.ts";
 import { apiUntil } from "./api.ts";
@@ -22,15 +22,15 @@ interface LoadedPlan {
 export interface Plan {
   /** The consequences, and the fields of the form. */
   readonly details: ComponentChildren;
-  /** Yields or reports what it has done so far. The operator can stop it after each step that has a `fraction`: `report` then throws. */
-  run(api: Api, form: Readonly<Record<string, string>>, report: (step: Progress) => void): AsyncIterable<Progress>;
+  /** Returns what it has done. The operator can stop it after each step that it reports: `report` then throws. */
+  run(api: Api, form: Readonly<Record<string, string>>, report: (step: Progress) => void): Promise<string>;
 }
 
 class Stopped extends Error {}
 
 export interface Progress {
   readonly text: string;
-  readonly fraction?: number;
+  readonly fraction: number;
 }
 
 /** Opens the dialog. Undefined in a read-only console. */
@@ -59,6 +59,13 @@ export function ActionButton({
     )
   );
 }
+
+export const Field = ({ label, ...input }: { readonly label: string } & ComponentProps<"input">): VNode => (
+  <label>
+    {label}
+    <input {...input} />
+  </label>
+);
 
 interface DialogProps {
   readonly action: Action;
@@ -105,11 +112,10 @@ export function Dialog({ action, onClose }: DialogProps): VNode {
     const report = (step: Progress): void => {
       setProgress(step);
       result = step.text;
-      if (isStopped.current && (step.fraction ?? 1) < 1) throw new Stopped();
+      if (isStopped.current && step.fraction < 1) throw new Stopped();
     };
     try {
-      for await (const step of plan.run(apiUntil(), form, report)) report(step);
-      close(result);
+      close(await plan.run(apiUntil(), form, report));
     } catch (failure) {
       if (failure instanceof Stopped) return close(`Stopped. ${result}`);
       setError(failure as Error);
@@ -124,7 +130,7 @@ export function Dialog({ action, onClose }: DialogProps): VNode {
       <form onSubmit={submit}>
         <h2 id="question">{action.question}</h2>
         {plan ? plan.details : shown(loaded, () => null)}
-        {isRunning && progress?.fraction !== undefined && <progress aria-label="Progress" value={progress.fraction} />}
+        {isRunning && progress && <progress aria-label="Progress" value={progress.fraction} />}
         {progress && <p aria-live="polite">{progress.text}</p>}
         <Failed error={error} />
         <div class="tools">

@@ -3,7 +3,7 @@ import type { ComponentChildren, VNode } from "preact";
 import type { Message } from "../../client/src/api.ts";
 import { readProgress } from "../../shared/diagnosis/progress.ts";
 import { reasonLine } from "../../shared/diagnosis/reasons.ts";
-import { age, oneLine } from "../../shared/diagnosis/words.ts";
+import { age } from "../../shared/diagnosis/words.ts";
 import { nowMs } from "./api.ts";
 
 const day = { month: "short", day: "numeric" } as const;
@@ -13,6 +13,8 @@ const formats = {
   clock: new Intl.DateTimeFormat("en", clock),
   minute: new Intl.DateTimeFormat("en", { ...day, ...clock }),
   second: new Intl.DateTimeFormat("en", { ...day, ...clock, second: "2-digit" }),
+  // A timer may be years away, and its schedule may have another zone.
+  full: new Intl.DateTimeFormat("en", { ...day, ...clock, year: "numeric", timeZoneName: "short" }),
 };
 
 /** In the browser's time zone. A text from the address that is no time stays as it is. */
@@ -21,7 +23,7 @@ export const localTime = (time: string | number, form: keyof typeof formats = "m
 
 export const isoTime = (ms: number): string => new Date(ms).toISOString();
 
-export const Time = ({ at, form }: { readonly at: string; readonly form?: "second" }): VNode => (
+export const Time = ({ at, form }: { readonly at: string; readonly form?: "second" | "full" }): VNode => (
   <time dateTime={at} title={at}>
     {localTime(at, form)}
   </time>
@@ -39,9 +41,6 @@ export function elapsed(ms: number | undefined): string {
   const [unit, size] = UNITS.find((each) => ms >= each[1]) ?? ["ms", 1];
   return `${Math.round((10 * ms) / size) / 10} ${unit}`;
 }
-
-export const bodyLine = ({ body, bodyEncoding }: Pick<Message, "body" | "bodyEncoding">): string =>
-  `${bodyEncoding === "utf8" ? "" : "(binary) "}${oneLine(body.slice(0, 1_000), 80)}`;
 
 /** An error in one line, with its innermost cause. The rest of the reason, such as its stack, unfolds below it. */
 export function Reason({ text, isOpen = false }: { readonly text: string; readonly isOpen?: boolean }): VNode {

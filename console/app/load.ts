@@ -40,7 +40,7 @@ export function useLoad<T>(read: Read<T>, key: unknown = "", everyMs?: number): 
     update({ isLoading: true });
     void run();
     return () => ending.abort();
-  }, [key, useContext(Revision)]);
+  }, [key, everyMs, useContext(Revision)]);
   return {
     ...state,
     stop() {
@@ -50,7 +50,11 @@ export function useLoad<T>(read: Read<T>, key: unknown = "", everyMs?: number): 
   };
 }
 
-export const LIVE_MS = 3_000;
+const LIVE_MS = 3_000;
+
+/** A search reads the queue's records, so it is repeated only in a queue of up to 500 messages. */
+export const liveMsOf = ({ depth }: { readonly depth: string }): number | undefined =>
+  Number(depth) <= 500 ? LIVE_MS : undefined;
 
 /** Also reads every few seconds while the tab is visible. Only for calls whose cost does not grow with a queue's depth. */
 export const useLive = <T>(read: Read<T>, key?: unknown): Loaded<T> => useLoad(read, key, LIVE_MS);

@@ -124,7 +124,7 @@ function viewOf([section = "queues", name, sequence]: readonly string[], query: 
     case "find":
       return <FindView key={query.job} typed={query.job ?? ""} />;
     case "transactions":
-      return name === undefined ? <TransactionsView /> : <TransactionView xid={name} />;
+      return name === undefined ? <TransactionsView session={query.session} /> : <TransactionView xid={name} />;
     case "sessions":
       return <SessionsView />;
     case "store":

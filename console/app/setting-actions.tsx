@@ -1,14 +1,17 @@
 /** The dialogs that edit a queue's settings. Each changes only the fields that the operator has edited. */
+
+import type { VNode } from "preact";
 import type { QueuePage, RunPage } from "../../client/src/api.ts";
 import { withQuery } from "../../client/src/query.ts";
 import type { Api } from "../../shared/diagnosis/pages.ts";
 import { queuePath } from "../../shared/diagnosis/paths.ts";
 import type { ListedQueue } from "../../shared/diagnosis/problems.ts";
-import type { Action } from "./dialog.tsx";
+import { NotFound } from "./api.ts";
+import { type Action, Field } from "./dialog.tsx";
 
 export async function readQueue(api: Api, name: string): Promise<ListedQueue> {
   const { queues } = await api.call<QueuePage>("GET", withQuery("/queues", { limit: 1, prefix: name }));
-  if (queues[0]?.queue !== name) throw new Error(`There is no queue ${name}: it was deleted, or the name is wrong.`);
+  if (queues[0]?.queue !== name) throw new NotFound(`There is no queue ${name}: it was deleted, or the name is wrong.`);
   return queues[0];
 }
 
@@ -23,20 +26,35 @@ interface Edit {
 }
 
 /** `bodyOf` returns the changes. The service refuses them if a setting with several fields has changed since `current`. */
-const saving = (queue: string, shown: Texts, bodyOf: (edit: Edit) => object) =>
-  async function* (api: Api, form: Texts) {
+const saving =
+  (queue: string, shown: Texts, bodyOf: (edit: Edit) => object) =>
+  async (api: Api, form: Texts): Promise<string> => {
     const edited = Object.fromEntries(Object.entries(form).filter(([name, text]) => text !== shown[name]));
-    if (Object.keys(edited).length === 0) {
-      yield { text: "Nothing was changed." };
-      return;
-    }
+    if (Object.keys(edited).length === 0) return "Nothing was changed.";
     const current = await readQueue(api, queue);
     const body = bodyOf({ edited, current });
     const compound = (["rateLimit", "history"] as const).filter((name) => name in body);
     const ifUnchanged = Object.fromEntries(compound.map((name) => [name, current[name] ?? null]));
     await api.call("PATCH", queuePath(queue), { ...body, ifUnchanged });
-    yield { text: "Changed the settings. They apply everywhere within 30 s." };
+    return "Changed the settings. They apply everywhere within 30 s.";
   };
+
+const LABELS: Texts = {
+  done: "Hours to keep successes",
+  failed: "Hours to keep failures",
+  bytes: "Bytes to keep of each body",
+  messages: "Rate limit: jobs",
+  seconds: "Rate limit: seconds",
+  maxPerGroup: "Jobs of one group at once",
+  maxPerTenant: "Jobs of one tenant at once (empty: no limit)",
+};
+
+const numberField = (shown: Texts, name: string, limits: object): VNode => (
+  <Field key={name} label={LABELS[name] ?? name} name={name} type="number" defaultValue={shown[name]} {...limits} />
+);
+
+const missing = (name: string, given: string): Error =>
+  new Error(`"${LABELS[name]}" is empty, but "${LABELS[given]}" needs it: fill it in. Nothing was changed.`);
 
 /** An empty field removes its setting. */
 const numbersOf = (texts: Texts): Readonly<Record<string, number | null>> =>
@@ -59,23 +77,15 @@ export const changeHistory = (queue: string): Action => ({
       details: (
         <>
           <p>0 keeps nothing of that kind. Leave both times empty to use the default of the service.</p>
-          <label>
-            Hours to keep successes
-            <input name="done" type="number" min={0} step="any" defaultValue={shown.done} />
-          </label>
-          <label>
-            Hours to keep failures
-            <input name="failed" type="number" min={0} step="any" defaultValue={shown.failed} />
-          </label>
-          <label>
-            Bytes to keep of each body
-            <input name="bytes" type="number" min={0} defaultValue={shown.bytes} />
-          </label>
+          {numberField(shown, "done", { min: 0, step: "any" })}
+          {numberField(shown, "failed", { min: 0, step: "any" })}
+          {numberField(shown, "bytes", { min: 0 })}
         </>
       ),
       run: saving(queue, shown, ({ edited, current }) => {
         const { done, failed, bytes } = { ...historyTexts(current.history ?? history), ...edited };
-        if (!done !== !failed) throw new Error("One of the times is empty: fill in both, or neither.");
+        if (!done !== !failed) throw done ? missing("failed", "done") : missing("done", "failed");
+        if (!done && Number(edited.bytes) > 0) throw missing("done", "bytes");
         const changed = {
           doneSeconds: Math.round(Number(done) * 3_600),
           failedSeconds: Math.round(Number(failed) * 3_600),
@@ -96,12 +106,7 @@ export function changeLimits({ queue, maxMessages, maxBytes }: ListedQueue): Act
     details: (
       <>
         <p>If no consumer takes the jobs, a higher limit only gains time.</p>
-        {Object.entries(shown).map(([name, text]) => (
-          <label key={name}>
-            {name}
-            <input name={name} type="number" min={1} required defaultValue={text} />
-          </label>
-        ))}
+        {Object.keys(shown).map((name) => numberField(shown, name, { min: 1, required: true }))}
       </>
     ),
     run: saving(queue, shown, ({ edited }) => numbersOf(edited)),
@@ -121,24 +126,10 @@ export function changeDelivery({ queue, rateLimit, maxPerGroup = 1, tenants, max
     details: (
       <>
         <p>The rate limit holds for all consumers together. Leave its number of jobs empty to have none.</p>
-        <label>
-          Rate limit: jobs
-          <input name="messages" type="number" min={1} defaultValue={shown.messages} />
-        </label>
-        <label>
-          Rate limit: seconds
-          <input name="seconds" type="number" min={1} required defaultValue={shown.seconds} />
-        </label>
-        <label>
-          Jobs of one group at once
-          <input name="maxPerGroup" type="number" min={1} required defaultValue={shown.maxPerGroup} />
-        </label>
-        {tenants && (
-          <label>
-            Jobs of one tenant at once (empty: no limit)
-            <input name="maxPerTenant" type="number" min={1} defaultValue={shown.maxPerTenant} />
-          </label>
-        )}
+        {numberField(shown, "messages", { min: 1 })}
+        {numberField(shown, "seconds", { min: 1, required: true })}
+        {numberField(shown, "maxPerGroup", { min: 1, required: true })}
+        {tenants && numberField(shown, "maxPerTenant", { min: 1 })}
       </>
     ),
     run: saving(queue, shown, ({ edited, current }) => {
@@ -148,6 +139,7 @@ export function changeDelivery({ queue, rateLimit, maxPerGroup = 1, tenants, max
         messages: messages === undefined ? current.rateLimit?.messages : messages,
         seconds: seconds ?? current.rateLimit?.seconds ?? Number(shown.seconds),
       };
+      if (!rate.messages && seconds !== undefined) throw missing("messages", "seconds");
       return { ...others, rateLimit: rate.messages ? rate : null };
     }),
   };

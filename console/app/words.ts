@@ -1,5 +1,7 @@
 /** The console names the states of a job as the client's `job()` does. The API and the command have other words for them. */
+
 import type { Message } from "../../client/src/api.ts";
+import { markIfStuck } from "../../shared/diagnosis/attempts.ts";
 import { runningState } from "../../shared/diagnosis/descriptions.ts";
 import { counted, left, oneLine, type Terms } from "../../shared/diagnosis/words.ts";
 import { nowMs } from "./api.ts";
@@ -12,8 +14,12 @@ export const JOB_TERMS: Terms = {
   leasedByConsumers: "running",
 };
 
+type Job = Omit<Message, "state"> & { readonly state?: string };
+
 /** The state of a job, followed by its details. */
-export function jobState(job: Omit<Message, "state"> & { readonly state?: string }): string {
+export const jobState = (job: Job): string => markIfStuck(job, plainState(job));
+
+function plainState(job: Job): string {
   const { state, deliveryCount = 0, availableAt, xid } = job;
   if (xid !== undefined) return `running, held by ${xid}`;
   if (state === "leased" || state === "running") {

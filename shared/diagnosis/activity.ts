@@ -3,7 +3,7 @@
  * consumer has no lease between two jobs. So this looks at the age of the transactions, and at whether the queue moves.
  */
 import type { Branch, QueueWithStats } from "../../client/src/api.ts";
-import { type Api, activeBranches, preparedBranches } from "./pages.ts";
+import { type Api, branchesOf } from "./pages.ts";
 import { branchPath, queuePath } from "./paths.ts";
 import { deliverable, type QueueState } from "./problems.ts";
 
@@ -34,13 +34,13 @@ export const hasLeases = ({ leased, delayed }: QueueWithStats["stats"]): boolean
 /** Whether a transaction that is still open, or was prepared so long ago, may hold messages of the queue. */
 const mayBeHeldUp = async (service: Api, queue: string, seconds: number): Promise<boolean> => {
   if (seconds === 0) return true;
-  const [prepared, active] = await Promise.all([preparedBranches(service), activeBranches(service)]);
+  const { prepared, active, unreadable } = await branchesOf(service);
   const oldMs = service.nowMs() - seconds * 1_000;
   const suspects = [
-    ...prepared.entries.filter(({ state, preparedAt }) => state === "prepared" && Date.parse(preparedAt) <= oldMs),
-    ...active.entries.filter(({ state }) => state !== "deciding"),
+    ...prepared.filter(({ state, preparedAt }) => state === "prepared" && Date.parse(preparedAt) <= oldMs),
+    ...active.filter(({ state }) => state !== "deciding"),
   ];
-  if (suspects.length > MOST_SUSPECTS || prepared.unreadable.length + active.unreadable.length > 0) return true;
+  if (suspects.length > MOST_SUSPECTS || unreadable.length > 0) return true;
   const branches = await Promise.all(suspects.map(({ xid }) => service.call<Branch>("GET", branchPath(xid))));
   return branches.some(
     (branch) => "operations" in branch && branch.operations.some((one) => one.kind === "remove" && one.queue === queue),

@@ -1,6 +1,9 @@
 /** Branches, messages, sessions and queues in words, for the command and the console. It also runs in a browser. */
+
 import type { Branch, KeyedMessages, Message, QueueWithStats, Session } from "../../client/src/api.ts";
 import { FORMAT_ID } from "../../client/src/xid-format.ts";
+import { jobsHeldBy, lastAttemptEffects, markIfStuck, type QueueMessage } from "./attempts.ts";
+import type { Api } from "./pages.ts";
 import { type QueueState, rateText } from "./problems.ts";
 import { reasonLine } from "./reasons.ts";
 import { API_TERMS, age, counted, duration, type Fact, left, oneLine, someQueues } from "./words.ts";
@@ -46,16 +49,23 @@ const effects = {
   rollback: { remove: "returns", from: "to", add: "discards", to: "for" },
 };
 
-/** "takes 1 from orders, puts 2 on bills". */
-export const effectOf = ({ operations, timers = [], more }: Unfinished, outcome: "commit" | "rollback"): string => {
+/** "takes 1 from orders, puts 2 on bills". A rollback doesn't return the `spent` jobs, which have no attempt left. */
+export const effectOf = (
+  { operations, timers = [], more }: Unfinished,
+  outcome: "commit" | "rollback",
+  spent: readonly QueueMessage[] = [],
+  terms = API_TERMS,
+): string => {
   const { remove, from, add, to } = effects[outcome];
   const counts = new Map<string, [does: string, messages: number, where: string]>();
-  for (const { kind, queue, messages } of operations) {
+  const staying = spent.map(({ queue }) => ({ kind: "remove", queue, messages: -1 }));
+  for (const { kind, queue, messages } of [...operations, ...staying]) {
     const [does, where] = kind === "remove" ? [remove, `${from} ${queue}`] : [add, `${to} ${queue}`];
     const before = counts.get(`${does} ${where}`)?.[1] ?? 0;
     counts.set(`${does} ${where}`, [does, before + messages, where]);
   }
-  const parts = [...counts.values()].map((part) => part.join(" "));
+  const parts = [...counts.values()].filter(([, messages]) => messages > 0).map((part) => part.join(" "));
+  parts.push(...lastAttemptEffects(spent, terms));
   const changes = timers.map(({ queue, cancel }) => ({
     queue,
     does: outcome === "rollback" ? "releases" : cancel ? "cancels" : "sets",
@@ -66,7 +76,21 @@ export const effectOf = ({ operations, timers = [], more }: Unfinished, outcome:
   return parts.length === 0 ? "changes nothing" : `${parts.join(", ")}${more === true ? ", and more" : ""}`;
 };
 
-export const messageState = (message: Message, nowMs: number): string => {
+export const effectOfDecision = async (
+  service: Api,
+  branch: Unfinished,
+  outcome: "commit" | "rollback",
+  terms = API_TERMS,
+): Promise<string> => {
+  const held = outcome === "rollback" ? await jobsHeldBy(service, branch) : [];
+  const spent = held.filter(({ lastDelivery }) => lastDelivery);
+  return effectOf(branch, outcome, spent, terms);
+};
+
+export const messageState = (message: Message, nowMs: number): string =>
+  markIfStuck(message, plainState(message, nowMs));
+
+const plainState = (message: Message, nowMs: number): string => {
   const { state = "available", session, deliveryCount = 0, leaseExpiresAt, availableAt, xid } = message;
   if (leaseExpiresAt !== undefined) {
     const holder = session ?? message.consumer;
@@ -94,8 +118,8 @@ export const runningState = (
 /** For a message that was found by its key. */
 export const keyedState = ({ state, ...message }: KeyedMessages["messages"][number], nowMs: number): string => {
   if (state === "dead") return `dead, ${whyDead(message)[1]}`;
-  if (state === "running") return runningState(message, nowMs);
-  return message.availableAt === undefined ? state : messageState(message, nowMs);
+  if (message.availableAt !== undefined) return messageState(message, nowMs);
+  return markIfStuck(message, state === "running" ? runningState(message, nowMs) : state);
 };
 
 /** "1 available, 2 leased, 3 delayed (1 for a retry), 0 held by transactions". */
@@ -108,7 +132,7 @@ export const countsLine = (
   return `${available} ${terms.available}${behind}, ${waiting}, ${held} held by transactions`;
 };
 
-export const whyDead = ({ deadLetter }: Message, width = 60): readonly [string, string] => {
+export const whyDead = ({ deadLetter }: Pick<Message, "deadLetter">, width = 60): readonly [string, string] => {
   if (deadLetter === undefined) return ["-", "-"];
   const { queue, reason, note, deliveryCount } = deadLetter;
   const why = {
@@ -169,6 +193,9 @@ export const queueFacts = (
     ["partitions", String(listed.partitions)],
   ];
 };
+
+export const bodyLine = ({ body, bodyEncoding }: Pick<Message, "body" | "bodyEncoding">, width = 80): string =>
+  `${bodyEncoding === "utf8" ? "" : "(binary) "}${oneLine(body.slice(0, 1_000), width)}`;
 
 export const CANCEL_MEANINGS = {
   cancelled:

@@ -125,19 +125,6 @@ const usesForDeadLetters = (source: ListedQueue, { queue }: ListedQueue, origins
   return origins === undefined || origins.sources.some((one) => one.source === source.queue);
 };
 
-/**
- * Whether a search for failed jobs must read this queue. A dead-letter queue outlasts a deleted queue, and
- * then no setting names it, so its first messages have to tell.
- */
-export const mayHaveDeadLetters = async (
-  service: Api,
-  listed: ListedQueue,
-  all: readonly ListedQueue[],
-): Promise<boolean> => {
-  if (sourcesOf(listed, all).length > 0) return true;
-  return listed.depth !== "0" && (await originsOf(service, listed.queue)).sources.length > 0;
-};
-
 /** Puts earlier dead-letter queues first, so that a retry keeps the order in which jobs have failed. */
 export const earlierFirst = (all: readonly ListedQueue[], only?: string): readonly ListedQueue[] => {
   const sources = all.filter(({ queue }) => only === undefined || queue === only);
@@ -189,6 +176,10 @@ export const endListedLeases = async (service: Api, queue: string, leases: reado
   }
   return ended;
 };
+
+/** Deletes running messages, whichever consumers have them by now. Returns how many. */
+export const purgeRunning = async (service: Api, queue: string, sequences: readonly string[]): Promise<number> =>
+  (await service.call<EndedLeases>("POST", `${queuePath(queue)}/leases/end`, { sequences, purge: true })).ended;
 
 /** Those with the most work first. */
 export const listSessions = async (

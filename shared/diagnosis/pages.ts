@@ -13,6 +13,12 @@ export interface Api {
   nowMs(): number;
 }
 
+/** For the `catch` of a call that reads something which may not exist. */
+export function nullIfMissing(error: { readonly status?: number }): null {
+  if (error.status === 404) return null;
+  throw error;
+}
+
 /** The longest page of the API. */
 export const PAGE = 500;
 
@@ -21,42 +27,44 @@ interface Page {
   readonly unreadable?: readonly { readonly key: string }[];
 }
 
-/** All pages of a list. */
-export async function* pagesOf<T extends Page>(service: Api, path: string): AsyncGenerator<T> {
-  let cursor: string | undefined;
-  do {
-    const page: T = await service.call("GET", withQuery(path, { cursor }));
-    yield page;
-    cursor = page.cursor;
-  } while (cursor !== undefined);
-}
-
 /** The first page that has entries, or the last one. A search through many records also returns empty pages. */
 export const firstPage = async <T extends Page>(
   service: Api,
   path: string,
   entriesOf: (page: T) => readonly object[],
-): Promise<T> => {
-  let page = await service.call<T>("GET", path);
-  while (entriesOf(page).length === 0 && page.cursor !== undefined) {
-    page = await service.call<T>("GET", withQuery(path, { cursor: page.cursor }));
-  }
-  return page;
-};
+): Promise<T> => (await allOf(service, path, entriesOf, 1)).last;
 
-/** The entries of all pages, and the keys of the records that can't be read. */
+interface Listed<P, T> {
+  readonly entries: readonly T[];
+  /** The keys of the records that can't be read. */
+  readonly unreadable: readonly string[];
+  /** There may be further entries. */
+  readonly more: boolean;
+  readonly last: P;
+}
+
+/** The entries of all pages, or the first `most`. */
 export const allOf = async <P extends Page, T>(
   service: Api,
   path: string,
   entriesOf: (page: P) => readonly T[],
-): Promise<{ readonly entries: readonly T[]; readonly unreadable: readonly string[] }> => {
+  most = Number.POSITIVE_INFINITY,
+): Promise<Listed<P, T>> => {
   const entries: T[] = [];
-  const keys: string[] = [];
-  for await (const page of pagesOf<P>(service, path)) {
-    entries.push(...entriesOf(page));
-    keys.push(...(page.unreadable ?? []).map(({ key }) => key));
+  const keys = new Set<string>();
+  for (let cursor: string | undefined; ;) {
+    const last: P = await service.call("GET", withQuery(path, { cursor }));
+    entries.push(...entriesOf(last));
+    for (const { key } of last.unreadable ?? []) keys.add(key);
+    cursor = last.cursor;
+    if (cursor !== undefined && entries.length < most) continue;
+    return {
+      entries: entries.slice(0, most),
+      unreadable: [...keys],
+      more: entries.length > most || cursor !== undefined,
+      last,
+    };
   }
-  return { entries, unreadable: keys };
 };
 
 export const preparedBranches = (service: Api) =>
@@ -64,3 +72,11 @@ export const preparedBranches = (service: Api) =>
 
 export const activeBranches = (service: Api) =>
   allOf(service, `/dtx?state=active&limit=${PAGE}`, (page: ActivePage) => page.branches);
+
+/** The unfinished branches that this session has started, or all. */
+export const branchesOf = async (service: Api, name?: string) => {
+  const [prepared, active] = await Promise.all([preparedBranches(service), activeBranches(service)]);
+  const isOwn = ({ session }: { readonly session?: string }): boolean => !name || session === name;
+  const unreadable = [...new Set([...prepared.unreadable, ...active.unreadable])];
+  return { prepared: prepared.entries.filter(isOwn), active: active.entries.filter(isOwn), unreadable };
+};

@@ -1,5 +1,6 @@
 import type { LeasePage, Message, QueuePage, QueueWithStats } from "../../client/src/api.ts";
 import type { HoldReason } from "../domain/restore.ts";
+import { whyStuck } from "./attempts.ts";
 import { failureLine, type Origins, type OwnDeadLetters } from "./failing.ts";
 import { API_TERMS, age, counted, duration, oneLine, someQueues, type Terms } from "./words.ts";
 
@@ -76,7 +77,6 @@ export const onlyWaits = (problems: readonly Problem[]): boolean =>
 
 const THROTTLED_MS = 600_000;
 
-/** Each returns undefined if the queue does not have this problem. */
 /** What an operator should know, although it blocks nothing yet: a pause becomes a problem with the first message. */
 export const notesOf = ({ depth, paused, push }: ListedQueue, terms = API_TERMS): string[] => {
   if (depth !== "0") return [];
@@ -84,6 +84,7 @@ export const notesOf = ({ depth, paused, push }: ListedQueue, terms = API_TERMS)
   return push?.paused ? ["has its push paused"] : [];
 };
 
+/** Each returns undefined if the queue does not have this problem. */
 const describe: Readonly<
   Record<Kind, (state: QueueState, terms: Terms, nowMs: number, oldSeconds: number) => string | undefined>
 > = {
@@ -119,11 +120,12 @@ const describe: Readonly<
     if (stats?.stuck === undefined) return undefined;
     const { messages, sequence } = stats.stuck;
     const [which, one] = messages === "1" ? ["is", "it"] : ["are", "one"];
-    const isOfGroup = failing?.group !== undefined && failing.group !== failing.key && !failing.deadLetter;
-    const group = isOfGroup ? `, and the group ${oneLine(failing.group, 40)} waits for ${one}` : "";
-    const error = failing === undefined ? "" : `: ${failureLine(failing, 100)}`;
-    const removal = `To remove ${one}: cairn purge ${queue} ${sequence}${failing?.state === "available" ? "" : " --state retrying"}`;
-    return `${counted(messages, `failed ${terms.message}`)} ${which} retried each hour${group}${error}. ${removal}`;
+    const why = failing
+      ? `${messages === "1" ? ":" : ". One of them:"} ${whyStuck(failing)}. Last error: ${failureLine(failing, 100)}`
+      : "";
+    // The console has a button for that.
+    const removal = terms === API_TERMS ? `. To remove ${one}: cairn purge ${queue} ${sequence} --state stuck` : "";
+    return `${counted(messages, terms.message)} ${which} stuck, and retried each hour${why}${removal}`;
   },
   failing({ stats, failing }, terms) {
     if (failing === undefined || stats?.stuck !== undefined) return undefined;

@@ -1,10 +1,13 @@
 /** Reads and ends sessions, for the command and the console. It also runs in a browser. */
-import type { LeasePage, Session } from "../../client/src/api.ts";
+
+import type { ActivePage, Branch, LeasePage, Session } from "../../client/src/api.ts";
+import { effectOfEnding, type Job, jobsHeldBy } from "./attempts.ts";
+import { isUnfinished } from "./descriptions.ts";
 import { listQueues } from "./diagnosis.ts";
-import { type Api, PAGE } from "./pages.ts";
-import { queuePath, sessionPath } from "./paths.ts";
+import { type Api, activeBranches, nullIfMissing, PAGE } from "./pages.ts";
+import { branchPath, queuePath, sessionPath } from "./paths.ts";
 import { type Lease, longestRun } from "./problems.ts";
-import { age, someQueues } from "./words.ts";
+import { API_TERMS, age, counted, someQueues } from "./words.ts";
 
 /** An attach, a keep-alive or a call that has renewed the session. Each sets its end to the timeout from then. */
 export const lastKeepAlive = (
@@ -37,9 +40,8 @@ export const leasesOfSessions = async (service: Api): Promise<SessionLeases> => 
   const unfinished: string[] = [];
   for (const { queue, depth } of (await listQueues(service)).entries) {
     if (depth === "0") continue;
-    const page = await service
-      .call<LeasePage>("GET", `${queuePath(queue)}/leases?limit=${PAGE}`)
-      .catch((error): LeasePage | Promise<never> => (error.status === 404 ? { leases: [] } : Promise.reject(error)));
+    const page = await service.call<LeasePage>("GET", `${queuePath(queue)}/leases?limit=${PAGE}`).catch(nullIfMissing);
+    if (page === null) continue;
     leases.push(...page.leases.map((lease) => ({ ...lease, queue })));
     if (page.cursor !== undefined) unfinished.push(queue);
   }
@@ -52,4 +54,25 @@ export const leasesLine = ({ leases, unfinished }: SessionLeases, session: strin
   if (own.length === 0) return unfinished.length > 0 ? `none among the first of ${someQueues(unfinished)}` : "none";
   const queues = [...new Set(own.map(({ queue }) => queue))];
   return `${unfinished.length > 0 ? "at least " : ""}${own.length} on ${someQueues(queues)}${longestRun(own, nowMs)}`;
+};
+
+/** A session that has detached may still have idle branches, which hold messages. */
+export const mayEnd = ({ session, state }: Pick<Session, "session" | "state">, all: ActivePage["branches"]): boolean =>
+  state === "attached" || openBranches(all, session).length > 0;
+
+const openBranches = (all: ActivePage["branches"], name: string): ActivePage["branches"] =>
+  all.filter(({ session, state }) => session === name && ["active", "suspended", "idle"].includes(state));
+
+/** "rolls back 1 open transaction, and gives 2 jobs to other consumers". */
+export const effectOfSessionEnd = async (service: Api, name: string, terms = API_TERMS): Promise<string> => {
+  const [{ leases, unfinished }, active] = await Promise.all([leasesOfSessions(service), activeBranches(service)]);
+  const open = openBranches(active.entries, name);
+  const jobs: Job[] = leases.filter(({ session }) => session === name);
+  for (const { xid } of open) {
+    const branch = await service.call<Branch>("GET", branchPath(xid)).catch(nullIfMissing);
+    if (branch && isUnfinished(branch)) jobs.push(...(await jobsHeldBy(service, branch)));
+  }
+  const rollback = open.length > 0 ? `rolls back ${counted(open.length, "open transaction")}, and ` : "";
+  const unread = unfinished.length > 0 ? `, not counting the later leases of ${someQueues(unfinished)}` : "";
+  return `${rollback}${effectOfEnding(jobs, terms)}${unread}`;
 };

@@ -4,30 +4,15 @@ import type { Enqueued, KeyedMessages, Timer, TimerPage } from "../../client/src
 import { withQuery } from "../../client/src/query.ts";
 import { LIFETIME_SECONDS_MAX } from "../domain/limits.ts";
 import { TIMER_HEADER, timerHeaders } from "../domain/timer.ts";
-import { type Api, PAGE, pagesOf } from "./pages.ts";
+import { type Api, allOf, PAGE } from "./pages.ts";
 import { queuePath } from "./paths.ts";
 import { age, left } from "./words.ts";
 
-interface Listed {
-  readonly timers: readonly Timer[];
-  readonly unreadable: readonly string[];
-  /** There may be further timers. */
-  readonly more: boolean;
-}
-
 /** The first timers whose keys begin with `prefix`. */
-export const listTimers = async (service: Api, queue: string, prefix: string, most: number): Promise<Listed> => {
+export const listTimers = async (service: Api, queue: string, prefix: string, most: number) => {
   const path = withQuery(`${queuePath(queue)}/timers`, { prefix, limit: Math.min(most, PAGE) });
-  const timers: Timer[] = [];
-  const unreadable: string[] = [];
-  for await (const page of pagesOf<TimerPage>(service, path)) {
-    timers.push(...page.timers);
-    unreadable.push(...(page.unreadable ?? []).map(({ key }) => key));
-    if (timers.length >= most) {
-      return { timers: timers.slice(0, most), unreadable, more: timers.length > most || page.cursor !== undefined };
-    }
-  }
-  return { timers, unreadable, more: false };
+  const { entries: timers, unreadable, more } = await allOf(service, path, (page: TimerPage) => page.timers, most);
+  return { timers, unreadable, more };
 };
 
 export type Sent = Enqueued["messages"][number];

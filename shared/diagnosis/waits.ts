@@ -2,6 +2,8 @@
 
 import type { Message, MessagePage, MessageWait } from "../../client/src/api.ts";
 import { withQuery } from "../../client/src/query.ts";
+import { whyStuck } from "./attempts.ts";
+import { messageAt } from "./failing.ts";
 import type { Api } from "./pages.ts";
 import { queuePath } from "./paths.ts";
 import { API_TERMS, age, counted, duration, oneLine, type Terms } from "./words.ts";
@@ -16,13 +18,16 @@ interface Occupied {
 
 export interface Wait extends MessageWait {
   readonly running?: Occupied;
+  readonly whyStuck?: string | undefined;
 }
 
 /** Each running job comes with its body, so only one page is read. */
 const RUNNING_READ = 100;
 
-export async function waitOf(service: Pick<Api, "call">, queue: string, sequence: string): Promise<Wait> {
-  const wait = await service.call<MessageWait>("GET", withQuery(`${queuePath(queue)}/waits`, { sequence }));
+export async function waitOf(service: Api, queue: string, sequence: string): Promise<Wait> {
+  const found = await service.call<MessageWait>("GET", withQuery(`${queuePath(queue)}/waits`, { sequence }));
+  const stuck = found.stuck && (await messageAt(service, queue, sequence, { state: "stuck" }));
+  const wait = { ...found, ...(stuck && { whyStuck: whyStuck(stuck) }) };
   const tenant = wait.reasons.find(({ reason }) => reason === "tenant-limit")?.name;
   if (wait.state !== "waiting" || (wait.reasons.length > 0 && tenant === undefined)) return wait;
   const path = withQuery(`${queuePath(queue)}/messages`, { state: "leased", tenant, limit: RUNNING_READ });
@@ -42,11 +47,12 @@ const namesOf = ({ sequence, messageId, key, consumer, leasedAt }: Message): Non
 
 /** One or more sentences. The main reason comes first. */
 export const waitLines = (
-  { state, reasons, ahead = 0, exact, running }: Wait,
+  { state, reasons, ahead = 0, exact, running, whyStuck }: Wait,
   nowMs: number,
   terms = API_TERMS,
 ): readonly string[] => {
-  if (state === "running") return ["It is running: a consumer or a transaction has it."];
+  const stuck = whyStuck === undefined ? [] : [`It is stuck, and retried each hour: ${whyStuck}.`];
+  if (state === "running") return [...stuck, "It is running: a consumer or a transaction has it."];
   if (state === "gone") return ["It is not on this queue: it has ended, expired or moved, or never existed."];
   const lines = reasons.map((reason) => sentenceOf(reason, nowMs, terms));
   if (lines.length === 0) {
@@ -59,7 +65,8 @@ export const waitLines = (
       lines.push("No consumer has a job of this queue, so check that one is running.");
   }
   if (running?.longest) lines.push(occupantSentence(running.longest, running, nowMs));
-  return ahead === 0 ? lines : [...lines, `About ${counted(ahead, "job is", "jobs are")} ahead of it.`];
+  if (ahead > 0) lines.push(`About ${counted(ahead, "job is", "jobs are")} ahead of it.`);
+  return [...stuck, ...lines];
 };
 
 const occupantSentence = (
@@ -74,7 +81,7 @@ const occupantSentence = (
 };
 
 const sentenceOf = (
-  { reason, until, name = "", sequence, limit = 0 }: MessageWait["reasons"][number],
+  { reason, until, name = "", sequence, stuck, limit = 0 }: MessageWait["reasons"][number],
   nowMs: number,
   terms: Terms,
 ): string => {
@@ -92,7 +99,7 @@ const sentenceOf = (
       return `It waits for its retry, which is due in ${rest}.`;
     case "group":
     case "key":
-      return `It waits for ${terms.message} ${sequence}, which has the same ${reason}, ${oneLine(name, 40)}.`;
+      return `It waits for ${terms.message} ${sequence}, which has the same ${reason}, ${oneLine(name, 40)}${stuck ? ", and is stuck" : ""}.`;
     case "tenant-limit":
       return `Its tenant ${oneLine(name, 40)} is at its limit of ${counted(limit, "running job")}.`;
     case "rate-limit":

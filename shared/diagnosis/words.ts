@@ -32,6 +32,10 @@ export const left = (time: string, nowMs: number): string => {
   return seconds > 0 ? duration(seconds) : "over";
 };
 
+/** "successes for 24 h", or "no successes". */
+export const keptFor = (what: string, seconds: number): string =>
+  seconds === 0 ? `no ${what}` : `${what} for ${duration(seconds)}`;
+
 export const counted = (count: number | string, one: string, many = `${one}s`): string =>
   `${count} ${String(count) === "1" ? one : many}`;
 

@@ -46,7 +46,13 @@ export const Depth = ({ queue, depth }: { readonly queue: string; readonly depth
 );
 
 export function Line({ queue }: { readonly queue: string }): VNode {
-  const { samples, first, last, top, spanMs } = scaleOf(queue);
+  const samples = history.get(queue) ?? [];
+  const [first = { atMs: 0, depth: 0 }] = samples;
+  const last = samples.at(-1) ?? first;
+  const spanMs = last.atMs - first.atMs;
+  const most = Math.max(1, ...samples.map(({ depth }) => depth));
+  const step = 10 ** Math.floor(Math.log10(most));
+  const top = (Math.floor(most / step) + 1) * step;
   const y = ({ depth }: Sample): number => 100 - (100 * depth) / top;
   const points = `${samples.map((one) => `${(100 * (one.atMs - first.atMs)) / (spanMs || 1)},${y(one)}`).join(" ")} 100,${y(last)}`;
   return (
@@ -61,19 +67,4 @@ export function Line({ queue }: { readonly queue: string }): VNode {
       <polyline points={points} />
     </svg>
   );
-}
-
-function scaleOf(queue: string): {
-  samples: readonly Sample[];
-  first: Sample;
-  last: Sample;
-  top: number;
-  spanMs: number;
-} {
-  const samples = history.get(queue) ?? [];
-  const [first = { atMs: 0, depth: 0 }] = samples;
-  const last = samples.at(-1) ?? first;
-  const most = Math.max(1, ...samples.map(({ depth }) => depth));
-  const step = 10 ** Math.floor(Math.log10(most));
-  return { samples, first, last, top: (Math.floor(most / step) + 1) * step, spanMs: last.atMs - first.atMs };
 }

@@ -2,6 +2,7 @@
  * Finds the pending jobs of a cohort, and its final job. No index leads from a cohort to the queues of its jobs, so this searches the
  * first jobs of each queue, and says where it has stopped. For the final job, the service names the queue and the key of its timer.
  */
+
 import type { ComponentChildren, VNode } from "preact";
 import type {
   CohortCounts,
@@ -14,22 +15,22 @@ import type {
 } from "../../../client/src/api.ts";
 import { finalCountsIn } from "../../../client/src/cohorts/header.ts";
 import { withQuery } from "../../../client/src/query.ts";
-import { deadLetterQueuesOf } from "../../../client/src/queues/matching.ts";
-import { whyDead } from "../../../shared/diagnosis/descriptions.ts";
+import { deadLetterQueuesOf, total } from "../../../client/src/queues/matching.ts";
+import { bodyLine, whyDead } from "../../../shared/diagnosis/descriptions.ts";
 import { listQueues } from "../../../shared/diagnosis/diagnosis.ts";
-import { type Api, PAGE } from "../../../shared/diagnosis/pages.ts";
+import { type Api, nullIfMissing, PAGE } from "../../../shared/diagnosis/pages.ts";
 import { queuePath, timerPath } from "../../../shared/diagnosis/paths.ts";
 import type { ListedQueue } from "../../../shared/diagnosis/problems.ts";
 import { timerState } from "../../../shared/diagnosis/timers.ts";
-import { age, oneLine, someQueues } from "../../../shared/diagnosis/words.ts";
+import { age, oneLine } from "../../../shared/diagnosis/words.ts";
 import { redrive } from "../actions.tsx";
-import { nowMs, nullIfMissing } from "../api.ts";
+import { nowMs } from "../api.ts";
 import { ActionButton } from "../dialog.tsx";
-import { bodyLine } from "../format.tsx";
+import { searchedText } from "../filters.tsx";
 import { linkToJob, Outcome, type Run, successesKept } from "../history.tsx";
 import { linkTo, linkToMessage, type Query } from "../links.ts";
 import { forEachQueue, useLoad } from "../load.ts";
-import { Card, Empty, Link, number, shown, Table } from "../parts.tsx";
+import { Card, Empty, Link, number, PartlySearched, shown, Table } from "../parts.tsx";
 import { jobState } from "../words.ts";
 
 /** A count reads the records of the pending jobs, so it is repeated less often than the depth of a queue. */
@@ -59,7 +60,7 @@ export function PendingJobs({ id }: { readonly id: string }): VNode {
                 ["Jobs", ({ count, isComplete }) => <b>{`${number(count)}${isComplete ? "" : "+"}`}</b>, "number"],
               ]}
             />
-            <Unfinished places={rows} />
+            <PartlySearched queues={unfinishedIn(rows)} />
           </>
         );
       })}
@@ -100,7 +101,7 @@ export function FinalJob({ id, timers = [] }: CohortCounts): VNode {
           {rows.some(({ retry }) => retry) && (
             <p class="strip">Retry the cohort's failed jobs first. The final job then waits for them.</p>
           )}
-          {rows.length === 0 && <Unfinished places={places} />}
+          {rows.length === 0 && <PartlySearched queues={unfinishedIn(places)} />}
         </>
       ))}
     </Card>
@@ -125,15 +126,9 @@ interface Place {
   readonly isComplete: boolean;
 }
 
-function Unfinished({ places }: { readonly places: readonly Place[] }): ComponentChildren {
-  const queues = [...new Set(places.filter(({ isComplete }) => !isComplete).map(({ queue }) => queue))];
-  if (queues.length === 0) return null;
-  return (
-    <p class="strip">
-      Only the first jobs of {someQueues(queues)} were searched. The page of a queue searches all of them.
-    </p>
-  );
-}
+const unfinishedIn = (places: readonly Place[]): readonly string[] => [
+  ...new Set(places.filter(({ isComplete }) => !isComplete).map(({ queue }) => queue)),
+];
 
 async function search(api: Api, queues: readonly ListedQueue[], filter: Query): Promise<readonly Place[]> {
   const filled = queues.filter(({ depth }) => depth !== "0");
@@ -143,8 +138,7 @@ async function search(api: Api, queues: readonly ListedQueue[], filter: Query): 
     const countIn = async (state: Place["state"]): Promise<Place> => {
       const path = withQuery(`${queuePath(queue)}/messages/summary`, { ...filter, state, quick: true });
       const { count, sources = [], cursor } = stats[state] === "0" ? NOTHING : await api.call<Summary>("GET", path);
-      const dead = sources.reduce((sum, source) => sum + source.count, 0);
-      return { queue, state, count, dead, isComplete: cursor === undefined };
+      return { queue, state, count, dead: total(sources), isComplete: cursor === undefined };
     };
     const available = await countIn("available");
     const retrying = await countIn("retrying");
@@ -202,8 +196,8 @@ async function findJobs(api: Api, id: string, timers: readonly CohortTimer[]): P
     .flatMap((listed) => [listed.queue, ...deadLetterQueuesOf(listed)]);
   // No setting names the dead-letter queue of a deleted queue.
   const queues = names.length === 0 ? entries : entries.filter(({ queue }) => names.includes(queue));
-  // The header begins like this. A filter has at most 255 characters.
-  const text = [...`{"id":${JSON.stringify(id)},"total":`].slice(0, 255).join("");
+  // The header begins like this.
+  const text = searchedText(`{"id":${JSON.stringify(id)},"total":`);
   const places = await search(api, queues, { text });
   const rows: Row[] = [];
   await forEachQueue(

@@ -122,7 +122,8 @@ function Overview({ queues, oldSeconds, query, changed, holdReason }: OverviewPr
     workQueues(queues).map(({ queue }) => queue),
     query,
   );
-  const counts = useLoad<Counts>((api, show) => countMessages(api, oldSeconds, show), oldSeconds);
+  const stuck = queues.flatMap(({ queue, hasStuckMessages }) => (hasStuckMessages ? queue : []));
+  const counts = useLoad<Counts>((api, show) => countMessages(api, oldSeconds, show), [oldSeconds, stuck].join());
   const originsOf = (queue: string): Origins | undefined =>
     changed.byQueue.get(queue) ?? counts.data?.byQueue.get(queue)?.origins;
   const checked = queues

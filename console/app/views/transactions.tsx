@@ -9,30 +9,31 @@ import {
   isUnfinished,
   type Unfinished,
 } from "../../../shared/diagnosis/descriptions.ts";
-import { activeBranches, preparedBranches } from "../../../shared/diagnosis/pages.ts";
+import { branchesOf } from "../../../shared/diagnosis/pages.ts";
 import { branchPath } from "../../../shared/diagnosis/paths.ts";
 import { age, left } from "../../../shared/diagnosis/words.ts";
 import { decide, forget } from "../actions.tsx";
 import { nowMs } from "../api.ts";
 import { ActionButton } from "../dialog.tsx";
+import type { Query } from "../links.ts";
 import { useLive, useLoad } from "../load.ts";
 import { Card, Empty, Facts, Link, number, shown, Table, Unreadable, View } from "../parts.tsx";
 
-export function TransactionsView(): VNode {
-  const live = useLive((api) => Promise.all([preparedBranches(api), activeBranches(api)]));
+export function TransactionsView({ session }: Query): VNode {
+  const live = useLive((api) => branchesOf(api, session), session);
   return (
-    <View title="Transactions in doubt">
-      {shown(live, ([prepared, active]) => (
+    <View title={session ? `Transactions that ${session} has started` : "Transactions in doubt"}>
+      {shown(live, ({ prepared, active, unreadable }) => (
         <>
-          <Unreadable keys={[...new Set([...prepared.unreadable, ...active.unreadable])]} />
+          <Unreadable keys={unreadable} />
           <Card title="Prepared, oldest first">
-            {prepared.entries.length === 0 ? (
+            {prepared.length === 0 ? (
               <Empty title="No transaction is in doubt">
                 A transaction is listed here from its prepare until its commit or rollback.
               </Empty>
             ) : (
               <Table
-                rows={prepared.entries.toSorted((a, b) => a.preparedAt.localeCompare(b.preparedAt))}
+                rows={prepared.toSorted((a, b) => a.preparedAt.localeCompare(b.preparedAt))}
                 keyOf={({ xid }) => xid}
                 columns={[
                   ["Transaction", ({ xid }) => <Link to={["transactions", xid]} />, "wide code"],
@@ -51,10 +52,10 @@ export function TransactionsView(): VNode {
               />
             )}
           </Card>
-          {active.entries.length > 0 && (
+          {active.length > 0 && (
             <Card title="Not prepared">
               <Table
-                rows={active.entries}
+                rows={active}
                 keyOf={({ xid }) => xid}
                 columns={[
                   ["Transaction", ({ xid }) => <Link to={["transactions", xid]} />, "wide code"],

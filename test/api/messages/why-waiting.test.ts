@@ -71,7 +71,9 @@ describe("a message waits for", () => {
     const [other, third] = await send(queue, { group: "b" }, { group: "a" });
     const expectBlocked = async () => {
       for (const one of [second, third])
-        expect((await why(queue, one)).reasons).toEqual([{ reason: "group", name: "a", sequence: first }]);
+        expect((await why(queue, one)).reasons).toEqual([
+          { reason: "group", name: "a", sequence: first, messageId: expect.any(String) },
+        ]);
     };
     await expectBlocked();
     for (const one of [first, other]) expect((await why(queue, one)).reasons).toEqual([]);
@@ -87,7 +89,9 @@ describe("a message waits for", () => {
     const [first] = await send(queue, { group: "a", delaySeconds: 3_600 });
     expectOk(await c.changeQueue(queue, { partitions: 4 }));
     const [second] = await send(queue, { group: "a" });
-    expect((await why(queue, second)).reasons).toMatchObject([{ reason: "group", sequence: first }]);
+    expect((await why(queue, second)).reasons).toMatchObject([
+      { reason: "group", sequence: first, messageId: expect.any(String) },
+    ]);
     expect(await offered(queue)).toEqual([]);
   });
 
@@ -96,7 +100,7 @@ describe("a message waits for", () => {
     const [first] = await send(queue, { key: "k" });
     const running = await takeAll(c, queue);
     const [urgent] = await send(queue, { key: "k", priority: 9 });
-    const blocked = [{ reason: "key", name: "k", sequence: first }];
+    const blocked = [{ reason: "key", name: "k", sequence: first, messageId: expect.any(String) }];
     expect((await why(queue, urgent)).reasons).toEqual(blocked);
     await c.release(idsOf(running), { delaySeconds: 3_600 });
     expect((await why(queue, urgent)).reasons).toEqual(blocked);

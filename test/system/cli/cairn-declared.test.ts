@@ -82,7 +82,8 @@ it("a stuck job is a problem at once, which names its group and the command that
     await delivery.release({ reason: "the bank is down" });
     break;
   }
-  const problem = "1 failed message is retried each hour, and the group order-1 waits for it: the bank is down";
+  const problem =
+    "1 message is stuck, and retried each hour: the group order-1 waits for it. Last error: the bank is down";
   expect(await out("queue", "steps")).toContain(problem);
   const listed = await out("queues");
   expect(listed).toContain(problem);

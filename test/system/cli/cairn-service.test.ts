@@ -74,7 +74,7 @@ describe("an operator who only hears that messages are stuck finds and fixes", (
 
     expect((await cairn("queues")).out).toContain("a message keeps failing, delivered 3 times: Error: the");
     await cairn("purge", queue, "--all");
-    expect((await cairn("purge", queue, "--all", "--state", "leased")).err).toContain("--state must be");
+    expect((await cairn("purge", queue, "--all", "--state", "held")).err).toContain("--state must be");
     expect((await cairn("purge", queue, "--all", "--state", "delayed")).out).toContain("Deleted 1 message");
   });
 

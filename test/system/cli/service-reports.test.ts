@@ -15,7 +15,8 @@ const serviceWith = (answers: Readonly<Record<string, object>>): Service => ({
     if (path.startsWith("/outboxes?")) return { outboxes: [] } as T;
     if (path === "/store/status") return {} as T;
     const answer = answers[path] ?? (path.includes("/messages?limit=10&state=") ? { messages: [] } : undefined);
-    if (answer === undefined) throw new CairnError({ code: "not-found", detail: `${path} does not exist` });
+    if (answer === undefined)
+      throw new CairnError({ code: "not-found", status: 404, detail: `${path} does not exist` });
     return answer as T;
   },
   nowMs: () => 0,

@@ -8,6 +8,7 @@ import {
   bodiesOf,
   consume,
   countsOf,
+  endAndPrepare,
   enqueueBodies,
   expectOk,
   stateOf,
@@ -17,7 +18,7 @@ import { idsOf } from "../../support/steps/outcomes.ts";
 import { itInRelease } from "../../support/suite/release-only.ts";
 import { act, button, card, follow, inspect, open, page, rows, see, useBrowser } from "./page.ts";
 import { emptyService } from "./service.ts";
-import { xid } from "./support.ts";
+import { getStuck, idsIn, sendJob, xid } from "./support.ts";
 
 useBrowser();
 
@@ -153,4 +154,133 @@ itInRelease("closes a dialog at Back", async () => {
   await page.goBack();
   await rows().first().waitFor();
   expect(await page.getByRole("dialog").count()).toBe(0);
+});
+
+it("retries only the dead letters that were there when its dialog opened", async () => {
+  const { c, link } = await withOrders({ maxDeliveries: 1 });
+  for (const id of ["a", "b"]) await getStuck(c, id);
+  await open(link, "queues/orders.dead-letters");
+  await button("Retry all").click();
+  await see(/Until.*It has 2 failed jobs/s);
+  await inspect("retry-all");
+  await getStuck(c, "later");
+  await confirm("Retry all");
+  await see("Moved 2 jobs back.");
+  expect(await idsIn(c, "orders.dead-letters", "available")).toEqual(["later"]);
+});
+
+const dialog = () => page.getByRole("dialog");
+
+it("says what the end of a lease does with a job in its last attempt", async () => {
+  const { c, link } = await withOrders({ maxDeliveries: 2 });
+  await sendJob(c, "dies");
+  await sendJob(c, "sticks", "order-1");
+  expectOk(await c.release(idsOf(await take(c, "orders", 2)), { delaySeconds: 0 }));
+  await sendJob(c, "returns");
+  for (let i = 0; i < 3; i++) await take(c, "orders", 1, 3_600);
+  await open(link, "queues/orders");
+  await button("End leases").click();
+  await see(
+    /gives 1 job to other consumers, moves 1 job with no attempt left to the dead-letter queue, and leaves 1 job/,
+  );
+  await inspect("end-last-leases");
+  await button("Cancel").click();
+  for (const [id, effect] of Object.entries({
+    dies: "moves 1 job with no attempt left to the dead-letter queue.",
+    sticks: "leaves 1 job stuck (no attempt is left, and a group waits for its failed job).",
+    returns: "gives 1 job to other consumers. This uses up an attempt",
+  })) {
+    await button("End lease", card("Running jobs").locator("tr", { hasText: id })).click();
+    expect(await dialog().innerText()).toContain(`Ending the lease ${effect}`);
+    await confirm("End lease");
+    await dialog().waitFor({ state: "detached" });
+  }
+  expect(await idsIn(c, "orders.dead-letters", "available")).toEqual(["dies"]);
+  expect(await idsIn(c, "orders", "stuck")).toEqual(["sticks"]);
+  expect(await idsIn(c, "orders", "available")).toEqual(["returns"]);
+});
+
+it("says what a rollback does with a job in its last attempt", async () => {
+  const { c, link } = await withOrders({ maxDeliveries: 1 });
+  expectOk(await c.declare("bills"), 201);
+  await sendJob(c, "dies");
+  await sendJob(c, "returns", undefined, "bills");
+  const session = await c.attached("billing", 3_600);
+  const branch = await begin(session, xid);
+  for (const queue of ["orders", "bills"]) await consume(branch, queue);
+  await endAndPrepare(session, xid);
+  await open(link, `transactions/${xid}`);
+  await button("Roll back").click();
+  await see(`${xid} returns 1 to bills, moves 1 job with no attempt left to the dead-letter queue.`);
+  await page.getByLabel("Reason").fill("lost");
+  await confirm("Roll back");
+  await see("Decided.");
+  expect(await idsIn(c, "orders.dead-letters", "available")).toEqual(["dies"]);
+});
+
+it("ends a detached session with an idle branch, and says what that does with its job", async () => {
+  const { c, link } = await withOrders({ maxDeliveries: 1 });
+  await sendJob(c, "sticks", "order-1");
+  const session = await c.attached("gone", 3_600);
+  await consume(await begin(session, xid, 600), "orders");
+  expectOk(await session.end(xid));
+  expectOk(await session.call("DELETE", "/sessions/gone"), 204);
+  await begin(await c.attached("other", 3_600), "1.aa.01", 600);
+  await open(link, "sessions");
+  const row = rows().filter({ hasText: "detached" });
+  await row.getByRole("link", { name: "1", exact: true }).click();
+  await see(new RegExp(`Transactions that gone has started.*${xid}\\s+idle`, "s"));
+  expect(await rows().count()).toBe(1);
+  await inspect("branches-of-session");
+  await page.goBack();
+  await button("End session", row).click();
+  await see("This rolls back 1 open transaction, and leaves 1 job stuck (no attempt is left");
+  await inspect("end-detached-session");
+  await confirm("End session");
+  await see("Ended the session gone.");
+  expect(await stateOf(c, xid)).toBe("rollback-only");
+  expect(await idsIn(c, "orders", "stuck")).toEqual(["sticks"]);
+  await expect.poll(() => button("End session", row).count()).toBe(0);
+});
+
+it("deletes a running job without a key in one action, even if it was delivered again", async () => {
+  const { c, link, url } = await withOrders();
+  await enqueueBodies(c, "orders", ["hangs", "works"]);
+  const [first] = await take(c, "orders", 2, 3_600);
+  await open(link, "queues/orders");
+  await button("Delete", card("Running jobs").locator("tr", { hasText: String(first?.messageId) })).click();
+  await see("its transaction can't commit");
+  await inspect("delete-running");
+  expectOk(await c.release([String(first?.deliveryId)], { delaySeconds: 0 }));
+  const [started, aborted] = [Promise.withResolvers<void>(), Promise.withResolvers<void>()];
+  const consumer = new Cairn({ url }).queue("orders").consume(
+    ({ signal }) => {
+      signal.addEventListener("abort", () => aborted.resolve());
+      started.resolve();
+      return aborted.promise;
+    },
+    { leaseSeconds: 10, onError: () => {} },
+  );
+  await started.promise;
+  await confirm("Delete");
+  await see("Deleted 1 job.");
+  await aborted.promise;
+  await consumer.stop();
+  expect(await countsOf(c, "orders")).toEqual({ available: 0, leased: 1, held: 0 });
+  expect(await c.stats("orders")).toMatchObject({ deadLettered: "0" });
+});
+
+it.each([
+  ["Change delivery", { "Rate limit: seconds": "60" }, "Rate limit: jobs"],
+  ["Change history", { "keep successes": "" }, "Hours to keep successes"],
+  ["Change history", { "keep failures": "" }, "Hours to keep failures"],
+  ["Change history", { "keep successes": "", "keep failures": "", "Bytes to keep": "100" }, "Hours to keep successes"],
+])("%s with %j names the missing field, and changes nothing", async (verb, fields, missing) => {
+  const { c, link } = await withOrders();
+  const before = expectOk(await c.getQueue("orders"));
+  await open(link, "queues/orders");
+  await act(verb, fields);
+  await see(/is empty|Changed the settings/);
+  expect(await dialog().getByRole("alert").innerText()).toContain(`"${missing}" is empty`);
+  expect(expectOk(await c.getQueue("orders"))).toEqual(before);
 });

@@ -181,13 +181,13 @@ itInFull("shows a queue's rates, counts, groups, dead letters and stuck jobs", a
   await c.enqueue("orders", [{ body: "later", delaySeconds: 3_600 }]);
   await take(c, "orders", 1, 3_600);
   await open(url);
-  await see(/orders\s+1 failed job is retried each hour.*--state retrying.*1 failed job.*\s0\/min\s+0\/min\s+1\s/s);
+  await see(/orders\s+1 job is stuck.*the dead-letter queue is full.*1 failed job.*\s0\/min\s+0\/min\s+1\s/s);
   await inspect("rates");
 
   await follow("orders");
   await see(/retried each hour.*Behind their group\s+2\s+Failed\s+1\s/s);
   await see(
-    /Waiting \(2\)\s+Retrying \(1\)\s+Delayed \(1\)\s+Running \(1\)\s+In a transaction \(0\).*Group.*\sb\s+ada/s,
+    /Waiting \(2\)\s+Retrying \(1\)\s+Stuck \(1\)\s+Delayed \(1\)\s+Running \(1\)\s+In a transaction \(0\).*Group.*\sb\s+ada/s,
   );
   expect(await page.evaluate("document.body.innerText")).not.toContain("waiting for a consumer");
   await inspect("groups");
@@ -469,19 +469,19 @@ itInFull("a queue is paused and resumed, and gets a rate limit", async () => {
 
 itInFull("a long redrive shows its progress, and can be stopped and finished", async () => {
   const { c, url } = await stuckService();
-  await enqueueBodies(c, "orders", Array(248).fill("a"));
-  expectOk(await c.reject((await take(c, "orders", 248)).map(({ deliveryId = "" }) => deliveryId)));
+  await enqueueBodies(c, "orders", Array(1_248).fill("a"));
+  for (let i = 0; i < 6; i++) expectOk(await c.reject(idsOf(await take(c, "orders", 208))));
   const { held, release } = await holdAfter(1, /redrive$/);
   await open(url, "queues/letters");
   await act("Retry all");
-  await see("Moved 100 jobs back.");
+  await see("Moved 500 jobs back.");
   await held;
   await button("Stop").click();
   release();
-  await see("Stopped. Moved 200 jobs back.");
+  await see("Stopped. Moved 1000 jobs back.");
   await act("Retry all");
-  await see("Moved 50 jobs back.");
-  expect(await countsOf(c, "orders")).toMatchObject({ available: 250 });
+  await see("Moved 250 jobs back.");
+  expect(await countsOf(c, "orders")).toMatchObject({ available: 1_250 });
 });
 
 itInFull("a redrive of all dead letters moves each once, although they fail again", async () => {

@@ -61,7 +61,7 @@ it.each(["prices/megastore", "prices-1"])("why is the job %s late?", async (keyO
   await see("were counted");
   await page.getByLabel("Find a job").click();
   await page.keyboard.type(`${keyOrId}\n`);
-  await see(/Why this job waits.*megastore.*limit.*prices-1\s+imports/s);
+  await see(/Why this job waits.*megastore.*limit.*prices-1\s+\S+\s+imports/s);
   expect(await clicks()).toBe(1);
   await inspect("late");
 });
@@ -152,7 +152,7 @@ it("what ran, and how long did it take?", async () => {
 
 it("did the hourly report run?", async () => {
   await follow("reports");
-  await see(/stock-levels.*0 \* \* \* \* \(UTC\)\s+done\s+\d+ \w+ ago, took/);
+  await see(/stock-levels.*0 \* \* \* \* \(UTC\)\s+done\s+\d+ \w+ ago, took/s);
   await inspect("last-run");
 });
 

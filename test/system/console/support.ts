@@ -1,4 +1,5 @@
 import { Cairn, type Queue } from "../../../client/src/index.ts";
+import type { Client } from "../../support/http/client.ts";
 import { begin, consume, endAndPrepare, enqueueBodies, expectOk, take } from "../../support/steps/moves.ts";
 import { idsOf } from "../../support/steps/outcomes.ts";
 import { emptyService, type TestService } from "./service.ts";
@@ -61,6 +62,37 @@ export async function failedCohortService(): ReturnType<typeof cohortService> {
   }
   return { ...service, cairn };
 }
+
+/**
+ * Three stuck jobs on `orders`, beside the dead letter `junk`: `pay` and `refund` have failed, and `crash` has lost its lease. Each has a
+ * group of its own, and `ship` waits behind `pay`. The id of each job is its body.
+ */
+export async function withStuckJobs(): Promise<TestService> {
+  const service = await emptyService();
+  const { c } = service;
+  expectOk(await c.call("PUT", "/queues/orders", { body: { maxDeliveries: 1 } }), 201);
+  await sendJob(c, "junk");
+  expectOk(await c.reject(idsOf(await take(c, "orders")), "the bank is down"));
+  await getStuck(c, "pay", "order-1");
+  await sendJob(c, "ship", "order-1");
+  await getStuck(c, "refund", "order-2");
+  await sendJob(c, "crash", "order-3");
+  await take(c, "orders", 1, 30);
+  await service.advanceTime(61);
+  return service;
+}
+
+export const sendJob = async (c: Client, id: string, group?: string, queue = "orders"): Promise<unknown> =>
+  expectOk(await c.enqueue(queue, [{ body: id, messageId: id, ...(group && { group }) }]), 201);
+
+/** Sends a job, and fails its only attempt. */
+export async function getStuck(c: Client, id: string, group?: string, queue = "orders"): Promise<void> {
+  await sendJob(c, id, group, queue);
+  expectOk(await c.release(idsOf(await take(c, queue)), { reason: "the bank is down" }));
+}
+
+export const idsIn = async (c: Client, queue: string, state: string): Promise<readonly string[]> =>
+  expectOk(await c.browse(queue, { state })).messages.map(({ messageId }) => messageId);
 
 export const xid = "1.6f7264657273.01";
 

@@ -13,7 +13,7 @@ import { idsOf } from "../../support/steps/outcomes.ts";
 import { tokenFileWith, tokenOf } from "../../support/token-file.ts";
 import { button, card, find, follow, inspect, open, page, rows, see, useBrowser } from "./page.ts";
 import { emptyService, type TestService } from "./service.ts";
-import { stuckService, xid } from "./support.ts";
+import { sendJob, stuckService, xid } from "./support.ts";
 
 useBrowser();
 
@@ -179,7 +179,7 @@ it("finds a value with a trailing space, a failed job's text, and an id that is 
   await search("order-7 ");
   await see(/Jobs with this key or id.*has the key.*has the id/s);
   await search("the baker");
-  await see(/Jobs that contain this text.*failed.*no address.*to the baker/s);
+  await see(/Jobs that contain this text.*to the baker.*failed.*no address/s);
   await open(link, "queues/mails");
   await find("Id", "order-7 ");
   await see(/1 found.*has the id/s);
@@ -224,4 +224,65 @@ it("keeps the table of failures readable beside a queue's name of 40 characters"
     expect(box?.height, "at most two lines").toBeLessThan(50);
     expect(await table.evaluate((rows) => rows.scrollWidth - rows.clientWidth)).toBe(0);
   }
+});
+
+it("shows the timeline of a job that has ended since its follower's page was read", async () => {
+  const { c, link } = await withQueues("orders");
+  for (const id of ["pay", "ship"]) await sendJob(c, id, "order-1");
+  await open(link, "queues/orders/1?id=ship");
+  await see("which has the same group");
+  await accept(c, "orders");
+  await follow("See the job before it");
+  await see(/Job pay.*no longer at this place.*Timeline.*Attempt 1\s+done/s);
+});
+
+it("shows the year and the zone of a timer, and hides nothing behind a long key", async () => {
+  const { cairn, link } = await withQueues("mails");
+  const schedule = { cron: "0 0 1 1 *", timeZone: "America/Los_Angeles" };
+  for (const key of ["digest-for-customer-0123456789abcdef", "x".repeat(255)])
+    await cairn.queue("mails").schedule(key, { kind: "weekly digest" }, schedule);
+  for (const view of ["timers", "queues/mails"]) {
+    await open(link, view);
+    await see(/Jan 1, 20\d\d, \d\d:\d\d [A-Z]{3}.*America\/Los_Angeles/s);
+    if (view !== "timers") await see("none in the history");
+    await inspect(`long-key-in-${view.replace("/", "-")}`);
+    expect(await page.locator(".rows").evaluate((rows) => rows.scrollWidth - rows.clientWidth), view).toBe(0);
+  }
+});
+
+it("keeps the height of the charts under the pointer, at any width", async () => {
+  const { c, link, advanceTime } = await withQueues("mails");
+  await enqueueBodies(c, "mails", ["x"]);
+  const taken = idsOf(await take(c, "mails", 1, 3_600));
+  await advanceTime(754);
+  expectOk(await c.accept(taken));
+  await open(link, "queues/mails");
+  await see(/Duration\s+Median [\d.]+ min/);
+  for (let width = 1_000; width <= 1_500; width += 50) {
+    await page.setViewportSize({ width, height: 900 });
+    const heights = new Set<number | undefined>();
+    for (const plot of await page.locator(".plot").all()) {
+      for (const target of [plot.locator("h3"), plot.locator(".step").first(), plot.locator(".step").last()]) {
+        await target.hover();
+        heights.add((await page.locator(".plots").boundingBox())?.height);
+      }
+    }
+    expect(heights.size, `${width} px`).toBe(1);
+  }
+});
+
+it("finds a queue by its name, and a job by a long text", async () => {
+  const { c, link } = await withQueues("mails");
+  const text = `${"Dear customer 🎁 ".repeat(30)}goodbye`;
+  expectOk(await c.enqueue("mails", [{ body: text, messageId: "long" }, { body: "Dear customer" }]), 201);
+  await open(link);
+  await search("mails");
+  await see(/Queue with this name\s+mails/);
+  await search(text);
+  await see(/first 255 characters.*Jobs that contain this text.*long.*No run found/s);
+  expect([await rows().count(), await page.getByRole("alert").count()]).toEqual([1, 0]);
+  await inspect("long-text");
+  await open(link, "queues/mails");
+  await find("Text", text);
+  await see("1 found");
 });
