@@ -200,7 +200,7 @@ it("says what the end of a lease does with a job in its last attempt", async () 
   expect(await idsIn(c, "orders", "available")).toEqual(["returns"]);
 });
 
-it("says what a rollback does with a job in its last attempt", async () => {
+itInRelease("says what a rollback does with a job in its last attempt", async () => {
   const { c, link } = await withOrders({ maxDeliveries: 1 });
   expectOk(await c.declare("bills"), 201);
   await sendJob(c, "dies");
@@ -218,7 +218,7 @@ it("says what a rollback does with a job in its last attempt", async () => {
   expect(await idsIn(c, "orders.dead-letters", "available")).toEqual(["dies"]);
 });
 
-it("ends a detached session with an idle branch, and says what that does with its job", async () => {
+itInRelease("ends a detached session with an idle branch, and says what that does with its job", async () => {
   const { c, link } = await withOrders({ maxDeliveries: 1 });
   await sendJob(c, "sticks", "order-1");
   const session = await c.attached("gone", 3_600);
@@ -243,7 +243,7 @@ it("ends a detached session with an idle branch, and says what that does with it
   await expect.poll(() => button("End session", row).count()).toBe(0);
 });
 
-it("deletes a running job without a key in one action, even if it was delivered again", async () => {
+itInRelease("deletes a running job without a key in one action, even if it was delivered again", async () => {
   const { c, link, url } = await withOrders();
   await enqueueBodies(c, "orders", ["hangs", "works"]);
   const [first] = await take(c, "orders", 2, 3_600);
@@ -270,7 +270,7 @@ it("deletes a running job without a key in one action, even if it was delivered 
   expect(await c.stats("orders")).toMatchObject({ deadLettered: "0" });
 });
 
-it.each([
+itInRelease.each([
   ["Change delivery", { "Rate limit: seconds": "60" }, "Rate limit: jobs"],
   ["Change history", { "keep successes": "" }, "Hours to keep successes"],
   ["Change history", { "keep failures": "" }, "Hours to keep failures"],

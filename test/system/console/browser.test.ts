@@ -155,7 +155,7 @@ it("sends with a key, shows it as text, and finds its messages", async () => {
   const found = rows();
   expect([await found.count(), await page.locator("main img").count()]).toEqual([2, 0]);
   await inspect("key");
-  await found.last().getByRole("link").click();
+  await found.last().locator("a.id").click();
   await see(/first.*Failure.*Key\s+<img src=x/s);
 
   await open(url, "queues/orders?key=none");
