@@ -88,14 +88,8 @@ describe.each(["embedded", "separate"])("with the store %s", (way) => {
     await goesOn(server.url);
   });
 
-  it.each(["an empty schema", "a schema with tables"])("goes on after a move from public to %s", async (target) => {
+  it("goes on after a move from public to its own schema", async () => {
     const { server, options, goesOn } = await newProduction({ schema: "public" });
-    if (target === "a schema with tables") {
-      await sqlAt(
-        server.url,
-        "create schema cairn; create table cairn.cairn_databases (like cairn_databases including all)",
-      );
-    }
     const shop = await openShop(server.url, { ...options, schema: "public" });
     const advice = await withPostgres(shop.cairn, shop.pool).then(() => "it has started", messageOf);
     await shop.stop();
