@@ -47,7 +47,7 @@ export const loadMessages = async (
   payload: Payload,
   indexes: readonly number[],
 ): Promise<ReadonlyMap<number, Message>> => {
-  if (payload.kind === "inline") return decode(payload, new Map());
+  if (payload.kind === "inline") return decode(payload, new Map(), indexes);
   return decode(payload, await loadChunks(context, payload.owner, chunksFor(payload.firsts, indexes)), indexes);
 };
 
