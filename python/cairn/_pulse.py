@@ -1,11 +1,13 @@
-"""`cairn-worker --check`: tells a container's health check whether the worker beside it can take jobs.
+"""`cairn-worker --check`: tells a container's health check whether the workers beside it can take jobs.
 
 The check is another process, which can't reach the service of `--serve`. A look at the database wouldn't show a worker
-that is frozen, either. So each second, a worker rewrites a temporary file with its problem, or with nothing.
+that is frozen, either. So each second, a worker rewrites a temporary file: one line has its apps and queues, and one
+its problem. It also locks the file. So an old file is a frozen worker's if it is locked, and otherwise left over.
 """
 
 from __future__ import annotations
 
+import os
 import sys
 import tempfile
 import time
@@ -14,42 +16,59 @@ from contextlib import ExitStack, contextmanager, suppress
 from pathlib import Path
 
 _PREFIX = "cairn-worker-pulse-"
-# An older file is that of a worker which is frozen, or was killed.
 _FRESH_SECONDS = 30
 
 
 @contextmanager
-def pulse() -> Iterator[Callable[[str], None]]:
-    """Yields the function that reports the problem. A worker runs even if it can't write the file."""
+def pulse(apps: list[str], queues: list[str]) -> Iterator[Callable[[str | None], None]]:
+    """Yields the function that reports the problem, or with None, that the worker drains and reports no more.
+
+    A worker runs even if it can't write the file, or lock it, as on Windows.
+    """
+    names = " ".join([*apps, *queues])
     with ExitStack() as stack:
         file = None
         with suppress(OSError):
             file = stack.enter_context(tempfile.NamedTemporaryFile(prefix=_PREFIX, buffering=0))
 
-        def report(problem: str) -> None:
+        def report(problem: str | None) -> None:
             if file is not None:
-                with suppress(OSError):
+                with suppress(OSError, AttributeError):
                     file.seek(0)
-                    file.write(problem.encode(errors="replace") + b"\n")
+                    file.write(f"{names}\n{' '.join((problem or '').split())}\n".encode(errors="replace"))
                     file.truncate()
+                    file.seek(0)
+                    os.lockf(file.fileno(), os.F_ULOCK if problem is None else os.F_TLOCK, 0)
 
         report("it is starting")
         yield report
 
 
-def check() -> None:
-    """Exits with 1 and the reason, unless a worker of this user has just reported, and none has a problem."""
-    problems = []
+def check(apps: list[str], queues: list[str]) -> None:
+    """Exits with 1 and the reason, unless each of these has a worker, and none of those has a problem."""
+    wanted = [set(names) for names in (apps, queues) if names]
+    problems, found = [], set()
     with suppress(FileNotFoundError):
         for path in Path(tempfile.gettempdir()).glob(f"{_PREFIX}*"):
             with suppress(OSError):
-                if time.time() < path.stat().st_mtime + _FRESH_SECONDS:
-                    problems.append(path.read_text("utf-8", "replace").strip())
-    if not problems:
+                names, problem, *_ = f"{path.read_text('utf-8', 'replace')}\n".split("\n")
+                is_fresh = time.time() < path.stat().st_mtime + _FRESH_SECONDS
+                if all(some & set(names.split()) for some in wanted) and (is_fresh or _is_locked(path)):
+                    problems.append(problem if is_fresh else f"it has not reported for {_FRESH_SECONDS} s")
+                    found.update(names.split())
+    missing = " and ".join(sorted(name for some in wanted for name in some - found))
+    if missing or not problems:
         sys.exit(
-            f"no worker has reported for {_FRESH_SECONDS} s: run the check in the worker's container, as its user, and"
-            " give both the same writable TMPDIR"
+            f"no worker{missing and f' of {missing}'} has reported for {_FRESH_SECONDS} s: run the check in the"
+            " worker's container, as its user, and give both the same writable TMPDIR"
         )
     if any(problems):
         sys.exit(f"the worker can't take jobs: {max(problems)}")
     print("the worker is healthy")
+
+
+def _is_locked(path: Path) -> bool:
+    with path.open("rb") as file, suppress(BlockingIOError, PermissionError):
+        os.lockf(file.fileno(), os.F_TEST, 0)
+        return False
+    return True

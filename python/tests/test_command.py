@@ -1,6 +1,7 @@
 """`cairn-worker`, as a process."""
 
 import os
+import signal
 import time
 
 import pytest
@@ -94,3 +95,75 @@ def test_the_check_says_whether_the_worker_beside_it_can_take_jobs(stage, servic
     worker.kill()
     os.utime(next(tmp_path.glob("cairn-worker-*")), (0, time.time() - 31))
     assert says(1, "no worker has reported")
+
+
+TWO_APPS = """
+    import time
+
+    other = cairn.App(lib.database)
+    app.queue("mails").handler(lambda job, tx: (print("working"), time.sleep(job.body)))
+    app.queue("reports").handler(lambda job, tx: None)
+    other.queue("bills").handler(lambda job, tx: None)
+"""
+
+# Django's command loads no App for a check, so it needs no database.
+DJANGO = """
+import sys, django.conf, django.core.management
+django.conf.settings.configure(INSTALLED_APPS=["cairn"])
+django.core.management.execute_from_command_line(["manage.py", "cairn_worker", *sys.argv[1:]])
+"""
+
+
+def age_pulse(folder, queue):
+    (path,) = (path for path in folder.glob("cairn-worker-*") if queue in path.read_text())
+    os.utime(path, (0, time.time() - 31))
+
+
+@pytest.mark.parametrize("command", [("-m", "cairn"), ("-c", DJANGO)], ids=["cairn-worker", "manage.py"])
+def test_the_check_judges_the_workers_that_it_names(stage, python, tmp_path, command):
+    if DJANGO in command:
+        pytest.importorskip("django")
+
+    def says(line):
+        check = python(*command, "--check", *line.split(), TMPDIR=str(tmp_path))
+        assert (check.wait() == 0) == ("is healthy" in check.output)
+        return check.output
+
+    def start(line):
+        worker = stage.start(TWO_APPS, "-m", "cairn", *line.split(), TMPDIR=str(tmp_path))
+        worker.until_said("the worker handles")
+        return worker
+
+    mails, *_ = map(start, ["jobs --queues mails", "jobs:app --queues reports", "jobs:other"])
+    until(lambda: "healthy" in says("jobs:app jobs:other --queues mails,reports,bills"))
+    assert "no worker of shop:app has" in says("shop")
+    assert "no worker of" in says("jobs:other --queues mails")
+
+    mails.signal(signal.SIGSTOP)
+    os.waitpid(mails.process.pid, os.WUNTRACED)
+    age_pulse(tmp_path, "mails")
+    for line in ("", "jobs", "jobs:app --queues mails", "--queues mails,reports"):
+        assert "has not reported for 30 s" in says(line)
+    for line in ("jobs:other", "jobs --queues reports"):
+        assert "healthy" in says(line)
+
+    # Its file stays, and must not count against the others, or against its successor.
+    mails.kill()
+    assert "no worker of mails has" in says("jobs --queues mails,reports")
+    assert "healthy" in says("")
+    start("jobs --queues mails")
+    until(lambda: "healthy" in says("jobs --queues mails"))
+
+
+def test_a_worker_that_drains_for_long_does_not_count_as_frozen(stage, service, python, tmp_path):
+    def start(*args):
+        return stage.start(TWO_APPS, "-m", "cairn", "jobs", "--queues", *args, TMPDIR=str(tmp_path))
+
+    service.send("mails", 600)
+    old = start("mails", "--drain-seconds", "600")
+    old.until_said("working")
+    old.signal()
+    old.until_said("the worker stops")
+    age_pulse(tmp_path, "mails")
+    start("reports")
+    until(lambda: python("-m", "cairn", "--check", "jobs", TMPDIR=str(tmp_path)).wait() == 0)

@@ -20,7 +20,7 @@ class Command(BaseCommand):
 
     def handle(self, *args: Any, **given: Any) -> None:
         if given["check"]:
-            return _pulse.check()
+            return _pulse.check(given["apps"], given["queues"] or [])
         apps = [_command.load(target) for target in given["apps"]]
         if not apps and getattr(settings, "TASKS", None):
             from ...tasks import worker_apps
@@ -28,4 +28,4 @@ class Command(BaseCommand):
             apps = worker_apps(given["queues"])
         if not apps:
             raise CommandError("name an App, as in shop.jobs:app, or give TASKS the backend cairn.tasks.Backend")
-        _command.work(apps, given["queues"], given["drain_seconds"], given["serve"])
+        _command.work(apps, given["apps"], given["queues"], given["drain_seconds"], given["serve"])
