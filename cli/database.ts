@@ -35,3 +35,10 @@ export async function inDatabase<T>(place: DatabasePlace, work: (connected: Conn
     throw error instanceof StartFailure ? new Failure([error.message], { hasLineBreaks: true }) : error;
   }
 }
+
+/** The same, if the database must have a store. */
+export const inStore = <T>(place: DatabasePlace, work: (connected: Connected) => Promise<T>): Promise<T> =>
+  inDatabase(place, (connected) => {
+    if (connected.hasStore) return work(connected);
+    throw new Failure([`there is no store in ${connected.shown}: check the URL and --table`]);
+  });

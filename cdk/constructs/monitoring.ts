@@ -11,7 +11,7 @@ import {
   Metric,
   TreatMissingData,
 } from "aws-cdk-lib/aws-cloudwatch";
-import type { IFunction } from "aws-cdk-lib/aws-lambda";
+import { type IFunction, Function as LambdaFunction } from "aws-cdk-lib/aws-lambda";
 import { Construct } from "constructs";
 import { OLD_ROW_SECONDS } from "../../shared/domain/limits.ts";
 import type { AnyTable } from "../existing-table.ts";
@@ -72,12 +72,7 @@ export class Monitoring extends Construct {
     const ofApi = (metricName: string, statistic: string) =>
       new Metric({ namespace: "AWS/ApiGateway", metricName, dimensionsMap: { ApiId: api.apiId }, statistic, period });
     /** Of all functions of the account, which share its concurrent executions. */
-    const throttledFunctions = new Metric({
-      namespace: "AWS/Lambda",
-      metricName: "Throttles",
-      statistic: "Sum",
-      period,
-    });
+    const throttledFunctions = LambdaFunction.metricAllThrottles({ period });
     const errors = Object.fromEntries(background.map((each, i) => [`errors${i}`, each.metricErrors()]));
     // In a sum, a metric without a value counts as 0.
     const failedRuns = new MathExpression({
@@ -95,6 +90,7 @@ export class Monitoring extends Construct {
 
     const alarms: readonly AlarmWanted[] = [
       { title: "Transaction in doubt", metric: inDoubtSeconds, threshold: HOUR_SECONDS },
+      { title: "Decision contradicted", metric: own("ContradictedBranches", "Maximum"), threshold: 1 },
       { title: "Message too old", metric: oldestMessage, threshold: HOUR_SECONDS },
       { title: "Job stuck", metric: stuck, threshold: 1, advice: STUCK_JOB },
       { title: "Command failed", metric: failedCommands.metricNumberOfMessagesReceived({ period }), threshold: 1 },

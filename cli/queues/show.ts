@@ -15,7 +15,7 @@ import {
   messagesOf,
   sourcesOf,
 } from "../../shared/diagnosis/diagnosis.ts";
-import { findHold } from "../../shared/diagnosis/hold.ts";
+import { aroundQueue } from "../../shared/diagnosis/overview.ts";
 import {
   isNearlyFull,
   type Lease,
@@ -58,7 +58,8 @@ export const showQueue = async (service: Service, name: string): Promise<Report>
   const { origins } = await deadLettersOf(service, listed, sourcesOf(listed, queues));
   const deadLetters = await ifExists(failedJobsOf(service, listed, queues));
   const sources = sourcesOf(listed, queues, origins);
-  const state = { listed, sources, ...found, origins, deadLetters, heldBy, holdReason: await findHold(service) };
+  const around = await aroundQueue(service, name);
+  const state = { listed, sources, ...found, origins, deadLetters, heldBy, ...around };
   const problems = problemsOf(state, service.nowMs());
   const { leases } = found;
   return {
@@ -197,6 +198,7 @@ const stepsFor = (
     case "dead-letters":
       return [{ command: typed("messages", [queue]), does: "see why they failed" }];
     case "store-held":
+    case "outbox":
     case "throttled":
       return [];
   }

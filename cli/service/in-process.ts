@@ -6,7 +6,7 @@ import { logLine } from "../../local/log-line.ts";
 import { StartFailure } from "../../local/start-failure.ts";
 import type { DatabasePlace } from "../../local/storage/postgres/connect.ts";
 import { openPostgres } from "../../local/storage/postgres/open.ts";
-import { inDatabase } from "../database.ts";
+import { inStore } from "../database.ts";
 import { Failure } from "../failure.ts";
 import type { Forward } from "../loopback.ts";
 
@@ -19,10 +19,7 @@ interface InProcess {
 
 /** Never creates a store. Leaves timers, scheduled tasks and expiry to the application, because this machine's clock may be wrong. */
 export async function startInProcess(place: DatabasePlace, log: GuestOptions["log"] = logLine): Promise<InProcess> {
-  const serviceUrl = await inDatabase(place, async ({ shown, hasStore }) => {
-    if (!hasStore) throw new Failure([`there is no store in ${shown}: check the URL and --table`]);
-    return shown;
-  });
+  const serviceUrl = await inStore(place, async ({ shown }) => shown);
   const open = () => openPostgres({ ...place, allowFsyncOff: true, keepsExpired: true }, log);
   const guest = await startGuest(open, { log, scheduleSeconds: 0 }).catch(asFailure);
   const forward: Forward = (call) =>

@@ -6,5 +6,7 @@ import { route } from "../../shared/route.ts";
 
 export const handler = route(outboxRoutes["outboxes/list"], async (context, { query }) => {
   const { outboxes, unreadable, next } = await listOutboxes(context, query.limit, query.cursor);
-  return { outboxes: outboxes.map(outboxResponse), ...listEnd(unreadable, next) };
+  const beside = query.cursor === undefined ? await context.readOutboxes?.() : undefined;
+  const end = listEnd([...unreadable, ...(beside?.unreadable ?? [])], next);
+  return { outboxes: outboxes.map(outboxResponse), waitingRows: beside?.waitingRows, ...end };
 });

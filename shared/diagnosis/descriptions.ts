@@ -19,13 +19,12 @@ export const gtridText = (gtrid: string): string => {
   return /[\p{C}\uFFFD]/u.test(text) ? "-" : oneLine(text, 40);
 };
 
-export const branchState = (
-  { state, preparedAt = "", deadline }: Pick<Unfinished, "state" | "preparedAt" | "deadline">,
-  nowMs: number,
-): string => {
+export const branchState = (branch: Pick<Unfinished, "state"> & Partial<Unfinished>, nowMs: number): string => {
+  const { state, preparedAt = "", deadline = null, contradicted } = branch;
   if (state === "prepared") return `in doubt for ${age(preparedAt, nowMs)}`;
-  if (state === "heuristically-committed") return "committed by an operator";
-  if (state === "heuristically-rolled-back") return "rolled back by an operator";
+  const by = contradicted ? "by an operator, against its manager" : "by an operator";
+  if (state === "heuristically-committed") return `committed ${by}`;
+  if (state === "heuristically-rolled-back") return `rolled back ${by}`;
   return deadline === null ? state : `${state}, ${left(deadline, nowMs)} left`;
 };
 

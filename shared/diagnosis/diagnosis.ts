@@ -1,12 +1,5 @@
 /** What `cairn queues` and the console read to find problems. It also runs in a browser. */
-import type {
-  EndedLeases,
-  LeasePage,
-  PreparedPage,
-  QueuePage,
-  QueueWithStats,
-  SessionPage,
-} from "../../client/src/api.ts";
+import type { EndedLeases, LeasePage, QueuePage, QueueWithStats, SessionPage } from "../../client/src/api.ts";
 import { deadLetterQueuesOf } from "../../client/src/queues/matching.ts";
 import { activityOf, hasLeases } from "./activity.ts";
 import {
@@ -17,10 +10,9 @@ import {
   originsOf,
   ownDeadLetters,
 } from "./failing.ts";
-import { type Api, allOf, firstPage, PAGE, preparedBranches } from "./pages.ts";
+import { type Api, allOf, firstPage, PAGE } from "./pages.ts";
 import { queuePath } from "./paths.ts";
 import { type Lease, type ListedQueue, type Problem, type QueueState, urgencyOf } from "./problems.ts";
-import { API_TERMS, age, counted } from "./words.ts";
 
 /** By default, a message or a prepared branch is a problem once it has waited for so long. */
 export const OLD_SECONDS = 300;
@@ -106,12 +98,6 @@ export const byUrgency = (a: CheckedQueue, b: CheckedQueue): number =>
   (b.listed.oldestAgeSeconds ?? -1) - (a.listed.oldestAgeSeconds ?? -1) ||
   a.listed.queue.localeCompare(b.listed.queue);
 
-export const inDoubtLine = (inDoubt: PreparedPage["branches"], nowMs: number, terms = API_TERMS): string => {
-  const oldest = inDoubt.map(({ preparedAt }) => preparedAt).toSorted()[0];
-  if (oldest === undefined) return "";
-  return `${counted(inDoubt.length, "transaction")} in doubt, for up to ${age(oldest, nowMs)}: no consumer gets the ${terms.message}s before a decision.`;
-};
-
 export const listQueues = (service: Api) => allOf(service, `/queues?limit=${PAGE}`, (page: QueuePage) => page.queues);
 
 /** The queues whose dead letters this one gets, or may still have. `origins` are its own, if they were read. */
@@ -130,12 +116,6 @@ export const earlierFirst = (all: readonly ListedQueue[], only?: string): readon
   const sources = all.filter(({ queue }) => only === undefined || queue === only);
   const names = sources.flatMap(({ earlierDeadLetterQueues = [] }) => earlierDeadLetterQueues);
   return [...new Set([...names.flatMap((name) => all.filter(({ queue }) => queue === name)), ...all])];
-};
-
-export const oldInDoubt = async (service: Api, oldSeconds: number): Promise<PreparedPage["branches"]> => {
-  const { entries } = await preparedBranches(service);
-  const oldMs = service.nowMs() - oldSeconds * 1_000;
-  return entries.filter(({ state, preparedAt }) => state === "prepared" && Date.parse(preparedAt) <= oldMs);
 };
 
 /** The messages of a queue by state, one that keeps failing, and its first leases. */

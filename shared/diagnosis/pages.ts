@@ -19,6 +19,10 @@ export function nullIfMissing(error: { readonly status?: number }): null {
   throw error;
 }
 
+/** For the `catch` of a call that needs a scope which the caller may lack. */
+export const unlessForbidden = (error: { readonly status?: number }): Promise<undefined> | undefined =>
+  error.status === 403 ? undefined : Promise.reject(error);
+
 /** The longest page of the API. */
 export const PAGE = 500;
 

@@ -2,7 +2,8 @@ import type { LeasePage, Message, QueuePage, QueueWithStats } from "../../client
 import type { HoldReason } from "../domain/restore.ts";
 import { whyStuck } from "./attempts.ts";
 import { failureLine, type Origins, type OwnDeadLetters } from "./failing.ts";
-import { API_TERMS, age, counted, duration, oneLine, someQueues, type Terms } from "./words.ts";
+import type { InOutbox } from "./outboxes.ts";
+import { API_TERMS, age, atLeast, counted, duration, oneLine, someQueues, type Terms } from "./words.ts";
 
 export type ListedQueue = QueuePage["queues"][number];
 export type Lease = LeasePage["leases"][number];
@@ -26,6 +27,7 @@ export interface QueueState {
   readonly heldBy?: readonly string[];
   /** The store waits for `cairn reconcile`. */
   readonly holdReason?: HoldReason | undefined;
+  readonly inOutbox?: InOutbox | undefined;
 }
 
 /** The most urgent first. */
@@ -40,6 +42,7 @@ const kinds = [
   "leased",
   "rate-limit",
   "waiting",
+  "outbox",
   "throttled",
   "failed",
   "dead-letters",
@@ -170,6 +173,10 @@ const describe: Readonly<
     // If the consumers hang, their leases are the problem.
     if (activity !== undefined) return undefined;
     return `${counted(deliverable(stats), terms.message)} waiting for a consumer${hint}`;
+  },
+  outbox({ inOutbox: rows }, terms) {
+    if (!rows?.oldFor) return undefined;
+    return `${atLeast(rows)}${counted(rows.count, terms.message)} waiting in the outbox, the oldest for ${rows.oldFor}`;
   },
   throttled({ listed: { throttledAt } }, _, nowMs) {
     if (throttledAt === undefined || nowMs - Date.parse(throttledAt) > THROTTLED_MS) return undefined;

@@ -39,7 +39,7 @@ export type Effect =
   /** The branch does not change. `reason` explains a status other than XA_OK. */
   | { readonly effect: "nothing"; readonly xa: XaStatus; readonly reason?: string; readonly remembered?: true }
   /** Store the branch. If it can only be rolled back, undo its operations afterwards. */
-  | { readonly effect: "store"; readonly branch: Branch; readonly xa: XaStatus }
+  | { readonly effect: "store"; readonly branch: Branch; readonly xa: XaStatus; readonly reason?: string }
   /** Reserve capacity on limited queues and store the branch, in one transaction. */
   | { readonly effect: "prepare"; readonly branch: Branch }
   /** Apply or undo the operations. Then delete the branch, or keep it as `heuristic` after an operator's decision. */
@@ -72,7 +72,10 @@ const drop = (xa: "XA_OK" | "XA_RBROLLBACK" | "XA_RBTIMEOUT", reason: string): E
   reason,
 });
 
-export const unknownBranch = (xid: Xid): Refusal => refuse("not-found", `branch ${xid} does not exist`);
+export const unknownBranch = (xid: Xid): Refusal => ({
+  ...refuse("not-found", `branch ${xid} does not exist`),
+  xa: "XAER_NOTA",
+});
 
 export const illegal = (branch: Branch, command: string): Refusal =>
   refuse("illegal-state", `branch ${branch.xid} is ${stateNameOf(branch)}, which does not allow ${command}`);
@@ -250,8 +253,12 @@ const repeatOutcome = (
       if (leaves === "heuristic") return illegal(branch, asked);
       return outcome === asked ? complete(outcome, reason) : alreadyDecidedOtherwise(branch.xid, outcome, decidedAtMs);
     }
-    case "heuristic":
-      return nothing(state.outcome === "commit" ? "XA_HEURCOM" : "XA_HEURRB", state.reason);
+    case "heuristic": {
+      const xa = state.outcome === "commit" ? "XA_HEURCOM" : "XA_HEURRB";
+      if (state.outcome === asked || state.isContradicted) return nothing(xa, state.reason);
+      const contradicted = withNextVersion(branch, { state: { ...state, isContradicted: true } });
+      return { effect: "store", branch: contradicted, xa, reason: state.reason };
+    }
   }
 };
 

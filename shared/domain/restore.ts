@@ -19,7 +19,7 @@ export interface Hold {
   readonly sinceMs: number;
   /** If it lacks the outcome of a transaction before this time, it may only have forgotten it. */
   readonly unsureUntilMs: number;
-  /** The store has known no database, so it replaces one that was lost without a backup. */
+  /** The store has no database, no job and no time of a backup, so it replaces one that was lost without a backup. */
   readonly isNew: boolean;
   /** A server has found that the store has gone back. No command has readied it for a repair yet. */
   readonly isNoticed?: true;
@@ -87,26 +87,15 @@ export const isRecentRestore = ({ backupAtMs, restoredAtMs }: Restore, nowMs: nu
   nowMs - (restoredAtMs ?? backupAtMs) < RECENT_MS;
 
 /** The JSON form, with times in ISO 8601. */
-export interface RestoreDocument {
+export interface RestoreDocument extends Omit<Restore, "backupAtMs" | "restoredAtMs"> {
   readonly backupAt: string | null;
-  readonly isExact: boolean;
   readonly restoredAt: string | null;
-  readonly isReconciled?: true;
-  readonly hasLosses?: true;
 }
 
-export const restoreDocument = ({
-  backupAtMs,
-  isExact,
-  restoredAtMs,
-  isReconciled,
-  hasLosses,
-}: Restore): RestoreDocument => ({
+export const restoreDocument = ({ backupAtMs, restoredAtMs, ...flags }: Restore): RestoreDocument => ({
   backupAt: timeOf(backupAtMs),
-  isExact,
   restoredAt: timeOf(restoredAtMs),
-  ...(isReconciled && { isReconciled }),
-  ...(hasLosses && { hasLosses }),
+  ...flags,
 });
 
 const timeOf = (ms: number | null): string | null => (ms ? new Date(ms).toISOString() : null);
@@ -116,11 +105,14 @@ export const backupTimeText = ({ backupAt, isExact }: RestoreDocument): string =
   backupAt === null ? "an unknown time" : `${backupAt}${isExact ? "" : " or later"}`;
 
 /** For the commands, and the start of a service. */
-export const lossText = (restore: Restore, isHeld = false): string => {
-  const backup = `The backup is from ${backupTimeText(restoreDocument(restore))}.`;
-  if (isHeld) return `${backup} ${HELD_TEXTS.restore}`;
+export const lossText = (restore: Restore, isHeld = false): string =>
+  `The backup is from ${backupTimeText(restoreDocument(restore))}. ${isHeld ? HELD_TEXTS.restore : laterWorkText(restore)}`;
+
+/** What has happened to the work after the backup, or is still due. */
+export const laterWorkText = (restore: Pick<Restore, "isReconciled" | "hasLosses">, isHeld = false): string => {
+  if (isHeld) return "The later transactions wait for `cairn reconcile`.";
   if (restore.hasLosses)
-    return `${backup} \`cairn reconcile\` could not repeat all transactions after it, and --accept-losses has ended the hold.`;
-  if (restore.isReconciled) return `${backup} \`cairn reconcile\` has repeated the transactions after it.`;
-  return `${backup} Messages that were sent after it are lost, and those that were handled after it come again.`;
+    return "Of the later transactions, some may be lost: `cairn reconcile` has ended with --accept-losses.";
+  if (restore.isReconciled) return "`cairn reconcile` has repeated the later transactions.";
+  return "Jobs that were sent later are lost, and those that were handled later come again.";
 };

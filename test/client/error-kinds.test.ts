@@ -142,6 +142,7 @@ describe.each([plainAdapter, ...dynamoOnce])("with %s", (title) => {
       const { other, reported, call, branch } = await decide(real, outcome);
       await expect(other.recoveryHandler()).rejects.toThrow("unfinished");
       expect(reported).toMatchObject([{ code: "other-outcome", message: expect.stringContaining(text) }]);
+      expect(await call("GET", branch)).toMatchObject({ contradicted: true });
       await call("POST", `${branch}/forget`);
 
       await other.recoveryHandler();

@@ -1,12 +1,12 @@
 import type { VNode } from "preact";
 import type { CheckedOutboxes } from "../../../shared/diagnosis/outboxes.ts";
 import { counted } from "../../../shared/diagnosis/words.ts";
+import { withCode } from "./store.tsx";
 
 /** More would push the queues off the screen. */
 const SHOWN = 5;
 
-export function Outboxes({ outboxes, note }: CheckedOutboxes): VNode {
-  const all = outboxes.flatMap(({ digest, problems }) => problems.map((problem) => ({ digest, ...problem })));
+export function Outboxes({ problems: all, note }: CheckedOutboxes): VNode {
   return (
     <>
       {all.slice(0, SHOWN).map(({ digest, problem, text, advice }) => (
@@ -14,13 +14,8 @@ export function Outboxes({ outboxes, note }: CheckedOutboxes): VNode {
           key={`${digest} ${problem}`}
           class={`notice ${problem === "silent-relay" || problem === "relay-trouble" ? "bad" : "warn"}`}
         >
-          {text} {advice.split("`").map((part, i) => (i % 2 === 0 ? part : <code key={part}>{part}</code>))}
-          {problem === "silent-relay" && (
-            <>
-              {" "}
-              If it has stopped for good, run <code>cairn relay forget {digest}</code>.
-            </>
-          )}
+          {text} {withCode(advice)}
+          {problem === "silent-relay" && withCode(` If it has stopped for good, run \`cairn relay forget ${digest}\`.`)}
         </p>
       ))}
       {all.length > SHOWN && (

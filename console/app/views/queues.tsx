@@ -6,24 +6,21 @@ import {
   type CheckedQueue,
   deadLettersOf,
   filledDeadLetterQueues,
-  inDoubtLine,
   isSuspect,
   listQueues,
   messagesOf,
   OLD_SECONDS,
-  oldInDoubt,
   onlyFailures,
   sourcesOf,
   withoutRepeatedFailures,
   workQueues,
 } from "../../../shared/diagnosis/diagnosis.ts";
 import { type Origins, ownDeadLetters } from "../../../shared/diagnosis/failing.ts";
-import { findHold } from "../../../shared/diagnosis/hold.ts";
-import { checkOutboxes } from "../../../shared/diagnosis/outboxes.ts";
+import { inOutbox } from "../../../shared/diagnosis/outboxes.ts";
+import { readOverview } from "../../../shared/diagnosis/overview.ts";
 import type { Api } from "../../../shared/diagnosis/pages.ts";
 import { type ListedQueue, linesOf, notesOf, problemsOf, type QueueState } from "../../../shared/diagnosis/problems.ts";
-import { duration, oneLine } from "../../../shared/diagnosis/words.ts";
-import type { HoldReason } from "../../../shared/domain/restore.ts";
+import { atLeast, duration, oneLine } from "../../../shared/diagnosis/words.ts";
 import { nowMs } from "../api.ts";
 import { ALL_QUEUES, Depth, Line, ratesOf, record } from "../charts/depth.tsx";
 import { SmallBars } from "../charts/plot.tsx";
@@ -54,16 +51,11 @@ export function QueuesView({ query }: { readonly query: Query }): VNode {
   const oldSeconds = /^\d+$/.test(query.old ?? "") ? Number(query.old) : OLD_SECONDS;
   const changed = useMemo(() => new ChangedOrigins(), [oldSeconds, useContext(Revision)]);
   const live = useLive(async (api) => {
-    const [{ entries, unreadable }, inDoubt, checked, holdReason] = await Promise.all([
-      listQueues(api),
-      oldInDoubt(api, oldSeconds),
-      checkOutboxes(api, oldSeconds),
-      findHold(api),
-    ]);
-    for (const { queue, depth, enqueued } of entries) record(queue, Number(depth), enqueued);
-    record(ALL_QUEUES, depthOf(workQueues(entries)));
-    await changed.update(api, entries);
-    return { entries, unreadable, inDoubt, checked, holdReason };
+    const overview = await readOverview(api, oldSeconds, JOB_TERMS);
+    for (const { queue, depth, enqueued } of overview.queues) record(queue, Number(depth), enqueued);
+    record(ALL_QUEUES, depthOf(workQueues(overview.queues)));
+    await changed.update(api, overview.queues);
+    return overview;
   }, oldSeconds);
   const tools = (
     <label class="inline">
@@ -79,28 +71,22 @@ export function QueuesView({ query }: { readonly query: Query }): VNode {
   );
   return (
     <View title="Queues" tools={tools}>
-      {shown(live, ({ entries, unreadable, inDoubt, checked, holdReason }) => (
+      {shown(live, (overview) => (
         <>
-          {holdReason && <Held reason={holdReason} />}
-          <Unreadable keys={unreadable} />
-          <Outboxes {...checked} />
-          {inDoubt.length > 0 && (
-            <p class="notice warn">
-              {inDoubtLine(inDoubt, nowMs(), JOB_TERMS)} <a href="#/transactions">Review</a>
+          {overview.holdReason && <Held reason={overview.holdReason} />}
+          <Unreadable keys={overview.unreadable} />
+          <Outboxes {...overview.ofOutboxes} />
+          {overview.ofTransactions.map((line, i) => (
+            <p key={i} class="notice warn">
+              {line} <a href="#/transactions">Review</a>
             </p>
-          )}
-          {entries.length === 0 ? (
+          ))}
+          {overview.queues.length === 0 ? (
             <Empty title="There are no queues yet">
               Create one with <code>cairn declare orders</code>, and it appears here.
             </Empty>
           ) : (
-            <Overview
-              queues={entries}
-              oldSeconds={oldSeconds}
-              query={query}
-              changed={changed}
-              holdReason={holdReason}
-            />
+            <Overview {...overview} oldSeconds={oldSeconds} query={query} changed={changed} />
           )}
         </>
       ))}
@@ -108,15 +94,13 @@ export function QueuesView({ query }: { readonly query: Query }): VNode {
   );
 }
 
-interface OverviewProps {
-  readonly queues: readonly ListedQueue[];
+interface OverviewProps extends Awaited<ReturnType<typeof readOverview>> {
   readonly oldSeconds: number;
   readonly query: Query;
   readonly changed: ChangedOrigins;
-  readonly holdReason: HoldReason | undefined;
 }
 
-function Overview({ queues, oldSeconds, query, changed, holdReason }: OverviewProps): VNode {
+function Overview({ queues, oldSeconds, query, changed, holdReason, ofOutboxes }: OverviewProps): VNode {
   const filter = query.name ?? "";
   const charts = useCharts(
     workQueues(queues).map(({ queue }) => queue),
@@ -139,12 +123,9 @@ function Overview({ queues, oldSeconds, query, changed, holdReason }: OverviewPr
       const sources = sourcesOf(listed, queues, origins);
       // A consumer renews the lease of a job that hangs, so leases are judged at the time of their count.
       const atMs = (found?.leases?.length && counts.data?.atMs) || nowMs();
-      const problems = problemsOf(
-        { listed, sources, deadLetters, ...messages, origins, holdReason },
-        atMs,
-        oldSeconds,
-        JOB_TERMS,
-      );
+      const unsent = inOutbox(ofOutboxes, listed.queue, oldSeconds);
+      const state = { listed, sources, deadLetters, ...messages, origins, holdReason, inOutbox: unsent };
+      const problems = problemsOf(state, atMs, oldSeconds, JOB_TERMS);
       const isCounted = isOld
         ? found?.wasSuspect === true
         : found !== undefined || listed.depth === "0" || !counts.isLoading;
@@ -152,6 +133,7 @@ function Overview({ queues, oldSeconds, query, changed, holdReason }: OverviewPr
         ...withoutRepeatedFailures({ listed, problems }, queues, origins),
         sources,
         deadLetters,
+        unsent,
         floods: found?.stats?.floods,
         isCounted: isCounted && deadLetters !== undefined,
       };
@@ -199,31 +181,14 @@ function Overview({ queues, oldSeconds, query, changed, holdReason }: OverviewPr
             keyOf={({ listed }) => listed.queue}
             columns={[
               ["Queue", ({ listed }) => <Link to={["queues", listed.queue]} />, "name"],
-              [
-                "Diagnosis",
-                (row) => (
-                  <>
-                    <Diagnosis
-                      {...row}
-                      isCounting={counts.isLoading}
-                      hasRemarks={row.floods !== undefined || notesOf(row.listed).length > 0}
-                    />
-                    {row.floods?.map(({ tenant, messages }, rank) => (
-                      <span key={rank} class="badge info">
-                        {oneLine(tenant, 40)} floods it with {number(messages)}
-                      </span>
-                    ))}
-                    {notesOf(row.listed, JOB_TERMS).map((note) => (
-                      <span key={note} class="badge">
-                        note: {note}
-                      </span>
-                    ))}
-                  </>
-                ),
-                "wide text",
-              ],
+              ["Diagnosis", (row) => <Diagnosis {...row} isCounting={counts.isLoading} />, "wide text"],
               ["Jobs", ({ listed }) => number(listed.depth), "number"],
               ["Oldest", ({ listed }) => oldest(listed.oldestAgeSeconds), "number"],
+              ofOutboxes.waitingRows !== undefined && [
+                "Outbox",
+                ({ unsent }) => atLeast(unsent) + number(unsent.count),
+                "number",
+              ],
               ["In", ({ listed }) => ratesOf(listed.queue).in, "number"],
               ["Out", ({ listed }) => ratesOf(listed.queue).out, "number"],
               queues.some((listed) => deadLetterQueuesOf(listed).length > 0) && [
@@ -260,24 +225,23 @@ function trendColumn(
   return ["Runs", cell, "trend"];
 }
 
-function Diagnosis({
-  problems,
-  isCounted,
-  isCounting,
-  hasRemarks,
-}: CheckedQueue & Record<"isCounted" | "isCounting" | "hasRemarks", boolean>): ComponentChildren {
-  if (problems.length > 0)
-    return (
-      <>
-        {linesOf(problems).map((line) => (
-          <span key={line} class={`badge ${toneOf(problems)}`}>
-            {line}
-          </span>
-        ))}
-      </>
-    );
-  if (isCounted) return !hasRemarks && <span class="badge good">no problem</span>;
-  return <span class="badge warn">{isCounting ? "counting…" : "changed since the count: refresh to check it"}</span>;
+interface DiagnosisProps extends CheckedQueue, Record<"isCounted" | "isCounting", boolean> {
+  readonly floods: NonNullable<QueueState["stats"]>["floods"];
+}
+
+function Diagnosis({ listed, problems, floods = [], isCounted, isCounting }: DiagnosisProps): ComponentChildren {
+  const doubt = isCounting ? "counting…" : "changed since the count: refresh to check it";
+  const badges = [
+    ...linesOf(problems).map((line) => [toneOf(problems), line]),
+    ...(isCounted || problems.length > 0 ? [] : [["warn", doubt]]),
+    ...floods.map(({ tenant, messages }) => ["info", `${oneLine(tenant, 40)} floods it with ${number(messages)}`]),
+    ...notesOf(listed, JOB_TERMS).map((note) => ["", `note: ${note}`]),
+  ];
+  return (badges.length > 0 ? badges : [["good", "no problem"]]).map(([tone, text], i) => (
+    <span key={i} class={`badge ${tone}`}>
+      {text}
+    </span>
+  ));
 }
 
 interface Counts {

@@ -1,6 +1,6 @@
 import type { VNode } from "preact";
 import type { StoreStatus } from "../../../client/src/api.ts";
-import { backupTimeText, HELD_TEXTS, type HoldReason } from "../../../shared/domain/restore.ts";
+import { backupTimeText, HELD_TEXTS, type HoldReason, laterWorkText } from "../../../shared/domain/restore.ts";
 import { useLive } from "../load.ts";
 import { Card, Empty, Facts, number, shown, Table, View } from "../parts.tsx";
 
@@ -10,23 +10,12 @@ const states: Readonly<Record<StoreStatus["state"], string>> = {
   clean: "clean: unchanged since an orderly shutdown",
 };
 
-const lossesOf = ({ holdReason, restore }: StoreStatus): readonly (readonly [string, string])[] => {
-  if (holdReason === "restore") return [["transactions after the backup", "wait for cairn reconcile"]];
-  if (restore?.hasLosses)
-    return [["transactions after the backup", "some may be lost: cairn reconcile has ended with --accept-losses"]];
-  if (restore?.isReconciled) return [["transactions after the backup", "were repeated by cairn reconcile"]];
-  return [
-    ["jobs sent after the backup", "were lost"],
-    ["jobs handled after the backup", "are delivered again"],
-  ];
-};
+/** Shows what stands between backticks as code. */
+export const withCode = (text: string): readonly (string | VNode)[] =>
+  text.split("`").map((part, i) => (i % 2 === 0 ? part : <code key={part}>{part}</code>));
 
 export function Held({ reason }: { readonly reason: HoldReason }): VNode {
-  return (
-    <p class="notice bad">
-      {HELD_TEXTS[reason].split("`").map((part, i) => (i % 2 === 0 ? part : <code key={part}>{part}</code>))}
-    </p>
-  );
+  return <p class="notice bad">{withCode(HELD_TEXTS[reason])}</p>;
 }
 
 export function StoreView(): VNode {
@@ -49,13 +38,14 @@ export function StoreView(): VNode {
               ]}
             />
           </Card>
-          {status.restore && (
+          {/* A store that has gone back remembers only an earlier restore. */}
+          {status.restore && status.holdReason !== "gone-back" && (
             <Card title="Restored from a backup">
               <Facts
                 rows={[
                   ["backup from", backupTimeText(status.restore)],
                   ["restored at", status.restore.restoredAt ?? "an unknown time"],
-                  ...lossesOf(status),
+                  ["since the backup", withCode(laterWorkText(status.restore, status.holdReason === "restore"))],
                 ]}
               />
             </Card>

@@ -10,7 +10,7 @@ export const outboxRoutes = {
     summary: "List the outboxes of databases",
     description: [
       "Lists, by id, what the header `Cairn-Heartbeat` has last said about each database. A page may have fewer entries than `limit`, or none, although it has a `cursor`.",
-      "`unreadable` lists sessions whose record can't be read.",
+      "A store in PostgreSQL also reads its outboxes in the same database. The first page then has `waitingRows`, with an entry for each `destination`, such as `queue orders`. `exact` is false if an outbox has more than the 10,000 rows that are counted. `unreadable` lists such outboxes, and the records of sessions, that can't be read.",
     ],
     responses: { 200: ["A page of outboxes.", "outboxPage"] },
   },

@@ -11,7 +11,7 @@ export const branchListRoutes = {
     query: recoverQuery,
     summary: "List branches",
     description: [
-      "`state=prepared` lists prepared and heuristically completed branches: the `recover` call of X/Open XA. `state=active` lists all others, each with its `deadline`; one that is `deciding` has none, because its outcome is stored and being applied. `unreadable` lists branches whose record can't be read.",
+      "`state=prepared` lists prepared and heuristically completed branches: the `recover` call of X/Open XA. `contradicted` marks one whose manager has asked for the opposite of an operator's decision. `state=active` lists all others, each with its `deadline`; one that is `deciding` has none, because its outcome is stored and being applied. `unreadable` lists branches whose record can't be read.",
       "`xidPrefix` lists only branches whose xid begins with this text. Callers that begin their xids alike find their own branches this way, without reading those of others. A branch that was made in one call has no `session`.",
     ],
     responses: { 200: ["A page. All pages together list each branch exactly once.", "branchPage"] },

@@ -22,7 +22,9 @@ export interface ListedBranch {
   /** Of a prepared branch. */
   readonly preparedAtMs?: number;
   /** Of an early part: see `Branch.early`. */
-  readonly early?: number;
+  readonly early?: number | undefined;
+  /** An operator has decided it, and its transaction manager has asked for the other outcome. */
+  readonly contradicted?: true | undefined;
   /** Of a branch that still has to be prepared or rolled back. */
   readonly deadlineMs?: number;
 }
@@ -69,10 +71,11 @@ const viewOf = ({ item, part }: ListedItem, wanted: ListedState, nowMs: number):
   if (branch === undefined) return xidIn(item);
   const { xid, state, session, deadlineMs, early } = branch;
   const view = { xid: part === undefined ? xid : partXid(xid, part), state: stateNameOf(branch), session };
+  const contradicted = state.name === "heuristic" ? state.isContradicted : undefined;
   switch (state.name) {
     case "prepared":
     case "heuristic":
-      return wanted === "prepared" ? { ...view, preparedAtMs: state.preparedAtMs, ...(early && { early }) } : undefined;
+      return wanted === "prepared" ? { ...view, preparedAtMs: state.preparedAtMs, early, contradicted } : undefined;
     case "deciding":
       return wanted === "active" ? view : undefined;
     case "open":

@@ -22,7 +22,7 @@ const rows: Readonly<Record<ProblemCode, Row>> = {
   "command-invalid": { status: 400, title: "Command invalid", amqp: 503, xa: "XAER_INVAL" },
   unauthorized: { status: 401, title: "Unauthorized", amqp: 403, xa: "XAER_RMFAIL" },
   forbidden: { status: 403, title: "Forbidden", amqp: 403, xa: "XAER_RMFAIL" },
-  "not-found": { status: 404, title: "Not found", amqp: 404, xa: "XAER_NOTA" },
+  "not-found": { status: 404, title: "Not found", amqp: 404 },
   "method-not-allowed": { status: 405, title: "Method not allowed" },
   "illegal-state": { status: 409, title: "Illegal state", amqp: 409, xa: "XAER_PROTO" },
   "other-outcome": { status: 409, title: "Other outcome" },

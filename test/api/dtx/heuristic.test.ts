@@ -2,6 +2,7 @@
 import { beforeAll, describe, expect, it } from "vitest";
 import { useApi } from "../../support/api.ts";
 import type { Client } from "../../support/http/client.ts";
+import { newXid } from "../../support/names.ts";
 import {
   availableOn,
   endAndPrepare,
@@ -9,6 +10,7 @@ import {
   expectOther,
   expectRefused,
   expectXa,
+  newQueue,
   stateOf,
 } from "../../support/steps/moves.ts";
 import { expectBack, expectMoved, type Swapped, swapped } from "../../support/steps/swapped.ts";
@@ -68,6 +70,8 @@ describe("a branch decided by an operator", () => {
     const { c, s1, xid } = branch;
     const { xa, state, expectEffect } = outcomes[outcome];
     await expectKept(c, xid, state);
+    const isContradicted = async () => "contradicted" in Object((await c.recover()).find((one) => one.xid === xid));
+    expect(await isContradicted()).toBe(false);
     if (verb !== "forget") {
       // It is a success of the verb that asked for what the operator decided.
       const expectTold = async () =>
@@ -76,6 +80,7 @@ describe("a branch decided by an operator", () => {
       await service.restart();
       await expectTold();
       await expectKept(c, xid, state);
+      expect(await isContradicted()).toBe(verb !== outcome);
     }
     expectOk(await c.forget(xid), 204);
     if (verb === "forget") await service.restart();
@@ -83,6 +88,20 @@ describe("a branch decided by an operator", () => {
     for (const late of [c.commit, c.rollback, c.prepare, c.forget]) expectRefused(await late(xid), "not-found");
     await expectEffect(branch);
     expectXa(await s1.start(xid), "XA_OK");
+  });
+
+  it("is contradicted by a commit that repeats its work, but not by a repeated prepare", async () => {
+    const c = service.client;
+    const [xid, work] = [newXid(), { enqueue: [{ queue: await newQueue(c), messages: [{ body: "a" }] }] }];
+    const read = async () => expectOk(await c.call("GET", `/dtx/${xid}`));
+    expectXa(await c.prepare(xid, work), "XA_OK");
+    expectOk(await c.heuristic(xid, "rollback", "it seems gone"));
+    expectOther(await c.prepare(xid, work), "heuristically-rolled-back", "XA_HEURRB");
+    expect(await read()).not.toHaveProperty("contradicted");
+
+    const refused = await c.commit(xid, { ...work, onePhase: true });
+    expect(refused.problem).toMatchObject({ xa: "XA_HEURRB", detail: expect.stringContaining("it seems gone") });
+    expect(await read()).toMatchObject({ contradicted: true });
   });
 
   it("needs a known outcome", async () => {

@@ -47,3 +47,17 @@ it("an unknown xid is XAER_NOTA, and a verb at the wrong time is XAER_PROTO", as
   expect((await s.end(xid)).problem).toMatchObject({ code: "illegal-state", xa: "XAER_PROTO" });
   expect((await s.start(xid, { resume: true })).problem).toMatchObject({ code: "command-invalid", xa: "XAER_PROTO" });
 });
+
+it.each([{ queue: "missing" }, { exchange: "missing" }])("work for %j is no unknown xid", async (destination) => {
+  const c = service.client;
+  const work = { enqueue: [{ ...destination, messages: [{ body: "a" }] }] };
+  for (const { problem } of [await c.prepare(newXid(), work), await c.commit(newXid(), { ...work, onePhase: true })]) {
+    expect([problem?.code, problem?.xa]).toEqual(["not-found", undefined]);
+  }
+  const branch = await begin(await newSession(c), newXid());
+  expect((await branch.enqueue("missing", [{ body: "a" }])).problem).not.toHaveProperty("xa");
+});
+
+it.each(["prepare", "commit", "rollback", "forget"] as const)("a %s of an unknown xid is XAER_NOTA", async (verb) => {
+  expect((await service.client[verb](newXid())).problem).toMatchObject({ code: "not-found", xa: "XAER_NOTA" });
+});

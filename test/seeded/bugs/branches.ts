@@ -32,8 +32,8 @@ export const branches: readonly Bug[] = [
     guarantee: 11,
     rule: "Commit and rollback cannot change an operator's decision.",
     file: "shared/domain/branch-verbs.ts",
-    find: "return nothing(state.outcome",
-    replace: "return state.outcome !== asked ? complete(asked, asked) : nothing(state.outcome",
+    find: "if (state.outcome === asked ||",
+    replace: "if (state.outcome !== asked) return complete(asked, asked);\nif (state.outcome === asked ||",
   },
   {
     name: "prepare-unconditional",

@@ -33,7 +33,7 @@ export const problemTable = {
   "command-invalid": { httpStatuses: [400], amqp: 503, xa: "XAER_INVAL", otherXa: ["XAER_PROTO"] },
   unauthorized: { httpStatuses: [401], amqp: 403, xa: "XAER_RMFAIL", otherXa: ["XAER_RMERR"] },
   forbidden: { httpStatuses: [403], amqp: 403, xa: "XAER_RMFAIL", otherXa: ["XAER_RMERR"] },
-  "not-found": { httpStatuses: [404], amqp: 404, xa: "XAER_NOTA", otherXa: ["XAER_RMFAIL"] },
+  "not-found": { httpStatuses: [404], amqp: 404, otherXa: ["XAER_NOTA", "XAER_RMFAIL"] },
   "illegal-state": { httpStatuses: [409], amqp: 409, xa: "XAER_PROTO", otherXa: ["XAER_NOTA"] },
   // Its XA status is not of the code but of the outcome: `otherStates`.
   "other-outcome": { httpStatuses: [409] },

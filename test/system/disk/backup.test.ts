@@ -1,14 +1,28 @@
 // tags: nightly
 import { randomBytes } from "node:crypto";
-import { existsSync, readdirSync, readFileSync, rmSync, statSync, symlinkSync, writeFileSync } from "node:fs";
+import {
+  copyFileSync,
+  existsSync,
+  readdirSync,
+  readFileSync,
+  rmSync,
+  statSync,
+  symlinkSync,
+  writeFileSync,
+} from "node:fs";
 import { join } from "node:path";
 import { DatabaseSync } from "node:sqlite";
+import { gzipSync } from "node:zlib";
 import { expect, it, onTestFinished, vi } from "vitest";
 import { backUp } from "../../../cli/backup/backup.ts";
+import { changing } from "../../../cli/backup/copy.ts";
 import { restore } from "../../../cli/backup/restore.ts";
+import { Cairn } from "../../../client/src/index.ts";
 import { tryLock } from "../../../local/storage/data-folder.ts";
 import { FORMAT } from "../../../shared/domain/format.ts";
+import { backupAt } from "../../../shared/domain/restore.ts";
 import { putFormat } from "../../../shared/records/format.ts";
+import { setRestore } from "../../../shared/records/store.ts";
 import { onSqlite } from "../../../shared/runtime/sqlite.ts";
 import { client } from "../../support/http/client.ts";
 import { eventually } from "../../support/poll.ts";
@@ -161,13 +175,49 @@ it("a restored service says from when its backup is: at its start, in its status
     true,
     true,
   ]);
-  for (const text of [said, service.output()])
-    expect(text).toContain(`The backup is from ${restore?.backupAt}. Messages`);
+  for (const text of [said, service.output()]) expect(text).toContain(`The backup is from ${restore?.backupAt}. Jobs`);
   expect(Number(await metricOf(service))).toBe(backupMs / 1_000);
   expect(await succeeds(["store", "status"], { CAIRN_DATA: restored })).toMatch(
     new RegExp(`^backupAt +${restore?.backupAt}$`, "m"),
   );
   expect([expectOk(await original.c.storeStatus()).restore, await metricOf(original)]).toEqual([undefined, undefined]);
+});
+
+it("a server treats a backup that was copied back as cairn restore does, but only once", async () => {
+  const [dataDir, copied, backup] = [newFolder(), newFolder(), join(newFolder(), "backup")];
+  const original = await serviceOn(dataDir);
+  expectOk(await original.c.declare("orders"), 201);
+  await enqueueBodies(await begin(await original.c.attached("sender", 3_600), "1.01.", 3_600), "orders", ["half"]);
+  await backUp(backup, { data: dataDir }, false);
+  copyFileSync(backup, join(copied, "cairn.sqlite"));
+
+  const first = await serviceOn(copied);
+  const status = expectOk(await first.c.storeStatus());
+  expect(status.restore).toMatchObject({ isExact: true, restoredAt: expect.any(String) });
+  // No database keeps a log for it, so there is nothing to wait for.
+  expect(status).not.toHaveProperty("holdReason");
+  expectOther(await first.c.prepare("1.01."), "rollback-only", "XA_RBROLLBACK");
+  await first.stop();
+  expect(expectOk(await (await serviceOn(copied)).c.storeStatus()).restore).toEqual(status.restore);
+});
+
+it("a server leaves a backup alone in which an earlier one has worked", async () => {
+  const dataDir = newFolder();
+  const earlier = await serviceOn(dataDir);
+  expectOk(await earlier.c.declare("orders"), 201);
+  await enqueueBodies(earlier.c, "orders", ["newer"]);
+  await new Cairn({ url: earlier.baseUrl }).connection.call("PUT", "/sessions/db-0123456789abcdef", {
+    body: {},
+    headers: { "cairn-redo-log": "on" },
+  });
+  await earlier.stop();
+  await changing(join(dataDir, "cairn.sqlite"), (store) =>
+    store.commit([setRestore(backupAt(Date.now() - 86_400_000))]),
+  );
+
+  const status = expectOk(await (await serviceOn(dataDir)).c.storeStatus());
+  expect(status.restore).toMatchObject({ restoredAt: null });
+  expect(status).not.toHaveProperty("holdReason");
 });
 
 /** A data folder of a stopped service, with one record of this format. */
@@ -232,6 +282,8 @@ it("a restore replaces no data, and takes only a whole backup that it understand
     writeFileSync(bad, content);
     await expect(restore(bad, { data })).rejects.toThrow("is not a readable backup");
   }
+  writeFileSync(bad, gzipSync(whole));
+  await expect(restore(bad, { data })).rejects.toThrow(/^(?!.*permissions).*compressed, unpack it first/);
   expect(existsSync(data)).toBe(false);
   await expect(restore(join(await folderWith(FORMAT + 1), "cairn.sqlite"), { data })).rejects.toThrow("format");
   expect(readdirSync(data)).toEqual(["lock.db"]);

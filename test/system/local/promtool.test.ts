@@ -121,3 +121,23 @@ test("a relay's alert fires within two minutes, but not while it returns from an
   );
   testRules({ [series]: "0x3 stale _x4 1x8" }, [at(180, fired)]);
 });
+
+test("a decision that its manager has contradicted raises an alert, until the branch is forgotten", async () => {
+  const { url, stop } = await startCairn();
+  onTestFinished(stop);
+  const [c, xid, values] = [client(url), "1.0a.", [] as unknown[]];
+  await c.declare("bills");
+  await c.prepare(xid, { enqueue: [{ queue: "bills", messages: [{ body: "a" }] }] });
+  for (const step of [() => c.heuristic(xid, "commit"), () => c.rollback(xid), () => c.forget(xid)]) {
+    await step();
+    values.push(/^cairn_contradicted_branches (.*)/m.exec(await (await fetch(`${url}/metrics`)).text())?.[1]);
+  }
+  testRules(
+    { 'cairn_contradicted_branches{instance="a"}': values.join(" ") },
+    [[], [{}], []].map((exp_alerts, i) => ({
+      eval_time: `${15 * i}s`,
+      alertname: "CairnDecisionContradicted",
+      exp_alerts,
+    })),
+  );
+});

@@ -395,6 +395,36 @@ it.each(["stays", "is moved away"])(
   },
 );
 
+it("doesn't call a restored store new, although no database had used it before its backup", async () => {
+  const site = await openSite("sqlite", postgres);
+  await site.cairn.queue("jobs").declare();
+  const backup = await site.backUp();
+  const { db } = await onPostgres(site, postgres, { outbox: true });
+  await db.transaction((tx) => tx.send("jobs", "a"));
+  await db.flush();
+  await site.restore(backup);
+
+  expect(await site.succeeds(...site.reconciling())).not.toContain("is new");
+  await site.start();
+  expect(await depthOf(site, "jobs")).toBe(1);
+});
+
+it("repairs a backup that was copied back by hand, which the server has held from its start", async () => {
+  const { site, send, jobs } = await begin();
+  const data = newFolder();
+  await site.succeeds("backup", join(data, "cairn.sqlite"), ...site.flags());
+  await send("c");
+  await site.kill();
+  site.moveTo({ data });
+  await site.start();
+  expect(await site.cairn.connection.call("GET", "/store/status")).toMatchObject({ holdReason: "restore" });
+  expect(site.log()).toContain("This store is held");
+  await site.kill();
+
+  await site.succeeds(...site.reconciling());
+  expect(await jobs()).toBe("a b c");
+});
+
 it("takes the session of a relay's troubles for no database", async () => {
   const { site, backup, jobs } = await begin("sqlite", reportTrouble);
   await site.restore(backup);

@@ -44,6 +44,6 @@ it("the text says how well the time is known", () => {
     "an unknown time",
   ]);
   expect(lossText(restored)).toMatch(
-    /^The backup is from 1970-01-01T00:00:01.000Z. Messages that were sent after it are lost/,
+    /^The backup is from 1970-01-01T00:00:01.000Z. Jobs that were sent later are lost/,
   );
 });

@@ -75,8 +75,8 @@ const stateResponse = ({ state }: Branch) => {
       return { preparedAt: isoTime(state.preparedAtMs), outcome, reason, decidedAt: isoTime(decidedAtMs) };
     }
     case "heuristic": {
-      const { outcome, reason, preparedAtMs, completedAtMs } = state;
-      return { outcome, reason, preparedAt: isoTime(preparedAtMs), completedAt: isoTime(completedAtMs) };
+      const { outcome, reason, preparedAtMs, completedAtMs, isContradicted: contradicted } = state;
+      return { outcome, reason, preparedAt: isoTime(preparedAtMs), completedAt: isoTime(completedAtMs), contradicted };
     }
   }
 };
