@@ -67,7 +67,8 @@ export async function reconcile(options: ReconcileOptions): Promise<void> {
       const inDoubt = await survey(run, logs.flat());
       const mayGoOn = !report.show("read", "lost", "inDoubt", "handled", "open") || acceptLosses;
       report.showRepeats();
-      if (hold.isNew) print(`This store is new, so it gets only the open jobs of the last ${REACH_HOURS} hours.\n`);
+      const why = hold.sinceMs === 0 ? "This store is new" : "No database had committed with this store";
+      if (hold.isNew) print(`${why}, so it gets only the open jobs of the last ${REACH_HOURS} hours.\n`);
       if (dryRun) print("This was a dry run, which has changed nothing.\n");
       else if (mayGoOn && (await repair(run, inDoubt, acceptLosses))) {
         // Within the hold, so that a failure makes the operator repeat the command.

@@ -19,7 +19,7 @@ export interface Hold {
   readonly sinceMs: number;
   /** If it lacks the outcome of a transaction before this time, it may only have forgotten it. */
   readonly unsureUntilMs: number;
-  /** The store has no database, no job and no time of a backup, so it replaces one that was lost without a backup. */
+  /** The store has known no database: it replaces one that was lost without a backup, or its backup is older than their first use. */
   readonly isNew: boolean;
   /** A server has found that the store has gone back. No command has readied it for a repair yet. */
   readonly isNoticed?: true;

@@ -185,7 +185,7 @@ const rows: readonly Row[] = [
       ...all(e409, ...running, ...rollbackOnlyOpen, "prepared"),
       ...all(otherTimeout("rolled-back"), ...timedOut),
       "heuristically-committed": { xa: "XA_HEURCOM", state: "same" },
-      "heuristically-rolled-back": { other: "XA_HEURRB", state: "same" },
+      "heuristically-rolled-back": { other: "XA_HEURRB", state: "heuristically-rolled-back" },
     },
   },
   {
@@ -199,7 +199,7 @@ const rows: readonly Row[] = [
       ...all(e409, ...running, ...rollbackOnlyOpen, "idle"),
       ...all(otherTimeout("rolled-back"), ...timedOut),
       "heuristically-committed": { xa: "XA_HEURCOM", state: "same" },
-      "heuristically-rolled-back": { other: "XA_HEURRB", state: "same" },
+      "heuristically-rolled-back": { other: "XA_HEURRB", state: "heuristically-rolled-back" },
     },
   },
   {
@@ -211,7 +211,7 @@ const rows: readonly Row[] = [
       ...all(to("rolled-back"), "idle", "rollback-only", "prepared"),
       ...all(e409, ...running, ...rollbackOnlyOpen),
       ...all(rbTimeout("rolled-back"), ...timedOut),
-      "heuristically-committed": { other: "XA_HEURCOM", state: "same" },
+      "heuristically-committed": { other: "XA_HEURCOM", state: "heuristically-committed" },
       "heuristically-rolled-back": { xa: "XA_HEURRB", state: "same" },
     },
   },

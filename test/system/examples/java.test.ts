@@ -281,12 +281,12 @@ it("the resource passes on XA's other flags, and throws the codes of Cairn's ref
 
   const { stdout } = await promisify(execFile)("java", [...quickStart, "Verbs"], { cwd: folder, env });
 
-  const XA = { OK: 0, HEURRB: 6, RBROLLBACK: 100, NOTA: -4, INVAL: -5, DUPID: -8, OUTSIDE: -9 };
+  const XA = { OK: 0, HEURRB: 6, RBROLLBACK: 100, RMERR: -3, NOTA: -4, INVAL: -5, DUPID: -8, OUTSIDE: -9 };
   expect(stdout.trimEnd().split("\n")).toEqual([
     `suspend, resume, join and one phase: ${XA.OK}`,
     `a send outside a transaction: ${XA.OUTSIDE}`,
     `a second start: ${XA.DUPID}`,
-    `a send to a missing queue: ${XA.NOTA}`,
+    `a send to a missing queue: ${XA.RMERR}`,
     `the end after it: ${XA.RBROLLBACK}`,
     `the end of an unknown branch: ${XA.NOTA}`,
     `a negative format id: ${XA.INVAL}`,

@@ -7,7 +7,7 @@ import { promisify } from "node:util";
 import { expect, it } from "vitest";
 import { blocks, page, section } from "../../../scripts/docs/markdown.ts";
 import { usePostgres } from "../../support/postgres.ts";
-import { bundled, callCairn, compileCache } from "../cli/cairn.ts";
+import { bundled, compileCache, runCairn } from "../cli/cairn.ts";
 import { newFolder } from "../disk/rig.ts";
 import { newName, onPostgres, openSite, type StoreKind } from "./site.ts";
 
@@ -108,7 +108,7 @@ it("copies a database for staging", async () => {
     { "=OWNER": `=${postgres.env.PGUSER}`, staging: name },
     { STAGING },
   );
-  expect(await callCairn(["queues", "--json", "--database", STAGING])).toMatchObject({
+  expect(await runCairn(["queues", "--json", "--database", STAGING])).toMatchObject({
     code: 0,
     out: expect.not.stringContaining("jobs"),
   });

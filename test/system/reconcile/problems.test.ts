@@ -404,7 +404,7 @@ it("doesn't call a restored store new, although no database had used it before i
   await db.flush();
   await site.restore(backup);
 
-  expect(await site.succeeds(...site.reconciling())).not.toContain("is new");
+  expect(await site.succeeds(...site.reconciling())).toMatch(/^(?!.*is new).*No database had committed/s);
   await site.start();
   expect(await depthOf(site, "jobs")).toBe(1);
 });

@@ -89,10 +89,11 @@ const timedOut = [
 ] as const;
 
 const rollsBackWhenTimedOut = all<Cell>(["RBTIMEOUT", "none: rollback"], ...timedOut);
-const tellsTheHeuristic: Partial<Record<Situation, Cell>> = {
-  "heuristically-committed": ["HEURCOM", "same"],
-  "heuristically-rolled-back": ["HEURRB", "same"],
-};
+/** A verb that contradicts the operator stores that, in the same state. */
+const tellsTheHeuristic = (asked: "commit" | "rollback"): Partial<Record<Situation, Cell>> => ({
+  "heuristically-committed": ["HEURCOM", asked === "commit" ? "same" : "heuristically-committed"],
+  "heuristically-rolled-back": ["HEURRB", asked === "rollback" ? "same" : "heuristically-rolled-back"],
+});
 
 interface Row {
   readonly command: string;
@@ -216,7 +217,7 @@ const rows: readonly Row[] = [
       idle: ["OK", "none: commit"],
       "rollback-only": ["RBROLLBACK", "none: rollback"],
       ...rollsBackWhenTimedOut,
-      ...tellsTheHeuristic,
+      ...tellsTheHeuristic("commit"),
       "deciding to commit": ["OK", "none: commit"],
       "deciding to roll back": ["refused", "other-outcome"],
       ...all<Cell>(409, ...open, ...rollbackOnlyOpen, "prepared"),
@@ -230,7 +231,7 @@ const rows: readonly Row[] = [
       prepared: ["OK", "none: commit"],
       "rollback-only": ["RBROLLBACK", "none: rollback"],
       ...rollsBackWhenTimedOut,
-      ...tellsTheHeuristic,
+      ...tellsTheHeuristic("commit"),
       "deciding to commit": ["OK", "none: commit"],
       "deciding to roll back": ["refused", "other-outcome"],
       ...all<Cell>(409, ...open, ...rollbackOnlyOpen, "idle"),
@@ -243,7 +244,7 @@ const rows: readonly Row[] = [
     cells: {
       ...all<Cell>(["OK", "none: rollback"], "idle", "rollback-only", "prepared", "deciding to roll back"),
       ...rollsBackWhenTimedOut,
-      ...tellsTheHeuristic,
+      ...tellsTheHeuristic("rollback"),
       "deciding to commit": ["refused", "other-outcome"],
       ...all<Cell>(409, ...open, ...rollbackOnlyOpen),
       ...all<Cell>(409, "deciding, an operator's commit", "deciding, an operator's rollback"),
