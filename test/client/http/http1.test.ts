@@ -146,10 +146,11 @@ async function initThatFetchGets(): Promise<RequestInit | undefined> {
 }
 
 it.each([
-  ["undici's MockAgent, which needs the body as it was given", { isMockActive: true }],
-  ["no global dispatcher, as in Jest, Bun, Deno and Workers", undefined],
-])("a call names no dispatcher with %s", async (_, dispatcher) => {
-  setDispatcher(2, dispatcher);
+  ["undici's MockAgent, which needs the body as it was given", 2, { isMockActive: true }],
+  ["the MockAgent of an older undici", 1, { isMockActive: true }],
+  ["no global dispatcher, as in Jest, Bun, Deno and Workers", 2, undefined],
+] as const)("a call names no dispatcher with %s", async (_, version, dispatcher) => {
+  setDispatcher(version, dispatcher);
 
   expect(await initThatFetchGets()).toStrictEqual({ method: "POST", dispatcher: undefined });
 });
