@@ -25,25 +25,31 @@ export async function countWaitingRows(database: Database, store: Store) {
     });
   const { storeId } = readStore(await store.read(storeKey));
   let waitingRows: WaitingRows[] | undefined;
-  for (const [schema] of await read("cairn_outbox", schemasSql(database.schema))) {
-    const [[json] = []] = await read(`${schema}.cairn_outbox`, countSql(String(schema), storeId ?? ""));
+  for (const [schema, tables] of await read("cairn_outbox", schemasSql(database.schema))) {
+    const sql = countSql(String(schema), tables?.split(" ") ?? [], storeId ?? "");
+    const [[json] = []] = await read(`${schema}.cairn_outbox`, sql);
     if (json) waitingRows = [...(waitingRows ?? []), ...JSON.parse(json)];
   }
   return { waitingRows, unreadable };
 }
 
-/** Leaves out a name with a dollar sign, which `readBeside` would take for the start of a value. */
+/**
+ * Each schema comes with the tables that say whose outbox it is, in their order of precedence. Python's migrations create neither.
+ * Leaves out a name with a dollar sign, which `readBeside` would take for the start of a value.
+ */
 const schemasSql = (ofStore: string): string =>
-  `SELECT quote_ident(nspname) FROM pg_class JOIN pg_namespace n ON n.oid = relnamespace
+  `SELECT quote_ident(nspname), (SELECT string_agg(relname, ' ' ORDER BY relname DESC) FROM pg_class
+    WHERE relnamespace = n.oid AND relname IN ('cairn_outbox_lock', 'cairn_databases'))
+  FROM pg_class JOIN pg_namespace n ON n.oid = relnamespace
   WHERE relname = 'cairn_outbox' AND relkind = 'r' AND strpos(nspname, '$') = 0 AND (nspname = 'cairn'
     OR pg_has_role(relowner, (SELECT relowner FROM pg_class WHERE oid = to_regclass($$${ofStore}.records$$)), 'USAGE'))`;
 
 /** Has no row if the outbox belongs to another store. Any program may insert a row, with any time. */
-const countSql = (schema: string, storeId: string): string => `SELECT (SELECT coalesce(json_agg(counted), '[]') FROM (
+const countSql = (schema: string, tables: readonly string[], storeId: string): string =>
+  `SELECT (SELECT coalesce(json_agg(counted), '[]') FROM (
     SELECT left(coalesce('queue ' || queue, 'exchange ' || exchange, 'no queue'), 300) AS destination, count(*),
       sum(count(*)) OVER () < ${COUNTED_ROWS} AS exact,
       floor(least(greatest(date_part('epoch', now()) - date_part('epoch', min(created_at)), 0), 1e10)) AS "oldestAgeSeconds"
     FROM (SELECT queue, exchange, created_at FROM ${schema}.cairn_outbox WHERE set_aside IS NULL ORDER BY id LIMIT ${COUNTED_ROWS}) oldest
     GROUP BY 1 ORDER BY 4 DESC, 1 LIMIT ${MOST_DESTINATIONS}) counted)
-  WHERE coalesce((SELECT store_id = $$${storeId}$$ FROM ${schema}.cairn_outbox_lock),
-    (SELECT bool_or(store_id = $$${storeId}$$) FROM ${schema}.cairn_databases), true)`;
+  WHERE coalesce(${tables.map((table) => `(SELECT bool_or(store_id = $$${storeId}$$) FROM ${schema}.${table}), `).join("")}true)`;

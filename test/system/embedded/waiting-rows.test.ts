@@ -63,6 +63,16 @@ it("adds up the store's outboxes in all schemas, and leaves out that of another 
   expect(await counted(" --table other")).toMatchObject([{ count: 4 }]);
 });
 
+it.each([
+  ["as Django's migrate leaves it", "cairn.cairn_outbox_lock, cairn.cairn_databases, cairn.cairn_transactions"],
+  ["beside a program that uses no outbox", "cairn.cairn_outbox_lock"],
+])("counts an outbox that no relay has used, %s", async (_, missing) => {
+  const { pool, counted } = await stopped();
+  await pool.query(`drop table ${missing}`);
+  await addRows(pool, "queue jobs", 2, "1 h");
+  expect(await counted()).toMatchObject([{ destination: "queue jobs", count: 2 }]);
+});
+
 it("works on a database without an outbox", async () => {
   const { pool, cairn, counted } = await stopped();
   await pool.query("drop schema cairn cascade");
