@@ -3,9 +3,11 @@ import { dirname, resolve } from "node:path";
 import { pathAsMeant } from "../../local/as-typed.ts";
 import { hasRecords } from "../../local/storage/engine-files.ts";
 import { loadFormat } from "../../shared/broker/base/format.ts";
-import { backupAt } from "../../shared/domain/restore.ts";
+import { newestChangeOf } from "../../shared/broker/restore/after-snapshot.ts";
+import { loadRestore } from "../../shared/broker/restore/backup-time.ts";
+import { backupAt, estimateBackup } from "../../shared/domain/restore.ts";
 import { setRestore } from "../../shared/records/store.ts";
-import type { Store } from "../../shared/store/port.ts";
+import type { ScannableStore } from "../../shared/store/port.ts";
 import { databaseOf } from "../database.ts";
 import { Failure } from "../failure.ts";
 import { print, printableLine } from "../output.ts";
@@ -38,9 +40,15 @@ export const backUp = (name: string, wanted: FolderWanted, mayReplace: boolean):
     }
   });
 
-/** Notes the time in the copy, because a file's own time changes when it is copied. */
-async function noteTime(store: Store, begunAtMs: number): Promise<void> {
+/**
+ * Notes the time in the copy, because a file's own time changes when it is copied. A backup that was copied back, and that no service has
+ * worked in yet, keeps its time. With a later one, `cairn reconcile` would skip the transactions in between.
+ */
+async function noteTime(store: ScannableStore, begunAtMs: number): Promise<void> {
   await loadFormat(store);
+  const known = await loadRestore(store);
+  if (known?.restoredAtMs === null && known.isExact && estimateBackup(known, await newestChangeOf(store)).isExact)
+    return;
   await store.commit([setRestore(backupAt(begunAtMs))]);
 }
 

@@ -1,5 +1,5 @@
 import { dataDirOf } from "../../local/as-typed.ts";
-import { fileOf } from "../../local/storage/data-folder.ts";
+import { fileOf, refuseForeignLog } from "../../local/storage/data-folder.ts";
 import { isInEngine } from "../../local/storage/engine-files.ts";
 import { Failure } from "../failure.ts";
 import { tableOf } from "../store/place.ts";
@@ -27,10 +27,12 @@ export function folderOf(wanted: FolderWanted): Folder {
       "DYNAMODB_ENDPOINT is set, so the table is not in a data folder: use the backups of DynamoDB, or name a folder with --data",
     ]);
   }
+  const file = fileOf(dataDir, table);
+  refuseForeignLog(file);
   if (isInEngine(dataDir, table)) {
     throw new Failure([
       `the table ${table} is still in table.db, where an earlier release kept it: start Cairn on ${dataDir} once to import it, or stop the service and copy the whole folder`,
     ]);
   }
-  return { dataDir, table, file: fileOf(dataDir, table) };
+  return { dataDir, table, file };
 }

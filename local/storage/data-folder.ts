@@ -1,4 +1,14 @@
-import { chmodSync, existsSync, mkdirSync, readdirSync, statSync, writeFileSync } from "node:fs";
+import {
+  chmodSync,
+  closeSync,
+  existsSync,
+  mkdirSync,
+  openSync,
+  readdirSync,
+  readSync,
+  statSync,
+  writeFileSync,
+} from "node:fs";
 import { basename, dirname, join } from "node:path";
 import { DatabaseSync } from "node:sqlite";
 import { setTimeout as sleep } from "node:timers/promises";
@@ -32,6 +42,22 @@ export async function takeDataFolder(path: string, tableName: string): Promise<(
 
 /** The file with a table and its command queue. */
 export const fileOf = (dataDir: string, tableName: string): string => join(dataDir, `${tableName}.sqlite`);
+
+/**
+ * Throws `StartFailure` if a backup was copied over the file of a killed service. SQLite would apply the log that is left, and corrupt the
+ * backup. A file that has a log of its own has a 2 in byte 18. Call this before the file is opened, because it ends this process's locks.
+ */
+export function refuseForeignLog(file: string): void {
+  if (!existsSync(file) || !statSync(`${file}-wal`, { throwIfNoEntry: false })?.size) return;
+  const version = Buffer.alloc(1);
+  const descriptor = openSync(file, "r");
+  readSync(descriptor, version, { position: 18 });
+  closeSync(descriptor);
+  if (version[0] !== 1) return;
+  throw new StartFailure(
+    `${file}-wal is the log of another file, and would corrupt the backup that has replaced it: move the folder away, and run \`cairn restore\``,
+  );
+}
 
 /**
  * Creates the folder if it is missing. Other users get no access to Cairn's files, because they contain messages. The umask

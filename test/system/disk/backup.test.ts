@@ -19,6 +19,7 @@ import { changing } from "../../../cli/backup/copy.ts";
 import { restore } from "../../../cli/backup/restore.ts";
 import { Cairn } from "../../../client/src/index.ts";
 import { tryLock } from "../../../local/storage/data-folder.ts";
+import { loadRestore } from "../../../shared/broker/restore/backup-time.ts";
 import { FORMAT } from "../../../shared/domain/format.ts";
 import { backupAt } from "../../../shared/domain/restore.ts";
 import { putFormat } from "../../../shared/records/format.ts";
@@ -199,6 +200,42 @@ it("a server treats a backup that was copied back as cairn restore does, but onl
   expectOther(await first.c.prepare("1.01."), "rollback-only", "XA_RBROLLBACK");
   await first.stop();
   expect(expectOk(await (await serviceOn(copied)).c.storeStatus()).restore).toEqual(status.restore);
+});
+
+it("a backup of a backup that was copied back has the time of the first, until a server has started on it", async () => {
+  const [data, backup] = [await folderWith(), join(newFolder(), "backup")];
+  const first = backupAt(Date.now() - 3_600_000);
+  await changing(join(data, "cairn.sqlite"), (store) => store.commit([setRestore(first)]));
+  const timeOfBackup = async () => {
+    await backUp(backup, { data }, true);
+    return (await changing(backup, loadRestore))?.backupAtMs;
+  };
+
+  expect(await timeOfBackup()).toBe(first.backupAtMs);
+  await (await serviceOn(data)).stop();
+  expect(await timeOfBackup()).toBeGreaterThan(first.backupAtMs);
+});
+
+it("nothing opens a backup that was copied over a killed server's file, while that file's log is left", async () => {
+  const [data, backup] = [newFolder(), join(newFolder(), "backup")];
+  const file = join(data, "cairn.sqlite");
+  const killed = await serviceOn(data);
+  expectOk(await killed.c.declare("orders"), 201);
+  await enqueueBodies(killed.c, "orders", ["early"]);
+  await backUp(backup, { data }, false);
+  await enqueueBodies(killed.c, "orders", ["late"]);
+  await killed.kill9();
+  copyFileSync(backup, file);
+
+  const refusal = "cairn.sqlite-wal is the log of another file";
+  await expect(serviceOn(data).then(() => "started")).rejects.toThrow(refusal);
+  await expect(backUp(backup, { data }, true)).rejects.toThrow(refusal);
+  await fails(["store", "status", "--data", data], refusal);
+  await fails(["reconcile", "--since", "1h", "--data", data], refusal);
+  expect(readFileSync(file).equals(readFileSync(backup))).toBe(true);
+
+  rmSync(`${file}-wal`);
+  expect(await bodiesOf((await serviceOn(data)).c, "orders")).toEqual(["early"]);
 });
 
 it("a server leaves a backup alone in which an earlier one has worked", async () => {
