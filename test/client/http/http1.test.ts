@@ -152,7 +152,11 @@ it.each([
 ] as const)("a call names no dispatcher with %s", async (_, version, dispatcher) => {
   setDispatcher(version, dispatcher);
 
-  expect(await initThatFetchGets()).toStrictEqual({ method: "POST", dispatcher: undefined });
+  expect(await initThatFetchGets()).toHaveProperty("dispatcher", undefined);
+});
+
+it("a wrapper of fetch keeps its own default dispatcher", async () => {
+  expect({ dispatcher: "proxy", ...(await initThatFetchGets()) }).toEqual({ dispatcher: "proxy", method: "POST" });
 });
 
 it("the fetch of an older undici reaches its own global dispatcher", async () => {
