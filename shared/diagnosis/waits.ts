@@ -45,6 +45,9 @@ const namesOf = ({ sequence, messageId, key, consumer, leasedAt }: Message): Non
   ...(leasedAt !== undefined && { leasedAt }),
 });
 
+const GONE =
+  "It is not on this queue: it has ended, expired or moved, or never existed. If its last attempt has just timed out, ask again in a minute.";
+
 /** One or more sentences. The main reason comes first. */
 export const waitLines = (
   { state, reasons, ahead = 0, exact, running, whyStuck }: Wait,
@@ -53,7 +56,7 @@ export const waitLines = (
 ): readonly string[] => {
   const stuck = whyStuck === undefined ? [] : [`It is stuck, and retried each hour: ${whyStuck}.`];
   if (state === "running") return [...stuck, "It is running: a consumer or a transaction has it."];
-  if (state === "gone") return ["It is not on this queue: it has ended, expired or moved, or never existed."];
+  if (state === "gone") return [GONE];
   const lines = reasons.map((reason) => sentenceOf(reason, nowMs, terms));
   if (lines.length === 0) {
     lines.push(
