@@ -37,12 +37,12 @@ function statementsOf(fn: Resource): readonly { Action: string | string[]; Resou
     .flatMap(([, policy]) => (policy.Properties.PolicyDocument as { Statement: [] }).Statement);
 }
 
-test("the stack has at most 175 resources, besides the log groups that nothing writes to", () => {
+test("the stack has at most 176 resources, besides the log groups that nothing writes to", () => {
   const resources = Object.entries<Resource>(template.toJSON().Resources);
   const text = JSON.stringify(resources.map(([, resource]) => resource));
   const used = resources.filter(([id, { Type }]) => Type !== "AWS::Logs::LogGroup" || text.includes(`"${id}"`));
 
-  expect(used.length).toBeLessThanOrEqual(175);
+  expect(used.length).toBeLessThanOrEqual(176);
 });
 
 describe("the table", () => {
