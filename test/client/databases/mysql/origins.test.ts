@@ -6,11 +6,14 @@ import { blocks, page } from "../../../../scripts/docs/markdown.ts";
 import { useHttpApi } from "../../../support/http-api.ts";
 import { useMysql } from "../../../support/mysql.ts";
 import { flavours } from "../../../support/needs/mysql.ts";
+import { useService } from "../../../support/service.ts";
 import { isFull } from "../../../support/suite/size.ts";
 import { asMysql, driver } from "../../support/sql/mysql-driver.ts";
 import { newShop, statementsOf } from "./shop.ts";
 
 const [ours, theirs] = [await useHttpApi(), await useHttpApi()];
+/** Unlike the temporary stores of those two, its store can count as a further one. */
+const lasting = useService();
 
 function watchWarnings() {
   const warn = vi.spyOn(process, "emitWarning").mockImplementation(() => {});
@@ -113,6 +116,18 @@ describe.each(flavours.slice(0, isFull ? undefined : 1))("%s", (flavour) => {
     expect(await staging.cairn.queue(queue).stats()).toMatchObject({ available: 1_201 });
     expect(await db.outbox()).toMatchObject({ waiting: 0, setAside: 0 });
     expect(await production.bodies()).toEqual(["first", "second"]);
+  });
+
+  it("keeps the jobs of a database whose own service is a further store for the shared tables", async () => {
+    const { production, schema, db, send } = await setUp();
+    const preview = await newShop(lasting, mysql);
+
+    await expect(preview.open({ schema })).rejects.toThrow("give it tables of its own");
+    await send(preview.admin, "of the preview");
+    await db.flush();
+
+    expect(await production.bodies()).toEqual(["first"]);
+    expect(await db.outbox()).toMatchObject({ waiting: 0, setAside: 1 });
   });
 
   it("refuses adopt() and resume() of a client that started before the outbox had an owner", async () => {
