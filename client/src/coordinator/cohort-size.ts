@@ -1,6 +1,6 @@
 /** The service refuses work that is too large in the terms of its API. The sender of a cohort needs other advice. */
 import type { MessageInput } from "../api.ts";
-import { CairnError, isTooMuchWork } from "../errors.ts";
+import { CairnError, isTooMuchWork, wrongOption } from "../errors.ts";
 import { TIMER_BODY_BYTES } from "../sending/limits.ts";
 import { cohortsAwaitedBy, type Work } from "./branch.ts";
 
@@ -12,6 +12,16 @@ export const withCohortAdvice = (error: unknown, work: Work): unknown => {
   const advised = advice === undefined ? error.message : `${error.message.replace(/: .*/s, "")}: ${advice}`;
   const detail = withNamedTimers(advised, work);
   return Object.assign(error, { message: detail, stack: error.stack?.replace(error.message, () => detail) });
+};
+
+/** For a transaction that would use up the memory before Cairn could refuse it. */
+export const tooMuchInMemory = (isOfCohort: boolean): CairnError => {
+  const advice = isOfCohort ? FEWER_JOBS : "send them in several transactions";
+  return wrongOption(
+    "enqueue",
+    `the jobs that Cairn gets before a commit may have 5 MiB in all: ${advice}`,
+    "payload-too-large",
+  );
 };
 
 /** The service knows a final job or a timer only by its place in the call, as in `timers[0].message.body`. */

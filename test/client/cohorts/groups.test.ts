@@ -34,6 +34,7 @@ async function start() {
       const dying = await shop.open({ onError() {} }, undefined, new Cairn({ url: shop.url, retryForMs: 0 }));
       const end = intercept(({ path }) => path.endsWith("/commit") && down());
       await dying.transaction(work);
+      await expect.poll(() => shop.column("select id from cairn_outbox")).toEqual([]);
       await dying.stop({ withinMs: 0 });
       end();
       expect(await shop.bodies()).toEqual([]);
@@ -192,17 +193,41 @@ it("fails behind a row that is set aside, and passes one that has expired", asyn
   expect(await bodies()).toEqual(["first"]);
 });
 
-it("fails with a retryable error while another process keeps the outbox's lock", async () => {
-  const { url, admin, open, member, bodies } = await start();
-  const db = await open({}, undefined, new Cairn({ url, retryForMs: 0 }));
-  await db.transaction((tx) => member(tx, "first"), unhurried);
-  const holder = await admin.connect();
-  onTestFinished(() => holder.release(true));
-  await holder.query("begin; select from cairn_outbox_lock for update");
+it("holds up only its own group while Cairn is slow", async () => {
+  const { open, member, addRow, bodies } = await start();
+  const [db, other] = [await open(), await open()];
+  await addRow(0).then(() => other.flush());
+  await addRow(1);
+  const [reached, released] = [Promise.withResolvers<void>(), Promise.withResolvers<void>()];
+  intercept(
+    ({ body, pass }) => body.includes("member") && Promise.all([reached.resolve(), released.promise]).then(pass),
+  );
+  const sending = db.transaction((tx) => member(tx, "member"), unhurried);
+  await reached.promise;
+  await addRow(2);
+  await addRow("other", { group: "other" });
+  const flushing = other.flush({ withinMs: 100_000 });
+  await expect.poll(bodies).toEqual([0, "other"]);
+  released.resolve();
+  await Promise.all([sending, flushing]);
 
-  await expect(db.transaction((tx) => member(tx, "second"))).rejects.toMatchObject({ retryable: true });
-  await holder.query("rollback");
-  expect(await bodies()).toEqual(["first"]);
+  expect(await bodies()).toEqual([0, "other", 1, "member", 2]);
+});
+
+it("takes the row of a hand-over that is waiting for Cairn, which then sends nothing", async () => {
+  const { open, member, addRow, bodies, errors } = await start();
+  const [db, other] = [await open(), await open()];
+  await addRow("row");
+  const [reached, released] = [Promise.withResolvers<void>(), Promise.withResolvers<void>()];
+  const isHandOver = (body: string) => body.includes("row") && !body.includes("member");
+  intercept(({ body, pass }) => isHandOver(body) && Promise.all([reached.resolve(), released.promise]).then(pass));
+  const flushing = other.flush({ withinMs: 100_000 });
+  await reached.promise;
+  await db.transaction((tx) => member(tx, "member"), unhurried);
+  released.resolve();
+  await flushing;
+
+  expect([await bodies(), errors]).toEqual([["row", "member"], []]);
 });
 
 it("needs no right to the outbox for a role that its transaction sets", async () => {
