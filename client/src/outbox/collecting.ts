@@ -1,6 +1,6 @@
 /**
  * Lets functions share their hand-overs. A function has one request and is frozen when it returns, so it can't gather rows in the
- * background as a server does. If each handed over its own row, they would queue for the outbox's lock, and pay two calls a message.
+ * background as a server does. If each handed over its own row, each message would cost two calls and two transactions.
  *
  * So after its commit, a function asks the database which of three roles it has:
  *
@@ -15,7 +15,7 @@
  * A plain job can also go straight to Cairn, which is cheaper unless others share the hand-over. Only a hand-over shows whether they do.
  * So a busy process tries some, and keeps to them as long as it meets others. A loop in a lone function is busy, too, but meets none.
  *
- * The lock only saves work: order and exactly-once delivery rest on the outbox's own lock and the commit record. If the
+ * The lock only saves work: order and exactly-once delivery rest on the claim and the commit record. If the
  * database refuses it, each function hands over its own rows. A lease in the outbox's row would cost a write for each
  * turn, and outlast a dead collector. A waiting function never commits another's branch, because such commits conflict.
  */

@@ -63,7 +63,7 @@ export class OthersRows {
     if (!queues.includes(queue) && !queues.includes(null)) return true;
     if (!keys.includes(key) && !keys.includes(ANY_KEY)) return true;
     ownRows.note([key]);
-    if (await ownRows.handOver(key, untilMs, signal)) return true;
+    if (await ownRows.handOver(key, untilMs, signal, queue)) return true;
     return keys.includes(key) ? false : undefined;
   }
 

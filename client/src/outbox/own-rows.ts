@@ -27,9 +27,9 @@ export class OwnRows {
   readonly #committedByMs = new Map<string, number>();
   /** The calls that wait. Each is told when a key may have been forgotten. */
   readonly #waiting = new Set<() => void>();
-  #running: Promise<unknown> = Promise.resolve();
-  /** The attempt that begins after the running one. All calls that arrive until then share it. */
-  #next: Promise<boolean> | undefined;
+  #running = Promise.resolve(true);
+  /** For each queue, the attempt that has yet to begin. All calls that arrive until then share it. */
+  readonly #next = new Map<string, Promise<boolean>>();
 
   constructor(relay: Relay, coordinator: Coordinator) {
     this.#relay = relay;
@@ -51,11 +51,11 @@ export class OwnRows {
    * Returns whether the key's rows that were committed before this call were handed over in time. It is undefined if rows still wait,
    * but too many to tell whether one has this key.
    */
-  handOver(key: string, untilMs: number, signal?: AbortSignal): Promise<boolean | undefined> {
-    return this.#coordinator.background.guard.call(() => this.#handOver(key, untilMs, signal));
+  handOver(key: string, untilMs: number, signal: AbortSignal | undefined, queue: string): Promise<boolean | undefined> {
+    return this.#coordinator.background.guard.call(() => this.#handOver(key, untilMs, signal, queue));
   }
 
-  async #handOver(key: string, untilMs: number, signal?: AbortSignal): Promise<boolean | undefined> {
+  async #handOver(...[key, untilMs, signal, queue]: Parameters<OwnRows["handOver"]>): Promise<boolean | undefined> {
     const { background } = this.#coordinator;
     // After `stop`, the pool may have ended, and each transaction hands over itself.
     while (this.#mayHave(key) && !background.isStopped) {
@@ -63,7 +63,7 @@ export class OwnRows {
       const leftMs = untilMs - performance.now();
       if (leftMs <= 0) return this.#committedByMs.has(key) ? false : undefined;
       // A function is frozen after it has returned, so there no attempt may outlast its call.
-      const attempt = background.freezes ? this.#attempt(leftMs) : this.#share(key, leftMs, signal);
+      const attempt = background.freezes ? this.#attempt(leftMs, queue) : this.#share(key, queue, leftMs, signal);
       if (await attempt) return true;
       if (this.#mayHave(key)) await pause(Math.max(0, Math.min(PAUSE_MS, untilMs - performance.now())), signal);
     }
@@ -82,13 +82,12 @@ export class OwnRows {
   }
 
   /** Waits for the next attempt. A hand-over that is already running may be enough, and may be the last to get a connection. */
-  async #share(key: string, withinMs: number, signal: AbortSignal | undefined): Promise<boolean> {
-    this.#next ??= this.#running.then(() => {
-      this.#next = undefined;
-      return this.#attempt(ATTEMPT_MS);
-    });
-    const attempt = this.#next;
-    this.#running = attempt;
+  async #share(key: string, queue: string, withinMs: number, signal: AbortSignal | undefined): Promise<boolean> {
+    if (!this.#next.has(queue)) {
+      this.#running = this.#running.then(() => this.#next.delete(queue) && this.#attempt(ATTEMPT_MS, queue));
+      this.#next.set(queue, this.#running);
+    }
+    const attempt = this.#next.get(queue) as Promise<boolean>;
     let tell = (): void => {};
     const ended = new Promise<boolean>((resolve) => {
       tell = () => void (this.#mayHave(key) || resolve(true));
@@ -101,10 +100,10 @@ export class OwnRows {
   }
 
   /** Never rejects. The relay reports the causes, because it fails in the same way. */
-  async #attempt(withinMs: number): Promise<boolean> {
+  async #attempt(withinMs: number, queue: string): Promise<boolean> {
     let isDone = false;
     await this.#coordinator.background.run(async () => {
-      isDone = await this.#relay.drain(Math.min(withinMs, ATTEMPT_MS)).then(
+      isDone = await this.#relay.drain(Math.min(withinMs, ATTEMPT_MS), { queue }).then(
         () => true,
         () => false,
       );

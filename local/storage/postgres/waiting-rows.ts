@@ -33,15 +33,12 @@ export async function countWaitingRows(database: Database, store: Store) {
   return { waitingRows, unreadable };
 }
 
-/**
- * Each schema comes with the tables that say whose outbox it is, in their order of precedence. Python's migrations create neither.
- * Leaves out a name with a dollar sign, which `readBeside` would take for the start of a value.
- */
+/** Each schema comes with the tables that say whose outbox it is, in their order of precedence. Python's migrations create neither. */
 const schemasSql = (ofStore: string): string =>
   `SELECT quote_ident(nspname), (SELECT string_agg(relname, ' ' ORDER BY relname DESC) FROM pg_class
     WHERE relnamespace = n.oid AND relname IN ('cairn_outbox_lock', 'cairn_databases'))
   FROM pg_class JOIN pg_namespace n ON n.oid = relnamespace
-  WHERE relname = 'cairn_outbox' AND relkind = 'r' AND strpos(nspname, '$') = 0 AND (nspname = 'cairn'
+  WHERE relname = 'cairn_outbox' AND relkind = 'r' AND (nspname = 'cairn'
     OR pg_has_role(relowner, (SELECT relowner FROM pg_class WHERE oid = to_regclass($$${ofStore}.records$$)), 'USAGE'))`;
 
 /** Has no row if the outbox belongs to another store. Any program may insert a row, with any time. */

@@ -23,7 +23,8 @@ async function browse({ call, name }: Shop): Promise<number[]> {
   for (let next = ""; ;) {
     const { messages, cursor } = await call("GET", `/queues/${name}/messages?limit=500${next}`);
     all.push(...messages.map(({ body }: { body: string }) => Number.parseInt(JSON.parse(body), 10)));
-    if (cursor === undefined) return all;
+    // Hand-overs run side by side, and these jobs have no common group.
+    if (cursor === undefined) return all.toSorted((a, b) => a - b);
     next = `&cursor=${encodeURIComponent(cursor)}`;
   }
 }

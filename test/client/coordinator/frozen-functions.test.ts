@@ -40,8 +40,8 @@ async function start(options = {}) {
   return { ...shop, shop, db, seen, isFree };
 }
 
-it("a hand-over that waits for Cairn under the outbox's lock is rolled back at its deadline", async () => {
-  const { shop, db, name, seen, bodies } = await start();
+it("a hand-over that waits for Cairn at its deadline has no transaction", async () => {
+  const { shop, db, name, bodies } = await start();
   const other = await shop.open({ outbox: true });
   const commits = Promise.withResolvers<void>();
   onTestFinished(() => commits.resolve());
@@ -52,7 +52,8 @@ it("a hand-over that waits for Cairn under the outbox's lock is rolled back at i
   await db.transaction((tx) => tx.send(name, 2));
   await expect.poll(() => db.flush({ withinMs: 1_000 }).catch(() => waiting)).toBeGreaterThan(1);
 
-  expect(seen.statements.findLast((text) => /rollback|skip locked|nowait|for update/.test(text))).toBe("rollback");
+  expect(await shop.column("select id from cairn_outbox_lock for update nowait")).toHaveLength(1);
+  await expect.poll(() => shop.column("select id from cairn_outbox for update skip locked")).toHaveLength(1);
   commits.resolve();
   await other.flush();
   expect(await bodies()).toEqual([1, 2]);

@@ -63,7 +63,7 @@ async function open({ name, settings, step }: Part) {
     if (step < 0 && steps !== undefined && does === "hand-over") await slowDown(text);
     if (/^(begin|start transaction|set .*autocommit)/i.test(text)) inTransaction.add(connection);
     if (hasSent && /\bcommit$/i.test(text)) steps ??= [];
-    const isStep = inTransaction.has(connection) || does === "function";
+    const isStep = inTransaction.has(connection) || text.includes("claimed_until") || does === "function";
     if (/\b(commit|rollback)$/i.test(text)) inTransaction.delete(connection);
     return isStep ? counted(text, run) : run();
   });

@@ -2,30 +2,40 @@
 import { setImmediate as nextTurn } from "node:timers/promises";
 import { expect, it } from "vitest";
 import { CairnError } from "../../../client/src/index.ts";
+import type { Wanted } from "../../../client/src/outbox/port.ts";
 import { Relay } from "../../../client/src/outbox/relay.ts";
 
 const row = { id: "1", destination: "queue late", queue: "late", body: "1", age: "0" };
-const absent = { exchange: null, key: null, options: null, bytes: null, oversized: false };
+const absent = { exchange: null, key: null, options: null, bytes: null, fault: null };
 const nothing = async () => {};
 
 /** The `nth` hand-over does its work, but ends only after `release`. */
 function relayThatHolds(nth: number) {
   const state = { hasQueue: false, hasRow: true, handOvers: 0 };
   const [reached, released] = [Promise.withResolvers<void>(), Promise.withResolvers<void>()];
-  const waiting = (except: string[]) => (state.hasRow && except.length === 0 ? [{ ...row, ...absent }] : []);
-  const held = {
-    oldest: async (_: number, except: string[]) => ({ rows: waiting(except), hasMore: false }),
-    async prepareAndRemove() {
-      if (!state.hasQueue) throw new CairnError({ code: "not-found", status: 404, detail: "the queue is missing" });
-      state.hasRow = false;
-    },
-  };
   async function hold() {
     if (++state.handOvers !== nth) return;
     reached.resolve();
     await released.promise;
   }
-  const run = (work: () => Promise<void>) => work();
+  const glance = async () => ({ owner: "store", newestId: state.hasRow ? 1n : 0n, gtrids: [] });
+  const outbox = {
+    glance,
+    async claim({ except = [] }: Wanted) {
+      const rows = state.hasRow && except.length === 0 ? [{ ...row, ...absent }] : [];
+      const claim = { ...(await glance()), rows, nextIds: new Map() };
+      if (rows.length === 0) await hold();
+      return claim;
+    },
+    async prepareAndRemove() {
+      const { hasQueue } = state;
+      if (hasQueue) state.hasRow = false;
+      await hold();
+      if (!hasQueue) throw new CairnError({ code: "not-found", status: 404, detail: "the queue is missing" });
+    },
+    release: nothing,
+  };
+  const run = (work: (branch: object) => Promise<void>) => work({});
   const background = {
     run,
     report: nothing,
@@ -34,18 +44,9 @@ function relayThatHolds(nth: number) {
     isStopped: false,
   };
   const relay = new Relay({
-    identity: { checkForCopies: nothing, newGtrid: () => "g" },
-    coordinator: {
-      run,
-      endings: { finish: nothing },
-      connection: { relays: new Set() },
-      background,
-    },
-    outbox: {
-      locked: (_: string, work: (held: object) => Promise<void>) => work(held).finally(hold),
-      newestId: async () => row.id,
-      progress: async (_: string, except: string[]) => ({ hasWaiting: waiting(except).length > 0 }),
-    },
+    identity: { storeId: "store", checkForCopies: nothing, refuseCopy: nothing, newGtrid: () => "g" },
+    coordinator: { run, endings: { finish: nothing }, connection: { relays: new Set() }, background },
+    outbox,
   } as never);
   return { relay, state, background, reached: reached.promise, release: released.resolve };
 }

@@ -93,7 +93,8 @@ describe.each(["postgres", ...flavours.slice(0, isFull ? undefined : 1)] as cons
       .poll(async () => {
         toCairn.sent = "";
         await polls(150);
-        return [toCairn.sent, /for update|insert|delete/i.test(toDatabase.sent)];
+        // A claim looks past the row once a second, and changes nothing.
+        return [toCairn.sent, /insert|delete/i.test(toDatabase.sent)];
       }, LONG)
       .toEqual(["", false]);
 

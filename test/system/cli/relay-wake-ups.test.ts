@@ -39,8 +39,7 @@ it("the documented statement wakes a relay that would not poll for an hour, even
   onTestFinished(() => blocker.end());
   await blocker.query("begin; lock table cairn.cairn_transactions in share mode");
   await database.query(insert("2") + WAKE_UP);
-  const waiting =
-    "select from pg_stat_activity where wait_event = 'relation' and query like '%delete from%cairn_outbox%'";
+  const waiting = "select from pg_stat_activity where wait_event = 'relation' and query like 'with recorded%'";
   await expect.poll(() => database.query(waiting), LONG).toHaveLength(1);
   await database.query(insert("3") + WAKE_UP);
   await blocker.query("commit");

@@ -17,7 +17,9 @@ const newStore: Readonly<Record<string, () => Promise<ServiceWanted>>> = {
 };
 
 /** The first statement of a hand-over that changes or locks anything. */
-const TAKES_LOCK = /cairn_outbox_lock.*for update/is;
+const CLAIMS = /claimed_until/;
+const REMOVES = /delete.*cairn_outbox/is;
+const COMMITS = /commit\0?$/i;
 
 /** The recovery of a start begins a hand-over of its own, and then looks for old commit records. */
 const ENDS_RECOVERY = "decided_at <";
@@ -63,9 +65,9 @@ describe.each(kinds)("on %s", (kind) => {
       await untilIdle(gate);
       await send();
       await service.arrived(...sent);
-      const requests = gate.requests.slice(gate.requests.findIndex(({ text }) => TAKES_LOCK.test(text)));
-      const statements = requests.filter(({ connection }) => connection === requests[0]?.connection);
-      const count = statements.findIndex(({ text }) => /commit\0?$/i.test(text)) + 1;
+      const statements = gate.requests.slice(gate.requests.findIndex(({ text }) => CLAIMS.test(text)));
+      const removal = statements.findIndex(({ text }) => REMOVES.test(text));
+      const count = statements.findIndex(({ text }, at) => at > removal && COMMITS.test(text)) + 1;
       expect(count).toBeGreaterThan(2);
 
       const seen = new Set<string>();
@@ -73,7 +75,7 @@ describe.each(kinds)("on %s", (kind) => {
         for (const what of ["request", "answer"] as const) {
           await untilIdle(gate);
           const before = (await inDoubt(service)).length;
-          const held = gate.swallow(what, statementAfterLock(step));
+          const held = gate.swallow(what, statementOfHandOver(step < count - 1 ? step : Infinity));
           await send();
           await held;
           const isPrepared = (await inDoubt(service)).length > before;
@@ -141,14 +143,15 @@ describe.each(kinds)("on %s", (kind) => {
   });
 });
 
-/** Matches the request that comes so many statements after the one that takes the outbox's lock. */
-function statementAfterLock(step: number): Pattern {
-  let holder: unknown;
+/** Matches the request that comes so many statements after the claim, or at the latest the COMMIT of the rows' removal. */
+function statementOfHandOver(step: number): Pattern {
+  let [hasClaimed, hasRemoved] = [false, false];
   let left = step;
   return {
-    test(request, connection) {
-      if (TAKES_LOCK.test(request)) holder ??= connection;
-      return connection === holder && left-- === 0;
+    test(request) {
+      hasClaimed ||= CLAIMS.test(request);
+      hasRemoved ||= REMOVES.test(request);
+      return hasClaimed && (left-- === 0 || (hasRemoved && COMMITS.test(request)));
     },
   };
 }

@@ -37,7 +37,7 @@ async function start(pool: pg.Pool) {
 
 const upTo = (length: number) => Array.from({ length }, (_, n) => n);
 
-it("a quiet hand-over writes the outbox with one prepared statement, and has no branch", async () => {
+it("a quiet hand-over claims with one prepared statement, moves with another, and has no branch", async () => {
   // The store's connections keep the method that they were made with.
   const query = vi.spyOn(pg.Client.prototype, "query");
   const { db, send, bodies, prepares, errors } = await start((await newApp()).pool);
@@ -48,7 +48,7 @@ it("a quiet hand-over writes the outbox with one prepared statement, and has no 
   const texts = query.mock.calls.map(([given]: readonly unknown[]) => String(Object(given).text ?? given));
   query.mockRestore();
 
-  expect(texts.filter((text) => /EXECUTE write_beside/.test(text))).toHaveLength(1);
+  expect(texts.filter((text) => /EXECUTE write_beside/.test(text))).toHaveLength(2);
   expect(texts.filter((text) => /^begin/i.test(text))).toEqual([]);
   expect([await bodies(), prepares(), errors]).toEqual([[1, 2], 0, []]);
   expect(await db.outbox()).toMatchObject({ waiting: 0 });
@@ -165,18 +165,17 @@ describe("another hand-over", () => {
     expect([await bodies(), prepares()]).toEqual([[1, 2], 0]);
   });
 
-  it("that has left a branch since the rows were read makes this one begin again", async () => {
-    const { pool, db, cairn, send, bodies, beforeMove } = await start((await newApp()).pool);
-    const gtrid = "ab".repeat(20);
-    const body = { enqueue: [{ queue: "jobs", messages: [{ body: "1", contentType: "application/json" }] }] };
-    await send(2);
-    beforeMove(async () => {
-      await cairn.connection.call("POST", `/dtx/1129467393.${gtrid}./prepare`, { body });
-      await pool.query("update cairn.cairn_outbox_lock set last_gtrid = $1", [gtrid]);
-    });
+  it("of a frozen process leaves the newer rows that have got its ids", async () => {
+    const { pool, db, send, bodies, beforeMove } = await start((await newApp()).pool);
+    await pool.query("truncate cairn.cairn_outbox restart identity");
+    await pool.query(
+      "insert into cairn.cairn_outbox (queue, body, created_at) values ('jobs', '1', now() - interval '1 s')",
+    );
+    // As a failover does that loses the row.
+    beforeMove(() => pool.query("truncate cairn.cairn_outbox restart identity").then(() => send(2)));
     await db.flush();
 
-    expect(await bodies()).toEqual([1, 2]);
+    expect(await bodies()).toEqual([2]);
   });
 });
 

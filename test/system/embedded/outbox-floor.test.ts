@@ -56,15 +56,17 @@ async function start(way: (typeof WAYS)[number] = "embedded") {
     }));
     const pages: number[] = [];
     for (const { text, values, client } of sent) {
-      const prepared = /^(.*; )(EXECUTE read_beside.*)/s.exec(text);
-      if (!prepared && !/^(select|with bound).*cairn_outbox\b/s.test(text)) continue;
+      // A claim follows its settings. It runs again for ten rows, because only its search matters here.
+      const claim = /^(.*; )(EXECUTE write_beside\w+\((?!.*\{\d+\}).*|with settings.*)/s.exec(text);
+      if (!claim && !/^(select|with bound).*cairn_outbox\b/s.test(text)) continue;
       // Only a flush looks for the rows that remain, and it reads the whole table.
       if (text.includes("json_agg(kinds)")) continue;
       const explain = "explain (analyze, buffers, format json)";
-      const results = await (prepared
-        ? client.query(`${prepared[1]} ${explain} ${prepared[2]}`)
+      const results = await (claim
+        ? client.query(`begin; ${claim[1]} ${explain} ${claim[2]?.replaceAll(/(?<=['$])500(?=['$])/g, "10")}; rollback`)
         : pool.query(`${explain} ${text}`, values));
-      const [{ Plan: plan }] = [results].flat().at(-1)?.rows[0]["QUERY PLAN"] ?? [];
+      const [{ Plan: plan }] =
+        [results].flat().findLast(({ command }) => command === "EXPLAIN")?.rows[0]["QUERY PLAN"] ?? [];
       pages.push(plan["Shared Hit Blocks"] + plan["Shared Read Blocks"]);
     }
     expect(pages).not.toEqual([]);
@@ -72,7 +74,7 @@ async function start(way: (typeof WAYS)[number] = "embedded") {
   };
   const raiseFloor = async () => {
     await deleteMany();
-    for (let i = 0; i < 25; i++) await flush();
+    for (let i = 0; i < 50; i++) await flush();
     await pass(4);
   };
   const hasFloor = async () => (await pagesOf(flush)) < MANY_PAGES / 5;
@@ -105,6 +107,20 @@ describe.each(WAYS)("%s", (way) => {
 
     // A page of 1,000 rows is the largest read.
     expect(await pagesOf(work)).toBeLessThan(MANY_PAGES);
+  });
+
+  it("a queue between two backlogs above the floor gets its turn at once", async () => {
+    const { pool, cairn, db, bodies, raiseFloor, hasFloor } = await start(way);
+    await raiseFloor();
+    expect(await hasFloor()).toBe(true);
+    const backlog = (queue: string) =>
+      `insert into ${OUTBOX} (queue, body) select '${queue}', n from generate_series(1, 300) n`;
+    await pool.query(`${backlog("a")}; ${insert(1)}; ${backlog("z")}`);
+    await expect(db.flush()).rejects.toThrow(/300 for queue a .* 300 for queue z/);
+    expect(await bodies()).toEqual([1]);
+
+    for (const queue of ["a", "z"]) await cairn.queue(queue).declare();
+    await db.flush();
   });
 
   it("rows that are set aside or refused don't hold the floor back, and return in their order", async () => {

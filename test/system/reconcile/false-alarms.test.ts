@@ -140,38 +140,34 @@ it.each(["all clocks", "only the store's clock", "only the databases' clocks"])(
   },
 );
 
-it.each([false, true])(
-  "the service and its client are upgraded from the last release (with a log: %s)",
-  async (hasLog) => {
-    const load = checkOut(lastRelease, newFolder());
-    const released = {
-      ...(await load<{ startCairn: typeof startCairn }>("local/index.ts")),
-      ...(await load<{ Cairn: typeof Cairn }>("client/src/index.ts")),
-      ...(await load<{ withPostgres: typeof withPostgres }>("client/src/postgres.ts")),
-    };
-    const today = { startCairn, Cairn, withPostgres };
-    const store = { database: await newDatabase(postgres), allowFsyncOff: true };
-    const pool = new pg.Pool({ connectionString: await newDatabase(postgres) });
-    onTestFinished(() => pool.end());
-    const stages = [
-      [released, released],
-      [today, released],
-      [today, today],
-      [today, released],
-      [today, today],
-    ] as const;
-    for (const [i, [server, client]] of stages.entries()) {
-      const service = await server.startCairn(store);
-      onTestFinished(service.stop);
-      const cairn = new client.Cairn({ url: service.url });
-      const queue = await cairn.queue("jobs").declare();
-      const db = await client.withPostgres(cairn, pool, { schema: "cairn", recoverEverySeconds: 0 });
-      if (hasLog && i === 0) await pool.query("alter table cairn.cairn_transactions add jobs text, add sent text");
-      await db.recover();
-      await db.transaction((tx) => tx.schedule(queue, `timer ${i}`, i, { inSeconds: DAYS }));
-      expect(await cairn.connection.call("GET", "/store/status")).not.toHaveProperty("isHeld");
-      await cairn.stop();
-      await service.stop();
-    }
-  },
-);
+it("the service and its client are upgraded from the last release", async () => {
+  const load = checkOut(lastRelease, newFolder());
+  const released = {
+    ...(await load<{ startCairn: typeof startCairn }>("local/index.ts")),
+    ...(await load<{ Cairn: typeof Cairn }>("client/src/index.ts")),
+    ...(await load<{ withPostgres: typeof withPostgres }>("client/src/postgres.ts")),
+  };
+  const today = { startCairn, Cairn, withPostgres };
+  const store = { database: await newDatabase(postgres), allowFsyncOff: true };
+  const pool = new pg.Pool({ connectionString: await newDatabase(postgres) });
+  onTestFinished(() => pool.end());
+  const stages = [
+    [released, released],
+    [today, released],
+    [today, today],
+    [today, released],
+    [today, today],
+  ] as const;
+  for (const [i, [server, client]] of stages.entries()) {
+    const service = await server.startCairn(store);
+    onTestFinished(service.stop);
+    const cairn = new client.Cairn({ url: service.url });
+    const queue = await cairn.queue("jobs").declare();
+    const db = await client.withPostgres(cairn, pool, { schema: "cairn", recoverEverySeconds: 0 });
+    await db.recover();
+    await db.transaction((tx) => tx.schedule(queue, `timer ${i}`, i, { inSeconds: DAYS }));
+    expect(await cairn.connection.call("GET", "/store/status")).not.toHaveProperty("isHeld");
+    await cairn.stop();
+    await service.stop();
+  }
+});

@@ -31,7 +31,7 @@ describe.each(flavours.slice(0, isFull ? undefined : 1))("on %s", (flavour) => {
     if (!isNewer(release, "5e856ea7"))
       expect(await refusal()).toMatch(/cairn_origins.* must exist.*run the SQL of tables\(\)/);
     await runAll(tablesSql());
-    if (!isNewer(release, "7e63cfae")) await runAll(String((await refusal()).split("with your migrations: ")[1]));
+    await runAll(String((await refusal()).split("with your migrations: ")[1]));
   }
 
   it.each(cases)(

@@ -3,7 +3,7 @@ import { newGtrid, type Work } from "../../coordinator/branch.ts";
 import type { Branch, CommitRecords } from "../../coordinator/coordinator.ts";
 import type { Decision } from "../../coordinator/endings.ts";
 import { type Columns, columnsOf, withMarks } from "../../coordinator/redo-log.ts";
-import { CLEAN_MS, KEPT_HOURS, LONGEST_HOURS } from "../sql/retention.ts";
+import { CLEAN_MS, KEPT_HOURS, refuseIfTooLong } from "../sql/retention.ts";
 import { DUPLICATE_KEY, hasNumber, wasRefused } from "./errors.ts";
 import type { Query } from "./pool.ts";
 import { IMPATIENT, type Sql } from "./sql.ts";
@@ -31,16 +31,20 @@ export class MysqlRecords implements CommitRecords {
     this.#databases = databases;
   }
 
-  /** The last step of a transaction: when the record commits, so does everything else. */
-  async prepareAndRecord(query: Query, begunAtMs: number, branch: Branch, gtrid: string, plain: Work): Promise<void> {
+  /** Returns the last step of a transaction: when the record commits, so does everything else. */
+  async prepare(
+    branch: Branch,
+    gtrid: string,
+    plain: Work,
+    begunAtMs: number,
+  ): Promise<(query: Query) => Promise<void>> {
     const work = withMarks(plain);
     const log = columnsOf(work, (await branch.prepare(gtrid, work)).routes);
-    if (!(await this.#insert(query, gtrid, "committed", log))) throw new TransactionAbortedError(gtrid);
-    // After the insert, because the process may freeze between the two.
-    if (Date.now() - begunAtMs >= LONGEST_HOURS * 3_600_000) {
-      throw new Error(`a transaction with messages may take at most ${LONGEST_HOURS} hours`);
-    }
-    branch.mayCommit();
+    return async (query) => {
+      if (!(await this.#insert(query, gtrid, "committed", log))) throw new TransactionAbortedError(gtrid);
+      refuseIfTooLong(begunAtMs);
+      branch.mayCommit();
+    };
   }
 
   /** Waits for a transaction that is about to commit, and rejects after 2 s. */

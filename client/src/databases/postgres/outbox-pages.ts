@@ -6,7 +6,7 @@ import { type Floor, newestOver, rowsOver } from "./outbox-floor.ts";
 const FIRST_PAGE_ROWS = 1_000;
 const PAGE_ROWS = 5_000;
 
-export interface Scan {
+interface Scan {
   /** A query for one row about the rows of `page`. */
   readonly summary: string;
   /** The summary's `$3` and so on. */
@@ -16,12 +16,7 @@ export interface Scan {
   readonly floor?: Floor | undefined;
 }
 
-/**
- * Summarizes the outbox page by page, in the order of its ids, so that no statement's work grows with the rows that wait.
- *
- * A row may be committed in a page that was read already. Every row that is sent after that commit is newer than `upToId`, so
- * none of them overtakes it.
- */
+/** Summarizes the outbox page by page, in the order of its ids, so that no statement's work grows with the rows that wait. */
 export async function* pagesOf(query: Query, table: string, scan: Scan): AsyncGenerator<Rows[number]> {
   let { upToId } = scan;
   for (let afterId: unknown = "0", size = FIRST_PAGE_ROWS; typeof afterId === "string"; size = PAGE_ROWS) {

@@ -22,6 +22,8 @@ export interface TakenConnection {
   onLost?: ((error: unknown) => void) | undefined;
   /** @internal Called when the ORM says that the transaction has begun. */
   noteBegin?(): void;
+  /** @internal It was in no transaction when it was taken. */
+  readonly wasIdle?: boolean;
   /** @internal Other code had left a transaction open on it, so the BEGIN has not begun one. */
   readonly hasJoined?: boolean;
   /** @internal The driver has given up a statement for a savepoint, so work that has failed may not be undone. */

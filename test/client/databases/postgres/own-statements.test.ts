@@ -30,6 +30,7 @@ postgresOnly.describe("row-level security", () => {
   it.each([
     ["cairn_outbox", "select", []],
     ["cairn_outbox", "delete", [reading]],
+    ["cairn_outbox", "update", [reading, "for delete using (true)"]],
     ["cairn_outbox", "select", ["to postgres using (true)"]],
     ["cairn_outbox", "select", ["using (current_setting('app.tenant', true) = 'a')"]],
     ["cairn_outbox_lock", "update", [reading]],
@@ -62,7 +63,10 @@ postgresOnly.describe("row-level security", () => {
     const db = await openAsRole();
     await secure("cairn_outbox", reading);
     await db.transaction((tx) => tx.send(name, 1));
-    await expect.poll(() => errors).toEqual([expect.stringContaining("changed 0 rows")]);
+    await expect.poll(() => errors).toEqual([expect.stringContaining("hides the rows")]);
+    await admin.query("create policy updating on cairn_outbox for update using (true)");
+    await expect.poll(() => errors.at(-1)).toContain("changed 0 rows");
+    await admin.query("drop policy updating on cairn_outbox");
     await admin.query("drop policy p0 on cairn_outbox");
     await expect(db.flush()).rejects.toThrow("hides the rows");
     await expect(db.recover()).rejects.toThrow("hides the rows");
@@ -75,9 +79,9 @@ postgresOnly.describe("row-level security", () => {
   it("lets no update miss its rows in silence", async () => {
     const { admin, secure, openAsRole } = await start();
     await admin.query("insert into cairn_outbox (queue, body, set_aside) values ('q', '1', 'by hand')");
+    const db = await openAsRole();
     await secure("cairn_outbox", reading, "for delete using (true)");
     await secure("cairn_databases", reading);
-    const db = await openAsRole();
 
     await expect(db.resolveSetAside("send")).rejects.toThrow("changed 0 rows");
     await expect(db.adopt()).rejects.toThrow("changed 0 rows");

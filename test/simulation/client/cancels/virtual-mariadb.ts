@@ -105,7 +105,7 @@ export class VirtualMariadb {
   }
 
   async #run(id: number, { sql, ...options }: QueryOptions): Promise<Answer> {
-    const mayReadClock = /^(select|insert|update|delete)\b/.test(sql);
+    const mayReadClock = /^(with|select|insert|update|delete)\b/.test(sql);
     // SKIP LOCKED never waits. With a timeout of 0, MariaDB 10.11 fails with error 1180 when it skips a row.
     const timeout = sql.endsWith("skip locked") ? ", innodb_lock_wait_timeout = 1" : "";
     const prefix = mayReadClock ? `set statement timestamp = ${this.#scheduler.nowMs / 1_000}${timeout} for ` : "";

@@ -78,6 +78,7 @@ export class Loan implements TakenConnection {
   readonly pid: number | undefined;
   readonly localAddress: string | undefined;
   readonly address: string | undefined;
+  readonly wasIdle: boolean;
   wasLeftOpen = false;
   onLost: TakenConnection["onLost"];
   readonly #client: Client;
@@ -97,6 +98,7 @@ export class Loan implements TakenConnection {
     this.pid = this.#client.processID;
     this.localAddress = localAddress && `${localAddress} ${localPort}`;
     this.address = addressOf(this.#client.host, this.#client.port);
+    this.wasIdle = this.#client.getTransactionStatus?.() === "I";
     this.#heard.isInTransaction = /[TE]/.test(this.#client.getTransactionStatus?.() ?? "");
     listenTo(this.#client, this.#heard);
   }
