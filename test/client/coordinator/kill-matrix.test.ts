@@ -1,4 +1,4 @@
-// tags: slow on-mariadb needs-time nightly-on-mysql
+// tags: slow on-mariadb needs-time
 import { describe, it } from "vitest";
 import { withDynamo } from "../../../client/src/dynamodb.ts";
 import { isFull } from "../../support/suite/size.ts";

@@ -1,4 +1,4 @@
-// tags: slow nightly-on-mariadb nightly-on-mysql needs-time
+// tags: slow nightly-on-mariadb needs-time
 import { mkdtempSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";

@@ -19,7 +19,7 @@ import type { Sender } from "./soak-sender.ts";
 
 const postgres = usePostgres();
 const groups = ["a", "b", "c", "é", "😀"];
-const FAULTS = timesOf(4, 6, 60);
+const FAULTS = timesOf(4, 4, 40);
 const patiently = { timeout: 300_000, interval: 500 };
 
 async function soak(

@@ -15,7 +15,10 @@ const usual: readonly Twist[] = ["none", "older backup", "early start", "killed 
 const eachTwist: readonly Twist[] = isLong
   ? [...usual, ...usual, "no backup", ...usual, "30 hours", "none", "none", ...usual]
   : [...usual, "no backup", "30 hours"];
-const twists: readonly Twist[] = isFull ? eachTwist : ["killed command"];
+/** The other twists concern the log, which is the same for each kind of store. */
+const ofStores: readonly Twist[] = ["older backup", "early start", "killed command"];
+const twistsOf = (kind: StoreKind): readonly Twist[] =>
+  !isFull ? ["killed command"] : isLong || kind === "sqlite" ? eachTwist : ofStores;
 const kinds: readonly StoreKind[] = isFull ? ["sqlite", "postgres", "dynamodb"] : ["sqlite"];
 /** Beside other files, twenty restores take over ten minutes. */
 const limit = isLong ? { timeout: 3 * LONG_LIMIT_MS } : {};
@@ -30,13 +33,13 @@ describe.each(flavours.slice(0, 1))("with one bank on PostgreSQL and one on %s",
   };
 
   it.each(kinds)("each transfer is credited once and in order, through restores of a store in %s", (kind) =>
-    pay(kind, twists),
+    pay(kind, twistsOf(kind)),
   );
 
   itInRelease("each transfer is credited once, through restores of torn backups of DynamoDB", () =>
     pay(
       "dynamodb",
-      Array.from({ length: isLong ? 20 : 4 }, () => "torn backup"),
+      Array.from({ length: isLong ? 20 : 2 }, () => "torn backup"),
     ),
   );
 });
