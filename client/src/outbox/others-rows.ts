@@ -10,13 +10,14 @@
  * `none`. If the outbox is too long to tell (`serving.ts`), `job` and `retryJob` wait for `retryForMs`, and then throw.
  */
 import { joinable } from "../platform.ts";
-import { endsWithin, unlessAborted } from "../waiting.ts";
+import { endsWithin, pause, unlessAborted } from "../waiting.ts";
 import { ANY_KEY, type OwnRows } from "./own-rows.ts";
 import type { ReadKeys, Source, WaitingKeys } from "./port.ts";
 import type { Relay } from "./relay.ts";
 
 const POOL_MS = 200;
 const READ_MS = 2_000;
+const ROOM_MS = 250;
 
 type Keys = WaitingKeys | undefined;
 
@@ -53,7 +54,7 @@ export class OthersRows {
     signal: AbortSignal | undefined,
     queue: string,
   ): Promise<boolean | "unknown" | undefined> {
-    const { ownRows, coordinator } = this.#parts;
+    const { ownRows, relay, coordinator } = this.#parts;
     if (coordinator.background.isStopped) return true;
     this.#next = joinable(this.#next) ?? Promise.resolve(joinable(this.#running)).then(() => this.#read());
     this.#running = this.#next;
@@ -63,8 +64,11 @@ export class OthersRows {
     if (!queues.includes(queue) && !queues.includes(null)) return true;
     if (!keys.includes(key) && !keys.includes(ANY_KEY)) return true;
     ownRows.note([key]);
-    if (await ownRows.handOver(key, untilMs, signal, queue)) return true;
-    return keys.includes(key) ? false : undefined;
+    if (!(await ownRows.handOver(key, untilMs, signal, queue))) return keys.includes(key) ? false : undefined;
+    if (!keys.includes(key) || !relay.isFull(queue)) return true;
+    // The row may still be waiting for room.
+    await pause(ROOM_MS, signal);
+    return performance.now() < untilMs && this.handOver(key, untilMs, signal, queue);
   }
 
   async #read(): Promise<Keys> {

@@ -125,6 +125,13 @@ it("gives each lane an equal share, wherever its rows are", async () => {
   expect(hasMore).toBe(true);
 });
 
+it("gives the last lane its turn if the shares add up to more than fits", async () => {
+  const { claim, add } = await start();
+  for (const queue of ["first", "second", "last"]) await add(`'${queue}'`, 2);
+
+  expect((await claim({ most: 4 })).rows.map(({ queue }) => queue)).toEqual(["first", "first", "second", "last"]);
+});
+
 it("takes rows of more lanes than fit, the oldest first, beside one that is set aside", async () => {
   const { admin, claim, add } = await start();
   await add("concat('q', n)", 700, `${jsonObject}('group', n)`);
@@ -169,6 +176,8 @@ it("takes rows again after their claim has ended or was released, and skips thos
 it.each([
   ["half a surrogate pair", String.raw`{"group":"\ud800"}`],
   ["deep nesting", `{"group":"a","headers":${"[".repeat(150)}${"]".repeat(150)}}`],
+  ["a large document", JSON.stringify({ items: Array(50_000).fill({ name: "tea" }) })],
+  ["as many escapes as may be valid", JSON.stringify({ items: ["[".repeat(30), '"'.repeat(29_000)] })],
   ["a long group", `{"group":"${"é".repeat(5_000)}"}`],
   ["an object for a group", '{"group":{"a":1},"key":[]}'],
 ])("is not failed by options with %s", async (_, options) => {

@@ -5,6 +5,7 @@ import { once } from "node:events";
 import { text } from "node:stream/consumers";
 import { expect, it, vi } from "vitest";
 import { intercept, useShops } from "../support/shop.ts";
+import { driver } from "../support/sql/database.ts";
 import { postgresOnly } from "../support/sql/server.ts";
 import { insertInOutbox, jsonObject, secondsAgo, series } from "../support/sql/statements.ts";
 
@@ -48,6 +49,67 @@ it("sends a mail with the first rows of an import, and runs four hand-overs at o
 
   expect(held.bodies[0]).toContain(`${name}-mail`);
   expect(await queue.stats()).toMatchObject({ available: 3_000 });
+});
+
+it("sends a mail beside an import of invalid rows, but no row that may follow one", async () => {
+  const { name, cairn, admin, db, add, addMany, errors, bodiesOn } = await start();
+  await cairn.queue(`${name}-mail`).declare();
+  await add("invalid", { group: "g", grup: 1 });
+  await add("follower", { group: "g" });
+  await admin.query(`insert into cairn_outbox (exchange, body, options) values ('amq.fanout', '1', '{"group":"g"}')`);
+  await add("follower", { group: "g" }, `${name}-mail`);
+  await add("mail", {}, `${name}-mail`);
+  // Only 45 keys fit a hand-over, so four can't take all of these.
+  await addMany(200, `${jsonObject}('key', n, 'grup', 1)`);
+  const held = holdPrepares();
+  const flushing = db.flush({ withinMs: 100_000 }).catch(String);
+  await expect.poll(() => held.bodies).toHaveLength(1);
+  expect(errors.length).toBeLessThan(200);
+  await admin.query("delete from cairn_outbox where id > 5");
+  held.release();
+
+  expect(await flushing).toMatch(/ids 1\), set aside.*ids 2\), waiting.*ids 3\), waiting.*ids 4\), waiting/);
+  expect(await bodiesOn(`${name}-mail`)).toEqual(["mail"]);
+});
+
+it("takes more rows again after few have fit, even if another lane doesn't use its share", async () => {
+  const { name, db, add, addMany } = await start();
+  await add("invalid", { group: "g", grup: 1 }, `${name}-other`);
+  await add("stuck", { group: "g" }, `${name}-other`);
+  await expect(db.flush()).rejects.toThrow("set aside");
+  await addMany(46, `${jsonObject}('key', n)`);
+  await addMany(200);
+  const prepares = holdPrepares();
+  prepares.release();
+  await expect(db.flush({ withinMs: 100_000 })).rejects.toThrow("set aside");
+
+  const sizes = prepares.bodies.map((body) => body.split('"body":').length - 1);
+  expect(sizes.filter((size) => size > Math.ceil(45 / 2)).length).toBeGreaterThan(1);
+});
+
+it("flushes a row with an earlier id that is committed during the hand-over", async () => {
+  const { name, newPool, db, add, bodies } = await start();
+  const late = await newPool()[driver.connect]();
+  await late.query("begin");
+  await late.query(insertInOutbox, [name, '"late"', "{}"]);
+  await add("first");
+  const held = holdPrepares();
+  const flushing = db.flush({ withinMs: 100_000 });
+  await expect.poll(() => held.bodies).toHaveLength(1);
+  await late.query("commit").finally(() => late.release());
+  held.release();
+  await flushing;
+
+  expect(await bodies()).toEqual(["first", "late"]);
+});
+
+it("lists a row that is set aside behind the rows of ten other queues", async () => {
+  const { admin, db, add } = await start();
+  for (const n of upTo(11)) await add(n, {}, `q${n}`);
+  await admin.query("update cairn_outbox set set_aside = 'why' where queue = 'q11'");
+
+  expect(await db.setAsideRows()).toEqual([{ destination: "queue q11", reason: "why", count: 1, ids: ["11"] }]);
+  await admin.query("delete from cairn_outbox");
 });
 
 it("answers for a key of one queue while the rows of another still wait", async () => {
@@ -189,6 +251,14 @@ it("lets the rows wait again that version 0.11 has set aside as expired or as fo
   await db.flush();
 
   expect(await bodies()).toEqual([2, 4]);
+
+  // A process of that version may still be running.
+  await add(5, { group: "b" });
+  await add(6, { group: "b" });
+  await admin.query(`${setAside(5, "why")} ${setAside(6, "its group waits for row 5")}`);
+  expect(await db.resolveSetAside("delete")).toBe(1);
+  await db.flush();
+  expect(await bodies()).toEqual([2, 4, 6]);
 });
 
 postgresOnly.it("refuses a transaction's job that is larger than its ring queue", async () => {

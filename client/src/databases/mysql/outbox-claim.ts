@@ -24,7 +24,8 @@ const SIZE = [...Object.values(TEXTS), "bytes"].map((column) => `coalesce(length
 
 /** MySQL fails at JSON that is nested a hundred times. Valid options have two brackets, and perhaps more in their strings. */
 const bracketsIn = (text: string): string => `length(${text}) - length(replace(replace(${text}, '[', ''), '{', ''))`;
-const OUTSIDE_STRINGS = `regexp_replace(options, ${literal(String.raw`"([^"\\]++|\\.)*+"`)}, '')`;
+/** It also fails a search that takes too many steps. So this one reads each character once, and only the length that valid options can have. */
+const OUTSIDE_STRINGS = `regexp_replace(if(length(options) < 60000, options, null), ${literal(String.raw`"([^"\\]++|\\.)*+"?`)}, '')`;
 const IS_READABLE = `if(${bracketsIn("options")} < 30 or ${bracketsIn(OUTSIDE_STRINGS)} < 30, json_valid(options), false)`;
 
 /** Only a short value can get an index in a temporary table. Names that begin alike for so long just have a common order. */
@@ -74,7 +75,8 @@ export const claimRows = async (parts: ClaimParts, wanted: Wanted): Promise<Clai
   const { rows: locked } = await query(
     `${firstRows(() => IS_FREE, share)}
      select own.id, hex(lane) as lane, hex(${GROUP}) as grp, queue is null as route
-     from (select id from firsts order by id limit ${wanted.most}) as wanted straight_join ${names.outbox} as own force index (primary)
+     from (select id from firsts order by row_number() over (partition by lane order by id), id limit ${wanted.most}) as wanted
+     straight_join ${names.outbox} as own force index (primary)
      where own.id = wanted.id and set_aside is null and ${IS_FREE} order by own.id for update skip locked`,
   );
   const kept = locked.length > 0 ? await readKept(parts, locked) : [];
