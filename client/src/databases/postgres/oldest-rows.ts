@@ -13,7 +13,7 @@ export const countOldestRows = async (
     `select concat_ws('.', current_database(), nullif((parse_ident($1::text))[1], 'public')) as name,
             (count(*) - count(set_aside))::text as waiting, count(set_aside)::text as aside,
             (date_part('epoch', clock_timestamp()) - date_part('epoch', min(created_at) filter (where set_aside is null)))::text as age
-     from (select created_at, set_aside from ${rowsOver(outbox, floor, { most: COUNTED_ROWS })}
+     from (select created_at, set_aside from ${rowsOver(outbox, floor, COUNTED_ROWS)}
            order by id limit (select ${COUNTED_ROWS})) as oldest`,
     [schema],
   );

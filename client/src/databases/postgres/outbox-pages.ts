@@ -21,7 +21,7 @@ export async function* pagesOf(query: Query, table: string, scan: Scan): AsyncGe
   let { upToId } = scan;
   for (let afterId: unknown = "0", size = FIRST_PAGE_ROWS; typeof afterId === "string"; size = PAGE_ROWS) {
     const choice = "where id > $1::text::bigint order by id";
-    const rows = rowsOver(table, scan.floor, { most: size, choice });
+    const rows = rowsOver(table, scan.floor, size, choice);
     // With a limit that it can see, and without statistics, PostgreSQL may sort the whole table.
     const [row = {}] = await query(
       `with bound as (select coalesce($2::text::bigint, (select max(id) from ${newestOver(table, scan.floor)})) as newest),
