@@ -57,8 +57,8 @@ it("sends a mail beside an import of invalid rows, but no row that may follow on
   await add("invalid", { group: "g", grup: 1 });
   await add("follower", { group: "g" });
   await admin.query(`insert into cairn_outbox (exchange, body, options) values ('amq.fanout', '1', '{"group":"g"}')`);
-  await add("follower", { group: "g" }, `${name}-mail`);
   await add("mail", {}, `${name}-mail`);
+  await add("follower", { group: "g" }, `${name}-mail`);
   // Only 45 keys fit a hand-over, so four can't take all of these.
   await addMany(200, `${jsonObject}('key', n, 'grup', 1)`);
   const held = holdPrepares();
@@ -68,7 +68,7 @@ it("sends a mail beside an import of invalid rows, but no row that may follow on
   await admin.query("delete from cairn_outbox where id > 5");
   held.release();
 
-  expect(await flushing).toMatch(/ids 1\), set aside.*ids 2\), waiting.*ids 3\), waiting.*ids 4\), waiting/);
+  expect(await flushing).toMatch(/ids 1\), set aside.*ids 2\), waiting.*ids 3\), waiting.*ids 5\), waiting/);
   expect(await bodiesOn(`${name}-mail`)).toEqual(["mail"]);
 });
 
