@@ -2,6 +2,7 @@
 
 import asyncio
 import re
+import subprocess
 from pathlib import Path
 from types import SimpleNamespace
 
@@ -37,15 +38,14 @@ def _no_earlier_apps(monkeypatch):
 
 @pytest.mark.parametrize(("folder", "vendor"), [("postgres", "postgresql"), ("mysql", "mysql")])
 def test_the_tables_are_those_of_the_typescript_client(folder, vendor):
-    source = (ROOT / "client/src/databases" / folder / "tables.ts").read_text()
+    module = (ROOT / "client/src/databases" / folder / "tables.ts").as_uri()
+    script = f"import('{module}').then(({{ tables }}) => console.log(tables()))"
+    source = subprocess.run(["node", "-e", script], capture_output=True, text=True, check=True).stdout
+    assert f"cairn_outbox {_tables.OUTBOXES[vendor]};" in source
     if vendor == "mysql":
-        origin = re.search(r'const ORIGIN = "(.*)"', source)[1]
-        columns = re.search(r"outbox: `([^`]*)`,", source)[1].replace("${ORIGIN}", origin)
-        definition = "(" + columns + "\n" + re.search(r"\\n(\) engine = [^`]*)`", source)[1]
-        assert set(re.findall(r'"(cairn_\w+)"', source)) == set(_tables._TABLES) - {"cairn_results"}
+        assert set(re.findall(r"exists (cairn_\w+)", source)) == set(_tables._TABLES) - {"cairn_results"}
     else:
-        definition = re.search(r"exists \$\{names\.outbox\} ([^`]*)`", source)[1]
-    assert _tables.OUTBOXES[vendor] == definition
+        assert all(statement.format('"cairn".cairn_outbox') in source for statement in _tables._POSTGRES_CLAIMS)
 
 
 @on(*ALL)
