@@ -56,12 +56,10 @@ export class Parts {
     return () => void this.#databases.delete(held);
   }
 
-  /** `stop` waits for this work. Its caller gets its error. */
+  /** `stop` waits for this work. The result has its error. A second listener would hide the caller from `refuseInTransaction`. */
   during<R>(work: Promise<R>): Promise<R> {
-    const remove = (): void => void this.#work.delete(work);
     this.#work.add(work);
-    work.then(remove, remove);
-    return work;
+    return work.finally(() => this.#work.delete(work));
   }
 
   /** Otherwise a busy application would keep `stop` waiting until its deadline, which would then interrupt transactions. */

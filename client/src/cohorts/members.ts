@@ -57,10 +57,12 @@ export const whileMembersRun = <R>(
     if (member.isClosed) throw invalidHandle(cohort);
     senders.add(member);
   }
-  const calling = call();
+  let calling = call();
   for (const { calls } of senders) {
-    const ended: Promise<unknown> = Promise.allSettled([calling]).then(() => calls.delete(ended));
+    const { promise, resolve } = Promise.withResolvers<void>();
+    const ended: Promise<unknown> = promise.then(() => calls.delete(ended));
     calls.add(ended);
+    calling = calling.finally(resolve);
   }
   return calling;
 };

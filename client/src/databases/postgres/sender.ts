@@ -65,7 +65,7 @@ export const outboxOf = <Tx = PgClient>(
     return Object.assign(senderTo(sinkOn(explained, tables, () => {})), { beginCohort: refuseCohort });
   };
   const atOnce: Query = async (text, values) => {
-    refuseInTransaction("a send of outboxOf()", "write tx.send(queue, body)");
+    await refuseInTransaction("a send of outboxOf()", "write tx.send(queue, body)");
     return sql.outside(text, values);
   };
   return {

@@ -25,9 +25,10 @@ export const orderedSink = ({ insert, mark }: Statements, onSent: () => void): S
       const inserting = Promise.all([message, mark(marker), earlier]).then(([encoded]) =>
         insert(columnsOf(target, encoded), marker),
       );
-      earlier = Promise.allSettled([earlier, inserting]).then(() => {});
+      const ended = Promise.withResolvers<void>();
+      earlier = Promise.all([earlier, ended.promise]).then(() => {});
       waiting++;
-      await inserting.finally(() => waiting--);
+      await inserting.finally(() => waiting--).finally(ended.resolve);
     }
     onSent();
   };
