@@ -47,7 +47,7 @@ def listen() -> None:
 def _note(session: Any, _: Any) -> Watch | None:
     """Remembers a session whose changes would be lost, and then returns the handler's watch."""
     watch = current.get()
-    if watch is None or watch.allows_other_writes or session is watch.db.handle:
+    if watch is None or watch.allows_other_writes or session is watch.db.handle or not watch.is_waiting():
         return None
     _used.setdefault(threading.current_thread(), WeakSet()).add(session)
     return watch

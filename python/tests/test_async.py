@@ -11,6 +11,8 @@ from support.stage import on
 import cairn
 from cairn._address import address_of
 from cairn._consumer import Consumer
+from cairn._errors import warn_once
+from cairn._event_loop import loop_for
 from cairn.testing import run_jobs
 
 ASYNC_SESSIONS = ("sqlalchemy-asyncpg", "sqlalchemy-psycopg_async")
@@ -245,3 +247,54 @@ def test_an_async_function_that_expects_the_transaction_is_refused():
     for decorate in (app.tasks(), app.queue("orders").handler(transaction=True)):
         with pytest.raises(TypeError, match="an async function can't have the job's transaction"):
             decorate(pick)
+
+
+def write_elsewhere(stage, item):
+    with stage.lib.other_connection() as other:
+        stage.lib.write(other, item)
+
+
+@on("psycopg", "sqlalchemy")
+def test_a_write_that_a_handler_waits_for_in_another_thread_is_refused(stage, service):
+    orders = stage.app.queue("orders", max_deliveries=1, dead_letter_queue="orders.dead-letters")
+
+    @orders.handler
+    def handle(job, tx):
+        asyncio.run(orders.asend_now(1) if job.body == "send" else asyncio.to_thread(write_elsewhere, stage, "never"))
+
+    for body in ("send", "write"):
+        service.send("orders", body)
+    stage.work()
+    service.until_ended("orders")
+    assert ["another connection" in reason for reason in service.failed("orders").values()] == [True, True]
+    assert (stage.db.items(), stage.outbox()) == ([], [])
+
+
+@on("psycopg", "sqlalchemy")
+def test_a_task_that_a_handler_has_started_may_write_during_and_after_its_job(stage, service, caplog):
+    requests, written, tasks = asyncio.Queue(), threading.Semaphore(0), []
+
+    async def write_for_others():
+        while item := await requests.get():
+            await asyncio.to_thread(write_elsewhere, stage, item)
+            written.release()
+
+    def request(item):
+        loop_for("jobs").call_soon_threadsafe(requests.put_nowait, item)
+
+    @stage.app.queue("orders", max_deliveries=1, dead_letter_queue="orders.dead-letters").handler
+    def handle(job, tx):
+        tasks.append(asyncio.run_coroutine_threadsafe(write_for_others(), loop_for("jobs")))
+        request("during")
+        until(lambda: written.acquire(blocking=False) or tasks[0].done())
+
+    warn_once.cache_clear()
+    service.send("orders", 1)
+    stage.work()
+    service.until_ended("orders")
+    # One of these gets the job's former connection from the pool.
+    for item in ["after"] * 5 + [None]:
+        request(item)
+    tasks[0].result()
+    assert (service.failed("orders"), sorted(stage.db.items())) == ({}, ["after"] * 5 + ["during"])
+    assert caplog.text.count("in a task or thread that it has started") == 1
