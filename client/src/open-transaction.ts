@@ -68,6 +68,9 @@ export const refuseInTransaction = async (call: string, instead: string): Promis
   });
 };
 
+/** Lets a call that must otherwise begin at once skip that wait. */
+export const mayBeInTransaction = (): boolean => enclosing.getStore() !== undefined;
+
 const REFUSED = "was called inside a transaction, but would commit on its own, and stay after a rollback";
 const SURVIVED = "was called by code that a failed transaction had started, and no rollback undoes that call";
 
