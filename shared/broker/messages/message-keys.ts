@@ -12,12 +12,12 @@ import { readBatch } from "../../records/batch.ts";
 import type { OriginalMessage } from "../../records/expiring.ts";
 import { putJobMove } from "../../records/job-move.ts";
 import { batchKey, keyOf, messageKeyKey, redrivenPrefix } from "../../records/keys.ts";
-import { type KeyState, moveOfKey, readKeyRecord, redrivenAtMs } from "../../records/message-key.ts";
+import { type KeyState, moveOfKey, noteRestored, readKeyRecord, redrivenAtMs } from "../../records/message-key.ts";
 import { type Item, remove, type Write } from "../../records/write.ts";
 import type { Store } from "../../store/port.ts";
 import type { Context } from "../base/context.ts";
 import { forEachConcurrently } from "../base/lists.ts";
-import { queryPages } from "../base/paging.ts";
+import { queryPages, tryRead } from "../base/paging.ts";
 import { loadMessages } from "./batches/payloads.ts";
 
 export type KeyContext = Pick<Context, "store" | "now" | "stopAtMs">;
@@ -78,9 +78,21 @@ const REDRIVEN_PER_QUERY = 500;
 /** A reader may see one record of a transaction a moment before another, so the batch of a new record may be yet to come. */
 const VISIBLE_MS = 60_000;
 
+/**
+ * A job of a restored store may have failed or been removed since the backup, and no log says so. A later send with its key, such as one
+ * that has waited in an outbox, was then meant to replace it. So such jobs absorb nothing. This takes any records of the store.
+ */
+export const markRestoredJobs = (store: Store, items: readonly Item[]): Promise<void> =>
+  forEachConcurrently(items, async (item) => {
+    const pointers = item.sk === "KEY" && tryRead(() => readKeyRecord(item).pointers);
+    const hasJobs = pointers && (await store.readAll(pointers.map(batchKey))).some(Boolean);
+    if (hasJobs) await store.commit([noteRestored(item, pointers)]);
+  });
+
 /** The message that absorbs a send. Never one that waits for a retry: it may be the cause of its failures, and have one delivery left. */
-export const waitingOf = ({ batches }: KeyState, queue: Queue, nowMs: number): MessageBatch | undefined =>
+export const waitingOf = ({ batches, restored }: KeyState, queue: Queue, nowMs: number): MessageBatch | undefined =>
   batches.find((batch) => {
+    if (restored?.includes(batch.messageIdBase)) return false;
     const [message] = batch.states;
     const isNew = batch.key.name === queue.name && message?.state === "available" && message.deliveries === 0;
     return isNew && !hasExpired(effectiveStateOf(batch, 0, queue.settings, nowMs, () => true));
@@ -90,10 +102,10 @@ export const waitingOf = ({ batches }: KeyState, queue: Queue, nowMs: number): M
  * The message that absorbs a join, even if it has started. Only the newest one may, because the sender goes on to wait for the key's
  * outcome, which is that job's. Its handler may have missed what the sender has done, so a branch never joins.
  */
-const joinableOf = ({ pointers, batches }: KeyState, queue: Queue, nowMs: number): MessageBatch | undefined => {
-  const newest = pointers.findLast(({ name }) => name === queue.name);
-  const job = batches.find(({ messageIdBase }) => messageIdBase === newest?.id);
-  if (job === undefined || isCancelled(job)) return undefined;
+const joinableOf = (state: KeyState, queue: Queue, nowMs: number): MessageBatch | undefined => {
+  const newest = state.pointers.findLast(({ name }) => name === queue.name);
+  const job = state.batches.find(({ messageIdBase }) => messageIdBase === newest?.id);
+  if (job === undefined || isCancelled(job) || state.restored?.includes(job.messageIdBase)) return undefined;
   return hasExpired(effectiveStateOf(job, 0, queue.settings, nowMs, () => true)) ? undefined : job;
 };
 

@@ -21,8 +21,8 @@ const LIMITS = [
   "an absorbed send runs",
 ] as const;
 
-/** A search need not reach the last two. In a block of seeds, the transactions of other histories make the repair fire each hour's timers. */
-type Limit = (typeof LIMITS)[number] | "a cron timer skips occurrences" | "a job that is back absorbs a timer's";
+/** A search need not reach the last one. In a block of seeds, the transactions of other histories make the repair fire each hour's timers. */
+type Limit = (typeof LIMITS)[number] | "a cron timer skips occurrences";
 
 /** All that a search with enough seeds must reach. */
 export const CASES: readonly string[] = [...SITUATIONS, ...LIMITS];
@@ -228,13 +228,8 @@ function limitForTimer(
   const fate = history.fateOf(name);
   const hour = without.find((one) => one.name === name)?.hour ?? 0;
   if (fate.kind !== "timer" && fate.kind !== "cron") return undefined;
-  if (hour === 0) {
-    const isLate = restored.some((one) => history.fateOf(one.name) === fate && one.name < name);
-    return isLate ? "a cron timer skips occurrences" : undefined;
-  }
-  const { key } = fate.options;
-  const waits = (one: Delivered): boolean => one.hour >= hour && history.fateOf(one.name).options.key === key;
-  return key !== undefined && restored.some(waits) ? "a job that is back absorbs a timer's" : undefined;
+  const isLate = hour === 0 && restored.some((one) => history.fateOf(one.name) === fate && one.name < name);
+  return isLate ? "a cron timer skips occurrences" : undefined;
 }
 
 /** The limit by which the restored store may deliver a job `found` times instead of `expected`, or elsewhere. None repeats a handled job. */
