@@ -29,8 +29,8 @@ export interface Log {
    * that `isFinished` has no branch, and names jobs that were finished without a transaction.
    */
   since(atMs: number): AsyncGenerator<CommitRecord & { readonly isFinished?: boolean }>;
-  /** The last transaction before this time that has committed under this id of the database. */
-  lastBefore(id: string, atMs: number): Promise<Pick<CommitRecord, "gtrid" | "atMs"> | undefined>;
+  /** The last transactions before this time that have committed under this id of the database, the newest first. */
+  lastBefore(id: string, atMs: number): Promise<readonly Pick<CommitRecord, "gtrid" | "atMs">[]>;
 }
 
 export interface OpenedLog extends Log {
@@ -98,15 +98,15 @@ export async function openLogs(url: DatabaseUrl, closers: (() => Promise<void>)[
           return row?.outcome === "committed" ? "commit" : "rollback";
         },
         async lastBefore(id, atMs) {
-          const [row] = await sql
+          const rows = await sql
             .query(
               `select gtrid, ${sql.inMs("decided_at")} as at_ms from ${table}
                where outcome = 'committed' and left(gtrid, ${DATABASE_ID_DIGITS}) = ${sql.value} and ${sql.inMs("decided_at")} < ${atMs + aheadMs}
-               order by decided_at desc limit 1`,
+               order by decided_at desc limit 1000`,
               [id],
             )
             .catch(explain);
-          return row && { gtrid: String(row.gtrid), atMs: Number(row.at_ms) - aheadMs };
+          return rows.map((row) => ({ gtrid: String(row.gtrid), atMs: Number(row.at_ms) - aheadMs }));
         },
         async *since(atMs) {
           try {

@@ -1,6 +1,6 @@
 /**
  * From when a store lacks transactions. Its newest change says that, unless a service has written to it since the restore, for example
- * by firing a timer. So the last commit before that time is looked up, and the start moves back until the store has that commit.
+ * by firing a timer. So the last commits before that time are looked up, and the start moves back until the store has them.
  * An operator's `--since` can only move it further back, and only for one run.
  */
 import { type Hold, MAX_SKEW_MS, REACH_HOURS } from "../../shared/domain/restore.ts";
@@ -24,15 +24,15 @@ export async function findStart(
   // Only `cairn restore` is sure that no service has used the store.
   for (const [id, log] of hold.unsureUntilMs > 0 ? byId : []) {
     for (let stepMs = MAX_SKEW_MS; startMs > oldestMs; stepMs *= 2) {
-      const last = await log.lastBefore(id, startMs);
-      if (last === undefined || last.atMs < oldestMs || (await isKnown(store, last))) break;
-      startMs = Math.min(startMs - stepMs, last.atMs - MAX_SKEW_MS);
+      const lostAtMs = await findLost(store, log, id, oldestMs, startMs);
+      if (lostAtMs === undefined) break;
+      startMs = Math.min(startMs - stepMs, lostAtMs - MAX_SKEW_MS);
     }
   }
   return Math.max(startMs, oldestMs);
 }
 
-/** Whether the store has the newest commit of each of these databases, as far as that is later than `afterMs`. */
+/** Whether the store has the newest commits of each of these databases, as far as they are later than `afterMs`. */
 export async function hasNewestCommits(
   store: Store,
   storeId: string,
@@ -41,12 +41,16 @@ export async function hasNewestCommits(
 ): Promise<boolean> {
   for (const log of logs) {
     for (const { id } of log.ids.filter((one) => one.storeId === storeId)) {
-      const last = await log.lastBefore(id, Date.now() + HOUR_MS);
-      if (last !== undefined && last.atMs > afterMs && !(await isKnown(store, last))) return false;
+      if ((await findLost(store, log, id, afterMs, Date.now() + HOUR_MS)) !== undefined) return false;
     }
   }
   return true;
 }
 
-const isKnown = async (store: Store, record: { readonly gtrid: string }): Promise<boolean> =>
-  (await findBranches(store, [record])).some(([state]) => state !== undefined);
+/** The time of a commit that the store lacks. The newest may have been prepared before a lost one, so the minute before it counts, too. */
+async function findLost(store: Store, log: Log, id: string, fromMs: number, toMs: number): Promise<number | undefined> {
+  const last = await log.lastBefore(id, toMs);
+  const records = last.filter(({ atMs }) => atMs > Math.max(fromMs, Number(last[0]?.atMs) - 60_000));
+  const [own, repeated] = await findBranches(store, records);
+  return records.findLast((_, i) => !own[i] && !repeated[i])?.atMs;
+}

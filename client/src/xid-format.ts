@@ -21,6 +21,8 @@ const BYTE_DIGITS = 2;
 /** The detail with which a server asks a client to read its database again, for the header `Cairn-Evidence`. */
 export const EVIDENCE_NEEDED =
   "this server must first compare its store with your database: read the newest commit record, and repeat the call";
+/** That header names at most so many commit records, which take about 3.5 KB. Proxies usually allow 8 KB. */
+export const EVIDENCE_RECORDS = 100;
 
 export const xidOf = (gtrid: string): string => `${xidPrefixOf(gtrid)}.`;
 

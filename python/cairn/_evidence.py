@@ -1,4 +1,4 @@
-"""What the database knows of how far Cairn's store had come: its newest commit record, and the epoch of its session.
+"""What the database knows of how far Cairn's store had come: its newest commit records, and its session's epoch.
 
 Each prepare carries this evidence, by which a server notices that its store has gone back. The worker reads it at its
 start, and after each failed call. A server that has begun later asks for a newer read. A job's transaction can't make
@@ -7,6 +7,7 @@ one, so its prepare makes do with the worker's own last commit, and the worker r
 
 from __future__ import annotations
 
+import json
 import re
 import time
 from collections.abc import Callable
@@ -28,37 +29,41 @@ class Evidence:
         self._read_soon = read_soon
         self._fields: dict[str, Any] = {}
         self._read_at = 0.0
-        # The gtrid, and its time by the database's clock and by that of this process.
-        self._commit: tuple[str, float, float] | None = None
+        # The newest first: the gtrid, and its time by the database's clock and by that of this process.
+        self._commits: list[tuple[str, float, float]] = []
 
     def read(self, db: Connection, store_id: str, database_id: str) -> None:
         is_postgres = db.vendor == "postgresql"
         seconds = (_SECONDS_IN_POSTGRES if is_postgres else _SECONDS_IN_MYSQL).format
         now = "clock_timestamp()" if is_postgres else "utc_timestamp(6)"
+        # MySQL cuts a `group_concat` short. One record stands for its whole pack, whose parts share 42 digits.
+        gather = "json_agg({})::text" if is_postgres else "json_arrayagg(cast({} as char))"
+        record = f"concat(gtrid, ' ', {seconds('decided_at')})"
         sql = (
-            f"select (select epoch from {db.prefix}cairn_databases where id = %(id)s), gtrid, {seconds('decided_at')},"
-            f" {seconds(now)} from (select 1) as one left join (select gtrid, decided_at"
-            f" from {db.prefix}cairn_transactions where outcome = 'committed' and jobs is not null"
-            " and left(gtrid, 16) = %(id)s order by decided_at desc limit 1) as newest on true"
+            f"select (select epoch from {db.prefix}cairn_databases where id = %(id)s), {seconds(now)},"
+            f" {gather.format(record)} from (select max(gtrid) as gtrid, max(decided_at) as decided_at from ("
+            f"select gtrid, decided_at from {db.prefix}cairn_transactions where outcome = 'committed'"
+            " and jobs is not null and left(gtrid, 16) = %(id)s order by decided_at desc limit 2500) as recent"
+            " group by left(gtrid, 42) order by 2 desc limit 100) as newest"
         )
         began = time.time()
         try:
-            epoch, gtrid, at, database_now = db.execute(sql, {"id": database_id})
+            epoch, database_now, records = db.execute(sql, {"id": database_id})
         except Exception as error:
             if not has_code(error, UNKNOWN_COLUMN):
                 raise
             raise RuntimeError(
                 "Cairn's tables lack columns for the redo log: upgrade the relay, which adds them at its start"
             ) from error
-        text = gtrid if isinstance(gtrid, str) else bytes(gtrid or b"").decode(errors="replace")
-        # Other programs write commit records, too.
-        is_valid = at is not None and re.fullmatch(r"([0-9a-f]{2}){1,64}", text)
-        self._commit = (text, float(at), began - max(0, float(database_now - at))) if is_valid else None
+        # Other programs write commit records, too. Longer gtrids could overfill the header.
+        found = (re.fullmatch(r"((?:[0-9a-f]{2}){9,22}) ([\d.]+)", str(one)) for one in json.loads(records or "[]"))
+        times = sorted(((float(one[2]), one[1]) for one in found if one), reverse=True)
+        self._commits = [(gtrid, at, began - max(0, float(database_now) - at)) for at, gtrid in times]
         self._fields = {"store": store_id, "database": database_id, "epoch": epoch or 0}
         self._read_at = began
 
     def note_commit(self, gtrid: str) -> None:
-        self._commit = (gtrid, time.time(), time.time())
+        self._commits = [(gtrid, time.time(), time.time()), *self._commits[:99]]
 
     def prepare(self, xid: str, work: dict[str, Any]) -> None:
         path = f"/dtx/{xid}/prepare"
@@ -68,13 +73,17 @@ class Evidence:
             if not _asks_for_evidence(error):
                 raise
             self._read_soon()
-            self._service.repeat("POST", path, work, headers=lambda: self._header(final="true"))
+            self._service.repeat("POST", path, work, headers=lambda: self._header(is_repeated=True))
 
-    def _header(self, **more: str) -> dict[str, str]:
-        now, fields, commit = time.time(), self._fields, self._commit
-        entry = {**fields, "readMsAgo": _ms(now - self._read_at), **more}
-        if commit is not None and commit[0].startswith(fields["database"]):
-            entry |= {"gtrid": commit[0], "atMs": _ms(commit[1]), "ageMs": _ms(now - commit[2])}
+    def _header(self, is_repeated: bool = False) -> dict[str, str]:
+        now, fields = time.time(), self._fields
+        commits = [one for one in self._commits if one[0].startswith(fields["database"])]
+        # The earlier records are many, so only a server that asks gets them. Without them, no evidence is fresh.
+        entry = {**fields, "readMsAgo": _ms(now - self._read_at if is_repeated or len(commits) <= 1 else now)}
+        if is_repeated:
+            entry |= {"final": "true", "earlier": "_".join(f"{one[0][16:]}.{_ms(now - one[2])}" for one in commits[1:])}
+        if commits:
+            entry |= {"gtrid": commits[0][0], "atMs": _ms(commits[0][1]), "ageMs": _ms(now - commits[0][2])}
         return {"Cairn-Evidence": urlencode(entry)}
 
 

@@ -70,4 +70,9 @@ def test_a_prepare_says_what_the_database_has_seen_of_the_store(stage, service):
     first, asked, repeated = (dict(parse_qsl(call.headers["Cairn-Evidence"])) for call in service.calls_of("prepare"))
     assert (first["database"], first["epoch"], first["gtrid"]) == (DATABASE_ID, "7", newest)
     assert asked["gtrid"] in service.calls_of("prepare")[0].path
+    # The earlier records go only to a server that asks, so no other evidence may count as fresh.
+    assert "earlier" not in first and int(first["readMsAgo"]) > 10**12 > int(repeated["readMsAgo"])
+    earlier = [one.split(".") for one in repeated["earlier"].split("_")]
+    assert [DATABASE_ID + digits for digits, _ in earlier] == [newest, DATABASE_ID + "bb"]
+    assert int(earlier[1][1]) - int(earlier[0][1]) == pytest.approx(86_400_000, abs=2)
     assert ("final" in asked, repeated["final"], job.attempts) == (False, "true", 1)

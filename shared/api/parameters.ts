@@ -82,7 +82,7 @@ const byHeader = {
   "Cairn-Evidence": [
     header(
       "Cairn-Evidence",
-      "What a database has seen of the store, by which the service notices that the store has gone back. It is encoded like a query string, and commas separate several databases. `store` and `database` are their ids, and `epoch` is that of the database's last recovery. `gtrid` names its newest commit record, which has the time `atMs` and the age `ageMs`. If the database was read before the server began, by `readMsAgo`, and `final` is not `true`, the call is refused with `unavailable` and a request to read it again.",
+      "What a database has seen of the store, by which the service notices that the store has gone back. It is encoded like a query string, and commas separate several databases. `store` and `database` are their ids, and `epoch` is that of the database's last recovery. `gtrid` names its newest commit record, which has the time `atMs` and the age `ageMs`. `earlier` lists up to 100 records before that one, separated by `_`. Each has the digits of its gtrid after the database's id, a dot, and its age in ms. If the database was read before the server began, by `readMsAgo`, and `final` is not `true`, the call is refused with `unavailable` and a request to read it again.",
       { type: "string", examples: ["store=4f6c&database=9d2b6e41c07a58f3&epoch=7&readMsAgo=20"] },
     ),
   ],

@@ -31,8 +31,8 @@ export interface Evidence {
   readonly database: string;
   /** That of its last recovery. */
   readonly epoch: number;
-  /** Its newest commit record. The time is by its own clock. */
-  readonly commit: { readonly gtrid: string; readonly atMs: number; readonly ageMs: number } | undefined;
+  /** Its newest commit records. The times are by its own clock. */
+  readonly commits: readonly { readonly gtrid: string; readonly atMs: number; readonly ageMs: number }[];
   readonly readMsAgo: number;
   /** The caller can't read its database again. */
   readonly isFinal: boolean;

@@ -1,5 +1,5 @@
 import * as z from "zod";
-import { DATABASE_ID } from "../../../client/src/xid-format.ts";
+import { DATABASE_ID, EVIDENCE_RECORDS } from "../../../client/src/xid-format.ts";
 import { BRANCHES_PER_CALL } from "../../domain/limits.ts";
 import { isRefusal, type Refusal } from "../../domain/refusal.ts";
 import type { Evidence } from "../../domain/restore.ts";
@@ -7,6 +7,7 @@ import { parseWith } from "../validation.ts";
 import { integerText } from "./fields.ts";
 
 const count = integerText(0, 1e14);
+const EARLIER = new RegExp(String.raw`^(([0-9a-f]{2}){1,56}\.\d{1,14}(_|$)){0,${EVIDENCE_RECORDS}}$`);
 
 const entry = z
   .object({
@@ -21,6 +22,7 @@ const entry = z
       .optional(),
     atMs: count.default(0),
     ageMs: count.default(0),
+    earlier: z.string().regex(EARLIER, { error: "must be a short list of gtrids and ages" }).default(""),
   })
   .refine(({ database, gtrid = database }) => gtrid.startsWith(database), {
     error: "must begin with the database's id",
@@ -35,10 +37,10 @@ export const parseEvidence = (header: string | undefined, isLimited: boolean): r
   const given = header.split(",").map((one) => Object.fromEntries(new URLSearchParams(one.trim())));
   const parsed = parseWith(entries, given, "headers.Cairn-Evidence");
   if (isRefusal(parsed)) return parsed;
-  return parsed.map(({ gtrid, atMs, ageMs, final, ...fields }) => ({
-    ...fields,
-    isFinal: final !== undefined,
-    isLimited,
-    commit: gtrid === undefined ? undefined : { gtrid, atMs, ageMs },
-  }));
+  return parsed.map(({ gtrid, atMs, ageMs, earlier, final, ...fields }) => {
+    const commits = gtrid === undefined ? [] : [{ gtrid, atMs, ageMs }];
+    for (const [, digits, age] of earlier.matchAll(/([0-9a-f]+)\.(\d+)/g))
+      commits.push({ gtrid: fields.database + digits, atMs: atMs + ageMs - Number(age), ageMs: Number(age) });
+    return { ...fields, isFinal: final !== undefined, isLimited, commits };
+  });
 };

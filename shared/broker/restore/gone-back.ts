@@ -2,7 +2,8 @@
  * A store can be restored without Cairn's commands, as from a disk's snapshot, and nothing in its data shows that. But a database that
  * keeps the redo log has two kinds of evidence of how far its store had come, and no outage looks like either:
  *
- * - It writes a commit record only after the store has prepared the branch. So the store must know its newest record, for a day.
+ * - It writes a commit record only after the store has prepared the branch. So the store must know its records, for a day. The newest
+ *   one is not enough, because its branch may have been prepared before a lost one. It would take a hundred such branches to hide a loss.
  * - It notes the epoch with which the store has answered its last recovery. So its session must have that epoch, however old it is.
  *
  * A store goes back only while its server is down, or has lost its own database. So each server checks each database once, before its
@@ -65,18 +66,23 @@ export class CheckedDatabases {
 }
 
 /** Undefined if the store lacks nothing. Otherwise, the time at which it has last heard of the database. */
-async function findLoss(context: Scope, { database, epoch, commit }: Evidence): Promise<number | undefined> {
+async function findLoss(context: Scope, { database, epoch, commits }: Evidence): Promise<number | undefined> {
   const session = await loadSession(context, DATABASE_SESSION_PREFIX + database);
   const heardAtMs = session && session.expiresAtMs - session.timeoutSeconds * 1_000;
   // Cairn's own restore ends the session, whose epoch then catches up.
   if (session?.state === "attached" && session.epoch < epoch) return heardAtMs;
-  if (commit === undefined) return undefined;
-  // If one of the clocks is wrong or has stepped, the earlier time is the safe one.
-  const atMs = Math.min(commit.atMs, context.now() - commit.ageMs);
-  if (atMs < context.now() - KNOWN_MS || (await knows(context, xidOf(commit.gtrid) as Xid))) return undefined;
   // `cairn reconcile` repeats a transaction under another xid, and only if it has work left.
   const restore = readRestore(await context.store.read(storeKey));
-  return restore?.isReconciled && atMs <= Number(restore.restoredAtMs) ? undefined : Math.min(heardAtMs ?? atMs, atMs);
+  const knownAfterMs = Math.max(context.now() - KNOWN_MS, restore?.isReconciled ? Number(restore.restoredAtMs) : 0);
+  const records = commits
+    // If one of the clocks is wrong or has stepped, the earlier time is the safe one.
+    .map(({ gtrid, atMs, ageMs }) => ({ xid: xidOf(gtrid) as Xid, atMs: Math.min(atMs, context.now() - ageMs) }))
+    .filter(({ atMs }) => atMs > knownAfterMs)
+    .toSorted((a, b) => a.atMs - b.atMs);
+  const outcomes = await context.store.readAll(records.map(({ xid }) => outcomeKey(packOf(xid) ?? xid)));
+  for (const [i, { xid, atMs }] of records.entries())
+    if (outcomes[i] === undefined && !(await knows(context, xid))) return Math.min(heardAtMs ?? atMs, atMs);
+  return undefined;
 }
 
 /** An outcome counts even if it has expired, and that of a pack even if it was unpacked. */

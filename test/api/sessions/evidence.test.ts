@@ -61,6 +61,19 @@ it("a commit that the store doesn't know holds it, and each database is checked 
   expect(await prepare({})).toBe(heldDetail("gone-back"));
 });
 
+it("a known commit doesn't vouch for an earlier one, unless the store may have forgotten that", async () => {
+  const { prepare, verb, failOver } = await start();
+  const [newest, known, lost] = [newGtrid(database), newGtrid(database), newGtrid(database)];
+  for (const gtrid of [newest, known]) await verb("prepare", gtrid, { enqueue });
+  const withLost = (ageMs: number) => ({
+    ...commit(newest),
+    earlier: `${known.slice(16)}.5_${lost.slice(16)}.${ageMs}`,
+  });
+  expect(await prepare(withLost(24 * HOUR_MS))).toBe("prepared");
+  failOver();
+  expect(await prepare(withLost(HOUR_MS))).toBe(heldDetail("gone-back"));
+});
+
 it("knows a branch in each state, also as a part of a pack", async () => {
   const { prepare, verb, failOver } = await start();
   const parts = [0, 1].map(() => [0, ["jobs"]]);
@@ -122,6 +135,12 @@ it("a session that is behind its database holds the store, unless it had ended",
   expect(await isHeld()).toBe(true);
 });
 
-it.each([{ database: "x" }, { epoch: -1 }, commit(newGtrid("f".repeat(16)))])("refuses %j", async (fields) => {
+it.each([
+  { database: "x" },
+  { epoch: -1 },
+  commit(newGtrid("f".repeat(16))),
+  { earlier: "a.1" },
+  { earlier: "ab.1_".repeat(101) },
+])("refuses %j", async (fields) => {
   expect(await (await start()).prepare(fields)).toMatch(/^headers\.Cairn-Evidence/);
 });

@@ -26,7 +26,7 @@ type Database = "postgres" | "mysql";
 const isHeld = async ({ cairn }: Site): Promise<boolean> =>
   (await cairn.connection.call<StoreStatus>("GET", "/store/status")).isHeld === true;
 
-/** Order 1 waits in the snapshot. After it, that order is paid, and order 2 is sent. */
+/** Order 1 waits in the snapshot. After it, that order is paid, and order 2 is sent. The newest record is one that the snapshot knows. */
 async function begin(kind: StoreKind, database: Database, before?: (site: Site, app: Application) => Promise<unknown>) {
   const site = await openSite(kind, postgres);
   const app = await (database === "mysql" ? onMysql(site, mysql) : onPostgres(site, postgres));
@@ -44,10 +44,13 @@ async function begin(kind: StoreKind, database: Database, before?: (site: Site, 
     return paid();
   };
   await send("1");
+  const [early] = await app.query("select gtrid from cairn_transactions where outcome = 'committed'");
   await before?.(site, app);
   const goBack = await site.snapshot();
   await payAll();
   await send("2");
+  const now = database === "mysql" ? "utc_timestamp(6)" : "now()";
+  await app.query(`update cairn_transactions set decided_at = ${now} where gtrid = '${early?.gtrid}'`);
   const repair = async (): Promise<void> => {
     await site.kill();
     if (kind === "dynamodb") {

@@ -187,6 +187,10 @@ it.each(["no time", "a late time", "a wrong year first", "a newer job in the sto
     await site.start();
     await app.db.recover();
     await send("c");
+    // The newest commit is one that the copy knows, as if it had been prepared early.
+    await app.query(
+      "update cairn_transactions set decided_at = now() where decided_at = (select min(decided_at) from cairn_transactions where outcome = 'committed')",
+    );
     await site.passTime(HOURS);
     await site.lose();
     await site.start();
